@@ -370,13 +370,8 @@ impl Machine for ControllerMachine {
     }
 
     fn deadline(&self) -> Option<Duration> {
-        let sessions = self.next_idle.and_then(|_| self.sessions.deadline());
-        self.next_idle
-            .into_iter()
-            .chain(sessions)
-            .chain(self.next_balance)
-            .chain(self.next_unclean)
-            .min()
+        let all = [self.next_idle, self.sessions.deadline(), self.next_balance, self.next_unclean];
+        all.into_iter().flatten().min()
     }
 
     /// Fences one broker whose session has expired, or does what else is due. Everything else stays

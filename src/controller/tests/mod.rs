@@ -3,6 +3,7 @@
 mod eligible_leaders;
 mod in_sync;
 mod moves;
+mod registrations;
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
