@@ -102,7 +102,7 @@ impl ControllerMachine {
         }
         if let Some(known) = self.image.broker(request.id)
             && known.incarnation_id != request.incarnation_id
-            && self.options.local_broker != Some(request.id)
+            && self.options.local_broker != Some(request.incarnation_id)
             && self.sessions.is_valid(request.id, known.epoch, now.monotonic)
         {
             let text = "Another broker is registered with that broker id. If the broker was \

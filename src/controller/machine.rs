@@ -9,6 +9,8 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
+use uuid::Uuid;
+
 use super::command::{Answer, ApiError, Command, ProducerIdBlock};
 use super::configs::ConfigRules;
 use super::partitions::ELECTIONS_AT_ONCE;
@@ -61,8 +63,9 @@ pub struct ControllerOptions {
     /// `unclean.leader.election.interval.ms`: how often partitions without a leader elect any
     /// replica, if their topic allows it.
     pub unclean_interval: Duration,
-    /// The broker in this process. When it registers, its previous incarnation has certainly ended.
-    pub local_broker: Option<BrokerId>,
+    /// The incarnation id of the broker in this process. When it registers, its previous
+    /// incarnation has certainly ended.
+    pub local_broker: Option<Uuid>,
 }
 
 impl Default for ControllerOptions {

@@ -63,13 +63,14 @@ fn formatted() -> MemoryDisk {
 struct Node {
     controller: Controller,
     closer: ControllerCloser,
+    incarnation_id: Uuid,
     serving: tokio::task::JoinHandle<Result<(), String>>,
 }
 
 fn start_with(disk: &MemoryDisk, snapshots: SnapshotRules) -> Result<Node, String> {
-    let clock = SystemClock::shared();
+    let (clock, incarnation_id) = (SystemClock::shared(), Uuid::new_v4());
     let options = ControllerOptions {
-        local_broker: Some(BrokerId(1)),
+        local_broker: Some(incarnation_id),
         // No no-op records, because the tests count records.
         max_idle_interval: Duration::ZERO,
         ..ControllerOptions::default()
@@ -96,7 +97,7 @@ fn start_with(disk: &MemoryDisk, snapshots: SnapshotRules) -> Result<Node, Strin
         random: Random::from_seed(5),
     });
     let (controller, serving, closer) = started.map_err(|error| error.to_string())?;
-    Ok(Node { controller, closer, serving: tokio::spawn(serving) })
+    Ok(Node { controller, closer, incarnation_id, serving: tokio::spawn(serving) })
 }
 
 fn start(disk: &MemoryDisk) -> Result<Node, String> {
@@ -112,7 +113,7 @@ impl Node {
             .register_broker(RegisterBroker {
                 id: BrokerId(1),
                 cluster_id: "cluster".into(),
-                incarnation_id: Uuid::new_v4(),
+                incarnation_id: self.incarnation_id,
                 endpoints: Vec::new(),
                 features: features::supported(&image),
                 rack: None,

@@ -58,8 +58,9 @@ impl Core {
         control: Handle,
     ) -> Result<Self, StartError> {
         let settings = RuntimeConfig::new(config);
+        let process = platform.random.uuid();
         let (controller, serving, quorum) =
-            quorum::start(&settings, &store, endpoints, platform, control.clone())?;
+            quorum::start(&settings, &store, endpoints, process, platform, control.clone())?;
         let failure = Failure::new();
         let controlling = control.spawn({
             let failure = failure.clone();
@@ -71,7 +72,7 @@ impl Core {
         });
         failure.watch(&store);
         let moves = moves(&settings, platform, &store, &controller, &control);
-        let parts = Arc::new(parts(&settings, &store, &controller, moves, platform));
+        let parts = Arc::new(parts(&settings, &store, &controller, moves, process, platform));
         Ok(Self { parts, failure, controlling, quorum, control })
     }
 

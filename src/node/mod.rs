@@ -41,6 +41,7 @@ use std::time::Duration;
 use crate::sys::watch;
 use tokio::runtime::Handle;
 use tracing::info;
+use uuid::Uuid;
 
 use self::core::{Core, Membership};
 use self::failure::Failure;
@@ -228,6 +229,7 @@ fn parts(
     store: &Arc<LogStore>,
     controller: &Controller,
     moves: Arc<Moves>,
+    incarnation_id: Uuid,
     platform: &Platform,
 ) -> BrokerParts {
     let config = settings.current();
@@ -271,7 +273,7 @@ fn parts(
         controller: controller.clone(),
         partitions,
         replica_fetchers: replication::fetchers(&config, platform),
-        incarnation_id: platform.random.uuid(),
+        incarnation_id,
         isr_requests: IsrRequests::default(),
         log_store: store.clone(),
         moves,

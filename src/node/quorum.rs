@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use tokio::runtime::Handle;
 use tracing::{info, warn};
+use uuid::Uuid;
 
 use super::storage::Platform;
 use super::{StartError, replication};
@@ -89,11 +90,13 @@ fn first_voters(node: &NodeConfig, directory: DirectoryId) -> Option<VoterSet> {
 }
 
 /// Opens the metadata log and takes part in its quorum. `endpoints` are the controller's listeners
-/// with their real ports. Requests to other nodes run on `runtime`.
+/// with their real ports. `incarnation_id` is that of the node's broker. Requests to other nodes
+/// run on `runtime`.
 pub fn start(
     config: &RuntimeConfig,
     store: &LogStore,
     endpoints: &[Endpoint],
+    incarnation_id: Uuid,
     platform: &Platform,
     runtime: Handle,
 ) -> Result<(Controller, Serving, ControllerCloser), StartError> {
@@ -136,7 +139,7 @@ pub fn start(
             max_idle_interval: settings.millis(keys::METADATA_MAX_IDLE_INTERVAL_MS),
             balance_interval: replication::balance_interval(&settings),
             unclean_interval: settings.millis(keys::UNCLEAN_LEADER_ELECTION_INTERVAL_MS),
-            local_broker: node.is_broker.then_some(me),
+            local_broker: node.is_broker.then_some(incarnation_id),
         },
         rules: Arc::new(SettingRules::new(config.clone())),
         snapshots: SnapshotRules {

@@ -5,8 +5,10 @@ use super::*;
 #[test]
 fn with_eligible_leaders_an_unclean_stop_is_remembered() {
     let levels = [("metadata.version", 33), ("eligible.leader.replicas.version", 1)];
-    let options =
-        ControllerOptions { local_broker: Some(BrokerId(1)), ..ControllerOptions::default() };
+    let options = ControllerOptions {
+        local_broker: Some(Uuid::from_u128(8)),
+        ..ControllerOptions::default()
+    };
     let mut rig = Rig::with(options, &levels);
     rig.start(1, 7);
     rig.create(topic("a", 1)).unwrap();

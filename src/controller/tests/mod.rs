@@ -596,8 +596,10 @@ fn partitions_move_between_two_stopping_brokers() {
 
 #[test]
 fn a_restarted_node_replaces_its_previous_registration_immediately() {
-    let options =
-        ControllerOptions { local_broker: Some(BrokerId(1)), ..ControllerOptions::default() };
+    let options = ControllerOptions {
+        local_broker: Some(Uuid::from_u128(8)),
+        ..ControllerOptions::default()
+    };
     let mut rig = Rig::with(options, &[("metadata.version", 33)]);
     rig.start(1, 7);
     rig.create(topic("a", 1)).unwrap();
@@ -608,8 +610,10 @@ fn a_restarted_node_replaces_its_previous_registration_immediately() {
 /// The controller of a node works long before its broker, which may have to check its logs first.
 #[test]
 fn a_restarted_node_fences_its_own_broker_if_that_does_not_return_in_time() {
-    let options =
-        ControllerOptions { local_broker: Some(BrokerId(1)), ..ControllerOptions::default() };
+    let options = ControllerOptions {
+        local_broker: Some(Uuid::from_u128(8)),
+        ..ControllerOptions::default()
+    };
     let mut rig = Rig::with(options.clone(), &[("metadata.version", 33)]);
     rig.start(1, 7);
     rig.start(2, 8);
