@@ -246,6 +246,8 @@ pub mod level {
     pub const ELIGIBLE_LEADER_REPLICAS: i16 = 23;
     /// 4.3-IV0 (KIP-1066).
     pub const CORDONED_DIRECTORIES: i16 = 30;
+    /// 4.4-IV2 (KIP-1312).
+    pub const CONTROLLER_UNREGISTRATION: i16 = 33;
 }
 
 fn known_version<T: Message>(key: i16, version: u32) -> Result<i16, RecordError> {

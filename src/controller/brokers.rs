@@ -21,6 +21,7 @@ use crate::protocol::ErrorCode;
 use crate::protocol::messages::{
     broker_registration_change_record::BrokerRegistrationChangeRecord,
     unregister_broker_record::UnregisterBrokerRecord,
+    unregister_controller_record::UnregisterControllerRecord,
 };
 use crate::replicated::Now;
 use crate::types::{BrokerId, DirectoryId, Offset};
@@ -201,6 +202,25 @@ impl ControllerMachine {
         let RegisterController { id, incarnation_id, endpoints, features } = request;
         let controller = ControllerRegistration { id, incarnation_id, endpoints, features };
         Ok(Written::atomic(vec![controller.to_record().into()], Answer::Done))
+    }
+
+    /// Removes the registration of another controller, whose features then no longer limit upgrades.
+    pub(super) fn unregister_controller(&self, id: BrokerId) -> Result<Written, ApiError> {
+        if id == self.options.node_id {
+            let text = "Controller cannot unregister itself while it is active.";
+            return Err(ApiError::new(ErrorCode::InvalidRequest, text));
+        }
+        if self.image.metadata_version() < level::CONTROLLER_UNREGISTRATION {
+            let text =
+                "The current MetadataVersion is too old to support controller unregistration.";
+            return Err(ApiError::new(ErrorCode::UnsupportedVersion, text));
+        }
+        if self.image.controllers.get(&id).is_none() {
+            let text = format!("Controller ID {id} is not currently registered.");
+            return Err(ApiError::new(ErrorCode::ControllerIdNotRegistered, text));
+        }
+        let record = UnregisterControllerRecord { controller_id: id.0, ..Default::default() };
+        Ok(Written::atomic(vec![record.into()], Answer::Done))
     }
 
     /// Removes a broker's registration.

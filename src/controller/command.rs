@@ -352,6 +352,8 @@ pub enum Command {
     FenceBroker(BrokerId, i64),
     /// Remove a broker's registration.
     UnregisterBroker(BrokerId),
+    /// Removes the registration of a controller.
+    UnregisterController(BrokerId),
     /// Register a controller.
     RegisterController(RegisterController),
     /// Change feature levels, given the present level of `kraft.version`, which is not a metadata

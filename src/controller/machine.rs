@@ -278,6 +278,7 @@ impl ControllerMachine {
             }
             Command::FenceBroker(broker, epoch) => self.fence_broker(broker, epoch),
             Command::UnregisterBroker(broker) => self.unregister_broker(broker),
+            Command::UnregisterController(id) => self.unregister_controller(id),
             Command::RegisterController(controller) => self.register_controller(controller),
             Command::UpdateFeatures(updates, kraft_version, validate_only) => {
                 self.image.kraft_version = kraft_version;

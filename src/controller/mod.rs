@@ -250,6 +250,11 @@ impl Controller {
         self.done(Command::RegisterController(controller)).await
     }
 
+    /// Removes a controller's registration.
+    pub async fn unregister_controller(&self, controller: BrokerId) -> Result<(), ApiError> {
+        self.done(Command::UnregisterController(controller)).await
+    }
+
     /// Changes feature levels, or only validates the request; all or none.
     pub async fn update_features(
         &self,

@@ -39,6 +39,7 @@ pub fn is_for_controller(api: Api) -> bool {
             | Api::UpdateFeatures
             | Api::DescribeQuorum
             | Api::UnregisterBroker
+            | Api::UnregisterController
             | Api::AddRaftVoter
             | Api::RemoveRaftVoter
     )

@@ -309,6 +309,7 @@ handlers! {
     AddRaftVoter => (quorum::add_raft_voter), Broker Controller;
     RemoveRaftVoter => (quorum::remove_raft_voter), Broker Controller;
     UpdateRaftVoter => (quorum::update_raft_voter), Controller;
+    UnregisterController => (cluster::unregister_controller), Broker Controller;
 }
 
 /// Processes one frame. Listeners call this.

@@ -1,6 +1,7 @@
 //! Registrations and sessions of brokers and controllers.
 
 use super::*;
+use crate::controller::RegisterController;
 
 #[test]
 fn sessions_expire_without_records_of_an_idle_controller() {
@@ -19,4 +20,24 @@ fn another_process_does_not_replace_the_broker_of_the_active_controller() {
     rig.start(1, 7);
     let Answer::Refused(error) = rig.register(1, 8) else { panic!("{}", rig.written()) };
     assert_eq!(error.code, ErrorCode::DuplicateBrokerRegistration);
+}
+
+#[test]
+fn controllers_other_than_the_active_one_can_be_unregistered() {
+    let mut rig = Rig::new();
+    for id in [1, 2] {
+        rig.ask(Command::RegisterController(RegisterController {
+            id: BrokerId(id),
+            incarnation_id: Uuid::from_u128(7),
+            endpoints: Vec::new(),
+            features: BTreeMap::new(),
+        }));
+    }
+    let mut unregister = |id| match rig.ask(Command::UnregisterController(BrokerId(id))) {
+        Answer::Refused(error) => error.code,
+        _ => ErrorCode::None,
+    };
+    assert_eq!(unregister(1), ErrorCode::InvalidRequest);
+    assert_eq!(unregister(2), ErrorCode::None);
+    assert_eq!(unregister(2), ErrorCode::ControllerIdNotRegistered);
 }

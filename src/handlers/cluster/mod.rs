@@ -14,4 +14,5 @@ pub mod describe_quorum;
 pub mod elect_leaders;
 pub mod list_partition_reassignments;
 pub mod unregister_broker;
+pub mod unregister_controller;
 pub mod update_features;
