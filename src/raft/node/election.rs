@@ -120,6 +120,11 @@ impl Node {
         }
         let is_up_to_date = (last_epoch, log_end) >= (turn.log.last_epoch(), turn.log.end());
         if pre_vote {
+            if let (false, Role::Prospective(ballot)) = (is_up_to_date, &mut self.role) {
+                // It may have refused this node while it still followed the leader. Unless it is
+                // asked again, neither of the two can win before their timeouts.
+                ballot.votes.retain(|voter, granted| *granted || *voter != candidate.id);
+            }
             return Ok(is_up_to_date
                 && match &self.role {
                     Role::Leader(_) => false,

@@ -143,8 +143,11 @@ impl Node {
             && self.leader == Some(node)
         {
             follower.has_fetched = false;
-            let wait = self.timeouts.election.as_micros().max(1) as u64 / 10;
-            let wait = Duration::from_micros((turn.random >> 11) % wait.max(1));
+            let others = turn.log.voters().iter().map(|voter| voter.key.id);
+            let before = others.filter(|id| *id != node && *id < self.me.id).count();
+            // The first one waits a moment, too, so that the others have noticed it.
+            let turns = u32::try_from(1 + 4 * before).unwrap_or(u32::MAX);
+            let wait = self.timeouts.election / 100 * turns;
             follower.deadline = follower.deadline.min(turn.now + wait);
         }
     }
@@ -163,7 +166,7 @@ impl Node {
             None => longest,
         };
         if let Role::Follower(follower) = &mut self.role {
-            follower.deadline = turn.now + wait;
+            (follower.deadline, follower.has_fetched) = (turn.now + wait, false);
         }
     }
 }

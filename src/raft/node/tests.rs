@@ -166,6 +166,28 @@ fn a_follower_that_hears_its_leader_gives_no_pre_vote() {
     let outputs = node.step(at(NOW), fetched, &log);
     assert_eq!(outputs[0], Output::Committed(Offset(1)));
     assert_eq!(ask(&mut node), Body::Vote(false));
+    let ends = Request::EndEpoch { leader: BrokerId(2), epoch, successors: vec![key(3), key(1)] };
+    node.step(at(NOW), Event::Request(2, ends), &log);
+    assert_eq!(ask(&mut node), Body::Vote(true), "its leader has resigned");
+}
+
+#[test]
+fn a_voter_that_notices_the_lost_leader_later_is_asked_again() {
+    let log = log(&[1, 2, 3], &[1, 1]);
+    let mut node = start(&log, state(1, Some(2), None));
+    node.step(at(NOW), Event::Ended(BrokerId(2)), &log);
+    let soon = at(NOW + Duration::from_millis(10));
+    let asked = |outputs: Vec<Output>| {
+        outputs.into_iter().find_map(|output| match output {
+            Output::Send(BrokerId(3), call, Request::Vote(_)) => Some(call),
+            _ => None,
+        })
+    };
+    let call = asked(node.step(soon, Event::Tick, &log)).unwrap();
+    let (error, epoch, leader) = (ErrorCode::None, LeaderEpoch(1), Some(BrokerId(2)));
+    let refusal = Response { error, epoch, leader, body: Body::Vote(false) };
+    assert_eq!(asked(node.step(soon, Event::Response(BrokerId(3), call, refusal), &log)), None);
+    assert!(asked(node.step(soon, vote(3, 1, 1, 1, true), &log)).is_some());
 }
 
 #[test]
