@@ -87,7 +87,7 @@ impl MetadataTask {
     }
 
     fn replay(&mut self) -> Result<(), String> {
-        let image = &mut self.image;
+        let (image, log_start) = (&mut self.image, self.raft.log_start());
         let mut is_snapshot = false;
         let next = self.raft.replay(self.next, &mut |loaded| {
             match loaded {
@@ -108,6 +108,11 @@ impl MetadataTask {
             }
             Ok(())
         });
+        if next.is_err() && self.raft.log_start() > log_start {
+            // A newer snapshot has replaced the files meanwhile.
+            self.next = Offset::ZERO;
+            return self.replay();
+        }
         self.next = next.map_err(|error| error.to_string())?;
         self.image.kraft_version = self.raft.kraft_version();
         self.publisher.publish(self.image.stable().clone());

@@ -23,7 +23,7 @@ use super::node::{
 };
 use super::peers::Peers;
 use super::replica::{Leading, Shared, Standing, State};
-use super::snapshot_file::{SnapshotCopy, read_snapshot, snapshot_timestamp};
+use super::snapshot_file::SnapshotCopy;
 use super::snapshots::{SnapshotFacts, SnapshotId};
 use super::wire::{Address, Answer};
 use super::{OpenError, RaftError, VoterSet, vote_file};
@@ -32,7 +32,7 @@ use crate::records::append_plan::AppendOrigin;
 use crate::records::batch::batches;
 use crate::sys::clock::{sleep, within};
 use crate::sys::random::Random;
-use crate::types::{BrokerId, LeaderEpoch, Offset};
+use crate::types::{BrokerId, LeaderEpoch, Offset, Timestamp};
 
 /// Maximum time for which a leader that stops waits until the others know it.
 const RESIGN_TIMEOUT: Duration = Duration::from_millis(200);
@@ -395,11 +395,8 @@ impl Driver {
 
     fn install_snapshot(&mut self, id: SnapshotId) -> Result<(), DriveError> {
         let Some(copy) = self.copy.take() else { return Err(RaftError::Closed.into()) };
-        let size = copy.finish().map_err(RaftError::Snapshot)?;
-        let Shared { options, dir, .. } = &*self.shared;
-        let disk = &**options.files.disk();
-        let control = read_snapshot(disk, &dir.join(id.file_name()), |_| Ok::<_, OpenError>(()))?;
-        let timestamp = snapshot_timestamp(disk, dir, id).map_err(RaftError::Snapshot)?;
+        let (size, control) = copy.finish().map_err(RaftError::Snapshot)?;
+        let timestamp = control.timestamp.unwrap_or(Timestamp::NONE);
         info!("Copied the metadata snapshot {}", id.file_name());
         let mut state = self.shared.state.lock();
         state.log.truncate_fully_and_start_at(id.end_offset).map_err(RaftError::Log)?;

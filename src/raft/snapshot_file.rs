@@ -250,10 +250,12 @@ impl SnapshotCopy {
         Ok(())
     }
 
-    /// Completes the copy and returns its size. When this returns, the file is durable.
-    pub fn finish(self) -> Result<u64, SnapshotError> {
+    /// Completes the copy and returns its size and control records. When this returns, the file is
+    /// durable. A damaged copy does not get its name, because no start could load it.
+    pub fn finish(self) -> Result<(u64, SnapshotControl), SnapshotError> {
+        let control = read_snapshot(&*self.disk, &self.partial, |_| Ok::<_, SnapshotError>(()))?;
         publish(&*self.disk, &self.dir, (&self.partial, &*self.file), self.id)?;
-        Ok(self.position)
+        Ok((self.position, control))
     }
 }
 

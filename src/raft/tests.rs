@@ -483,3 +483,15 @@ async fn an_interrupted_copy_of_a_snapshot_begins_again() {
     raft.close();
     assert_eq!(rig.open().1, "snapshot a and b\nuntil 5 at 7\n");
 }
+
+#[test]
+fn a_damaged_copy_of_a_snapshot_is_not_kept() {
+    let rig = Rig::new();
+    let dir = Path::new(DIR).join("__cluster_metadata-0");
+    let id = SnapshotId { end_offset: Offset(5), epoch: LeaderEpoch(1) };
+    let mut copy =
+        super::snapshot_file::SnapshotCopy::create(&rig.disk.shared(), &dir, id).unwrap();
+    copy.append(&[7; 100]).unwrap();
+    assert!(copy.finish().is_err());
+    assert_eq!(rig.open().1, "");
+}
