@@ -187,7 +187,11 @@ impl Partition {
     /// Changes the settings of its log.
     pub fn set_config(&self, config: Arc<LogConfig>) {
         self.config.store(Arc::clone(&config));
-        self.state.lock().log.set_config(config);
+        let mut state = self.state.lock();
+        state.log.set_config(config);
+        // A lower `min.insync.replicas` can commit records.
+        let stable = state.last_stable();
+        state.advance(None, stable, self.clock.monotonic());
     }
 }
 

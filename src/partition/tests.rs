@@ -245,6 +245,8 @@ fn too_few_in_sync_replicas_refuse_acks_all_only() {
     let appended =
         partition.append_in(LeaderEpoch::NONE, &batch(1), &client(), Acks::Leader).unwrap();
     assert!(!appended.committed, "nor does the high watermark move");
+    partition.set_config(Arc::default());
+    assert_eq!(partition.offsets().high_watermark, Offset(1), "until the minimum is lowered");
 }
 
 #[test]
