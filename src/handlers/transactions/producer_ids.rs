@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use crate::sys::watch;
 use parking_lot::Mutex;
+use tokio::sync::Notify;
 use tracing::warn;
 
 use crate::cluster::ClusterImage;
@@ -25,6 +26,8 @@ pub struct ProducerIds {
     left: Mutex<Option<ProducerIdBlock>>,
     /// Locked while a block is being requested, so that only one caller requests it.
     asking: tokio::sync::Mutex<()>,
+    /// Notified when the coordinator has found no id.
+    missed: Notify,
 }
 
 impl ProducerIds {
@@ -41,6 +44,7 @@ impl ProducerIds {
             image,
             left: Mutex::default(),
             asking: tokio::sync::Mutex::default(),
+            missed: Notify::new(),
         }
     }
 
@@ -72,6 +76,16 @@ impl ProducerIds {
         }
     }
 
+    /// Requests a block each time that the coordinator has found no id. It needs one without any
+    /// request when a transaction times out in the last epoch of its producer.
+    pub async fn replenish_on_demand(self: Arc<Self>) {
+        loop {
+            self.missed.notified().await;
+            // The error is logged, and the coordinator tries again.
+            let _ = self.replenish().await;
+        }
+    }
+
     /// Requests a block if none is left for [`Cluster::new_producer_id`]; errors as [`Self::next`].
     pub async fn replenish(&self) -> Result<(), ErrorCode> {
         if !self.is_used_up() {
@@ -97,7 +111,11 @@ impl ProducerIds {
 
 impl Cluster for ProducerIds {
     fn new_producer_id(&self) -> Option<ProducerId> {
-        self.take()
+        let id = self.take();
+        if id.is_none() {
+            self.missed.notify_one();
+        }
+        id
     }
 
     fn transaction_version(&self) -> i16 {

@@ -16,6 +16,7 @@
 mod brokers;
 mod host;
 mod network;
+mod scenarios;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -281,7 +282,7 @@ impl World {
 
     // ── a run ───────────────────────────────────────────────────────────────
 
-    fn start_clients(&mut self) {
+    fn start_nodes(&mut self) {
         (1..=NODES).for_each(|id| self.start(id));
         let connection = self.connection();
         let created = self.clients.runtime.spawn(create_topics(connection.clone()));
@@ -290,11 +291,11 @@ impl World {
             assert!(self.now < RECOVERY, "no topics are created");
         }
         self.around.model.lock().topics_exist();
-        self.spawn_clients();
     }
 
     fn live(&mut self) {
-        self.start_clients();
+        self.start_nodes();
+        self.spawn_clients();
         let end = self.now + TROUBLE;
         while self.now < end {
             let pause = self.up_to(4000);
@@ -451,7 +452,8 @@ fn errors_that_were_found_do_not_return() {
 #[test]
 fn the_same_seed_gives_the_same_trace() {
     let mut world = World::new(0, Planted::Nothing);
-    world.start_clients();
+    world.start_nodes();
+    world.spawn_clients();
     world.run(Duration::from_secs(3));
     expect_the_same_in_another_process(&world.around.model.lock().trace);
 }
