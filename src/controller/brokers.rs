@@ -286,7 +286,8 @@ impl ControllerMachine {
             .and_then(|session| session.shutting_down_at)
             .filter(|_| !broker.fenced);
         if let Some(at) = shutting_down {
-            let known = self.sessions.lowest_active_offset().is_none_or(|lowest| at <= lowest);
+            let is_active = |id| self.image.broker(id).is_some_and(|it| it.is_active());
+            let known = self.sessions.lowest_offset(is_active).is_none_or(|lowest| at <= lowest);
             let may_go = known && !self.leads_any(broker.id);
             let next = if may_go {
                 BrokerControlState::ShutdownNow

@@ -75,11 +75,10 @@ impl Sessions {
         self.by_broker.values().map(|session| session.heard + self.timeout).min()
     }
 
-    /// The lowest metadata offset of all brokers that are not shutting down; `None` if there are
-    /// none.
-    pub fn lowest_active_offset(&self) -> Option<Offset> {
-        let active = self.by_broker.values().filter(|session| session.shutting_down_at.is_none());
-        active.map(|session| session.metadata_offset).min()
+    /// The lowest metadata offset of the brokers that count; `None` if there are none.
+    pub fn lowest_offset(&self, counts: impl Fn(BrokerId) -> bool) -> Option<Offset> {
+        let counted = self.by_broker.iter().filter(|(broker, _)| counts(**broker));
+        counted.map(|(_, session)| session.metadata_offset).min()
     }
 }
 
@@ -100,10 +99,10 @@ mod tests {
         assert_eq!(sessions.expired(second(9)), None);
         assert!(sessions.is_valid(BrokerId(1), 5, second(16)));
         assert!(!sessions.is_valid(BrokerId(1), 4, second(16)));
-        assert_eq!(sessions.lowest_active_offset(), Some(Offset(4)));
+        assert_eq!(sessions.lowest_offset(|_| true), Some(Offset(4)));
         sessions.shut_down_at(BrokerId(2), Offset(20));
         sessions.shut_down_at(BrokerId(2), Offset(30));
         assert_eq!(sessions.get(BrokerId(2), 6).unwrap().shutting_down_at, Some(Offset(20)));
-        assert_eq!(sessions.lowest_active_offset(), Some(Offset(7)));
+        assert_eq!(sessions.lowest_offset(|id| id == BrokerId(1)), Some(Offset(7)));
     }
 }

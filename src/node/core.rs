@@ -20,8 +20,7 @@ use super::follower::Follower;
 use super::lifecycle::{BrokerState, LifecycleHandle, Request};
 use super::storage::{self, Platform};
 use super::{
-    CONTROLLED_SHUTDOWN_TIMEOUT, StartError, broker_watch, follow, moves, parts, quorum, register,
-    replication, topics_at_start,
+    StartError, broker_watch, follow, moves, parts, quorum, register, replication, topics_at_start,
 };
 use crate::config::listeners::Endpoint;
 use crate::config::{Config, RuntimeConfig, keys};
@@ -177,11 +176,11 @@ impl Membership {
         self.lifecycle.as_ref().map_or_else(constant, LifecycleHandle::watch)
     }
 
-    /// Asks the controller to let the broker go, and waits for that a moment.
+    /// Moves the leadership of partitions to other brokers (controlled shutdown).
     pub async fn leave(&self, parts: &BrokerParts) {
         let Some(lifecycle) = &self.lifecycle else { return };
-        lifecycle.request(Request::Stop);
-        if !lifecycle.reaches(BrokerState::ShuttingDown, CONTROLLED_SHUTDOWN_TIMEOUT).await {
+        let is_controlled = parts.config.current().get(keys::CONTROLLED_SHUTDOWN_ENABLE);
+        if is_controlled && !lifecycle.shut_down().await {
             let node = parts.node_id;
             warn!("[KafkaServer id={node}] controlled shutdown timed out");
         }

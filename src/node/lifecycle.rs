@@ -66,6 +66,13 @@ pub enum Request {
 /// Interval between heartbeats while a change of state is expected.
 const SHORT_INTERVAL: Duration = Duration::from_millis(10);
 
+/// Maximum time of a controlled shutdown. Container engines kill a process after twice as long.
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// A controlled shutdown ends when no controller has answered for this time: the rest of the
+/// cluster may have stopped, too.
+const SHUTDOWN_SILENCE: Duration = Duration::from_secs(1);
+
 /// Pause after the first failed attempt to register.
 const FIRST_PAUSE: Duration = Duration::from_millis(50);
 const LONGEST_PAUSE: Duration = Duration::from_secs(1);
@@ -122,6 +129,20 @@ impl LifecycleHandle {
         let mut state = self.state.clone();
         let reached = state.wait_for(|state| *state == wanted);
         within(timeout, reached).await.is_some_and(|outcome| outcome.is_ok())
+    }
+
+    /// Requests the end of the broker, and waits until others lead its partitions; false if the
+    /// controller has not confirmed that in time.
+    pub async fn shut_down(&self) -> bool {
+        self.request(Request::Stop);
+        let mut state = self.state.clone();
+        let allowed = async {
+            while *state.borrow_and_update() != BrokerState::ShuttingDown {
+                within(SHUTDOWN_SILENCE, state.changed()).await?.ok()?;
+            }
+            Some(())
+        };
+        within(SHUTDOWN_TIMEOUT, allowed).await.flatten().is_some()
     }
 
     /// The current state.
@@ -199,16 +220,29 @@ impl Lifecycle {
     /// Waits until the next heartbeat is due, or must be sent earlier; false when the handle was
     /// dropped.
     async fn pause(&mut self, pause: Duration) -> bool {
-        let is_starting = *self.state.borrow() == BrokerState::Starting;
         let reason = async {
-            tokio::select! {
-                biased;
-                request = self.request.changed() => request.is_ok(),
-                applied = self.applied.changed(), if is_starting => applied.is_ok(),
-                Ok(()) = self.failed.changed() => true,
+            loop {
+                tokio::select! {
+                    biased;
+                    request = self.request.changed() => return request.is_ok(),
+                    Ok(()) = self.failed.changed() => return true,
+                    applied = self.applied.changed() => {
+                        if applied.is_err() || self.is_awaited() {
+                            return applied.is_ok();
+                        }
+                    }
+                }
             }
         };
         within(pause, reason).await.unwrap_or(true)
+    }
+
+    /// True if the controller needs a heartbeat to go on: to unfence this broker, or to let another
+    /// one stop, for which all must know the new leaders.
+    fn is_awaited(&self) -> bool {
+        let image = self.controller.image();
+        image.broker(self.node).is_some_and(|own| own.fenced)
+            || image.unfenced_brokers().any(|broker| broker.in_controlled_shutdown)
     }
 
     fn heartbeat(&mut self, request: Request) -> BrokerHeartbeat {
@@ -236,6 +270,8 @@ impl Lifecycle {
             same => same,
         };
         if next == state {
+            // This shows that the controller answers.
+            self.state.send_replace(state);
             return;
         }
         let (node, from, to) = (self.node, state.name(), next.name());

@@ -76,9 +76,6 @@ use crate::sys::real_disk::RealDisk;
 use crate::sys::thread::Runtimes;
 use crate::types::{BrokerId, Offset, TopicPartition};
 
-/// Maximum time that a stop waits for the controlled shutdown.
-const CONTROLLED_SHUTDOWN_TIMEOUT: Duration = Duration::from_millis(400);
-
 /// Maximum time that a stop waits for requests in progress.
 const DRAIN_TIMEOUT: Duration = Duration::from_millis(150);
 
@@ -189,7 +186,8 @@ impl Broker {
         self.http.as_ref().map(Http::address)
     }
 
-    /// Stops the broker cleanly. This takes less than a second unless the disk is slow.
+    /// Stops the broker cleanly. This takes less than a second unless the disk is slow, or other
+    /// nodes do not answer.
     pub async fn stop(self) {
         let node = self.core.parts.node_id;
         self.membership.leave(&self.core.parts).await;

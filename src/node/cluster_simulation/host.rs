@@ -102,7 +102,7 @@ pub struct Process {
     /// Requests in progress.
     requests: Arc<Mutex<JoinSet<()>>>,
     paused_until: Option<Duration>,
-    timeline: Timeline,
+    pub timeline: Timeline,
 }
 
 impl Process {

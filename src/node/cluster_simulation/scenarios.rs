@@ -22,6 +22,26 @@ impl World {
         }
     }
 
+    /// A node that is not the active controller.
+    fn standby(&self) -> i32 {
+        self.controller() % NODES + 1
+    }
+
+    fn is_fenced(&self, id: i32) -> bool {
+        self.brokers.image().broker(BrokerId(id)).unwrap().fenced
+    }
+
+    /// Runs a task in the process of a node, and returns its result.
+    fn on<T: Send + 'static>(
+        &mut self,
+        id: i32,
+        task: impl Future<Output = T> + Send + 'static,
+    ) -> T {
+        let task = self.host(id).process.as_ref().unwrap().timeline.runtime.spawn(task);
+        self.expect_within(10_000, |_| task.is_finished());
+        self.clients.runtime.block_on(task).unwrap()
+    }
+
     fn parts(&self, id: i32) -> Arc<BrokerParts> {
         self.hosts[id as usize - 1].process.as_ref().unwrap().parts.clone()
     }
@@ -30,4 +50,24 @@ impl World {
 #[test]
 fn a_coordinator_gets_producer_ids_without_a_request() {
     World::idle().expect_within(200, |it| it.parts(1).producer_ids.new_producer_id().is_some());
+}
+
+#[test]
+fn a_controlled_shutdown_does_not_wait_for_periodic_heartbeats() {
+    let mut world = World::idle();
+    let id = world.standby();
+    world.host(id).stop();
+    world.expect_within(300, |world| world.hosts[id as usize - 1].process.is_none());
+    assert!(world.is_fenced(id));
+}
+
+#[test]
+fn a_broker_that_was_fenced_by_a_false_alarm_returns_at_once() {
+    let mut world = World::idle();
+    let (active, id) = (world.controller(), world.standby());
+    let controller = world.parts(active).controller.clone();
+    let epoch = controller.image().broker(BrokerId(id)).unwrap().epoch;
+    world.on(active, async move { controller.fence_broker(BrokerId(id), epoch).await }).unwrap();
+    assert!(world.is_fenced(id));
+    world.expect_within(150, |world| !world.is_fenced(id));
 }
