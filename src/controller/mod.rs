@@ -32,6 +32,7 @@ mod tests;
 mod topics;
 
 use std::sync::{Arc, Weak};
+use std::time::Duration;
 
 use crate::sys::watch;
 use arc_swap::ArcSwap;
@@ -63,7 +64,13 @@ use crate::protocol::messages::envelope_request::EnvelopeRequest;
 use crate::protocol::messages::envelope_response::EnvelopeResponse;
 use crate::raft::Raft;
 pub use crate::raft::{METADATA_TOPIC, QuorumView, ReplicaProgress, Voter};
+use crate::sys::clock::sleep;
 use crate::types::BrokerId;
+
+/// A request is forwarded so often, with these pauses, while there is no active controller. That
+/// is longer than an election after a timeout takes.
+const FORWARD_ATTEMPTS: u32 = 250;
+const FORWARD_PAUSE: Duration = Duration::from_millis(20);
 
 /// Submits commands to the active controller, on this node or another one, and has the committed
 /// image. Cheap to clone.
@@ -120,10 +127,19 @@ impl Controller {
         self.active.has_changed().is_err()
     }
 
-    /// Forwards a client's request to the active controller on another node; `None` if it cannot be
-    /// reached.
+    /// Forwards a client's request to the active controller on another node, and waits for an
+    /// election if necessary; `None` if no active controller can be reached.
     pub async fn forward(&self, request: &EnvelopeRequest) -> Option<EnvelopeResponse> {
-        self.remote.forward(request).await
+        for _ in 0..FORWARD_ATTEMPTS {
+            let is_last = self.is_active() || self.is_closed();
+            match self.remote.forward(request).await {
+                Err(error) if error.code == ErrorCode::NotController && !is_last => {
+                    sleep(FORWARD_PAUSE).await;
+                }
+                response => return response.ok(),
+            }
+        }
+        None
     }
 
     /// Creates topics, or only validates the request: one result each.

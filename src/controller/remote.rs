@@ -57,20 +57,26 @@ impl RemoteController {
         Self { raft, clients, timeout, forwarding }
     }
 
-    /// Forwards a client's request; `None` if the active controller cannot be reached.
-    pub async fn forward(&self, request: &EnvelopeRequest) -> Option<EnvelopeResponse> {
-        let (standing, (host, port)) = {
-            let raft = self.raft.upgrade()?;
-            (raft.standing(), raft.leader_address()?)
-        };
-        let response = self.forwarding.call((&host, port), request);
-        while_leading(standing, response).await?.ok()
+    /// Forwards a client's request. NOT_CONTROLLER means that another attempt may succeed.
+    pub async fn forward(&self, request: &EnvelopeRequest) -> Result<EnvelopeResponse, ApiError> {
+        let response: EnvelopeResponse = self.call_with(&self.forwarding, request).await?;
+        check(response.error_code, None).map(|()| response)
     }
 
     async fn call<Q: Message, R: Message>(&self, request: &Q) -> Result<R, ApiError> {
-        let leader = self.raft.upgrade().and_then(|raft| raft.leader_address());
-        let (host, port) = leader.ok_or_else(not_controller)?;
-        let response = self.clients.call((&host, port), request).await;
+        self.call_with(&self.clients, request).await
+    }
+
+    async fn call_with<Q: Message, R: Message>(
+        &self,
+        clients: &NodeClients,
+        request: &Q,
+    ) -> Result<R, ApiError> {
+        let raft = self.raft.upgrade();
+        let leader = raft.and_then(|raft| Some((raft.standing(), raft.leader_address()?)));
+        let (standing, (host, port)) = leader.ok_or_else(not_controller)?;
+        let response = while_leading(standing, clients.call((&host, port), request)).await;
+        let response = response.ok_or_else(not_controller)?;
         response.map_err(|error| match error {
             CallError::TimedOut => ApiError::bare(ErrorCode::RequestTimedOut),
             CallError::Unsupported(_) => ApiError::bare(ErrorCode::UnsupportedVersion),

@@ -223,17 +223,20 @@ impl NodeClients {
         (host, port): (&str, u16),
         request: &Q,
     ) -> Result<R, CallError> {
+        let is_to_node = |client: &NodeClient| client.host == host && client.port == port;
         let idle = {
             let mut idle = self.idle.lock();
-            let found = idle.iter().rposition(|client| client.host == host && client.port == port);
+            let found = idle.iter().rposition(is_to_node);
             found.map(|at| idle.remove(at))
         };
         let mut client = idle.unwrap_or_else(|| {
             let (transport, id) = (Arc::clone(&self.transport), self.client_id.clone());
             NodeClient::new(transport, id, host.to_owned(), port, self.timeout)
         });
-        let response = client.call(None, request).await?;
+        let response = client.call(None, request).await;
         let mut idle = self.idle.lock();
+        // The other connections to that node are probably broken, too.
+        let response = response.inspect_err(|_| idle.retain(|client| !is_to_node(client)))?;
         if idle.len() == IDLE_CLIENTS {
             idle.remove(0);
         }

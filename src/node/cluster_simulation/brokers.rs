@@ -195,7 +195,7 @@ pub async fn change_topics(
 }
 
 /// Returns false if the topic may still exist.
-async fn delete(connection: &Connection, name: &str) -> bool {
+pub async fn delete(connection: &Connection, name: &str) -> bool {
     let topic_names = vec![name.into()];
     let request = DeleteTopicsRequest { topic_names, timeout_ms: 5000, ..Default::default() };
     let response: Option<DeleteTopicsResponse> = connection.call(5, &request).await;

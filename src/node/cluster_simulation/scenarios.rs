@@ -71,3 +71,13 @@ fn a_broker_that_was_fenced_by_a_false_alarm_returns_at_once() {
     assert!(world.is_fenced(id));
     world.expect_within(150, |world| !world.is_fenced(id));
 }
+
+#[test]
+fn a_request_for_the_controller_waits_for_its_successor() {
+    let mut world = World::idle();
+    let (active, id, begun) = (world.controller(), world.standby(), world.now);
+    world.end(active);
+    let connection = Connection::new(&world.parts(id), 1);
+    assert!(world.on(id, async move { brokers::delete(&connection, "kept").await }));
+    assert!(world.now < begun + Duration::from_millis(500));
+}
