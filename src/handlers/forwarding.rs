@@ -159,7 +159,8 @@ pub async fn handle(context: &RequestContext<'_>, request: EnvelopeRequest) -> E
     let parts: Arc<BrokerParts> = Arc::clone(context.broker);
     parts.requests.started(header.api);
     let (connection, received) = (Arc::new(connection), context.received);
-    let call = Call { parts, connection, header, received, turn: Default::default() };
+    let call =
+        Call { parts, connection, header, received, is_forwarded: true, turn: Default::default() };
     match dispatch(call, body).await {
         // Another controller may know the answer by now.
         _ if !context.broker.controller.is_active() => refused(ErrorCode::NotController),

@@ -129,6 +129,8 @@ pub struct RequestContext<'a> {
     pub api_version: i16,
     /// Monotonic time of arrival, from which deadlines are counted.
     pub received: Duration,
+    /// True if a broker has checked the request, and sent it here in an Envelope.
+    pub is_forwarded: bool,
     /// What a large request has of [`LargeRequests`].
     turn: &'a Turn,
 }
@@ -330,7 +332,8 @@ pub fn handle(
         }
     };
     parts.requests.started(header.api);
-    let call = Call { parts: parts.clone(), connection, header, received, turn: Turn::default() };
+    let (parts, turn) = (parts.clone(), Turn::default());
+    let call = Call { parts, connection, header, received, is_forwarded: false, turn };
     if !is_served(call.header.api, call.connection.listener.kind) {
         return Box::pin(std::future::ready(call.unserved()));
     }
@@ -376,6 +379,7 @@ struct Call {
     connection: Arc<ConnectionInfo>,
     header: RequestHeader,
     received: Duration,
+    is_forwarded: bool,
     turn: Turn,
 }
 
@@ -395,6 +399,7 @@ impl Call {
             client_id: self.header.client_id.as_deref().unwrap_or_default(),
             api_version: self.header.api_version,
             received: self.received,
+            is_forwarded: self.is_forwarded,
             turn: &self.turn,
         }
     }

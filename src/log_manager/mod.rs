@@ -190,6 +190,8 @@ pub struct LogStore {
     pub(super) futures: Mutex<HashMap<TopicPartition, Arc<FutureLog>>>,
     /// Requested directories of logs that do not exist yet.
     pub(super) preferred: Mutex<HashMap<TopicPartition, DirectoryId>>,
+    /// Directories that get no new logs.
+    cordoned: Mutex<Vec<DirectoryId>>,
     /// Logs that could not be loaded, and why.
     pub(super) unusable: Mutex<HashMap<TopicPartition, Arc<LogError>>>,
     pub(super) deleted: Mutex<Vec<DeletedDirectory>>,
@@ -227,6 +229,7 @@ impl LogStore {
             hosted: Mutex::default(),
             futures: Mutex::default(),
             preferred: Mutex::default(),
+            cordoned: Mutex::default(),
             unusable: Mutex::default(),
             deleted: Mutex::default(),
             loaded: OnceLock::new(),
@@ -370,13 +373,28 @@ impl LogStore {
         Ok(log)
     }
 
+    /// Applies `cordoned.log.dirs` (KIP-1066): paths, or `*` for all directories.
+    pub fn cordon(&self, paths: &[String]) {
+        let is_named = |path: &Path| paths.iter().any(|it| it == "*" || Path::new(it) == path);
+        let named = self.directories.iter().filter(|directory| is_named(directory.path()));
+        *self.cordoned.lock() = named.map(|directory| directory.id()).collect();
+    }
+
+    /// The directories that get no new logs.
+    pub fn cordoned(&self) -> Vec<DirectoryId> {
+        self.cordoned.lock().clone()
+    }
+
     fn place(
         &self,
         name: &TopicPartition,
         place: DirectoryChoice,
     ) -> Result<Arc<LogDirectory>, LogError> {
         let with_id = |id| self.online().find(|directory| directory.id() == id);
-        let emptiest = || self.online().min_by_key(|directory| directory.log_count());
+        // The controller can assign a replica just before the last directory is cordoned.
+        let cordoned = self.cordoned();
+        let emptiest =
+            || self.online().min_by_key(|it| (cordoned.contains(&it.id()), it.log_count()));
         let preferred = self.preferred.lock().remove(name).and_then(with_id);
         let directory = match place {
             DirectoryChoice::Prefer(id) => preferred.or_else(|| with_id(id)).or_else(emptiest),

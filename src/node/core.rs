@@ -101,7 +101,7 @@ impl Core {
         let applied = &follower.applied;
         control.spawn(replication::serve_isr_requests(parts.clone()));
         control.spawn(parts.producer_ids.clone().replenish_on_demand());
-        let lifecycle = register(parts, store, endpoints, applied, failure, control).await?;
+        let lifecycle = register(parts, endpoints, applied, failure, control).await?;
         clients.iter().try_for_each(Listener::listen)?;
         lifecycle.request(Request::Serve);
         if !lifecycle.reaches(BrokerState::Running, lifecycle.timeout()).await {

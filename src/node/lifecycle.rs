@@ -19,9 +19,12 @@ use std::time::Duration;
 use crate::sys::watch;
 use tracing::{info, warn};
 
+use crate::cluster::records::level;
 use crate::config::{Config, keys};
 use crate::controller::{BrokerHeartbeat, Controller, HeartbeatReply, RegisterBroker};
-use crate::sys::clock::{Clock, sleep, within};
+use crate::handlers::BrokerParts;
+use crate::log_manager::LogStore;
+use crate::sys::clock::{sleep, within};
 use crate::types::{BrokerId, DirectoryId, Offset};
 
 /// The states of a broker, with Kafka's names.
@@ -79,7 +82,7 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(1);
 
 /// Interval of heartbeats, and how long registration may take.
 #[derive(Clone, Copy, Debug)]
-pub struct Intervals {
+struct Intervals {
     /// `broker.heartbeat.interval.ms`
     heartbeat: Duration,
     /// `initial.broker.registration.timeout.ms`
@@ -88,7 +91,7 @@ pub struct Intervals {
 
 impl Intervals {
     /// The intervals in the settings.
-    pub fn of(config: &Config) -> Self {
+    fn of(config: &Config) -> Self {
         Self {
             heartbeat: config.millis(keys::BROKER_HEARTBEAT_INTERVAL_MS),
             registration: config.millis(keys::INITIAL_BROKER_REGISTRATION_TIMEOUT_MS),
@@ -99,6 +102,7 @@ impl Intervals {
 /// Registers the broker and sends heartbeats until the controller allows it to stop.
 pub struct Lifecycle {
     controller: Controller,
+    store: Arc<LogStore>,
     node: BrokerId,
     epoch: i64,
     intervals: Intervals,
@@ -165,13 +169,13 @@ impl LifecycleHandle {
 /// sends the heartbeats. `applied` is the last metadata record that took effect here, `failed` are
 /// the failed log directories.
 pub async fn register(
-    controller: Controller,
+    parts: &BrokerParts,
     registration: RegisterBroker,
-    intervals: Intervals,
     applied: watch::Receiver<Offset>,
     failed: watch::Receiver<Vec<DirectoryId>>,
-    clock: &Arc<dyn Clock>,
 ) -> Result<(Lifecycle, LifecycleHandle), String> {
+    let (controller, store) = (parts.controller.clone(), Arc::clone(&parts.log_store));
+    let (intervals, clock) = (Intervals::of(&parts.config.current()), &parts.clock);
     let deadline = clock.monotonic() + intervals.registration;
     let node = registration.id;
     let mut pause = FIRST_PAUSE;
@@ -188,7 +192,7 @@ pub async fn register(
     let (wish_sender, request) = watch::channel(Request::Fence);
     let (state, state_receiver) = watch::channel(BrokerState::Starting);
     let lifecycle =
-        Lifecycle { controller, node, epoch, intervals, applied, failed, request, state };
+        Lifecycle { controller, store, node, epoch, intervals, applied, failed, request, state };
     let timeout = intervals.registration;
     Ok((lifecycle, LifecycleHandle { request: wish_sender, state: state_receiver, epoch, timeout }))
 }
@@ -237,15 +241,19 @@ impl Lifecycle {
         within(pause, reason).await.unwrap_or(true)
     }
 
-    /// True if the controller needs a heartbeat to go on: to unfence this broker, or to let another
-    /// one stop, for which all must know the new leaders.
+    /// True if the controller needs a heartbeat to go on: to unfence this broker, to know its
+    /// cordoned directories, or to let another one stop, for which all must know the new leaders.
     fn is_awaited(&self) -> bool {
         let image = self.controller.image();
-        image.broker(self.node).is_some_and(|own| own.fenced)
+        let Some(own) = image.broker(self.node) else { return false };
+        let reported = own.cordoned_directories.as_deref().unwrap_or_default();
+        own.fenced
+            || self.cordoned().is_some_and(|cordoned| cordoned != reported)
             || image.unfenced_brokers().any(|broker| broker.in_controlled_shutdown)
     }
 
     fn heartbeat(&mut self, request: Request) -> BrokerHeartbeat {
+        let cordoned_directories = self.cordoned();
         BrokerHeartbeat {
             id: self.node,
             epoch: self.epoch,
@@ -253,8 +261,16 @@ impl Lifecycle {
             want_fence: request == Request::Fence,
             want_shut_down: request == Request::Stop,
             offline_directories: self.failed.borrow_and_update().clone(),
-            cordoned_directories: None,
+            cordoned_directories,
         }
+    }
+
+    /// The cordoned directories, once the dynamic settings are known and if the metadata can hold
+    /// them.
+    fn cordoned(&self) -> Option<Vec<DirectoryId>> {
+        let is_known = *self.state.borrow() != BrokerState::Starting;
+        let fits = self.controller.image().metadata_version() >= level::CORDONED_DIRECTORIES;
+        (is_known && fits).then(|| self.store.cordoned())
     }
 
     fn answered(&self, request: Request, reply: HeartbeatReply) {

@@ -46,7 +46,7 @@ use uuid::Uuid;
 use self::core::{Core, Membership};
 use self::failure::Failure;
 use self::follower::{Follower, apply_settings};
-use self::lifecycle::{BrokerState, Intervals, LifecycleHandle};
+use self::lifecycle::{BrokerState, LifecycleHandle};
 pub use self::start_error::StartError;
 use self::storage::Platform;
 use crate::cluster::{ClusterDelta, ClusterImage, features};
@@ -375,10 +375,15 @@ fn follow(
 ) -> Result<Follower, StartError> {
     let (following, runtime) = (parts.clone(), control.clone());
     let admissions = admissions.clone();
+    let cordon = |parts: &BrokerParts| {
+        parts.log_store.cordon(&parts.config.current().get(keys::CORDONED_LOG_DIRS));
+    };
+    cordon(parts);
     let apply = move |delta: &ClusterDelta, image: &ClusterImage| {
         let _tasks_go_there = runtime.enter();
         if apply_settings(&following.config, following.node_id, delta, image) {
             admissions.set_limits(listeners::limits(&following.config.current(), descriptors));
+            cordon(&following);
         }
         following.partitions.apply(delta, image);
         replication::apply(&following, delta, image);
@@ -419,7 +424,6 @@ fn follow(
 /// here.
 async fn register(
     parts: &Arc<BrokerParts>,
-    store: &LogStore,
     endpoints: &[Endpoint],
     applied: &watch::Receiver<Offset>,
     failure: &Failure,
@@ -433,14 +437,11 @@ async fn register(
         endpoints: endpoints.iter().map(listeners::registered).collect(),
         features: features::supported(&parts.controller.image()),
         rack: config.node().rack.as_deref().map(Into::into),
-        directories: store.online().map(|directory| directory.id()).collect(),
-        previous_epoch: store.previous_broker_epoch(),
+        directories: parts.log_store.online().map(|directory| directory.id()).collect(),
+        previous_epoch: parts.log_store.previous_broker_epoch(),
     };
-    let (controller, applied) = (parts.controller.clone(), applied.clone());
-    let intervals = Intervals::of(&config);
-    let failed = failure.directories();
     let registering =
-        lifecycle::register(controller, registration, intervals, applied, failed, &parts.clock);
+        lifecycle::register(parts, registration, applied.clone(), failure.directories());
     let (lifecycle, handle) = registering.await.map_err(StartError::Unregistered)?;
     control.spawn(lifecycle.run());
     if !handle.reaches(BrokerState::Recovery, handle.timeout()).await {

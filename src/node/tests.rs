@@ -6,6 +6,7 @@ use super::move_tests::{produce, two_dirs};
 use super::*;
 use crate::cluster::ConfigResource;
 use crate::controller::{AlterSettings, SettingChange};
+use crate::protocol::ErrorCode;
 use crate::protocol::messages::api_versions_request::ApiVersionsRequest;
 use crate::protocol::messages::api_versions_response::ApiVersionsResponse;
 use crate::protocol::messages::create_topics_request::{CreatableTopic, CreateTopicsRequest};
@@ -342,4 +343,20 @@ async fn the_controller_listener_describes_controllers_and_creates_topics() {
     assert_eq!(create(&mut controller, "t"), 0);
     assert_eq!(topics(&mut client(&broker)), [("t".to_owned(), 2)]);
     broker.stop().await;
+}
+
+#[tokio::test]
+async fn cordoned_directories_get_no_new_replicas() {
+    let dir = tempfile::tempdir().unwrap();
+    let [one, two] = ["one", "two"].map(|name| dir.path().join(name));
+    let dirs = format!("{},{}", one.display(), two.display());
+    let refused = ErrorCode::InvalidReplicationFactor.code();
+    for (cordoned, topic, error) in [(one.to_str().unwrap(), "a", 0), ("*", "b", refused)] {
+        let listeners = ("listeners", "PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:0");
+        let overrides = [("log.dirs", &*dirs), ("cordoned.log.dirs", cordoned), listeners];
+        let broker = Broker::start(Config::from_overrides(&overrides).unwrap()).await.unwrap();
+        assert_eq!(create(&mut client(&broker), topic), error);
+        broker.stop().await;
+    }
+    assert!(two.join("a-0").exists() && two.join("a-1").exists());
 }

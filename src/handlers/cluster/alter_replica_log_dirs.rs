@@ -4,7 +4,6 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::config::keys;
 use crate::handlers::RequestContext;
 use crate::handlers::error_code::alter_dir_error;
 use crate::partition::moves::{AlterDirError, DirectoryChange};
@@ -83,9 +82,8 @@ fn plan(
     wishes: BTreeMap<TopicPartition, &str>,
 ) -> Vec<(TopicPartition, Result<DirectoryChange, AlterDirError>)> {
     let broker = context.broker;
-    let cordoned = broker.config.current().get(keys::CORDONED_LOG_DIRS);
     let plan = |(name, path): (TopicPartition, &str)| {
-        let change = broker.moves.plan(&broker.partitions, &name, path, &cordoned);
+        let change = broker.moves.plan(&broker.partitions, &name, path);
         (name, change)
     };
     wishes.into_iter().map(plan).collect()

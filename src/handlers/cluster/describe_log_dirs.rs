@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use crate::config::{Config, keys};
+use crate::cluster::records::level;
+use crate::config::keys;
 use crate::handlers::RequestContext;
 use crate::log_manager::DirectoryDescription;
 use crate::protocol::messages::describe_log_dirs_request::DescribeLogDirsRequest;
@@ -39,14 +40,16 @@ pub async fn handle(
     let all = context.broker.log_store.describe().into_iter();
     // The metadata log may have a directory of its own, which is not listed.
     let shown = all.filter(|directory| config.node().log_dirs.contains(&directory.path));
-    let results = shown.map(|directory| describe(directory, &is_wanted, &config)).collect();
+    let is_supported = context.image().metadata_version() >= level::CORDONED_DIRECTORIES;
+    let cordoned = if is_supported { config.get(keys::CORDONED_LOG_DIRS) } else { Vec::new() };
+    let results = shown.map(|directory| describe(directory, &is_wanted, &cordoned)).collect();
     DescribeLogDirsResponse { results, ..Default::default() }
 }
 
 fn describe(
     directory: DirectoryDescription,
     is_wanted: &impl Fn(&TopicPartition) -> bool,
-    config: &Config,
+    cordoned: &[String],
 ) -> DescribeLogDirsResult {
     let log_dir = absolute(&directory.path).into();
     if directory.failure.is_some() {
@@ -68,7 +71,6 @@ fn describe(
         DescribeLogDirsTopic { name: (&name).into(), partitions, ..Default::default() }
     });
     let (total, usable) = directory.space.unwrap_or_default();
-    let cordoned = config.get(keys::CORDONED_LOG_DIRS);
     DescribeLogDirsResult {
         log_dir,
         topics: topics.collect(),
@@ -107,22 +109,20 @@ mod tests {
 
     #[test]
     fn logs_are_shown_by_topic_and_only_those_asked_for() {
-        let config = Config::from_overrides(&[]).unwrap();
-        let all = describe(directory(None), &|_| true, &config);
+        let all = describe(directory(None), &|_| true, &[]);
         let names: Vec<_> = all.topics.iter().map(|topic| topic.name.to_string()).collect();
         assert_eq!(names, ["a", "b"]);
         let sizes: Vec<_> = all.topics[1].partitions.iter().map(|p| p.partition_size).collect();
         assert_eq!((sizes, all.total_bytes, all.usable_bytes), (vec![6, 5], 100, 40));
         let copy = &all.topics[0].partitions[0];
         assert_eq!((copy.is_future_key, copy.offset_lag), (true, 3));
-        let one = describe(directory(None), &|name| name.partition == 1, &config);
+        let one = describe(directory(None), &|name| name.partition == 1, &[]);
         assert_eq!((one.topics.len(), one.topics[0].partitions.len()), (1, 1));
     }
 
     #[test]
     fn a_failed_directory_has_no_contents() {
-        let config = Config::from_overrides(&[]).unwrap();
-        let failed = describe(directory(Some("broken")), &|_| true, &config);
+        let failed = describe(directory(Some("broken")), &|_| true, &[]);
         assert_eq!((failed.error_code, failed.topics.len()), (56, 0));
         assert_eq!(&*failed.log_dir, "/data");
     }

@@ -1,7 +1,9 @@
 //! AlterConfigs: replaces all settings of a resource. Older clients use it instead of
 //! IncrementalAlterConfigs.
 
-use super::alteration::{check_broker_name, check_dynamic, check_keys, controller_resource};
+use super::alteration::{
+    check_broker_name, check_cordoned_at_controller, check_dynamic, check_keys, controller_resource,
+};
 use super::each_resource::{each_resource, in_order};
 use crate::cluster::{ConfigResource, ResourceType};
 use crate::controller::{ApiError, ReplaceSettings, Results};
@@ -65,6 +67,7 @@ fn command(
     check_keys(resource.configs.iter().map(|c| (&*c.name, c.value.is_some())))?;
     let kind = controller_resource(resource.resource_type)?;
     let name = &*resource.resource_name;
+    let target = ConfigResource::new(kind, name);
     let pairs = resource.configs.iter();
     let settings: Vec<(String, String)> =
         pairs.filter_map(|c| Some((c.name.to_string(), c.value.as_ref()?.to_string()))).collect();
@@ -73,7 +76,12 @@ fn command(
         let after =
             settings.iter().map(|(key, value)| (key.as_str().into(), value.as_str().into()));
         check_dynamic(&after.collect(), name.is_empty(), &context.broker.config.current())?;
+    } else if kind == ResourceType::Broker && !context.is_forwarded {
+        let image = context.broker.controller.image();
+        for (key, value) in &settings {
+            check_cordoned_at_controller(image.settings(&target), key, value)?;
+        }
     }
-    let wanted = ReplaceSettings { resource: ConfigResource::new(kind, name), settings };
+    let wanted = ReplaceSettings { resource: target, settings };
     Ok((wanted, resource.clone()))
 }

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::cluster::ResourceType;
+use crate::cluster::{ResourceType, Settings};
 use crate::config::{Config, ConfigError, Scope, Type, UpdateMode, Value, lists, table};
 use crate::controller::{ApiError, SettingChange};
 use crate::protocol::ErrorCode;
@@ -93,6 +93,22 @@ fn list_of(
     }
     let default = || definition.default.as_ref().map(Value::to_config_text).unwrap_or_default();
     Ok(settings.get(key).map_or_else(default, |text| text.to_string()))
+}
+
+/// A controller does not know the paths of a broker, so a client that asks it directly can only
+/// remove cordoned directories (KIP-1066). `before` are the broker's dynamic settings.
+pub fn check_cordoned_at_controller(
+    before: Option<&Settings>,
+    key: &str,
+    value: &str,
+) -> Result<(), ApiError> {
+    let known = before.and_then(|before| before.get(key)).map_or("", |known| known);
+    let is_known = |dir: &str| known.split(',').any(|known| known.trim() == dir.trim());
+    if key != "cordoned.log.dirs" || value.trim().is_empty() || value.split(',').all(is_known) {
+        return Ok(());
+    }
+    let text = format!("Through a controller, directories can only be removed from {key}.");
+    Err(ApiError::new(ErrorCode::InvalidConfig, text))
 }
 
 /// Checks the dynamic settings of a broker, or of all brokers (KIP-226).
@@ -304,5 +320,13 @@ mod tests {
         assert_eq!(&*after["log.cleanup.policy"], "compact");
         let no_list = vec![("log.retention.ms".to_owned(), SettingChange::Append("1".into()))];
         assert_eq!(after_changes(&after, &no_list).unwrap_err().code, ErrorCode::InvalidConfig);
+    }
+
+    #[test]
+    fn a_controller_only_uncordons_directories() {
+        let before = Settings::new([("cordoned.log.dirs".into(), "/a, /b".into())].into());
+        let accepts =
+            |value| check_cordoned_at_controller(Some(&before), "cordoned.log.dirs", value).is_ok();
+        assert_eq!(["", "/b", "/b,/c", "*"].map(accepts), [true, true, false, false]);
     }
 }

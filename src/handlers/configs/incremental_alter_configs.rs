@@ -3,7 +3,8 @@
 
 use super::alter_loggers::alter_loggers;
 use super::alteration::{
-    after_changes, check_broker_name, check_dynamic, check_keys, controller_resource,
+    after_changes, check_broker_name, check_cordoned_at_controller, check_dynamic, check_keys,
+    controller_resource,
 };
 use super::each_resource::{each_resource, in_order};
 use crate::cluster::{ConfigResource, ResourceType};
@@ -89,6 +90,13 @@ fn command(
         let before = image.settings(&target).cloned().unwrap_or_default();
         let after = after_changes(&before, &changes)?;
         check_dynamic(&after, name.is_empty(), &context.broker.config.current())?;
+    } else if kind == ResourceType::Broker && !context.is_forwarded {
+        let image = context.broker.controller.image();
+        for (key, change) in &changes {
+            if let SettingChange::Set(value) | SettingChange::Append(value) = change {
+                check_cordoned_at_controller(image.settings(&target), key, value)?;
+            }
+        }
     }
     Ok(Some((AlterSettings { resource: target, changes }, resource.clone())))
 }

@@ -190,7 +190,6 @@ impl Moves {
         table: &PartitionTable,
         name: &TopicPartition,
         path: &str,
-        cordoned: &[String],
     ) -> Result<DirectoryChange, AlterDirError> {
         if !may_move(name) {
             return Err(AlterDirError::NameTooLong);
@@ -201,7 +200,7 @@ impl Moves {
         if !wanted.health().is_online() {
             return Err(AlterDirError::Offline);
         }
-        if cordoned.iter().any(|dir| dir == "*" || wanted.path() == Path::new(dir)) {
+        if self.store.cordoned().contains(&wanted.id()) {
             return Err(AlterDirError::Cordoned);
         }
         let partition = match table.get(&name.topic, name.partition) {
