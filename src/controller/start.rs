@@ -173,8 +173,7 @@ impl ControllerCloser {
     }
 }
 
-/// Registers this controller once the log has its bootstrap records, if the format supports that
-/// (KIP-919).
+/// Registers this controller once the format of the log supports that (KIP-919).
 async fn register(
     controller: Controller,
     id: BrokerId,
@@ -182,14 +181,13 @@ async fn register(
     endpoints: Vec<Endpoint>,
 ) {
     let mut published = controller.watch();
-    let image = match published.wait_for(|image| image.metadata_version() > 0).await {
+    let fits =
+        |image: &Arc<ClusterImage>| image.metadata_version() >= level::CONTROLLER_REGISTRATION;
+    let image = match published.wait_for(fits).await {
         Ok(image) => Arc::clone(&image),
         Err(_gone) => return,
     };
     drop(published);
-    if image.metadata_version() < level::CONTROLLER_REGISTRATION {
-        return;
-    }
     let features = features::supported(&image);
     let request = RegisterController { id, incarnation_id, endpoints, features };
     while let Err(error) = controller.register_controller(request.clone()).await {

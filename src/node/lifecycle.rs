@@ -104,6 +104,7 @@ pub struct Lifecycle {
     controller: Controller,
     store: Arc<LogStore>,
     node: BrokerId,
+    registration: RegisterBroker,
     epoch: i64,
     intervals: Intervals,
     applied: watch::Receiver<Offset>,
@@ -191,8 +192,18 @@ pub async fn register(
     info!("[BrokerLifecycleManager id={node}] Registered broker {node} with epoch {epoch}");
     let (wish_sender, request) = watch::channel(Request::Fence);
     let (state, state_receiver) = watch::channel(BrokerState::Starting);
-    let lifecycle =
-        Lifecycle { controller, store, node, epoch, intervals, applied, failed, request, state };
+    let lifecycle = Lifecycle {
+        controller,
+        store,
+        node,
+        registration,
+        epoch,
+        intervals,
+        applied,
+        failed,
+        request,
+        state,
+    };
     let timeout = intervals.registration;
     Ok((lifecycle, LifecycleHandle { request: wish_sender, state: state_receiver, epoch, timeout }))
 }
@@ -201,6 +212,7 @@ impl Lifecycle {
     /// Sends heartbeats until the controller allows the broker to stop, or the handle is dropped.
     pub async fn run(mut self) {
         loop {
+            self.register_directories().await;
             let request = *self.request.borrow_and_update();
             let heartbeat = self.heartbeat(request);
             match self.controller.broker_heartbeat(heartbeat).await {
@@ -218,6 +230,20 @@ impl Lifecycle {
             if !self.pause(pause).await {
                 return;
             }
+        }
+    }
+
+    /// Repeats the registration when an upgrade of `metadata.version` has made room for its log
+    /// directories (KIP-858). The epoch stays.
+    async fn register_directories(&self) {
+        let image = self.controller.image();
+        let own = image.broker(self.node).filter(|own| own.epoch == self.epoch);
+        if image.metadata_version() >= level::DIRECTORY_ASSIGNMENT
+            && own.is_some_and(|own| own.directories.is_empty())
+            && self.failed.borrow().is_empty()
+            && let Err(error) = self.controller.register_broker(self.registration.clone()).await
+        {
+            info!("Registration of broker {} failed and is retried: {error}", self.node);
         }
     }
 

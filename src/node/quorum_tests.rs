@@ -17,6 +17,7 @@ use crate::sys::clock::{sleep, within};
 use crate::types::{DirectoryId, Timestamp};
 
 const LISTENERS: &str = "PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:0";
+const FIRST_DIRECTORY: DirectoryId = DirectoryId::from_u128(0xd1_0000);
 const SECOND: ReplicaKey =
     ReplicaKey { id: BrokerId(2), directory: Some(DirectoryId::from_u128(0xd2_0000)) };
 
@@ -47,6 +48,22 @@ async fn start_on(dir: &Path, first: &Broker, port: u16) -> Broker {
         ("controller.quorum.fetch.timeout.ms", "300"),
     ];
     Broker::start(Config::from_overrides(&overrides).unwrap()).await.unwrap()
+}
+
+/// Formats a directory with these features, for a node that its configuration names as the voter.
+fn static_voter(dir: &Path, features: &Levels) -> Config {
+    let disk = RealDisk::shared();
+    format_metadata(&disk, dir, &levels(features, false).unwrap(), None, Timestamp(1)).unwrap();
+    let (cluster_id, node_id) = ("cluster".to_owned(), BrokerId(1));
+    let identity = MetaProperties { cluster_id, node_id, directory_id: Some(FIRST_DIRECTORY) };
+    identity.write(&*disk, dir).unwrap();
+    let port = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
+    let overrides = [
+        ("log.dirs", dir.to_str().unwrap()),
+        ("listeners", &format!("PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:{port}")),
+        ("controller.quorum.voters", &format!("1@127.0.0.1:{port}")),
+    ];
+    Config::from_overrides(&overrides).unwrap()
 }
 
 /// Waits until the leader has this number of voters and observers.
@@ -108,24 +125,9 @@ async fn a_controller_joins_the_quorum_by_itself_and_can_be_removed() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn voters_of_the_configuration_can_be_written_to_the_log() {
     let dir = tempfile::tempdir().unwrap();
-    let port = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
-    let listeners = format!("PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:{port}");
-    let voters = format!("1@127.0.0.1:{port}");
-    let overrides = [
-        ("log.dirs", dir.path().to_str().unwrap()),
-        ("listeners", &listeners),
-        ("controller.quorum.voters", &voters),
-    ];
-    let disk = RealDisk::shared();
-    let levels = levels(&Levels::new(), false).unwrap();
-    format_metadata(&disk, dir.path(), &levels, None, Timestamp(1)).unwrap();
-    let directory = DirectoryId::from_u128(0xd1_0000);
-    let (cluster_id, node_id) = ("cluster".to_owned(), BrokerId(1));
-    let identity = MetaProperties { cluster_id, node_id, directory_id: Some(directory) };
-    identity.write(&*disk, dir.path()).unwrap();
+    let config = static_voter(dir.path(), &Levels::new());
     for level in [0, 1] {
-        let config = Config::from_overrides(&overrides).unwrap();
-        let broker = Broker::start(config).await.unwrap();
+        let broker = Broker::start(config.clone()).await.unwrap();
         let controller = &broker.core.parts.controller;
         assert_eq!(controller.image().kraft_version, level);
         let update = |level| {
@@ -134,7 +136,7 @@ async fn voters_of_the_configuration_can_be_written_to_the_log() {
         };
         controller.update_features(update(1), false).await.unwrap();
         assert_eq!(controller.image().kraft_version, 1);
-        assert_eq!(controller.quorum().unwrap().voters[0].0.key.directory, Some(directory));
+        assert_eq!(controller.quorum().unwrap().voters[0].0.key.directory, Some(FIRST_DIRECTORY));
         assert!(controller.update_features(update(0), false).await.is_err());
         broker.stop().await;
     }
@@ -199,4 +201,21 @@ async fn an_unknown_record_of_the_metadata_stops_a_node_and_stays() {
     );
     assert!(error.contains(&expected), "{error}");
     assert!(std::fs::read(&log).unwrap().starts_with(&before));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_registers_again_when_the_metadata_can_hold_more() {
+    let (dir, name) = (tempfile::tempdir().unwrap(), "metadata.version".to_owned());
+    let config = static_voter(dir.path(), &Levels::from([(name.clone(), 14)]));
+    let broker = Broker::start(config).await.unwrap();
+    let controller = &broker.core.parts.controller;
+    let epoch = controller.image().broker(BrokerId(1)).unwrap().epoch;
+    let update = FeatureUpdate { name, level: 17, upgrade: UpgradeType::Upgrade };
+    controller.update_features(vec![update], false).await.unwrap();
+    until(&broker, |image| {
+        let own = image.broker(BrokerId(1)).unwrap();
+        own.directories == [FIRST_DIRECTORY] && own.epoch == epoch && image.controllers.len() == 1
+    })
+    .await;
+    broker.stop().await;
 }
