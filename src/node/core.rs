@@ -92,12 +92,12 @@ impl Core {
             control.spawn(broker_watch::run(parts.clone(), platform.transport.clone()));
         }
         if !wanted.node().is_broker {
-            let follower = follow(parts, platform.descriptors, admissions, control)?;
+            let follower = follow(parts, platform.descriptors, admissions, failure, control)?;
             return Ok(Membership { lifecycle: None, follower, background: None, cleaner: None });
         }
         let image = self.quorum.caught_up(&parts.controller).await?;
         storage::load(store, &wanted, &image)?;
-        let follower = follow(parts, platform.descriptors, admissions, control)?;
+        let follower = follow(parts, platform.descriptors, admissions, failure, control)?;
         let applied = &follower.applied;
         control.spawn(replication::serve_isr_requests(parts.clone()));
         control.spawn(parts.producer_ids.clone().replenish_on_demand());

@@ -371,15 +371,26 @@ fn follow(
     parts: &Arc<BrokerParts>,
     descriptors: usize,
     admissions: &Arc<Admissions>,
+    failure: &Failure,
     control: &Handle,
 ) -> Result<Follower, StartError> {
     let (following, runtime) = (parts.clone(), control.clone());
-    let admissions = admissions.clone();
+    let (admissions, failure) = (admissions.clone(), failure.clone());
+    let (node, process) = (parts.node_id, parts.incarnation_id);
+    let is_broker = parts.config.current().node().is_broker;
+    let is_registered = move |image: &ClusterImage| {
+        let registration = image.broker(node);
+        !is_broker || registration.is_some_and(|broker| broker.incarnation_id == process)
+    };
     let cordon = |parts: &BrokerParts| {
         parts.log_store.cordon(&parts.config.current().get(keys::CORDONED_LOG_DIRS));
     };
     cordon(parts);
     let apply = move |delta: &ClusterDelta, image: &ClusterImage| {
+        if image.broker(node).is_some() && !is_registered(image) {
+            // This process would lead and acknowledge records in the name of the other one.
+            return failure.report(format!("another process has registered with node.id={node}"));
+        }
         let _tasks_go_there = runtime.enter();
         if apply_settings(&following.config, following.node_id, delta, image) {
             admissions.set_limits(listeners::limits(&following.config.current(), descriptors));
@@ -409,12 +420,6 @@ fn follow(
             runtime.spawn(async move { groups.topics_deleted(deleted).await });
         }
         following.image.send_replace(Arc::new(image.clone()));
-    };
-    let (node, process) = (parts.node_id, parts.incarnation_id);
-    let is_broker = parts.config.current().node().is_broker;
-    let is_registered = move |image: &ClusterImage| {
-        let registration = image.broker(node);
-        !is_broker || registration.is_some_and(|broker| broker.incarnation_id == process)
     };
     Follower::start(parts.controller.watch(), is_registered, Box::new(apply))
         .map_err(StartError::Thread)

@@ -103,10 +103,13 @@ pub fn answer(result: Result<AlteredPartition, ApiError>) -> Option<IsrAnswer> {
 pub async fn serve_isr_requests(parts: Arc<BrokerParts>) {
     let max_lag = parts.config.current().millis(keys::REPLICA_LAG_TIME_MAX_MS);
     let (controller, node) = (parts.controller.clone(), parts.node_id);
+    let process = parts.incarnation_id;
     let send = move |requests: Vec<IsrRequest>| -> IsrAnswers {
         let controller = controller.clone();
         Box::pin(async move {
-            let epoch = controller.image().broker(node).map_or(NO_BROKER_EPOCH, |it| it.epoch);
+            let image = controller.image();
+            let own = image.broker(node).filter(|own| own.incarnation_id == process);
+            let epoch = own.map_or(NO_BROKER_EPOCH, |own| own.epoch);
             let commands = requests.iter().map(command).collect();
             match controller.alter_partitions(node, epoch, commands).await {
                 Ok(results) => results.into_iter().map(answer).collect(),

@@ -1,6 +1,7 @@
 //! Single events in a simulated cluster that is otherwise undisturbed.
 
 use super::*;
+use crate::controller::RegisterBroker;
 use crate::coordinator::transaction::Cluster as _;
 
 impl World {
@@ -80,4 +81,27 @@ fn a_request_for_the_controller_waits_for_its_successor() {
     let connection = Connection::new(&world.parts(id), 1);
     assert!(world.on(id, async move { brokers::delete(&connection, "kept").await }));
     assert!(world.now < begun + Duration::from_millis(500));
+}
+
+#[test]
+fn a_process_that_was_replaced_while_it_stood_still_ends() {
+    let mut world = World::idle();
+    let (active, id) = (world.controller(), world.standby());
+    let until = world.now + Duration::from_secs(11);
+    world.host(id).pause(until);
+    world.expect_within(10_000, |world| world.is_fenced(id));
+    let known = world.brokers.image().broker(BrokerId(id)).unwrap().clone();
+    let other = RegisterBroker {
+        id: known.id,
+        cluster_id: "cluster".into(),
+        incarnation_id: world.random.uuid(),
+        endpoints: known.endpoints.clone(),
+        features: known.features.clone(),
+        rack: None,
+        directories: vec![world.random.uuid()],
+        previous_epoch: -1,
+    };
+    let controller = world.parts(active).controller.clone();
+    world.on(active, async move { controller.register_broker(other).await }).unwrap();
+    world.expect_within(6000, |world| world.hosts[id as usize - 1].process.is_none());
 }
