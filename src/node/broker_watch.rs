@@ -21,7 +21,7 @@ use crate::cluster::{ClusterImage, Endpoint};
 use crate::controller::Controller;
 use crate::handlers::BrokerParts;
 use crate::network::client::{Channel, Transport};
-use crate::sys::clock::sleep;
+use crate::sys::clock::{sleep, within};
 use crate::types::BrokerId;
 
 /// Pause between the two connections that must be refused. A listener that is restarted is back
@@ -82,8 +82,11 @@ fn brokers(
     listener: &str,
 ) -> BTreeMap<BrokerId, (i64, Endpoint)> {
     let others = image.unfenced_brokers().filter(|broker| broker.id != local);
-    let with_address = others
-        .filter_map(|broker| Some((broker.id, (broker.epoch, broker.endpoint(listener)?.clone()))));
+    let with_address = others.filter_map(|broker| {
+        // The settings of a mere controller need not name the listeners of brokers.
+        let endpoint = broker.endpoint(listener).or_else(|| broker.endpoints.first())?;
+        Some((broker.id, (broker.epoch, endpoint.clone())))
+    });
     with_address.collect()
 }
 
@@ -112,8 +115,15 @@ async fn ended(transport: &dyn Transport, endpoint: &Endpoint, has_ended: bool) 
             Ok(mut channel) => {
                 // It also ends when it was idle for long. A process that ends can close it before
                 // its listener, so the next connection can succeed, too.
-                drop(Channel::closed(&mut *channel).await);
-                (has_listened, refusals, pause) = (true, 0, *RETRY.start());
+                let mut closed = Channel::closed(&mut *channel);
+                if within(SECOND_LOOK, &mut closed).await.is_none() {
+                    drop(closed.await);
+                    pause = *RETRY.start();
+                } else {
+                    // A proxy without its broker closes each connection at once.
+                    pause = (pause * 2).min(*RETRY.end());
+                }
+                (has_listened, refusals) = (true, 0);
             }
             Err(error) if has_listened && error.kind() == ErrorKind::ConnectionRefused => {
                 refusals += 1;
@@ -137,7 +147,6 @@ mod tests {
     use super::*;
     use crate::cluster::SecurityProtocol;
     use crate::network::client::Pending;
-    use crate::sys::clock::within;
 
     #[derive(Clone, Copy, Debug, PartialEq, Eq)]
     enum Life {
@@ -177,9 +186,8 @@ mod tests {
         }
     }
 
-    /// The controller sees that a broker is unfenced before the broker listens.
-    #[tokio::test(start_paused = true)]
-    async fn a_broker_that_ends_soon_after_its_start_is_noticed() {
+    /// True if a process counts as ended within `millis`. Each change of its life follows a pause.
+    async fn is_noticed(millis: u64, changes: &[(u64, Life)]) -> bool {
         let endpoint = Endpoint {
             listener: "PLAINTEXT".into(),
             host: "host".into(),
@@ -189,12 +197,29 @@ mod tests {
         let (life, process) = watch::channel(Life::Starts);
         let process = Process(process);
         let lives = async {
-            for (millis, next) in [(20, Life::Listens), (40, Life::Ends), (5, Life::HasEnded)] {
+            for &(millis, next) in changes {
                 sleep(Duration::from_millis(millis)).await;
                 life.send_replace(next);
             }
         };
-        let noticed = within(Duration::from_millis(100), ended(&process, &endpoint, false));
-        assert_eq!(tokio::join!(lives, noticed).1, Some(()));
+        let noticed = within(Duration::from_millis(millis), ended(&process, &endpoint, false));
+        tokio::join!(lives, noticed).1.is_some()
+    }
+
+    /// The controller sees that a broker is unfenced before the broker listens.
+    #[tokio::test(start_paused = true)]
+    async fn a_broker_that_ends_soon_after_its_start_is_noticed() {
+        assert!(
+            is_noticed(100, &[(20, Life::Listens), (40, Life::Ends), (5, Life::HasEnded)]).await
+        );
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn restarted_listeners_and_proxies_raise_no_alarm() {
+        let restarts = [(0, Life::Listens), (100, Life::HasEnded), (15, Life::Listens)];
+        assert!(!is_noticed(60_000, &restarts).await);
+        let proxy_closes_connections = [(0, Life::Listens), (100, Life::Ends)];
+        assert!(!is_noticed(60_000, &proxy_closes_connections).await);
+        assert!(!is_noticed(60_000, &[]).await, "the controller never reaches this address");
     }
 }
