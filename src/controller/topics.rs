@@ -302,7 +302,8 @@ impl ControllerMachine {
             .image
             .brokers
             .values()
-            .filter(|broker| !broker.in_controlled_shutdown && !broker.is_cordoned());
+            // One that has completed its shutdown counts like any other fenced broker.
+            .filter(|broker| (broker.fenced || broker.is_active()) && !broker.is_cordoned());
         let broker = usable.map(|broker| UsableBroker {
             id: broker.id,
             rack: broker.rack.clone(),

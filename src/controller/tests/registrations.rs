@@ -41,3 +41,16 @@ fn controllers_other_than_the_active_one_can_be_unregistered() {
     assert_eq!(unregister(2), ErrorCode::None);
     assert_eq!(unregister(2), ErrorCode::ControllerIdNotRegistered);
 }
+
+#[test]
+fn a_broker_that_has_stopped_gets_replicas_of_new_topics() {
+    let mut rig = Rig::new();
+    rig.start(1, 7);
+    rig.create(topic("a", 1)).unwrap();
+    for _ in 0..2 {
+        rig.beat(1, rig.epoch(1), |beat| beat.want_shut_down = true);
+    }
+    rig.start(2, 8);
+    rig.create(CreateTopic { replication_factor: 2, ..topic("b", 1) }).unwrap();
+    assert_eq!(rig.written(), "topic b\npartition 0 [2, 1] leader 2\n");
+}
