@@ -166,9 +166,9 @@ impl<M: ShardMachine> Coordinator<M> {
     /// Submits a command to the shard of `key`.
     ///
     /// # Errors
-    /// [`ErrorCode::CoordinatorNotAvailable`] while the machine's topic does not exist, or when the
-    /// records of the command are not committed in time,
-    /// [`ErrorCode::NotCoordinator`] when another broker leads the shard,
+    /// [`ErrorCode::CoordinatorNotAvailable`] when the records of the command are not committed in
+    /// time,
+    /// [`ErrorCode::NotCoordinator`] when another broker leads the shard, or its topic is missing,
     /// [`ErrorCode::CoordinatorLoadInProgress`] until it has been replayed.
     pub async fn submit(
         &self,
@@ -177,7 +177,7 @@ impl<M: ShardMachine> Coordinator<M> {
         command: M::Command,
     ) -> Result<M::Answer, ErrorCode> {
         let count = image.topic(M::TOPIC).map_or(0, |topic| topic.partitions.len());
-        let shard = shard_of(key, count).ok_or(ErrorCode::CoordinatorNotAvailable)?;
+        let shard = shard_of(key, count).ok_or(ErrorCode::NotCoordinator)?;
         self.submit_to(image, shard, command).await
     }
 

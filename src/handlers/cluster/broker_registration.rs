@@ -18,6 +18,9 @@ pub async fn handle(
         broker_epoch: -1,
         ..Default::default()
     };
+    if request.is_migrating_zk_broker {
+        return refused(ErrorCode::BrokerIdNotRegistered);
+    }
     let Some(endpoints) = request.listeners.iter().map(endpoint).collect() else {
         return refused(ErrorCode::InvalidRequest);
     };
