@@ -49,7 +49,7 @@ pub use self::topics::metadata_answers::MetadataAnswers;
 pub use self::transactions::markers::MarkerWriter;
 pub use self::transactions::producer_ids::ProducerIds;
 use crate::cluster::ClusterImage;
-use crate::config::RuntimeConfig;
+use crate::config::{RuntimeConfig, keys};
 use crate::controller::Controller;
 use crate::coordinator::{GroupCoordinator, TransactionCoordinator};
 use crate::log_manager::LogStore;
@@ -409,13 +409,14 @@ impl Call {
     async fn body<M: Message>(&self, mut body: Reader) -> Result<M, RequestError> {
         let start = body.position();
         body.restart(start, Some(FREE_MEMORY));
-        match self.header.body(&mut body) {
+        let unstable = || self.parts.config.current().get(keys::UNSTABLE_API_VERSIONS_ENABLE);
+        match self.header.body(&mut body, unstable) {
             Err(RequestError::Malformed(DecodeError::TooMuchMemory { .. })) => {}
             decoded => return decoded,
         }
         let turn = Arc::clone(&self.parts.large_requests.running).acquire_owned().await.ok();
         body.restart(start, None);
-        let request = self.header.body(&mut body)?;
+        let request = self.header.body(&mut body, unstable)?;
         // Members of a group wait for each other, so they must not hold a permit.
         let waits = matches!(self.header.api, Api::JoinGroup | Api::SyncGroup);
         *self.turn.lock() = turn.filter(|_| !waits);

@@ -166,6 +166,12 @@ apis! {
 }
 
 impl Api {
+    /// The version after [`Self::versions`] that is served with `unstable.api.versions.enable`.
+    pub fn unstable_version(self) -> Option<i16> {
+        // Two-phase commits (KIP-939).
+        (self == Self::InitProducerId).then_some(6)
+    }
+
     /// Its key.
     pub fn key(self) -> i16 {
         self as i16

@@ -58,9 +58,15 @@ impl RequestHeader {
         Ok(Self { api, api_version, correlation_id, client_id, unknown_tagged_fields })
     }
 
-    /// Decodes the body. Following bytes are ignored, as in Kafka.
-    pub fn body<M: Message>(&self, reader: &mut Reader) -> Result<M, RequestError> {
-        if !self.api.versions().contains(&self.api_version) {
+    /// Decodes the body. Following bytes are ignored, as in Kafka. `unstable` returns whether
+    /// [`Api::unstable_version`] is accepted.
+    pub fn body<M: Message>(
+        &self,
+        reader: &mut Reader,
+        unstable: impl FnOnce() -> bool,
+    ) -> Result<M, RequestError> {
+        let is_enabled = || self.api.unstable_version() == Some(self.api_version) && unstable();
+        if !self.api.versions().contains(&self.api_version) && !is_enabled() {
             return Err(RequestError::UnsupportedVersion {
                 api: self.api,
                 version: self.api_version,

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use crate::cluster::features::KRAFT_VERSION;
 use crate::cluster::{ClusterImage, VersionRange, features};
+use crate::config::keys;
 use crate::handlers::{RequestContext, is_served};
 use crate::network::ClientSoftware;
 use crate::protocol::ErrorCode;
@@ -41,7 +42,15 @@ pub async fn handle(
     }
     let image = context.image();
     let features = features::supported(&image);
-    answer(context.connection.listener.kind, context.api_version, &features, &image)
+    let mut answer =
+        answer(context.connection.listener.kind, context.api_version, &features, &image);
+    if context.broker.config.current().get(keys::UNSTABLE_API_VERSIONS_ENABLE) {
+        for offer in &mut answer.api_keys {
+            let unstable = Api::from_key(offer.api_key).and_then(Api::unstable_version);
+            offer.max_version = unstable.unwrap_or(offer.max_version);
+        }
+    }
+    answer
 }
 
 /// The response to an unknown version, in version 0: the versions that are supported.

@@ -84,4 +84,12 @@ mod tests {
         assert_eq!(expected(5, -1), Err(ErrorCode::InvalidRequest));
         assert_eq!(expected(-1, 3), Err(ErrorCode::InvalidRequest));
     }
+
+    #[test]
+    fn version_6_is_served_if_unstable_versions_are_enabled() {
+        let node = crate::testing::node::Node::start(&[("unstable.api.versions.enable", "true")]);
+        let request = InitProducerIdRequest { transactional_id: None, ..Default::default() };
+        let response: InitProducerIdResponse = node.client().call(6, &request);
+        assert_eq!((response.error_code, response.ongoing_txn_producer_id), (0, -1));
+    }
 }
