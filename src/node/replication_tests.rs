@@ -10,8 +10,11 @@ use crate::cluster::{
 use crate::controller::{AlterSettings, BrokerHeartbeat, CreateTopic, SettingChange};
 use crate::log::ProducerContext;
 use crate::network::client::Tcp;
+use crate::node::simulation::connection::Connection;
 use crate::partition::replication::ReplicaFetchers;
 use crate::partition::{Acks, CommitError, PartitionError};
+use crate::protocol::messages::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
+use crate::protocol::messages::fetch_response::FetchResponse;
 use crate::records::append_plan::AppendOrigin;
 use crate::records::batch_builder::{BatchBuilder, BatchOptions};
 use crate::sys::clock::{sleep, within};
@@ -150,9 +153,9 @@ async fn throttle(broker: &Broker, kind: ResourceType, name: &str, key: &str, va
 }
 
 /// Creates a topic with one partition, which the first broker leads and the second one follows.
-async fn create(first: &Broker, second: &mut Second) {
+async fn create(name: &str, first: &Broker, second: &mut Second) {
     let topic = CreateTopic {
-        name: TOPIC.to_owned(),
+        name: name.to_owned(),
         partitions: -1,
         replication_factor: -1,
         assignments: vec![(0, vec![BrokerId(1), SECOND])],
@@ -160,7 +163,7 @@ async fn create(first: &Broker, second: &mut Second) {
     };
     let created = first.core.parts.controller.create_topics(vec![topic], false).await.unwrap();
     created.into_iter().for_each(|result| drop(result.unwrap()));
-    while first.core.parts.partitions.get(TOPIC, 0).is_err() {
+    while first.core.parts.partitions.get(name, 0).is_err() {
         sleep(Duration::from_millis(1)).await;
     }
     second.follow(first);
@@ -175,7 +178,7 @@ async fn a_second_broker_follows_leaves_the_isr_and_joins_it_again() {
     let (one, two) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let first = Broker::start(config(one.path(), "1")).await.unwrap();
     let mut second = Second::start(two.path(), &first).await;
-    create(&first, &mut second).await;
+    create(TOPIC, &first, &mut second).await;
     for _ in 0..10 {
         produce(&first, Acks::All).await;
     }
@@ -218,7 +221,7 @@ async fn a_follower_of_an_idle_partition_joins_the_isr_when_its_broker_is_unfenc
     ];
     let first = Broker::start(Config::from_overrides(&overrides).unwrap()).await.unwrap();
     let mut second = Second::start(two.path(), &first).await;
-    create(&first, &mut second).await;
+    create(TOPIC, &first, &mut second).await;
     produce(&first, Acks::All).await;
     second.beat(&first, true).await;
     until(&first, |image| in_sync(image) == 1).await;
@@ -227,5 +230,37 @@ async fn a_follower_of_an_idle_partition_joins_the_isr_when_its_broker_is_unfenc
     let joined = until(&first, |image| in_sync(image) == 2);
     assert!(within(Duration::from_secs(5), joined).await.is_some());
     second.fetchers.stop();
+    first.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_fetch_counts_for_a_partition_that_the_leader_gets_while_it_waits() {
+    let (one, two) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let first = Broker::start(config(one.path(), "1")).await.unwrap();
+    let mut second = Second::start(two.path(), &first).await;
+    second.fetchers.stop();
+    second.beat(&first, true).await;
+    create(TOPIC, &first, &mut second).await;
+    let topics = [TOPIC, "later"].map(|name| FetchTopic {
+        topic: name.into(),
+        partitions: vec![FetchPartition { partition_max_bytes: 1000, ..Default::default() }],
+        ..Default::default()
+    });
+    let (replica_id, topics) = (SECOND.0, topics.to_vec());
+    let request = FetchRequest {
+        replica_id,
+        topics,
+        min_bytes: 1,
+        max_wait_ms: 20_000,
+        ..Default::default()
+    };
+    let connection = Connection::new(&first.core.parts, 1);
+    let meanwhile = async {
+        create("later", &first, &mut second).await;
+        produce(&first, Acks::Leader).await;
+    };
+    tokio::join!(connection.call::<_, FetchResponse>(12, &request), meanwhile).0.unwrap();
+    second.beat(&first, false).await;
+    until(&first, |image| image.partition("later", 0).unwrap().isr.len() == 2).await;
     first.stop().await;
 }
