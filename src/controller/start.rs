@@ -28,6 +28,9 @@ use crate::types::{BrokerId, Offset};
 /// Pause before the registration of a controller is repeated.
 const REGISTRATION_PAUSE: Duration = Duration::from_millis(100);
 
+/// Nodes that start together have a leader after this time.
+const USUAL_ELECTION: Duration = Duration::from_secs(5);
+
 /// What a node needs to take part.
 #[derive(Debug)]
 pub struct ControllerStart {
@@ -153,6 +156,22 @@ pub fn start(
 }
 
 impl ControllerCloser {
+    /// Waits until the quorum has a leader that this node can follow.
+    ///
+    /// # Errors
+    /// The reason, if there is none after `timeout`.
+    pub async fn find_leader(&self, timeout: Duration) -> Result<(), String> {
+        let mut committed = self.raft.committed();
+        let known = committed.wait_for(|high_watermark| *high_watermark >= Offset::ZERO);
+        let mut known = std::pin::pin!(async { drop(known.await) });
+        if clock::within(timeout.min(USUAL_ELECTION), &mut known).await.is_none() {
+            tracing::warn!("Waiting for the metadata quorum: {}", self.raft.obstacle());
+            let rest = timeout.saturating_sub(USUAL_ELECTION);
+            clock::within(rest, known).await.ok_or_else(|| self.raft.obstacle())?;
+        }
+        Ok(())
+    }
+
     /// Waits until this node has applied all metadata that were committed when it started, and the
     /// log has its bootstrap records; returns the image. The future of [`start`] must run.
     pub async fn caught_up(&self, controller: &Controller) -> Result<Arc<ClusterImage>, ApiError> {

@@ -95,6 +95,8 @@ impl Core {
             let follower = follow(parts, platform.descriptors, admissions, failure, control)?;
             return Ok(Membership { lifecycle: None, follower, background: None, cleaner: None });
         }
+        let timeout = wanted.millis(keys::INITIAL_BROKER_REGISTRATION_TIMEOUT_MS);
+        self.quorum.find_leader(timeout).await.map_err(StartError::Unregistered)?;
         let image = self.quorum.caught_up(&parts.controller).await?;
         storage::load(store, &wanted, &image)?;
         let follower = follow(parts, platform.descriptors, admissions, failure, control)?;

@@ -39,7 +39,7 @@ pub enum StartError {
     /// The controller stopped before it was ready.
     #[error("the controller does not respond: {0}")]
     Controller(String),
-    /// The controller rejected the registration.
+    /// No controller was found, or it rejected the registration.
     #[error("registration of the broker failed: {0}")]
     Unregistered(String),
     /// The controller does not unfence the broker in time.

@@ -85,8 +85,6 @@ pub struct Driver {
     copy: Option<SnapshotCopy>,
     /// The node that refused the last connection.
     refused: Option<BrokerId>,
-    /// The last unexpected error, and the node that returned it.
-    complaint: Option<(BrokerId, ErrorCode)>,
 }
 
 impl Driver {
@@ -112,7 +110,6 @@ impl Driver {
             next_ticket: 0,
             copy: None,
             refused: None,
-            complaint: None,
         }
     }
 
@@ -182,7 +179,7 @@ impl Driver {
                     let mut state = self.shared.state.lock();
                     state.ended = state.ended.filter(|ended| *ended != from);
                 }
-                self.report(from, answer.response.error);
+                self.report(from, &answer.response);
                 self.step(Event::Response(from, call, answer.response), &answer.data)
             }
             Input::Lost(from, call, is_refused) => {
@@ -200,7 +197,8 @@ impl Driver {
     }
 
     /// Logs an error that only an operator can resolve, such as a node of another cluster.
-    fn report(&mut self, from: BrokerId, error: ErrorCode) {
+    fn report(&self, from: BrokerId, response: &Response) {
+        let (me, error) = (self.shared.me.id, response.error);
         let is_expected = matches!(
             error,
             ErrorCode::None
@@ -210,8 +208,19 @@ impl Driver {
                 | ErrorCode::BrokerNotAvailable
                 | ErrorCode::SnapshotNotFound
         );
-        if !is_expected && self.complaint.replace((from, error)) != Some((from, error)) {
-            error!("Node {from} of the metadata quorum refuses requests with {}", error.name());
+        let mut state = self.shared.state.lock();
+        let is_twin = response.leader == Some(me)
+            && response.epoch >= state.node.epoch()
+            && state.node.leader() != Some(me);
+        let problem = match (is_expected, is_twin) {
+            (false, _) => format!("refuses requests with {}", error.name()),
+            (true, true) => format!("knows a leader that has the same node.id={me}"),
+            (true, false) => return,
+        };
+        let (host, port) = state.address(from).unwrap_or_default();
+        let problem = format!("the controller at {host}:{port} {problem}");
+        if state.problems.insert(from, problem.clone()).as_ref() != Some(&problem) {
+            error!("Cannot follow the metadata: {problem}");
         }
     }
 

@@ -1,5 +1,6 @@
 //! This node's replica of the metadata log: its log, its snapshots, and its place in the quorum.
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -203,6 +204,8 @@ pub(super) struct State {
     leader_address: Option<(LeaderEpoch, Address)>,
     /// The node whose process has ended, as its port refuses connections.
     pub(super) ended: Option<BrokerId>,
+    /// The last unexpected response of each other node, described for an operator.
+    pub(super) problems: BTreeMap<BrokerId, String>,
     pub(super) closing: bool,
     pub(super) failed: bool,
     cleaned: Duration,
@@ -297,6 +300,7 @@ impl Raft {
             leading: None,
             leader_address: None,
             ended: None,
+            problems: BTreeMap::new(),
             closing: false,
             failed: false,
             cleaned: now,
@@ -349,6 +353,20 @@ impl Raft {
     /// that it followed.
     pub fn has_ended(&self, node: BrokerId) -> bool {
         self.shared.state.lock().ended == Some(node)
+    }
+
+    /// Why this node has not heard from a leader, for an operator.
+    pub fn obstacle(&self) -> String {
+        let state = self.shared.state.lock();
+        state.problems.values().next().cloned().unwrap_or_else(|| {
+            let voters = state.membership.voters().iter();
+            let all = voters.filter_map(|voter| state.address(voter.key.id));
+            let all: Vec<_> = all.map(|(host, port)| format!("{host}:{port}")).collect();
+            format!(
+                "no leader was found at {}; a majority of the controllers must run",
+                all.join(", ")
+            )
+        })
     }
 
     /// The present state of the quorum; `None` if this node does not lead it.
