@@ -20,15 +20,24 @@ use crate::node::simulation::model::{Kind, Place, RETENTION_MS, Read};
 use crate::node::simulation::transactions::{TransactionalProducer, check_offset};
 use crate::protocol::ErrorCode;
 use crate::protocol::apis::Api;
+use crate::protocol::messages::alter_partition_reassignments_request::{
+    AlterPartitionReassignmentsRequest, ReassignablePartition, ReassignableTopic,
+};
+use crate::protocol::messages::alter_partition_reassignments_response::AlterPartitionReassignmentsResponse;
 use crate::protocol::messages::create_topics_request::{
     CreatableTopic, CreatableTopicConfig, CreateTopicsRequest,
 };
 use crate::protocol::messages::create_topics_response::CreateTopicsResponse;
 use crate::protocol::messages::delete_topics_request::DeleteTopicsRequest;
 use crate::protocol::messages::delete_topics_response::DeleteTopicsResponse;
+use crate::protocol::messages::elect_leaders_request::ElectLeadersRequest;
+use crate::protocol::messages::elect_leaders_response::ElectLeadersResponse;
+use crate::protocol::messages::produce_response::ProduceResponse;
 use crate::sys::clock::{sleep, within};
 use crate::sys::random::Random;
-use crate::types::LeaderEpoch;
+use crate::testing::client::decode;
+use crate::testing::fuzz::pick;
+use crate::types::{BrokerId, LeaderEpoch};
 
 /// How long a client waits for a broker.
 const PATIENCE: Duration = Duration::from_secs(10);
@@ -112,15 +121,23 @@ impl Brokers {
         let node = leader.filter(|_| !is_lost).map_or(any, |leader| leader.0);
         let leads = || partition.and_then(|partition| self.known.lock().leads(node, partition));
         let epoch = leads();
-        let is_offset_fetch = frame.get(4..6) == Some(&Api::OffsetFetch.key().to_be_bytes());
+        let [key, version] = [4, 6].map(|at| i16::from_be_bytes([frame[at], frame[at + 1]]));
         let answer = within(PATIENCE, async {
             let connecting = self.transport.connect(format!("node{node}"), BROKER_PORT);
             connecting.await.ok()?.exchange(frame).await.ok()
         });
-        let answer = answer.await.flatten();
-        // As with Apache Kafka, a coordinator that does not know yet that it was replaced still has
-        // offsets, which may be old.
-        answer.filter(|_| !is_offset_fetch || epoch.is_some() && epoch == leads())
+        let answer = answer.await.flatten()?;
+        // As with Apache Kafka, a broker that does not know yet that it was replaced still has offsets
+        // and sequence numbers, which may be old. What it acknowledges counts.
+        let may_be_old = match Api::from_key(key)? {
+            Api::OffsetFetch => epoch.is_none() || epoch != leads(),
+            Api::Produce if leader != Some(BrokerId(node)) => {
+                let response: ProduceResponse = decode(1, version, answer.clone());
+                response.responses[0].partition_responses[0].error_code != 0
+            }
+            _ => false,
+        };
+        (!may_be_old).then_some(answer)
     }
 }
 
@@ -205,6 +222,32 @@ pub async fn delete(connection: &Connection, name: &str) -> bool {
     })
 }
 
+/// Reassigns partitions to two or three brokers, cancels that, and elects preferred leaders.
+pub async fn move_replicas(connection: Connection, around: Surroundings) {
+    let internal = [(GROUP_TOPIC, 0), (TRANSACTION_TOPIC, 0)];
+    let all: Vec<_> =
+        places().map(|(kind, number)| (kind.topic(), number)).chain(internal).collect();
+    let random = &around.random;
+    loop {
+        around.rest(6000).await;
+        if random.below(3) == 0 {
+            let request = ElectLeadersRequest { topic_partitions: None, ..Default::default() };
+            let _: Option<ElectLeadersResponse> = connection.call(2, &request).await;
+            continue;
+        }
+        let &(name, partition_index) = pick(random, &all);
+        let brokers = (1..=NODES).cycle().skip(random.below(NODES as u64) as usize);
+        let replicas = pick(random, &[None, Some(2), Some(2), Some(3), Some(3)])
+            .map(|count| brokers.take(count).collect());
+        let partitions =
+            vec![ReassignablePartition { partition_index, replicas, ..Default::default() }];
+        let topics =
+            vec![ReassignableTopic { name: name.into(), partitions, ..Default::default() }];
+        let request = AlterPartitionReassignmentsRequest { topics, ..Default::default() };
+        let _: Option<AlterPartitionReassignmentsResponse> = connection.call(1, &request).await;
+    }
+}
+
 /// Compares what can be read with what clients know, again and again.
 pub async fn check_always(
     transactional: Vec<Arc<Mutex<TransactionalProducer>>>,
@@ -252,6 +295,8 @@ pub async fn check_records(
     if is_quiet {
         read.end = i64::MAX;
     }
-    around.model.lock().check(place, &read, connection.clock.wall().0);
+    let mut model = around.model.lock();
+    model.check(place, &read, connection.clock.wall().0);
+    model.remember(place, read);
     true
 }

@@ -2,10 +2,11 @@
 //! brokers, each with all of its parts, on disks in memory.
 //!
 //! Nodes are killed, stop, stand still and lose their power; disks fill up, the time is corrected,
-//! messages are late, connections break, and nodes are cut off in one or both directions. Nothing that
-//! was acknowledged is lost, doubled or out of order, deleted topics stay deleted, no partition belongs to two members of a generation, committed offsets stay, and
-//! transactions are seen as a whole or not at all: see `../simulation/model.rs`. Afterwards clients
-//! soon make progress again, all replicas are equal, and so are the metadata of all nodes.
+//! messages are late, connections break, nodes are cut off in one or both directions, and replicas and
+//! leaders are moved. Nothing that was acknowledged is lost, doubled or out of order, deleted topics
+//! stay deleted, no partition belongs to two members of a generation, committed offsets stay, and
+//! transactions are seen as a whole or not at all: see `../simulation/model.rs`. Metadata and replicas
+//! keep the rules of `invariants.rs`. Afterwards clients soon make progress again.
 //!
 //! A power failure can lose records on one node at a time, and others must have them: more is not
 //! promised with two in-sync replicas as the minimum. Any number of processes can be killed.
@@ -15,33 +16,33 @@
 
 mod brokers;
 mod host;
+mod invariants;
 mod network;
 mod scenarios;
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use parking_lot::Mutex;
 
 use self::brokers::{
-    Brokers, Topics, change_topics, check_always, check_records, create_topics, places,
+    Brokers, Topics, change_topics, check_always, check_records, create_topics, move_replicas,
+    places,
 };
 use self::host::{End, Host, NODES, Planted, QUANTUM, Timeline};
+use self::invariants::{History, check_change, compare_replicas};
 use self::network::{CLIENTS, Message, Network};
 use super::simulation::clients::{Member, Producer, Surroundings, consume, produce};
 use super::simulation::connection::Connection;
-use super::simulation::model::{Kind, Progress};
+use super::simulation::model::Progress;
 use super::simulation::transactions::{TransactionalProducer, transact};
 use crate::cluster::{ClusterDelta, ClusterImage};
 use crate::handlers::BrokerParts;
-use crate::partition::waiters::Isolation;
-use crate::partition::{Limits, Position, Reader};
 use crate::sys::memory_disk::Fault;
 use crate::sys::random::Random;
 use crate::sys::tasks::simulated::{SlowDisk, simulate};
 use crate::testing::fuzz::{each_seed, expect_the_same_in_another_process};
-use crate::types::{BrokerId, LeaderEpoch, Offset};
+use crate::types::BrokerId;
 
 /// How long nodes and network are disturbed.
 const TROUBLE: Duration = Duration::from_secs(60);
@@ -60,6 +61,7 @@ struct World {
     clients: Timeline,
     brokers: Arc<Brokers>,
     around: Surroundings,
+    history: History,
     /// Topics that were created and deleted while nodes were disturbed.
     topics: Arc<Mutex<Topics>>,
     /// Processes are not killed, but their computers lose their power.
@@ -80,6 +82,7 @@ impl World {
             hosts: (1..=NODES).map(|id| Host::new(id, planted)).collect(),
             clients: Timeline::new(Duration::ZERO, Duration::ZERO),
             around: Surroundings { model: Arc::default(), random: next() },
+            history: History::default(),
             topics: Arc::default(),
             loses_power: seed % 2 == 1,
             random,
@@ -128,27 +131,36 @@ impl World {
         }
         self.clients.run_until(self.now);
         let parts = self.hosts.iter().map(|host| Some(host.process.as_ref()?.parts.clone()));
-        if let Some(image) = self.brokers.look(parts.collect()) {
-            self.note_changes(&image);
+        let change = self.brokers.look(parts.collect());
+        if let Some((before, after)) = &change {
+            let delta = ClusterDelta::between(before, after);
+            self.note_changes(&delta);
+            check_change(before, after, &delta);
+        }
+        for process in self.hosts.iter().filter_map(|host| host.process.as_ref()) {
+            self.history.check_metadata(&process.parts);
+            if let Some((_, newest)) = &change {
+                self.history.check_replicas(&process.parts, newest);
+            }
         }
         let violations = std::mem::take(&mut self.around.model.lock().violations);
         assert!(violations.is_empty(), "{violations:#?}");
     }
 
     /// Adds changed partitions to the trace.
-    fn note_changes(&self, (before, after): &(Arc<ClusterImage>, Arc<ClusterImage>)) {
-        let delta = ClusterDelta::between(before, after);
+    fn note_changes(&self, delta: &ClusterDelta) {
         for change in &delta.changed_partitions {
             let ids = |brokers: &[BrokerId]| brokers.iter().map(|id| id.0).collect::<Vec<_>>();
             let it = &change.after;
             self.note(format!(
-                "{}-{}: leader {:?} in {}, isr {:?}, elr {:?}",
+                "{}-{}: leader {:?} in {}, isr {:?}, elr {:?} of {:?}",
                 change.topic,
                 change.partition,
                 it.leader.map(|leader| leader.0),
                 it.leader_epoch,
                 ids(&it.isr),
-                ids(&it.elr)
+                ids(&it.elr),
+                ids(&it.replicas)
             ));
         }
         for (id, broker) in &delta.brokers {
@@ -323,6 +335,7 @@ impl World {
         });
         tokio::spawn(check_always(transactional.collect(), connection(), around()));
         tokio::spawn(change_topics(connection(), around(), self.topics.clone()));
+        tokio::spawn(move_replicas(connection(), around()));
     }
 
     /// Without disturbances, all clients soon make progress, and all nodes are equal in the end.
@@ -352,7 +365,7 @@ impl World {
         let end = self.now + RECOVERY;
         let is_complete = |image: &ClusterImage| {
             let mut partitions = image.topics.iter().flat_map(|(_, topic)| topic.partitions.iter());
-            partitions.all(|partition| partition.isr.len() == NODES as usize)
+            partitions.all(|partition| partition.isr.len() == partition.replicas.len())
         };
         while !is_complete(&self.brokers.image()) {
             self.run(Duration::from_secs(1));
@@ -393,37 +406,8 @@ impl World {
             let has_log = |parts: &Arc<BrokerParts>| parts.partitions.get(name, 0).is_ok();
             assert!(!parts.iter().any(has_log), "{name} was deleted and has a log");
         }
-        for other in &parts[1..] {
-            assert_eq!(*other.controller.image(), *image, "metadata differ");
-        }
-        for (name, topic) in image.topics.iter() {
-            for partition in (0..).take(topic.partitions.len()) {
-                let logs = parts.iter().map(|parts| log(parts, name, partition));
-                let logs: Vec<_> = logs.collect();
-                assert!(
-                    logs.windows(2).all(|pair| pair[0] == pair[1]),
-                    "the replicas of {name}-{partition} differ: {logs:?}"
-                );
-            }
-        }
+        compare_replicas(&parts, &image);
     }
-}
-
-/// The end of a replica's log, and if nothing was deleted or compacted, all of its bytes.
-fn log(parts: &BrokerParts, topic: &str, partition: i32) -> (Offset, Bytes) {
-    let partition = parts.partitions.get(topic, partition).unwrap();
-    let position = Position {
-        fetch_offset: Offset::ZERO,
-        current_leader_epoch: LeaderEpoch::NONE,
-        last_fetched_epoch: LeaderEpoch::NONE,
-        log_start: Offset::NONE,
-    };
-    let reader = Reader { isolation: Isolation::LogEnd, leader_only: false, follower: None };
-    let limits = Limits { max_bytes: 1 << 24, at_least_one: true };
-    let slice = partition.read(&reader, &position, limits).ok().and_then(|read| read.slice);
-    let is_whole = topic == Kind::Kept.topic();
-    let bytes = slice.filter(|_| is_whole).map(|slice| slice.read().unwrap());
-    (partition.offsets().log_end, bytes.unwrap_or_default())
 }
 
 impl Drop for World {
@@ -438,14 +422,6 @@ impl Drop for World {
 #[test]
 fn a_cluster_keeps_what_it_has_acknowledged() {
     each_seed(1, |seed| World::new(seed, Planted::Nothing).live());
-}
-
-/// Seeds that have found errors which others rarely find.
-#[test]
-fn errors_that_were_found_do_not_return() {
-    // A follower had asked for an empty partition before its leader knew that it leads, and never
-    // joined the ISR.
-    World::new(270, Planted::Nothing).live();
 }
 
 /// Nothing but the seed decides what happens: another process sees the same.

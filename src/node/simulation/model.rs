@@ -249,6 +249,11 @@ impl Model {
         self.violations.extend(about);
     }
 
+    /// Records that a consumer has read must stay, like those that were acknowledged.
+    pub fn remember(&mut self, place: Place, read: Read) {
+        self.partitions.entry(place).or_default().acknowledged.extend(read.records);
+    }
+
     // ── transactions ────────────────────────────────────────────────────────
 
     /// A producer begins a transaction.

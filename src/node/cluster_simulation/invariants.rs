@@ -1,0 +1,151 @@
+//! What must hold inside of the nodes at any time, and between their replicas in the end. What
+//! clients may see is in `../simulation/model.rs`.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use crate::cluster::{ChangedPartition, ClusterDelta, ClusterImage, PartitionRegistration};
+use crate::handlers::BrokerParts;
+use crate::log_manager::LogHolder as _;
+use crate::node::simulation::model::Kind;
+use crate::partition::waiters::Isolation;
+use crate::partition::{Limits, Partition, Position, Reader};
+use crate::records::batch::batches;
+use crate::types::{BrokerId, LeaderEpoch, Offset, TopicId};
+
+/// `min.insync.replicas`
+const MINIMUM: usize = 2;
+
+/// What the nodes have shown so far.
+#[derive(Debug, Default)]
+pub struct History {
+    /// The metadata at each offset at which a node was seen.
+    images: BTreeMap<Offset, Arc<ClusterImage>>,
+    /// The offset at which each node was seen last.
+    offsets: BTreeMap<BrokerId, Offset>,
+    /// The highest high watermark that any replica has had.
+    committed: BTreeMap<(TopicId, i32), Offset>,
+}
+
+impl History {
+    /// All nodes have the same metadata at the same offset, whether they decide, follow, or have
+    /// loaded a snapshot. So none has applied records that were replaced later.
+    pub fn check_metadata(&mut self, node: &BrokerParts) {
+        let (id, image) = (node.node_id, node.controller.image());
+        if self.offsets.insert(id, image.offset) == Some(image.offset) {
+            return;
+        }
+        assert!(!image.in_transaction(), "{id} shows a part of a transaction");
+        let known = self.images.entry(image.offset).or_insert_with(|| image.clone());
+        assert_eq!(image, *known, "the metadata of {id} differ");
+    }
+
+    /// Each replica that can be elected has all committed records, and offsets are in their order.
+    pub fn check_replicas(&mut self, node: &BrokerParts, newest: &ClusterImage) {
+        let id = node.node_id;
+        for topic in newest.topics.values() {
+            for (number, partition) in (0..).zip(&topic.partitions) {
+                let Ok(replica) = node.partitions.get_by_id(topic.id, number) else { continue };
+                let (name, it) = (replica.name(), replica.offsets());
+                let order = [it.log_start, it.last_stable, it.high_watermark, it.log_end];
+                assert!(order.is_sorted(), "{name} on {id}: {it:?}");
+                let committed = self.committed.entry((topic.id, number)).or_default();
+                *committed = it.high_watermark.max(*committed);
+                let is_candidate = candidates(partition).any(|candidate| *candidate == id);
+                assert!(
+                    !is_candidate || it.log_end >= *committed,
+                    "{name} on {id} lacks records before {committed}: {it:?} {partition:?}"
+                );
+            }
+        }
+    }
+}
+
+fn candidates(partition: &PartitionRegistration) -> impl Iterator<Item = &BrokerId> {
+    partition.isr.iter().chain(&partition.elr)
+}
+
+/// The rules for a change of the committed metadata.
+pub fn check_change(before: &ClusterImage, after: &ClusterImage, delta: &ClusterDelta) {
+    assert!(after.next_producer_id >= before.next_producer_id, "producer ids are used twice");
+    let mut has_restarted = false;
+    for (id, new) in &delta.brokers {
+        let Some((old, new)) = before.broker(*id).zip(new.as_ref()) else { continue };
+        let is_other = old.incarnation_id != new.incarnation_id;
+        assert!(new.epoch >= old.epoch && is_other == (new.epoch > old.epoch), "{old:?} {new:?}");
+        has_restarted |= is_other;
+    }
+    for change in &delta.changed_partitions {
+        let ChangedPartition { before: old, after: new, .. } = change;
+        let expect = |holds: bool, rule| assert!(holds, "{rule}: {change:?}");
+        expect(candidates(new).all(|id| new.replicas.contains(id)), "candidates are replicas");
+        expect(new.isr.iter().all(|id| !new.elr.contains(id)), "ISR and ELR are disjoint");
+        expect(new.leader.is_none_or(|id| new.isr.contains(&id)), "the leader is in sync");
+        let Some(old) = old else { continue };
+        expect(new.partition_epoch > old.partition_epoch, "each change has a new epoch");
+        let least = old.leader_epoch.0 + i32::from(new.leader != old.leader);
+        expect(new.leader_epoch.0 >= least, "each leader has a new epoch");
+        let mut added = new.isr.iter().filter(|id| !old.isr.contains(id));
+        expect(added.all(|id| after.broker(*id).unwrap().is_active()), "only active brokers join");
+        let is_enough = candidates(new).count() >= candidates(old).count().min(MINIMUM);
+        let has_moved = old.replicas != new.replicas;
+        expect(is_enough || has_restarted || has_moved, "enough candidates remain");
+    }
+}
+
+/// When nothing happens any more, the assigned brokers have equal replicas, and others have none.
+pub fn compare_replicas(nodes: &[Arc<BrokerParts>], image: &ClusterImage) {
+    for (name, topic) in image.topics.iter() {
+        for (number, partition) in (0..).zip(&topic.partitions) {
+            let mut all = Vec::new();
+            for node in nodes {
+                let (id, replica) = (node.node_id, node.partitions.get(name, number));
+                assert_eq!(
+                    replica.is_ok(),
+                    partition.replicas.contains(&id),
+                    "{name}-{number} on {id}"
+                );
+                let Ok(replica) = replica else { continue };
+                let offsets = replica.offsets();
+                assert_eq!(offsets.last_stable, offsets.log_end, "{name}-{number} on {id} hangs");
+                // Each replica deletes and compacts for itself.
+                let is_whole = [Kind::Kept.topic(), Kind::Recreated.topic()].contains(&&**name);
+                all.push((offsets.log_end, is_whole.then(|| (log(&replica), producers(&replica)))));
+            }
+            assert!(all.iter().all(|it| *it == all[0]), "{name}-{number} differs: {all:?}");
+        }
+    }
+}
+
+/// All bytes of a log. Checks that its leader epochs agree with its batches.
+fn log(replica: &Partition) -> Vec<u8> {
+    let reader = Reader { isolation: Isolation::LogEnd, leader_only: false, follower: None };
+    let limits = Limits { max_bytes: 1 << 24, at_least_one: true };
+    let mut position = Position {
+        fetch_offset: Offset::ZERO,
+        current_leader_epoch: LeaderEpoch::NONE,
+        last_fetched_epoch: LeaderEpoch::NONE,
+        log_start: Offset::NONE,
+    };
+    let mut all = Vec::new();
+    while position.fetch_offset < replica.offsets().log_end {
+        let bytes =
+            replica.read(&reader, &position, limits).unwrap().slice.unwrap().read().unwrap();
+        for batch in batches(&bytes).map(Result::unwrap) {
+            let (name, header) = (replica.name(), batch.header());
+            replica.with_log(&mut |log| {
+                let known = log.epochs().epoch_for_offset(header.base_offset);
+                assert_eq!(known, Some(header.leader_epoch), "{name} at {}", header.base_offset);
+            });
+            position.fetch_offset = header.next_offset();
+        }
+        all.extend_from_slice(&bytes);
+    }
+    all
+}
+
+/// The epoch and the last sequence number of each producer.
+fn producers(replica: &Partition) -> BTreeMap<i64, (i16, i32)> {
+    let all = replica.producers().into_iter();
+    all.map(|(id, entry)| (id.0, (entry.epoch.0, entry.last_sequence()))).collect()
+}
