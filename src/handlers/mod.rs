@@ -45,6 +45,7 @@ use uuid::Uuid;
 
 pub use self::fetch::context::FetchSessions;
 pub use self::other_brokers::OtherBrokers;
+pub use self::produce::first_batches::RefusedFirstBatches;
 pub use self::topics::metadata_answers::MetadataAnswers;
 pub use self::transactions::markers::MarkerWriter;
 pub use self::transactions::producer_ids::ProducerIds;
@@ -104,6 +105,8 @@ pub struct BrokerParts {
     pub other_brokers: Arc<OtherBrokers>,
     /// Allocates producer ids.
     pub producer_ids: Arc<ProducerIds>,
+    /// First batches of producers that later ones must not overtake.
+    pub refused_first_batches: RefusedFirstBatches,
     /// Limits the memory of large requests.
     pub large_requests: LargeRequests,
     /// Counts and durations of requests.

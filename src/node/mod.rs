@@ -58,7 +58,7 @@ use crate::coordinator::transaction::{TransactionConfig, TransactionMachine};
 use crate::coordinator::{GroupCoordinator, TransactionCoordinator};
 use crate::handlers::{
     self, BrokerParts, FetchSessions, LargeRequests, MarkerWriter, MetadataAnswers, OtherBrokers,
-    ProducerIds,
+    ProducerIds, RefusedFirstBatches,
 };
 use crate::http::{Http, Started};
 use crate::log_manager::LogStore;
@@ -284,6 +284,7 @@ fn parts(
         markers,
         other_brokers,
         producer_ids,
+        refused_first_batches: RefusedFirstBatches::default(),
         large_requests: LargeRequests::default(),
         requests: RequestMetrics::default(),
         metadata_answers: MetadataAnswers::default(),

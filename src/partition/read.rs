@@ -227,6 +227,11 @@ impl Partition {
         producers
     }
 
+    /// True if the log has the sequence numbers of this producer.
+    pub fn knows_producer(&self, id: ProducerId) -> bool {
+        self.state.lock().log.producers().get(id).is_some()
+    }
+
     /// True while this broker leads and the other one is in sync.
     pub fn is_in_sync(&self, broker: BrokerId) -> bool {
         self.state.lock().leader().is_ok_and(|replicas| replicas.isr.contains(&broker))

@@ -5,6 +5,7 @@
 //! reloads its metadata.
 
 mod answer;
+pub mod first_batches;
 mod transactions;
 
 use std::sync::Arc;
@@ -107,14 +108,17 @@ fn append_all(
     let appends = named.map(|(t, topic)| {
         let name = topic_name(&image, context.api_version, topic);
         let partitions = topic.partition_data.iter().enumerate().map(|(p, part)| {
-            let Some(name) = &name else {
-                return PartOutcome::failed(part, ErrorCode::UnknownTopicId);
-            };
-            match verified.context((t, p)) {
-                Ok(producer) => append(context, request, &image, name, part, &producer)
-                    .unwrap_or_else(|error| PartOutcome::failed(part, error)),
-                Err(unverified) => PartOutcome::unverified(part, unverified),
-            }
+            let refused = &context.broker.refused_first_batches;
+            refused.in_order(context, (topic, name.as_deref()), part, || {
+                let Some(name) = &name else {
+                    return PartOutcome::failed(part, ErrorCode::UnknownTopicId);
+                };
+                match verified.context((t, p)) {
+                    Ok(producer) => append(context, request, &image, name, part, &producer)
+                        .unwrap_or_else(|error| PartOutcome::failed(part, error)),
+                    Err(unverified) => PartOutcome::unverified(part, unverified),
+                }
+            })
         });
         TopicOutcomes::new(topic, name.as_ref().map(Arc::clone), partitions.collect())
     });

@@ -3,6 +3,9 @@
 use super::*;
 use crate::controller::RegisterBroker;
 use crate::coordinator::transaction::Cluster as _;
+use crate::node::simulation::clients::Batch;
+use crate::node::simulation::model::{Kind, Record};
+use crate::protocol::messages::produce_response::ProduceResponse;
 
 impl World {
     /// Three nodes with topics and without clients.
@@ -104,4 +107,23 @@ fn a_process_that_was_replaced_while_it_stood_still_ends() {
     let controller = world.parts(active).controller.clone();
     world.on(active, async move { controller.register_broker(other).await }).unwrap();
     world.expect_within(6000, |world| world.hosts[id as usize - 1].process.is_none());
+}
+
+#[test]
+fn a_second_batch_does_not_overtake_the_first_one_at_a_new_leader() {
+    let mut world = World::idle();
+    let replicas = world.brokers.image().partition("kept", 0).unwrap().replicas.clone();
+    let (old, new) = (replicas[0].0, replicas[1].0);
+    let is_stored = |world: &mut World, sequence| {
+        let records = vec![Record { key: String::new(), producer: 0, number: 0, timestamp: 0 }];
+        let batch = Batch { place: (Kind::Kept, 0), sequence, records, transactional_id: None };
+        let connection = Connection::new(&world.parts(new), 1);
+        let call = async move { connection.call(9, &batch.request((7, 0))).await };
+        let response: ProduceResponse = world.on(new, call).unwrap();
+        response.responses[0].partition_responses[0].error_code == 0
+    };
+    assert!(!is_stored(&mut world, 0));
+    world.end(old);
+    world.expect_within(500, |it| it.parts(new).partitions.get("kept", 0).unwrap().is_leader());
+    assert_eq!([1, 0, 1].map(|sequence| is_stored(&mut world, sequence)), [false, true, true]);
 }
