@@ -233,3 +233,15 @@ fn there_are_no_todo_comments() {
     }
     assert_none("leftovers", &found);
 }
+
+#[test]
+fn the_tests_of_known_failures_exist() {
+    let mut files = Vec::new();
+    collect(&Path::new(env!("CARGO_MANIFEST_DIR")).join("src"), &mut files);
+    let code: String = files.iter().map(|file| fs::read_to_string(file).unwrap()).collect();
+    let words: BTreeSet<_> = code.split([' ', '(', ',', '\n', '"']).collect();
+    let rows = include_str!("FAILURES.md").lines().filter_map(|line| line.rsplit('|').nth(1));
+    let names = rows.flat_map(|tests| tests.split('`').skip(1).step_by(2));
+    let missing: Vec<_> = names.filter(|name| !words.contains(name)).map(str::to_owned).collect();
+    assert_none("tests in FAILURES.md that do not exist", &missing);
+}

@@ -51,3 +51,17 @@ fn eligible_leaders_need_one_minimum_for_all_brokers() {
          eligible.leader.replicas.version 1\ntype 28\n"
     );
 }
+
+#[test]
+fn another_minimum_clears_the_eligible_replicas() {
+    let levels = [("metadata.version", 33), (features::ELR_VERSION, 1)];
+    let mut rig = Rig::with(ControllerOptions::default(), &levels);
+    rig.start(1, 7);
+    rig.create(topic("a", 1)).unwrap();
+    rig.beat(1, rig.epoch(1), |beat| beat.want_fence = true);
+    assert_eq!(rig.machine.image().partition("a", 0).unwrap().elr, [BrokerId(1)]);
+    let changes = vec![("min.insync.replicas".into(), SettingChange::Set("2".into()))];
+    let change = AlterSettings { resource: ConfigResource::topic("a"), changes };
+    rig.ask(Command::AlterSettings(vec![change], false));
+    assert_eq!(rig.machine.image().partition("a", 0).unwrap().elr, []);
+}

@@ -243,3 +243,12 @@ fn a_partition_without_leader_elects_any_replica_once_its_topic_allows_it() {
     rig.ask(Command::AlterSettings(vec![alteration], false));
     assert_eq!(after(&mut rig), Some(BrokerId(2)));
 }
+
+#[test]
+fn with_old_metadata_a_smaller_isr_needs_a_new_leader_epoch() {
+    let mut rig = Rig::with(ControllerOptions::default(), &[("metadata.version", 11)]);
+    rig.start(1, 7);
+    rig.start(2, 8);
+    rig.create(CreateTopic { assignments: vec![(0, brokers(&[1, 2]))], ..topic("a", -1) }).unwrap();
+    assert_eq!(rig.alter(1, rig.change(&[1])).unwrap().leader_epoch, LeaderEpoch(1));
+}

@@ -54,3 +54,15 @@ fn a_broker_that_has_stopped_gets_replicas_of_new_topics() {
     rig.create(CreateTopic { replication_factor: 2, ..topic("b", 1) }).unwrap();
     assert_eq!(rig.written(), "topic b\npartition 0 [2, 1] leader 2\n");
 }
+
+#[test]
+fn a_registration_is_checked_against_the_newest_feature_levels() {
+    let mut rig = Rig::new();
+    let mut old = registration(1, 7, rig.machine.image());
+    old.features.remove(features::TRANSACTION_VERSION);
+    let name = features::TRANSACTION_VERSION.to_owned();
+    let update = FeatureUpdate { name, level: 1, upgrade: UpgradeType::Upgrade };
+    rig.ask(Command::UpdateFeatures(vec![update], 0, false));
+    let Answer::Refused(error) = rig.ask(Command::RegisterBroker(old)) else { panic!() };
+    assert_eq!(error.code, ErrorCode::UnsupportedVersion);
+}

@@ -619,3 +619,16 @@ fn a_producer_continues_after_the_later_batch_of_a_compacted_one_is_lost() {
         next(&mut log, if lost { 2 } else { 3 }).unwrap();
     }
 }
+
+/// The delete horizon makes the timestamp of each tombstone longer.
+#[test]
+fn a_full_segment_that_grows_by_compaction_keeps_its_records() {
+    let bench = bench();
+    let (mut log, _) = bench.open();
+    let keys: Vec<_> = (10..69).map(|number| number.to_string()).collect();
+    put(&mut log, &keys.iter().map(|key| (key.as_str(), None)).collect::<Vec<_>>());
+    roll(&mut log);
+    let before = contents(&log);
+    assert!(compact(&bench, &mut log).written_bytes > 600);
+    assert_eq!(contents(&log), before);
+}

@@ -354,7 +354,7 @@ fn start(
     Ok(parts)
 }
 
-fn directory(id: i32) -> DirectoryId {
+pub fn directory(id: i32) -> DirectoryId {
     DirectoryId::from_u128(0xd0_0000 + id as u128)
 }
 
@@ -378,7 +378,9 @@ fn config(id: i32, planted: Planted) -> Config {
         ("transaction.state.log.num.partitions", "1"),
         ("log.retention.check.interval.ms", "5000"),
         ("log.cleaner.backoff.ms", "2000"),
-        ("metadata.log.max.record.bytes.between.snapshots", "20000"),
+        ("metadata.log.max.record.bytes.between.snapshots", "5000"),
+        // Nodes that were away need a snapshot.
+        ("metadata.max.retention.bytes", "1"),
     ];
     Config::from_overrides(&settings).unwrap()
 }

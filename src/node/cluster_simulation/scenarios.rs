@@ -1,11 +1,16 @@
 //! Single events in a simulated cluster that is otherwise undisturbed.
 
 use super::*;
-use crate::controller::RegisterBroker;
+use crate::cluster::ConfigResource;
+use crate::controller::{
+    AlterSettings, Controller, CreatePartitions, CreateTopic, ElectionKind, PartitionRef,
+    Reassignment, RegisterBroker, SettingChange, TopicRef,
+};
 use crate::coordinator::transaction::Cluster as _;
 use crate::node::simulation::clients::Batch;
 use crate::node::simulation::model::{Kind, Record};
 use crate::protocol::messages::produce_response::ProduceResponse;
+use crate::protocol::messages::remove_raft_voter_request::RemoveRaftVoterRequest;
 
 impl World {
     /// Three nodes with topics and without clients.
@@ -126,4 +131,75 @@ fn a_second_batch_does_not_overtake_the_first_one_at_a_new_leader() {
     world.end(old);
     world.expect_within(500, |it| it.parts(new).partitions.get("kept", 0).unwrap().is_leader());
     assert_eq!([1, 0, 1].map(|sequence| is_stored(&mut world, sequence)), [false, true, true]);
+}
+
+#[test]
+fn the_active_controller_can_be_removed_from_the_voters() {
+    let mut world = World::idle();
+    let id = world.controller();
+    let raft = world.parts(id).controller.raft().unwrap();
+    let request = RemoveRaftVoterRequest {
+        cluster_id: None,
+        voter_id: id,
+        voter_directory_id: host::directory(id),
+        ..Default::default()
+    };
+    assert_eq!(world.on(id, async move { raft.remove_raft_voter(&request).await }).error_code, 0);
+    world.run(Duration::from_secs(15));
+    let quorum = world.parts(world.controller()).controller.quorum().unwrap();
+    assert_eq!((quorum.voters.len(), quorum.observers[0].key.id), (2, BrokerId(id)));
+    assert!(!world.is_fenced(id));
+}
+
+/// Takes a topic through its life with six commands, and counts those that are acknowledged.
+async fn administer(controller: Controller, done: Arc<Mutex<usize>>) {
+    let (name, at) = (|| "a".to_owned(), || PartitionRef { topic: "a".into(), partition: 0 });
+    let count = |is_done: bool| *done.lock() += usize::from(is_done);
+    let assignments = vec![(0, [1, 2, 3].map(BrokerId).to_vec())];
+    let topic = CreateTopic {
+        name: name(),
+        partitions: -1,
+        replication_factor: -1,
+        assignments,
+        ..Default::default()
+    };
+    count(controller.create_topics(vec![topic], false).await.is_ok());
+    let more = CreatePartitions { topic: name(), count: 3, assignments: None };
+    count(controller.create_partitions(vec![more], false).await.is_ok());
+    let changes = vec![("retention.ms".to_owned(), SettingChange::Set("1".to_owned()))];
+    let change = AlterSettings { resource: ConfigResource::topic("a"), changes };
+    count(controller.incremental_alter_configs(vec![change], false).await.is_ok());
+    let moved = Reassignment { at: at(), replicas: Some([3, 2, 1].map(BrokerId).to_vec()) };
+    count(controller.alter_reassignments(vec![moved], false).await.is_ok());
+    count(controller.elect_leaders(ElectionKind::Preferred, vec![at()]).await.is_ok());
+    count(controller.delete_topics(vec![TopicRef::Name(name())]).await.is_ok());
+}
+
+/// Each step of the simulation compares the metadata of all nodes, too.
+#[test]
+fn the_active_controller_dies_at_each_moment_of_its_commands() {
+    for moment in 0..100 {
+        let mut world = World::idle();
+        let (id, done) = (world.controller(), Arc::new(Mutex::new(0)));
+        let commands = administer(world.parts(id).controller.clone(), done.clone());
+        world.host(id).process.as_ref().unwrap().timeline.runtime.spawn(commands);
+        world.run(QUANTUM * moment);
+        world.end(id);
+        world.expect_within(1000, |world| world.is_fenced(id));
+        world.start(id);
+        world.expect_within(3000, |world| !world.is_fenced(id));
+        let (image, done) = (world.brokers.image(), *done.lock());
+        let possible = match image.topic("a") {
+            None => &[0, 5, 6][..],
+            Some(topic) if topic.partitions.len() == 1 => &[0, 1],
+            Some(_) if image.settings(&ConfigResource::topic("a")).is_none() => &[1, 2],
+            Some(topic) if topic.partitions[0].replicas[0] == BrokerId(1) => &[2, 3],
+            Some(_) => &[3, 4, 5],
+        };
+        assert!(possible.contains(&done), "{done} were acknowledged at moment {moment}");
+        if done == 6 {
+            return;
+        }
+    }
+    panic!("the commands do not end");
 }

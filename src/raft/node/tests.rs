@@ -268,3 +268,22 @@ fn a_snapshot_that_is_gone_is_replaced_by_the_next_one() {
     let outputs = node.step(at(node.next_tick()), Event::Tick, &log);
     assert!(matches!(outputs[..], [Output::Send(_, _, Request::Fetch(_))]), "{outputs:?}");
 }
+
+#[test]
+fn a_replica_that_has_lost_its_log_gets_the_newest_snapshot() {
+    let mut log = log(&[1], &[1, 1, 1]);
+    log.take_snapshot(Offset(2), false);
+    let mut node = start(&log, state(1, Some(1), None));
+    node.step(at(NOW), Event::Tick, &log);
+    let found = [(3, 1), (2, 1), (0, 0)].map(|(offset, last_epoch)| {
+        let (offset, last_epoch) = (Offset(offset), LeaderEpoch(last_epoch));
+        let (high_watermark, max_wait) = (Offset::NONE, Duration::ZERO);
+        let (replica, epoch) = (key(7), node.epoch());
+        let request = FetchRequest { replica, epoch, offset, last_epoch, high_watermark, max_wait };
+        let outputs = node.step(at(NOW), Event::Request(1, Request::Fetch(request)), &log);
+        let Body::Fetch { found, .. } = response(&outputs).body else { panic!("{outputs:?}") };
+        found
+    });
+    let snapshot = Found::Snapshot(log.snapshot().unwrap());
+    assert_eq!(found, [Found::Nothing, Found::Records(Offset(2)), snapshot]);
+}
