@@ -1,11 +1,12 @@
 //! Reading from a partition: records for consumers and followers, offsets for timestamps, ends of
 //! epochs.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
 
 use super::replicas::FollowerFetch;
-use super::role::{PartitionState, Role};
+use super::role::{PartitionState, Role, min_in_sync};
 use super::waiters::{FetchWaiter, Isolation};
 use super::{Partition, PartitionError};
 use crate::log::producers::ProducerEntry;
@@ -225,6 +226,23 @@ impl Partition {
         drop(state);
         producers.sort_unstable_by_key(|(id, _)| *id);
         producers
+    }
+
+    /// The replicas of which one leads after this broker's `epoch`, unless the election is unclean.
+    /// `None` with too few in sync: then only the controller knows which are eligible.
+    ///
+    /// # Errors
+    /// This broker does not lead in that epoch.
+    pub fn possible_successors(
+        &self,
+        epoch: LeaderEpoch,
+    ) -> Result<Option<BTreeSet<BrokerId>>, PartitionError> {
+        let state = self.state.lock();
+        let replicas = state.leader_in(epoch)?;
+        let minimum = replicas.effective_min_in_sync(min_in_sync(&state.log));
+        let all = replicas.isr.iter().chain(replicas.pending.iter().flatten());
+        let others = all.copied().filter(|replica| *replica != self.local);
+        Ok((replicas.in_sync() >= minimum).then(|| others.collect()))
     }
 
     /// True if the log has the sequence numbers of this producer.

@@ -16,7 +16,7 @@ use crate::types::LeaderEpoch;
 /// Replica id of consumers.
 const CONSUMER: i32 = -1;
 /// Replica id of tools that can ask any replica.
-const DEBUGGER: i32 = -2;
+pub const DEBUGGER: i32 = -2;
 /// First version with OFFSET_NOT_AVAILABLE (KIP-207).
 const KNOWS_NOT_AVAILABLE: i16 = 5;
 /// First version with the leader epoch of the offset.

@@ -6,6 +6,7 @@ pub mod describe_groups;
 pub mod find_coordinator;
 pub mod heartbeat;
 pub mod join_group;
+mod leadership;
 pub mod leave_group;
 pub mod list_groups;
 pub mod offset_commit;

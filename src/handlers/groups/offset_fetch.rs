@@ -7,6 +7,7 @@ use indexmap::{IndexMap, IndexSet};
 use uuid::Uuid;
 
 use super::answers::topic_name;
+use super::leadership::Confirmations;
 use crate::cluster::ClusterImage;
 use crate::coordinator::group::command::{Answer, Command, FetchedOffset, WantedOffset};
 use crate::handlers::RequestContext;
@@ -35,11 +36,12 @@ pub async fn handle(
     context: &RequestContext<'_>,
     request: OffsetFetchRequest,
 ) -> OffsetFetchResponse {
+    let mut stable = request.require_stable.then(Confirmations::default);
     if context.api_version >= BATCHED_FROM {
         let mut response = OffsetFetchResponse::default();
         let mut limit = AnswerLimit::new();
         for group in each_once(request.groups) {
-            response.groups.push(fetch(context, group, request.require_stable, &mut limit).await);
+            response.groups.push(fetch(context, group, stable.as_mut(), &mut limit).await);
         }
         return response;
     }
@@ -56,7 +58,7 @@ pub async fn handle(
         topics,
         ..OffsetFetchRequestGroup::default()
     };
-    let fetched = fetch(context, group, request.require_stable, &mut AnswerLimit::new()).await;
+    let fetched = fetch(context, group, stable.as_mut(), &mut AnswerLimit::new()).await;
     narrow(context.api_version, fetched)
 }
 
@@ -82,12 +84,12 @@ fn each_once(
     each.into_values()
 }
 
-/// The offsets of one group. With `require_stable`, offsets that an open transaction may replace
-/// are an error (KIP-447).
+/// The offsets of one group. If they must be `stable`, offsets that an open transaction may replace
+/// are an error (KIP-447), and so are those that another coordinator may have replaced.
 async fn fetch(
     context: &RequestContext<'_>,
     group: OffsetFetchRequestGroup,
-    require_stable: bool,
+    stable: Option<&mut Confirmations>,
     limit: &mut AnswerLimit,
 ) -> OffsetFetchResponseGroup {
     let image = context.image();
@@ -113,7 +115,14 @@ async fn fetch(
     }
     let partitions = topics.is_some().then(|| wanted.clone());
     let command = Command::FetchOffsets { group: id.clone(), partitions };
-    match context.submit_to_group(&id, command).await {
+    let require_stable = stable.is_some();
+    let answer = async {
+        if let Some(confirmations) = stable {
+            confirmations.confirm(context, &id).await?;
+        }
+        context.submit_to_group(&id, command).await
+    };
+    match answer.await {
         Ok(Answer::Fetched(mut fetched)) => {
             let notes = fetched.iter().map(|offset| ABOUT_EACH + offset.metadata.len());
             if let Err(error) = limit.take(notes.sum()) {

@@ -12,7 +12,6 @@ use super::network::BROKER_PORT;
 use crate::cluster::ClusterImage;
 use crate::coordinator::GROUP_TOPIC;
 use crate::coordinator::transaction::TRANSACTION_TOPIC;
-use crate::handlers::BrokerParts;
 use crate::network::client::Transport;
 use crate::node::simulation::clients::{PARTITIONS, Surroundings, committed};
 use crate::node::simulation::connection::{Answering, Connection, Route, Subject};
@@ -37,61 +36,38 @@ use crate::sys::clock::{sleep, within};
 use crate::sys::random::Random;
 use crate::testing::client::decode;
 use crate::testing::fuzz::pick;
-use crate::types::{BrokerId, LeaderEpoch};
+use crate::types::BrokerId;
 
 /// How long a client waits for a broker.
 const PATIENCE: Duration = Duration::from_secs(10);
-
-/// What is known of the nodes now.
-#[derive(Debug)]
-struct Known {
-    /// The newest metadata that any node has had.
-    image: Arc<ClusterImage>,
-    /// The parts of the processes that run.
-    parts: Vec<Option<Arc<BrokerParts>>>,
-}
 
 /// Finds the broker in charge, as a rule.
 #[derive(Clone, Debug)]
 pub struct Brokers {
     transport: Arc<dyn Transport>,
     random: Random,
-    known: Arc<Mutex<Known>>,
+    image: Arc<Mutex<Arc<ClusterImage>>>,
 }
 
 impl Brokers {
     pub fn new(transport: Arc<dyn Transport>, random: Random) -> Self {
-        let known = Known { image: Arc::new(ClusterImage::empty("")), parts: Vec::new() };
-        Self { transport, random, known: Arc::new(Mutex::new(known)) }
+        Self { transport, random, image: Arc::new(Mutex::new(Arc::new(ClusterImage::empty("")))) }
     }
 
     /// The newest metadata that any node has had.
     pub fn image(&self) -> Arc<ClusterImage> {
-        self.known.lock().image.clone()
+        self.image.lock().clone()
     }
 
-    /// Looks at all nodes. Returns the newest metadata before and now if they have changed.
+    /// Looks at the metadata of all nodes. Returns the newest before and now if they have changed.
     pub fn look(
         &self,
-        parts: Vec<Option<Arc<BrokerParts>>>,
+        images: impl Iterator<Item = Arc<ClusterImage>>,
     ) -> Option<(Arc<ClusterImage>, Arc<ClusterImage>)> {
-        let mut known = self.known.lock();
-        let images = parts.iter().flatten().map(|parts| parts.controller.image());
+        let mut known = self.image.lock();
         let newest = images.max_by_key(|image| image.offset);
-        known.parts = parts;
-        let newest = newest.filter(|image| image.offset > known.image.offset)?;
-        Some((std::mem::replace(&mut known.image, newest.clone()), newest))
-    }
-}
-
-impl Known {
-    /// The epoch in which a node leads a partition, if it knows that itself.
-    fn leads(&self, node: i32, (topic, partition): (&str, i32)) -> Option<LeaderEpoch> {
-        let parts = self.parts.get(node as usize - 1)?.as_ref()?;
-        let (newest, own) = (self.image.partition(topic, partition)?, parts.image.borrow());
-        let own = own.partition(topic, partition)?;
-        let is_leader = newest.leader == Some(parts.node_id);
-        (is_leader && own.leader_epoch == newest.leader_epoch).then_some(own.leader_epoch)
+        let newest = newest.filter(|image| image.offset > known.offset)?;
+        Some((std::mem::replace(&mut known, newest.clone()), newest))
     }
 }
 
@@ -119,25 +95,20 @@ impl Brokers {
             self.image().partition(topic, partition).and_then(|partition| partition.leader)
         });
         let node = leader.filter(|_| !is_lost).map_or(any, |leader| leader.0);
-        let leads = || partition.and_then(|partition| self.known.lock().leads(node, partition));
-        let epoch = leads();
         let [key, version] = [4, 6].map(|at| i16::from_be_bytes([frame[at], frame[at + 1]]));
         let answer = within(PATIENCE, async {
             let connecting = self.transport.connect(format!("node{node}"), BROKER_PORT);
             connecting.await.ok()?.exchange(frame).await.ok()
         });
         let answer = answer.await.flatten()?;
-        // As with Apache Kafka, a broker that does not know yet that it was replaced still has offsets
-        // and sequence numbers, which may be old. What it acknowledges counts.
-        let may_be_old = match Api::from_key(key)? {
-            Api::OffsetFetch => epoch.is_none() || epoch != leads(),
-            Api::Produce if leader != Some(BrokerId(node)) => {
-                let response: ProduceResponse = decode(1, version, answer.clone());
-                response.responses[0].partition_responses[0].error_code != 0
-            }
-            _ => false,
-        };
-        (!may_be_old).then_some(answer)
+        // As with Apache Kafka, a leader that does not know yet that it was replaced refuses batches
+        // by its old sequence numbers. What it acknowledges counts.
+        if key == Api::Produce.key() && leader != Some(BrokerId(node)) {
+            let response: ProduceResponse = decode(1, version, answer.clone());
+            return (response.responses[0].partition_responses[0].error_code == 0)
+                .then_some(answer);
+        }
+        Some(answer)
     }
 }
 

@@ -130,14 +130,14 @@ impl World {
             }
         }
         self.clients.run_until(self.now);
-        let parts = self.hosts.iter().map(|host| Some(host.process.as_ref()?.parts.clone()));
-        let change = self.brokers.look(parts.collect());
+        let processes = self.hosts.iter().filter_map(|host| host.process.as_ref());
+        let change = self.brokers.look(processes.clone().map(|it| it.parts.controller.image()));
         if let Some((before, after)) = &change {
             let delta = ClusterDelta::between(before, after);
             self.note_changes(&delta);
             check_change(before, after, &delta);
         }
-        for process in self.hosts.iter().filter_map(|host| host.process.as_ref()) {
+        for process in processes {
             self.history.check_metadata(&process.parts);
             if let Some((_, newest)) = &change {
                 self.history.check_replicas(&process.parts, newest);

@@ -6,8 +6,9 @@ use crate::controller::{
     AlterSettings, Controller, CreatePartitions, CreateTopic, ElectionKind, PartitionRef,
     Reassignment, RegisterBroker, SettingChange, TopicRef,
 };
+use crate::coordinator::GROUP_TOPIC;
 use crate::coordinator::transaction::Cluster as _;
-use crate::node::simulation::clients::Batch;
+use crate::node::simulation::clients::{Batch, fetch_offset};
 use crate::node::simulation::model::{Kind, Record};
 use crate::protocol::messages::produce_response::ProduceResponse;
 use crate::protocol::messages::remove_raft_voter_request::RemoveRaftVoterRequest;
@@ -202,4 +203,24 @@ fn the_active_controller_dies_at_each_moment_of_its_commands() {
         }
     }
     panic!("the commands do not end");
+}
+
+#[test]
+fn a_coordinator_that_was_replaced_returns_no_stable_offsets() {
+    let mut world = World::idle();
+    let member = Arc::new(Mutex::new(Member::new(0)));
+    let joins =
+        world.clients.runtime.spawn(consume(member, world.connection(), world.around.clone()));
+    world.run(Duration::from_secs(3));
+    joins.abort();
+    let leader = |world: &World| world.brokers.image().partition(GROUP_TOPIC, 0).unwrap().leader;
+    let old = leader(&world).unwrap();
+    let answers = |world: &mut World| {
+        let connection = Connection::new(&world.parts(old.0), 1);
+        world.on(old.0, async move { fetch_offset((Kind::Kept, 0), &connection).await.is_some() })
+    };
+    assert!(answers(&mut world));
+    (1..=NODES).for_each(|other| world.network.cut(old.0, other, RECOVERY));
+    world.expect_within(20_000, |world| leader(world) != Some(old));
+    assert!(!answers(&mut world));
 }
