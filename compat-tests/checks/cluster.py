@@ -19,11 +19,14 @@ from rig import network, software, wire
 from rig.cluster import Cluster
 
 # Sessions end soon, so that paused nodes are replaced within a round.
-SETTINGS = ["num.partitions=3", "log.segment.bytes=2097152", "broker.session.timeout.ms=3000", "replica.lag.time.max.ms=3000",
+SETTINGS = ["num.partitions=3", "log.segment.bytes=2097152", "broker.session.timeout.ms=3000", "broker.heartbeat.interval.ms=1000",
+            "replica.lag.time.max.ms=3000",
             "group.min.session.timeout.ms=1000", "group.initial.rebalance.delay.ms=100", "offsets.topic.num.partitions=5",
             "transaction.state.log.num.partitions=5", "transaction.abort.timed.out.transaction.cleanup.interval.ms=1000"]
 # Of each idempotent producer.
 PER_SECOND = 1000
+# Copiers stand still during many faults, and must keep up all the same.
+COPIED_PER_SECOND = 200
 # After a fault, all replicas are in sync again within so long.
 HEAL_SECONDS = 60
 # The disk of the first node is a file system in memory, which can be made smaller.
@@ -195,7 +198,7 @@ class Load:
         self.address, self.directory, self.seconds, self.seed = cluster.address, directory, seconds, seed
         self.program, random_program, load = (software.python(name, CONFLUENT_KAFKA)() for name in ("transactions.py", "random_transactions.py", "load.py"))
         self.producers = self._start(*load, self.address, 3, PER_SECOND)
-        self.filling = self._start(*self.program, self.address, "fill", "input", seconds)
+        self.filling = self._start(*self.program, self.address, "fill", "input", seconds, COPIED_PER_SECOND)
         self.random = self._start(*random_program, self.address, RANDOM, seconds, Path(directory) / "history")
         self.members = Members(cluster, seed)
         self.copiers = [copiers(client, directory, self.address, self.program) for client in ("java", "librdkafka")]

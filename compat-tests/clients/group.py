@@ -134,7 +134,7 @@ def main():
     settings = {"bootstrap.servers": address, "broker.address.family": "v4", "log_level": 0}
     admin = AdminClient(settings)
     for future in admin.create_topics([NewTopic(TOPIC, PARTITIONS, -1)]).values():
-        future.result()
+        future.exception()  # It may exist already.
     books, load, members, gone = Books(), Load(settings), {}, []
 
     def join(name):

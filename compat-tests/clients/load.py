@@ -96,7 +96,7 @@ def main():
     replicas = int(sys.argv[2]) if len(sys.argv) > 2 else 1
     per_second = int(sys.argv[3]) if len(sys.argv) > 3 else PER_SECOND
     for future in admin.create_topics([NewTopic(f"load-{codec}", PARTITIONS, replicas) for codec in CODECS]).values():
-        future.result()
+        future.exception()  # It may exist already.
     loads = [Load(settings, codec) for codec in CODECS]
     stopping = []
     signal.signal(signal.SIGTERM, lambda *_: stopping.append(True))

@@ -1,6 +1,6 @@
 """Copies topics in transactions with librdkafka, for the check of the same name.
 
-    transactions.py ADDRESS fill TOPIC SECONDS             idempotent: numbers in a row to each partition
+    transactions.py ADDRESS fill TOPIC SECONDS [RATE]      idempotent: numbers in a row to each partition
     transactions.py ADDRESS copy INPUT OUTPUT ID           until all of the input is copied; ID is the transactional id
     transactions.py ADDRESS compare INPUT OUTPUT           print the errors in the copy"""
 
@@ -31,14 +31,15 @@ def consumer(address, group, isolation="read_committed"):
                              enable_partition_eof=True, session_timeout_ms=6000, heartbeat_interval_ms=500, fetch_wait_max_ms=50))
 
 
-def fill(address, topic, seconds):
+def fill(address, topic, seconds, per_second=PER_SECOND):
     producer = Producer(settings(address, enable_idempotence=True, message_timeout_ms=0, linger_ms=5))
     end, number = time.monotonic() + float(seconds), 0
     while time.monotonic() < end:
-        for _ in range(PER_SECOND // 50):
+        for _ in range(int(per_second) // 50):
             producer.produce(topic, str(number), partition=number % PARTITIONS)
             number += 1
-        producer.poll(0.02)
+        producer.poll(0)
+        time.sleep(0.02)
     left = producer.flush(PATIENCE_SECONDS)
     print(f"{number} records sent, {left} of them not acknowledged")
 
