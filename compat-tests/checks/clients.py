@@ -1,9 +1,10 @@
 """Runs clients of other projects, and compares the results with those that Apache Kafka returned to the same programs.
 
-Each row of the matrix has a new broker. See README.md."""
+Each row of the matrix has a new broker, or a new cluster with `--nodes 3`. See README.md."""
 
 import concurrent.futures
 import difflib
+import os
 import subprocess
 import tempfile
 import threading
@@ -12,6 +13,7 @@ from pathlib import Path
 
 from rig import matrix, software
 from rig.broker import Broker
+from rig.cluster import Cluster
 from rig.software import go, go_tests, java, kcat, node, python, python_tests, rust
 
 
@@ -80,16 +82,26 @@ def cells(output):
 
 
 def run_row(name, command, arguments, binary):
-    """Runs a row against a new broker; returns {operation: (status, detail)}, including the check of the broker's files."""
+    """Runs a row against a new broker or cluster; returns {operation: (status, detail)}, including the check of the files."""
     directory = Path(tempfile.mkdtemp(prefix=f"ottla-{name}-"))
+    settings = [*SETTINGS, *SETTINGS_OF.get(name, [])]
     seen = {}
     begun = time.monotonic()
-    with Broker(directory, arguments.kafka, binary, settings=[*SETTINGS, *SETTINGS_OF.get(name, [])]) as broker:
+    if arguments.nodes > 1:
+        kafka = range(1, arguments.nodes + 1) if arguments.kafka else ()
+        tested = Cluster(directory, binary, arguments.nodes, kafka, settings)
+    else:
+        tested = Broker(directory, arguments.kafka, binary, settings=settings)
+    nodes = getattr(tested, "nodes", [tested])
+    with tested:
         try:
-            broker.format(FEATURES).start()
+            for node in nodes:
+                node.format(FEATURES).spawn()
+            for node in nodes:
+                node.wait_until_ready()
             with open(directory / "errors.log", "wb") as errors:
-                done = subprocess.run([*map(str, command), broker.address], stdin=subprocess.DEVNULL, stdout=subprocess.PIPE,
-                                      stderr=errors, timeout=ROW_SECONDS)
+                done = subprocess.run([*map(str, command), nodes[0].address], stdin=subprocess.DEVNULL, stdout=subprocess.PIPE,
+                                      stderr=errors, timeout=ROW_SECONDS, env={**os.environ, "REPLICAS": str(min(arguments.nodes, 3))})
             seen = cells(done.stdout)
             seen["program"] = ("ok" if done.returncode == 0 else "FAIL", f"exit code {done.returncode}")
         except subprocess.TimeoutExpired as error:
@@ -97,11 +109,11 @@ def run_row(name, command, arguments, binary):
             seen["program"] = ("FAIL", f"not done within {ROW_SECONDS} s")
         except RuntimeError as error:
             seen["program"] = ("FAIL", " ".join(str(error).split()))
-        code = broker.stop()
-        clean = code == 0 or (arguments.kafka and code is not None)
-        seen["stop"] = ("ok", "clean") if clean else ("FAIL", f"exit code {code}")
+        codes = tested.stop() if arguments.nodes > 1 else [tested.stop()]
+        clean = all(code == 0 or (arguments.kafka and code is not None) for code in codes)
+        seen["stop"] = ("ok", "clean") if clean else ("FAIL", f"exit codes {codes}")
     if name not in SHIPPED:
-        seen["dump-log"] = dump_log(broker.data)
+        seen["dump-log"] = max((dump_log(node.data) for node in nodes), key=lambda cell: cell[0] == "FAIL")
     say(f"{name}: {time.monotonic() - begun:.0f} s, files in {directory}")
     return seen
 
@@ -136,17 +148,18 @@ def difference(expected, seen):
     return "\n".join(f"      {line}" for line in list(lines)[2:40])
 
 
-def judge(name, seen):
-    """Compares a row with its expectation; returns how many cells passed, failed and were skipped."""
+def judge(name, seen, nodes):
+    """Compares a row with its expectation; returns how many cells passed, failed and were skipped. The expectation is that of one node: of
+    several, only what works and what does not is compared, because details name replicas and leaders."""
     expected, known = read_table(EXPECTED / f"{name}.tsv"), read_known()
     passed = failed = skipped = 0
     for operation in dict.fromkeys([*expected, *seen]):
         cell, wanted = seen.get(operation, ("FAIL", "not run")), expected.get(operation, ("FAIL", "nothing recorded"))
         reason = known.get((name, operation))
-        if cell == wanted:
+        if cell == wanted or nodes > 1 and cell[0] == wanted[0]:
             skipped += cell[0] == "skip"
             passed += cell[0] != "skip"
-            if reason:
+            if reason and nodes == 1:
                 say(f"  {name} {operation}: equals Kafka's now; take it out of {KNOWN.name}")
         elif reason:
             skipped += 1
@@ -174,6 +187,7 @@ def options(parser):
     parser.add_argument("--release", action="store_true", help="test the release build")
     parser.add_argument("--binary", type=Path, help="test this program instead of building one")
     parser.add_argument("--jobs", type=int, default=2, help="rows at a time (default 2)")
+    parser.add_argument("--nodes", type=int, default=1, help="size of the cluster; with three, topics have as many replicas (default 1)")
     parser.add_argument("--setup", action="store_true", help="only fetch and build what the rows need")
     parser.add_argument("--table", action="store_true", help="only update the table in README.md")
 
@@ -182,9 +196,10 @@ def run(arguments):
     if arguments.table:
         matrix.write(*recorded())
         return 0, 0
-    if arguments.record and not arguments.kafka:
-        raise SystemExit("--record needs --kafka: the expectation is what Kafka gives")
-    names = arguments.row or list(ROWS)
+    if arguments.record and (not arguments.kafka or arguments.nodes > 1):
+        raise SystemExit("--record needs --kafka and one node: the expectation is what Kafka gives there")
+    # The tests that come with clients are set up for one node.
+    names = arguments.row or [name for name in ROWS if arguments.nodes == 1 or name not in SHIPPED]
 
     with concurrent.futures.ThreadPoolExecutor() as pool:
         build = None if arguments.kafka or arguments.setup or arguments.binary else pool.submit(software.ottla, arguments.release)
@@ -203,8 +218,8 @@ def run(arguments):
 
     if arguments.record:
         record(rows)
-    passed, failed, skipped = (sum(counts) for counts in zip(*(judge(name, seen) for name, seen in rows.items())))
-    if not (arguments.row or arguments.kafka or arguments.binary or matrix.is_current(*recorded())):
+    passed, failed, skipped = (sum(counts) for counts in zip(*(judge(name, seen, arguments.nodes) for name, seen in rows.items())))
+    if not (arguments.row or arguments.kafka or arguments.binary or arguments.nodes > 1 or matrix.is_current(*recorded())):
         say("The table in README.md is outdated: run compat-tests/run --table")
         failed += 1
     return passed, failed, skipped

@@ -11,7 +11,7 @@ from aiokafka.coordinator.assignors.range import RangePartitionAssignor
 from aiokafka.errors import BrokerResponseError, KafkaError, for_code
 import groups
 import operations
-from operations import RECORDS, TOO_LARGE, Skip, expect, timestamps, values
+from operations import RECORDS, REPLICAS, TOO_LARGE, Skip, expect, timestamps, values
 
 loop = asyncio.new_event_loop()
 wait = loop.run_until_complete
@@ -103,7 +103,7 @@ class Client:
 
     def create(self, name, partitions=1, **options):
         """Creates a topic; returns the name of the error."""
-        answer = wait(self.admin.create_topics([NewTopic(name, partitions, options.pop("replication", 1), topic_configs=options)]))
+        answer = wait(self.admin.create_topics([NewTopic(name, partitions, options.pop("replication", REPLICAS), topic_configs=options)]))
         return for_code(answer.topic_errors[0][1]).message
 
     def produce(self, topic, records, **settings):
@@ -261,7 +261,7 @@ class Client:
     def delete_records(self):
         self.create("delete.records")
         where = TopicPartition("delete.records", 0)
-        self.produce("delete.records", [(0, None, value, [], None) for value in values("delete", 100)])
+        self.produce("delete.records", [(0, None, value, [], None) for value in values("delete", 100)], acks="all")
         low = wait(self.admin.delete_records({where: RecordsToDelete(40)}))[where]
         first = self.read("delete.records", 1)[0].offset
         beyond = refusal(self.admin.delete_records({where: RecordsToDelete(1000)}))
@@ -272,6 +272,7 @@ class Client:
         def delete():
             return for_code(wait(self.admin.delete_topics(["matrix"])).topic_error_codes[0][1]).message
         deleted = delete()
+        operations.wait_for_other_brokers()
         expect("still listed", "matrix" in wait(self.admin.list_topics()), False)
         again = delete()
         self.create("matrix")

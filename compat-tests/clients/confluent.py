@@ -9,7 +9,7 @@ from confluent_kafka.admin import (AdminClient, AlterConfigOpType, ConfigEntry, 
                                    OffsetSpec, ResourceType)
 import groups
 import operations
-from operations import RECORDS, TOO_LARGE, expect, timestamps, values
+from operations import RECORDS, REPLICAS, TOO_LARGE, expect, timestamps, values
 
 
 def refusal(future):
@@ -92,7 +92,7 @@ class Client:
 
     def create(self, name, partitions=1, **config):
         config = {key.replace("_", "."): value for key, value in config.items()}
-        self.admin.create_topics([NewTopic(name, partitions, 1, config=config)])[name].result()
+        self.admin.create_topics([NewTopic(name, partitions, REPLICAS, config=config)])[name].result()
 
     def produce(self, topic, records, **settings):
         """Sends (partition, key, value, headers, timestamp) and returns the offsets or errors in that order."""
@@ -260,6 +260,7 @@ class Client:
 
     def delete_topic(self):
         self.admin.delete_topics(["matrix"])["matrix"].result()
+        operations.wait_for_other_brokers()
         expect("still listed", "matrix" in self.admin.list_topics(timeout=10).topics, False)
         again = refusal(self.admin.delete_topics(["matrix"])["matrix"])
         self.create("matrix")

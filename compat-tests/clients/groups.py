@@ -78,6 +78,8 @@ def static_member(client):
     settle([stays], 4)
     leaves = client.member("static", [topic], instance="leaves")
     settle([stays, leaves], 2, 2)
+    # Some clients report a change after it is in force.
+    until(lambda: stays.changes[-1] == "+2", stays, leaves)
     before, changes = leaves.owned(), list(stays.changes)
     leaves.close()
     back = client.member("static", [topic], instance="leaves")

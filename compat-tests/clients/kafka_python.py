@@ -11,7 +11,7 @@ from kafka.errors import BrokerResponseError
 from kafka.protocol.consumer import OffsetSpec
 import groups
 import operations
-from operations import RECORDS, TOO_LARGE, expect, timestamps, values
+from operations import RECORDS, REPLICAS, TOO_LARGE, expect, timestamps, values
 
 
 def refusal(call):
@@ -85,7 +85,7 @@ class Client:
     # ---- helpers
 
     def create(self, name, partitions=1, **options):
-        topic = {"num_partitions": partitions, "replication_factor": 1, **options}
+        topic = {"num_partitions": partitions, "replication_factor": REPLICAS, **options}
         return self.admin.create_topics({name: topic}, wait_for_metadata=not options)
 
     def produce(self, topic, records, **settings):
@@ -253,6 +253,7 @@ class Client:
 
     def delete_topic(self):
         self.admin.delete_topics(["matrix"])
+        operations.wait_for_other_brokers()
         expect("still listed", "matrix" in self.admin.list_topics(), False)
         again = refusal(lambda: self.admin.delete_topics(["matrix"]))
         self.create("matrix")

@@ -1,6 +1,7 @@
 """The main program of the Python rows: runs a client's operations in order and prints one line for each,
 `operation TAB ok|skip|FAIL TAB detail`. The detail is the result, which is compared with Apache Kafka's."""
 
+import os
 import signal
 import sys
 import time
@@ -11,10 +12,17 @@ OPERATIONS = ["connect", "create-topic", "describe", "acks", "none", "gzip", "sn
               "transactions-outcome", "transactions-offsets", "transactions-fencing"]
 CODECS = ["none", "gzip", "snappy", "lz4", "zstd"]
 SECONDS = 60
+# Of each topic that an operation uses. The operations on topics themselves say how many they want.
+REPLICAS = int(os.environ.get("REPLICAS", 1))
 
 
 class Skip(Exception):
     """The client has no such feature."""
+
+
+def wait_for_other_brokers():
+    """Only the controller knows a change of metadata when it is acknowledged."""
+    time.sleep(1 if REPLICAS > 1 else 0)
 
 
 def expect(what, seen, wanted):

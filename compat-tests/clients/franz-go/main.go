@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"os"
 	"sort"
+	"strconv"
 	"strings"
 	"time"
 
@@ -111,8 +112,17 @@ func records(topic string, partition int32, all [][]byte) []*kgo.Record {
 	return made
 }
 
+// replicas is the number of replicas of each topic that an operation uses. The operations on topics themselves say how many they want.
+func replicas() int16 {
+	count, err := strconv.Atoi(os.Getenv("REPLICAS"))
+	if err != nil {
+		return 1
+	}
+	return int16(count)
+}
+
 func (c *client) create(ctx context.Context, topic string, partitions int32) {
-	_, err := c.admin.CreateTopic(ctx, partitions, 1, nil, topic)
+	_, err := c.admin.CreateTopic(ctx, partitions, replicas(), nil, topic)
 	must(err)
 }
 

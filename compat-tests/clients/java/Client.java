@@ -75,7 +75,7 @@ public class Client {
     }
 
     void create(String topic, int partitions) throws Exception {
-        admin.createTopics(List.of(new NewTopic(topic, partitions, (short) 1))).all().get();
+        admin.createTopics(List.of(new NewTopic(topic, partitions, Operations.REPLICAS))).all().get();
     }
 
     /** Sends all records and returns their offsets, or throws the first error. */
@@ -303,6 +303,8 @@ public class Client {
     String deleteTopic() throws Exception {
         List<String> outcomes = new ArrayList<>();
         for (int i = 0; i < 2; i++) outcomes.add(Operations.refusal(admin.deleteTopics(List.of("matrix")).all()));
+        // Only the controller knows a change of metadata when it is acknowledged.
+        if (Operations.REPLICAS > 1) Thread.sleep(1000);
         Operations.expect("still listed", admin.listTopics().names().get().contains("matrix"), false);
         create("matrix", 1);
         return outcomes + ", created anew, first offset " + produce(records("matrix", 0, List.of("new")));

@@ -7,6 +7,8 @@ import org.apache.kafka.common.protocol.Errors;
 
 final class Operations {
     static final int SECONDS = 60;
+    /** Of each topic that an operation uses. The operations on topics themselves say how many they want. */
+    static final short REPLICAS = Short.parseShort(System.getenv().getOrDefault("REPLICAS", "1"));
     static final PrintStream OUT = System.out;
 
     interface Operation {

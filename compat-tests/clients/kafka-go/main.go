@@ -10,6 +10,7 @@ import (
 	"net"
 	"os"
 	"sort"
+	"strconv"
 	"strings"
 	"time"
 
@@ -117,8 +118,17 @@ func messages(partition int, all [][]byte) (made []kafka.Message) {
 	return made
 }
 
+// replicas is the number of replicas of each topic that an operation uses. The operations on topics themselves say how many they want.
+func replicas() int {
+	count, err := strconv.Atoi(os.Getenv("REPLICAS"))
+	if err != nil {
+		return 1
+	}
+	return count
+}
+
 func (c *client) create(ctx context.Context, topic string, partitions int) {
-	must(c.createTopics(ctx, kafka.TopicConfig{Topic: topic, NumPartitions: partitions, ReplicationFactor: 1}))
+	must(c.createTopics(ctx, kafka.TopicConfig{Topic: topic, NumPartitions: partitions, ReplicationFactor: replicas()}))
 }
 
 func (c *client) createTopics(ctx context.Context, topic kafka.TopicConfig) error {

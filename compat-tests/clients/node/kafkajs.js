@@ -4,7 +4,7 @@ const zlib = require('node:zlib')
 const { Kafka, CompressionTypes, CompressionCodecs, ConfigResourceTypes, logLevel } = require('kafkajs')
 const { lz4Compress, lz4Decompress } = require('@platformatic/wasm-utils')
 const snappy = require('kafkajs-snappy')
-const { RECORDS, Skip, TOO_LARGE, expect, fill, run, settle, until, values } = require('./operations.js')
+const { RECORDS, REPLICAS, Skip, TOO_LARGE, expect, fill, run, settle, until, values, waitForOtherBrokers } = require('./operations.js')
 
 CompressionCodecs[CompressionTypes.Snappy] = snappy
 CompressionCodecs[CompressionTypes.LZ4] = () => ({ compress: async encoder => lz4Compress(encoder.buffer), decompress: async buffer => lz4Decompress(buffer) })
@@ -39,7 +39,7 @@ class Client {
   // ---- helpers
 
   async create (topic, partitions = 1) {
-    await this.admin.createTopics({ topics: [{ topic, numPartitions: partitions, replicationFactor: 1 }] })
+    await this.admin.createTopics({ topics: [{ topic, numPartitions: partitions, replicationFactor: REPLICAS }] })
   }
 
   /** Sends all records in one request, and returns the first offset of each partition. */
@@ -227,6 +227,7 @@ class Client {
   async deleteTopic () {
     const remove = () => refusal(() => this.admin.deleteTopics({ topics: ['matrix'] }))
     const deleted = await remove()
+    await waitForOtherBrokers()
     expect('still listed', (await this.admin.listTopics()).includes('matrix'), false)
     const again = await remove()
     await this.create('matrix')

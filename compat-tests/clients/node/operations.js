@@ -9,6 +9,8 @@ const OPERATIONS = ['connect', 'create-topic', 'describe', 'acks', ...CODECS, 'i
   'delete-records', 'delete-topic', 'group-consume', 'group-rebalance', 'static-member', 'cooperative-sticky', 'groups-admin',
   'transactions-outcome', 'transactions-offsets', 'transactions-fencing']
 const SECONDS = 60
+// Of each topic that an operation uses. The operations on topics themselves say how many they want.
+const REPLICAS = Number(process.env.REPLICAS ?? 1)
 
 class Skip extends Error {}
 
@@ -31,6 +33,9 @@ async function until (done, what) {
     if (Date.now() > deadline) throw new Error(`not within 30 s: ${what()}`)
   }
 }
+
+/** Only the controller knows a change of metadata when it is acknowledged. */
+const waitForOtherBrokers = () => sleep(REPLICAS > 1 ? 1000 : 0)
 
 /** Waits until each member owns so many partitions, and no partition has two owners. */
 async function settle (members, ...counts) {
@@ -149,4 +154,4 @@ const RECORDS = [
 ]
 const TOO_LARGE = 'x'.repeat(1_100_000)
 
-module.exports = { CODECS, RECORDS, Skip, TOO_LARGE, closeAll, expect, fill, run, settle, sleep, until, values }
+module.exports = { CODECS, RECORDS, REPLICAS, Skip, TOO_LARGE, closeAll, expect, fill, run, settle, sleep, until, values, waitForOtherBrokers }

@@ -1,7 +1,7 @@
 // Row platformatic: @platformatic/kafka (Apache-2.0).
 
 const { Admin, Consumer, Producer, ConfigResourceTypes, IncrementalAlterConfigOperationTypes: Change, ListOffsetTimestamps } = require('@platformatic/kafka')
-const { RECORDS, Skip, TOO_LARGE, expect, fill, run, settle, sleep, values } = require('./operations.js')
+const { RECORDS, REPLICAS, Skip, TOO_LARGE, expect, fill, run, settle, sleep, values, waitForOtherBrokers } = require('./operations.js')
 
 /** The name of the error that a call returns. */
 async function refusal (call) {
@@ -33,7 +33,7 @@ class Client {
   // ---- helpers
 
   async create (topic, partitions = 1, configs = []) {
-    await this.admin.createTopics({ topics: [topic], partitions, replicas: 1, configs })
+    await this.admin.createTopics({ topics: [topic], partitions, replicas: REPLICAS, configs })
     for (let known = false; !known; await sleep(20)) {
       const metadata = await this.admin.metadata({ topics: [topic], forceUpdate: true }).catch(() => null)
       known = metadata?.topics.get(topic)?.partitions.every(each => each.leader >= 0)
@@ -251,6 +251,7 @@ class Client {
   async deleteTopic () {
     const remove = () => refusal(() => this.admin.deleteTopics({ topics: ['matrix'] }))
     const deleted = await remove()
+    await waitForOtherBrokers()
     expect('still listed', (await this.admin.listTopics()).includes('matrix'), false)
     const again = await remove()
     await this.create('matrix')

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"os"
 	"sort"
+	"strconv"
 	"strings"
 	"time"
 
@@ -143,8 +144,17 @@ func (c *client) config() *sarama.Config {
 	return config
 }
 
+// replicas is the number of replicas of each topic that an operation uses. The operations on topics themselves say how many they want.
+func replicas() int16 {
+	count, err := strconv.Atoi(os.Getenv("REPLICAS"))
+	if err != nil {
+		return 1
+	}
+	return int16(count)
+}
+
 func (c *client) create(topic string, partitions int32) {
-	must(c.admin.CreateTopic(topic, &sarama.TopicDetail{NumPartitions: partitions, ReplicationFactor: 1}, false))
+	must(c.admin.CreateTopic(topic, &sarama.TopicDetail{NumPartitions: partitions, ReplicationFactor: replicas()}, false))
 }
 
 func values(label string, count int) (all [][]byte) {

@@ -34,6 +34,11 @@ pub const OPERATIONS: [&str; 24] = [
     "transactions-fencing",
 ];
 
+/// The number of replicas of each topic that an operation uses. The operations on topics themselves say how many they want.
+pub fn replicas<T: std::str::FromStr + From<u8>>() -> T {
+    std::env::var("REPLICAS").ok().and_then(|count| count.parse().ok()).unwrap_or_else(|| 1.into())
+}
+
 /// Why an operation has no detail.
 #[derive(Debug)]
 pub enum Failure {

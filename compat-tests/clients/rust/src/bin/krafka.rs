@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use compat_clients::{Failure, Outcome, expect, now, run, values};
+use compat_clients::{Failure, Outcome, expect, now, replicas, run, values};
 use futures::future::{join_all, try_join_all};
 use krafka::admin::{
     AdminClient, ConfigEntry, ConfigOp, ConfigResource, NewTopic, OffsetSpec, TopicPartition,
@@ -144,7 +144,7 @@ impl Row {
     }
 
     async fn create(&self, topic: &str, partitions: i32) -> Outcome<()> {
-        Ok(self.make(NewTopic::new(topic, partitions, 1)?).await?)
+        Ok(self.make(NewTopic::new(topic, partitions, replicas())?).await?)
     }
 
     /// Sends all records and returns their offsets, or the first error.

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use compat_clients::{Failure, Outcome, expect, now, run, values};
+use compat_clients::{Failure, Outcome, expect, now, replicas, run, values};
 use rdkafka::admin::{
     AdminClient, AdminOptions, AlterConfig, ConfigEntry, ConfigSource, NewPartitions, NewTopic,
     ResourceSpecifier, TopicReplication,
@@ -168,7 +168,7 @@ impl Row {
     }
 
     async fn create(&self, topic: &str, partitions: i32) -> Outcome<()> {
-        self.make(NewTopic::new(topic, partitions, TopicReplication::Fixed(1))).await?;
+        self.make(NewTopic::new(topic, partitions, TopicReplication::Fixed(replicas()))).await?;
         Ok(())
     }
 

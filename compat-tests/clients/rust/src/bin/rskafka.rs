@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use chrono::{DateTime, Utc};
-use compat_clients::{Failure, Outcome, expect, now, run, values};
+use compat_clients::{Failure, Outcome, expect, now, replicas, run, values};
 use rskafka::client::error::Error;
 use rskafka::client::partition::{Compression, OffsetAt, PartitionClient, UnknownTopicHandling};
 use rskafka::client::{Client, ClientBuilder};
@@ -34,7 +34,7 @@ struct Row(Client);
 
 impl Row {
     async fn create(&self, topic: &str, partitions: i32) -> Outcome<()> {
-        Ok(self.0.controller_client()?.create_topic(topic, partitions, 1, 5_000).await?)
+        Ok(self.0.controller_client()?.create_topic(topic, partitions, replicas(), 5_000).await?)
     }
 
     async fn partition(&self, topic: &str, partition: i32) -> Outcome<PartitionClient> {
