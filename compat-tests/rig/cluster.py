@@ -1,6 +1,7 @@
 """A cluster of several nodes, each broker and controller."""
 
 import contextlib
+import re
 from pathlib import Path
 
 from rig import software, wire
@@ -35,8 +36,15 @@ class Node(Broker):
     def _replaced(self):
         return [line.partition("=")[0] + "=" for line in SETTINGS]
 
-    def format(self, features=()):
-        arguments = ["format", "-t", CLUSTER_ID, "-c", self.properties, *self.flags]
+    def directory_id(self):
+        return re.search(r"directory.id=(.*)", (self.data / "meta.properties").read_text()).group(1)
+
+    def snapshots(self):
+        """The files with snapshots of the metadata, oldest first."""
+        return sorted(self.data.glob("__cluster_metadata-0/*.checkpoint"))
+
+    def format(self, features=(), cluster_id=CLUSTER_ID):
+        arguments = ["format", "-t", cluster_id, "-c", self.properties, *self.flags]
         arguments += [word for feature in features for word in ("--feature", feature)]
         if self.kafka:
             software.sh(software.kafka_command("kafka.tools.StorageTool", *arguments))
