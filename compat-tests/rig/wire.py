@@ -135,6 +135,11 @@ def created(answer):
     return struct.unpack_from(">h", answer, 4 + 4 + 2 + length)[0]
 
 
+def elect_preferred_leaders():
+    """Version 0, for all partitions."""
+    return frame(43, 0, struct.pack(">ii", -1, 60_000))
+
+
 def describe_quorum():
     """This request exists only with compact fields."""
     name = b"__cluster_metadata"
