@@ -30,3 +30,14 @@ jobs:
           restore-keys: ${{ runner.os }}-
       - run: sudo apt-get update -q && sudo apt-get install -y -q kcat maven default-jdk-headless strace valgrind
       - run: .ci/run ${{ (github.event_name == 'schedule' || github.event_name == 'workflow_dispatch') && '--full' || '' }}
+
+  # docker/build creates the image for the processor that it runs on.
+  image-arm64:
+    if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
+    runs-on: ubuntu-24.04-arm
+    timeout-minutes: 45
+    steps:
+      - uses: actions/checkout@v4
+      - run: rustup toolchain install 1.95 --profile minimal && rustup default 1.95
+      - run: sudo apt-get update -q && sudo apt-get install -y -q busybox-static
+      - run: docker/build && docker compose -f docker/compose.yaml up --wait
