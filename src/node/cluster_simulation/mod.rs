@@ -225,7 +225,6 @@ impl World {
                 let by = self.up_to(120_000);
                 self.note(format!("the clocks are set forward by {by:?}"));
                 self.ahead += by;
-                self.around.model.lock().forgets_producers = true;
                 self.clients.clock.jump(by);
                 self.hosts.iter().for_each(|host| host.set_clock_forward(by));
             }
@@ -306,6 +305,8 @@ impl World {
     }
 
     fn live(&mut self) {
+        // A replica can be away for longer than the retention time.
+        self.around.model.lock().forgets_producers = true;
         self.start_nodes();
         self.spawn_clients();
         let end = self.now + TROUBLE;
