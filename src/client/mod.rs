@@ -352,6 +352,12 @@ impl Client {
                 (self.report)(&error.to_string());
             }
             self.pause(BACKOFF);
+            let may_have_moved = matches!(error, ClientError::Unreachable { .. })
+                || error.code() == Some(ErrorCode::NotController);
+            if may_have_moved && !self.brokers.is_empty() {
+                // If this fails, too, the next call reports it.
+                let _ = self.find_nodes();
+            }
         }
     }
 
