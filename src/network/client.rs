@@ -47,6 +47,12 @@ pub trait Channel: Send + Sync {
     fn closed(&mut self) -> Pending<'_, ()>;
 }
 
+/// True if an error of [`Transport::connect`] means that nothing listens there: the port refuses
+/// connections, or the host's name has gone with its container.
+pub fn is_absent(error: &io::Error) -> bool {
+    matches!(error.kind(), io::ErrorKind::ConnectionRefused | io::ErrorKind::NotFound)
+}
+
 /// Connections over TCP.
 #[derive(Clone, Copy, Debug)]
 pub struct Tcp;
@@ -54,7 +60,10 @@ pub struct Tcp;
 impl Transport for Tcp {
     fn connect(&self, host: String, port: u16) -> Pending<'static, Box<dyn Channel>> {
         Box::pin(async move {
-            let stream = TcpStream::connect((host, port)).await?;
+            let found = tokio::net::lookup_host((host, port)).await;
+            let found = found.map_err(|error| io::Error::new(io::ErrorKind::NotFound, error));
+            let addresses: Vec<_> = found?.collect();
+            let stream = TcpStream::connect(&*addresses).await?;
             stream.set_nodelay(true)?;
             Ok(Box::new(stream) as Box<dyn Channel>)
         })

@@ -9,7 +9,6 @@
 //! quorum has noticed its end.
 
 use std::collections::BTreeMap;
-use std::io::ErrorKind;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,7 +19,7 @@ use tracing::info;
 use crate::cluster::{ClusterImage, Endpoint};
 use crate::controller::Controller;
 use crate::handlers::BrokerParts;
-use crate::network::client::{Channel, Transport};
+use crate::network::client::{Channel, Transport, is_absent};
 use crate::sys::clock::{sleep, within};
 use crate::types::BrokerId;
 
@@ -125,7 +124,7 @@ async fn ended(transport: &dyn Transport, endpoint: &Endpoint, has_ended: bool) 
                 }
                 (has_listened, refusals) = (true, 0);
             }
-            Err(error) if has_listened && error.kind() == ErrorKind::ConnectionRefused => {
+            Err(error) if has_listened && is_absent(&error) => {
                 refusals += 1;
                 if refusals == 2 {
                     return;
@@ -141,6 +140,8 @@ async fn ended(transport: &dyn Transport, endpoint: &Endpoint, has_ended: bool) 
 
 #[cfg(test)]
 mod tests {
+    use std::io::ErrorKind;
+
     use crate::sys::watch;
     use bytes::Bytes;
 

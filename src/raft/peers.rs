@@ -4,7 +4,6 @@
 //! time: a newer request replaces the previous one, whose response would be ignored.
 
 use std::collections::BTreeMap;
-use std::io::ErrorKind;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -17,7 +16,7 @@ use super::driver::Input;
 use super::node::{CallId, Request};
 use super::wire::{self, Address, Answer};
 use super::{ReplicaKey, VoterEndpoint};
-use crate::network::client::{CallError, NodeClient, Transport};
+use crate::network::client::{CallError, NodeClient, Transport, is_absent};
 use crate::types::BrokerId;
 
 /// What requests to other nodes contain, and how they are sent.
@@ -119,7 +118,7 @@ async fn carry_requests(
 }
 
 fn is_refused(error: &CallError) -> bool {
-    matches!(error, CallError::Unreachable(io) if io.kind() == ErrorKind::ConnectionRefused)
+    matches!(error, CallError::Unreachable(io) if is_absent(io))
 }
 
 async fn exchange(
