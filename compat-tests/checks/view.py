@@ -4,6 +4,7 @@ Names and records that try to be markup must stay text, and the browser must rep
 
 import base64
 import json
+import os
 import re
 import shutil
 import subprocess
@@ -32,7 +33,8 @@ class Browser:
         self.process = subprocess.Popen(["chromedriver", f"--port={port}"], stdout=self.log, stderr=self.log)
         self.path = f"http://127.0.0.1:{port}"
         wait("the browser's driver", lambda: self.call("GET", "/status")["ready"])
-        options = {"args": ["--headless=new", "--no-sandbox", "--hide-scrollbars", "--disable-gpu", f"--user-data-dir={directory}/profile"]}
+        options = {"args": ["--headless=new", "--hide-scrollbars", "--disable-gpu", f"--user-data-dir={directory}/profile",
+                            *["--no-sandbox"] * (os.geteuid() == 0)]}
         capabilities = {"alwaysMatch": {"browserName": "chrome", "goog:chromeOptions": options, "goog:loggingPrefs": {"browser": "ALL"}}}
         self.path += "/session/" + self.call("POST", "/session", {"capabilities": capabilities})["sessionId"]
 
@@ -120,6 +122,21 @@ class Visit:
         one = f"document.querySelectorAll('{selector}')[{number}]"
         wait(selector, lambda: self.browser.run(f"{one} !== undefined"))
         self.browser.run(f"{one}.click()")
+
+    def changes(self):
+        """Creates a topic, produces a record, and deletes the topic."""
+        self.go("topics", "Create")
+        self.tab_to("document.activeElement.name === 'name'")
+        self.browser.press(f"notes{TAB}2{ENTER}")
+        self.see("notes")
+        self.go("topics/notes", "No records")
+        self.tab_to("document.activeElement.name === 'value'")
+        self.browser.press(f"a & b{ENTER}")
+        self.see("a & b")
+        self.go("topics/notes/settings", "Delete topic")
+        self.browser.run("void (window.confirm = () => true)")
+        self.click("form button")
+        wait("the topics without notes", lambda: "orders" in (text := self.browser.text()) and "notes" not in text)
 
     def by_keyboard(self):
         """From the list of topics to a record, without a mouse."""
@@ -212,14 +229,14 @@ def run(arguments):
     passed = failed = 0
     shop = browser = None
     try:
-        with Broker(directory, settings=[f"ottla.http.listener=127.0.0.1:{http}"]).format().start() as broker:
+        with Broker(directory, settings=[f"ottla.http.listener=127.0.0.1:{http}", "ottla.http.view.write.enable=true"]).format().start() as broker:
             shop = subprocess.Popen([software.venv("confluent-kafka==2.16.1"), software.CLIENTS / "shop.py", broker.address], stdout=subprocess.PIPE, text=True)
             browser = Browser(directory)
             visit = Visit(browser, f"http://localhost:{http}")
             if "open" not in shop.stdout.readline():
                 raise RuntimeError("the clients did not start")
             steps = [(size, scheme, step) for size, scheme in (("desktop", "light"), ("phone", "dark"))
-                     for step in (visit.all_pages, visit.by_keyboard, visit.markup_stays_text, visit.records_in_each_form, visit.fits)]
+                     for step in (visit.all_pages, visit.by_keyboard, visit.markup_stays_text, visit.records_in_each_form, visit.fits, visit.changes)]
             for size, scheme, step in steps:
                 try:
                     browser.show_as(size, scheme)

@@ -211,6 +211,7 @@ keys! {
     OTTLA_FAILURE_DETECTION_ENABLE: bool = "ottla.failure.detection.enable",
     OTTLA_HTTP_LISTENER: Option<String> = "ottla.http.listener",
     OTTLA_HTTP_VIEW_ENABLE: bool = "ottla.http.view.enable",
+    OTTLA_HTTP_VIEW_WRITE_ENABLE: bool = "ottla.http.view.write.enable",
     PRINCIPAL_BUILDER_CLASS: String = "principal.builder.class",
     PROCESS_ROLES: Vec<String> = "process.roles",
     PRODUCER_ID_EXPIRATION_CHECK_INTERVAL_MS: i32 = "producer.id.expiration.check.interval.ms",

@@ -17,10 +17,9 @@ use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use http_body_util::Full;
+use http_body_util::{BodyExt as _, Full, Limited};
 use hyper::body::{Bytes, Incoming};
 use hyper::header::{ALLOW, CONTENT_TYPE, HeaderValue};
-use hyper::http::request;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper::{Method, Request, Response, StatusCode};
@@ -81,6 +80,9 @@ impl std::fmt::Debug for HttpState {
     }
 }
 
+/// Maximum size of a form of the page, in bytes.
+const FORM: usize = 256 << 10;
+
 type Answer = Response<Full<Bytes>>;
 
 impl Http {
@@ -137,7 +139,7 @@ async fn accept(listener: TcpListener, node: Arc<HttpState>) {
 /// Serves one connection. Errors only concern the client.
 async fn serve(stream: TcpStream, node: &HttpState) {
     let service = service_fn(async |request: Request<Incoming>| {
-        Ok::<_, Infallible>(node.answer(&request.into_parts().0).await)
+        Ok::<_, Infallible>(node.answer(request).await)
     });
     let mut server = http1::Builder::new();
     server.keep_alive(false).max_buf_size(HEAD);
@@ -145,8 +147,15 @@ async fn serve(stream: TcpStream, node: &HttpState) {
 }
 
 impl HttpState {
-    async fn answer(&self, request: &request::Parts) -> Answer {
-        if !matches!(request.method, Method::GET | Method::HEAD) {
+    async fn answer(&self, request: Request<Incoming>) -> Answer {
+        let (request, body) = request.into_parts();
+        let mut form = None;
+        if request.method == Method::POST && request.uri.path().starts_with("/api/") {
+            let Ok(body) = Limited::new(body, FORM).collect().await else {
+                return text(StatusCode::PAYLOAD_TOO_LARGE, "the form is too large\n");
+            };
+            form = Some(String::from_utf8_lossy(&body.to_bytes()).into_owned());
+        } else if !matches!(request.method, Method::GET | Method::HEAD) {
             let mut answer =
                 text(StatusCode::METHOD_NOT_ALLOWED, "only GET and HEAD are allowed\n");
             answer.headers_mut().insert(ALLOW, HeaderValue::from_static("GET, HEAD"));
@@ -159,7 +168,7 @@ impl HttpState {
                 Err(reason) => text(StatusCode::SERVICE_UNAVAILABLE, format!("{reason}\n")),
             },
             "/metrics" => self.metrics().await,
-            _ => match self.view.answer(self.started.get(), request).await {
+            _ => match self.view.answer(self.started.get(), &request, form).await {
                 Some(answer) => answer,
                 None => text(StatusCode::NOT_FOUND, "there are /, /health, /ready and /metrics\n"),
             },

@@ -1,11 +1,14 @@
 //! A page at `/` that shows topics, groups and records, and its data as JSON below `/api/`.
 //!
-//! The page can only read. It shows what any client can read without a password, and is not served
-//! if clients need one: see [`access`]. Metadata and counters are those of this broker. For everything
-//! else the view is a client of the cluster, which costs the broker nothing while nobody looks.
+//! The page can only read, unless [`changes`] are switched on. It can do what any client can do without a
+//! password, and is not served if clients need one: see [`access`].
+//!
+//! Metadata and counters are those of this broker. For everything else the view is a client of the
+//! cluster, which costs the broker nothing while nobody looks.
 
 mod access;
 mod brokers;
+mod changes;
 mod groups;
 mod overview;
 mod records;
@@ -111,11 +114,12 @@ impl From<ClientError> for Refusal {
 }
 
 impl View {
-    /// Answers a request if its path belongs to the page.
+    /// Answers a request if its path belongs to the page. A POST has a `form`.
     pub async fn answer(
         &self,
         broker: Option<&Arc<Started>>,
         request: &request::Parts,
+        form: Option<String>,
     ) -> Option<Answer> {
         let path = request.uri.path();
         if let Some((_, kind, text)) = FILES.iter().find(|(name, ..)| *name == path) {
@@ -123,7 +127,7 @@ impl View {
         }
         let name = path.strip_prefix("/api/")?;
         let data = match broker {
-            Some(broker) => self.data(broker, name, request).await,
+            Some(broker) => self.data(broker, name, request, form).await,
             None => Err(Refusal::new(StatusCode::SERVICE_UNAVAILABLE, "The broker is starting.")),
         };
         let (status, json) = match data {
@@ -140,6 +144,7 @@ impl View {
         broker: &Arc<Started>,
         name: &str,
         request: &request::Parts,
+        form: Option<String>,
     ) -> Result<Vec<u8>, Refusal> {
         access::check(broker, &request.headers)?;
         let stopping = || Refusal::new(StatusCode::SERVICE_UNAVAILABLE, "The broker is stopping.");
@@ -150,7 +155,11 @@ impl View {
         // The client waits for its responses in a thread. It keeps its turn if the browser leaves.
         let work = tasks::blocking(move || {
             let _turn = turn;
-            respond(&mut source(&broker)?, &name, &query)
+            let mut source = source(&broker)?;
+            match form {
+                Some(form) => changes::apply(&mut source, &name, &form).map(|()| b"{}".to_vec()),
+                None => respond(&mut source, &name, &query),
+            }
         });
         work.await.map_err(|_| stopping())?
     }

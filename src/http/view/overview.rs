@@ -6,6 +6,7 @@ use serde::Serialize;
 
 use super::Source;
 use crate::cluster::{BrokerRegistration, PartitionRegistration};
+use crate::config::keys;
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -26,6 +27,8 @@ pub struct Overview {
     /// Partitions without leader.
     offline: usize,
     counters: Counters,
+    /// The page may change topics and groups.
+    writable: bool,
 }
 
 #[derive(Serialize)]
@@ -73,6 +76,7 @@ pub fn overview(source: &Source<'_>) -> Overview {
         under_replicated,
         offline: count(None),
         counters: counters(source),
+        writable: parts.config.current().get(keys::OTTLA_HTTP_VIEW_WRITE_ENABLE),
     }
 }
 

@@ -13,11 +13,16 @@ use crate::types::Timestamp;
 const OWN: &str = "Host: localhost:9404\r\nottla-view: 1";
 
 fn node() -> Node {
-    Node::start(&[
+    node_with(&[])
+}
+
+fn node_with(more: &[(&str, &str)]) -> Node {
+    let usual = [
         ("ottla.http.listener", "127.0.0.1:0"),
         ("offsets.topic.num.partitions", "1"),
         ("offsets.topic.replication.factor", "1"),
-    ])
+    ];
+    Node::start(&[&usual, more].concat())
 }
 
 /// The data for the page at that path.
@@ -170,4 +175,26 @@ fn invalid_requests_have_errors() {
         assert!(answer.starts_with(&format!("HTTP/1.1 {status} ")), "{path}: {answer}");
         assert!(answer.contains("{\"error\":\""), "{path}: {answer}");
     }
+}
+
+/// The status of the response to a form.
+fn post(node: &Node, headers: &str, change: &str, form: &str) -> String {
+    // The empty line that `ask_with` appends is a field without meaning.
+    let rest = format!("{headers}\r\nContent-Length: {}\r\n\r\n{form}&", form.len() + 5);
+    ask_with(node, &format!("POST /api/{change}"), &rest)[9..12].to_owned()
+}
+
+#[test]
+fn changes_must_be_switched_on_and_come_from_the_page() {
+    assert_eq!(post(&node(), OWN, "create-topic", "name=numbers"), "403");
+    let node = node_with(&[("ottla.http.view.write.enable", "true")]);
+    assert_eq!(post(&node, "Host: localhost", "create-topic", "name=numbers"), "403");
+    assert_eq!(post(&node, OWN, "create-topic", "name=numbers&partitions=2"), "200");
+    assert_eq!(post(&node, OWN, "produce", "name=numbers&value=one"), "200");
+    assert_eq!(offsets(&node, "from=oldest&text=one"), [0]);
+    use_topic(&mut node.client(), "numbers", "readers");
+    assert_eq!(post(&node, OWN, "delete-group", "name=readers"), "200");
+    assert_eq!(post(&node, OWN, "delete-topic", "name=__consumer_offsets"), "403");
+    assert_eq!(post(&node, OWN, "delete-topic", "name=numbers"), "200");
+    assert_eq!(["topics", "groups"].map(|all| data(&node, all)["total"].clone()), [0, 0]);
 }

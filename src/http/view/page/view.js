@@ -40,7 +40,7 @@ function update(parent, children) {
     }
     for (const { name } of [...old.attributes]) if (!child.hasAttribute(name)) old.removeAttribute(name);
     for (const { name, value } of child.attributes) if (old.getAttribute(name) !== value) old.setAttribute(name, value);
-    for (const name of ['onclick', 'oninput', 'onchange']) old[name] = child[name];
+    for (const name of ['onclick', 'oninput', 'onchange', 'onsubmit']) old[name] = child[name];
     update(old, [...child.childNodes]);
   });
   present.slice(children.length).forEach(node => node.remove());
@@ -81,9 +81,11 @@ const count = (value, one, many = `${one}s`) => `${number(value)} ${value === 1 
 
 let leaving = new AbortController(); // ends the requests of a page that is left
 
-async function get(name, query = {}, signal = leaving.signal) {
-  const given = Object.entries(query).filter(([, value]) => value != null && value !== '');
-  const response = await fetch(`api/${name}?${new URLSearchParams(given)}`, { headers: { 'ottla-view': '1' }, signal });
+const encoded = values => new URLSearchParams(Object.entries(values).filter(([, value]) => value != null && value !== ''));
+const get = (name, query = {}, signal = leaving.signal) => ask(`${name}?${encoded(query)}`, { signal });
+
+async function ask(path, options) {
+  const response = await fetch(`api/${path}`, { headers: { 'ottla-view': '1' }, ...options });
   const data = await response.json();
   if (!response.ok) throw new Error(data.error);
   return data;
@@ -127,6 +129,26 @@ function pager(query, shown, total) {
     `${number(skip + 1)} to ${number(skip + shown)} of ${number(total)}`,
     skip > 0 && step('First', 0),
     skip + shown < total && step('Next', skip + shown));
+}
+
+// --- Changes, if the broker allows them
+
+const input = (name, label, more) => element('input', { name, 'aria-label': label, placeholder: label, maxlength: 10000, ...more });
+
+// A form whose fields are sent together with `given`. After a removal, which must be confirmed, the page `back` is shown.
+function change(path, label, { fields = [], given = {}, back }) {
+  const onsubmit = async event => {
+    event.preventDefault();
+    if (back && !confirm(`${label} ${given.name}? This cannot be undone.`)) return;
+    try {
+      await ask(path, { method: 'POST', body: encoded({ ...Object.fromEntries(new FormData(event.target)), ...given }) });
+    } catch (error) {
+      return alert(error.message);
+    }
+    event.target.reset();
+    back ? location.assign(link(back)) : show();
+  };
+  return overview?.writable && element('form', { class: 'bar', onsubmit }, fields, element('button', {}, label));
 }
 
 // --- State and charts
@@ -182,6 +204,7 @@ async function topics(_, query) {
   ].filter(Boolean).join(', ');
   return [
     charts(),
+    change('create-topic', 'Create', { fields: [input('name', 'New topic', { required: true }), input('partitions', 'Partitions', { type: 'number', min: 1 })] }),
     offline + underReplicated > 0 && element('p', { class: 'alert' }, problems({ offline, underReplicated })),
     element('div', { class: 'bar' },
       filter('filter', query, 'Find topics'),
@@ -206,7 +229,7 @@ async function topic([name, tab], query) {
     [['Records'], ['Partitions', 'partitions'], ['Settings', 'settings']].map(([title, path]) =>
       element('a', { href: link('topics', name, ...(path ? [path] : [])), 'aria-current': tab === path && 'page' }, title)));
   const { id, partitions, settings } = await get('topic', { name });
-  if (tab === 'settings') return [heading, tabs, ...settingsTable(settings, query)];
+  if (tab === 'settings') return [heading, tabs, change('delete-topic', 'Delete topic', { given: { name }, back: 'topics' }), ...settingsTable(settings, query)];
   if (tab === 'partitions') return [heading, tabs, facts(`Topic id ${id}`), table([
     ['Partition', one => element('a', { href: `${link('topics', name)}?partition=${one.index}` }, one.index)],
     ['Leader', one => one.leader ?? element('span', { class: 'alert' }, 'none')],
@@ -216,7 +239,8 @@ async function topic([name, tab], query) {
     ['Next offset', one => number(one.end), 'number'],
     ['Size', one => size(one.size), 'number'],
   ], partitions, '')];
-  return [heading, tabs, ...records(name, partitions, query)];
+  const produce = change('produce', 'Produce', { fields: [input('key', 'Key'), input('value', 'Value', { required: true })], given: { name } });
+  return [heading, tabs, produce, ...records(name, partitions, query)];
 }
 
 function settingsTable(settings, query) {
@@ -269,6 +293,7 @@ async function group([name]) {
       ['Host', one => one.host.replace('/', '')],
       ['Partitions', one => number(one.partitions), 'number'],
     ], members, 'No members.'),
+    !members.length && change('delete-group', 'Delete group', { given: { name }, back: 'groups' }),
   ];
 }
 
