@@ -17,6 +17,7 @@ from pathlib import Path
 from rig import software
 from rig.broker import free_ports
 from rig.software import need, sh
+from rig.steps import until
 
 COMPOSE_FILE = software.REPOSITORY / "docker" / "compose.yaml"
 PROJECT = "ottla-try"
@@ -315,6 +316,32 @@ def port_is_taken():
     must_not_start("9092", f"--network=container:{broker()}", "ottla")()
 
 
+def cluster_survives_a_kill(file, brokers, victims):
+    """An example with several nodes, without its ports on the host."""
+    def check():
+        with tempfile.NamedTemporaryFile("w", suffix=".yaml") as copy:
+            copy.write(re.sub(r" +ports:.*\n", "", COMPOSE_FILE.with_name(file).read_text()))
+            copy.flush()
+            command = ["docker-compose", "--project-name", f"{PROJECT}-cluster", "--file", copy.name]
+            try:
+                sh([*command, "up", "--detach"])
+                containers = [sh([*command, "ps", "--quiet", name]).split()[-1] for name in brokers]
+                for container in containers:
+                    wait_until_healthy(container)
+                shell, topic = ("exec", containers[0], "sh", "-c"), f"--bootstrap-server {brokers[0]}:19092 --topic numbers"
+                docker(*shell, f"kafka-topics {topic} --create --partitions 3 && seq 3 | kafka-console-producer {topic}")
+                sh([*command, "kill", *victims])
+                begun = time.monotonic()
+                until("two replicas are in sync", lambda: docker(*shell, f"kafka-topics {topic} --describe --at-min-isr-partitions").count("Isr") == 3)
+                print(f"  the partitions had new leaders after {time.monotonic() - begun:.1f} s", flush=True)
+                docker(*shell, f"seq 4 6 | kafka-console-producer {topic}")
+                read = docker(*shell, f"kafka-console-consumer {topic} --from-beginning --max-messages 6 2>/dev/null | sort", timeout=READY_SECONDS)
+                same("numbers", list("123456"), read.split())
+            finally:
+                sh([*command, "down", "--volumes"])
+    return check
+
+
 def checks(scratch):
     unwritable, read_only, mounted = scratch / "unwritable", scratch / "read-only", scratch / "mounted"
     unwritable.mkdir()
@@ -339,6 +366,9 @@ def checks(scratch):
         "starts as Testcontainers starts cp-kafka": started_by_testcontainers("/etc/confluent/docker/run"),
         "starts as Quarkus starts kafka-native": starts_as_quarkus_starts_it,
         "runs under any user": runs_under_any_user,
+        "three nodes survive a kill": cluster_survives_a_kill("cluster.yaml", ["node1", "node2", "node3"], ["node3"]),
+        "three controllers and three brokers survive a kill":
+            cluster_survives_a_kill("cluster-separate.yaml", ["broker1", "broker2", "broker3"], ["controller1", "broker3"]),
         "refuses a topic that is none": must_not_start("orders", "--env=KAFKA_CREATE_TOPICS=orders:many", "ottla"),
         "refuses a volume that it cannot write": must_not_start(DATA, f"--volume={unwritable}:{DATA}", "ottla"),
         "refuses a volume that is read-only": must_not_start(DATA, f"--volume={read_only}:{DATA}:ro", "ottla"),
