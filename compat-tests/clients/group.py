@@ -41,7 +41,7 @@ class Load:
     def acknowledged(self, error, message):
         if error:
             self.errors.append(f"a record failed: {error}")
-        else:
+        elif message.offset() is not None:
             self.ends[message.partition()] = max(self.ends[message.partition()], message.offset() + 1)
 
     def run(self):

@@ -58,7 +58,8 @@ class Load:
             if numbers != list(range(self.sent[partition])):
                 wrong.append(f"{self.topic}-{partition}: " + describe(numbers, self.sent[partition]))
             places = {number: offset for offset, number in seen}
-            moved = [number for number, offset in self.acknowledged[partition].items() if places.get(number) != offset]
+            # librdkafka reports a batch without offsets if its own answer was an error, but the next batch was stored.
+            moved = [(number, offset) for number, offset in self.acknowledged[partition].items() if offset not in (None, places.get(number))]
             if moved:
                 wrong.append(f"{self.topic}-{partition}: {len(moved)} acknowledged records are not where they were acknowledged, first {moved[:3]}")
         return wrong
