@@ -13,6 +13,7 @@ from pathlib import Path
 from rig import software
 from rig.broker import free_ports
 from rig.cluster import Cluster, Node
+from rig.steps import until
 
 EXPECTED = software.HERE / "expected" / "cluster-tools.txt"
 CLASSES = {
@@ -147,6 +148,8 @@ def quorum(tools, fourth):
     tools("cluster list-endpoints", until=r"(?s)^(?!.*\n4 )")
     tools("cluster unregister --id 4")
     tools("cluster unregister --id 4")
+    tools("cluster unregister-controller --id 4")
+    tools("cluster unregister-controller --id 4")
     tools("cluster list-endpoints --include-fenced-brokers")
 
 
@@ -203,8 +206,7 @@ def steps(cluster, directory):
     cluster.nodes.append(fourth)
     cluster.start(["eligible.leader.replicas.version=0"])
     cluster.nodes.pop()
-    identity = dict(line.split("=", 1) for line in (fourth.data / "meta.properties").read_text().splitlines() if "=" in line)
-    names = files(directory) | {"FOURTH-CONFIG": fourth.properties, "FOURTH-ID": identity["directory.id"]}
+    names = files(directory) | {"FOURTH-CONFIG": fourth.properties, "FOURTH-ID": fourth.directory_id()}
     tools = Session(cluster, names)
     try:
         quorum(tools, fourth)
@@ -222,11 +224,19 @@ def dumped(cluster):
     is_readable = True
     for node in cluster.nodes:
         done = subprocess.run([*map(str, command), node.data], stdin=subprocess.DEVNULL, capture_output=True, text=True)
-        has_snapshot = len(list(node.data.glob("__cluster_metadata-0/*.checkpoint"))) > 1
+        has_snapshot = len(node.snapshots()) > 1
         if done.returncode or not has_snapshot:
             print(f"  kafka-dump-log on node {node.number}, snapshots: {has_snapshot}\n{done.stdout}{done.stderr}", flush=True)
             is_readable = False
     return is_readable
+
+
+def shell(node):
+    """What kafka-metadata-shell shows of the newest snapshot of a node that has stopped, in the form of `steps`."""
+    command = software.java_command("org.apache.kafka.shell.MetadataShell", *software.KAFKA_COORDINATES, "org.apache.kafka:kafka-shell:4.4.0")
+    for line in ("find /image/cluster", "find /image/topics/byName/orders", "cat /image/features/metadataVersion"):
+        printed = software.sh([*command, "--snapshot", node.snapshots()[-1], *line.split()], timeout=SETTLE_SECONDS)
+        yield f"metadata-shell {line}", sorted(re.findall(r"/image\S*|\S+-IV\S+", printed))
 
 
 def written(steps):
@@ -256,7 +266,10 @@ def run(arguments):
     kafka = (1, 2, 3) if arguments.kafka else ()
     with Cluster(directory, arguments.binary, kafka=kafka, settings=SETTINGS, dynamic=True) as cluster:
         seen = written(steps(cluster, directory))
+        before = cluster.nodes[0].snapshots()
+        until("there is a new snapshot", lambda: cluster.nodes[0].snapshots() != before)
         cluster.stop()
+        seen += written(shell(cluster.nodes[0]))
         is_readable = arguments.kafka or dumped(cluster)
     if arguments.record:
         EXPECTED.write_text(seen)

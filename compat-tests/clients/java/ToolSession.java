@@ -1,7 +1,8 @@
 // Runs a script of Kafka's command line tools in one virtual machine, for comparison with others that have the same
 // flags. Each line of the script is the name of a class, its arguments and, last, its standard input, with tabs between
 // them; each is answered by a line of JSON-like text with what the tool printed. The script is a file, or - for the
-// standard input. Names without a package are those of tools that get the broker's address as well. Tools that end their
+// standard input. Names below org.apache.kafka.tools, without that prefix, are
+// those of tools that get the broker's address as well. Tools that end their
 // process in a way that cannot be caught have one of their own: their name begins with "+".
 
 import java.io.BufferedReader;
@@ -40,7 +41,7 @@ public class ToolSession {
             return "";
         }
         if (name.startsWith("+")) return process(name.substring(1), arguments, input);
-        return name.contains(".") ? Tools.run(name, arguments) : Tools.tool(name, arguments.toArray(new String[0]));
+        return name.startsWith("org.") || name.startsWith("kafka.") ? Tools.run(name, arguments) : Tools.tool(name, arguments.toArray(new String[0]));
     }
 
     /** Runs the main method of a class in a process of its own; returns its output. */
