@@ -173,24 +173,26 @@ pub async fn change_topics(
         }
         let unwanted = if around.random.below(3) == 0 { topics.lock().created.pop() } else { None };
         if let Some(name) = unwanted {
-            while !delete(&connection, &name).await {
-                around.rest(1000).await;
-            }
-            around.note(&connection, format!("{name} is deleted"));
-            topics.lock().deleted.push(name);
+            let is_certain = loop {
+                match delete(&connection, &name).await {
+                    Some(ErrorCode::None) => break true,
+                    // A controller that stood still while it was replaced does not know new topics.
+                    Some(ErrorCode::UnknownTopicOrPartition) => break false,
+                    _ => around.rest(1000).await,
+                }
+            };
+            around.note(&connection, format!("{name} is deleted: {is_certain}"));
+            topics.lock().deleted.extend(is_certain.then_some(name));
         }
     }
 }
 
-/// Returns false if the topic may still exist.
-pub async fn delete(connection: &Connection, name: &str) -> bool {
+/// Returns the answer, if there is one.
+pub async fn delete(connection: &Connection, name: &str) -> Option<ErrorCode> {
     let topic_names = vec![name.into()];
     let request = DeleteTopicsRequest { topic_names, timeout_ms: 5000, ..Default::default() };
-    let response: Option<DeleteTopicsResponse> = connection.call(5, &request).await;
-    response.is_some_and(|response| {
-        let gone = [ErrorCode::None.code(), ErrorCode::UnknownTopicOrPartition.code()];
-        response.responses.iter().all(|topic| gone.contains(&topic.error_code))
-    })
+    let response: DeleteTopicsResponse = connection.call(5, &request).await?;
+    ErrorCode::from_code(response.responses.first()?.error_code)
 }
 
 /// Reassigns partitions to two or three brokers, cancels that, and elects preferred leaders.

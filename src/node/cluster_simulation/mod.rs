@@ -369,6 +369,8 @@ impl World {
             partitions.all(|partition| partition.isr.len() == partition.replicas.len())
         };
         while !is_complete(&self.brokers.image()) {
+            // A node that stood still can complete its stop this late.
+            self.repair_nodes();
             self.run(Duration::from_secs(1));
             assert!(self.now < end, "not all replicas are in sync");
         }

@@ -88,7 +88,8 @@ fn a_request_for_the_controller_waits_for_its_successor() {
     let (active, id, begun) = (world.controller(), world.standby(), world.now);
     world.end(active);
     let connection = Connection::new(&world.parts(id), 1);
-    assert!(world.on(id, async move { brokers::delete(&connection, "kept").await }));
+    let answer = world.on(id, async move { brokers::delete(&connection, "kept").await });
+    assert!(answer.unwrap().is_ok());
     assert!(world.now < begun + Duration::from_millis(500));
 }
 
