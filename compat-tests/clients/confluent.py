@@ -221,6 +221,7 @@ class Client:
         def grow(count):
             return refusal(self.admin.create_partitions([NewPartitions("matrix", count)])["matrix"])
         grown, errors = grow(5), [grow(5), grow(2)]
+        operations.wait_for_other_brokers()
         self.produce("matrix", [(4, None, b"fifth", None, 0)])
         expect("read", self.read("matrix", 1, partition=4)[0].value(), b"fifth")
         return f"grown {grown}, refused {' '.join(errors)}"
