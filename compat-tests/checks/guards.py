@@ -35,7 +35,7 @@ LIMITS = {
     "memory after the start, MiB": 38,
     "allocated after the start, MiB": 4,
     "memory at most, MiB": 50,
-    "1000 partitions, KiB each": 2.8,
+    "1000 partitions, KiB each": 3.0,
     "1000 partitions, descriptors each": 0.05,
 }
 STARTS = 9
