@@ -439,7 +439,6 @@ fn the_same_seed_gives_the_same_trace() {
 
 /// The simulation finds errors: each of these within so many seeds.
 #[test]
-#[ignore = "takes three minutes: run it after a change to the simulation"]
 fn planted_errors_are_found() {
     let all = [
         (Planted::NoEligibleReplicas, 100),
