@@ -28,6 +28,8 @@ pub struct VerificationGuard(u64);
 impl VerificationGuard {
     /// No verification.
     pub const NONE: Self = Self(0);
+    /// Verification is switched off, so the append needs none.
+    pub const DISABLED: Self = Self(u64::MAX);
 }
 
 /// What an append brings besides its batches.
@@ -157,7 +159,9 @@ impl Producers {
             return Err(ProducerError::InvalidProducerEpoch { producer_id, epoch, current });
         }
         let marker = header.attributes.is_control();
-        if context.verification_required && !marker && !self.verifies(producer_id, context.guard) {
+        let required =
+            context.verification_required && context.guard != VerificationGuard::DISABLED;
+        if required && !marker && !self.verifies(producer_id, context.guard) {
             return Err(ProducerError::InvalidTxnState { producer_id });
         }
         Ok(())

@@ -415,6 +415,31 @@ fn offsets_are_committed_with_their_transaction() {
 }
 
 #[test]
+fn transactions_work_without_verification() {
+    let mut bench = Bench::with(&[("transaction.partition.verification.enable", "false")]);
+    let producer = bench.init();
+    let request = AddOffsetsToTxnRequest {
+        transactional_id: bench.name.into(),
+        producer_id: producer.id,
+        producer_epoch: producer.epoch,
+        group_id: bench.name.into(),
+        ..Default::default()
+    };
+    assert_eq!(bench.client.call::<_, AddOffsetsToTxnResponse>(3, &request).error_code, 0);
+    assert_eq!(bench.commit_offset(3, producer), ErrorCode::None);
+    assert_eq!(bench.add_partition(producer), ErrorCode::None);
+    assert_eq!(bench.produce(ADDS, producer, 0), Ok(0));
+    bench.end(4, producer, true).unwrap();
+    assert_eq!(bench.committed_offset(), 7);
+
+    // The broker still adds partitions for newer clients, and old epochs are still refused.
+    let next = bench.init();
+    assert_eq!(bench.commit_offset(5, next), ErrorCode::None);
+    assert_eq!(bench.state(), "Ongoing");
+    assert_eq!(bench.commit_offset(3, producer), ErrorCode::InvalidProducerEpoch);
+}
+
+#[test]
 fn an_open_transaction_continues_after_a_restart() {
     let mut bench = Bench::start();
     let producer = bench.init();

@@ -85,7 +85,7 @@ pub async fn verify(
     let config = context.broker.config.current();
     let adds = client == Client::LeavesItToTheBroker;
     if !adds && !config.get(keys::TRANSACTION_PARTITION_VERIFICATION_ENABLE) {
-        return vec![Ok(VerificationGuard::NONE); targets.len()];
+        return vec![Ok(VerificationGuard::DISABLED); targets.len()];
     }
     let clock = &context.broker.clock;
     let timeout = config.millis(keys::ADD_PARTITIONS_TO_TXN_RETRY_BACKOFF_MAX_MS);
