@@ -39,6 +39,8 @@ pub struct RemoteController {
     clients: NodeClients,
     timeout: Duration,
     forwarding: NodeClients,
+    /// Clients can cause any number of creations, behind which heartbeats must not wait.
+    creations: NodeClients,
 }
 
 impl RemoteController {
@@ -53,8 +55,9 @@ impl RemoteController {
     ) -> Self {
         let client_id = format!("broker-{node}-to-controller");
         let clients = NodeClients::new(Arc::clone(&transport), client_id.clone(), timeout);
+        let creations = NodeClients::new(Arc::clone(&transport), client_id.clone(), timeout);
         let forwarding = NodeClients::new(transport, client_id, forward_timeout);
-        Self { raft, clients, timeout, forwarding }
+        Self { raft, clients, timeout, forwarding, creations }
     }
 
     /// Forwards a client's request. NOT_CONTROLLER means that another attempt may succeed.
@@ -133,7 +136,7 @@ impl RemoteController {
             }
             Command::CreateTopics(topics, validate_only) => {
                 let request = creation(&topics, validate_only, self.timeout);
-                let response: CreateTopicsResponse = self.call(&request).await?;
+                let response = self.call_with(&self.creations, &request).await?;
                 Ok(Answer::CreatedTopics(created(response)))
             }
             _ => Err(not_controller()),

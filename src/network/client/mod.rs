@@ -3,21 +3,34 @@
 //! [`NodeClient`] sends one request at a time over one connection, which it opens when it is needed,
 //! and again after an error. Sockets are behind [`Transport`], so that a simulation can connect
 //! nodes without a network.
+//!
+//! The other node closes a connection that is idle for long, and loses all when it restarts. A
+//! connection that is known to be closed is replaced before a request is sent. For one whose end has
+//! not arrived yet, see [`Recovery`].
+
+#[cfg(test)]
+pub mod mock;
+mod pool;
+#[cfg(test)]
+mod tests;
 
 use std::fmt::Debug;
 use std::future::Future;
 use std::io;
+use std::mem::MaybeUninit;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::task::{Context, Waker};
 use std::time::Duration;
 
 use bytes::Bytes;
-use parking_lot::Mutex;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
+pub use self::pool::NodeClients;
 use crate::network::exchange::{Exchange, ResponseError};
 use crate::protocol::apis::Api;
+use crate::protocol::messages::api_versions_request::ApiVersionsRequest;
 use crate::protocol::messages::api_versions_response::ApiVersionsResponse;
 use crate::protocol::{DecodeError, EncodeError, Message};
 use crate::sys::clock::within;
@@ -45,6 +58,11 @@ pub trait Channel: Send + Sync {
 
     /// Waits until the other side closes the connection, on which nothing was sent.
     fn closed(&mut self) -> Pending<'_, ()>;
+
+    /// True if it is already known that the other side has closed this idle connection.
+    fn is_closed(&mut self) -> bool {
+        self.closed().as_mut().poll(&mut Context::from_waker(Waker::noop())).is_ready()
+    }
 }
 
 /// True if an error of [`Transport::connect`] means that nothing listens there: the port refuses
@@ -92,6 +110,12 @@ impl Channel for TcpStream {
     fn closed(&mut self) -> Pending<'_, ()> {
         Box::pin(async move { self.read_u8().await.map(|_| ()) })
     }
+
+    fn is_closed(&mut self) -> bool {
+        // Ask the system: the runtime that owns the socket may not have seen the event yet.
+        let peeked = socket2::SockRef::from(&*self).peek(&mut [MaybeUninit::uninit()]);
+        !peeked.is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock)
+    }
 }
 
 /// Why there is no response.
@@ -123,6 +147,37 @@ impl From<DecodeError> for CallError {
     }
 }
 
+/// How a request gets past a kept connection that has ended unnoticed, as when the other computer has
+/// restarted. Once a request is sent, it is unknown whether the node has processed it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Recovery {
+    /// The request is idempotent: it is sent once more, on a new connection.
+    Resend,
+    /// An ApiVersions tests the connection first, and the request is sent only once.
+    Probe,
+    /// The request is too frequent for a probe, and its sender retries by its own rules.
+    ByCaller,
+}
+
+impl Recovery {
+    fn of<Q: Message>() -> Self {
+        match Q::KEY.and_then(Api::from_key) {
+            Some(
+                Api::AddPartitionsToTxn
+                | Api::BeginQuorumEpoch
+                | Api::BrokerHeartbeat
+                | Api::DescribeQuorum
+                | Api::EndQuorumEpoch
+                | Api::FetchSnapshot
+                | Api::ListOffsets
+                | Api::Vote,
+            ) => Self::Resend,
+            Some(Api::Fetch | Api::WriteTxnMarkers) => Self::ByCaller,
+            _ => Self::Probe,
+        }
+    }
+}
+
 /// Sends requests to one node, one after another.
 #[derive(Debug)]
 pub struct NodeClient {
@@ -132,6 +187,7 @@ pub struct NodeClient {
     port: u16,
     timeout: Duration,
     open: Option<Open>,
+    connections: u64,
 }
 
 struct Open {
@@ -145,6 +201,35 @@ impl Debug for Open {
     }
 }
 
+impl Open {
+    async fn call<Q: Message, R: Message>(
+        &mut self,
+        newest: Option<i16>,
+        request: &Q,
+    ) -> Result<R, CallError> {
+        let unsupported = || CallError::Unsupported(name::<Q>());
+        let version = self.exchange.version::<Q>().ok_or_else(unsupported)?;
+        let version = newest.map_or(version, |newest| newest.min(version));
+        let frame = self.exchange.request(version, request)?;
+        let frame = self.channel.exchange(frame).await.map_err(CallError::Lost)?;
+        let mut body = self.exchange.response::<Q>(version, frame)?;
+        Ok(R::decode(&mut body, version)?)
+    }
+
+    /// Whether a kept connection can be used for a request.
+    async fn is_usable(&mut self, recovery: Recovery) -> bool {
+        !self.channel.is_closed() && (recovery != Recovery::Probe || self.probe().await.is_ok())
+    }
+
+    async fn probe(&mut self) -> Result<(), CallError> {
+        let version = self.exchange.version::<ApiVersionsRequest>().unwrap_or(0);
+        let request = self.exchange.ask_versions(version)?;
+        let response = self.channel.exchange(request).await.map_err(CallError::Lost)?;
+        self.exchange.response::<ApiVersionsRequest>(version, response)?;
+        Ok(())
+    }
+}
+
 impl NodeClient {
     /// A client that connects with its first request. `timeout` limits each request, including the
     /// time to connect.
@@ -155,7 +240,13 @@ impl NodeClient {
         port: u16,
         timeout: Duration,
     ) -> Self {
-        Self { transport, client_id, host, port, timeout, open: None }
+        Self { transport, client_id, host, port, timeout, open: None, connections: 0 }
+    }
+
+    /// The number of connections so far. Two responses come from the same process if it has not
+    /// changed between them.
+    pub fn connections(&self) -> u64 {
+        self.connections
     }
 
     /// Sends a request in the newest version that both sides support, but at most `newest`, and
@@ -167,19 +258,22 @@ impl NodeClient {
     ) -> Result<R, CallError> {
         // The connection is put back only after success: a late response must not be taken for that
         // of the next request.
-        let open = self.open.take();
+        let (kept, recovery) = (self.open.take(), Recovery::of::<Q>());
         let exchanged = within(self.timeout, async {
-            let mut open = match open {
-                Some(open) => open,
-                None => self.connect().await?,
-            };
-            let unsupported = || CallError::Unsupported(name::<Q>());
-            let version = open.exchange.version::<Q>().ok_or_else(unsupported)?;
-            let version = newest.map_or(version, |newest| newest.min(version));
-            let frame = open.exchange.request(version, request)?;
-            let frame = open.channel.exchange(frame).await.map_err(CallError::Lost)?;
-            let mut body = open.exchange.response::<Q>(version, frame)?;
-            Ok((R::decode(&mut body, version)?, open))
+            let was_connected = kept.is_some();
+            if let Some(mut open) = kept
+                && open.is_usable(recovery).await
+            {
+                match open.call(newest, request).await {
+                    Err(CallError::Lost(_)) if recovery == Recovery::Resend => {}
+                    result => return result.map(|response| (response, open)),
+                }
+            }
+            let mut open = self.connect().await.map_err(|error| match error {
+                CallError::Unreachable(error) if was_connected => CallError::Lost(error),
+                error => error,
+            })?;
+            Ok((open.call(newest, request).await?, open))
         });
         let (response, open) = exchanged.await.unwrap_or(Err(CallError::TimedOut))?;
         self.open = Some(open);
@@ -203,145 +297,11 @@ impl NodeClient {
             let response = channel.exchange(request).await.map_err(CallError::Lost)?;
             version = exchange.learn_versions(asked, response)?;
         }
+        self.connections += 1;
         Ok(Open { channel, exchange })
-    }
-}
-
-/// Connections that stay open when they are not used.
-const IDLE_CLIENTS: usize = 8;
-
-/// Sends requests to any nodes, several at a time. Open connections are used again.
-#[derive(Debug)]
-pub struct NodeClients {
-    transport: Arc<dyn Transport>,
-    client_id: String,
-    timeout: Duration,
-    /// Those that are not in use, the last one used at the end.
-    idle: Mutex<Vec<NodeClient>>,
-}
-
-impl NodeClients {
-    /// No connections yet. `timeout` limits each request.
-    pub fn new(transport: Arc<dyn Transport>, client_id: String, timeout: Duration) -> Self {
-        Self { transport, client_id, timeout, idle: Mutex::default() }
-    }
-
-    /// Sends a request to the node at this address; see [`NodeClient::call`].
-    pub async fn call<Q: Message, R: Message>(
-        &self,
-        (host, port): (&str, u16),
-        request: &Q,
-    ) -> Result<R, CallError> {
-        let is_to_node = |client: &NodeClient| client.host == host && client.port == port;
-        let idle = {
-            let mut idle = self.idle.lock();
-            let found = idle.iter().rposition(is_to_node);
-            found.map(|at| idle.remove(at))
-        };
-        let mut client = idle.unwrap_or_else(|| {
-            let (transport, id) = (Arc::clone(&self.transport), self.client_id.clone());
-            NodeClient::new(transport, id, host.to_owned(), port, self.timeout)
-        });
-        let response = client.call(None, request).await;
-        let mut idle = self.idle.lock();
-        // The other connections to that node are probably broken, too.
-        let response = response.inspect_err(|_| idle.retain(|client| !is_to_node(client)))?;
-        if idle.len() == IDLE_CLIENTS {
-            idle.remove(0);
-        }
-        idle.push(client);
-        Ok(response)
     }
 }
 
 fn name<Q: Message>() -> &'static str {
     Q::KEY.and_then(Api::from_key).map_or(Q::NAME, Api::name)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::protocol::messages::api_versions_response::{ApiVersion, ApiVersionsResponse};
-    use crate::protocol::messages::find_coordinator_request::FindCoordinatorRequest;
-    use crate::protocol::messages::find_coordinator_response::FindCoordinatorResponse;
-    use crate::protocol::{Chunk, response};
-
-    /// What a node does with a request other than ApiVersions.
-    #[derive(Clone, Copy, Debug)]
-    enum Reaction {
-        Answers,
-        Disconnects,
-        Hangs,
-    }
-
-    /// A node that reacts to one request after another, and counts its connections.
-    #[derive(Clone, Debug, Default)]
-    struct Node {
-        reactions: Arc<Mutex<Vec<Reaction>>>,
-        connections: Arc<Mutex<i32>>,
-    }
-
-    impl Transport for Node {
-        fn connect(&self, _: String, _: u16) -> Pending<'static, Box<dyn Channel>> {
-            *self.connections.lock() += 1;
-            let channel: Box<dyn Channel> = Box::new(self.clone());
-            Box::pin(async move { Ok(channel) })
-        }
-    }
-
-    impl Channel for Node {
-        fn exchange(&mut self, frame: Bytes) -> Pending<'_, Bytes> {
-            let number = |at: usize| frame[at + 3] as i32;
-            let (api, version) = (Api::from_key(frame[5].into()).unwrap(), frame[7].into());
-            let response = match api {
-                Api::ApiVersions => {
-                    let offer = ApiVersion { api_key: 10, max_version: 2, ..Default::default() };
-                    let body = ApiVersionsResponse { api_keys: vec![offer], ..Default::default() };
-                    response::encode(api, version, number(8), &body)
-                }
-                _ => {
-                    let body = FindCoordinatorResponse { node_id: 7, ..Default::default() };
-                    response::encode(api, version, number(8), &body)
-                }
-            };
-            let Some(Chunk::Bytes(response)) = response.unwrap().pop() else { unreachable!() };
-            let reaction = match api {
-                Api::ApiVersions => Reaction::Answers,
-                _ => self.reactions.lock().remove(0),
-            };
-            Box::pin(async move {
-                match reaction {
-                    Reaction::Answers => Ok(response.slice(4..)),
-                    Reaction::Disconnects => Err(io::ErrorKind::ConnectionReset.into()),
-                    Reaction::Hangs => std::future::pending().await,
-                }
-            })
-        }
-
-        fn closed(&mut self) -> Pending<'_, ()> {
-            Box::pin(std::future::pending())
-        }
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn a_connection_is_used_until_an_error() {
-        use Reaction::{Answers, Disconnects, Hangs};
-        let node = Node::default();
-        *node.reactions.lock() = vec![Answers, Answers, Disconnects, Answers, Hangs, Answers];
-        let (connections, timeout) = (node.connections.clone(), Duration::from_secs(1));
-        let mut client =
-            NodeClient::new(Arc::new(node), "me".to_owned(), "host".to_owned(), 1, timeout);
-        let mut results = Vec::new();
-        for _ in 0..6 {
-            let request = FindCoordinatorRequest::default();
-            let response = client.call::<_, FindCoordinatorResponse>(None, &request).await;
-            results.push(match response {
-                Ok(response) => response.node_id.to_string(),
-                Err(error) => error.to_string(),
-            });
-        }
-        let (lost, late) = ("the connection was lost: connection reset", "the request timed out");
-        assert_eq!(results, ["7", "7", lost, "7", late, "7"]);
-        assert_eq!(*connections.lock(), 3);
-    }
 }
