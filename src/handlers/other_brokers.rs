@@ -1,11 +1,16 @@
 //! Requests to other brokers of the cluster.
+//!
+//! Markers and verifications wait for replication, so each kind has connections of its own, and other
+//! requests never wait behind them.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use tracing::debug;
 
-use crate::cluster::ClusterImage;
+use super::transactions::batcher::Batcher;
+use super::transactions::entries::{MarkerEntry, VerificationEntry};
+use crate::cluster::{ClusterImage, Endpoint};
 use crate::network::client::{NodeClients, Transport};
 use crate::protocol::Message;
 use crate::types::BrokerId;
@@ -16,6 +21,8 @@ pub struct OtherBrokers {
     local: BrokerId,
     listener: String,
     clients: NodeClients,
+    pub(super) markers: Arc<Batcher<MarkerEntry>>,
+    pub(super) verifications: Arc<Batcher<VerificationEntry>>,
 }
 
 impl OtherBrokers {
@@ -26,8 +33,15 @@ impl OtherBrokers {
         transport: Arc<dyn Transport>,
         timeout: Duration,
     ) -> Self {
-        let clients = NodeClients::new(transport, format!("broker-{local}"), timeout);
-        Self { local, listener, clients }
+        let pool = || NodeClients::new(Arc::clone(&transport), format!("broker-{local}"), timeout);
+        let (markers, verifications) =
+            (Batcher::new(pool(), timeout), Batcher::new(pool(), timeout));
+        Self { local, listener, clients: pool(), markers, verifications }
+    }
+
+    /// The address of a broker for other brokers.
+    pub fn endpoint<'a>(&self, image: &'a ClusterImage, broker: BrokerId) -> Option<&'a Endpoint> {
+        image.broker(broker)?.endpoint(&self.listener)
     }
 
     /// The leader of a partition if it is another broker.
@@ -41,14 +55,14 @@ impl OtherBrokers {
         (leader != self.local).then_some(leader)
     }
 
-    /// Sends a request to a broker; `None` if there is no response.
+    /// Sends a request that a broker answers at once; `None` if there is no response.
     pub async fn call<Q: Message, R: Message>(
         &self,
         image: &ClusterImage,
         broker: BrokerId,
         request: &Q,
     ) -> Option<R> {
-        let endpoint = image.broker(broker)?.endpoint(&self.listener)?;
+        let endpoint = self.endpoint(image, broker)?;
         let response = self.clients.call((&endpoint.host, endpoint.port), request).await;
         response
             .inspect_err(|error| debug!(node = broker.0, %error, "no response of a broker"))

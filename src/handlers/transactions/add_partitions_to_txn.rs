@@ -3,6 +3,7 @@
 //! Clients send it up to version 3. Later versions are sent by brokers: they contain several
 //! transactions, and can also check whether partitions were added (KIP-890).
 
+use super::gather::gather;
 use super::producer;
 use crate::cluster::ClusterImage;
 use crate::coordinator::transaction::command::{Answer, Command, TransactionalProducer};
@@ -38,13 +39,18 @@ pub async fn handle(
         response.results_by_topic_v3_and_below = add(context, who, topics, false).await;
         return response;
     }
-    for transaction in &request.transactions {
+    let added = gather((0..request.transactions.len()).collect(), |index: usize| {
+        let transaction = &request.transactions[index];
         let who = producer(
             &transaction.transactional_id,
             transaction.producer_id,
             transaction.producer_epoch,
         );
-        let topics = add(context, who, &transaction.topics, transaction.verify_only).await;
+        add(context, who, &transaction.topics, transaction.verify_only)
+    });
+    for (topics, transaction) in added.await.into_iter().zip(&request.transactions) {
+        let stalled = std::iter::repeat(ErrorCode::CoordinatorNotAvailable);
+        let topics = topics.unwrap_or_else(|| results(&transaction.topics, stalled));
         response.results_by_transaction.push(AddPartitionsToTxnResult {
             transactional_id: transaction.transactional_id.clone(),
             topic_results: topics,
@@ -105,9 +111,9 @@ fn known(
 }
 
 /// The response, with an error for each partition in the order of the request.
-fn results(
+pub(super) fn results(
     topics: &[AddPartitionsToTxnTopic],
-    errors: Vec<ErrorCode>,
+    errors: impl IntoIterator<Item = ErrorCode>,
 ) -> Vec<AddPartitionsToTxnTopicResult> {
     let mut errors = errors.into_iter();
     let topic = |topic: &AddPartitionsToTxnTopic| AddPartitionsToTxnTopicResult {

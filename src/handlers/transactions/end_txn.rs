@@ -2,7 +2,7 @@
 //! committed; the markers are written afterwards.
 
 use super::producer;
-use crate::coordinator::transaction::command::{Answer, Command};
+use crate::coordinator::transaction::command::Command;
 use crate::coordinator::transaction::state::ProducerIdAndEpoch;
 use crate::handlers::RequestContext;
 use crate::protocol::ErrorCode;
@@ -34,17 +34,10 @@ async fn end(
     request: &EndTxnRequest,
 ) -> Result<ProducerIdAndEpoch, ErrorCode> {
     let bumps_epoch = context.api_version >= EPOCH_BUMP_FROM;
-    if bumps_epoch {
-        // The current id may have no epochs left.
-        context.broker.producer_ids.replenish().await?;
-    }
-    let command = Command::End {
+    let command = || Command::End {
         producer: producer(&request.transactional_id, request.producer_id, request.producer_epoch),
         commit: request.committed,
         client_version: if bumps_epoch { 2 } else { 0 },
     };
-    match context.submit_to_transaction(&request.transactional_id, command).await? {
-        Answer::Producer(answer) => answer,
-        _ => Err(ErrorCode::UnknownServerError),
-    }
+    context.submit_for_producer(&request.transactional_id, command).await
 }

@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use crate::coordinator::transaction::command::{Answer, Command, InitProducerId};
+use crate::coordinator::transaction::command::{Command, InitProducerId};
 use crate::coordinator::transaction::state::ProducerIdAndEpoch;
 use crate::handlers::RequestContext;
 use crate::protocol::ErrorCode;
@@ -45,18 +45,16 @@ async fn init(
         let id = context.broker.producer_ids.next().await?;
         return Ok(ProducerIdAndEpoch { id, epoch: ProducerEpoch(0) });
     };
-    context.broker.producer_ids.replenish().await?;
-    let command = Command::InitProducerId(InitProducerId {
-        transactional_id: Arc::from(transactional_id),
-        timeout_ms: request.transaction_timeout_ms,
-        two_phase_commit: request.enable2_pc,
-        keep_prepared: request.keep_prepared_txn,
-        expected,
-    });
-    match context.submit_to_transaction(transactional_id, command).await? {
-        Answer::Producer(answer) => answer,
-        _ => Err(ErrorCode::UnknownServerError),
-    }
+    let command = || {
+        Command::InitProducerId(InitProducerId {
+            transactional_id: Arc::from(transactional_id),
+            timeout_ms: request.transaction_timeout_ms,
+            two_phase_commit: request.enable2_pc,
+            keep_prepared: request.keep_prepared_txn,
+            expected,
+        })
+    };
+    context.submit_for_producer(transactional_id, command).await
 }
 
 /// The current id and epoch of the client, if it has them. One without the other is an error.

@@ -8,6 +8,7 @@ use crate::sys::watch;
 use tokio::task::JoinSet;
 use tracing::{info, warn};
 
+use super::entries::MarkerEntry;
 use crate::cluster::ClusterImage;
 use crate::coordinator::group::command as group;
 use crate::coordinator::transaction::command::{Answer, Command, Markers};
@@ -20,14 +21,9 @@ use crate::log::ProducerContext;
 use crate::partition::table::PartitionTable;
 use crate::partition::{Acks, LeaderOffset, Partition};
 use crate::protocol::ErrorCode;
-use crate::protocol::messages::write_txn_markers_request::{
-    WritableTxnMarker, WritableTxnMarkerTopic, WriteTxnMarkersRequest,
-};
-use crate::protocol::messages::write_txn_markers_response::WriteTxnMarkersResponse;
 use crate::records::append_plan::AppendOrigin;
 use crate::records::control::EndTransactionMarker;
 use crate::sys::clock::{Clock, sleep, within};
-use crate::sys::hash::HashMap;
 use crate::types::{BrokerId, LeaderEpoch, Offset, TopicPartition};
 
 /// First pause before markers are written again after an error. It doubles each time.
@@ -36,7 +32,7 @@ const FIRST_PAUSE: Duration = Duration::from_millis(20);
 const LONGEST_PAUSE: Duration = Duration::from_secs(1);
 
 /// The content of a marker, the same for all partitions.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Marker {
     /// The transaction's producer.
     pub producer: ProducerIdAndEpoch,
@@ -44,45 +40,6 @@ pub struct Marker {
     pub end: EndTransactionMarker,
     /// `transaction.version`, which determines how the partition checks the epoch.
     pub transaction_version: i16,
-}
-
-impl Marker {
-    /// The request to the leader of these partitions.
-    fn request(&self, partitions: &[TopicPartition]) -> WriteTxnMarkersRequest {
-        let mut topics: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
-        for partition in partitions {
-            topics.entry(&partition.topic).or_default().push(partition.partition);
-        }
-        let topics = topics.into_iter().map(|(name, partition_indexes)| WritableTxnMarkerTopic {
-            name: name.into(),
-            partition_indexes,
-            ..Default::default()
-        });
-        let marker = WritableTxnMarker {
-            producer_id: self.producer.id.0,
-            producer_epoch: self.producer.epoch.0,
-            transaction_result: self.end.committed,
-            topics: topics.collect(),
-            coordinator_epoch: self.end.coordinator_epoch,
-            transaction_version: i8::try_from(self.transaction_version).unwrap_or(0),
-            ..Default::default()
-        };
-        WriteTxnMarkersRequest { markers: vec![marker], ..Default::default() }
-    }
-}
-
-/// The error of each partition in a response.
-fn written_errors(response: &WriteTxnMarkersResponse) -> Vec<(TopicPartition, ErrorCode)> {
-    let topics = response.markers.iter().flat_map(|marker| &marker.topics);
-    let partitions = topics.flat_map(|topic| {
-        let name: Arc<str> = (&topic.name).into();
-        topic.partitions.iter().map(move |partition| {
-            let error = ErrorCode::from_code(partition.error_code);
-            let name = TopicPartition::new(Arc::clone(&name), partition.partition_index);
-            (name, error.unwrap_or(ErrorCode::UnknownServerError))
-        })
-    });
-    partitions.collect()
 }
 
 /// Writes markers to partitions, or has their leaders do it.
@@ -120,14 +77,15 @@ impl MarkerWriter {
         leader: BrokerId,
         partitions: &[TopicPartition],
     ) -> Vec<ErrorCode> {
-        let request = marker.request(partitions);
-        let response: Option<WriteTxnMarkersResponse> =
-            self.other_brokers.call(image, leader, &request).await;
-        let errors: HashMap<_, _> = response.iter().flat_map(written_errors).collect();
+        let Some(leader) = self.other_brokers.endpoint(image, leader) else {
+            return vec![ErrorCode::NetworkException; partitions.len()];
+        };
+        let entry = |partition| MarkerEntry { marker: *marker, partition };
+        let entries = partitions.iter().cloned().map(entry).collect();
+        let errors = self.other_brokers.markers.send(leader, entries).await;
         // Without a response it is unknown whether the marker is there, and writing it twice is
         // harmless.
-        let error = |partition| errors.get(partition).copied();
-        partitions.iter().map(|it| error(it).unwrap_or(ErrorCode::NetworkException)).collect()
+        errors.into_iter().map(|error| error.unwrap_or(ErrorCode::NetworkException)).collect()
     }
 
     /// Writes a marker to each partition, which this broker must lead, and waits until it is

@@ -3,9 +3,14 @@
 pub mod add_offsets_to_txn;
 pub mod add_partitions_to_txn;
 pub mod allocate_producer_ids;
+pub mod batcher;
+#[cfg(test)]
+mod batcher_tests;
 pub mod describe_producers;
 pub mod describe_transactions;
 pub mod end_txn;
+pub mod entries;
+mod gather;
 pub mod init_producer_id;
 pub mod list_transactions;
 pub mod markers;
@@ -32,6 +37,24 @@ impl RequestContext<'_> {
         command: Command,
     ) -> Result<Answer, ErrorCode> {
         self.broker.transactions.submit(&self.image(), transactional_id, command).await
+    }
+
+    /// Submits a command that returns a producer. The controller is asked only if the coordinator
+    /// needs a new producer id and this broker has none left.
+    async fn submit_for_producer(
+        &self,
+        transactional_id: &str,
+        command: impl Fn() -> Command,
+    ) -> Result<ProducerIdAndEpoch, ErrorCode> {
+        let mut answer = self.submit_to_transaction(transactional_id, command()).await?;
+        if let Answer::Producer(Err(ErrorCode::CoordinatorLoadInProgress)) = answer {
+            self.broker.producer_ids.replenish().await?;
+            answer = self.submit_to_transaction(transactional_id, command()).await?;
+        }
+        match answer {
+            Answer::Producer(producer) => producer,
+            _ => Err(ErrorCode::UnknownServerError),
+        }
     }
 
     /// Replaces PRODUCER_FENCED for clients that do not know it.

@@ -2,10 +2,10 @@
 //! batch is appended there (KIP-890). Otherwise a batch that arrives after the end of its
 //! transaction would begin another one, which would stay open.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::entries::VerificationEntry;
 use crate::config::keys;
 use crate::coordinator::shard_of;
 use crate::coordinator::transaction::TRANSACTION_TOPIC;
@@ -15,10 +15,6 @@ use crate::handlers::error_code::partition_error;
 use crate::log::VerificationGuard;
 use crate::partition::Partition;
 use crate::protocol::ErrorCode;
-use crate::protocol::messages::add_partitions_to_txn_request::{
-    AddPartitionsToTxnRequest, AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction,
-};
-use crate::protocol::messages::add_partitions_to_txn_response::AddPartitionsToTxnResponse;
 use crate::sys::clock::sleep;
 use crate::types::TopicPartition;
 
@@ -152,14 +148,19 @@ async fn verify_with_coordinator(
 ) -> Vec<ErrorCode> {
     let (image, others) = (context.image(), &context.broker.other_brokers);
     let count = image.topic(TRANSACTION_TOPIC).map_or(0, |topic| topic.partitions.len());
-    let coordinator = shard_of(&who.transactional_id, count)
-        .and_then(|shard| others.other_leader(&image, TRANSACTION_TOPIC, shard));
-    if let Some(coordinator) = coordinator {
-        let request = request(who, adds, &partitions);
-        let response = others.call(&image, coordinator, &request).await;
-        return errors(response, &partitions);
-    }
+    let shard = shard_of(&who.transactional_id, count);
     let (producer, count) = (who.clone(), partitions.len());
+    if let Some(shard) = shard
+        && let Some(coordinator) = others.other_leader(&image, TRANSACTION_TOPIC, shard)
+    {
+        let shard = TopicPartition::new(TRANSACTION_TOPIC, shard);
+        let entry = VerificationEntry { shard, who: producer, verify_only: !adds, partitions };
+        let errors = match others.endpoint(&image, coordinator) {
+            Some(to) => others.verifications.send(to, vec![entry]).await.pop().flatten(),
+            None => None,
+        };
+        return errors.unwrap_or_else(|| vec![ErrorCode::NetworkException; count]);
+    }
     let command = if adds {
         Command::AddPartitions { producer, partitions, client_version: 2 }
     } else {
@@ -170,55 +171,4 @@ async fn verify_with_coordinator(
         Ok(Answer::Done(error) | Answer::Verified(Err(error))) | Err(error) => vec![error; count],
         Ok(_) => vec![ErrorCode::UnknownServerError; count],
     }
-}
-
-/// The request to a coordinator on another broker.
-fn request(
-    who: &TransactionalProducer,
-    adds: bool,
-    partitions: &[TopicPartition],
-) -> AddPartitionsToTxnRequest {
-    let mut topics: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
-    for partition in partitions {
-        topics.entry(&partition.topic).or_default().push(partition.partition);
-    }
-    let topics = topics.into_iter().map(|(name, partitions)| AddPartitionsToTxnTopic {
-        name: name.into(),
-        partitions,
-        ..Default::default()
-    });
-    let transaction = AddPartitionsToTxnTransaction {
-        transactional_id: (&who.transactional_id).into(),
-        producer_id: who.producer.id.0,
-        producer_epoch: who.producer.epoch.0,
-        verify_only: !adds,
-        topics: topics.collect(),
-        ..Default::default()
-    };
-    AddPartitionsToTxnRequest { transactions: vec![transaction], ..Default::default() }
-}
-
-/// The error of each partition in the response, in order.
-fn errors(
-    response: Option<AddPartitionsToTxnResponse>,
-    partitions: &[TopicPartition],
-) -> Vec<ErrorCode> {
-    let code = |code| ErrorCode::from_code(code).unwrap_or(ErrorCode::UnknownServerError);
-    let response = match response {
-        None => return vec![ErrorCode::NetworkException; partitions.len()],
-        Some(response) if response.error_code != 0 => {
-            return vec![code(response.error_code); partitions.len()];
-        }
-        Some(response) => response,
-    };
-    let topics = response.results_by_transaction.iter().flat_map(|result| &result.topic_results);
-    let error = |asked: &TopicPartition| {
-        let mut topics = topics.clone().filter(|topic| *topic.name == *asked.topic);
-        let found = topics.find_map(|topic| {
-            let mut results = topic.results_by_partition.iter();
-            results.find(|result| result.partition_index == asked.partition)
-        });
-        found.map_or(ErrorCode::UnknownServerError, |found| code(found.partition_error_code))
-    };
-    partitions.iter().map(error).collect()
 }

@@ -1,6 +1,8 @@
 //! WriteTxnMarkers (27): ends transactions in partitions that this broker leads. Sent by
 //! transaction coordinators, and by administrators to end a transaction that hangs.
 
+use super::entries::MarkerEntry;
+use super::gather::gather;
 use super::markers::Marker;
 use crate::coordinator::transaction::state::ProducerIdAndEpoch;
 use crate::handlers::RequestContext;
@@ -20,14 +22,27 @@ pub async fn handle(
     context: &RequestContext<'_>,
     request: WriteTxnMarkersRequest,
 ) -> WriteTxnMarkersResponse {
-    let mut response = WriteTxnMarkersResponse::default();
-    for marker in &request.markers {
-        response.markers.push(write(context, marker).await);
-    }
-    response
+    let errors = gather(entries(&request), |entry| write(context, entry)).await;
+    response(&request, errors)
 }
 
-async fn write(context: &RequestContext<'_>, asked: &WritableTxnMarker) -> WritableTxnMarkerResult {
+async fn write(context: &RequestContext<'_>, entry: MarkerEntry) -> ErrorCode {
+    let MarkerEntry { marker, partition } = entry;
+    if marker.producer.id < ProducerId(0) || marker.producer.epoch < ProducerEpoch(0) {
+        // No valid marker has these values.
+        let known = context.broker.partitions.get(&partition.topic, partition.partition);
+        return known.map_or(ErrorCode::UnknownTopicOrPartition, |_| ErrorCode::UnknownServerError);
+    }
+    let mut errors = context.broker.markers.write(&context.image(), &marker, &[partition]).await;
+    errors.pop().unwrap_or(ErrorCode::UnknownServerError)
+}
+
+/// Each marker with each of its partitions.
+pub(super) fn entries(request: &WriteTxnMarkersRequest) -> Vec<MarkerEntry> {
+    request.markers.iter().flat_map(entries_of).collect()
+}
+
+fn entries_of(asked: &WritableTxnMarker) -> impl Iterator<Item = MarkerEntry> {
     let marker = Marker {
         producer: ProducerIdAndEpoch {
             id: ProducerId(asked.producer_id),
@@ -43,18 +58,23 @@ async fn write(context: &RequestContext<'_>, asked: &WritableTxnMarker) -> Writa
         let name = std::sync::Arc::<str>::from(&topic.name);
         topic.partition_indexes.iter().map(move |it| TopicPartition::new(name.clone(), *it))
     });
-    let partitions: Vec<_> = partitions.collect();
-    let errors = if marker.producer.id < ProducerId(0) || marker.producer.epoch < ProducerEpoch(0) {
-        // No valid marker has these values.
-        let error = |partition: &TopicPartition| {
-            let known = context.broker.partitions.get(&partition.topic, partition.partition);
-            known.map_or(ErrorCode::UnknownTopicOrPartition, |_| ErrorCode::UnknownServerError)
-        };
-        partitions.iter().map(error).collect()
-    } else {
-        context.broker.markers.write(&context.image(), &marker, &partitions).await
-    };
-    let mut errors = errors.into_iter();
+    partitions.map(move |partition| MarkerEntry { marker, partition })
+}
+
+/// `errors` are in the order of [`entries`]; `None` for a marker that is not committed yet.
+pub(super) fn response(
+    request: &WriteTxnMarkersRequest,
+    errors: Vec<Option<ErrorCode>>,
+) -> WriteTxnMarkersResponse {
+    let mut errors = errors.into_iter().map(|error| error.unwrap_or(ErrorCode::RequestTimedOut));
+    let markers = request.markers.iter().map(|asked| result(asked, &mut errors)).collect();
+    WriteTxnMarkersResponse { markers, ..Default::default() }
+}
+
+fn result(
+    asked: &WritableTxnMarker,
+    mut errors: impl Iterator<Item = ErrorCode>,
+) -> WritableTxnMarkerResult {
     let topics = asked.topics.iter().map(|topic| WritableTxnMarkerTopicResult {
         name: topic.name.clone(),
         partitions: topic
