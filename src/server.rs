@@ -34,9 +34,6 @@ async fn serve(config: Config) -> ExitCode {
         Ok(signals) => signals,
         Err(error) => return failed(&StartError::Thread(error)),
     };
-    for warning in config.warnings() {
-        warn!("{warning}");
-    }
     let started = tokio::select! {
         started = Broker::start(config) => started,
         name = stop.wait() => {

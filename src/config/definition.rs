@@ -232,7 +232,6 @@ fn read_below(definition: &mut Definition, line: &'static str) {
     definition.doc.push_str(line);
 }
 
-/// Lines of `not_yet.txt` are `scope name`, where the name can end in `*`.
 fn is_effective(scope: Scope, name: &str) -> bool {
     let scope = match scope {
         Scope::Broker => "broker",
@@ -240,7 +239,17 @@ fn is_effective(scope: Scope, name: &str) -> bool {
         Scope::Group => "group",
         Scope::ClientMetrics => "client-metrics",
     };
-    !NOT_YET.lines().any(|line| {
+    !is_not_yet(scope, name)
+}
+
+/// False for a broker key of which only the static value is read, although it can be changed.
+pub(super) fn is_effective_when_dynamic(name: &str) -> bool {
+    !is_not_yet("dynamic", name)
+}
+
+/// Lines of `not_yet.txt` are `scope name`, where the name can end in `*`.
+fn is_not_yet(scope: &str, name: &str) -> bool {
+    NOT_YET.lines().any(|line| {
         line.split_once(' ').is_some_and(|(of, pattern)| {
             of == scope
                 && match pattern.strip_suffix('*') {

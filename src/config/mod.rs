@@ -2,8 +2,8 @@
 //! increasing precedence.
 //!
 //! [`Config::load`] reads and checks all settings before a broker starts. An invalid value is an
-//! error with key, value, reason and origin. An unknown key is a warning, with the most similar
-//! known one. The definitions of keys are in `keys/*.txt`, which [`definition`] parses; [`keys`]
+//! error with key, value, reason and origin. A key that is unknown or has no effect is a
+//! warning. The definitions of keys are in `keys/*.txt`, which [`definition`] parses; [`keys`]
 //! has typed constants.
 //!
 //! Without a file, the configuration is that of a single node for development: broker and
@@ -16,6 +16,7 @@
 pub mod accepted;
 mod checks;
 pub mod definition;
+pub(crate) mod ignored;
 pub mod keys;
 pub mod listeners;
 pub mod lists;
@@ -144,6 +145,7 @@ impl Config {
         config.node = NodeConfig::read(&config, &host_name)?;
         config.topics_at_start = config.read_topics_at_start()?;
         let warnings = checks::check(&config)?;
+        config.warnings.extend(ignored::warnings(&config));
         config.warnings.extend(warnings);
         Ok(config)
     }
@@ -255,9 +257,6 @@ impl Config {
 
     fn take(&mut self, key: String, given: Given) -> Result<(), ConfigError> {
         let Some(definition) = table().get(Scope::Broker, &key) else {
-            if !is_free_form(&key) {
-                self.warnings.push(unknown(&key, &given.origin));
-            }
             self.others.insert(key, given);
             return Ok(());
         };
@@ -311,21 +310,6 @@ impl Config {
     }
 }
 
-/// Keys with names that users choose: settings of single listeners and of plug-ins.
-fn is_free_form(key: &str) -> bool {
-    const PREFIXES: [&str; 4] =
-        ["listener.name.", "rsm.config.", "rlmm.config.", "config.providers."];
-    PREFIXES.iter().any(|prefix| key.starts_with(prefix))
-}
-
-fn unknown(key: &str, origin: &str) -> String {
-    let names = table().of(Scope::Broker).map(|definition| definition.name);
-    match nearest::nearest(key, names) {
-        Some(meant) => format!("{origin}: unknown key {key} is ignored; did you mean {meant}?"),
-        None => format!("{origin}: unknown key {key} is ignored"),
-    }
-}
-
 /// The computer's name if it can be resolved, otherwise `localhost`.
 fn host_name() -> String {
     use std::net::ToSocketAddrs as _;
@@ -368,15 +352,6 @@ mod tests {
     }
 
     #[test]
-    fn the_example_file_is_valid_without_warnings() {
-        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/config/server.properties");
-        let config =
-            Config::load(Sources { file: Some(path.into()), ..Sources::default() }).unwrap();
-        assert!(config.warnings().is_empty(), "{:?}", config.warnings());
-        assert_eq!(config.node().id, 1);
-    }
-
-    #[test]
     fn values_have_types_defaults_and_origins() {
         let config = from_file(&format!("{MINIMAL}num.partitions= 3 \nlog.dir=/a,/b\n")).unwrap();
         assert_eq!(config.get(keys::NUM_PARTITIONS), 3);
@@ -405,7 +380,7 @@ mod tests {
 
     #[test]
     fn warnings_for_unknown_keys_suggest_similar_ones() {
-        let text = format!("{MINIMAL}num.partition=2\nlistener.name.x.ssl.client.auth=none\n");
+        let text = format!("{MINIMAL}num.partition=2\nlistener.name.plaintext.max.connections=9\n");
         let config = from_file(&text).unwrap();
         assert_eq!(config.warnings().len(), 1);
         assert!(

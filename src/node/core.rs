@@ -13,6 +13,7 @@ use tokio::runtime::Handle;
 use tokio::task::JoinHandle;
 use tracing::warn;
 
+use super::authorizer::{self, AclGuard};
 use super::background::Background;
 use super::cleaner::LogCleaner;
 use super::failure::Failure;
@@ -27,7 +28,7 @@ use crate::config::{Config, RuntimeConfig, keys};
 use crate::controller::ControllerCloser;
 use crate::handlers::BrokerParts;
 use crate::log_manager::LogStore;
-use crate::network::{Admissions, Listener};
+use crate::network::{Admissions, Dispatcher, Listener};
 use crate::sys::clock::within;
 
 /// Maximum time until a failure of the controller is reported that others have noticed.
@@ -45,6 +46,7 @@ pub struct Core {
     quorum: ControllerCloser,
     /// Where the tasks of controller, coordinators and heartbeats run.
     control: Handle,
+    acl_guard: Option<AclGuard>,
 }
 
 impl Core {
@@ -56,6 +58,7 @@ impl Core {
         platform: &Platform,
         control: Handle,
     ) -> Result<Self, StartError> {
+        let acl_guard = authorizer::check_settings(&config)?;
         let settings = RuntimeConfig::new(config);
         let process = platform.random.uuid();
         let (controller, serving, quorum) =
@@ -72,7 +75,22 @@ impl Core {
         failure.watch(&store);
         let moves = moves(&settings, platform, &store, &controller, &control);
         let parts = Arc::new(parts(&settings, &store, &controller, moves, process, platform));
-        Ok(Self { parts, failure, controlling, quorum, control })
+        Ok(Self { parts, failure, controlling, quorum, control, acl_guard })
+    }
+
+    /// Keeps a dispatcher from serving what the configured authorizer would deny.
+    pub fn protect(&self, dispatcher: Arc<Dispatcher>) -> Arc<Dispatcher> {
+        match &self.acl_guard {
+            Some(guard) => guard.protect(dispatcher),
+            None => dispatcher,
+        }
+    }
+
+    /// Waits for the cluster's ACLs if the authorizer depends on them; fails if they deny anything.
+    async fn check_acls(&self) -> Result<(), StartError> {
+        let Some(guard) = &self.acl_guard else { return Ok(()) };
+        self.quorum.caught_up(&self.parts.controller).await?;
+        guard.start(self.parts.controller.watch(), &self.failure, &self.control)
     }
 
     /// Loads the logs, follows the metadata, registers the broker with its endpoints, and waits until
@@ -92,12 +110,14 @@ impl Core {
             control.spawn(broker_watch::run(parts.clone(), platform.transport.clone()));
         }
         if !wanted.node().is_broker {
+            self.check_acls().await?;
             let follower = follow(parts, platform.descriptors, admissions, failure, control)?;
             return Ok(Membership { lifecycle: None, follower, background: None, cleaner: None });
         }
         let timeout = wanted.millis(keys::INITIAL_BROKER_REGISTRATION_TIMEOUT_MS);
         self.quorum.find_leader(timeout).await.map_err(StartError::Unregistered)?;
         let image = self.quorum.caught_up(&parts.controller).await?;
+        self.check_acls().await?;
         storage::load(store, &wanted, &image)?;
         let follower = follow(parts, platform.descriptors, admissions, failure, control)?;
         let applied = &follower.applied;

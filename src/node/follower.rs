@@ -21,7 +21,7 @@ use crate::sys::thread::Priority;
 use crate::types::{BrokerId, Offset};
 
 /// Applies the difference between two images.
-pub type Apply = dyn Fn(&ClusterDelta, &ClusterImage) + Send;
+pub type Apply = dyn FnMut(&ClusterDelta, &ClusterImage) + Send;
 
 /// The task, and how far it is.
 #[derive(Debug)]
@@ -38,7 +38,7 @@ impl Follower {
     pub fn start(
         mut images: watch::Receiver<Arc<ClusterImage>>,
         begins: impl Fn(&ClusterImage) -> bool + Send + 'static,
-        apply: Box<Apply>,
+        mut apply: Box<Apply>,
     ) -> io::Result<Self> {
         let (progress, applied) = watch::channel(Offset::NONE);
         let (stop, mut stopped) = watch::channel(false);

@@ -5,6 +5,7 @@
 //! unfence the broker, serve clients. Stop: the controller moves leadership away, clients get their
 //! last responses, logs are closed and marked as clean, the controller stops last.
 
+mod authorizer;
 mod background;
 mod broker_watch;
 mod cleaner;
@@ -14,6 +15,7 @@ mod core;
 mod directories;
 mod failure;
 mod follower;
+mod ignored_metadata;
 mod lifecycle;
 mod listeners;
 #[cfg(test)]
@@ -40,12 +42,13 @@ use std::time::Duration;
 
 use crate::sys::watch;
 use tokio::runtime::Handle;
-use tracing::info;
+use tracing::{info, warn};
 use uuid::Uuid;
 
 use self::core::{Core, Membership};
 use self::failure::Failure;
 use self::follower::{Follower, apply_settings};
+use self::ignored_metadata::IgnoredMetadata;
 use self::lifecycle::{BrokerState, LifecycleHandle};
 pub use self::start_error::StartError;
 use self::storage::Platform;
@@ -95,6 +98,11 @@ pub struct Broker {
 impl Broker {
     /// Starts a node and waits until it serves clients.
     pub async fn start(config: Config) -> Result<Self, StartError> {
+        for warning in config.warnings() {
+            warn!("{warning}");
+        }
+        // Before anything is written or bound.
+        authorizer::check_settings(&config)?;
         let platform = Platform {
             disk: RealDisk::shared(),
             clock: SystemClock::shared(),
@@ -126,7 +134,7 @@ impl Broker {
         let control = Runtimes::start("control", 1).map_err(StartError::Thread)?;
         let core = Core::open(config, store, &told_controllers, platform, control.first())?;
         let parts = &core.parts;
-        let (answers, handles) = (dispatcher(parts), runtimes.handles());
+        let (answers, handles) = (core.protect(dispatcher(parts)), runtimes.handles());
         let settings = parts.config.current();
         let shared = listeners::shared(&settings, platform.descriptors, answers, handles);
         let controllers = serve(controllers, &shared)?;
@@ -387,6 +395,7 @@ fn follow(
         parts.log_store.cordon(&parts.config.current().get(keys::CORDONED_LOG_DIRS));
     };
     cordon(parts);
+    let mut ignored = IgnoredMetadata::default();
     let apply = move |delta: &ClusterDelta, image: &ClusterImage| {
         if image.broker(node).is_some() && !is_registered(image) {
             // This process would lead and acknowledge records in the name of the other one.
@@ -396,6 +405,9 @@ fn follow(
         if apply_settings(&following.config, following.node_id, delta, image) {
             admissions.set_limits(listeners::limits(&following.config.current(), descriptors));
             cordon(&following);
+        }
+        for warning in ignored.warnings(&following.config.current(), delta, image) {
+            warn!("{warning}");
         }
         following.partitions.apply(delta, image);
         replication::apply(&following, delta, image);

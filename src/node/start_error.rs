@@ -22,7 +22,7 @@ pub enum StartError {
         /// `SSL`, `SASL_PLAINTEXT` or `SASL_SSL`.
         protocol: &'static str,
     },
-    /// A listener cannot be bound.
+    /// A listener cannot be bound, or would serve what the configured authorizer denies.
     #[error("{0}")]
     Bind(String),
     /// A directory cannot be formatted.

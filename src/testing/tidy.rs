@@ -7,6 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use crate::config::{Definition, Scope, table};
+
 /// What files marked `[P]` must not name.
 const IMPURE: &[&str] = &[
     "tokio::",
@@ -244,4 +246,47 @@ fn the_tests_of_known_failures_exist() {
     let names = rows.flat_map(|tests| tests.split('`').skip(1).step_by(2));
     let missing: Vec<_> = names.filter(|name| !words.contains(name)).map(str::to_owned).collect();
     assert_none("tests in FAILURES.md that do not exist", &missing);
+}
+
+/// Warnings about settings without effect rest on `config/keys/not_yet.txt`.
+#[test]
+fn the_keys_without_effect_are_those_that_no_code_reads() {
+    // These validate, describe or send settings, which is no effect.
+    const NOT_READERS: [&str; 7] = [
+        "config/keys.rs",
+        "config/checks.rs",
+        "config/ignored.rs",
+        "controller/setting_rules.rs",
+        "handlers/configs",
+        "command_line",
+        "protocol",
+    ];
+    // The first two only keep a node from starting; the last is copied to a field that nothing uses.
+    const READ_IN_VAIN: [&str; 3] =
+        ["authorizer.class.name", "principal.builder.class", "preallocate"];
+    let mut sources = sources(false);
+    sources.retain(|source| !NOT_READERS.iter().any(|path| source.path.starts_with(path)));
+    let (mut constants, mut strings) = (BTreeSet::new(), BTreeSet::new());
+    for (_, line) in sources.iter().flat_map(Source::code) {
+        let ends_name = |c: char| !c.is_alphanumeric() && c != '_';
+        let after_keys = line.split("keys::").skip(1);
+        constants.extend(after_keys.filter_map(|rest| rest.split(ends_name).next()));
+        strings.extend(line.split('"').skip(1).step_by(2));
+    }
+    let of_topics = table().of(Scope::Topic).filter(|key| key.effective);
+    let defaults_of_topics: BTreeSet<_> = of_topics.flat_map(|key| &key.synonyms).collect();
+    let is_read = |key: &Definition| match key.scope {
+        _ if READ_IN_VAIN.contains(&key.name) => false,
+        Scope::Broker => {
+            constants.contains(key.name.to_uppercase().replace('.', "_").as_str())
+                || defaults_of_topics.contains(&key.name)
+        }
+        _ => strings.contains(key.name),
+    };
+    let keys = [Scope::Broker, Scope::Topic, Scope::Group].map(|scope| table().of(scope));
+    let wrong = keys.into_iter().flatten().filter(|key| key.effective != is_read(key));
+    let wrong: Vec<_> = wrong
+        .map(|key| format!("{} {}", if key.effective { "add" } else { "remove" }, key.name))
+        .collect();
+    assert_none("config/keys/not_yet.txt is out of date", &wrong);
 }

@@ -17,6 +17,7 @@ use super::RequestContext;
 use super::fetch::context::{Kind, ReadResult, Shared};
 use super::fetch::session::NO_SESSION;
 use super::quorum::fetch_metadata;
+use crate::config::ignored::RACK_AWARE;
 use crate::config::keys;
 use crate::partition::replicas::NO_BROKER_EPOCH;
 use crate::partition::waiters::Isolation;
@@ -33,8 +34,6 @@ const FROM_FOLLOWER: i16 = 11;
 const KNOWS_DIVERGENCE: i16 = 12;
 /// First version that names topics by id (KIP-516).
 pub const BY_TOPIC_ID: i16 = 13;
-/// The value of `replica.selector.class` with which consumers read from replicas in their rack.
-const RACK_AWARE: &str = "org.apache.kafka.common.replica.RackAwareReplicaSelector";
 /// Replica id of consumers.
 const CONSUMER: i32 = -1;
 
