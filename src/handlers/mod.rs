@@ -43,6 +43,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tracing::{error, warn};
 use uuid::Uuid;
 
+pub use self::cluster::broker_heartbeat::LastHeartbeats;
 pub use self::fetch::context::FetchSessions;
 pub use self::other_brokers::OtherBrokers;
 pub use self::produce::first_batches::RefusedFirstBatches;
@@ -103,6 +104,8 @@ pub struct BrokerParts {
     pub markers: Arc<MarkerWriter>,
     /// Sends requests to other brokers.
     pub other_brokers: Arc<OtherBrokers>,
+    /// When other brokers have sent heartbeats to this node.
+    pub last_heartbeats: Arc<LastHeartbeats>,
     /// Allocates producer ids.
     pub producer_ids: Arc<ProducerIds>,
     /// First batches of producers that later ones must not overtake.

@@ -291,6 +291,7 @@ fn parts(
         transactions: transactions(node_id, &config, &producer_ids, &markers, platform),
         markers,
         other_brokers,
+        last_heartbeats: Arc::default(),
         producer_ids,
         refused_first_batches: RefusedFirstBatches::default(),
         large_requests: LargeRequests::default(),

@@ -47,7 +47,7 @@ pub enum Input {
     LeaderAddress(LeaderEpoch, Address),
     /// Another node has responded.
     Response(BrokerId, CallId, Answer),
-    /// There will be no response. `true` if the node's port refuses connections.
+    /// There will be no response. `true` if the error suggests that the node's process has ended.
     Lost(BrokerId, CallId, bool),
 }
 

@@ -17,6 +17,7 @@
 //! what it decides; `wire/` has the encoding, `peers.rs` the connections. A node that is no voter
 //! only fetches.
 
+mod absence;
 mod control;
 mod driver;
 mod format;

@@ -12,11 +12,12 @@ use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 use tracing::debug;
 
+use super::absence::Absence;
 use super::driver::Input;
 use super::node::{CallId, Request};
 use super::wire::{self, Address, Answer};
 use super::{ReplicaKey, VoterEndpoint};
-use crate::network::client::{CallError, NodeClient, Transport, is_absent};
+use crate::network::client::{CallError, NodeClient, Transport};
 use crate::types::BrokerId;
 
 /// What requests to other nodes contain, and how they are sent.
@@ -82,6 +83,7 @@ async fn carry_requests(
     inputs: mpsc::Sender<Input>,
 ) {
     let mut client: Option<(Address, NodeClient)> = None;
+    let mut absence = Absence::default();
     while calls.changed().await.is_ok() {
         let Some(Call { id, request, address }) = calls.borrow_and_update().clone() else {
             continue;
@@ -104,21 +106,19 @@ async fn carry_requests(
             }
             result = exchange(client, &request, &settings) => result,
         };
+        let fetch = if let Request::Fetch(fetch) = &request { Some(fetch.epoch) } else { None };
+        let is_absent = absence.record(fetch, result.as_ref().err());
         let input = match result {
             Ok(answer) => Input::Response(to, id, answer),
             Err(error) => {
                 debug!(node = to.0, %error, "no response of a node of the metadata quorum");
-                Input::Lost(to, id, is_refused(&error))
+                Input::Lost(to, id, is_absent)
             }
         };
         if inputs.send(input).await.is_err() {
             return;
         }
     }
-}
-
-fn is_refused(error: &CallError) -> bool {
-    matches!(error, CallError::Unreachable(io) if is_absent(io))
 }
 
 async fn exchange(

@@ -46,7 +46,7 @@ pub type Pending<'a, T> = Pin<Box<dyn Future<Output = io::Result<T>> + Send + 'a
 
 /// Opens connections to other nodes.
 pub trait Transport: Debug + Send + Sync + 'static {
-    /// Connects to a host and port.
+    /// Connects to a host and port. A failed name lookup is [`io::ErrorKind::NotFound`].
     fn connect(&self, host: String, port: u16) -> Pending<'static, Box<dyn Channel>>;
 }
 
@@ -63,12 +63,6 @@ pub trait Channel: Send + Sync {
     fn is_closed(&mut self) -> bool {
         self.closed().as_mut().poll(&mut Context::from_waker(Waker::noop())).is_ready()
     }
-}
-
-/// True if an error of [`Transport::connect`] means that nothing listens there: the port refuses
-/// connections, or the host's name has gone with its container.
-pub fn is_absent(error: &io::Error) -> bool {
-    matches!(error.kind(), io::ErrorKind::ConnectionRefused | io::ErrorKind::NotFound)
 }
 
 /// Connections over TCP.

@@ -1,0 +1,149 @@
+//! Decides from connections to a broker's listeners whether its process has ended.
+//!
+//! A process that ends closes its sockets. So does one that finds them idle, so there must be more
+//! [`Evidence`] right afterwards. A listener that was never reached proves nothing, and neither does
+//! a failed name lookup: the name may have gone with its container, or DNS may be down.
+
+use std::future::pending;
+use std::io::ErrorKind;
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+
+use tokio::task::JoinSet;
+
+use crate::cluster::Endpoint;
+use crate::network::client::{Channel, Transport};
+use crate::sys::clock::{sleep, within};
+
+/// Pause between the two connections that must be refused. A listener that is restarted is back
+/// after it.
+const RECHECK_DELAY: Duration = Duration::from_millis(20);
+
+/// Pauses between attempts to connect while nothing is certain. A broker listens a moment after it
+/// was unfenced. If it ended before this node has connected, that would not be noticed.
+const RETRY: RangeInclusive<Duration> = Duration::from_millis(2)..=Duration::from_secs(1);
+
+/// Twice the time for which a fetch of the metadata log waits at the leader, also in Kafka.
+const MAX_SILENCE: Duration = Duration::from_secs(1);
+
+/// Time to connect again, and for a broker to find a new controller, before silence counts.
+const GRACE: Duration = Duration::from_millis(250);
+
+/// A broker that has not fallen silent so long after a connection was lost has outlived it.
+const SUSPICION: Duration = Duration::from_secs(2);
+
+/// What shows, after a lost connection, that the process has ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Evidence {
+    #[error("its connections were closed, and its port refuses new ones")]
+    Refused,
+    #[error("its connection was closed, it cannot be reached, and it sends no requests")]
+    Silent,
+}
+
+/// Watches one broker.
+pub struct Detector {
+    transport: Arc<dyn Transport>,
+    silence: Box<dyn Fn() -> Duration + Send + Sync>,
+    /// Number of listeners with an open connection.
+    connected: AtomicUsize,
+}
+
+impl Detector {
+    /// `silence` returns the time since the broker's last request to this node.
+    pub fn new(
+        transport: Arc<dyn Transport>,
+        silence: impl Fn() -> Duration + Send + Sync + 'static,
+    ) -> Self {
+        Self { transport, silence: Box::new(silence), connected: AtomicUsize::new(0) }
+    }
+
+    /// Waits until the process has ended. `is_lost` if another connection to it was just lost.
+    pub async fn ended(self, endpoints: Vec<Endpoint>, is_lost: bool) -> Evidence {
+        let (detector, is_only) = (Arc::new(self), endpoints.len() == 1);
+        let watch = |endpoint| Arc::clone(&detector).watch(endpoint, is_lost, is_only);
+        match endpoints.into_iter().map(watch).collect::<JoinSet<_>>().join_next().await {
+            Some(Ok(evidence)) => evidence,
+            _ => pending().await,
+        }
+    }
+
+    /// `is_reachable` if the address is known to lead to the broker, so that refusals count.
+    async fn watch(
+        self: Arc<Self>,
+        endpoint: Endpoint,
+        mut is_lost: bool,
+        mut is_reachable: bool,
+    ) -> Evidence {
+        let mut pause = *RETRY.start();
+        loop {
+            let channel = if is_lost {
+                let verdict = async {
+                    tokio::select! {
+                        biased;
+                        reconnected = self.reconnect(&endpoint, is_reachable) => reconnected,
+                        () = self.falls_silent() => Err(Evidence::Silent),
+                    }
+                };
+                match within(SUSPICION, verdict).await.transpose() {
+                    Ok(channel) => channel,
+                    Err(evidence) => return evidence,
+                }
+            } else {
+                self.transport.connect(endpoint.host.to_string(), endpoint.port).await.ok()
+            };
+            (is_lost, pause) = (channel.is_some(), longer(pause));
+            if let Some(mut channel) = channel {
+                is_reachable = true;
+                self.connected.fetch_add(1, Ordering::Relaxed);
+                // A proxy without its broker closes each connection at once. So can a process that
+                // ends, if it closes its listener last.
+                let mut closed = channel.closed();
+                if within(RECHECK_DELAY, &mut closed).await.is_none() {
+                    drop(closed.await);
+                    pause = *RETRY.start();
+                }
+                self.connected.fetch_sub(1, Ordering::Relaxed);
+            }
+            sleep(pause).await;
+        }
+    }
+
+    async fn reconnect(
+        &self,
+        endpoint: &Endpoint,
+        is_reachable: bool,
+    ) -> Result<Box<dyn Channel>, Evidence> {
+        let (mut was_refused, mut pause) = (false, RECHECK_DELAY);
+        loop {
+            let error = match self.transport.connect(endpoint.host.to_string(), endpoint.port).await
+            {
+                Ok(channel) => return Ok(channel),
+                Err(error) => error,
+            };
+            // While another listener is connected, only a proxy may have ended.
+            let is_refused = is_reachable
+                && error.kind() == ErrorKind::ConnectionRefused
+                && self.connected.load(Ordering::Relaxed) == 0;
+            if was_refused && is_refused {
+                return Err(Evidence::Refused);
+            }
+            sleep(if is_refused { RECHECK_DELAY } else { pause }).await;
+            (was_refused, pause) = (is_refused, longer(pause));
+        }
+    }
+
+    async fn falls_silent(&self) {
+        let mut left = GRACE;
+        while !left.is_zero() {
+            sleep(left).await;
+            left = MAX_SILENCE.saturating_sub((self.silence)());
+        }
+    }
+}
+
+fn longer(pause: Duration) -> Duration {
+    (pause * 2).min(*RETRY.end())
+}

@@ -1,0 +1,158 @@
+//! What the controller concludes from the listeners and requests of a broker.
+
+use std::io::ErrorKind;
+
+use bytes::Bytes;
+
+use super::detector::Evidence::{self, Refused, Silent};
+use super::*;
+use crate::cluster::SecurityProtocol;
+use crate::network::client::{Channel, Pending};
+use crate::sys::clock::{TimerClock, within};
+use Port::{Closes, Hangs, Listens, Refuses, Unresolved};
+
+const NEVER: u64 = 60_000;
+
+/// What an attempt to connect finds. Each change closes the open connections.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Port {
+    Listens,
+    /// It accepts connections, and closes them at once.
+    Closes,
+    Refuses,
+    Unresolved,
+    Hangs,
+}
+
+/// The states of a port, each from that millisecond on.
+type Script = &'static [(u64, Port)];
+
+#[derive(Debug)]
+struct Host(Vec<Script>, Arc<TimerClock>);
+
+impl Transport for Host {
+    fn connect(&self, _: String, port: u16) -> Pending<'static, Box<dyn Channel>> {
+        let (script, now) = (self.0[usize::from(port)], self.1.monotonic().as_millis() as u64);
+        let next = script.partition_point(|(from, _)| *from <= now);
+        Box::pin(async move {
+            let millis = match script[next - 1].1 {
+                Listens => script.get(next).map_or(NEVER, |(from, _)| from - now),
+                Closes => 0,
+                Refuses => return Err(ErrorKind::ConnectionRefused.into()),
+                Unresolved => return Err(ErrorKind::NotFound.into()),
+                Hangs => std::future::pending().await,
+            };
+            Ok(Box::new(ClosesAfter(Duration::from_millis(millis))) as Box<dyn Channel>)
+        })
+    }
+}
+
+struct ClosesAfter(Duration);
+
+impl Channel for ClosesAfter {
+    fn exchange(&mut self, _: Bytes) -> Pending<'_, Bytes> {
+        Box::pin(async { Err(ErrorKind::Unsupported.into()) })
+    }
+
+    fn closed(&mut self) -> Pending<'_, ()> {
+        Box::pin(async {
+            sleep(self.0).await;
+            Ok(())
+        })
+    }
+}
+
+fn endpoint(listener: &str, host: &str, port: u16) -> Endpoint {
+    let security_protocol = SecurityProtocol::Plaintext;
+    Endpoint { listener: listener.into(), host: host.into(), port, security_protocol }
+}
+
+/// The alarm within `millis` for a broker that sends a request every 500 ms before `silent_from`.
+async fn alarm(millis: u64, is_lost: bool, silent_from: u64, ports: &[Script]) -> Option<Evidence> {
+    let clock = TimerClock::starting_at(Timestamp(0));
+    let detector = Detector::new(Arc::new(Host(ports.to_vec(), clock.clone())), move || {
+        let now = clock.monotonic().as_millis() as u64;
+        let last = (0..silent_from.min(now + 1)).step_by(500).last();
+        last.map_or(Duration::MAX, |last| Duration::from_millis(now - last))
+    });
+    let endpoints = (0..ports.len() as u16).map(|port| endpoint("L", "host", port)).collect();
+    within(Duration::from_millis(millis), detector.ended(endpoints, is_lost)).await
+}
+
+/// The controller sees that a broker is unfenced before the broker listens.
+#[tokio::test(start_paused = true)]
+async fn a_broker_that_ends_soon_after_its_start_is_noticed() {
+    let port = &[(0, Refuses), (20, Listens), (60, Closes), (65, Refuses)];
+    assert_eq!(alarm(100, false, 60, &[port]).await, Some(Refused));
+}
+
+#[tokio::test(start_paused = true)]
+async fn restarted_listeners_and_proxies_raise_no_alarm() {
+    let cases: [&[Script]; 4] = [
+        &[&[(0, Listens), (100, Refuses), (115, Listens)]],
+        &[&[(0, Listens), (100, Closes)]],
+        &[&[(0, Refuses)]],
+        &[&[(0, Listens), (100, Refuses)], &[(0, Listens), (9000, Listens)]],
+    ];
+    for ports in cases {
+        assert_eq!(alarm(NEVER, false, NEVER, ports).await, None, "{ports:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_dns_outage_raises_no_alarm() {
+    let port = &[(0, Listens), (10_000, Unresolved)];
+    assert_eq!(alarm(NEVER, false, NEVER, &[port]).await, None);
+    assert_eq!(alarm(NEVER, false, 13_000, &[port]).await, None, "a later pause has its session");
+    assert_eq!(alarm(NEVER, true, NEVER, &[&[(0, Unresolved)]]).await, None);
+    let ends_later = &[(0, Listens), (100, Unresolved), (5000, Listens), (9000, Refuses)];
+    assert_eq!(alarm(9050, false, 9000, &[ends_later]).await, Some(Refused));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_container_that_vanishes_is_noticed_within_a_second() {
+    for port in [&[(0, Listens), (5010, Unresolved)], &[(0, Listens), (5010, Hangs)]] {
+        assert_eq!(alarm(6010, false, 5010, &[port]).await, Some(Silent));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_controller_checks_what_the_quorum_has_noticed() {
+    assert_eq!(alarm(50, true, 0, &[&[(0, Refuses)]]).await, Some(Refused));
+    assert_eq!(alarm(300, true, 0, &[&[(0, Unresolved)]]).await, Some(Silent));
+    assert_eq!(alarm(NEVER, true, 0, &[&[(0, Listens)]]).await, None);
+    assert_eq!(alarm(NEVER, true, NEVER, &[&[(0, Refuses)], &[(0, Unresolved)]]).await, None);
+}
+
+#[tokio::test(start_paused = true)]
+async fn one_listener_that_can_be_reached_is_enough() {
+    let ends: Script = &[(0, Listens), (5000, Refuses)];
+    for first in [ends, &[(0, Refuses)], &[(0, Unresolved)], &[(0, Hangs)]] {
+        assert_eq!(alarm(5050, false, 5000, &[first, ends]).await, Some(Refused));
+    }
+    let another_process = &[(0, Listens)];
+    assert_eq!(alarm(6000, false, 5000, &[another_process, ends]).await, Some(Silent));
+}
+
+#[test]
+fn a_mere_controller_watches_all_listeners_that_are_not_its_own() {
+    let own = crate::config::listeners::Endpoint {
+        listener: "CONTROLLER".into(),
+        host: None,
+        port: 9093,
+        protocol: crate::config::listeners::SecurityProtocol::Plaintext,
+    };
+    let (controller_listeners, inter_broker_listener) = (vec![own], "B".to_owned());
+    let node = NodeConfig { controller_listeners, inter_broker_listener, ..Default::default() };
+    let all = [("A", "localhost", 9093), ("B", "localhost", 9092), ("C", "broker", 9093)];
+    let all = all.map(|(listener, host, port)| endpoint(listener, host, port));
+    assert_eq!(endpoints(&node, &all), all[1..]);
+    assert_eq!(endpoints(&NodeConfig { is_broker: true, ..node }, &all), all[1..2]);
+}
+
+#[test]
+fn repeated_alarms_back_off() {
+    let next = |(last, quiet)| next_backoff(Duration::from_secs(last), Duration::from_secs(quiet));
+    let backoffs = [(0, 5), (2, 5), (512, 5), (512, 600)].map(next);
+    assert_eq!(backoffs, [2, 4, 600, 2].map(Duration::from_secs));
+}
