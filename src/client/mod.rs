@@ -78,6 +78,8 @@ pub struct Client {
     connections: BTreeMap<i32, Connection>,
     /// A connection to any bootstrap server.
     first: Option<Connection>,
+    /// The index of the bootstrap server that is tried first.
+    first_server: usize,
     /// Called once if no bootstrap server can be reached.
     report: Box<dyn FnMut(&str)>,
 }
@@ -98,6 +100,7 @@ impl Client {
             controller: -1,
             connections: BTreeMap::new(),
             first: None,
+            first_server: 0,
             report,
         }
     }
@@ -107,14 +110,22 @@ impl Client {
         self.own_addresses.insert(broker, address);
     }
 
+    /// True if the client's nodes are controllers.
+    pub fn uses_controllers(&self) -> bool {
+        self.settings.controllers
+    }
+
     /// The brokers by id, according to the last metadata.
     pub fn brokers(&self) -> &BTreeMap<i32, Address> {
         &self.brokers
     }
 
-    /// Sends a request to any broker.
+    /// Sends a request to any broker, or to the active controller: other controllers do not forward.
     pub fn call<Q: Message, R: Message>(&mut self, request: &Q) -> Result<R, ClientError> {
-        self.any()?.call(request)
+        match self.settings.controllers {
+            true => self.call_controller(request),
+            false => self.any()?.call(request),
+        }
     }
 
     /// Sends a request to the broker with that id.
@@ -136,7 +147,7 @@ impl Client {
         }
         match self.brokers.contains_key(&self.controller) {
             true => self.call_broker(self.controller, request),
-            false => self.call(request),
+            false => self.any()?.call(request),
         }
     }
 
@@ -151,7 +162,8 @@ impl Client {
 
     fn connect_to_any(&mut self) -> Result<Connection, ClientError> {
         let mut failure = ClientError::NoServers;
-        for (host, port) in &self.settings.bootstrap_servers {
+        let servers = &self.settings.bootstrap_servers;
+        for (host, port) in servers.iter().cycle().skip(self.first_server).take(servers.len()) {
             match Connection::open(host, *port, &self.settings) {
                 Ok(connection) => return Ok(connection),
                 Err(error) => failure = error,
@@ -180,7 +192,8 @@ impl Client {
         Ok(self.connections.entry(id).or_insert(connection))
     }
 
-    fn find_nodes(&mut self) -> Result<(), ClientError> {
+    /// Requests the brokers, or the controllers if the client is connected to them.
+    pub fn find_nodes(&mut self) -> Result<(), ClientError> {
         match self.settings.controllers {
             true => self.cluster(false).map(drop),
             false => self.metadata(Some(&[])).map(drop),
@@ -196,7 +209,7 @@ impl Client {
         let endpoint_type = if self.settings.controllers { CONTROLLERS } else { BROKERS };
         let request =
             DescribeClusterRequest { endpoint_type, include_fenced_brokers, ..Default::default() };
-        let cluster: DescribeClusterResponse = self.call(&request)?;
+        let cluster: DescribeClusterResponse = self.any()?.call(&request)?;
         check(cluster.error_code, cluster.error_message.as_ref())?;
         let nodes = cluster.brokers.iter().filter(|node| !node.is_fenced);
         let address = |node: &DescribeClusterBroker| {
@@ -354,7 +367,12 @@ impl Client {
             self.pause(BACKOFF);
             let may_have_moved = matches!(error, ClientError::Unreachable { .. })
                 || error.code() == Some(ErrorCode::NotController);
-            if may_have_moved && !self.brokers.is_empty() {
+            if self.settings.controllers {
+                // The controller that was asked may be cut off, and never learn of the new leader.
+                let servers = self.settings.bootstrap_servers.len().max(1);
+                (self.first, self.first_server) = (None, (self.first_server + 1) % servers);
+                self.brokers.clear();
+            } else if may_have_moved && !self.brokers.is_empty() {
                 // If this fails, too, the next call reports it.
                 let _ = self.find_nodes();
             }

@@ -542,7 +542,7 @@ pub fn existing(client: &mut Client, kind: &str) -> Result<Vec<String>, ClientEr
             names
         }
         _ => {
-            client.retry(|client| client.metadata(Some(&[])))?;
+            client.retry(Client::find_nodes)?;
             client.brokers().keys().map(ToString::to_string).collect()
         }
     })
@@ -586,8 +586,11 @@ pub fn alter(
         }],
         ..Default::default()
     };
+    // Among controllers, only the active one changes settings, but each has its own loggers.
+    let is_local = !client.uses_controllers() || matches!(resource, Resource::BrokerLogger(_));
+    let broker = resource.broker().filter(|_| is_local);
     client.retry(|client| {
-        let answer: IncrementalAlterConfigsResponse = ask(client, resource.broker(), &request)?;
+        let answer: IncrementalAlterConfigsResponse = ask(client, broker, &request)?;
         let mut results = answer.responses.iter();
         results.try_for_each(|result| check(result.error_code, result.error_message.as_ref()))
     })
