@@ -30,9 +30,7 @@ def must_not_join(cluster, number, cluster_id, reason):
     first, settings = cluster.nodes[0], ["initial.broker.registration.timeout.ms=3000"]
     directory = tempfile.mkdtemp(dir=first.directory.parent)
     with Node(directory, number, free_ports(2), first.quorum, settings, ["--no-initial-controllers"], binary=first.binary) as node:
-        text = node.properties.read_text().replace("broker,controller", "broker")
-        node.properties.write_text(re.sub(",CONTROLLER://.*", "", text))
-        node.format(cluster_id=cluster_id).spawn()
+        node.only_broker().format(cluster_id=cluster_id).spawn()
         if node.process.wait(30) != 1:
             raise RuntimeError(node.tail())
         expect(reason, node.tail(1))

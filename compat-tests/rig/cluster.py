@@ -2,6 +2,7 @@
 
 import contextlib
 import re
+import shutil
 from pathlib import Path
 
 from rig import software, wire
@@ -38,6 +39,23 @@ class Node(Broker):
 
     def directory_id(self):
         return re.search(r"directory.id=(.*)", (self.data / "meta.properties").read_text()).group(1)
+
+    def configure(self, *settings):
+        """Changes settings for the next start. The last line of a key counts."""
+        self.properties.write_text(self.properties.read_text() + "".join(f"{line}\n" for line in settings))
+        return self
+
+    def only_broker(self):
+        """Takes away the role of a controller."""
+        text = self.properties.read_text().replace("broker,controller", "broker")
+        self.properties.write_text(re.sub(",CONTROLLER://.*", "", text))
+        return self
+
+    def wipe(self):
+        """Kills the node and gives it an empty disk."""
+        self.kill()
+        shutil.rmtree(self.data)
+        return self
 
     def snapshots(self):
         """The files with snapshots of the metadata, oldest first."""
@@ -80,7 +98,7 @@ class Cluster:
 
     @property
     def controllers(self):
-        return ",".join(f"{node.host}:{node.ports[1]}" for node in self.nodes)
+        return ",".join(f"{node.host}:{node.ports[1]}" for node in self.nodes if "CONTROLLER://" in node.properties.read_text())
 
     def ask(self, request, seconds=60):
         """The answer of the first node that gives one."""
@@ -92,6 +110,20 @@ class Cluster:
                 finally:
                     connection.close()
         raise ConnectionError("no node answers")
+
+    def add_broker(self, settings=()):
+        """One more node, which is only a broker, and neither formatted nor started."""
+        first = self.nodes[0]
+        node = Node(first.directory.parent, len(self.nodes) + 1, free_ports(2), first.quorum, settings, binary=first.binary)
+        self.nodes.append(node.only_broker())
+        return node
+
+    def move_controller(self, node):
+        """Gives the controller of a node another port, in the settings of all nodes."""
+        old, (node.ports[1],) = node.ports[1], free_ports(1)
+        for each in self.nodes:
+            each.quorum = re.sub(rf":{old}\b", f":{node.ports[1]}", each.quorum)
+            each.properties.write_text(re.sub(rf":{old}\b", f":{node.ports[1]}", each.properties.read_text()))
 
     def active_controller(self):
         """The number of the node that leads the metadata quorum."""

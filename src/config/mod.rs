@@ -203,6 +203,11 @@ impl Config {
         self.in_force(name).map(|(_, setting)| setting.origin.as_str())
     }
 
+    /// True if the key has its value only because the node has no properties file.
+    pub(crate) fn is_implied(&self, name: &str) -> bool {
+        self.origin(name) == Some(without_file::ORIGIN)
+    }
+
     /// Id, roles, addresses and directories of this node.
     pub fn node(&self) -> &NodeConfig {
         &self.node

@@ -52,6 +52,10 @@ pub struct MetadataTask {
 impl MetadataTask {
     /// Runs until the log fails, or nobody uses the controller any more.
     pub async fn run(mut self) -> Result<(), String> {
+        self.serve().await.map_err(|error| self.raft.failure().unwrap_or(error))
+    }
+
+    async fn serve(&mut self) -> Result<(), String> {
         while let Some(epoch) = self.follow().await? {
             self.lead(epoch).await?;
         }

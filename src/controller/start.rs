@@ -156,6 +156,24 @@ pub fn start(
 }
 
 impl ControllerCloser {
+    /// Fails with what to do if this node is a quorum of its own beside that of its cluster.
+    pub async fn check_sole_voter(&self) -> Result<(), String> {
+        self.raft.check_sole_voter().await.map_err(|fault| fault.to_string())
+    }
+
+    /// Logs the reason if the quorum has no leader after the usual time.
+    pub fn report_missing_leader(&self) -> impl Future<Output = ()> + use<> {
+        let (raft, mut committed) = (Arc::downgrade(&self.raft), self.raft.committed());
+        async move {
+            let known = committed.wait_for(|high_watermark| *high_watermark >= Offset::ZERO);
+            if clock::within(USUAL_ELECTION, async { drop(known.await) }).await.is_none()
+                && let Some(raft) = raft.upgrade()
+            {
+                tracing::warn!("Waiting for the metadata quorum: {}", raft.obstacle());
+            }
+        }
+    }
+
     /// Waits until the quorum has a leader that this node can follow.
     ///
     /// # Errors
@@ -163,21 +181,18 @@ impl ControllerCloser {
     pub async fn find_leader(&self, timeout: Duration) -> Result<(), String> {
         let mut committed = self.raft.committed();
         let known = committed.wait_for(|high_watermark| *high_watermark >= Offset::ZERO);
-        let mut known = std::pin::pin!(async { drop(known.await) });
-        if clock::within(timeout.min(USUAL_ELECTION), &mut known).await.is_none() {
-            tracing::warn!("Waiting for the metadata quorum: {}", self.raft.obstacle());
-            let rest = timeout.saturating_sub(USUAL_ELECTION);
-            clock::within(rest, known).await.ok_or_else(|| self.raft.obstacle())?;
-        }
-        Ok(())
+        let known = clock::within(timeout, async { drop(known.await) }).await;
+        known.ok_or_else(|| self.raft.obstacle())
     }
 
-    /// Waits until this node has applied all metadata that were committed when it started, and the
-    /// log has its bootstrap records; returns the image. The future of [`start`] must run.
+    /// Waits until this node has applied the metadata up to the leader's high watermark, and the log
+    /// has its bootstrap records; returns the image. The future of [`start`] must run. The image can
+    /// still be old: the leader may have been replaced without knowing it.
     pub async fn caught_up(&self, controller: &Controller) -> Result<Arc<ClusterImage>, ApiError> {
         let mut committed = self.raft.committed();
         let known = committed.wait_for(|high_watermark| *high_watermark >= Offset::ZERO).await;
         let known = *known.map_err(|_| not_controller())?;
+        let known = known.max(self.raft.leaders_high_watermark());
         let mut applied = self.applied.clone();
         applied.wait_for(|applied| *applied >= known).await.map_err(|_| not_controller())?;
         let mut published = controller.watch();

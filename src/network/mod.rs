@@ -20,6 +20,7 @@ pub mod exchange;
 mod frame;
 mod frame_buffers;
 mod listener;
+mod local;
 mod outgoing;
 #[cfg(test)]
 mod tests;

@@ -1,9 +1,9 @@
 //! A node without its sockets: the controller, the logs, the broker's parts, and its
 //! standing in the cluster.
 //!
-//! [`Core::open`] takes part in the metadata quorum. [`Core::join`] loads the logs, registers the
-//! broker and waits until it is unfenced. In between, the controller's listeners must be opened,
-//! because other nodes are needed to elect a leader.
+//! [`Core::open`] takes part in the metadata quorum. [`Core::join`] registers the broker, loads the
+//! logs and waits until the broker is unfenced. In between, the controller's listeners must be
+//! opened, because other nodes are needed to elect a leader.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,6 +23,7 @@ use super::storage::{self, Platform};
 use super::{
     StartError, broker_watch, follow, moves, parts, quorum, register, replication, topics_at_start,
 };
+use crate::cluster::ClusterImage;
 use crate::config::listeners::Endpoint;
 use crate::config::{Config, RuntimeConfig, keys};
 use crate::controller::ControllerCloser;
@@ -93,7 +94,7 @@ impl Core {
         guard.start(self.parts.controller.watch(), &self.failure, &self.control)
     }
 
-    /// Loads the logs, follows the metadata, registers the broker with its endpoints, and waits until
+    /// Registers the broker with its endpoints, loads the logs, follows the metadata, and waits until
     /// clients may be let in. Changed settings of connections go to `admissions`. A node that is only
     /// a controller just follows the metadata. `clients` are opened before the broker is unfenced.
     pub async fn join(
@@ -106,6 +107,8 @@ impl Core {
         let Self { parts, failure, control, .. } = self;
         let store = &parts.log_store;
         let wanted = parts.config.current();
+        self.quorum.check_sole_voter().await.map_err(StartError::Storage)?;
+        control.spawn(self.quorum.report_missing_leader());
         if wanted.node().is_controller && wanted.get(keys::OTTLA_FAILURE_DETECTION_ENABLE) {
             control.spawn(broker_watch::run(parts.clone(), platform.transport.clone()));
         }
@@ -116,14 +119,22 @@ impl Core {
         }
         let timeout = wanted.millis(keys::INITIAL_BROKER_REGISTRATION_TIMEOUT_MS);
         self.quorum.find_leader(timeout).await.map_err(StartError::Unregistered)?;
-        let image = self.quorum.caught_up(&parts.controller).await?;
+        self.quorum.caught_up(&parts.controller).await?;
         self.check_acls().await?;
+        let registered = register(parts, endpoints).await?;
+        let image = within(timeout, self.image_with_registration()).await;
+        let image = image.ok_or(StartError::StaysFenced)??;
         storage::load(store, &wanted, &image)?;
         let follower = follow(parts, platform.descriptors, admissions, failure, control)?;
         let applied = &follower.applied;
         control.spawn(replication::serve_isr_requests(parts.clone()));
         control.spawn(parts.producer_ids.clone().replenish_on_demand());
-        let lifecycle = register(parts, endpoints, applied, failure, control).await?;
+        let (heartbeats, lifecycle) =
+            registered.lifecycle(parts, applied.clone(), failure.directories());
+        control.spawn(heartbeats.run());
+        if !lifecycle.reaches(BrokerState::Recovery, lifecycle.timeout()).await {
+            return Err(StartError::StaysFenced);
+        }
         clients.iter().try_for_each(Listener::listen)?;
         lifecycle.request(Request::Serve);
         if !lifecycle.reaches(BrokerState::Running, lifecycle.timeout()).await {
@@ -142,6 +153,17 @@ impl Core {
                 .map_err(StartError::Thread)?;
         let (lifecycle, background) = (Some(lifecycle), Some(background));
         Ok(Membership { lifecycle, follower, background, cleaner })
+    }
+
+    /// Waits for metadata in which this process is registered. Only they are certain to be newer than
+    /// every log on the disk, so no earlier ones may decide that a log is stray.
+    async fn image_with_registration(&self) -> Result<Arc<ClusterImage>, StartError> {
+        let (node, process) = (self.parts.node_id, self.parts.incarnation_id);
+        let mut images = self.parts.controller.watch();
+        let image = images
+            .wait_for(|image| image.broker(node).is_some_and(|own| own.incarnation_id == process));
+        let image = image.await.map(|image| Arc::clone(&image));
+        image.map_err(|_| StartError::Controller("the metadata log is closed".to_owned()))
     }
 
     /// The reason for an error of [`Self::join`]: a controller that has failed does not respond.

@@ -166,16 +166,12 @@ impl LifecycleHandle {
     }
 }
 
-/// Registers the broker, and retries while there is no active controller. [`Lifecycle::run`] then
-/// sends the heartbeats. `applied` is the last metadata record that took effect here, `failed` are
-/// the failed log directories.
+/// Registers the broker, and retries while there is no active controller.
 pub async fn register(
     parts: &BrokerParts,
     registration: RegisterBroker,
-    applied: watch::Receiver<Offset>,
-    failed: watch::Receiver<Vec<DirectoryId>>,
-) -> Result<(Lifecycle, LifecycleHandle), String> {
-    let (controller, store) = (parts.controller.clone(), Arc::clone(&parts.log_store));
+) -> Result<Registered, String> {
+    let controller = &parts.controller;
     let (intervals, clock) = (Intervals::of(&parts.config.current()), &parts.clock);
     let deadline = clock.monotonic() + intervals.registration;
     let node = registration.id;
@@ -190,22 +186,45 @@ pub async fn register(
         pause = (pause * 2).min(LONGEST_PAUSE);
     };
     info!("[BrokerLifecycleManager id={node}] Registered broker {node} with epoch {epoch}");
-    let (wish_sender, request) = watch::channel(Request::Fence);
-    let (state, state_receiver) = watch::channel(BrokerState::Starting);
-    let lifecycle = Lifecycle {
-        controller,
-        store,
-        node,
-        registration,
-        epoch,
-        intervals,
-        applied,
-        failed,
-        request,
-        state,
-    };
-    let timeout = intervals.registration;
-    Ok((lifecycle, LifecycleHandle { request: wish_sender, state: state_receiver, epoch, timeout }))
+    Ok(Registered { registration, epoch, intervals })
+}
+
+/// A registration that the controller has accepted.
+pub struct Registered {
+    registration: RegisterBroker,
+    epoch: i64,
+    intervals: Intervals,
+}
+
+impl Registered {
+    /// [`Lifecycle::run`] sends the heartbeats. `applied` is the last metadata record that took effect
+    /// here, `failed` are the failed log directories.
+    pub fn lifecycle(
+        self,
+        parts: &BrokerParts,
+        applied: watch::Receiver<Offset>,
+        failed: watch::Receiver<Vec<DirectoryId>>,
+    ) -> (Lifecycle, LifecycleHandle) {
+        let Self { registration, epoch, intervals } = self;
+        let (controller, store) = (parts.controller.clone(), Arc::clone(&parts.log_store));
+        let node = registration.id;
+        let (wish_sender, request) = watch::channel(Request::Fence);
+        let (state, state_receiver) = watch::channel(BrokerState::Starting);
+        let lifecycle = Lifecycle {
+            controller,
+            store,
+            node,
+            registration,
+            epoch,
+            intervals,
+            applied,
+            failed,
+            request,
+            state,
+        };
+        let timeout = intervals.registration;
+        (lifecycle, LifecycleHandle { request: wish_sender, state: state_receiver, epoch, timeout })
+    }
 }
 
 impl Lifecycle {

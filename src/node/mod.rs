@@ -1,7 +1,7 @@
 //! A whole node: builds its parts, starts them, and stops them in order.
 //!
 //! Start: lock and check the log directories, bind the listeners, read the metadata log and take part
-//! in its quorum, load the logs, register the broker, apply metadata up to its own registration,
+//! in its quorum, register the broker, read metadata up to its own registration, load the logs,
 //! unfence the broker, serve clients. Stop: the controller moves leadership away, clients get their
 //! last responses, logs are closed and marked as clean, the controller stops last.
 
@@ -21,6 +21,7 @@ mod listeners;
 #[cfg(test)]
 mod move_tests;
 mod quorum;
+mod quorum_servers;
 #[cfg(test)]
 mod quorum_tests;
 #[cfg(test)]
@@ -49,7 +50,7 @@ use self::core::{Core, Membership};
 use self::failure::Failure;
 use self::follower::{Follower, apply_settings};
 use self::ignored_metadata::IgnoredMetadata;
-use self::lifecycle::{BrokerState, LifecycleHandle};
+use self::lifecycle::Registered;
 pub use self::start_error::StartError;
 use self::storage::Platform;
 use crate::cluster::{ClusterDelta, ClusterImage, features};
@@ -77,7 +78,7 @@ use crate::sys::descriptors;
 use crate::sys::random::Random;
 use crate::sys::real_disk::RealDisk;
 use crate::sys::thread::Runtimes;
-use crate::types::{BrokerId, Offset, TopicPartition};
+use crate::types::{BrokerId, TopicPartition};
 
 /// Maximum time that a stop waits for requests in progress.
 const DRAIN_TIMEOUT: Duration = Duration::from_millis(150);
@@ -439,15 +440,8 @@ fn follow(
         .map_err(StartError::Thread)
 }
 
-/// Registers the broker, starts its heartbeats, and waits until its registration has taken effect
-/// here.
-async fn register(
-    parts: &Arc<BrokerParts>,
-    endpoints: &[Endpoint],
-    applied: &watch::Receiver<Offset>,
-    failure: &Failure,
-    control: &Handle,
-) -> Result<LifecycleHandle, StartError> {
+/// Registers the broker, which is fenced until its heartbeats ask for more.
+async fn register(parts: &BrokerParts, endpoints: &[Endpoint]) -> Result<Registered, StartError> {
     let config = parts.config.current();
     let registration = RegisterBroker {
         id: parts.node_id,
@@ -459,12 +453,5 @@ async fn register(
         directories: parts.log_store.online().map(|directory| directory.id()).collect(),
         previous_epoch: parts.log_store.previous_broker_epoch(),
     };
-    let registering =
-        lifecycle::register(parts, registration, applied.clone(), failure.directories());
-    let (lifecycle, handle) = registering.await.map_err(StartError::Unregistered)?;
-    control.spawn(lifecycle.run());
-    if !handle.reaches(BrokerState::Recovery, handle.timeout()).await {
-        return Err(StartError::StaysFenced);
-    }
-    Ok(handle)
+    lifecycle::register(parts, registration).await.map_err(StartError::Unregistered)
 }

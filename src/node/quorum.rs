@@ -8,6 +8,7 @@ use tokio::runtime::Handle;
 use tracing::{info, warn};
 use uuid::Uuid;
 
+use super::quorum_servers::{bootstrap_servers, other_controller};
 use super::storage::Platform;
 use super::{StartError, replication};
 use crate::config::listeners::Endpoint;
@@ -25,11 +26,10 @@ use crate::raft::{
 };
 use crate::types::{BrokerId, DirectoryId, uuid_text};
 
-/// True if the configuration names no other node. Nodes that join with bootstrap servers may not
-/// know others before they start.
+/// True if the configuration names no other node.
 pub fn is_alone(config: &Config) -> bool {
     let node = config.node();
-    node.is_broker && node.is_controller && node.voters.iter().all(|voter| voter.id == node.id)
+    node.is_broker && node.is_controller && bootstrap_servers(config).is_empty()
 }
 
 /// Formats directories that are not formatted yet, for a node that was started without a properties
@@ -55,6 +55,8 @@ pub fn format_if_new(config: &Config, platform: &Platform) -> Result<(), StartEr
     {
         warn!("The data belong to cluster {found}, so CLUSTER_ID={given} has no effect");
     }
+    let founds = new.contains(&node.metadata_log_dir)
+        && founds_quorum(config, platform, cluster_id.is_some())?;
     let cluster_id = cluster_id
         .or_else(|| config.cluster_id().map(str::to_owned))
         .unwrap_or_else(|| uuid_text(platform.random.uuid()));
@@ -63,7 +65,7 @@ pub fn format_if_new(config: &Config, platform: &Platform) -> Result<(), StartEr
         platform.disk.create_dir_all(&dir).map_err(failed)?;
         let directory_id = platform.random.uuid();
         if dir == node.metadata_log_dir {
-            let voters = first_voters(node, directory_id);
+            let voters = founds.then(|| sole_voter(node, directory_id));
             let now = platform.clock.wall();
             let levels = levels(&Levels::new(), voters.is_some())?;
             format_metadata(&platform.disk, &dir, &levels, voters.as_ref(), now)?;
@@ -79,14 +81,44 @@ pub fn format_if_new(config: &Config, platform: &Platform) -> Result<(), StartEr
     Ok(())
 }
 
-/// The node itself, if it is a quorum of its own. Otherwise the configuration names the voters.
-fn first_voters(node: &NodeConfig, directory: DirectoryId) -> Option<VoterSet> {
+/// Whether a node with a new metadata directory becomes a dynamic quorum of its own. It cannot know
+/// whether it is new or has lost its disk, so it does only if its settings name no other controller.
+/// `has_data` is true if another of its directories is formatted.
+fn founds_quorum(config: &Config, platform: &Platform, has_data: bool) -> Result<bool, StartError> {
+    let node = config.node();
     if !node.is_controller || !node.voters.is_empty() {
-        return None;
+        return Ok(false);
     }
+    let dir = node.metadata_log_dir.display();
+    match other_controller(config, &*platform.transport) {
+        None if has_data => Err(StartError::Storage(format!(
+            "the metadata directory {dir} is not formatted, but other log directories are. Mount \
+             it, or set metadata.log.dir to the directory with __cluster_metadata-0. To begin again \
+             without any topics, use `ottla storage format --standalone --ignore-formatted`"
+        ))),
+        None => Ok(true),
+        Some((host, port)) if !has_data && config.cluster_id().is_none() => {
+            Err(StartError::Storage(format!(
+                "{dir} is not formatted, and controller.quorum.bootstrap.servers names another \
+                 controller, {host}:{port}. To join its cluster, set CLUSTER_ID. To form a new one, \
+                 use `ottla storage format` with --initial-controllers or --standalone. A single \
+                 node needs no bootstrap servers"
+            )))
+        }
+        Some((host, port)) => {
+            info!(
+                "This controller joins an existing quorum, because \
+                 controller.quorum.bootstrap.servers names another one: {host}:{port}"
+            );
+            Ok(false)
+        }
+    }
+}
+
+fn sole_voter(node: &NodeConfig, directory: DirectoryId) -> VoterSet {
     let key = ReplicaKey { id: BrokerId(node.id), directory: Some(directory) };
     let endpoints = voter_endpoints(&node.advertised_controller_listeners);
-    Some(VoterSet::new([Voter { key, endpoints, kraft_versions: KRAFT_VERSIONS }]))
+    VoterSet::new([Voter { key, endpoints, kraft_versions: KRAFT_VERSIONS }])
 }
 
 /// Opens the metadata log and takes part in its quorum. `endpoints` are the controller's listeners
@@ -164,12 +196,6 @@ fn log_options(config: &Config, store: &LogStore, platform: &Platform) -> Metada
         }
     };
     let named = node.voters.iter().map(|known| voter(known.id, &known.host, known.port));
-    // The ids of bootstrap servers are unknown. These ids are no nodes', and last until the node has
-    // fetched the voters.
-    let unnamed = (2..).zip(&node.bootstrap_servers);
-    let unnamed = unnamed.map(|(number, (host, port))| voter(-number, host, *port));
-    let voters: Vec<Voter> =
-        if node.voters.is_empty() { unnamed.collect() } else { named.collect() };
     MetadataLogOptions {
         directory: store.metadata_directory().path().to_owned(),
         files: store.files().clone(),
@@ -180,7 +206,8 @@ fn log_options(config: &Config, store: &LogStore, platform: &Platform) -> Metada
             bytes: config.get(keys::METADATA_MAX_RETENTION_BYTES),
             ms: config.get(keys::METADATA_MAX_RETENTION_MS),
         },
-        static_voters: VoterSet::new(voters),
+        static_voters: VoterSet::new(named),
+        bootstrap_servers: bootstrap_servers(config),
         detects_failures: config.get(keys::OTTLA_FAILURE_DETECTION_ENABLE),
     }
 }
@@ -213,14 +240,42 @@ mod tests {
         let is_alone = |env: &[(&str, &str)]| {
             let env = env.iter().map(|(name, value)| (name.to_string(), value.to_string()));
             let sources = Sources { file: None, env: env.collect(), overrides: Vec::new() };
-            first_voters(Config::load(sources).unwrap().node(), DirectoryId::from_u128(5)).is_some()
+            founds_quorum(&Config::load(sources).unwrap(), &platform(), false).unwrap()
         };
         let voters = ("KAFKA_CONTROLLER_QUORUM_VOTERS", "1@one:9093,2@two:9093,3@three:9093");
         assert!(is_alone(&[]));
         assert!(!is_alone(&[voters]));
+        let servers =
+            |list| [("KAFKA_CONTROLLER_QUORUM_BOOTSTRAP_SERVERS", list), ("CLUSTER_ID", "a")];
+        assert!(is_alone(&servers("127.0.0.1:9093")));
+        assert!(!is_alone(&servers("127.0.0.1:9093,127.0.0.1:9094")));
         let broker = [("KAFKA_PROCESS_ROLES", "broker"), ("KAFKA_NODE_ID", "11")];
         let listener = ("KAFKA_LISTENERS", "PLAINTEXT://:9092");
         assert!(!is_alone(&[voters, broker[0], broker[1], listener]));
+    }
+
+    fn platform() -> Platform {
+        Platform {
+            disk: MemoryDisk::new().shared(),
+            clock: ManualClock::starting_at(Timestamp(0)),
+            random: Random::from_seed(1),
+            descriptors: 100,
+            transport: Arc::new(Tcp),
+        }
+    }
+
+    #[test]
+    fn a_node_that_can_neither_found_nor_join_formats_nothing() {
+        let platform = platform();
+        let format =
+            |settings: &[_]| format_if_new(&Config::from_overrides(settings).unwrap(), &platform);
+        format(&[("log.dirs", "/old")]).unwrap();
+        let error = format(&[("log.dirs", "/new,/old")]).unwrap_err().to_string();
+        assert!(error.contains("set metadata.log.dir"), "{error}");
+        let other = ("controller.quorum.bootstrap.servers", "127.0.0.1:9094");
+        let error = format(&[("log.dirs", "/new"), other]).unwrap_err().to_string();
+        assert!(error.contains("set CLUSTER_ID"), "{error}");
+        assert!(!platform.disk.exists("/new".as_ref()));
     }
 
     /// Starts with this CLUSTER_ID; returns the cluster id in the directory.
@@ -234,13 +289,6 @@ mod tests {
 
     #[test]
     fn a_new_directory_gets_the_given_cluster_id_and_keeps_it() {
-        let platform = || Platform {
-            disk: MemoryDisk::new().shared(),
-            clock: ManualClock::starting_at(Timestamp(0)),
-            random: Random::from_seed(1),
-            descriptors: 100,
-            transport: Arc::new(Tcp),
-        };
         let new = platform();
         assert_eq!(cluster_of_directory(&new, "4L6g3nShT-eMCtK--X86sw"), "4L6g3nShT-eMCtK--X86sw");
         assert_eq!(cluster_of_directory(&new, "5L6g3nShT-eMCtK--X86sw"), "4L6g3nShT-eMCtK--X86sw");

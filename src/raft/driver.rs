@@ -49,6 +49,8 @@ pub enum Input {
     Response(BrokerId, CallId, Answer),
     /// There will be no response. `true` if the error suggests that the node's process has ended.
     Lost(BrokerId, CallId, bool),
+    /// The response does not count, because its sender leads another quorum.
+    Rival(BrokerId, CallId),
 }
 
 /// Why the node has stopped.
@@ -117,6 +119,7 @@ impl Driver {
     pub async fn run(mut self) {
         if let Err(error) = self.run_until_closed().await {
             error!(%error, "the metadata log has failed; this node leaves the quorum");
+            self.shared.state.lock().failure = Some(error.to_string());
         }
         self.shared.state.lock().failed = true;
     }
@@ -182,6 +185,14 @@ impl Driver {
                 self.report(from, &answer.response);
                 self.step(Event::Response(from, call, answer.response), &answer.data)
             }
+            Input::Rival(from, call) => {
+                let problem = "leads another quorum with this cluster's id and is ignored. If it has \
+                               a new disk, move its data away and format it with \
+                               --no-initial-controllers";
+                self.report_problem(from, problem);
+                self.step(Event::Lost(from, call), &Bytes::new())?;
+                self.step(Event::Ended(from), &Bytes::new())
+            }
             Input::Lost(from, call, is_refused) => {
                 let before = self.refused.filter(|_| is_refused);
                 self.refused = is_refused.then_some(from);
@@ -208,19 +219,29 @@ impl Driver {
                 | ErrorCode::BrokerNotAvailable
                 | ErrorCode::SnapshotNotFound
         );
-        let mut state = self.shared.state.lock();
+        let state = self.shared.state.lock();
         let is_twin = response.leader == Some(me)
             && response.epoch >= state.node.epoch()
             && state.node.leader() != Some(me);
+        drop(state);
         let problem = match (is_expected, is_twin) {
+            (false, _) if error == ErrorCode::InvalidVoterKey => format!(
+                "is not voter {from} (INVALID_VOTER_KEY). If it has a new disk, replace the voter \
+                 with `ottla metadata-quorum`: remove-controller, then add-controller"
+            ),
             (false, _) => format!("refuses requests with {}", error.name()),
             (true, true) => format!("knows a leader that has the same node.id={me}"),
             (true, false) => return,
         };
+        self.report_problem(from, &problem);
+    }
+
+    fn report_problem(&self, from: BrokerId, problem: &str) {
+        let mut state = self.shared.state.lock();
         let (host, port) = state.address(from).unwrap_or_default();
         let problem = format!("the controller at {host}:{port} {problem}");
         if state.problems.insert(from, problem.clone()).as_ref() != Some(&problem) {
-            error!("Cannot follow the metadata: {problem}");
+            error!("Problem in the metadata quorum: {problem}");
         }
     }
 
@@ -252,9 +273,11 @@ impl Driver {
                     // leader just before another was elected.
                     self.sync(fetch.offset)?;
                 }
-                let address = self.shared.state.lock().address(to);
+                let state = self.shared.state.lock();
+                let (address, voters) = (state.address(to), state.membership.voters().keys());
+                drop(state);
                 match address {
-                    Some(address) => self.peers.send(to, call, request, address),
+                    Some(address) => self.peers.send(to, call, request, address, voters),
                     None => return self.step(Event::Lost(to, call), &Bytes::new()),
                 }
                 Ok(())

@@ -5,7 +5,7 @@ use super::node::LogView;
 use super::snapshots::{SnapshotId, Snapshots};
 use super::voters::VoterSet;
 use crate::log::Log;
-use crate::types::{LeaderEpoch, Offset};
+use crate::types::{BrokerId, LeaderEpoch, Offset};
 
 /// The log, snapshots and voters at one moment.
 pub struct MetadataLogView<'a> {
@@ -59,5 +59,9 @@ impl LogView for MetadataLogView<'_> {
 
     fn voters_offset(&self) -> Offset {
         self.membership.changed_at()
+    }
+
+    fn bootstrap_servers(&self) -> Vec<BrokerId> {
+        self.membership.bootstrap_ids().collect()
     }
 }

@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 
 use super::voters::VoterSet;
-use crate::types::Offset;
+use super::wire::Address;
+use crate::types::{BrokerId, Offset};
 
 /// The voters at each offset of the log. An uncommitted change ends when the log is truncated.
 #[derive(Clone, Debug, PartialEq)]
@@ -11,12 +12,39 @@ pub struct Membership {
     /// Where each set begins, with the level of `kraft.version`. The first one comes from the
     /// configuration or a snapshot.
     sets: BTreeMap<Offset, (i16, VoterSet)>,
+    /// Their ids are unknown, so they have negative ones, as in Kafka.
+    bootstrap_servers: BTreeMap<BrokerId, Address>,
 }
 
 impl Membership {
     /// The voters of `controller.quorum.voters`; empty if log and snapshots contain them.
     pub fn new(configured: VoterSet) -> Self {
-        Self { sets: BTreeMap::from([(Offset::NONE, (0, configured))]) }
+        let sets = BTreeMap::from([(Offset::NONE, (0, configured))]);
+        Self { sets, bootstrap_servers: BTreeMap::new() }
+    }
+
+    /// Adds the controllers of the settings, which still lead to the quorum when the voters in the
+    /// log have moved or gone.
+    pub fn with_bootstrap_servers(self, servers: &[Address]) -> Self {
+        let ids = (2..).map(|number: i32| BrokerId(-number));
+        Self { bootstrap_servers: ids.zip(servers.iter().cloned()).collect(), ..self }
+    }
+
+    /// The bootstrap servers that are not at the address of a voter.
+    pub fn bootstrap_ids(&self) -> impl Iterator<Item = BrokerId> {
+        let is_voter = |(host, port): &Address| {
+            let mut known = self.voters().iter().filter_map(|voter| voter.endpoints.first());
+            known.any(|known| known.host == *host && known.port == *port)
+        };
+        self.bootstrap_servers.iter().rev().filter(move |(_, it)| !is_voter(it)).map(|(id, _)| *id)
+    }
+
+    /// The address of a voter or a bootstrap server.
+    pub fn address(&self, node: BrokerId) -> Option<Address> {
+        match self.voters().get(node) {
+            Some(voter) => voter.endpoints.first().map(|first| (first.host.clone(), first.port)),
+            None => self.bootstrap_servers.get(&node).cloned(),
+        }
     }
 
     /// The newest level of `kraft.version`, committed or not: 1 if log and snapshots contain the
@@ -74,7 +102,6 @@ impl Membership {
 mod tests {
     use super::*;
     use crate::raft::{ReplicaKey, Voter};
-    use crate::types::BrokerId;
 
     fn voters(ids: &[i32]) -> VoterSet {
         VoterSet::new(ids.iter().map(|id| Voter {

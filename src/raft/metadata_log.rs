@@ -43,6 +43,8 @@ pub struct MetadataLogOptions {
     /// The voters of `controller.quorum.voters`. They are used only if neither log nor snapshots
     /// contain voters.
     pub static_voters: VoterSet,
+    /// Hosts and ports of other controllers, where the node also looks for the leader.
+    pub bootstrap_servers: Vec<(String, u16)>,
     /// `ottla.failure.detection.enable`: start an election at once when the process of the leader has
     /// ended.
     pub detects_failures: bool,
@@ -59,6 +61,7 @@ impl MetadataLogOptions {
             segment_ms: 7 * 24 * 3600 * 1000,
             retention: Retention { bytes: 100 * 1024 * 1024, ms: 7 * 24 * 3600 * 1000 },
             static_voters: VoterSet::default(),
+            bootstrap_servers: Vec::new(),
             detects_failures: true,
         }
     }
@@ -204,7 +207,8 @@ impl MetadataLog {
             return Err(OpenError::MissingSnapshot { log_start });
         }
         let stored = vote_file::read(&*disk, &dir).map_err(failed)?;
-        let membership = Membership::new(options.static_voters.clone());
+        let membership = Membership::new(options.static_voters.clone())
+            .with_bootstrap_servers(&options.bootstrap_servers);
         let loaded_bytes = 0;
         Ok(Self { options, dir, log, snapshots, membership, stored, loaded_bytes })
     }

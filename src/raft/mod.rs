@@ -25,10 +25,12 @@ mod log_view;
 mod membership;
 mod metadata_log;
 mod node;
+mod obstacles;
 mod own_voter;
 mod peers;
 mod quorum;
 mod replica;
+mod rival;
 #[cfg(test)]
 mod simulation;
 mod snapshot_file;

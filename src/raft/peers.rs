@@ -14,11 +14,13 @@ use tracing::debug;
 
 use super::absence::Absence;
 use super::driver::Input;
-use super::node::{CallId, Request};
+use super::node::{CallId, Request, Response};
+use super::rival::is_rival;
 use super::wire::{self, Address, Answer};
 use super::{ReplicaKey, VoterEndpoint};
 use crate::network::client::{CallError, NodeClient, Transport};
-use crate::types::BrokerId;
+use crate::protocol::ErrorCode;
+use crate::types::{BrokerId, LeaderEpoch};
 
 /// What requests to other nodes contain, and how they are sent.
 #[derive(Clone, Debug)]
@@ -53,6 +55,8 @@ struct Call {
     id: CallId,
     request: Request,
     address: Address,
+    /// The voters according to this node.
+    voters: Vec<ReplicaKey>,
 }
 
 impl Peers {
@@ -62,7 +66,14 @@ impl Peers {
     }
 
     /// Sends a request in place of the previous one to this node.
-    pub fn send(&mut self, to: BrokerId, id: CallId, request: Request, address: Address) {
+    pub fn send(
+        &mut self,
+        to: BrokerId,
+        id: CallId,
+        request: Request,
+        address: Address,
+        voters: Vec<ReplicaKey>,
+    ) {
         let link = self.links.entry(to).or_insert_with(|| {
             let (sender, calls) = watch::channel(None);
             let (settings, inputs) = (Arc::clone(&self.settings), self.inputs.clone());
@@ -70,7 +81,7 @@ impl Peers {
             self.settings.runtime.spawn(carry_requests(to, client_id, calls, settings, inputs));
             sender
         });
-        link.send_replace(Some(Call { id, request, address }));
+        link.send_replace(Some(Call { id, request, address, voters }));
     }
 }
 
@@ -84,11 +95,14 @@ async fn carry_requests(
 ) {
     let mut client: Option<(Address, NodeClient)> = None;
     let mut absence = Absence::default();
+    let mut verified = None;
     while calls.changed().await.is_ok() {
-        let Some(Call { id, request, address }) = calls.borrow_and_update().clone() else {
+        let Some(call) = calls.borrow_and_update().clone() else {
             continue;
         };
-        if client.as_ref().is_none_or(|(known, _)| *known != address) {
+        if client.as_ref().is_none_or(|(known, _)| *known != call.address) {
+            verified = None;
+            let address = call.address.clone();
             let (host, port) = address.clone();
             let (transport, name) = (Arc::clone(&settings.transport), client_id.clone());
             client =
@@ -104,21 +118,55 @@ async fn carry_requests(
                 calls.mark_changed();
                 continue;
             }
-            result = exchange(client, &request, &settings) => result,
+            result = verified_exchange(client, to, &call, &settings, &mut verified) => result,
         };
-        let fetch = if let Request::Fetch(fetch) = &request { Some(fetch.epoch) } else { None };
+        let fetch =
+            if let Request::Fetch(fetch) = &call.request { Some(fetch.epoch) } else { None };
         let is_absent = absence.record(fetch, result.as_ref().err());
         let input = match result {
-            Ok(answer) => Input::Response(to, id, answer),
+            Ok(input) => input,
             Err(error) => {
                 debug!(node = to.0, %error, "no response of a node of the metadata quorum");
-                Input::Lost(to, id, is_absent)
+                Input::Lost(to, call.id, is_absent)
             }
         };
         if inputs.send(input).await.is_err() {
             return;
         }
     }
+}
+
+/// Sends a request. A node that responds as a leader is asked for its voters before the response
+/// counts, because it may lead a rival quorum. `verified` has the epoch and the connection for which
+/// that was done: the next connection may reach another process.
+async fn verified_exchange(
+    client: &mut NodeClient,
+    to: BrokerId,
+    call: &Call,
+    settings: &PeerSettings,
+    verified: &mut Option<(LeaderEpoch, u64)>,
+) -> Result<Input, CallError> {
+    let answer = exchange(client, &call.request, settings).await?;
+    let Response { error, epoch, leader, .. } = answer.response;
+    let is_fetch = matches!(call.request, Request::Fetch(_) | Request::FetchSnapshot { .. });
+    // A fetch also goes to bootstrap servers, whose ids are unknown.
+    let may_lead = leader.is_some_and(|leader| leader == to || is_fetch);
+    let connection = client.connections();
+    if !may_lead || *verified == Some((epoch, connection)) {
+        return Ok(Input::Response(to, call.id, answer));
+    }
+    let described = client.call(None, &wire::describe_request()).await?;
+    match wire::read_voters(&described) {
+        _ if client.connections() != connection => return Ok(Input::Lost(to, call.id, false)),
+        Ok(voters) if is_rival(&call.voters, &voters) => return Ok(Input::Rival(to, call.id)),
+        Err(ErrorCode::NotLeaderOrFollower) if is_fetch && error.is_ok() => {
+            return Ok(Input::Lost(to, call.id, false));
+        }
+        Err(ErrorCode::NotLeaderOrFollower) => {}
+        // The ACLs of a Kafka controller may allow fetches and nothing else.
+        Ok(_) | Err(_) => *verified = Some((epoch, connection)),
+    }
+    Ok(Input::Response(to, call.id, answer))
 }
 
 async fn exchange(

@@ -208,6 +208,8 @@ pub(super) struct State {
     pub(super) problems: BTreeMap<BrokerId, String>,
     pub(super) closing: bool,
     pub(super) failed: bool,
+    /// The error with which the driver has ended.
+    pub(super) failure: Option<String>,
     cleaned: Duration,
 }
 
@@ -226,8 +228,7 @@ impl State {
         {
             return Some(address.clone());
         }
-        let endpoint = self.membership.voters().get(node)?.endpoints.first()?;
-        Some((endpoint.host.clone(), endpoint.port))
+        self.membership.address(node)
     }
 
     /// Notes the address that a message names for the leader of its epoch, unless that epoch is over.
@@ -303,6 +304,7 @@ impl Raft {
             problems: BTreeMap::new(),
             closing: false,
             failed: false,
+            failure: None,
             cleaned: now,
         };
         let (standing_sender, standing) = watch::channel(state.standing());
@@ -355,20 +357,6 @@ impl Raft {
         self.shared.state.lock().ended == Some(node)
     }
 
-    /// Why this node has not heard from a leader, for an operator.
-    pub fn obstacle(&self) -> String {
-        let state = self.shared.state.lock();
-        state.problems.values().next().cloned().unwrap_or_else(|| {
-            let voters = state.membership.voters().iter();
-            let all = voters.filter_map(|voter| state.address(voter.key.id));
-            let all: Vec<_> = all.map(|(host, port)| format!("{host}:{port}")).collect();
-            format!(
-                "no leader was found at {}; a majority of the controllers must run",
-                all.join(", ")
-            )
-        })
-    }
-
     /// The present state of the quorum; `None` if this node does not lead it.
     pub fn quorum(&self) -> Option<QuorumView> {
         let Shared { me, options, .. } = &*self.shared;
@@ -414,6 +402,11 @@ impl Raft {
     /// when the log fails or is closed.
     pub fn committed(&self) -> watch::Receiver<Offset> {
         self.committed.clone()
+    }
+
+    /// The highest high watermark that a leader has told this node, whose log may end before it.
+    pub fn leaders_high_watermark(&self) -> Offset {
+        self.shared.state.lock().node.leaders_high_watermark()
     }
 
     /// The offset of the next record.

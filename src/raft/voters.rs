@@ -57,6 +57,11 @@ impl VoterSet {
         self.voters.values()
     }
 
+    /// The identities of all voters.
+    pub fn keys(&self) -> Vec<ReplicaKey> {
+        self.iter().map(|voter| voter.key).collect()
+    }
+
     /// Number of voters.
     pub fn len(&self) -> usize {
         self.voters.len()

@@ -48,6 +48,11 @@ pub type Pending<'a, T> = Pin<Box<dyn Future<Output = io::Result<T>> + Send + 'a
 pub trait Transport: Debug + Send + Sync + 'static {
     /// Connects to a host and port. A failed name lookup is [`io::ErrorKind::NotFound`].
     fn connect(&self, host: String, port: u16) -> Pending<'static, Box<dyn Channel>>;
+
+    /// The addresses of a host, if all of them belong to this computer. Blocks for the name lookup.
+    fn local_addresses(&self, _host: &str) -> Option<Vec<std::net::IpAddr>> {
+        None
+    }
 }
 
 /// A connection that sends frames and returns their responses.
@@ -70,6 +75,10 @@ pub trait Channel: Send + Sync {
 pub struct Tcp;
 
 impl Transport for Tcp {
+    fn local_addresses(&self, host: &str) -> Option<Vec<std::net::IpAddr>> {
+        super::local::addresses(host)
+    }
+
     fn connect(&self, host: String, port: u16) -> Pending<'static, Box<dyn Channel>> {
         Box::pin(async move {
             let found = tokio::net::lookup_host((host, port)).await;

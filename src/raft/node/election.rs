@@ -91,7 +91,11 @@ impl Node {
     pub(super) fn look_at_votes(&mut self, turn: &mut Turn<'_>) {
         let voters = turn.log.voters();
         match &self.role {
-            Role::Prospective(ballot) if ballot.is_won(voters) => self.become_candidate(turn),
+            Role::Prospective(ballot)
+                if ballot.is_won(voters) && self.may_support_itself(turn.log) =>
+            {
+                self.become_candidate(turn)
+            }
             Role::Prospective(ballot) if ballot.is_lost(voters) => self.stand_down(turn),
             // A candidate that has lost waits until its timeout. Otherwise two candidates could
             // take each other's votes forever.
@@ -112,6 +116,12 @@ impl Node {
         if !is_possible || log_end.0 < 0 || last_epoch.0 < 0 || candidate.id.0 < 0 {
             return Err(ErrorCode::InvalidRequest);
         }
+        if self.is_mistaken_for(voter, turn.log) {
+            return Err(ErrorCode::InvalidVoterKey);
+        }
+        if let Some(recovery) = &mut self.recovery {
+            recovery.note(request);
+        }
         self.hear(epoch, None, turn)?;
         if voter.id != self.me.id
             || (voter.directory.is_some() && voter.directory != self.me.directory)
@@ -119,13 +129,14 @@ impl Node {
             return Err(ErrorCode::InvalidVoterKey);
         }
         let is_up_to_date = (last_epoch, log_end) >= (turn.log.last_epoch(), turn.log.end());
+        let is_eligible = is_up_to_date && self.may_support((last_epoch, log_end), turn.log);
         if pre_vote {
             if let (false, Role::Prospective(ballot)) = (is_up_to_date, &mut self.role) {
                 // It may have refused this node while it still followed the leader. Unless it is
                 // asked again, neither of the two can win before their timeouts.
                 ballot.votes.retain(|voter, granted| *granted || *voter != candidate.id);
             }
-            return Ok(is_up_to_date
+            return Ok(is_eligible
                 && match &self.role {
                     Role::Leader(_) => false,
                     // If other nodes still receive responses from the previous leader.
@@ -137,7 +148,7 @@ impl Node {
         let granted = match (self.voted, self.leader) {
             (Some(voted), _) => voted == candidate,
             (None, Some(_)) => false,
-            (None, None) => is_up_to_date,
+            (None, None) => is_eligible,
         };
         let granted = may_vote && granted;
         if granted && self.voted.is_none() {

@@ -58,6 +58,7 @@ impl Node {
         let (deadline, committed) = (turn.now + self.timeouts.fetch, self.high_watermark);
         let Role::Follower(follower) = &mut self.role else { return };
         (follower.deadline, follower.has_fetched) = (deadline, true);
+        self.leaders_high_watermark = self.leaders_high_watermark.max(high_watermark);
         // While the logs differ, the leader's offsets do not apply to this log.
         let is_same_log = matches!(found, Found::Nothing | Found::Records(_));
         follower.leaders_high_watermark = if is_same_log { high_watermark } else { Offset::NONE };
@@ -126,6 +127,11 @@ impl Node {
     fn follow_high_watermark(&mut self, turn: &mut Turn<'_>) {
         let Role::Follower(follower) = &self.role else { return };
         let committed = follower.leaders_high_watermark.min(turn.log.end());
+        if (Offset::ZERO..=committed).contains(&self.leaders_high_watermark)
+            && self.recovery.take().is_some()
+        {
+            self.persist(turn);
+        }
         self.commit(committed, turn);
     }
 

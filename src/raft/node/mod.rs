@@ -11,6 +11,7 @@ mod election;
 mod follower;
 mod leader;
 mod messages;
+mod recovery;
 #[cfg(test)]
 mod tests;
 
@@ -21,6 +22,7 @@ use self::election::Ballot;
 use self::follower::Follower;
 pub use self::leader::{Leader, Progress, VotersFixed};
 pub use self::messages::{Body, FetchRequest, Found, Request, Response, VoteRequest};
+use self::recovery::Recovery;
 use crate::protocol::ErrorCode;
 use crate::raft::{ReplicaKey, SnapshotId, VoterSet};
 use crate::types::{BrokerId, LeaderEpoch, Offset};
@@ -60,6 +62,10 @@ pub trait LogView {
     fn voters_before(&self, offset: Offset) -> &VoterSet;
     /// Offset of the newest such record; -1 if the voters come from elsewhere.
     fn voters_offset(&self) -> Offset;
+    /// Other controllers that may know the leader, with ids that no node has.
+    fn bootstrap_servers(&self) -> Vec<BrokerId> {
+        Vec::new()
+    }
 }
 
 /// `controller.quorum.*`
@@ -172,6 +178,16 @@ pub enum Fault {
         /// The other leader.
         other: BrokerId,
     },
+    /// This node has founded a second quorum for a cluster that has one.
+    #[error(
+        "this node was formatted as a quorum of its own, but its cluster already has a quorum, which \
+         node {leader} leads. To join it, move this node's data away, name the other controllers in \
+         controller.quorum.bootstrap.servers, and format the node with --no-initial-controllers"
+    )]
+    Rival {
+        /// The leader of the other quorum.
+        leader: BrokerId,
+    },
 }
 
 /// The role of a node in its epoch.
@@ -210,6 +226,12 @@ pub struct Node {
     voted: Option<ReplicaKey>,
     role: Role,
     high_watermark: Offset,
+    /// The highest one in the responses of leaders, whether or not this log reaches it.
+    leaders_high_watermark: Offset,
+    /// Present while the node may have forgotten votes and records.
+    recovery: Option<Recovery>,
+    /// Number of requests that have looked for the leader.
+    searches: usize,
     /// The state that was written last.
     stored: ElectionState,
     calls: BTreeMap<BrokerId, Call>,
@@ -272,8 +294,21 @@ impl Node {
         } else if leader.is_some_and(|leader| log.voters().get(leader).is_some()) {
             role = Role::Follower(Follower::new(at.now + timeouts.fetch));
         }
-        let (high_watermark, calls, next_call) = (Offset::NONE, BTreeMap::new(), 0);
-        Self { me, timeouts, epoch, leader, voted, role, high_watermark, stored, calls, next_call }
+        Self {
+            me,
+            timeouts,
+            epoch,
+            leader,
+            voted,
+            role,
+            high_watermark: Offset::NONE,
+            leaders_high_watermark: Offset::NONE,
+            recovery: (stored == ElectionState::NONE).then(Recovery::default),
+            searches: 0,
+            stored,
+            calls: BTreeMap::new(),
+            next_call: 0,
+        }
     }
 
     /// Its epoch.
@@ -299,6 +334,11 @@ impl Node {
     /// All records before it are committed; -1 if unknown.
     pub fn high_watermark(&self) -> Offset {
         self.high_watermark
+    }
+
+    /// The highest high watermark that a leader has sent; -1 if none has.
+    pub fn leaders_high_watermark(&self) -> Offset {
+        self.leaders_high_watermark
     }
 
     /// The state that must be stored.
@@ -352,6 +392,18 @@ impl Node {
         log.voters().contains(self.me)
     }
 
+    /// A node that fetches its log again passes the time when it was the only voter.
+    fn is_sole_voter(&self, log: &dyn LogView) -> bool {
+        self.is_voter(log) && log.voters().len() == 1 && log.end() >= self.leaders_high_watermark
+    }
+
+    /// True if this node is a quorum of its own, and a request takes it for the voter of another one.
+    fn is_mistaken_for(&self, voter: ReplicaKey, log: &dyn LogView) -> bool {
+        self.is_sole_voter(log)
+            && voter.id == self.me.id
+            && (voter.directory.is_none() || voter.directory != self.me.directory)
+    }
+
     /// Voters can become candidates. So can a node whose removal may not be committed, because it
     /// may be the only one that has the record of it, and no other could be elected.
     fn may_stand(&self, log: &dyn LogView) -> bool {
@@ -364,7 +416,7 @@ impl Node {
 
     fn run_timers(&mut self, turn: &mut Turn<'_>) {
         // A sole voter does not have to wait.
-        let is_alone = self.is_voter(turn.log) && turn.log.voters().len() == 1;
+        let is_alone = self.is_sole_voter(turn.log);
         match &self.role {
             Role::Unattached { deadline } if is_alone || turn.now >= *deadline => {
                 if self.may_stand(turn.log) {
@@ -414,13 +466,22 @@ impl Node {
                     };
                     self.send(voter.id, Request::Vote(request), turn);
                 }
+                if pre_vote {
+                    // The voters may have moved, and the leader may not know where this node is.
+                    self.look_for_leader(&turn.log.bootstrap_servers(), turn);
+                }
             }
             Role::Follower(follower) if !follower.is_writing => {
                 let Some(leader) = self.leader else { return };
                 let request = self.next_fetch(turn.log);
                 self.send(leader, request, turn);
             }
-            Role::Unattached { .. } => self.look_for_leader(turn),
+            Role::Unattached { .. } => {
+                let mut others = turn.log.bootstrap_servers();
+                let voters = turn.log.voters().iter().map(|voter| voter.key.id);
+                others.extend(voters.filter(|id| *id != self.me.id));
+                self.look_for_leader(&others, turn);
+            }
             Role::Leader(_) => self.send_begin_epochs(turn),
             Role::Follower(_) | Role::Resigned { .. } => {}
         }
@@ -429,16 +490,16 @@ impl Node {
         self.calls.values_mut().filter(over).for_each(|call| call.not_before = Duration::ZERO);
     }
 
-    /// Fetches from any voter; the response contains the leader.
-    fn look_for_leader(&mut self, turn: &mut Turn<'_>) {
-        let others: Vec<_> = turn.log.voters().iter().map(|voter| voter.key.id).collect();
-        let others: Vec<_> = others.into_iter().filter(|id| *id != self.me.id).collect();
-        let is_asking = self.calls.values().any(|call| call.waiting.is_some());
-        let count = others.len().max(1);
-        let at = usize::try_from(turn.random % count as u64).unwrap_or(0);
-        if let (false, Some(voter)) = (is_asking, others.get(at)) {
+    /// Fetches from one of these nodes after another; the response contains the leader.
+    fn look_for_leader(&mut self, nodes: &[BrokerId], turn: &mut Turn<'_>) {
+        let call = |node| self.calls.get(node).copied().unwrap_or_default();
+        let Some(next) = nodes.get(self.searches % nodes.len().max(1)) else { return };
+        if nodes.iter().all(|node| call(node).waiting.is_none())
+            && turn.now >= call(next).not_before
+        {
+            self.searches = self.searches.wrapping_add(1);
             let request = self.next_fetch(turn.log);
-            self.send(*voter, request, turn);
+            self.send(*next, request, turn);
         }
     }
 
@@ -487,13 +548,17 @@ impl Node {
             Body::Snapshot { id, position, len, size } if self.leader == Some(from) => {
                 self.fetched_snapshot(id, (position, len, size), turn);
             }
-            Body::Empty | Body::Fetch { .. } | Body::Snapshot { .. } => {}
+            Body::Fetch { .. } => self.back_off(from, turn),
+            Body::Empty | Body::Snapshot { .. } => {}
         }
     }
 
     fn request(&mut self, ticket: Ticket, request: Request, turn: &mut Turn<'_>) {
         let answered = match request {
             Request::Vote(request) => self.vote_requested(&request, turn).map(Body::Vote),
+            Request::BeginEpoch { leader, voter, .. } if self.is_mistaken_for(voter, turn.log) => {
+                return turn.out.push(Output::Fail(Fault::Rival { leader }));
+            }
             Request::BeginEpoch { leader, epoch, voter } => {
                 let known = self.hear(epoch, Some(leader), turn);
                 let is_me = voter.id == self.me.id
@@ -569,7 +634,10 @@ impl Node {
     /// last state is stored.
     fn persist(&mut self, turn: &mut Turn<'_>) {
         let state = self.election_state();
-        if state == self.stored {
+        if self.voted.is_some() {
+            self.recovery = None;
+        }
+        if state == self.stored || self.recovery.is_some() {
             return;
         }
         if matches!(turn.out.last(), Some(Output::Persist(_))) {

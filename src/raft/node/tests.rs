@@ -287,3 +287,70 @@ fn a_replica_that_has_lost_its_log_gets_the_newest_snapshot() {
     let snapshot = Found::Snapshot(log.snapshot().unwrap());
     assert_eq!(found, [Found::Nothing, Found::Records(Offset(2)), snapshot]);
 }
+
+#[test]
+fn a_voter_that_has_lost_its_log_votes_only_for_the_best_of_all_others() {
+    let log = log(&[1, 2, 3], &[]);
+    let mut node = start(&log, ElectionState::NONE);
+    let mut grants = |event| {
+        let outputs = node.step(at(NOW), event, &log);
+        let is_stored = outputs.iter().any(|output| matches!(output, Output::Persist(_)));
+        (response(&outputs).body == Body::Vote(true), is_stored)
+    };
+    // Node 3 has committed 9 records with this node's help, and node 2 has only 5 of them.
+    assert_eq!(grants(vote(2, 1, 1, 5, true)), (false, false));
+    assert_eq!(grants(vote(2, 2, 1, 5, false)), (false, false));
+    assert_eq!(grants(vote(3, 2, 1, 9, true)), (true, false));
+    assert_eq!(grants(vote(2, 2, 1, 5, true)), (false, false));
+    assert_eq!(grants(vote(3, 3, 1, 9, false)), (true, true));
+}
+
+#[test]
+fn two_empty_voters_elect_each_other_only_in_a_new_quorum() {
+    let log = log(&[1, 2, 3], &[]);
+    for epoch in [0, 4] {
+        let mut node = start(&log, ElectionState::NONE);
+        let outputs = node.step(at(NOW), vote(2, epoch, 0, 0, true), &log);
+        let granted = response(&outputs).clone();
+        assert_eq!(granted.body, Body::Vote(true));
+        let later = at(node.next_tick());
+        let outputs = node.step(later, Event::Tick, &log);
+        let Output::Send(to, call, _) = outputs[0] else { panic!("{outputs:?}") };
+        node.step(later, Event::Response(to, call, granted), &log);
+        assert_eq!(matches!(node.role(), Role::Candidate(_)), epoch == 0);
+    }
+}
+
+#[test]
+fn a_founder_that_fetches_its_log_again_does_not_lead_halfway() {
+    let (lost, beginning) = (log(&[], &[]), log(&[1], &[1]));
+    let mut node = start(&lost, ElectionState::NONE);
+    let (leader, epoch) = (BrokerId(2), LeaderEpoch(3));
+    let begins = Request::BeginEpoch { leader, epoch, voter: key(1) };
+    let outputs = node.step(at(NOW), Event::Request(1, begins), &lost);
+    let Some(Output::Send(_, call, _)) = outputs.last() else { panic!("{outputs:?}") };
+    let body = Body::Fetch { high_watermark: Offset(9), found: Found::Records(Offset::ZERO) };
+    let fetched = Response { error: ErrorCode::None, epoch, leader: Some(leader), body };
+    node.step(at(NOW), Event::Response(leader, *call, fetched), &lost);
+    node.step(at(NOW), Event::Synced(Offset(1)), &beginning);
+    assert_eq!((node.high_watermark(), node.leaders_high_watermark()), (Offset(1), Offset(9)));
+    for _ in 0..5 {
+        node.step(at(node.next_tick()), Event::Tick, &beginning);
+        assert_eq!(node.epoch(), epoch);
+    }
+}
+
+#[test]
+fn a_sole_voter_yields_to_the_leader_of_another_quorum_but_not_to_a_candidate() {
+    let log = log(&[1], &[4]);
+    for epoch in [1, 5, 9] {
+        let mut node = start(&log, state(4, Some(1), None));
+        node.step(at(NOW), Event::Tick, &log);
+        let outputs = node.step(at(NOW), vote(2, epoch, 0, 9, false), &log);
+        assert_eq!((response(&outputs).error, node.epoch().0), (ErrorCode::InvalidVoterKey, 5));
+        let leader = BrokerId(2);
+        let begins = Request::BeginEpoch { leader, epoch: LeaderEpoch(epoch), voter: key(1) };
+        let outputs = node.step(at(NOW), Event::Request(1, begins), &log);
+        assert_eq!(outputs, [Output::Fail(Fault::Rival { leader })]);
+    }
+}

@@ -3,6 +3,7 @@
 //! Kafka's messages could name several partitions; there is only one, `__cluster_metadata-0`.
 //! Responses also contain the leader's address, so that a node that knows one voter finds the leader.
 
+mod describe;
 mod epochs;
 mod fetch;
 #[cfg(test)]
@@ -17,6 +18,7 @@ use super::node::{Body, Response};
 use crate::protocol::{ErrorCode, Str};
 use crate::types::{BrokerId, DirectoryId, LeaderEpoch};
 
+pub use self::describe::{describe_request, read_voters};
 pub use self::epochs::{
     begin_request, begin_response, end_request, end_response, read_begin_request,
     read_begin_response, read_end_request, read_end_response,

@@ -1,0 +1,72 @@
+//! A node that starts without an election state: it is new, or it has lost its files. `[P]`
+//!
+//! The others cannot tell the difference if the voters are static, or if the directory id is the
+//! same as before. Such a voter may have confirmed records that it no longer has, so its vote could
+//! elect a leader that lacks them. Until it has caught up with a leader, it votes only
+//!
+//! - for the best log of all other voters, which it learns from their pre-votes, or
+//! - for an empty log while it knows of no other: the quorum is new.
+//!
+//! It stores no election state before it has caught up or voted, so a restart does not end this.
+
+use std::collections::BTreeMap;
+
+use super::{LogView, Node, VoteRequest};
+use crate::types::{BrokerId, LeaderEpoch, Offset};
+
+/// Maximum number of candidates whose logs are remembered; more than any quorum has voters.
+const MAX_CANDIDATES: usize = 100;
+
+/// The last epoch and the end of a log. Elections prefer the greater one.
+type Position = (LeaderEpoch, Offset);
+
+/// What a recovering node has learned about the logs of others.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Recovery {
+    positions: BTreeMap<BrokerId, Position>,
+}
+
+impl Recovery {
+    /// Only pre-votes count: their sender has given up any vote that this node has forgotten.
+    pub(super) fn note(&mut self, request: &VoteRequest) {
+        let id = request.candidate.id;
+        let fits = self.positions.len() < MAX_CANDIDATES || self.positions.contains_key(&id);
+        if request.pre_vote && fits {
+            self.positions.insert(id, (request.last_epoch, request.log_end));
+        }
+    }
+
+    fn knows_all(&self, me: BrokerId, log: &dyn LogView) -> bool {
+        if log.voters().len() == 0 {
+            // The voters were lost with the log.
+            return self.positions.len() >= log.bootstrap_servers().len();
+        }
+        let mut ids = log.voters().iter().map(|voter| voter.key.id);
+        ids.all(|id| id == me || self.positions.contains_key(&id))
+    }
+}
+
+impl Node {
+    /// False if this node may have lost committed records that a log at `position` lacks.
+    pub(super) fn may_support(&self, position: Position, log: &dyn LogView) -> bool {
+        let Some(recovery) = &self.recovery else { return true };
+        position.1 >= self.leaders_high_watermark
+            && recovery.positions.values().all(|other| position >= *other)
+            && (position.1 == Offset::ZERO || recovery.knows_all(self.me.id, log))
+    }
+
+    /// Whether this node may vote for itself. An epoch above 0 shows that the quorum is not new.
+    pub(super) fn may_support_itself(&self, log: &dyn LogView) -> bool {
+        let Some(recovery) = &self.recovery else { return true };
+        self.may_support((log.last_epoch(), log.end()), log)
+            && (self.epoch == LeaderEpoch(0) || recovery.knows_all(self.me.id, log))
+    }
+
+    /// True if this node has refused votes because it has not heard from all voters.
+    pub fn withholds_vote(&self, log: &dyn LogView) -> bool {
+        self.recovery.as_ref().is_some_and(|recovery| {
+            recovery.positions.values().any(|(_, end)| *end > Offset::ZERO)
+                && !recovery.knows_all(self.me.id, log)
+        })
+    }
+}
