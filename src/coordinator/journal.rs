@@ -18,8 +18,8 @@ use crate::replicated::{Appended, Journal, RECORDS_PER_BATCH, Refusal};
 use crate::sys::clock::Clock;
 use crate::types::{LeaderEpoch, Offset};
 
-/// Approximate maximum size of a batch whose records need not be atomic, which is much less than a
-/// partition accepts.
+/// Approximate maximum size of a batch whose records need not be atomic, unless the partition
+/// accepts less.
 const BYTES_PER_BATCH: usize = 256 * 1024;
 
 /// Writes the records of a shard.
@@ -151,10 +151,11 @@ impl<R: ShardRecord> Journal for ShardJournal<R> {
     }
 
     fn at_once(&self, records: &[R]) -> usize {
+        let limit = BYTES_PER_BATCH.min(self.partition.largest_batch());
         let mut bytes = 0;
         let fits = |record: &&R| {
             bytes += record.about_len();
-            bytes <= BYTES_PER_BATCH
+            bytes <= limit
         };
         records.iter().take(RECORDS_PER_BATCH).take_while(fits).count().max(1)
     }

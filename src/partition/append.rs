@@ -152,9 +152,10 @@ impl Partition {
         Ok(Appended { info, required, committed, syncing })
     }
 
-    /// `max.message.bytes`.
+    /// Size of the largest batch that both `max.message.bytes` and the size of segments allow.
     pub fn largest_batch(&self) -> usize {
-        self.config.load().max_message_bytes
+        let config = self.config.load();
+        config.max_message_bytes.min(usize::try_from(config.segment_bytes).unwrap_or(usize::MAX))
     }
 
     /// Starts a sync of all that the leader of `epoch` has appended, on a thread that may block,

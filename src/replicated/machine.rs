@@ -20,6 +20,10 @@ pub trait Machine {
     /// A record contradicts the state. The process must stop using both.
     type Error: std::error::Error;
 
+    /// Whether the later records of a decision that is not atomic are still written after one that
+    /// is [`Refusal::Unwritable`] by itself.
+    const SKIPS_UNWRITABLE: bool = false;
+
     /// Decides about a command. It may change data that is not replicated, such as waiting tickets
     /// and deadlines, but nothing that `replay` changes.
     fn decide(&mut self, now: Now, ticket: Ticket, command: Self::Command) -> DecisionOf<Self>;
@@ -42,7 +46,7 @@ pub trait Machine {
 
     /// Called when a decision could not be appended, although the journal works. Undoes what the
     /// decision has changed, and returns another one. Commands without an answer in it fail with
-    /// [`NoAnswer::Stopped`](super::runtime::NoAnswer). If the decision is not atomic, its first
+    /// [`NoAnswer::Stopped`](super::runtime::NoAnswer). If the decision is not atomic, some of its
     /// records may have been written and replayed; their effects must be in the returned one.
     fn refused(
         &mut self,

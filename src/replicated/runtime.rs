@@ -219,12 +219,23 @@ where
 
     fn carry_out(&mut self, decision: DecisionOf<M>) -> Result<(), RunError<M::Error, J::Error>> {
         let mut rest = decision.records.as_slice();
+        let mut max_records = rest.len();
+        let mut skipped = None;
         while !rest.is_empty() {
             let at_once = if decision.atomic { rest.len() } else { self.journal.at_once(rest) };
-            let (records, later) = rest.split_at(at_once.clamp(1, rest.len()));
+            let (records, later) = rest.split_at(at_once.min(max_records).clamp(1, rest.len()));
             let appended = match self.journal.append(records) {
                 Ok(appended) => appended,
                 Err(error) => match self.journal.refusal(&error) {
+                    // Sizes are estimates, and the limit can change at any time.
+                    Some(Refusal::Unwritable) if !decision.atomic && records.len() > 1 => {
+                        max_records = records.len() / 2;
+                        continue;
+                    }
+                    Some(Refusal::Unwritable) if !decision.atomic && M::SKIPS_UNWRITABLE => {
+                        (skipped, rest, max_records) = (Some(error), later, later.len());
+                        continue;
+                    }
                     Some(refusal) => return self.refused(decision, refusal, &error),
                     None => return Err(RunError::Journal(error)),
                 },
@@ -235,6 +246,9 @@ where
             }
             self.observer.replayed(&self.machine, self.journal.next_offset());
             rest = later;
+        }
+        if let Some(error) = skipped {
+            return self.refused(decision, Refusal::Unwritable, &error);
         }
         self.park(decision);
         Ok(())

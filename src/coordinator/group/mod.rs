@@ -344,7 +344,7 @@ impl GroupMachine {
         }
         let is_consumer = group.protocol_type.as_deref() == Some(CONSUMER);
         let subscribed = subscribed_topics(group);
-        let mut out = Decision::nothing();
+        let mut out = Decision { atomic: false, ..Decision::nothing() };
         let mut errors = Vec::with_capacity(partitions.len());
         for (topic, partition) in partitions {
             // The subscriptions of these consumers are unknown.
@@ -430,7 +430,6 @@ impl GroupMachine {
                 self.forget(&id);
             }
         }
-        out.atomic = false;
     }
 
     fn carry_out(&mut self, now: Now, ticket: Ticket, command: Command) -> Out {
@@ -488,6 +487,8 @@ impl Machine for GroupMachine {
     type Answer = Answer;
     type Effect = Infallible;
     type Error = Infallible;
+
+    const SKIPS_UNWRITABLE: bool = true;
 
     fn decide(&mut self, now: Now, ticket: Ticket, command: Command) -> Out {
         let group = command.group().cloned();
@@ -580,7 +581,7 @@ impl Machine for GroupMachine {
     }
 
     fn expire(&mut self, now: Now) -> Out {
-        let mut out = Decision::nothing();
+        let mut out = Decision { atomic: false, ..Decision::nothing() };
         let config = self.config.classic.clone();
         // Each group once, although its next timeout may be due immediately.
         let due = self.timers.iter().take_while(|(deadline, _)| *deadline <= now.monotonic);

@@ -1,5 +1,6 @@
 //! Shards during changes of leadership, with a disk in memory and a clock that the tests control.
 
+mod batches;
 pub mod loaded;
 mod replay;
 
@@ -84,6 +85,29 @@ fn config() -> GroupConfig {
         ..GroupConfig::of(&Config::from_overrides(&[]).unwrap())
     });
     CONFIG.clone()
+}
+
+/// A client that commits for a group without being its member.
+fn outsider(group: &str) -> Identity {
+    Identity { group: group.into(), member: "".into(), instance: None, generation: -1 }
+}
+
+/// A commit for partition 0 of the topic `t`.
+fn commit_of(identity: &Identity, topic_id: Uuid, offset: i64) -> Commit {
+    let offset = PartitionCommit {
+        topic: "t".into(),
+        topic_id,
+        partition: 0,
+        offset: Offset(offset),
+        leader_epoch: LeaderEpoch::NONE,
+        metadata: "".into(),
+    };
+    Commit {
+        identity: identity.clone(),
+        offsets: vec![offset],
+        retention: None,
+        unknown_group: ErrorCode::IllegalGeneration,
+    }
 }
 
 impl Site {
@@ -212,20 +236,7 @@ impl Site {
     }
 
     async fn commit(&self, identity: &Identity) {
-        let offset = PartitionCommit {
-            topic: "t".into(),
-            topic_id: Uuid::nil(),
-            partition: 0,
-            offset: Offset(7),
-            leader_epoch: LeaderEpoch::NONE,
-            metadata: "".into(),
-        };
-        let commit = Commit {
-            identity: identity.clone(),
-            offsets: vec![offset],
-            retention: None,
-            unknown_group: ErrorCode::IllegalGeneration,
-        };
+        let commit = commit_of(identity, Uuid::nil(), 7);
         let Answer::Offsets { partitions, .. } = self.ask(Command::Commit(commit)).await else {
             panic!("not committed")
         };
@@ -237,6 +248,17 @@ impl Site {
         let command = Command::FetchOffsets { group: "g".into(), partitions: Some(vec![wanted]) };
         let Answer::Fetched(fetched) = self.ask(command).await else { panic!("not fetched") };
         fetched[0].offset
+    }
+
+    /// Advances the clock and timers.
+    async fn pass(&self, time: Duration) {
+        self.clock.advance(time);
+        sleep(time).await;
+    }
+
+    async fn groups(&self) -> Vec<String> {
+        let listed = self.coordinator.list().await.unwrap();
+        listed.iter().map(|listing| listing.group.to_string()).collect()
     }
 
     /// Advances the clock and timers while the member sends heartbeats.

@@ -306,7 +306,10 @@ impl TransactionMachine {
         if prepared.partitions.is_empty() {
             let steps = [prepared, completed].into_iter();
             let records = steps.map(|next| self.record(&who.transactional_id, Some(next)));
-            return Ok(Decision::atomic(records.collect(), ticket, answer));
+            return Ok(Decision {
+                atomic: false,
+                ..Decision::atomic(records.collect(), ticket, answer)
+            });
         }
         Ok(self.step(&who.transactional_id, prepared, ticket, answer))
     }
@@ -390,6 +393,8 @@ impl Machine for TransactionMachine {
     type Effect = Markers;
     type Error = Infallible;
 
+    const SKIPS_UNWRITABLE: bool = true;
+
     fn decide(&mut self, now: Now, ticket: Ticket, command: Command) -> Out {
         match command {
             Command::InitProducerId(request) => self.init_producer_id(now, ticket, &request),
@@ -442,12 +447,14 @@ impl Machine for TransactionMachine {
             | Refusal::InvalidTransaction => ErrorCode::UnknownServerError,
         };
         // The decision itself has not changed the state, so nothing has to be undone. Of several
-        // timeouts some may be written, and only these have ended their transactions.
-        let is_written = |markers: &Markers| {
-            let id = &markers.transactional_id;
-            self.transactions.get(id).and_then(|it| Markers::of(id, it)).as_ref() == Some(markers)
-        };
-        let effects = decision.effects.into_iter().filter(is_written).collect();
+        // records some may be written, and only these have ended their transactions.
+        let written = decision.records.iter().filter_map(|record| match record {
+            TransactionRecord::Transaction { transactional_id: id, value: Some(value), .. } => {
+                (self.transactions.get(id) == Some(value)).then_some((id, value))
+            }
+            _ => None,
+        });
+        let effects: Vec<_> = written.filter_map(|(id, value)| Markers::of(id, value)).collect();
         let failed = |answer| match answer {
             Answer::Producer(_) => Answer::Producer(Err(error)),
             Answer::Done(_) => Answer::Done(error),

@@ -60,7 +60,12 @@ impl ShardRecord for TransactionRecord {
         const FRAME: usize = 80;
         let Self::Transaction { transactional_id, value, .. } = self else { return 0 };
         let partitions = value.iter().flat_map(|value| value.partitions.iter());
-        let bytes = partitions.map(|partition| 4 + partition.topic.len());
+        // The partitions are sorted, and the record names each topic once.
+        let mut previous = None;
+        let bytes = partitions.map(|partition| {
+            let is_first = previous.replace(&partition.topic) != Some(&partition.topic);
+            4 + if is_first { partition.topic.len() } else { 0 }
+        });
         FRAME + transactional_id.len() + bytes.sum::<usize>()
     }
 
