@@ -11,6 +11,7 @@ pub mod group;
 mod journal;
 mod load;
 mod machine;
+mod quoted;
 mod shards;
 #[cfg(test)]
 pub mod tests;

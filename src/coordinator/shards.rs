@@ -335,6 +335,10 @@ impl<M: ShardMachine> Observer<M> for Outbox<M> {
 
     fn committed(&mut self, _high_watermark: Offset) {}
 
+    fn notice(&mut self, line: &str) {
+        info!("{line}");
+    }
+
     fn start(&mut self, effect: M::Effect) {
         // The receiver lives as long as the runtime.
         let _ = self.0.send(effect);

@@ -91,6 +91,8 @@ pub struct Decision<R, A, E = Infallible> {
     /// Answers and effects depend on all records before this offset. `None` if they depend on the
     /// whole log, including the records of this decision.
     pub rests_on: Option<Offset>,
+    /// Lines for the broker's log output. They do not wait for a commit.
+    pub notices: Vec<String>,
 }
 
 impl<R, A, E> Decision<R, A, E> {
@@ -102,6 +104,7 @@ impl<R, A, E> Decision<R, A, E> {
             answers: Vec::new(),
             effects: Vec::new(),
             rests_on: None,
+            notices: Vec::new(),
         }
     }
 

@@ -58,6 +58,8 @@ pub trait Observer<M: Machine>: Send {
     fn committed(&mut self, high_watermark: Offset);
     /// Starts an effect, because what it depends on is committed. Must not block.
     fn start(&mut self, effect: M::Effect);
+    /// Logs one of [`Decision::notices`].
+    fn notice(&mut self, _line: &str) {}
 }
 
 /// A machine, its journal, and the answers that wait for a commit.
@@ -274,6 +276,7 @@ where
     }
 
     fn park(&mut self, decision: DecisionOf<M>) {
+        decision.notices.iter().for_each(|line| self.observer.notice(line));
         let rests_on = decision.rests_on.unwrap_or_else(|| self.journal.next_offset());
         let since = self.clock.monotonic();
         // This is usually the end.

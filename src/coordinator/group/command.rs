@@ -148,6 +148,8 @@ pub struct Join {
     pub member_id_required: bool,
     /// The client supports a leader without an assignment to make (KIP-814).
     pub can_skip_assignment: bool,
+    /// Why the client joins, for the log output (KIP-800).
+    pub reason: Option<Arc<str>>,
 }
 
 /// A request for the assignment. That of the leader contains the assignments of all members.
@@ -170,6 +172,8 @@ pub struct Leaver {
     pub member: Arc<str>,
     /// The static identity.
     pub instance: Option<Arc<str>>,
+    /// Why it leaves, for the log output (KIP-800).
+    pub reason: Option<Arc<str>>,
 }
 
 /// Offsets to commit.

@@ -7,6 +7,7 @@ use bytes::Bytes;
 
 use super::answers::refuse_join;
 use super::classic::{ClassicConfig, ClassicGroup, ClassicGroupState, JoinTimer, Out};
+use super::notices::{Cause, Reason};
 use crate::protocol::ErrorCode;
 use crate::replicated::Now;
 
@@ -22,16 +23,16 @@ impl ClassicGroup {
             .map(|member| member.id.clone())
             .collect();
         for id in &silent {
-            self.dismiss(id, out);
+            self.dismiss(id, Cause::SessionExpired.of(id), out);
         }
         let all_joined = self.state == ClassicGroupState::PreparingRebalance && self.all_joined();
-        if !silent.is_empty()
+        if let Some(id) = silent.first()
             && matches!(
                 self.state,
                 ClassicGroupState::Stable | ClassicGroupState::CompletingRebalance
             )
         {
-            self.prepare_rebalance(now, config, out);
+            self.prepare_rebalance(now, Cause::SessionExpired.of(id), config, out);
         } else if all_joined && (!self.was_empty || self.members.is_empty()) {
             self.complete_join(now, out);
         }
@@ -68,14 +69,16 @@ impl ClassicGroup {
     fn sync_phase_is_over(&mut self, now: Now, config: &ClassicConfig, out: &mut Out) {
         self.sync_deadline = None;
         if !matches!(self.state, ClassicGroupState::CompletingRebalance | ClassicGroupState::Stable)
-            || self.pending_sync.is_empty()
         {
             return;
         }
-        for id in std::mem::take(&mut self.pending_sync) {
-            self.dismiss(&id, out);
+        let late = std::mem::take(&mut self.pending_sync);
+        for id in &late {
+            self.dismiss(id, Cause::DidNotSync.of(id), out);
         }
-        self.prepare_rebalance(now, config, out);
+        if let Some(id) = late.first() {
+            self.prepare_rebalance(now, Cause::DidNotSync.of(id), config, out);
+        }
     }
 
     /// The group could not be written to the log, so the generation fails.
@@ -95,7 +98,7 @@ impl ClassicGroup {
             }
         }
         if self.state == ClassicGroupState::Stable {
-            self.prepare_rebalance(now, config, out);
+            self.prepare_rebalance(now, Reason::NotWritten(error), config, out);
         }
     }
 }

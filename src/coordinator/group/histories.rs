@@ -98,6 +98,7 @@ impl World {
             10..=12 => self.commit(who),
             13 => {
                 let leaver = Leaver {
+                    reason: None,
                     member: self.clients[who].identity().member,
                     instance: self.clients[who].instance.clone(),
                 };
@@ -144,6 +145,7 @@ impl World {
             session_timeout: Duration::from_secs(10),
             protocol_type: "consumer".into(),
             protocols: vec![("range".into(), Bytes::new())],
+            reason: None,
             can_skip_assignment: true,
         };
         // It revokes its partition before it joins again.

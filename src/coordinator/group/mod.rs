@@ -12,6 +12,7 @@ mod expiry;
 #[cfg(test)]
 mod histories;
 mod member;
+mod notices;
 mod offsets;
 pub mod records;
 #[cfg(test)]
@@ -549,7 +550,8 @@ impl Machine for GroupMachine {
             Refusal::CoordinatorFenced => ErrorCode::TransactionCoordinatorFenced,
             Refusal::InvalidTransaction => ErrorCode::InvalidTxnState,
         };
-        let mut out = Decision::nothing();
+        // They are about membership, which has changed in memory all the same.
+        let mut out = Decision { notices: decision.notices, ..Decision::nothing() };
         for (ticket, answer) in decision.answers {
             out.answers.push((ticket, answers::failed(answer, error)));
         }

@@ -124,10 +124,14 @@ impl Rig {
     }
 
     fn step(&mut self, line: &str) -> String {
+        print(&self.decide(line))
+    }
+
+    fn decide(&mut self, line: &str) -> Decision<GroupRecord, Answer> {
         let mut words = line.split_whitespace();
         let verb = words.next().unwrap();
         let words = Words(words.map(|word| word.split_once('=').unwrap()).collect());
-        let decision = match verb {
+        match verb {
             "tick" => self.tick(words.seconds("seconds", 0)),
             "restart" => {
                 self.restart();
@@ -137,8 +141,7 @@ impl Rig {
                 let command = self.command(verb, &words);
                 self.submit(command)
             }
-        };
-        print(&decision)
+        }
     }
 
     fn command(&mut self, verb: &str, words: &Words<'_>) -> Command {
@@ -164,7 +167,9 @@ impl Rig {
             }
             "heartbeat" => Command::Heartbeat(identity),
             "leave" => {
-                let leaver = Leaver { member: identity.member, instance: identity.instance };
+                let reason = words.optional("reason");
+                let leaver =
+                    Leaver { member: identity.member, instance: identity.instance, reason };
                 Command::Leave { group, members: vec![leaver] }
             }
             "end" => {
@@ -247,6 +252,7 @@ impl Rig {
             protocols: protocols.into_iter().map(named).collect(),
             member_id_required: words.number("version", 3) >= 4
                 && !words.0.contains_key("instance"),
+            reason: words.optional("reason"),
             can_skip_assignment: words.number("version", 3) >= 9,
         })
     }
@@ -357,6 +363,18 @@ fn describe(answer: &Answer) -> String {
             groups.join(", ")
         }
     }
+}
+
+#[test]
+fn notices() {
+    let mut rig = Rig::new(config());
+    script::run("coordinator/group/scripts/notices.txt", |line| {
+        let notices = rig.decide(line).notices.into_iter();
+        notices
+            .map(|notice| format!("  {}", notice.replace(ZEROS, "-")))
+            .collect::<Vec<_>>()
+            .join("\n")
+    });
 }
 
 macro_rules! scripts {

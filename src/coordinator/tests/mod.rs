@@ -204,6 +204,7 @@ impl Site {
             protocol_type: "consumer".into(),
             protocols: vec![("range".into(), bytes::Bytes::new())],
             member_id_required: false,
+            reason: None,
             can_skip_assignment: false,
         };
         let joining = self.ask(Command::Join(join));

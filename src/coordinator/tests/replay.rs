@@ -218,7 +218,7 @@ impl History {
         let who = self.random.below(MEMBERS as u64) as usize;
         let Identity { group, member, instance, .. } = self.members[who].identity.clone();
         self.steps.push(format!("member {who} leaves"));
-        let members = vec![Leaver { member, instance }];
+        let members = vec![Leaver { member, instance, reason: None }];
         self.site.ask(Command::Leave { group, members }).await;
         self.members[who].forget();
     }
@@ -328,6 +328,7 @@ fn join(identity: Identity, fresh_id: Uuid) -> Join {
         session_timeout: SESSION,
         protocol_type: "consumer".into(),
         protocols: vec![("range".into(), writer.into_bytes())],
+        reason: None,
         can_skip_assignment: true,
     }
 }

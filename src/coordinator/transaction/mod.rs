@@ -29,6 +29,7 @@ use self::state::{
 };
 use crate::config::{Config, keys};
 use crate::coordinator::ShardMachine;
+use crate::coordinator::quoted::Quoted;
 use crate::protocol::ErrorCode;
 use crate::replicated::{Decision, DecisionOf, Machine, Now, Refusal, Ticket};
 use crate::sys::hash::HashMap;
@@ -360,6 +361,7 @@ impl TransactionMachine {
             let transaction = self.transactions.get(id);
             // If no new producer id is available, the next check retries.
             if let Some(Ok(aborted)) = transaction.map(|it| self.fenced(it, now)) {
+                out.notices.push(timeout_notice(id, &aborted));
                 out.effects.extend(Markers::of(id, &aborted));
                 out.records.push(self.record(id, Some(aborted)));
             }
@@ -454,7 +456,10 @@ impl Machine for TransactionMachine {
             }
             _ => None,
         });
-        let effects: Vec<_> = written.filter_map(|(id, value)| Markers::of(id, value)).collect();
+        let effects = written.clone().filter_map(|(id, value)| Markers::of(id, value)).collect();
+        // Only timeouts have notices.
+        let timed_out = written.filter(|_| !decision.notices.is_empty());
+        let notices = timed_out.map(|(id, aborted)| timeout_notice(id, aborted)).collect();
         let failed = |answer| match answer {
             Answer::Producer(_) => Answer::Producer(Err(error)),
             Answer::Done(_) => Answer::Done(error),
@@ -462,7 +467,7 @@ impl Machine for TransactionMachine {
         };
         let answers = decision.answers.into_iter();
         let answers = answers.map(|(ticket, answer)| (ticket, failed(answer))).collect();
-        Decision { answers, effects, ..Decision::nothing() }
+        Decision { answers, effects, notices, ..Decision::nothing() }
     }
 
     fn deadline(&self) -> Option<Duration> {
@@ -483,6 +488,15 @@ impl Machine for TransactionMachine {
         }
         out
     }
+}
+
+fn timeout_notice(transactional_id: &str, transaction: &Transaction) -> String {
+    format!(
+        "Aborting the transaction of {} (producer id {}): it timed out after {} ms",
+        Quoted(transactional_id),
+        transaction.producer_id,
+        transaction.timeout_ms
+    )
 }
 
 /// Checks the id and epoch of a producer.

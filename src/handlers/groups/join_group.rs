@@ -58,6 +58,7 @@ fn translate(context: &RequestContext<'_>, request: JoinGroupRequest) -> Join {
             .map(|protocol| (Arc::from(&protocol.name), copied(&protocol.metadata)))
             .collect(),
         member_id_required: context.api_version >= MEMBER_ID_REQUIRED_FROM,
+        reason: request.reason.as_ref().map(Arc::from),
         can_skip_assignment: context.api_version >= SKIP_ASSIGNMENT_FROM,
     }
 }

@@ -28,6 +28,7 @@ pub async fn handle(
     let leavers = members.iter().map(|member| Leaver {
         member: Arc::from(&member.member_id),
         instance: member.group_instance_id.as_ref().map(Arc::from),
+        reason: member.reason.as_ref().map(Arc::from),
     });
     let command = Command::Leave { group: group.clone(), members: leavers.collect() };
     match context.submit_to_group(&group, command).await {

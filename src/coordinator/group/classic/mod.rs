@@ -15,6 +15,7 @@ use indexmap::IndexMap;
 use super::answers::{load_member, refuse_join, refuse_sync};
 use super::command::{Answer, Join};
 use super::member::{Member, Protocols};
+use super::notices::{Cause, Reason};
 use super::records::GroupRecord;
 use crate::protocol::ErrorCode;
 use crate::protocol::messages::group_metadata_value::GroupMetadataValue;
@@ -207,15 +208,16 @@ impl ClassicGroup {
         out: &mut Out,
     ) {
         if !self.has_room_for(&join.member, config) {
-            self.dismiss(&join.member, out);
+            self.dismiss(&join.member, Cause::GroupFull.of(&join.member), out);
             return out.answers.push(refuse_join(ticket, "", ErrorCode::GroupMaxSizeReached));
         }
         if self.bytes_without(&join.member) + join_bytes(&join) > config.max_bytes {
             let was_member = self.members.contains_key(&join.member);
-            self.dismiss(&join.member, out);
+            self.dismiss(&join.member, Cause::GroupFull.of(&join.member), out);
             out.answers.push(refuse_join(ticket, "", ErrorCode::GroupMaxSizeReached));
             if was_member {
-                self.rebalance_or_complete(now, config, out);
+                let reason = Cause::GroupFull.of(&join.member);
+                self.rebalance_or_complete(now, reason, config, out);
             }
             return;
         }
@@ -282,7 +284,7 @@ impl ClassicGroup {
         }
         self.pending_join.remove(&id);
         self.insert(Member {
-            id,
+            id: id.clone(),
             instance_id: join.instance,
             client_id: join.client_id,
             client_host: join.client_host,
@@ -295,7 +297,8 @@ impl ClassicGroup {
             is_new: true,
             deadline: now.monotonic + NEW_MEMBER_TIMEOUT,
         });
-        self.rebalance_or_complete(now, config, out);
+        let reason = Cause::Joined.explained(&id, join.reason.as_deref());
+        self.rebalance_or_complete(now, reason, config, out);
     }
 
     /// A known member joins again.
@@ -310,6 +313,7 @@ impl ClassicGroup {
         let is_leader = self.leader.as_ref() == Some(&join.member);
         let Some(member) = self.members.get_mut(&join.member) else { return };
         let unchanged = member.protocols == join.protocols;
+        let cause = if unchanged { Cause::JoinedAgain } else { Cause::ChangedMetadata };
         let rebalances = match self.state {
             ClassicGroupState::PreparingRebalance => true,
             ClassicGroupState::CompletingRebalance => !unchanged,
@@ -334,7 +338,8 @@ impl ClassicGroup {
         member.protocols = join.protocols;
         member.rebalance_timeout = join.rebalance_timeout;
         member.session_timeout = join.session_timeout;
-        self.rebalance_or_complete(now, config, out);
+        let reason = cause.explained(&join.member, join.reason.as_deref());
+        self.rebalance_or_complete(now, reason, config, out);
     }
 
     /// A static member joins without its member id: it gets a new one, and the old one is fenced
@@ -396,7 +401,8 @@ impl ClassicGroup {
         if let Some(member) = self.members.get_mut(&id) {
             member.joining = Some(ticket);
         }
-        self.rebalance_or_complete(now, config, out);
+        let reason = Cause::ReplacedStatic.explained(&id, join.reason.as_deref());
+        self.rebalance_or_complete(now, reason, config, out);
     }
 
     fn has_room_for(&self, member: &str, config: &ClassicConfig) -> bool {
@@ -470,15 +476,28 @@ impl ClassicGroup {
 
     // ── rebalancing ─────────────────────────────────────────────────────────
 
-    fn rebalance_or_complete(&mut self, now: Now, config: &ClassicConfig, out: &mut Out) {
+    fn rebalance_or_complete(
+        &mut self,
+        now: Now,
+        reason: Reason<'_>,
+        config: &ClassicConfig,
+        out: &mut Out,
+    ) {
         if self.state != ClassicGroupState::PreparingRebalance {
-            self.prepare_rebalance(now, config, out);
+            self.prepare_rebalance(now, reason, config, out);
         } else if !self.was_empty && self.all_joined() {
             self.complete_join(now, out);
         }
     }
 
-    pub(super) fn prepare_rebalance(&mut self, now: Now, config: &ClassicConfig, out: &mut Out) {
+    pub(super) fn prepare_rebalance(
+        &mut self,
+        now: Now,
+        reason: Reason<'_>,
+        config: &ClassicConfig,
+        out: &mut Out,
+    ) {
+        self.notice_rebalance(reason, out);
         if self.state == ClassicGroupState::CompletingRebalance {
             self.answer_syncs(now, ErrorCode::RebalanceInProgress, out);
         }
@@ -515,6 +534,7 @@ impl ClassicGroup {
             .collect();
         for member in absent {
             self.remove(&member);
+            self.notice_removal(Cause::DidNotJoin.of(&member), out);
         }
         if !self.elect_joined_leader() && !self.members.is_empty() {
             // Only static members are left, and none has joined: wait again.
@@ -523,6 +543,7 @@ impl ClassicGroup {
             return;
         }
         self.generation = self.generation.wrapping_add(1).max(0);
+        self.notice_generation(out);
         if self.members.is_empty() {
             self.protocol = None;
             self.note_subscriptions();
@@ -643,17 +664,22 @@ impl ClassicGroup {
         out: &mut Out,
     ) -> Vec<ErrorCode> {
         let mut errors = Vec::with_capacity(leavers.len());
+        let mut first = None;
         for leaver in leavers {
             errors.push(match self.leaving(&leaver.member, leaver.instance.as_ref()) {
                 Err(error) => error,
                 Ok(id) => {
-                    self.dismiss(&id, out);
+                    let client_reason = leaver.reason.as_deref();
+                    self.dismiss(&id, Cause::Left.explained(&id, client_reason), out);
+                    first.get_or_insert((id, client_reason));
                     ErrorCode::None
                 }
             });
         }
-        if errors.contains(&ErrorCode::None) && self.state != ClassicGroupState::Empty {
-            self.rebalance_or_complete(now, config, out);
+        if let Some((id, client_reason)) = first
+            && self.state != ClassicGroupState::Empty
+        {
+            self.rebalance_or_complete(now, Cause::Left.explained(&id, client_reason), config, out);
         }
         errors
     }
@@ -675,8 +701,9 @@ impl ClassicGroup {
     }
 
     /// Removes a member, and answers its open requests.
-    pub(super) fn dismiss(&mut self, id: &Arc<str>, out: &mut Out) {
+    pub(super) fn dismiss(&mut self, id: &Arc<str>, reason: Reason<'_>, out: &mut Out) {
         if let Some(member) = self.remove(id) {
+            self.notice_removal(reason, out);
             if let Some(ticket) = member.joining {
                 out.answers.push(refuse_join(ticket, "", ErrorCode::UnknownMemberId));
             }
