@@ -1,6 +1,7 @@
 //! The journal of a shard: appends records to its partition, where the high watermark tells what is
 //! committed. It ends with the leader epoch for which the shard was loaded.
 
+use std::collections::VecDeque;
 use std::marker::PhantomData;
 use std::sync::Arc;
 
@@ -22,6 +23,10 @@ use crate::types::{LeaderEpoch, Offset};
 /// accepts less.
 const BYTES_PER_BATCH: usize = 256 * 1024;
 
+/// Appends are refused while about so many bytes wait for followers, because the machine keeps what
+/// these records replace.
+const MAX_UNCOMMITTED_BYTES: usize = 32 * 1024 * 1024;
+
 /// Writes the records of a shard.
 #[derive(Debug)]
 pub struct ShardJournal<R> {
@@ -30,6 +35,9 @@ pub struct ShardJournal<R> {
     epoch: LeaderEpoch,
     next_offset: Offset,
     committed: watch::Sender<Offset>,
+    /// End and estimated size of each batch that may not be committed yet.
+    uncommitted: VecDeque<(Offset, usize)>,
+    uncommitted_bytes: usize,
     clock: Arc<dyn Clock>,
     records: PhantomData<fn(R)>,
 }
@@ -47,6 +55,9 @@ pub enum JournalError {
     /// built.
     #[error("records of about {0} bytes are too large for one batch")]
     TooLarge(usize),
+    /// See [`MAX_UNCOMMITTED_BYTES`].
+    #[error("too many records wait for replication")]
+    Backlog,
     /// The batch cannot be built.
     #[error(transparent)]
     Build(#[from] CompressionError),
@@ -59,9 +70,29 @@ impl<R: ShardRecord> ShardJournal<R> {
         let (committed, _) = watch::channel(partition.offsets().high_watermark);
         let next_offset = end;
         let records = PhantomData;
-        let journal = Self { partition, epoch, next_offset, committed, clock, records };
+        let journal = Self {
+            partition,
+            epoch,
+            next_offset,
+            committed,
+            uncommitted: VecDeque::new(),
+            uncommitted_bytes: 0,
+            clock,
+            records,
+        };
         journal.follow(end);
         journal
+    }
+
+    fn check_backlog(&mut self) -> Result<(), JournalError> {
+        let committed = *self.committed.borrow();
+        while let Some((_, bytes)) = self.uncommitted.pop_front_if(|(end, _)| *end <= committed) {
+            self.uncommitted_bytes -= bytes;
+        }
+        if self.uncommitted_bytes >= MAX_UNCOMMITTED_BYTES {
+            return Err(JournalError::Backlog);
+        }
+        Ok(())
     }
 
     /// Waits in the background until all records before `offset` are committed. If the leader epoch
@@ -94,6 +125,7 @@ impl<R: ShardRecord> Journal for ShardJournal<R> {
     type Error = JournalError;
 
     fn append(&mut self, records: &[R]) -> Result<Appended, JournalError> {
+        self.check_backlog()?;
         let now = self.clock.wall();
         let about = records.iter().map(R::about_len).sum();
         // An estimate; the partition rejects batches that are slightly too large.
@@ -117,6 +149,8 @@ impl<R: ShardRecord> Journal for ShardJournal<R> {
         if appended.committed {
             advance(&self.committed, self.next_offset);
         } else {
+            self.uncommitted.push_back((self.next_offset, about));
+            self.uncommitted_bytes += about;
             self.follow(self.next_offset);
         }
         Ok(Appended {
@@ -131,6 +165,7 @@ impl<R: ShardRecord> Journal for ShardJournal<R> {
             JournalError::Encode(_) | JournalError::Build(_) | JournalError::TooLarge(_) => {
                 Some(Refusal::Unwritable)
             }
+            JournalError::Backlog => Some(Refusal::Unavailable),
             JournalError::Partition(error) => match error {
                 Append(AppendError::Invalid(_) | AppendError::TooLargeForSegment { .. }) => {
                     Some(Refusal::Unwritable)

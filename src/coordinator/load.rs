@@ -60,6 +60,7 @@ pub async fn replay<M: ShardMachine>(
 ) -> Result<(M, Offset), LoadError> {
     let work = move || {
         let mut loading = Loading::into(machine);
+        loading.machine.committed(partition.offsets().high_watermark);
         let mut next = partition.offsets().log_start;
         while let Some(slice) = read(&partition, epoch, next)? {
             loading.replay(&slice.read()?, next)?;

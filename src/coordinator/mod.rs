@@ -16,6 +16,7 @@ mod shards;
 #[cfg(test)]
 pub mod tests;
 pub mod transaction;
+mod undo_log;
 
 use std::sync::Arc;
 
@@ -46,7 +47,8 @@ impl GroupCoordinator {
         Self::new(local, Box::new(machine), Box::new(|effect, _, _| match effect {}), clock)
     }
 
-    /// All groups that this broker coordinates.
+    /// The groups of the shards that work, for monitoring. Clients get all groups or an error: see
+    /// [`Self::submit_to_all`].
     ///
     /// # Errors
     /// [`ErrorCode::CoordinatorLoadInProgress`] while one of its shards is loading.

@@ -20,12 +20,17 @@ use crate::partition::table::PartitionTable;
 use crate::partition::{LeaderOffset, Partition, PartitionError};
 use crate::protocol::ErrorCode;
 use crate::replicated::{Handle, Machine, NoAnswer, Now, Observer, RunError, Runtime};
-use crate::sys::clock::{Clock, sleep};
+use crate::sys::clock::{Clock, sleep, within};
 use crate::sys::hash::HashMap;
 use crate::types::{BrokerId, LeaderEpoch, Offset};
 
 /// Pause before a shard is loaded again, when descriptors or memory were exhausted.
 const PAUSE: Duration = Duration::from_secs(1);
+
+/// How long a new leader waits for its followers before it loads a shard. Until they have fetched,
+/// its high watermark can be below records that the previous leader has acknowledged, and reads
+/// would miss these.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Sends commands to one shard.
 pub type ShardHandle<M> = Handle<<M as Machine>::Command, <M as Machine>::Answer>;
@@ -198,6 +203,31 @@ impl<M: ShardMachine> Coordinator<M> {
         })
     }
 
+    /// Submits a command to each shard that this broker leads according to the image.
+    ///
+    /// # Errors
+    /// One that clients retry, if any shard gives no answer: a part of a list looks like all of it.
+    pub async fn submit_to_all(
+        &self,
+        image: &ClusterImage,
+        command: impl Fn() -> M::Command,
+    ) -> Result<Vec<M::Answer>, ErrorCode> {
+        let partitions =
+            image.topic(M::TOPIC).map(|topic| topic.partitions.as_slice()).unwrap_or_default();
+        let mut answers = Vec::new();
+        for (shard, registration) in (0..).zip(partitions) {
+            if registration.leader == Some(self.shared.local) {
+                match self.submit_to(image, shard, command()).await {
+                    Err(ErrorCode::NotCoordinator) => {
+                        return Err(ErrorCode::CoordinatorNotAvailable);
+                    }
+                    answer => answers.push(answer?),
+                }
+            }
+        }
+        Ok(answers)
+    }
+
     /// The shards that are active.
     ///
     /// # Errors
@@ -285,6 +315,8 @@ impl<M: ShardMachine> Shared<M> {
         epoch: LeaderEpoch,
         state: &watch::Sender<ShardState<M>>,
     ) -> Result<(), ShardError> {
+        let inherited = LeaderOffset { epoch, offset: partition.offsets().log_end };
+        let _ = within(CATCH_UP_TIMEOUT, partition.committed(inherited)).await;
         let (mut machine, end) = loop {
             match load::replay(partition.clone(), epoch, (self.new_machine)()).await {
                 Err(LoadError::Partition(error)) if error.is_temporary() => {

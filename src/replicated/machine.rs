@@ -32,6 +32,9 @@ pub trait Machine {
     /// replicas.
     fn replay(&mut self, offset: Offset, record: &Self::Record) -> Result<(), Self::Error>;
 
+    /// All records before `high_watermark` are committed, which may include the next ones to replay.
+    fn committed(&mut self, _high_watermark: Offset) {}
+
     /// When `expire` must be called next, on the monotonic clock.
     fn deadline(&self) -> Option<Duration>;
 
@@ -111,6 +114,11 @@ impl<R, A, E> Decision<R, A, E> {
     /// An answer without a change.
     pub fn answer(ticket: Ticket, answer: A) -> Self {
         Self { answers: vec![(ticket, answer)], ..Self::nothing() }
+    }
+
+    /// An answer from committed state, which is sent at once.
+    pub fn read(ticket: Ticket, answer: A) -> Self {
+        Self { rests_on: Some(Offset::ZERO), ..Self::answer(ticket, answer) }
     }
 
     /// Records that must be written together, and the answer to their command.

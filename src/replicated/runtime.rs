@@ -242,6 +242,9 @@ where
                     None => return Err(RunError::Journal(error)),
                 },
             };
+            // Without followers they are committed already.
+            let high_watermark = *self.committed.borrow();
+            self.machine.committed(high_watermark);
             for (count, record) in (0..).zip(records) {
                 let offset = appended.first_offset + count;
                 self.machine.replay(offset, record).map_err(RunError::Replay)?;
@@ -327,6 +330,7 @@ where
     /// Sends answers and starts effects that only depend on committed records.
     fn release(&mut self) {
         let high_watermark = *self.committed.borrow_and_update();
+        self.machine.committed(high_watermark);
         self.observer.committed(high_watermark);
         while self.parked.front().is_some_and(|parked| parked.rests_on <= high_watermark) {
             match self.parked.pop_front().map(|parked| parked.outcome) {

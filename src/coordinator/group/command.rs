@@ -43,8 +43,15 @@ pub enum Command {
         /// `transaction.version` of the client of the coordinator.
         transaction_version: i16,
     },
-    /// OffsetFetch of one group.
+    /// OffsetFetch of one group: the offsets at the high watermark, at once.
     FetchOffsets {
+        /// The group.
+        group: Arc<str>,
+        /// The partitions; `None` for all with a committed offset.
+        partitions: Option<Vec<WantedOffset>>,
+    },
+    /// OffsetFetch with `require_stable`: the latest offsets, when they are replicated.
+    FetchStableOffsets {
         /// The group.
         group: Arc<str>,
         /// The partitions; `None` for all with a committed offset.
@@ -79,6 +86,7 @@ impl Command {
             }
             Self::Leave { group, .. }
             | Self::FetchOffsets { group, .. }
+            | Self::FetchStableOffsets { group, .. }
             | Self::Describe(group)
             | Self::Delete(group)
             | Self::DeleteOffsets { group, .. } => Some(group),
@@ -226,7 +234,7 @@ pub enum Answer {
         /// Each partition.
         partitions: Vec<ErrorCode>,
     },
-    /// To FetchOffsets.
+    /// To FetchOffsets and FetchStableOffsets.
     Fetched(Vec<FetchedOffset>),
     /// To Describe; none when there is no such group.
     Described(Option<Description>),

@@ -14,6 +14,7 @@ mod histories;
 mod member;
 mod notices;
 mod offsets;
+mod reads;
 pub mod records;
 #[cfg(test)]
 mod tests;
@@ -26,19 +27,18 @@ use std::time::Duration;
 
 pub use self::classic::ClassicConfig;
 use self::classic::{CONSUMER, ClassicGroup, ClassicGroupState, Out};
-use self::command::{
-    Answer, Command, Commit, DescribedMember, Description, FetchedOffset, Join, Leaver, Listing,
-    PartitionCommit, Sync, Transaction, WantedOffset,
-};
+use self::command::{Answer, Command, Commit, Join, Leaver, PartitionCommit, Sync, Transaction};
 use self::offsets::{Offsets, tombstone};
+use self::reads::View;
 use self::records::{CommittedOffset, GroupRecord};
 use crate::config::{Config, keys};
+use crate::coordinator::undo_log::UndoLog;
 use crate::coordinator::{GROUP_TOPIC, ShardMachine};
 use crate::protocol::messages::consumer_protocol_subscription::ConsumerProtocolSubscription;
 use crate::protocol::messages::group_metadata_value::GroupMetadataValue;
 use crate::protocol::{ErrorCode, Message as _, Reader};
 use crate::replicated::{Decision, Machine, Now, Refusal, Ticket};
-use crate::types::{LeaderEpoch, Offset, Timestamp};
+use crate::types::{Offset, Timestamp};
 
 /// The settings of groups.
 #[derive(Clone, Debug)]
@@ -91,11 +91,15 @@ struct Slot {
     /// All records of the group are before this offset. Answers about the group depend only on
     /// these, and not on later records of other groups.
     written: Offset,
+    /// False until the first record of the group is appended, which may fail.
+    is_logged: bool,
+    /// Offset of the record with the assignments of its members.
+    assigned_at: Offset,
 }
 
 impl Slot {
     fn new(group: ClassicGroup, written: Offset) -> Self {
-        Self { group, armed: None, written }
+        Self { group, armed: None, written, is_logged: false, assigned_at: Offset::NONE }
     }
 }
 
@@ -105,8 +109,10 @@ pub struct GroupMachine {
     config: GroupConfig,
     groups: HashMap<Arc<str>, Slot>,
     offsets: Offsets,
+    /// Uncommitted creations and deletions of groups. The values are protocol types.
+    existence: UndoLog<Arc<str>, Arc<str>>,
     /// Group records during loading; `None` when loading is complete.
-    loading: Option<HashMap<Arc<str>, GroupMetadataValue>>,
+    loading: Option<HashMap<Arc<str>, (Offset, GroupMetadataValue)>>,
     /// The next timeout of each group.
     timers: BTreeSet<(Duration, Arc<str>)>,
     next_retention_check: Duration,
@@ -119,6 +125,7 @@ impl GroupMachine {
             config,
             groups: HashMap::default(),
             offsets: Offsets::default(),
+            existence: UndoLog::default(),
             loading: Some(HashMap::default()),
             timers: BTreeSet::new(),
             next_retention_check: Duration::ZERO,
@@ -127,15 +134,17 @@ impl GroupMachine {
 
     /// Creates the groups from their records, and starts the sessions of their members.
     fn load_groups(&mut self, now: Now) {
-        for (id, value) in self.loading.take().unwrap_or_default() {
+        for (id, (assigned_at, value)) in self.loading.take().unwrap_or_default() {
             let group = ClassicGroup::load(id.clone(), &value, now);
-            self.groups.insert(id.clone(), Slot::new(group, now.next_offset));
+            let slot = Slot { assigned_at, ..Slot::new(group, now.next_offset) };
+            self.groups.insert(id.clone(), slot);
             self.arm(&id);
         }
         let simple: Vec<Arc<str>> = self.offsets.groups().cloned().collect();
         for id in simple {
             self.group_or_new(&id, now);
         }
+        self.groups.values_mut().for_each(|slot| slot.is_logged = true);
         self.next_retention_check = now.monotonic + self.config.offsets_retention_check_interval;
     }
 
@@ -164,6 +173,62 @@ impl GroupMachine {
     fn forget(&mut self, id: &Arc<str>) {
         if let Some(armed) = self.groups.remove(id).and_then(|slot| slot.armed) {
             self.timers.remove(&(armed, id.clone()));
+        }
+    }
+
+    /// The protocol type of a group, if the records that were replayed so far make it exist.
+    fn logged_type(&self, id: &str) -> Option<Arc<str>> {
+        let Some(loading) = &self.loading else {
+            let slot = self.groups.get(id).filter(|slot| slot.is_logged)?;
+            return Some(slot.group.protocol_type.clone().unwrap_or_default());
+        };
+        let recorded = loading.get(id).map(|(_, value)| Arc::from(&value.protocol_type));
+        recorded.or_else(|| self.offsets.has_group(id).then(Arc::default))
+    }
+
+    fn apply(&mut self, offset: Offset, record: &GroupRecord) {
+        match record {
+            GroupRecord::Offset { group, topic, partition, value: Some(value) } => {
+                self.offsets.commit(group, topic, *partition, offset, value.clone());
+            }
+            GroupRecord::Offset { group, topic, partition, value: None } => {
+                self.offsets.remove(group, topic, *partition, offset);
+            }
+            GroupRecord::TransactionalOffset {
+                producer, group, topic, partition, value, ..
+            } => {
+                let (producer, value) = (producer.0, value.clone());
+                self.offsets
+                    .commit_in_transaction(producer, group, topic, *partition, offset, value);
+            }
+            GroupRecord::TransactionEnd { producer, marker, .. } => {
+                for group in self.offsets.pending_groups(producer.0) {
+                    if let Some(slot) = self.groups.get_mut(group) {
+                        slot.written = offset + 1;
+                    }
+                }
+                self.offsets.end_transaction(producer.0, marker.committed, offset);
+            }
+            GroupRecord::Group { group, value } => {
+                if value.is_none() {
+                    self.offsets.remove_group(group);
+                    // It keeps offsets whose tombstones could not be written.
+                    if !self.offsets.has_group(group) {
+                        self.forget(group);
+                    }
+                }
+                if let Some(loading) = &mut self.loading {
+                    match value {
+                        Some(value) => drop(loading.insert(group.clone(), (offset, value.clone()))),
+                        None => drop(loading.remove(group)),
+                    }
+                }
+            }
+            GroupRecord::Other(_) => {}
+        }
+        if let Some(slot) = record.group().and_then(|group| self.groups.get_mut(group)) {
+            slot.written = offset + 1;
+            slot.is_logged = true;
         }
     }
 
@@ -202,6 +267,9 @@ impl GroupMachine {
         match self.group(&id) {
             None => out.answers.push((ticket, answers::refuse_sync(ErrorCode::UnknownMemberId))),
             Some(group) => group.sync(now, ticket, sync, &mut out),
+        }
+        if let Some(slot) = self.groups.get_mut(&id).filter(|_| !out.records.is_empty()) {
+            slot.assigned_at = now.next_offset;
         }
         self.arm(&id);
         out
@@ -301,34 +369,6 @@ impl GroupMachine {
         if who.generation == group.generation { Ok(()) } else { Err(ErrorCode::IllegalGeneration) }
     }
 
-    fn fetch_offsets(&self, group: &str, partitions: Option<Vec<WantedOffset>>) -> Answer {
-        let found =
-            |topic: &Arc<str>, partition: i32, value: Option<&CommittedOffset>| FetchedOffset {
-                topic: topic.clone(),
-                partition,
-                offset: value.map_or(Offset::NONE, |value| value.offset),
-                leader_epoch: value.map_or(LeaderEpoch::NONE, |value| value.leader_epoch),
-                metadata: value.map(|value| value.metadata.clone()).unwrap_or_default(),
-                pending: self.offsets.is_pending(group, topic, partition),
-            };
-        let fetched = match partitions {
-            None => self
-                .offsets
-                .of_group(group)
-                .map(|(topic, partition, value)| found(topic, partition, Some(value)))
-                .collect(),
-            Some(partitions) => partitions
-                .iter()
-                .map(|wanted| {
-                    let value = self.offsets.get(group, &wanted.topic, wanted.partition);
-                    let value = value.filter(|value| value.is_of(wanted.topic_id));
-                    found(&wanted.topic, wanted.partition, value)
-                })
-                .collect(),
-        };
-        Answer::Fetched(fetched)
-    }
-
     fn delete_offsets(
         &mut self,
         ticket: Ticket,
@@ -365,37 +405,6 @@ impl GroupMachine {
 
     // ── administration ──────────────────────────────────────────────────────
 
-    fn describe(&mut self, id: &str) -> Option<Description> {
-        let group = self.group(id)?;
-        let is_stable = group.state() == ClassicGroupState::Stable;
-        let protocol = group.protocol.clone().filter(|_| is_stable).unwrap_or_default();
-        let members = group.members().map(|member| DescribedMember {
-            member: member.id.clone(),
-            instance: member.instance_id.clone(),
-            client_id: member.client_id.clone(),
-            client_host: member.client_host.clone(),
-            metadata: if is_stable { member.metadata(&protocol) } else { bytes::Bytes::new() },
-            assignment: member.assignment.clone(),
-        });
-        Some(Description {
-            state: group.state().name(),
-            protocol_type: group.protocol_type.clone().unwrap_or_default(),
-            members: members.collect(),
-            protocol,
-        })
-    }
-
-    fn list(&self) -> Vec<Listing> {
-        let listing = |slot: &Slot| Listing {
-            group: slot.group.id.clone(),
-            protocol_type: slot.group.protocol_type.clone().unwrap_or_default(),
-            state: slot.group.state().name(),
-        };
-        let mut groups: Vec<Listing> = self.groups.values().map(listing).collect();
-        groups.sort_by(|a, b| a.group.cmp(&b.group));
-        groups
-    }
-
     fn delete(&mut self, ticket: Ticket, id: &Arc<str>) -> Out {
         let error = match self.group(id) {
             None => ErrorCode::GroupIdNotFound,
@@ -407,7 +416,6 @@ impl GroupMachine {
         }
         let mut records = self.offsets.forget_group(id);
         records.push(GroupRecord::Group { group: id.clone(), value: None });
-        self.forget(id);
         // The tombstones may need several batches. That of the group comes last.
         let mut out = Decision::atomic(records, ticket, Answer::Done(error));
         out.atomic = false;
@@ -428,7 +436,6 @@ impl GroupMachine {
             out.records.extend(records);
             if all && group.state() == ClassicGroupState::Empty && group.is_empty() {
                 out.records.push(GroupRecord::Group { group: id.clone(), value: None });
-                self.forget(&id);
             }
         }
     }
@@ -453,12 +460,15 @@ impl GroupMachine {
                 Decision::atomic(vec![record], ticket, Answer::Done(ErrorCode::None))
             }
             Command::FetchOffsets { group, partitions } => {
-                Decision::answer(ticket, self.fetch_offsets(&group, partitions))
+                Decision::read(ticket, self.fetch_offsets(&group, partitions, View::Committed))
+            }
+            Command::FetchStableOffsets { group, partitions } => {
+                Decision::answer(ticket, self.fetch_offsets(&group, partitions, View::Latest))
             }
             Command::Describe(group) => {
-                Decision::answer(ticket, Answer::Described(self.describe(&group)))
+                Decision::read(ticket, Answer::Described(self.describe(&group)))
             }
-            Command::List => Decision::answer(ticket, Answer::Listed(self.list())),
+            Command::List => Decision::read(ticket, Answer::Listed(self.list())),
             Command::Delete(group) => self.delete(ticket, &group),
             Command::DeleteOffsets { group, partitions } => {
                 self.delete_offsets(ticket, &group, partitions)
@@ -494,7 +504,7 @@ impl Machine for GroupMachine {
     fn decide(&mut self, now: Now, ticket: Ticket, command: Command) -> Out {
         let group = command.group().cloned();
         let mut out = self.carry_out(now, ticket, command);
-        if out.records.is_empty() {
+        if out.records.is_empty() && out.rests_on.is_none() {
             let slot = group.and_then(|id| self.groups.get(&id));
             out.rests_on = slot.map(|slot| slot.written);
         }
@@ -502,40 +512,20 @@ impl Machine for GroupMachine {
     }
 
     fn replay(&mut self, offset: Offset, record: &GroupRecord) -> Result<(), Infallible> {
-        match record {
-            GroupRecord::Offset { group, topic, partition, value: Some(value) } => {
-                self.offsets.commit(group, topic, *partition, offset, value.clone());
-            }
-            GroupRecord::Offset { group, topic, partition, value: None } => {
-                self.offsets.remove(group, topic, *partition);
-            }
-            GroupRecord::TransactionalOffset {
-                producer, group, topic, partition, value, ..
-            } => {
-                let (producer, value) = (producer.0, value.clone());
-                self.offsets
-                    .commit_in_transaction(producer, group, topic, *partition, offset, value);
-            }
-            GroupRecord::TransactionEnd { producer, marker, .. } => {
-                self.offsets.end_transaction(producer.0, marker.committed);
-            }
-            GroupRecord::Group { group, value } => {
-                if value.is_none() {
-                    self.offsets.remove_group(group);
-                }
-                if let Some(loading) = &mut self.loading {
-                    match value {
-                        Some(value) => drop(loading.insert(group.clone(), value.clone())),
-                        None => drop(loading.remove(group)),
-                    }
-                }
-            }
-            GroupRecord::Other(_) => {}
-        }
-        if let Some(slot) = record.group().and_then(|group| self.groups.get_mut(group)) {
-            slot.written = offset + 1;
+        let uncommitted = record.group().filter(|_| !self.existence.is_committed(offset));
+        let before = uncommitted.map(|group| (group, self.logged_type(group)));
+        self.apply(offset, record);
+        if let Some((group, before)) = before
+            && before.is_some() != self.logged_type(group).is_some()
+        {
+            self.existence.record(offset, || group.clone(), before);
         }
         Ok(())
+    }
+
+    fn committed(&mut self, high_watermark: Offset) {
+        self.offsets.set_high_watermark(high_watermark);
+        self.existence.commit(high_watermark);
     }
 
     fn commit_timeout(&self) -> Option<Duration> {
@@ -557,20 +547,12 @@ impl Machine for GroupMachine {
         }
         let config = self.config.classic.clone();
         for record in decision.records {
-            let GroupRecord::Group { group: id, value } = record else { continue };
-            match self.groups.get_mut(&id) {
-                Some(slot) if value.is_some() => {
-                    slot.group.not_written(now, error, &config, &mut out);
-                    if slot.group.generation == 0 {
-                        // The group does not exist yet.
-                        self.forget(&id);
-                    }
-                }
-                // Its deletion was not written, so the group continues to exist.
-                None => {
-                    self.group_or_new(&id, now);
-                }
-                _ => {}
+            let GroupRecord::Group { group: id, value: Some(_) } = record else { continue };
+            let Some(slot) = self.groups.get_mut(&id) else { continue };
+            slot.group.not_written(now, error, &config, &mut out);
+            if slot.group.generation == 0 {
+                // The group does not exist yet.
+                self.forget(&id);
             }
             self.arm(&id);
         }

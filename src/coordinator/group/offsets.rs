@@ -7,6 +7,7 @@ use std::time::Duration;
 use uuid::Uuid;
 
 use super::records::{CommittedOffset, GroupRecord};
+use crate::coordinator::undo_log::UndoLog;
 use crate::types::{Offset, ProducerId, Timestamp};
 
 /// The committed offsets of the groups of one shard, as replayed from its records.
@@ -17,6 +18,8 @@ pub struct Offsets {
     groups: BTreeMap<Arc<str>, ByPartition>,
     /// Offsets committed in open transactions, by producer.
     pending: BTreeMap<ProducerId, BTreeMap<Arc<str>, ByPartition>>,
+    /// What records above the high watermark have replaced in `groups`.
+    undo: UndoLog<(Arc<str>, Arc<str>, i32), Recorded>,
 }
 
 /// Commits by topic and partition.
@@ -41,15 +44,17 @@ impl Offsets {
         value: CommittedOffset,
     ) {
         let offsets = self.groups.entry(group.clone()).or_default();
-        offsets.insert((shared(offsets, topic), partition), Recorded { at, value });
+        let before = offsets.insert((shared(offsets, topic), partition), Recorded { at, value });
+        self.undo.record(at, || (group.clone(), topic.clone(), partition), before);
     }
 
     /// Replays the deletion of a committed offset. Offsets that open transactions have committed
     /// for the partition are deleted, too.
-    pub fn remove(&mut self, group: &Arc<str>, topic: &Arc<str>, partition: i32) {
+    pub fn remove(&mut self, group: &Arc<str>, topic: &Arc<str>, partition: i32, at: Offset) {
         let key = (topic.clone(), partition);
         if let Some(offsets) = self.groups.get_mut(group) {
-            offsets.remove(&key);
+            let before = offsets.remove(&key);
+            self.undo.record(at, || (group.clone(), topic.clone(), partition), before);
         }
         for groups in self.pending.values_mut() {
             if let Some(offsets) = groups.get_mut(group) {
@@ -86,13 +91,14 @@ impl Offsets {
 
     /// Replays the end of a transaction. If it was committed, its offsets count from now on, unless
     /// something was committed after them.
-    pub fn end_transaction(&mut self, producer: ProducerId, committed: bool) {
+    pub fn end_transaction(&mut self, producer: ProducerId, committed: bool, at: Offset) {
         let pending = self.pending.remove(&producer).filter(|_| committed);
         for (group, offsets) in pending.into_iter().flatten() {
-            let known = self.groups.entry(group).or_default();
+            let known = self.groups.entry(group.clone()).or_default();
             for (key, recorded) in offsets {
                 if known.get(&key).is_none_or(|other| other.at < recorded.at) {
-                    known.insert(key, recorded);
+                    let before = known.insert(key.clone(), recorded);
+                    self.undo.record(at, || (group.clone(), key.0, key.1), before);
                 }
             }
         }
@@ -122,6 +128,44 @@ impl Offsets {
     ) -> impl Iterator<Item = (&Arc<str>, i32, &CommittedOffset)> {
         let offsets = self.groups.get(group).into_iter().flatten();
         offsets.map(|((topic, partition), recorded)| (topic, *partition, &recorded.value))
+    }
+
+    /// All records before this offset are replicated.
+    pub fn set_high_watermark(&mut self, high_watermark: Offset) {
+        self.undo.commit(high_watermark);
+    }
+
+    /// As [`Self::get`], at the high watermark.
+    pub fn get_replicated(
+        &self,
+        group: &Arc<str>,
+        topic: &Arc<str>,
+        partition: i32,
+    ) -> Option<&CommittedOffset> {
+        let latest = self.groups.get(group).and_then(|it| it.get(&(topic.clone(), partition)));
+        let replicated = self.undo.committed(&(group.clone(), topic.clone(), partition), latest);
+        replicated.map(|recorded| &recorded.value)
+    }
+
+    /// The partitions for which a group has an offset, or may have one at the high watermark.
+    pub fn partitions_of(&self, group: &Arc<str>) -> BTreeSet<(&Arc<str>, i32)> {
+        let changed = self.undo.changed_from((group.clone(), Arc::default(), i32::MIN));
+        let changed = changed.take_while(|((other, ..), _)| other == group);
+        let changed = changed.map(|((_, topic, partition), _)| (topic, *partition));
+        self.of_group(group)
+            .map(|(topic, partition, _)| (topic, partition))
+            .chain(changed)
+            .collect()
+    }
+
+    /// The groups for which the open transaction of a producer has committed offsets.
+    pub fn pending_groups(&self, producer: ProducerId) -> impl Iterator<Item = &Arc<str>> {
+        self.pending.get(&producer).into_iter().flat_map(BTreeMap::keys)
+    }
+
+    /// Whether the group is one of [`Self::groups`].
+    pub fn has_group(&self, group: &str) -> bool {
+        self.groups.contains_key(group)
     }
 
     /// Groups that have committed offsets.

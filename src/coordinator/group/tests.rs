@@ -31,6 +31,7 @@ pub struct Rig {
     config: GroupConfig,
     now: Duration,
     log: Vec<GroupRecord>,
+    high_watermark: Offset,
     last_id: u128,
     pub last_ticket: u64,
 }
@@ -90,12 +91,14 @@ impl Rig {
         let mut machine = GroupMachine::new(config.clone());
         let now = Duration::ZERO;
         machine.activate(at(now));
-        Self { machine, config, now, log: Vec::new(), last_id: 0, last_ticket: 0 }
+        let high_watermark = Offset(i64::MAX);
+        Self { machine, config, now, log: Vec::new(), high_watermark, last_id: 0, last_ticket: 0 }
     }
 
     /// Keeps only the log.
     pub fn restart(&mut self) {
         self.machine = GroupMachine::new(self.config.clone());
+        self.machine.committed(self.high_watermark);
         for (offset, record) in (0..).zip(&self.log) {
             self.machine.replay(Offset(offset), record).unwrap();
         }
@@ -104,7 +107,8 @@ impl Rig {
 
     pub fn submit(&mut self, command: Command) -> Decision<GroupRecord, Answer> {
         self.last_ticket += 1;
-        let decision = self.machine.decide(at(self.now), Ticket(self.last_ticket), command);
+        let now = Now { next_offset: Offset(self.log.len().try_into().unwrap()), ..at(self.now) };
+        let decision = self.machine.decide(now, Ticket(self.last_ticket), command);
         self.fold(decision)
     }
 
@@ -133,6 +137,11 @@ impl Rig {
         let words = Words(words.map(|word| word.split_once('=').unwrap()).collect());
         match verb {
             "tick" => self.tick(words.seconds("seconds", 0)),
+            "replicated" => {
+                self.high_watermark = Offset(words.number("records", 0));
+                self.machine.committed(self.high_watermark);
+                Decision::nothing()
+            }
             "restart" => {
                 self.restart();
                 Decision::nothing()
@@ -193,6 +202,7 @@ impl Rig {
                 let wanted = WantedOffset { topic: "t".into(), topic_id, partition: 0 };
                 Command::FetchOffsets { group, partitions: Some(vec![wanted]) }
             }
+            "fetch-all" => Command::FetchOffsets { group, partitions: None },
             "describe" => Command::Describe(group),
             "list" => Command::List,
             "delete" => Command::Delete(group),
@@ -401,4 +411,5 @@ scripts! {
     restart_keeps_members_and_offsets
     group_is_full
     member_is_too_large
+    reads_see_committed_state
 }

@@ -54,6 +54,7 @@ impl Loaded {
         let loading = load::replay(partition, epoch, GroupMachine::new(config));
         let (mut machine, next_offset) = loading.await.ok()?;
         let now = Now { wall: clock.wall(), monotonic: clock.monotonic(), next_offset };
+        machine.committed(next_offset);
         machine.activate(now);
         Some(Self { machine, now })
     }
@@ -74,7 +75,7 @@ impl Loaded {
             groups.extend(listed.into_iter().map(|Listing { group, .. }| group));
         }
         for group in groups {
-            let fetch = Command::FetchOffsets { group: group.clone(), partitions: None };
+            let fetch = Command::FetchStableOffsets { group: group.clone(), partitions: None };
             let live = coordinator.submit(image, &group, fetch.clone()).await?;
             let loaded = self.ask(fetch);
             if loaded != live {

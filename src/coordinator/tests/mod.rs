@@ -3,6 +3,7 @@
 mod batches;
 pub mod loaded;
 mod replay;
+mod uncommitted;
 
 use std::path::{Path, PathBuf};
 use std::sync::LazyLock;

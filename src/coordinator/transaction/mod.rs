@@ -30,6 +30,7 @@ use self::state::{
 use crate::config::{Config, keys};
 use crate::coordinator::ShardMachine;
 use crate::coordinator::quoted::Quoted;
+use crate::coordinator::undo_log::UndoLog;
 use crate::protocol::ErrorCode;
 use crate::replicated::{Decision, DecisionOf, Machine, Now, Refusal, Ticket};
 use crate::sys::hash::HashMap;
@@ -85,6 +86,7 @@ pub struct TransactionMachine {
     config: TransactionConfig,
     cluster: Arc<dyn Cluster>,
     transactions: HashMap<Arc<str>, Transaction>,
+    undo: UndoLog<Arc<str>, Transaction>,
     /// Open transactions by the time at which they time out.
     timeouts: BTreeSet<(Timestamp, Arc<str>)>,
     next_timeout_check: Duration,
@@ -98,6 +100,7 @@ impl TransactionMachine {
             config,
             cluster,
             transactions: HashMap::default(),
+            undo: UndoLog::default(),
             timeouts: BTreeSet::new(),
             next_timeout_check: Duration::ZERO,
             next_expiration_check: Duration::ZERO,
@@ -343,7 +346,10 @@ impl TransactionMachine {
                 && filter.states.as_ref().is_none_or(|states| states.contains(&transaction.state))
                 && filter.older_than_ms.is_none_or(|older_than_ms| age_ms > older_than_ms)
         };
-        let listed = self.transactions.iter().filter(|(_, transaction)| is_listed(transaction));
+        let unchanged = self.transactions.iter().filter(|(id, _)| !self.undo.is_changed(id));
+        let changed = self.undo.changed_from(Arc::default());
+        let committed = unchanged.chain(changed.filter_map(|(id, value)| Some((id, value?))));
+        let listed = committed.filter(|(_, transaction)| is_listed(transaction));
         let listing = |(id, transaction): (&Arc<str>, &Transaction)| Listing {
             transactional_id: id.clone(),
             producer_id: transaction.producer_id,
@@ -414,15 +420,16 @@ impl Machine for TransactionMachine {
                 self.markers_written(now, ticket, &transactional_id, producer)
             }
             Command::Describe(id) => {
-                Decision::answer(ticket, Answer::Described(self.transactions.get(&id).cloned()))
+                let committed = self.undo.committed(&id, self.transactions.get(&id));
+                Decision::read(ticket, Answer::Described(committed.cloned()))
             }
             Command::List(filter) => {
-                Decision::answer(ticket, Answer::Listed(self.list(now.wall, &filter)))
+                Decision::read(ticket, Answer::Listed(self.list(now.wall, &filter)))
             }
         }
     }
 
-    fn replay(&mut self, _offset: Offset, record: &TransactionRecord) -> Result<(), Infallible> {
+    fn replay(&mut self, offset: Offset, record: &TransactionRecord) -> Result<(), Infallible> {
         let TransactionRecord::Transaction { transactional_id: id, value, .. } = record else {
             return Ok(());
         };
@@ -430,13 +437,18 @@ impl Machine for TransactionMachine {
             Some(value) => self.transactions.insert(id.clone(), value.clone()),
             None => self.transactions.remove(id),
         };
-        if let Some(at) = before.and_then(|before| before.times_out_at()) {
+        if let Some(at) = before.as_ref().and_then(Transaction::times_out_at) {
             self.timeouts.remove(&(at, id.clone()));
         }
         if let Some(at) = value.as_ref().and_then(Transaction::times_out_at) {
             self.timeouts.insert((at, id.clone()));
         }
+        self.undo.record(offset, || id.clone(), before);
         Ok(())
+    }
+
+    fn committed(&mut self, high_watermark: Offset) {
+        self.undo.commit(high_watermark);
     }
 
     fn refused(&mut self, _now: Now, decision: Out, refusal: Refusal) -> Out {

@@ -1,6 +1,6 @@
 //! ListGroups (16): the groups that this broker coordinates.
 
-use crate::coordinator::group::command::Listing;
+use crate::coordinator::group::command::{Answer, Command, Listing};
 use crate::handlers::RequestContext;
 use crate::protocol::Str;
 use crate::protocol::messages::list_groups_request::ListGroupsRequest;
@@ -15,8 +15,9 @@ pub async fn handle(
     context: &RequestContext<'_>,
     request: ListGroupsRequest,
 ) -> ListGroupsResponse {
-    let groups = match context.broker.groups.list().await {
-        Ok(groups) => groups,
+    let shards = match context.broker.groups.submit_to_all(&context.image(), || Command::List).await
+    {
+        Ok(shards) => shards,
         Err(error) => {
             return ListGroupsResponse {
                 error_code: error.code(),
@@ -29,8 +30,11 @@ pub async fn handle(
     let allows = |filter: &HashSet<String>, value: &str| {
         filter.is_empty() || filter.contains(&value.to_ascii_lowercase())
     };
-    let groups =
-        groups.into_iter().filter(|group| allows(&states, group.state) && allows(&types, CLASSIC));
+    let groups = shards.into_iter().flat_map(|shard| match shard {
+        Answer::Listed(groups) => groups,
+        _ => Vec::new(),
+    });
+    let groups = groups.filter(|group| allows(&states, group.state) && allows(&types, CLASSIC));
     ListGroupsResponse { groups: groups.map(answer).collect(), ..ListGroupsResponse::default() }
 }
 

@@ -114,8 +114,11 @@ async fn fetch(
         }
     }
     let partitions = topics.is_some().then(|| wanted.clone());
-    let command = Command::FetchOffsets { group: id.clone(), partitions };
     let require_stable = stable.is_some();
+    let command = match require_stable {
+        true => Command::FetchStableOffsets { group: id.clone(), partitions },
+        false => Command::FetchOffsets { group: id.clone(), partitions },
+    };
     let answer = async {
         if let Some(confirmations) = stable {
             confirmations.confirm(context, &id).await?;

@@ -27,10 +27,6 @@ pub async fn handle(
         error_code: error.code(),
         ..ListTransactionsResponse::default()
     };
-    let shards = match context.broker.transactions.active() {
-        Ok(shards) => shards,
-        Err(error) => return refused(error),
-    };
     let Ok(pattern) = pattern(request.transactional_id_pattern.as_ref()) else {
         return refused(ErrorCode::InvalidRegularExpression);
     };
@@ -45,9 +41,13 @@ pub async fn handle(
     };
     let mut response =
         ListTransactionsResponse { unknown_state_filters: unknown.collect(), ..Default::default() };
+    let command = || Command::List(filter.clone());
+    let shards = match context.broker.transactions.submit_to_all(&context.image(), command).await {
+        Ok(shards) => shards,
+        Err(error) => return refused(error),
+    };
     for shard in shards {
-        // If the shard's leadership has ended, its transactions are listed by another broker.
-        if let Ok(Answer::Listed(listed)) = shard.submit(Command::List(filter.clone())).await {
+        if let Answer::Listed(listed) = shard {
             let matches = |id: &str| pattern.as_ref().is_none_or(|pattern| pattern.is_match(id));
             let listed = listed.into_iter().filter(|listing| matches(&listing.transactional_id));
             response.transaction_states.extend(listed.map(state));
