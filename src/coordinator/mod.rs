@@ -22,9 +22,10 @@ use std::sync::Arc;
 
 use uuid::Uuid;
 
-use self::group::command::{Answer, Command, Listing};
+use self::group::command::{Answer, CheckTopics, Command, Listing};
 use self::group::{GroupConfig, GroupMachine};
 pub use self::machine::{KeyValue, Producer, ShardMachine, ShardRecord};
+use self::shards::CarryOut;
 pub use self::shards::{Coordinator, ShardHandle, shard_of};
 use self::transaction::TransactionMachine;
 use crate::protocol::ErrorCode;
@@ -41,10 +42,30 @@ pub type TransactionCoordinator = Coordinator<TransactionMachine>;
 pub type GroupCoordinator = Coordinator<GroupMachine>;
 
 impl GroupCoordinator {
-    /// A coordinator for groups with these settings.
-    pub fn of_groups(local: BrokerId, config: GroupConfig, clock: Arc<dyn Clock>) -> Self {
+    /// A coordinator for groups with these settings. `topic_id` looks up a topic in the newest
+    /// metadata of this node: offsets of topics that it does not find are deleted.
+    pub fn of_groups(
+        local: BrokerId,
+        config: GroupConfig,
+        topic_id: impl Fn(&str) -> Option<Uuid> + Send + Sync + 'static,
+        clock: Arc<dyn Clock>,
+    ) -> Self {
         let machine = move || GroupMachine::new(config.clone());
-        Self::new(local, Box::new(machine), Box::new(|effect, _, _| match effect {}), clock)
+        // Offsets are only accepted for topics that exist, and these were accepted before this
+        // lookup. So a topic that is missing was deleted, and is not just too new.
+        let check: Box<CarryOut<GroupMachine>> =
+            Box::new(move |CheckTopics(mut topics), _, shard| {
+                topics.retain(|(name, id)| {
+                    topic_id(name).is_none_or(|now| !id.is_nil() && now != *id)
+                });
+                Box::pin(async move {
+                    if !topics.is_empty() {
+                        // After a failure, the next check finds them again.
+                        let _ = shard.submit(Command::TopicsMissing(topics)).await;
+                    }
+                })
+            });
+        Self::new(local, Box::new(machine), check, clock)
     }
 
     /// The groups of the shards that work, for monitoring. Clients get all groups or an error: see
@@ -66,7 +87,7 @@ impl GroupCoordinator {
     /// Removes the committed offsets of deleted topics.
     pub async fn topics_deleted(&self, topics: Vec<(Arc<str>, Uuid)>) {
         for shard in self.once_loaded().await {
-            // A shard whose leader epoch has ended has nothing to remove.
+            // After a failure, the next `CheckTopics` of this shard or its successor removes them.
             let _ = shard.submit(Command::TopicsDeleted(topics.clone())).await;
         }
     }

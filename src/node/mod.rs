@@ -254,8 +254,7 @@ fn parts(
     let sessions = config.get(keys::MAX_INCREMENTAL_FETCH_SESSION_CACHE_SLOTS);
     let applied = watch::Sender::new(Arc::new(ClusterImage::empty(store.cluster_id())));
     let partitions = Arc::new(PartitionTable::new(surroundings));
-    let groups =
-        GroupCoordinator::of_groups(node_id, GroupConfig::of(&config), platform.clock.clone());
+    let groups = groups(node_id, &config, controller.watch(), platform);
     let producer_ids = Arc::new(ProducerIds::new(node_id, controller.clone(), applied.subscribe()));
     let timeout = config.millis(keys::REQUEST_TIMEOUT_MS);
     let other_brokers = Arc::new(OtherBrokers::new(
@@ -301,6 +300,16 @@ fn parts(
         clock: platform.clock.clone(),
         random: platform.random.clone(),
     }
+}
+
+fn groups(
+    node_id: BrokerId,
+    config: &Config,
+    images: watch::Receiver<Arc<ClusterImage>>,
+    platform: &Platform,
+) -> GroupCoordinator {
+    let topic_id = move |name: &str| images.borrow().topic(name).map(|topic| topic.id);
+    GroupCoordinator::of_groups(node_id, GroupConfig::of(config), topic_id, platform.clock.clone())
 }
 
 /// What health and metrics are made of.

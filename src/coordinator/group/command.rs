@@ -72,7 +72,14 @@ pub enum Command {
     },
     /// Topics were deleted, so the offsets committed for them are removed.
     TopicsDeleted(Vec<(Arc<str>, Uuid)>),
+    /// The result of [`CheckTopics`]: offsets with exactly these names and ids are removed.
+    TopicsMissing(Vec<(Arc<str>, Uuid)>),
 }
+
+/// The effect that looks up whether these topics, which have offsets, still exist. A shard misses
+/// a deletion while it has no leader or cannot write.
+#[derive(Clone, Debug, PartialEq)]
+pub struct CheckTopics(pub Vec<(Arc<str>, Uuid)>);
 
 impl Command {
     /// The group of the command; `None` if it concerns all groups.
@@ -90,7 +97,10 @@ impl Command {
             | Self::Describe(group)
             | Self::Delete(group)
             | Self::DeleteOffsets { group, .. } => Some(group),
-            Self::List | Self::TopicsDeleted(_) | Self::EndTransaction { .. } => None,
+            Self::List
+            | Self::TopicsDeleted(_)
+            | Self::TopicsMissing(_)
+            | Self::EndTransaction { .. } => None,
         }
     }
 }
@@ -222,7 +232,7 @@ pub enum Answer {
     Join(Joined),
     /// To Sync.
     Sync(Synced),
-    /// To Heartbeat, Delete, TopicsDeleted, EndTransaction.
+    /// To Heartbeat, Delete, TopicsDeleted, TopicsMissing, EndTransaction.
     Done(ErrorCode),
     /// To Leave: an error code for each member, in order.
     Left(Vec<ErrorCode>),
@@ -292,6 +302,8 @@ pub struct Synced {
 pub struct FetchedOffset {
     /// The topic.
     pub topic: Arc<str>,
+    /// The id that the topic had at the commit; nil when unknown.
+    pub topic_id: Uuid,
     /// The partition.
     pub partition: i32,
     /// The next offset to read.
@@ -302,6 +314,21 @@ pub struct FetchedOffset {
     pub metadata: Arc<str>,
     /// An open transaction has committed an offset for the partition, too.
     pub pending: bool,
+}
+
+impl FetchedOffset {
+    /// For a partition without an offset.
+    pub fn none(topic: Arc<str>, partition: i32, pending: bool) -> Self {
+        Self {
+            topic,
+            topic_id: Uuid::nil(),
+            partition,
+            offset: Offset::NONE,
+            leader_epoch: LeaderEpoch::NONE,
+            metadata: Arc::default(),
+            pending,
+        }
+    }
 }
 
 /// A group in DescribeGroups.

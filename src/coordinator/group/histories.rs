@@ -9,6 +9,7 @@ use bytes::Bytes;
 use proptest::prelude::*;
 use uuid::Uuid;
 
+use super::classic::Out;
 use super::command::{
     Answer, Command, Commit, Identity, Join, Leaver, PartitionCommit, Sync, Synced, WantedOffset,
 };
@@ -16,7 +17,6 @@ use super::records::GroupRecord;
 use super::tests::{Rig, config};
 use super::{ClassicConfig, GroupConfig};
 use crate::protocol::ErrorCode;
-use crate::replicated::Decision;
 use crate::types::{LeaderEpoch, Offset};
 
 /// Number of members, and of partitions.
@@ -191,7 +191,7 @@ impl World {
         self.send(who, Command::Commit(commit));
     }
 
-    fn hear(&mut self, decision: Decision<GroupRecord, Answer>) {
+    fn hear(&mut self, decision: Out) {
         // The generations of a deleted group begin again.
         let ends = |record: &GroupRecord| matches!(record, GroupRecord::Group { value: None, .. });
         if decision.records.iter().any(ends) {

@@ -27,7 +27,9 @@ use std::time::Duration;
 
 pub use self::classic::ClassicConfig;
 use self::classic::{CONSUMER, ClassicGroup, ClassicGroupState, Out};
-use self::command::{Answer, Command, Commit, Join, Leaver, PartitionCommit, Sync, Transaction};
+use self::command::{
+    Answer, CheckTopics, Command, Commit, Join, Leaver, PartitionCommit, Sync, Transaction,
+};
 use self::offsets::{Offsets, tombstone};
 use self::reads::View;
 use self::records::{CommittedOffset, GroupRecord};
@@ -116,6 +118,8 @@ pub struct GroupMachine {
     /// The next timeout of each group.
     timers: BTreeSet<(Duration, Arc<str>)>,
     next_retention_check: Duration,
+    /// The last record before the latest periodic [`CheckTopics`].
+    topics_checked_at: Offset,
 }
 
 impl GroupMachine {
@@ -129,6 +133,7 @@ impl GroupMachine {
             loading: Some(HashMap::default()),
             timers: BTreeSet::new(),
             next_retention_check: Duration::ZERO,
+            topics_checked_at: Offset::NONE,
         }
     }
 
@@ -417,9 +422,7 @@ impl GroupMachine {
         let mut records = self.offsets.forget_group(id);
         records.push(GroupRecord::Group { group: id.clone(), value: None });
         // The tombstones may need several batches. That of the group comes last.
-        let mut out = Decision::atomic(records, ticket, Answer::Done(error));
-        out.atomic = false;
-        out
+        deletion(ticket, records)
     }
 
     /// Removes offsets that have expired, and groups with neither members nor offsets.
@@ -474,21 +477,26 @@ impl GroupMachine {
                 self.delete_offsets(ticket, &group, partitions)
             }
             Command::TopicsDeleted(topics) => {
-                let records = self.offsets.delete_topics(&topics);
-                let mut out = Decision::atomic(records, ticket, Answer::Done(ErrorCode::None));
-                out.atomic = false;
-                out
+                deletion(ticket, self.offsets.delete_topics(&topics, CommittedOffset::is_of))
+            }
+            Command::TopicsMissing(topics) => {
+                deletion(ticket, self.offsets.delete_topics(&topics, |it, id| it.topic_id == id))
             }
         }
+    }
+
+    fn check_topics(&self) -> Option<CheckTopics> {
+        let topics = self.offsets.topics();
+        (!topics.is_empty()).then_some(CheckTopics(topics))
     }
 }
 
 impl ShardMachine for GroupMachine {
     const TOPIC: &'static str = GROUP_TOPIC;
 
-    fn activate(&mut self, now: Now) -> Vec<Infallible> {
+    fn activate(&mut self, now: Now) -> Vec<CheckTopics> {
         self.load_groups(now);
-        Vec::new()
+        self.check_topics().into_iter().collect()
     }
 }
 
@@ -496,7 +504,7 @@ impl Machine for GroupMachine {
     type Command = Command;
     type Record = GroupRecord;
     type Answer = Answer;
-    type Effect = Infallible;
+    type Effect = CheckTopics;
     type Error = Infallible;
 
     const SKIPS_UNWRITABLE: bool = true;
@@ -582,8 +590,21 @@ impl Machine for GroupMachine {
             self.next_retention_check =
                 now.monotonic + self.config.offsets_retention_check_interval;
             self.expire_offsets(now, &mut out);
+            // Checks wait for a commit, and would pile up while followers do not fetch.
+            if self.existence.is_committed(self.topics_checked_at) {
+                self.topics_checked_at = now.next_offset + -1;
+                out.effects.extend(self.check_topics());
+            }
         }
         out
+    }
+}
+
+/// Writes tombstones in as many batches as they need.
+fn deletion(ticket: Ticket, tombstones: Vec<GroupRecord>) -> Out {
+    Decision {
+        atomic: false,
+        ..Decision::atomic(tombstones, ticket, Answer::Done(ErrorCode::None))
     }
 }
 

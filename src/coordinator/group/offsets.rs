@@ -181,19 +181,47 @@ impl Offsets {
         keys.into_iter().map(|(topic, partition)| tombstone(group, topic, *partition)).collect()
     }
 
-    /// Tombstones for the offsets that all groups committed for deleted topics, except those of a
-    /// newer topic with the same name.
-    pub fn delete_topics(&self, topics: &[(Arc<str>, Uuid)]) -> Vec<GroupRecord> {
-        let mut records = Vec::new();
-        for (group, offsets) in &self.groups {
-            for (name, id) in topics {
+    /// The offsets of all groups, including those of open transactions.
+    fn all(&self) -> impl Iterator<Item = (&Arc<str>, &ByPartition)> {
+        self.groups.iter().chain(self.pending.values().flatten())
+    }
+
+    /// The topics that have offsets, also in open transactions. Old records have a nil id.
+    pub fn topics(&self) -> Vec<(Arc<str>, Uuid)> {
+        let mut topics = BTreeSet::new();
+        for ((topic, _), recorded) in self.all().flat_map(|(_, offsets)| offsets) {
+            topics.insert((topic, recorded.value.topic_id));
+        }
+        topics.into_iter().map(|(topic, id)| (topic.clone(), id)).collect()
+    }
+
+    /// Tombstones for the offsets of deleted topics, also in open transactions. `is_of` tells them
+    /// from those of a newer topic with the same name.
+    pub fn delete_topics(
+        &self,
+        topics: &[(Arc<str>, Uuid)],
+        is_of: impl Fn(&CommittedOffset, Uuid) -> bool,
+    ) -> Vec<GroupRecord> {
+        let mut ids: BTreeMap<&Arc<str>, Vec<Uuid>> = BTreeMap::new();
+        for (name, id) in topics {
+            ids.entry(name).or_default().push(*id);
+        }
+        // A tombstone deletes all offsets of its key, so none of them may be of the newer topic.
+        let mut keys = BTreeMap::new();
+        for (group, offsets) in self.all() {
+            for (&name, ids) in &ids {
                 let first = (name.clone(), i32::MIN);
                 let of_topic = offsets.range(first..).take_while(|((topic, _), _)| topic == name);
-                let gone = of_topic.filter(|(_, recorded)| recorded.value.is_of(*id));
-                records.extend(gone.map(|((_, partition), _)| tombstone(group, name, *partition)));
+                for ((_, partition), recorded) in of_topic {
+                    let is_gone = ids.iter().any(|id| is_of(&recorded.value, *id));
+                    *keys.entry((group, name, *partition)).or_insert(true) &= is_gone;
+                }
             }
         }
-        records
+        keys.retain(|_, are_all_gone| *are_all_gone);
+        keys.into_keys()
+            .map(|(group, topic, partition)| tombstone(group, topic, partition))
+            .collect()
     }
 
     /// Tombstones for a group's expired offsets, and whether no others are left. `since` returns

@@ -36,6 +36,7 @@ impl GroupMachine {
         let found =
             |topic: &Arc<str>, partition: i32, value: Option<&CommittedOffset>| FetchedOffset {
                 topic: topic.clone(),
+                topic_id: value.map(|value| value.topic_id).unwrap_or_default(),
                 partition,
                 offset: value.map_or(Offset::NONE, |value| value.offset),
                 leader_epoch: value.map_or(LeaderEpoch::NONE, |value| value.leader_epoch),

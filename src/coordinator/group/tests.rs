@@ -8,6 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use uuid::Uuid;
 
+use super::classic::Out;
 use super::command::{
     Answer, Command, Commit, Identity, Join, Leaver, PartitionCommit, Sync, Transaction,
     WantedOffset,
@@ -105,20 +106,20 @@ impl Rig {
         self.machine.activate(at(self.now));
     }
 
-    pub fn submit(&mut self, command: Command) -> Decision<GroupRecord, Answer> {
+    pub fn submit(&mut self, command: Command) -> Out {
         self.last_ticket += 1;
         let now = Now { next_offset: Offset(self.log.len().try_into().unwrap()), ..at(self.now) };
         let decision = self.machine.decide(now, Ticket(self.last_ticket), command);
         self.fold(decision)
     }
 
-    pub fn tick(&mut self, by: Duration) -> Decision<GroupRecord, Answer> {
+    pub fn tick(&mut self, by: Duration) -> Out {
         self.now += by;
         let decision = self.machine.expire(at(self.now));
         self.fold(decision)
     }
 
-    fn fold(&mut self, decision: Decision<GroupRecord, Answer>) -> Decision<GroupRecord, Answer> {
+    fn fold(&mut self, decision: Out) -> Out {
         for record in &decision.records {
             let offset = Offset(self.log.len().try_into().unwrap());
             self.machine.replay(offset, record).unwrap();
@@ -131,7 +132,7 @@ impl Rig {
         print(&self.decide(line))
     }
 
-    fn decide(&mut self, line: &str) -> Decision<GroupRecord, Answer> {
+    fn decide(&mut self, line: &str) -> Out {
         let mut words = line.split_whitespace();
         let verb = words.next().unwrap();
         let words = Words(words.map(|word| word.split_once('=').unwrap()).collect());
@@ -284,7 +285,7 @@ fn at(now: Duration) -> Now {
 }
 
 /// A decision as the script contains it, with short member ids.
-fn print(decision: &Decision<GroupRecord, Answer>) -> String {
+fn print(decision: &Out) -> String {
     let mut text = String::new();
     for record in &decision.records {
         let _ = match record {
@@ -411,5 +412,6 @@ scripts! {
     restart_keeps_members_and_offsets
     group_is_full
     member_is_too_large
+    deleted_topics
     reads_see_committed_state
 }

@@ -32,6 +32,8 @@ use crate::types::{DirectoryId, LeaderEpoch, Offset, Timestamp, TopicId};
 pub const ME: BrokerId = BrokerId(1);
 /// Its log directory.
 pub const DIRECTORY: DirectoryId = DirectoryId::from_u128(1000);
+/// The id that topics with offsets have in the metadata.
+const TOPIC_ID: Uuid = Uuid::from_u128(77);
 const SESSION: Duration = Duration::from_secs(10);
 const RETENTION: Duration = Duration::from_secs(60);
 
@@ -154,7 +156,8 @@ impl Site {
             max_lag: Duration::from_secs(30),
             clock: clock.clone(),
         });
-        let coordinator = GroupCoordinator::of_groups(ME, config(), clock.clone());
+        let coordinator =
+            GroupCoordinator::of_groups(ME, config(), |_| Some(TOPIC_ID), clock.clone());
         (table, coordinator)
     }
 
@@ -337,4 +340,22 @@ async fn committed_records_count_although_the_isr_shrinks_before_the_shard_notic
     site.apply(1, PartitionRegistration { isr: vec![ME], partition_epoch: 2, ..both }).await;
     let noticed = within(SESSION, committed.wait_for(|end| *end == Offset(1))).await;
     assert!(noticed.is_some());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_shard_that_missed_the_deletion_of_a_topic_removes_its_offsets() {
+    let former = Uuid::from_u128(76);
+    for (topic_id, left) in
+        [(TOPIC_ID, Offset(7)), (Uuid::nil(), Offset(7)), (former, Offset::NONE)]
+    {
+        let mut site = Site::new().await;
+        let commit = Command::Commit(commit_of(&outsider("g"), topic_id, 7));
+        site.ask(commit.clone()).await;
+        site.lead(1, 1).await;
+        site.pass(Duration::from_millis(1)).await;
+        assert_eq!(site.committed().await, left, "after loading");
+        site.ask(commit).await;
+        site.pass(config().offsets_retention_check_interval * 2).await;
+        assert_eq!(site.committed().await, left, "after the periodic check");
+    }
 }

@@ -127,6 +127,7 @@ async fn fetch(
     };
     match answer.await {
         Ok(Answer::Fetched(mut fetched)) => {
+            hide_deleted(&context.broker.controller.image(), &mut fetched, topics.is_some());
             let notes = fetched.iter().map(|offset| ABOUT_EACH + offset.metadata.len());
             if let Err(error) = limit.take(notes.sum()) {
                 response.error_code = error.code.code();
@@ -145,20 +146,25 @@ async fn fetch(
         Err(error) => {
             response.error_code = error.code();
             if context.api_version < GROUP_ERROR_FROM {
-                let nothing = |wanted: WantedOffset| FetchedOffset {
-                    topic: wanted.topic,
-                    partition: wanted.partition,
-                    offset: crate::types::Offset::NONE,
-                    leader_epoch: crate::types::LeaderEpoch::NONE,
-                    metadata: Arc::default(),
-                    pending: false,
-                };
+                let nothing = |it: WantedOffset| FetchedOffset::none(it.topic, it.partition, false);
                 let nothing = wanted.into_iter().map(nothing).collect();
                 response.topics = in_request_order(&known, nothing);
             }
         }
     }
     response
+}
+
+/// Hides offsets of deleted topics whose tombstones are not committed yet. A consumer of a new topic
+/// with the same name would skip records. `image` must not be older than the offsets.
+fn hide_deleted(image: &ClusterImage, fetched: &mut Vec<FetchedOffset>, were_named: bool) {
+    fetched.retain_mut(|offset| {
+        if offset.topic_id.is_nil() || image.topic_by_id(offset.topic_id).is_some() {
+            return true;
+        }
+        *offset = FetchedOffset::none(offset.topic.clone(), offset.partition, offset.pending);
+        were_named
+    });
 }
 
 /// The topics, each with its partitions once.

@@ -13,7 +13,7 @@ use bytes::Bytes;
 use indexmap::IndexMap;
 
 use super::answers::{load_member, refuse_join, refuse_sync};
-use super::command::{Answer, Join};
+use super::command::{Answer, CheckTopics, Join};
 use super::member::{Member, Protocols};
 use super::notices::{Cause, Reason};
 use super::records::GroupRecord;
@@ -40,7 +40,7 @@ pub(super) const CONSUMER: &str = "consumer";
 const FEW_PROTOCOLS: usize = 16;
 
 /// Records to append and answers to send.
-pub type Out = Decision<GroupRecord, Answer>;
+pub type Out = Decision<GroupRecord, Answer, CheckTopics>;
 
 /// The settings of classic groups.
 #[derive(Clone, Debug)]
