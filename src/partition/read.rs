@@ -245,6 +245,11 @@ impl Partition {
         Ok((replicas.in_sync() >= minimum).then(|| others.collect()))
     }
 
+    /// `min.insync.replicas`.
+    pub fn min_in_sync(&self) -> usize {
+        min_in_sync(&self.state.lock().log)
+    }
+
     /// True if the log has the sequence numbers of this producer.
     pub fn knows_producer(&self, id: ProducerId) -> bool {
         self.state.lock().log.producers().get(id).is_some()

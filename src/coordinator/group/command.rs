@@ -56,6 +56,9 @@ pub enum Command {
         group: Arc<str>,
         /// The partitions; `None` for all with a committed offset.
         partitions: Option<Vec<WantedOffset>>,
+        /// It is certain that no other coordinator has taken over. Otherwise a group with members or
+        /// with offsets from transactions gets [`Answer::Done`] with an error.
+        is_confirmed: bool,
     },
     /// DescribeGroups, one group.
     Describe(Arc<str>),

@@ -465,7 +465,10 @@ impl GroupMachine {
             Command::FetchOffsets { group, partitions } => {
                 Decision::read(ticket, self.fetch_offsets(&group, partitions, View::Committed))
             }
-            Command::FetchStableOffsets { group, partitions } => {
+            Command::FetchStableOffsets { group, partitions, is_confirmed } => {
+                if !is_confirmed && self.needs_confirmation(&group) {
+                    return Decision::read(ticket, Answer::Done(ErrorCode::NotCoordinator));
+                }
                 Decision::answer(ticket, self.fetch_offsets(&group, partitions, View::Latest))
             }
             Command::Describe(group) => {

@@ -30,6 +30,7 @@ type ByPartition = BTreeMap<(Arc<str>, i32), Recorded>;
 #[derive(Clone, Debug)]
 struct Recorded {
     at: Offset,
+    is_transactional: bool,
     value: CommittedOffset,
 }
 
@@ -44,7 +45,8 @@ impl Offsets {
         value: CommittedOffset,
     ) {
         let offsets = self.groups.entry(group.clone()).or_default();
-        let before = offsets.insert((shared(offsets, topic), partition), Recorded { at, value });
+        let recorded = Recorded { at, is_transactional: false, value };
+        let before = offsets.insert((shared(offsets, topic), partition), recorded);
         self.undo.record(at, || (group.clone(), topic.clone(), partition), before);
     }
 
@@ -86,7 +88,8 @@ impl Offsets {
         self.groups.entry(group.clone()).or_default();
         let groups = self.pending.entry(producer).or_default();
         let offsets = groups.entry(group.clone()).or_default();
-        offsets.insert((shared(offsets, topic), partition), Recorded { at, value });
+        let recorded = Recorded { at, is_transactional: true, value };
+        offsets.insert((shared(offsets, topic), partition), recorded);
     }
 
     /// Replays the end of a transaction. If it was committed, its offsets count from now on, unless
@@ -114,6 +117,12 @@ impl Offsets {
     /// Whether an open transaction has committed an offset for the group.
     pub fn has_pending(&self, group: &str) -> bool {
         self.pending.values().any(|groups| groups.contains_key(group))
+    }
+
+    /// Whether any offset of the group comes from a transaction, open or committed.
+    pub fn has_transactional(&self, group: &str) -> bool {
+        let mut offsets = self.groups.get(group).into_iter().flat_map(BTreeMap::values);
+        self.has_pending(group) || offsets.any(|recorded| recorded.is_transactional)
     }
 
     /// The offset that a group has committed for a partition.

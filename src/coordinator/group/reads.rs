@@ -56,6 +56,13 @@ impl GroupMachine {
         Answer::Fetched(fetched.collect())
     }
 
+    /// Whether the group gets no stable offsets from a coordinator that may have been replaced. Such
+    /// a coordinator cannot write, so neither a rebalance nor a transaction can succeed with it.
+    pub(super) fn needs_confirmation(&self, group: &str) -> bool {
+        self.groups.get(group).is_some_and(|slot| !slot.group.is_empty())
+            || self.offsets.has_transactional(group)
+    }
+
     pub(super) fn describe(&self, id: &Arc<str>) -> Option<Description> {
         if self.existence.is_changed(id) {
             // Only empty groups are deleted.

@@ -204,6 +204,9 @@ impl Rig {
                 Command::FetchOffsets { group, partitions: Some(vec![wanted]) }
             }
             "fetch-all" => Command::FetchOffsets { group, partitions: None },
+            "fetch-unconfirmed" => {
+                Command::FetchStableOffsets { group, partitions: None, is_confirmed: false }
+            }
             "describe" => Command::Describe(group),
             "list" => Command::List,
             "delete" => Command::Delete(group),
@@ -412,6 +415,7 @@ scripts! {
     restart_keeps_members_and_offsets
     group_is_full
     member_is_too_large
+    unconfirmed_coordinator
     deleted_topics
     reads_see_committed_state
 }

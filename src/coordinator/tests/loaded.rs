@@ -75,7 +75,11 @@ impl Loaded {
             groups.extend(listed.into_iter().map(|Listing { group, .. }| group));
         }
         for group in groups {
-            let fetch = Command::FetchStableOffsets { group: group.clone(), partitions: None };
+            let fetch = Command::FetchStableOffsets {
+                group: group.clone(),
+                partitions: None,
+                is_confirmed: true,
+            };
             let live = coordinator.submit(image, &group, fetch.clone()).await?;
             let loaded = self.ask(fetch);
             if loaded != live {

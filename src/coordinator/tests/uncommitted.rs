@@ -29,7 +29,8 @@ async fn only_reads_of_stable_offsets_wait_for_followers() {
         let reads = async { (site.committed().await, site.groups().await) };
         let read = within(Duration::from_millis(1), reads).await;
         assert_eq!(read, Some((Offset(7), vec!["g".to_owned()])));
-        let stable = Command::FetchStableOffsets { group: "g".into(), partitions: None };
+        let stable =
+            Command::FetchStableOffsets { group: "g".into(), partitions: None, is_confirmed: true };
         assert_eq!(within(SESSION, site.ask(stable)).await, None);
     }
     site.lead(1, 3).await;

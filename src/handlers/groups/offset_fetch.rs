@@ -7,8 +7,9 @@ use indexmap::{IndexMap, IndexSet};
 use uuid::Uuid;
 
 use super::answers::topic_name;
-use super::leadership::Confirmations;
+use super::leadership::{Confirmations, Leadership};
 use crate::cluster::ClusterImage;
+use crate::coordinator::GROUP_TOPIC;
 use crate::coordinator::group::command::{Answer, Command, FetchedOffset, WantedOffset};
 use crate::handlers::RequestContext;
 use crate::handlers::answer_limit::AnswerLimit;
@@ -27,6 +28,10 @@ const BATCHED_FROM: i16 = 8;
 const TOPIC_IDS_FROM: i16 = 10;
 /// First version with an error code for the whole group.
 const GROUP_ERROR_FROM: i16 = 2;
+
+/// librdkafka's value for "ask the coordinator". If its assignment has changed during the request,
+/// it adopts the offset of an unstable partition, and -1 would trigger `auto.offset.reset`.
+const OFFSET_STORED: i64 = -1000;
 
 /// Approximate size of a partition in the response, without its metadata.
 const ABOUT_EACH: usize = 100;
@@ -115,18 +120,8 @@ async fn fetch(
     }
     let partitions = topics.is_some().then(|| wanted.clone());
     let require_stable = stable.is_some();
-    let command = match require_stable {
-        true => Command::FetchStableOffsets { group: id.clone(), partitions },
-        false => Command::FetchOffsets { group: id.clone(), partitions },
-    };
-    let answer = async {
-        if let Some(confirmations) = stable {
-            confirmations.confirm(context, &id).await?;
-        }
-        context.submit_to_group(&id, command).await
-    };
-    match answer.await {
-        Ok(Answer::Fetched(mut fetched)) => {
+    match read(context, &id, partitions, stable).await {
+        Ok(mut fetched) => {
             hide_deleted(&context.broker.controller.image(), &mut fetched, topics.is_some());
             let notes = fetched.iter().map(|offset| ABOUT_EACH + offset.metadata.len());
             if let Err(error) = limit.take(notes.sum()) {
@@ -142,17 +137,58 @@ async fn fetch(
             };
             response.topics.append(&mut unknown);
         }
-        Ok(_) => response.error_code = ErrorCode::UnknownServerError.code(),
         Err(error) => {
             response.error_code = error.code();
-            if context.api_version < GROUP_ERROR_FROM {
+            let must_retry = require_stable
+                && error == ErrorCode::NotCoordinator
+                && image.topic(GROUP_TOPIC).is_some();
+            if must_retry || context.api_version < GROUP_ERROR_FROM {
                 let nothing = |it: WantedOffset| FetchedOffset::none(it.topic, it.partition, false);
                 let nothing = wanted.into_iter().map(nothing).collect();
                 response.topics = in_request_order(&known, nothing);
             }
+            if must_retry {
+                ask_for_retry(&mut response);
+            }
         }
     }
     response
+}
+
+async fn read(
+    context: &RequestContext<'_>,
+    group: &Arc<str>,
+    partitions: Option<Vec<WantedOffset>>,
+    stable: Option<&mut Confirmations>,
+) -> Result<Vec<FetchedOffset>, ErrorCode> {
+    let command = match stable {
+        None => Command::FetchOffsets { group: group.clone(), partitions },
+        Some(confirmations) => {
+            let is_confirmed = match confirmations.confirm(context, group).await {
+                Leadership::Confirmed => true,
+                Leadership::Unknown => false,
+                Leadership::Lost => return Err(ErrorCode::NotCoordinator),
+            };
+            Command::FetchStableOffsets { group: group.clone(), partitions, is_confirmed }
+        }
+    };
+    match context.submit_to_group(group, command).await {
+        Ok(Answer::Fetched(fetched)) => Ok(fetched),
+        // As in Kafka, whose consumers before 3.9 do not retry after the former.
+        Err(ErrorCode::CoordinatorNotAvailable) => Err(ErrorCode::NotCoordinator),
+        Ok(Answer::Done(error)) | Err(error) => Err(error),
+        Ok(_) => Err(ErrorCode::UnknownServerError),
+    }
+}
+
+/// After NOT_COORDINATOR, librdkafka looks for the coordinator, but only repeats the request if a
+/// partition is unstable, too. Otherwise its consumer never reads the partitions. Kafka's clients
+/// ignore the partitions of a group with an error.
+fn ask_for_retry(response: &mut OffsetFetchResponseGroup) {
+    for partition in response.topics.iter_mut().flat_map(|topic| &mut topic.partitions) {
+        partition.error_code = ErrorCode::UnstableOffsetCommit.code();
+        partition.committed_offset = OFFSET_STORED;
+    }
 }
 
 /// Hides offsets of deleted topics whose tombstones are not committed yet. A consumer of a new topic
