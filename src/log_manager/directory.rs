@@ -40,6 +40,8 @@ pub struct LogDirectory {
     written: Mutex<BTreeMap<&'static str, u64>>,
     /// A log in it was not closed cleanly.
     unclean: AtomicBool,
+    /// The checkpoint files may name logs that are no longer here.
+    stale_checkpoints: AtomicBool,
     /// `None` if the directory was unusable from the start.
     lock: Option<Box<dyn DiskLock>>,
 }
@@ -76,6 +78,7 @@ impl LogDirectory {
             pending_jobs: Arc::default(),
             written: Mutex::default(),
             unclean: AtomicBool::new(false),
+            stale_checkpoints: AtomicBool::new(false),
             lock,
         })
     }
@@ -236,6 +239,20 @@ impl LogDirectory {
         self.write_log_starts()?;
         self.write_high_watermarks()?;
         self.write_cleaned()
+    }
+
+    /// Records that the checkpoint files may name logs that are no longer here.
+    pub(super) fn mark_checkpoints_stale(&self) {
+        self.stale_checkpoints.store(true, Ordering::Release);
+    }
+
+    /// Call this before a log is created. After a crash it would otherwise get the offsets of an
+    /// earlier log of its name, and lose its records before that log's start.
+    pub(super) fn drop_stale_checkpoints(&self) -> io::Result<()> {
+        if !self.stale_checkpoints.swap(false, Ordering::AcqRel) {
+            return Ok(());
+        }
+        self.write_checkpoints().inspect_err(|_| self.mark_checkpoints_stale())
     }
 
     /// Records that the next stop is not a clean one.

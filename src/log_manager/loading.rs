@@ -7,7 +7,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 
 use super::directory::{LogDirectory, Offsets};
-use super::{DeletedDirectory, LogStore, Owner, StoreError};
+use super::{DeletedDirectory, LogStore, Owner, RESERVED_IDS, StoreError};
 use crate::log::file_names::{
     CLEANER_CHECKPOINT, DirectoryState, HIGH_WATERMARK_CHECKPOINT, LOG_START_CHECKPOINT,
     METADATA_LOG, PartitionDirectory, RECOVERY_POINT_CHECKPOINT, REMOTE_LOG_INDEX_CACHE,
@@ -60,6 +60,21 @@ struct Checkpoints {
     cleaned: Offsets,
 }
 
+impl Checkpoints {
+    fn names(&self) -> impl Iterator<Item = &TopicPartition> {
+        let others = [&self.log_starts, &self.high_watermarks, &self.cleaned];
+        self.recovery_points.iter().chain(others).flat_map(Offsets::keys)
+    }
+
+    /// True if records of a log are gone that were synced or committed.
+    fn show_loss(&self, name: &TopicPartition, log: &Log, recovery: &RecoveryReport) -> bool {
+        let reached = self.recovery_points.iter().chain([&self.high_watermarks]);
+        let mut reached = reached.filter_map(|offsets| offsets.get(name));
+        reached.any(|offset| *offset > log.log_end_offset())
+            || self.clean && recovery.bytes_truncated > 0
+    }
+}
+
 impl LogStore {
     /// Opens all logs. Those without a topic according to `topic_of` are stray and are renamed. If
     /// a directory fails, it goes offline and the others are loaded.
@@ -80,14 +95,14 @@ impl LogStore {
                 lists.push((directory, found));
             }
         }
-        self.settle_moves(&mut lists, directory_of)?;
+        self.settle_duplicates(&mut lists, directory_of);
         check_duplicates(&lists)?;
         let report = Mutex::new(LoadReport::default());
         std::thread::scope(|scope| {
             for (directory, found) in &lists {
                 let report = &report;
                 scope.spawn(move || {
-                    self.load_directory(directory, found, config_of, topic_of, report)
+                    self.load_directory(directory, found, config_of, topic_of, directory_of, report)
                 });
             }
         });
@@ -143,6 +158,7 @@ impl LogStore {
         found: &DirectoryContents,
         config_of: &ConfigOf<'_>,
         topic_of: &TopicOf<'_>,
+        directory_of: &DirectoryOf<'_>,
         report: &Mutex<LoadReport>,
     ) {
         let Ok(checkpoints) = directory.attempt(|| read_checkpoints(directory)) else { return };
@@ -153,9 +169,21 @@ impl LogStore {
                 if !directory.health().is_online() {
                     return;
                 }
-                let options = self.options_for(directory, &checkpoints, name, config_of);
+                let mut options = self.options_for(directory, &checkpoints, name, config_of);
+                let is_other =
+                    |id: DirectoryId| id.as_u128() >= RESERVED_IDS && id != directory.id();
+                if directory_of(name).is_some_and(is_other)
+                    && checkpoints.recovery_points.as_ref().is_some_and(|it| !it.contains_key(name))
+                {
+                    // It was moved here without its checkpoints. If it counted as never synced, a
+                    // gap that compaction has left would cost all segments after it.
+                    options.recovery_point = None;
+                }
                 let path = directory.path().join(name.to_string());
                 let opened = Log::open(&path, options);
+                if opened.as_ref().is_ok_and(|(log, it)| checkpoints.show_loss(name, log, it)) {
+                    self.incomplete.lock().insert(name.clone());
+                }
                 self.loaded_one(directory, name, opened, topic_of, report);
             }
         };
@@ -168,6 +196,9 @@ impl LogStore {
         for (name, path) in &found.futures {
             let options = self.options_for(directory, &checkpoints, name, config_of);
             self.load_future(directory, name, &directory.path().join(path), options, topic_of);
+        }
+        if checkpoints.names().any(|name| self.directory_of(name) != Some(directory.id())) {
+            directory.mark_checkpoints_stale();
         }
     }
 

@@ -13,6 +13,7 @@
 
 mod cleaning;
 mod directory;
+mod duplicates;
 mod loading;
 mod maintenance;
 pub mod meta_properties;
@@ -20,7 +21,7 @@ mod moving;
 #[cfg(test)]
 mod tests;
 
-use crate::sys::hash::HashMap;
+use crate::sys::hash::{HashMap, HashSet};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock, Weak};
@@ -37,6 +38,9 @@ use crate::sys::clock::Clock;
 use crate::sys::disk::Disk;
 use crate::sys::random::Random;
 use crate::types::{BrokerId, DirectoryId, Offset, Timestamp, TopicId, TopicPartition};
+
+/// Directory ids below this one do not identify a directory (KIP-858).
+const RESERVED_IDS: u128 = 100;
 
 /// What the store needs.
 #[derive(Debug)]
@@ -85,7 +89,7 @@ pub enum StoreError {
     #[error("found directory {}, whose name is not of the form topic-partition: a log directory may contain nothing else", .0.display())]
     UnknownDirectory(PathBuf),
     /// Two directories contain the same partition.
-    #[error("duplicate log directories found: {} and {}", .0.display(), .1.display())]
+    #[error("duplicate log directories found: {} and {}: move the one that is out of date out of its log directory", .0.display(), .1.display())]
     Duplicate(PathBuf, PathBuf),
     /// All directories have failed.
     #[error("all configured log directories failed: {0}")]
@@ -194,6 +198,8 @@ pub struct LogStore {
     cordoned: Mutex<Vec<DirectoryId>>,
     /// Logs that could not be loaded, and why.
     pub(super) unusable: Mutex<HashMap<TopicPartition, Arc<LogError>>>,
+    /// See [`Self::may_be_incomplete`].
+    pub(super) incomplete: Mutex<HashSet<TopicPartition>>,
     pub(super) deleted: Mutex<Vec<DeletedDirectory>>,
     /// Set when loading is complete; otherwise the shutdown is not clean.
     pub(super) loaded: OnceLock<()>,
@@ -231,6 +237,7 @@ impl LogStore {
             preferred: Mutex::default(),
             cordoned: Mutex::default(),
             unusable: Mutex::default(),
+            incomplete: Mutex::default(),
             deleted: Mutex::default(),
             loaded: OnceLock::new(),
             options,
@@ -269,6 +276,16 @@ impl LogStore {
     /// The directories that have not failed.
     pub fn online(&self) -> impl Iterator<Item = &Arc<LogDirectory>> {
         self.directories.iter().filter(|directory| directory.health().is_online())
+    }
+
+    /// True if no directory has failed, so that a log that was not found does not exist.
+    pub fn all_online(&self) -> bool {
+        self.online().count() == self.directories.len()
+    }
+
+    /// True if loading has found signs that the log lacks records that it once had.
+    pub fn may_be_incomplete(&self, name: &TopicPartition) -> bool {
+        self.incomplete.lock().contains(name)
     }
 
     fn failures(&self) -> String {
@@ -328,7 +345,7 @@ impl LogStore {
             self.make_stray(name, log)?;
         }
         // The original of this copy can be in a directory that is missing.
-        if self.future_of(name).is_some() && self.online().count() < self.directories.len() {
+        if self.future_of(name).is_some() && !self.all_online() {
             return Err(LogError::Offline { path: name.to_string().into() });
         }
         self.create_log(name, topic_id, config, place)
@@ -359,6 +376,8 @@ impl LogStore {
     ) -> Result<Log, LogError> {
         let directory = self.place(name, place)?;
         let path = directory.path().join(name.to_string());
+        let written = directory.attempt(|| directory.drop_stale_checkpoints());
+        written.map_err(|error| directory.health().explain(&path, error))?;
         let options = LogOptions {
             topic_id: Some(topic_id),
             clean: true,
@@ -596,9 +615,24 @@ impl LogStore {
     ) -> Result<(), LogError> {
         log.retire();
         directory.forget(name);
-        let path = self.rename(directory, name, log.dir(), DirectoryState::Stray)?;
+        self.set_aside(directory, name, log.dir(), "it is not in the cluster metadata")
+    }
+
+    /// Renames the directory of a log so that it is neither loaded nor deleted.
+    pub(super) fn set_aside(
+        &self,
+        directory: &LogDirectory,
+        name: &TopicPartition,
+        path: &Path,
+        reason: &str,
+    ) -> Result<(), LogError> {
+        let path = self.rename(directory, name, path, DirectoryState::Stray)?;
+        directory.mark_checkpoints_stale();
         self.sync_names(directory)?;
-        tracing::warn!(partition = %name, dir = %path.display(), "renamed a stray log, which is not in the cluster metadata");
+        tracing::warn!(
+            partition = %name, dir = %path.display(), reason,
+            "renamed a stray log; delete it if its records are not needed"
+        );
         Ok(())
     }
 }
@@ -689,7 +723,9 @@ impl Opening<'_> {
             ));
         }
         let id = match identity.directory_id {
-            Some(id) if id.as_u128() < 100 => return refuse("directory id is reserved".to_owned()),
+            Some(id) if id.as_u128() < RESERVED_IDS => {
+                return refuse("directory id is reserved".to_owned());
+            }
             Some(id) => id,
             None => {
                 let id = self.options.random.uuid();

@@ -6,8 +6,8 @@
 //! ```
 //! [`LogStore::promote`] closes the copy and opens it with another name. The copy gets the log's
 //! name before the log loses it. After a crash in between there are two equal logs, and the one in
-//! the directory that the metadata contains counts. So the controller must be informed before a
-//! promotion.
+//! the directory that the metadata contains counts (`duplicates.rs`). So the controller must be
+//! informed before a promotion.
 //!
 //! A copy is created, dropped and promoted with the lock of the log's owner held. The copy has its
 //! own lock, which is taken after that. No file is synced with either held:
@@ -20,9 +20,9 @@ use std::sync::Arc;
 
 use parking_lot::{Mutex, MutexGuard};
 
+use super::LogStore;
 use super::directory::LogDirectory;
-use super::loading::{DirectoryContents, DirectoryOf, TopicOf};
-use super::{LogStore, StoreError};
+use super::loading::TopicOf;
 use crate::log::file_names::{DirectoryState, PartitionDirectory};
 use crate::log::{Log, LogError, LogOptions, copy_side_files};
 use crate::types::{DirectoryId, Offset, TopicPartition};
@@ -268,44 +268,6 @@ impl LogStore {
 
     // ── start ───────────────────────────────────────────────────────────────
 
-    /// Completes or undoes moves that a crash has interrupted: see [`settle`].
-    pub(super) fn settle_moves(
-        &self,
-        lists: &mut [(&Arc<LogDirectory>, DirectoryContents)],
-        directory_of: &DirectoryOf<'_>,
-    ) -> Result<(), StoreError> {
-        let all_there = lists.len() == self.directories.len();
-        for verdict in settle(lists, directory_of, all_there) {
-            match verdict {
-                Verdict::Replaced { at, name } => {
-                    let Some((directory, found)) = lists.get_mut(at) else { continue };
-                    let path = directory.path().join(name.to_string());
-                    tracing::warn!("{} was replaced before the last stop", path.display());
-                    found.current.retain(|current| *current != name);
-                    let _ = self.delete_later(directory, &name, &path, 0);
-                }
-                Verdict::Promoted { at, name, path } => {
-                    let Some((directory, found)) = lists.get_mut(at) else { continue };
-                    let from = directory.path().join(&path);
-                    let to = directory.path().join(name.to_string());
-                    tracing::warn!(
-                        "Recovering abandoned future log for {name} at {}",
-                        from.display()
-                    );
-                    found.futures.retain(|(_, known)| *known != path);
-                    let renamed = directory.attempt(|| {
-                        self.options.disk.rename(&from, &to)?;
-                        self.options.disk.sync_dir(directory.path())
-                    });
-                    if renamed.is_ok() {
-                        found.current.push(name);
-                    }
-                }
-            }
-        }
-        Ok(())
-    }
-
     /// Opens a copy that the last run has started, so that it can continue.
     pub(super) fn load_future(
         &self,
@@ -327,61 +289,16 @@ impl LogStore {
                     self.host_future(directory, name, log);
                     return;
                 }
-                // Nothing has been copied yet.
-                None => self.delete_later(directory, name, path, 0),
+                None if log.size() == 0 => self.delete_later(directory, name, path, 0),
+                None => self.set_aside(directory, name, path, "this copy has no topic id"),
             },
-            Err(error) => {
-                tracing::warn!(partition = %name, %error, "restarting the copy of a log");
-                self.delete_later(directory, name, path, 0)
-            }
+            // The original may be damaged, too, or on a disk that has failed.
+            Err(error) => self.set_aside(directory, name, path, &error.to_string()),
         };
         if let Err(error) = done {
             tracing::error!(partition = %name, %error, "cannot rename the copy of a log");
         }
     }
-}
-
-/// The outcome of a move that a crash has interrupted.
-#[derive(Debug, PartialEq, Eq)]
-enum Verdict {
-    /// The log in this directory was replaced by the one in another directory.
-    Replaced { at: usize, name: TopicPartition },
-    /// The copy in this directory is the only log of the partition.
-    Promoted { at: usize, name: TopicPartition, path: String },
-}
-
-/// Of two logs of a partition, the one in the directory that the metadata contains counts, since a
-/// move informs the controller before it renames anything. A copy in that directory replaces a log
-/// that is missing, unless a directory is unavailable, which may contain the log. Other copies
-/// continue.
-fn settle(
-    lists: &[(&Arc<LogDirectory>, DirectoryContents)],
-    directory_of: &DirectoryOf<'_>,
-    all_there: bool,
-) -> Vec<Verdict> {
-    let mut places = crate::sys::hash::HashMap::<_, Vec<usize>>::default();
-    for (at, (_, found)) in lists.iter().enumerate() {
-        for name in &found.current {
-            places.entry(name).or_default().push(at);
-        }
-    }
-    let is_told = |at: usize, name| directory_of(name) == lists.get(at).map(|(dir, _)| dir.id());
-    let mut verdicts = Vec::new();
-    for (name, places) in &places {
-        if places.len() > 1 && places.iter().any(|at| is_told(*at, name)) {
-            let others = places.iter().filter(|at| !is_told(**at, name));
-            verdicts.extend(others.map(|at| Verdict::Replaced { at: *at, name: (*name).clone() }));
-        }
-    }
-    for (at, (_, found)) in lists.iter().enumerate() {
-        for (name, path) in &found.futures {
-            if all_there && !places.contains_key(name) && is_told(at, name) {
-                let (name, path) = (name.clone(), path.clone());
-                verdicts.push(Verdict::Promoted { at, name, path });
-            }
-        }
-    }
-    verdicts
 }
 
 /// True if the name of a copy, which is longer than that of the log, would be valid.

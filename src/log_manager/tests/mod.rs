@@ -3,6 +3,7 @@
 
 mod cleaning;
 mod damage_matrix;
+mod misplaced;
 mod model;
 mod moving;
 

@@ -1,0 +1,119 @@
+//! Chooses the log of a partition that has several folders at the start, or only the copy of a move.
+//!
+//! A crash during a move leaves such folders, but so does an operator who moves files or brings back
+//! an old disk. The two cannot be told apart, so nothing is deleted here.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use super::LogStore;
+use super::directory::LogDirectory;
+use super::loading::{DirectoryContents, DirectoryOf};
+use crate::log::file_names::{FileKind, Phase, SegmentFile};
+use crate::types::{DirectoryId, Offset, TopicPartition};
+
+/// The directory that the metadata names while a replica is being restored (KIP-858).
+const LOST: DirectoryId = DirectoryId::from_u128(2);
+
+type Listing<'d> = (&'d Arc<LogDirectory>, DirectoryContents);
+
+/// A folder of a partition.
+struct Folder {
+    /// Index of its log directory among those that were listed.
+    at: usize,
+    directory: DirectoryId,
+    name: String,
+    is_future: bool,
+    /// Size of its segments; `None` if it has never had a record.
+    bytes: Option<u64>,
+}
+
+impl LogStore {
+    /// Leaves one log for each partition in `lists`, except where [`choose`] finds none.
+    pub(super) fn settle_duplicates(
+        &self,
+        lists: &mut [Listing<'_>],
+        directory_of: &DirectoryOf<'_>,
+    ) {
+        for (name, mut folders) in unsettled(lists) {
+            // A directory that cannot be read is offline from now on.
+            folders.retain_mut(|folder| self.measure(lists[folder.at].0, folder).is_ok());
+            let assigned = directory_of(&name);
+            let Some(kept) = choose(&folders, assigned, self.all_online()) else { continue };
+            for other in folders.iter().filter(|it| !it.is_future && !std::ptr::eq(*it, kept)) {
+                let kept_path = lists[kept.at].0.path().join(&kept.name);
+                let (directory, found) = &mut lists[other.at];
+                found.current.retain(|current| *current != name);
+                let reason = format!("the partition's log is {}", kept_path.display());
+                let path = directory.path().join(&other.name);
+                // An error takes the directory offline, which is reported.
+                let _ = self.set_aside(directory, &name, &path, &reason);
+                if other.bytes > kept.bytes {
+                    self.incomplete.lock().insert(name.clone());
+                }
+            }
+            if kept.is_future {
+                self.adopt_future(&mut lists[kept.at], name, &kept.name);
+            }
+        }
+    }
+
+    fn measure(&self, directory: &LogDirectory, folder: &mut Folder) -> std::io::Result<()> {
+        let path = directory.path().join(&folder.name);
+        let entries = directory.attempt(|| self.options.disk.list(&path))?;
+        let sizes = entries.iter().filter_map(|entry| {
+            let file = SegmentFile::parse(&entry.name)?;
+            let is_segment = file.kind == FileKind::Log && file.phase != Phase::Deleted;
+            (is_segment && (entry.len > 0 || file.offset > Offset::ZERO)).then_some(entry.len)
+        });
+        folder.bytes = sizes.reduce(u64::saturating_add);
+        Ok(())
+    }
+
+    /// Makes a copy the log. Nothing shows that it was complete.
+    fn adopt_future(&self, listing: &mut Listing<'_>, name: TopicPartition, folder: &str) {
+        let (directory, found) = listing;
+        let (from, to) = (directory.path().join(folder), directory.path().join(name.to_string()));
+        tracing::warn!("Recovering abandoned future log for {name} at {}", from.display());
+        found.futures.retain(|(_, known)| known != folder);
+        let renamed = directory.attempt(|| {
+            self.options.disk.rename(&from, &to)?;
+            self.options.disk.sync_dir(directory.path())
+        });
+        if renamed.is_ok() {
+            self.incomplete.lock().insert(name.clone());
+            found.current.push(name);
+        }
+    }
+}
+
+/// The folders of partitions that have anything else than exactly one log.
+fn unsettled(lists: &[Listing<'_>]) -> BTreeMap<TopicPartition, Vec<Folder>> {
+    let mut all = BTreeMap::<_, Vec<_>>::new();
+    for (at, (directory, found)) in lists.iter().enumerate() {
+        let current = found.current.iter().map(|name| (name, name.to_string(), false));
+        let futures = found.futures.iter().map(|(name, folder)| (name, folder.clone(), true));
+        for (partition, name, is_future) in current.chain(futures) {
+            let folder = Folder { at, directory: directory.id(), name, is_future, bytes: None };
+            all.entry(partition.clone()).or_default().push(folder);
+        }
+    }
+    all.retain(|_, folders| !matches!(folders[..], [Folder { is_future: false, .. }]));
+    all
+}
+
+/// The folder that is the log. One without records never wins over one with records. Of several with
+/// records, that in the `assigned` directory counts, since a move informs the controller before it
+/// renames anything. A copy replaces a log that is missing or empty, unless a directory is offline,
+/// which may contain the log.
+fn choose(folders: &[Folder], assigned: Option<DirectoryId>, all_online: bool) -> Option<&Folder> {
+    let rank = |folder: &Folder| (folder.bytes.is_some(), !folder.is_future);
+    let usable = || folders.iter().filter(|folder| all_online || !folder.is_future);
+    let highest = usable().map(rank).max()?;
+    let mut best = usable().filter(|folder| rank(folder) == highest);
+    // A lost replica is compared with the others before it leads.
+    if best.clone().count() == 1 || assigned == Some(LOST) {
+        return best.max_by_key(|folder| folder.bytes);
+    }
+    best.find(|folder| Some(folder.directory) == assigned)
+}

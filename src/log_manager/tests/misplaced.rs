@@ -1,0 +1,86 @@
+//! Files of logs that were moved, copied or removed while the broker was down.
+
+use super::*;
+
+const FIRST: DirectoryId = DirectoryId::from_u128(1000);
+
+/// Thirty records in `/a/t-0`, of which the first `deleted` were deleted, after a clean stop.
+fn stopped(deleted: i64) -> Site {
+    let site = Site::new(&["/a", "/b"]);
+    let (store, _) = site.loaded();
+    let held = take(&store, 0);
+    fill(&mut held.0.lock(), 30);
+    held.0.lock().delete_records_before(Offset(deleted)).unwrap();
+    store.close_clean(7);
+    site
+}
+
+fn reload(site: &Site) -> Arc<LogStore> {
+    let store = site.open().unwrap();
+    store.load(&|_| small(), &topic_of, &|_| Some(FIRST)).unwrap();
+    store
+}
+
+fn segments(site: &Site, folder: &str) -> Vec<String> {
+    site.entries(folder).into_iter().filter(|name| name.ends_with(".log")).collect()
+}
+
+/// Moves files of `/a/t-0` to another folder.
+fn move_files(site: &Site, files: impl IntoIterator<Item = String>, to: &str) {
+    site.disk.create_dir_all(Path::new(to)).unwrap();
+    for file in files {
+        let (from, to) = (Path::new("/a/t-0").join(&file), Path::new(to).join(&file));
+        crate::sys::disk::replace_file(&site.disk, &to, &site.disk.bytes(&from)).unwrap();
+        site.disk.remove_file(&from).unwrap();
+    }
+}
+
+#[test]
+fn an_empty_folder_never_replaces_one_with_records() {
+    for to in ["/b/t-0", "/b/t-0.0123456789abcdef0123456789abcdef-future"] {
+        let site = stopped(0);
+        move_files(&site, site.entries("/a/t-0"), to);
+        assert_eq!(read_all(&take(&reload(&site), 0).0.lock()), values(0..30), "{to}");
+    }
+}
+
+#[test]
+fn of_two_folders_with_records_none_is_deleted() {
+    let site = stopped(0);
+    let moved = segments(&site, "/a/t-0").split_off(1);
+    move_files(&site, moved.clone(), "/b/t-0");
+    let store = reload(&site);
+    site.clock.advance(Duration::from_secs(3600));
+    store.run_removals();
+    let stray = site.entries("/b").into_iter().find(|name| name.ends_with("-stray")).unwrap();
+    assert_eq!(segments(&site, &format!("/b/{stray}")), moved);
+    assert!(store.may_be_incomplete(&name(0)));
+}
+
+#[test]
+fn a_log_that_ends_before_its_checkpoint_is_incomplete() {
+    assert!(!reload(&stopped(0)).may_be_incomplete(&name(0)));
+    let site = stopped(0);
+    move_files(&site, segments(&site, "/a/t-0").pop(), "/elsewhere");
+    assert!(reload(&site).may_be_incomplete(&name(0)));
+}
+
+#[test]
+fn a_moved_log_keeps_the_segments_after_a_gap() {
+    let site = stopped(0);
+    // As after a compaction and a kill.
+    move_files(&site, [segments(&site, "/a/t-0").remove(1)], "/elsewhere");
+    site.disk.remove_file(Path::new("/b/.kafka_cleanshutdown")).unwrap();
+    move_files(&site, site.entries("/a/t-0"), "/b/t-0");
+    site.disk.remove_dir_all(Path::new("/a/t-0")).unwrap();
+    assert_eq!(take(&reload(&site), 0).0.lock().log_end_offset(), Offset(30));
+}
+
+#[test]
+fn a_new_log_does_not_inherit_the_start_of_a_removed_one() {
+    let site = stopped(20);
+    site.disk.remove_dir_all(Path::new("/a/t-0")).unwrap();
+    fill(&mut take(&reload(&site), 0).0.lock(), 5);
+    site.disk.process_killed();
+    assert_eq!(read_all(&take(&reload(&site), 0).0.lock()), values(0..5));
+}
