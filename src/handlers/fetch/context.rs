@@ -12,10 +12,10 @@ use super::session::{
     FINAL_EPOCH, FetchPosition, INITIAL_EPOCH, NO_SESSION, PartitionKey, PartitionStatus, Session,
     SessionCache, SessionError, TopicKey,
 };
+use super::throttling::Throttling;
 use super::{Params, answer};
 use crate::handlers::RequestContext;
 use crate::handlers::error_code::{missing_error, partition_error};
-use crate::partition::replication::throttle::Throttle;
 use crate::partition::waiters::{FetchWaiter, Isolation};
 use crate::partition::{
     CacheMisses, Limits, LogOffsetSnapshot, Partition, PartitionError, Position,
@@ -96,7 +96,7 @@ struct SessionPartition {
 }
 
 /// The result of reading the partitions once.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct ReadResult {
     /// Partitions that exist, followed by those that do not.
     parts: Vec<(u32, PartitionStatus, PartitionAnswer)>,
@@ -106,12 +106,18 @@ pub struct ReadResult {
     urgent: bool,
     /// No partition of the fetch exists.
     nothing_known: bool,
+    /// The effect of the rate limit for followers.
+    pub throttling: Throttling,
 }
 
 impl ReadResult {
     /// True when the response can be sent.
     pub fn is_enough(&self, params: &Params) -> bool {
-        self.urgent || self.nothing_known || self.bytes >= params.min_bytes
+        // A throttled replica would not get more by waiting.
+        self.urgent
+            || self.throttling.bytes.lagging > 0
+            || self.nothing_known
+            || self.bytes >= params.min_bytes
     }
 }
 
@@ -283,15 +289,10 @@ impl FetchContext {
         misses: &mut CacheMisses,
     ) -> ReadResult {
         self.mark_dirty();
-        let mut result =
-            ReadResult { parts: Vec::new(), bytes: 0, urgent: false, nothing_known: false };
+        let mut result = ReadResult::default();
         let mut unknown = Vec::new();
         for slot in self.session.pending() {
-            let limits = Limits {
-                max_bytes: params.max_bytes - result.bytes.min(params.max_bytes),
-                at_least_one: result.bytes == 0,
-            };
-            match self.read_partition(context, params, slot, limits, first, misses) {
+            match self.read_partition(context, params, slot, &mut result, first, misses) {
                 // This partition will fill the response, so the others need not be loaded.
                 Ok(PartitionRead::Missed(max_bytes)) => result.bytes += max_bytes,
                 Ok(PartitionRead::Answer(found, answer)) => {
@@ -316,14 +317,15 @@ impl FetchContext {
         context: &RequestContext<'_>,
         params: &Params,
         slot: u32,
-        limits: Limits,
+        so_far: &mut ReadResult,
         first: bool,
         misses: &mut CacheMisses,
     ) -> Result<PartitionRead, ErrorCode> {
         let entry = self.session.entry_mut(slot).ok_or(ErrorCode::UnknownServerError)?;
         let wanted = entry.wanted;
         let own = usize::try_from(wanted.max_bytes).unwrap_or(0);
-        let limits = Limits { max_bytes: limits.max_bytes.min(own), ..limits };
+        let max_bytes = params.max_bytes.saturating_sub(so_far.bytes).min(own);
+        let limits = Limits { max_bytes, at_least_one: so_far.bytes == 0 };
         let position = position(params, &wanted);
         for _ in 0..2 {
             let partition = match &entry.state.partition {
@@ -342,11 +344,9 @@ impl FetchContext {
                 Ok(None) => {}
                 Err(error) => return Ok(failed(&entry.key, partition_error(&error))),
             }
-            let throttle = throttle_of(context, params, &partition);
-            let limits = match throttle {
-                Some(throttle) if must_wait(context, params, &partition, throttle) => {
-                    Limits { max_bytes: 0, at_least_one: false }
-                }
+            let lags = Throttling::lags(context, params, &partition);
+            let limits = match lags {
+                Some(true) => so_far.throttling.limit(context, limits),
                 _ => limits,
             };
             match partition.read_cached(&params.reader, &position, limits, misses) {
@@ -368,8 +368,8 @@ impl FetchContext {
                     entry.state.seen = Some(offsets);
                     let isolation = params.reader.isolation;
                     let (found, answer) = answer::read(&entry.key, readable, isolation);
-                    if let Some(throttle) = throttle {
-                        throttle.passed(found.bytes);
+                    if let Some(lags) = lags {
+                        so_far.throttling.bytes.add(found.bytes, lags);
                     }
                     return Ok(PartitionRead::Answer(found, answer));
                 }
@@ -519,28 +519,6 @@ fn nearer_replica(
         broker.is_some_and(|broker| broker.rack.as_deref() == Some(rack))
     };
     partition.nearest_replica(position, is_near)
-}
-
-/// The rate limit for what this follower gets of the partition.
-fn throttle_of<'a>(
-    context: &RequestContext<'a>,
-    params: &Params,
-    partition: &Partition,
-) -> Option<&'a Throttle> {
-    let throttle = &context.broker.replica_fetchers.throttles().leader;
-    let applies = params.reader.follower.is_some() && throttle.applies_to(partition.name());
-    applies.then_some(throttle)
-}
-
-/// True if the follower gets nothing now. One that is in sync is never delayed.
-fn must_wait(
-    context: &RequestContext<'_>,
-    params: &Params,
-    partition: &Partition,
-    throttle: &Throttle,
-) -> bool {
-    let in_sync = params.reader.follower.is_some_and(|it| partition.is_in_sync(it.broker));
-    !in_sync && throttle.pause(context.broker.clock.monotonic()).is_some()
 }
 
 fn topic_key(by_id: bool, name: &str, id: uuid::Uuid) -> TopicKey {

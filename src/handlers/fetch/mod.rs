@@ -10,6 +10,7 @@ pub mod context;
 pub mod list_offsets;
 pub mod offset_for_leader_epoch;
 pub mod session;
+mod throttling;
 
 use std::time::Duration;
 
@@ -90,10 +91,13 @@ pub async fn handle(context: &RequestContext<'_>, request: FetchRequest) -> Fetc
             fetch.watch_pending(params.reader.isolation);
             fetch.waiter(params.min_bytes - result.bytes)
         };
+        let time_left = params.time_left(context);
+        let wait = result.throttling.retry_after.map_or(time_left, |retry| retry.min(time_left));
         drop(result);
         first = false;
-        out_of_time = within(params.time_left(context), waiter).await.is_none();
+        out_of_time = within(wait, waiter).await.is_none() && wait == time_left;
     };
+    result.throttling.sent(context);
     finish(context, &params, fetch, kind, result)
 }
 

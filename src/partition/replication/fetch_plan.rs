@@ -137,9 +137,13 @@ impl FetchPlan {
         self.set_status(id, Status::Paused(now.saturating_add(pause)));
     }
 
-    /// Leaves a partition out until then, although it has no error.
+    /// Leaves a partition out at least until then, although it has no error.
     pub fn wait(&mut self, id: PartitionId, until: Duration) {
-        self.set_status(id, Status::Paused(until));
+        match self.partitions.get(&id).map(|followed| followed.status) {
+            Some(Status::Active) => self.set_status(id, Status::Paused(until)),
+            Some(Status::Paused(end)) => self.set_status(id, Status::Paused(until.max(end))),
+            Some(Status::Failed) | None => {}
+        }
     }
 
     /// Leaves a partition out until it is followed again.

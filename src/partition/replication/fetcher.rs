@@ -1,6 +1,6 @@
 //! Fetches partitions from one leader and stores them, on a thread that may wait for the disk.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI16, AtomicI64, Ordering};
 use std::time::Duration;
@@ -10,7 +10,7 @@ use tokio::sync::Notify;
 
 use super::fetch_plan::{FetchContents, FetchPlan, PartitionId, pause_after};
 use super::outcome::{self, Outcome};
-use super::throttle::Throttles;
+use super::throttle::{ThrottledBytes, Throttles};
 use crate::cluster::Endpoint;
 use crate::network::client::{CallError, NodeClient, Transport};
 use crate::partition::follower::{Fetched, LogRange};
@@ -98,21 +98,27 @@ struct Pending {
 
 #[derive(Debug)]
 enum Change {
-    Follow(PartitionId, Arc<Partition>, LeaderEpoch),
+    Follow { id: PartitionId, partition: Arc<Partition>, epoch: LeaderEpoch, in_sync: bool },
     Leave(PartitionId),
 }
 
 impl Pending {
     /// A partition whose followers are awaited must not wait until the leader answers for others.
     fn is_urgent(&self) -> bool {
-        self.stop || self.changes.iter().any(|change| matches!(change, Change::Follow(..)))
+        self.stop || self.changes.iter().any(|change| matches!(change, Change::Follow { .. }))
     }
 }
 
 impl Orders {
     /// Fetch the partition from the leader of `epoch`.
-    pub fn follow(&self, id: PartitionId, partition: Arc<Partition>, epoch: LeaderEpoch) {
-        self.pending.lock().changes.push(Change::Follow(id, partition, epoch));
+    pub fn follow(
+        &self,
+        id: PartitionId,
+        partition: Arc<Partition>,
+        epoch: LeaderEpoch,
+        in_sync: bool,
+    ) {
+        self.pending.lock().changes.push(Change::Follow { id, partition, epoch, in_sync });
         self.changed.notify_one();
     }
 
@@ -163,6 +169,10 @@ pub struct Fetcher {
     client: Option<NodeClient>,
     partitions: BTreeMap<PartitionId, Arc<Partition>>,
     plan: FetchPlan,
+    /// Partitions that have not reached the leader's high watermark. Only they can be throttled.
+    lagging: BTreeSet<PartitionId>,
+    /// The throttled ones among them are paused until then.
+    throttled_until: Duration,
     /// Requests that have failed since the last success.
     errors: u32,
     last_interrupt: Duration,
@@ -179,6 +189,8 @@ impl Fetcher {
             client: None,
             partitions: BTreeMap::new(),
             plan,
+            lagging: BTreeSet::new(),
+            throttled_until: Duration::ZERO,
             errors: 0,
             last_interrupt: Duration::ZERO,
         }
@@ -188,6 +200,7 @@ impl Fetcher {
     pub async fn run(mut self) {
         while self.take_orders() {
             let now = self.now();
+            self.pause_throttled(now);
             let contents = match self.client {
                 Some(_) => self.plan.next_request(now),
                 None => None,
@@ -204,6 +217,35 @@ impl Fetcher {
 
     fn now(&self) -> Duration {
         self.surroundings.clock.monotonic()
+    }
+
+    fn set_lagging(&mut self, id: PartitionId, lags: bool) {
+        if !lags {
+            self.lagging.remove(&id);
+        } else if self.lagging.insert(id) {
+            self.throttled_until = Duration::ZERO;
+        }
+    }
+
+    fn is_throttled(&self, id: PartitionId) -> bool {
+        let throttle = &self.surroundings.throttles.follower;
+        self.lagging.contains(&id)
+            && self.partitions.get(&id).is_some_and(|it| throttle.applies_to(it.name()))
+    }
+
+    /// Leaves throttled partitions out of the requests while the limit is exceeded.
+    fn pause_throttled(&mut self, now: Duration) {
+        if self.lagging.is_empty() || now < self.throttled_until {
+            return;
+        }
+        let Some(pause) = self.surroundings.throttles.follower.pause(now) else { return };
+        // The limit can change meanwhile.
+        self.throttled_until = now + pause.min(LONGEST_THROTTLE);
+        for &id in &self.lagging {
+            if self.is_throttled(id) {
+                self.plan.wait(id, self.throttled_until);
+            }
+        }
     }
 
     /// Applies new orders; false to stop.
@@ -225,18 +267,22 @@ impl Fetcher {
             match change {
                 Change::Leave(id) => {
                     self.partitions.remove(&id);
+                    self.lagging.remove(&id);
                     self.plan.leave(id);
                 }
-                Change::Follow(id, partition, epoch) => match partition.begin_to_follow(epoch) {
-                    Ok(position) => {
-                        self.partitions.insert(id, partition);
-                        self.plan.follow(id, position);
+                Change::Follow { id, partition, epoch, in_sync } => {
+                    match partition.begin_to_follow(epoch) {
+                        Ok(position) => {
+                            self.partitions.insert(id, partition);
+                            self.plan.follow(id, position);
+                            self.set_lagging(id, !in_sync);
+                        }
+                        // There is a newer epoch, with an order of its own; or the disk has failed.
+                        Err(error) => {
+                            tracing::warn!(partition = %partition.name(), %error, "cannot follow");
+                        }
                     }
-                    // There is a newer epoch, with an order of its own; or the disk has failed.
-                    Err(error) => {
-                        tracing::warn!(partition = %partition.name(), %error, "cannot follow");
-                    }
-                },
+                }
             }
         }
         !stop
@@ -292,7 +338,7 @@ impl Fetcher {
     async fn store(&mut self, response: FetchResponse) {
         let surroundings = Arc::clone(&self.surroundings);
         let throttle = &surroundings.throttles.follower;
-        let (mut out_of_range, mut throttled) = (Vec::new(), Vec::new());
+        let (mut out_of_range, mut throttled) = (Vec::new(), ThrottledBytes::default());
         for topic in response.responses {
             for data in topic.partitions {
                 let id = PartitionId { topic_id: topic.topic_id, partition: data.partition_index };
@@ -305,10 +351,12 @@ impl Fetcher {
                     && !fetched.records.is_empty()
                     && throttle.applies_to(partition.name())
                 {
-                    throttle.passed(fetched.records.len());
-                    throttled.push((id, fetched.high_watermark));
+                    throttled.add(fetched.records.len(), self.lagging.contains(&id));
                 }
                 let outcome = outcome::apply(partition, &asked, answer.as_ref().map_err(|e| *e));
+                if let (Ok(fetched), Outcome::Continue(next)) = (&answer, &outcome) {
+                    self.set_lagging(id, next.fetch_offset < fetched.high_watermark);
+                }
                 if matches!(outcome, Outcome::OutOfRange) {
                     out_of_range.push(id);
                 } else {
@@ -316,19 +364,9 @@ impl Fetcher {
                 }
             }
         }
+        throttle.passed(throttled, &*surroundings.clock);
         if !out_of_range.is_empty() {
             self.find_ranges(&out_of_range).await;
-        }
-        let pause =
-            (!throttled.is_empty()).then(|| self.surroundings.throttles.follower.pause(self.now()));
-        if let Some(pause) = pause.flatten() {
-            // The limit can change meanwhile.
-            let until = self.now() + pause.min(LONGEST_THROTTLE);
-            let lags = |(id, high): &(PartitionId, Offset)| {
-                self.plan.position(*id).is_some_and(|position| position.fetch_offset < *high)
-            };
-            let lagging = throttled.into_iter().filter(lags).collect::<Vec<_>>();
-            lagging.into_iter().for_each(|(id, _)| self.plan.wait(id, until));
         }
     }
 
@@ -414,15 +452,36 @@ impl Fetcher {
         found
     }
 
+    /// The leader must respond before a paused partition is due, or that one waits for idle ones.
+    fn max_wait_ms(&self) -> i32 {
+        let configured = self.surroundings.settings.max_wait_ms;
+        let Some(due) = self.plan.next_retry() else { return configured };
+        let millis = due.saturating_sub(self.now()).as_micros().div_ceil(1000);
+        i32::try_from(millis).map_or(configured, |millis| millis.min(configured))
+    }
+
+    /// A configured size, or less if it is for throttled partitions, which avoids bursts.
+    fn max_bytes(&self, configured: i32, is_throttled: bool) -> i32 {
+        if !is_throttled {
+            return configured;
+        }
+        let limit = self.surroundings.throttles.follower.max_bytes();
+        i32::try_from(limit).map_or(configured, |limit| limit.min(configured))
+    }
+
     fn request(&self, contents: &FetchContents, version: i16) -> FetchRequest {
         let Surroundings { local, broker_epoch, settings, .. } = &*self.surroundings;
         let mut topics: Vec<FetchTopic> = Vec::new();
+        let mut throttled = 0;
         for (id, position) in &contents.partitions {
+            let is_throttled = self.is_throttled(*id);
+            throttled += usize::from(is_throttled);
+            let max_bytes = self.max_bytes(settings.partition_max_bytes, is_throttled);
             if topics.last().is_none_or(|topic| topic.topic_id != id.topic_id) {
                 topics.push(FetchTopic { topic_id: id.topic_id, ..Default::default() });
             }
             if let Some(topic) = topics.last_mut() {
-                topic.partitions.push(wanted(*id, position, settings));
+                topic.partitions.push(wanted(*id, position, max_bytes));
             }
         }
         let forgotten = contents.forgotten.chunk_by(|a, b| a.topic_id == b.topic_id);
@@ -436,13 +495,14 @@ impl Fetcher {
             replica_epoch: broker_epoch.load(Ordering::Relaxed),
             ..Default::default()
         };
+        let only_throttled = throttled > 0 && throttled == contents.partitions.len();
         let has_state = version >= HAS_REPLICA_STATE;
         FetchRequest {
             replica_id: if has_state { NO_REPLICA } else { local.0 },
             replica_state: if has_state { replica } else { ReplicaState::default() },
-            max_wait_ms: settings.max_wait_ms,
-            min_bytes: settings.min_bytes,
-            max_bytes: settings.max_bytes,
+            max_wait_ms: self.max_wait_ms(),
+            min_bytes: if throttled > 0 { settings.min_bytes.min(1) } else { settings.min_bytes },
+            max_bytes: self.max_bytes(settings.max_bytes, only_throttled),
             session_id: contents.session_id,
             session_epoch: contents.session_epoch,
             topics,
@@ -452,14 +512,14 @@ impl Fetcher {
     }
 }
 
-fn wanted(id: PartitionId, position: &Position, settings: &FetchSettings) -> FetchPartition {
+fn wanted(id: PartitionId, position: &Position, partition_max_bytes: i32) -> FetchPartition {
     FetchPartition {
         partition: id.partition,
         current_leader_epoch: position.current_leader_epoch.0,
         fetch_offset: position.fetch_offset.0,
         last_fetched_epoch: position.last_fetched_epoch.0,
         log_start_offset: position.log_start.0,
-        partition_max_bytes: settings.partition_max_bytes,
+        partition_max_bytes,
         ..Default::default()
     }
 }

@@ -160,7 +160,7 @@ impl ReplicaFetchers {
         state.leave(id);
         if let Some(running) = self.fetcher(state, place.0, image) {
             running.partitions += 1;
-            running.orders.follow(id, replica, after.leader_epoch);
+            running.orders.follow(id, replica, after.leader_epoch, after.isr.contains(&local));
             state.followed.insert(id, place);
         }
     }

@@ -1,7 +1,8 @@
 //! Limits of the bytes per second that a broker sends to followers and fetches as one (KIP-73).
 //!
 //! Only replicas that a topic's settings name are limited, and only until they are in sync: so a
-//! reassignment leaves bandwidth to clients, and does not slow down acks=all.
+//! reassignment leaves bandwidth to clients, and does not slow down acks=all. The bytes of those in
+//! sync count against the limit, as in Kafka.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -13,7 +14,29 @@ use parking_lot::Mutex;
 
 use crate::cluster::{ClusterImage, ResourceType};
 use crate::partition::move_pace::MovePace;
+use crate::sys::clock::Clock;
 use crate::types::{BrokerId, TopicPartition};
+
+/// The bytes of a second are spread over at least so many responses, if the batches allow it.
+const RESPONSES_PER_SECOND: i64 = 10;
+/// The resolution of timers and of `max_wait_ms`.
+const MIN_PAUSE: Duration = Duration::from_millis(1);
+
+/// The bytes of limited replicas in one response.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct ThrottledBytes {
+    /// Of replicas that wait for the limit.
+    pub lagging: usize,
+    /// Of replicas that never wait.
+    pub in_sync: usize,
+}
+
+impl ThrottledBytes {
+    /// Adds the bytes of one replica.
+    pub fn add(&mut self, bytes: usize, lags: bool) {
+        *(if lags { &mut self.lagging } else { &mut self.in_sync }) += bytes;
+    }
+}
 
 /// Both directions.
 #[derive(Debug)]
@@ -84,15 +107,28 @@ impl Throttle {
             }
     }
 
-    /// Counts bytes of a limited replica.
-    pub fn passed(&self, bytes: usize) {
-        self.per_second.lock().1.copied(bytes);
+    /// Counts the bytes of a response.
+    pub fn passed(&self, bytes: ThrottledBytes, clock: &dyn Clock) {
+        if bytes == ThrottledBytes::default() {
+            return;
+        }
+        let (Some(per_second), pace) = &mut *self.per_second.lock() else { return };
+        // Idle time before the response does not pay for it.
+        pace.pause(Some(*per_second), clock.monotonic());
+        pace.bypassed(bytes.in_sync, *per_second);
+        pace.copied(bytes.lagging);
+    }
+
+    /// Maximum number of bytes for lagging replicas in one response; its first batch can be larger.
+    pub fn max_bytes(&self) -> usize {
+        let per_second = self.per_second.lock().0.unwrap_or(i64::MAX);
+        usize::try_from((per_second / RESPONSES_PER_SECOND).max(1)).unwrap_or(usize::MAX)
     }
 
     /// How long limited replicas must wait; `None` if they need not.
     pub fn pause(&self, now: Duration) -> Option<Duration> {
         let (per_second, pace) = &mut *self.per_second.lock();
-        pace.pause(*per_second, now)
+        pace.pause(*per_second, now).map(|pause| pause.max(MIN_PAUSE))
     }
 }
 
@@ -113,6 +149,8 @@ fn parse(text: &str, local: BrokerId) -> Replicas {
 mod tests {
     use super::*;
     use crate::cluster::{ConfigResource, Settings};
+    use crate::sys::clock::ManualClock;
+    use crate::types::Timestamp;
 
     fn image(topic: &str, value: &str) -> ClusterImage {
         let key = Arc::from("leader.replication.throttled.replicas");
@@ -140,9 +178,13 @@ mod tests {
         let throttle = Throttles::default().leader;
         throttle.configure(Some(100), &image("t", "*"), BrokerId(1));
         let at = Duration::from_secs;
-        assert_eq!(throttle.pause(at(5)), None);
-        throttle.passed(300);
-        assert_eq!(throttle.pause(at(5)), Some(at(3)));
-        assert_eq!(throttle.pause(at(8)), None);
+        let clock = ManualClock::starting_at(Timestamp(0));
+        clock.advance(at(5));
+        throttle.passed(ThrottledBytes { lagging: 300, in_sync: 0 }, &*clock);
+        assert_eq!(throttle.pause(clock.monotonic()), Some(at(3)));
+        clock.advance(at(3));
+        assert_eq!(throttle.pause(clock.monotonic()), None);
+        throttle.passed(ThrottledBytes { lagging: 0, in_sync: 6000 }, &*clock);
+        assert_eq!(throttle.pause(clock.monotonic()), Some(at(1)), "a burst is soon forgotten");
     }
 }
