@@ -51,6 +51,17 @@ pub struct PartitionRegistration {
 }
 
 impl PartitionRegistration {
+    /// True if this broker has reported that its replica may have lost records.
+    pub fn is_lost(&self, broker: BrokerId) -> bool {
+        self.directory_of(broker) == Some(super::directory::LOST)
+    }
+
+    /// True if the replica on this broker is lost, and no other one leads or can be elected.
+    pub fn waits_for_lost(&self, broker: BrokerId) -> bool {
+        let mut candidates = self.isr.iter().chain(&self.elr).chain(&self.last_known_elr);
+        self.leader.is_none() && self.is_lost(broker) && candidates.all(|id| *id == broker)
+    }
+
     /// The directory of a broker's replica; `None` if it has no replica.
     pub fn directory_of(&self, broker: BrokerId) -> Option<DirectoryId> {
         let at = self.replicas.iter().position(|replica| *replica == broker)?;

@@ -1,4 +1,7 @@
 //! Changes of in-sync replicas that partition leaders request (KIP-497). `[P]`
+//!
+//! Unlike in Kafka, a last leader that has lost its log can use the same request to name its
+//! successor: see `node/lost_replicas/`.
 
 use super::command::{AlterPartition, AlteredPartition, Answer, ApiError};
 use super::machine::{ControllerMachine, Written};
@@ -38,6 +41,10 @@ impl ControllerMachine {
         let topic = topic.ok_or_else(|| refused(ErrorCode::UnknownTopicId))?;
         let partition = topic.partition(wanted.partition);
         let partition = partition.ok_or_else(|| refused(ErrorCode::UnknownTopicOrPartition))?;
+        if partition.waits_for_lost(leader) && wanted.recovery == LeaderRecoveryState::Recovering {
+            records.push(self.elect_successor(topic, partition, wanted).map_err(refused)?);
+            return Err(refused(ErrorCode::NewLeaderElected));
+        }
         check(leader, wanted, partition).map_err(refused)?;
         if !wanted.isr.iter().all(|(broker, epoch)| self.may_be_in_sync(*broker, *epoch)) {
             return Err(refused(ErrorCode::IneligibleReplica));
@@ -61,6 +68,22 @@ impl ControllerMachine {
             recovery: after.leader_recovery_state,
             partition_epoch: after.partition_epoch,
         })
+    }
+
+    /// Elects the only member of the requested ISR, unless the partition has changed or the member has
+    /// restarted since the logs were compared.
+    fn elect_successor(
+        &self,
+        topic: &Topic,
+        partition: &PartitionRegistration,
+        wanted: &AlterPartition,
+    ) -> Result<MetadataRecord, ErrorCode> {
+        let [(successor, epoch)] = wanted.isr[..] else { return Err(ErrorCode::InvalidRequest) };
+        if wanted.partition_epoch != partition.partition_epoch {
+            return Err(ErrorCode::InvalidUpdateVersion);
+        }
+        let record = self.elect_designated(topic, wanted.partition, successor);
+        record.filter(|_| self.may_be_in_sync(successor, epoch)).ok_or(ErrorCode::IneligibleReplica)
     }
 
     fn isr_change(&self, topic: &Topic, wanted: &AlterPartition) -> Option<MetadataRecord> {

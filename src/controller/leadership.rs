@@ -29,6 +29,8 @@ pub enum Election {
     Preferred,
     /// As for `Online`, or else any replica, even if records are lost.
     Unclean,
+    /// As for `Online`, or else this replica, even if records are lost.
+    Designated(BrokerId),
 }
 
 /// The replicas of a partition.
@@ -181,7 +183,9 @@ impl PartitionChange<'_> {
             return Elected { leader: clean.copied(), unclean: false };
         }
         let anyone = || {
-            let allowed = replicas.iter().filter(|_| self.election == Election::Unclean);
+            let allowed = replicas.iter().filter(|replica| {
+                [Election::Unclean, Election::Designated(**replica)].contains(&self.election)
+            });
             allowed.copied().find(|replica| (self.may_lead)(*replica))
         };
         let leader = self.last_known_leader(target).or_else(anyone);

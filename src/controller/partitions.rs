@@ -97,7 +97,33 @@ impl ControllerMachine {
         let rules = self.election_rules(topic);
         let elect = |change: &mut PartitionChange<'_>| change.election = election;
         let record = self.partition_change(topic, at.partition, Cause::default(), rules, elect);
-        record.ok_or_else(|| ApiError::new(unavailable, text))
+        // Only an operator can decide that the other replicas will not return.
+        let last_resort = || {
+            let allowed = partition.replicas.iter().filter(|_| election == Election::Unclean);
+            let mut lost = allowed.filter(|id| partition.is_lost(**id));
+            lost.find_map(|id| self.elect_designated(topic, at.partition, *id))
+        };
+        record.or_else(last_resort).ok_or_else(|| ApiError::new(unavailable, text))
+    }
+
+    /// Elects this replica of a partition without a leader, even if it is lost: its log is the
+    /// partition's from now on.
+    pub(super) fn elect_designated(
+        &self,
+        topic: &Topic,
+        number: i32,
+        broker: BrokerId,
+    ) -> Option<MetadataRecord> {
+        self.image.broker(broker).filter(|broker| broker.is_active())?;
+        let is_lost = topic.partition(number)?.is_lost(broker);
+        let place = is_lost.then_some(Placement { broker, directory: directory::UNASSIGNED });
+        let cause = Cause { place, ..Cause::default() };
+        self.partition_change(topic, number, cause, self.election_rules(topic), |change| {
+            change.election = Election::Designated(broker);
+            if let Some(place) = place {
+                change.assignment.place(place);
+            }
+        })
     }
 
     /// Elects the first replica of partitions that another one leads, where it is in sync.
@@ -150,7 +176,7 @@ impl ControllerMachine {
     }
 
     /// The record that stores a replica's directory; `None` if it is known. A replica in an offline
-    /// directory cannot lead or be in sync.
+    /// directory cannot lead or be in sync, and a lost one does not stay eligible either.
     pub(super) fn place_replica(
         &self,
         topic: &Topic,
@@ -160,7 +186,8 @@ impl ControllerMachine {
         let broker = self.image.broker(place.broker)?;
         let offline = !broker.has_online_directory(place.directory);
         let remove = offline.then_some(place.broker);
-        let cause = Cause { remove, place: Some(place), ..Cause::default() };
+        let unclean_shutdown = remove.filter(|_| place.directory == directory::LOST);
+        let cause = Cause { remove, unclean_shutdown, place: Some(place), ..Cause::default() };
         let shape = |change: &mut PartitionChange<'_>| change.assignment.place(place);
         self.partition_change(topic, number, cause, self.election_rules(topic), shape)
     }

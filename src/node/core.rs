@@ -114,7 +114,7 @@ impl Core {
         }
         if !wanted.node().is_broker {
             self.check_acls().await?;
-            let follower = follow(parts, platform.descriptors, admissions, failure, control)?;
+            let follower = follow(parts, platform, admissions, failure, control)?;
             return Ok(Membership { lifecycle: None, follower, background: None, cleaner: None });
         }
         let timeout = wanted.millis(keys::INITIAL_BROKER_REGISTRATION_TIMEOUT_MS);
@@ -125,7 +125,7 @@ impl Core {
         let image = within(timeout, self.image_with_registration()).await;
         let image = image.ok_or(StartError::StaysFenced)??;
         storage::load(store, &wanted, &image)?;
-        let follower = follow(parts, platform.descriptors, admissions, failure, control)?;
+        let follower = follow(parts, platform, admissions, failure, control)?;
         let applied = &follower.applied;
         control.spawn(replication::serve_isr_requests(parts.clone()));
         control.spawn(parts.producer_ids.clone().replenish_on_demand());

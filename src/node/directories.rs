@@ -34,7 +34,8 @@ pub fn misplaced(
         return Vec::new();
     }
     let changed = delta.changed_partitions.iter().filter_map(|change| {
-        let told = change.after.directory_of(node)?;
+        // A lost replica is reported when it has caught up.
+        let told = change.after.directory_of(node).filter(|_| !change.after.is_lost(node))?;
         let name = TopicPartition::new(Arc::clone(&change.topic), change.partition);
         let directory = store.directory_of(&name).filter(|actual| *actual != told)?;
         // It is being moved there.
@@ -88,6 +89,14 @@ pub fn reporter(controller: Controller, node: BrokerId, runtime: Handle) -> Box<
         let (heard, receiver) = mpsc::channel();
         let controller = controller.clone();
         runtime.spawn(async move {
+            let is_lost = |image: &ClusterImage| {
+                let known = image.topic_by_id(topic_id).and_then(|it| it.partition(partition));
+                known.is_some_and(|known| known.is_lost(node))
+            };
+            if is_lost(&controller.image()) {
+                // The report would allow it to lead. The move tries again.
+                return;
+            }
             let one = [DirectoryAssignment { topic_id, partition, directory }];
             let mut pause = FIRST_PAUSE;
             while controller.image().metadata_version() >= level::DIRECTORY_ASSIGNMENT {

@@ -12,6 +12,7 @@ use std::io;
 use std::sync::Arc;
 
 use crate::sys::watch;
+use tokio::sync::oneshot;
 use tracing::warn;
 
 use crate::cluster::{ClusterDelta, ClusterImage, ConfigResource, Settings};
@@ -34,15 +35,23 @@ pub struct Follower {
 
 impl Follower {
     /// Applies `images` one after another, from the first one on for which `begins` is true. That
-    /// one counts as a change of everything.
+    /// one counts as a change of everything. Nothing is applied before the signal `ready`.
     pub fn start(
         mut images: watch::Receiver<Arc<ClusterImage>>,
+        ready: Option<oneshot::Receiver<()>>,
         begins: impl Fn(&ClusterImage) -> bool + Send + 'static,
         mut apply: Box<Apply>,
     ) -> io::Result<Self> {
         let (progress, applied) = watch::channel(Offset::NONE);
         let (stop, mut stopped) = watch::channel(false);
         let task = DiskTask::start("metadata-follower", Priority::Normal, async move {
+            if let Some(ready) = ready {
+                tokio::select! {
+                    biased;
+                    _ = stopped.wait_for(|stop| *stop) => return,
+                    Ok(()) = ready => {}
+                }
+            }
             let mut before = Arc::new(ClusterImage::empty(""));
             images.mark_changed();
             let mut has_begun = false;
@@ -114,7 +123,7 @@ mod tests {
             Box::new(move |_: &ClusterDelta, image: &ClusterImage| seen.lock().push(image.offset))
         };
         let begins = |image: &ClusterImage| image.offset == Offset(3);
-        let follower = Follower::start(receiver, begins, apply).unwrap();
+        let follower = Follower::start(receiver, None, begins, apply).unwrap();
         let mut applied = follower.applied.clone();
         tokio::task::yield_now().await;
         images.send_replace(image(3));

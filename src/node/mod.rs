@@ -18,6 +18,7 @@ mod follower;
 mod ignored_metadata;
 mod lifecycle;
 mod listeners;
+mod lost_replicas;
 #[cfg(test)]
 mod move_tests;
 mod quorum;
@@ -389,7 +390,7 @@ fn serve(listeners: Vec<Listener>, shared: &Arc<Shared>) -> Result<Vec<Serving>,
 
 fn follow(
     parts: &Arc<BrokerParts>,
-    descriptors: usize,
+    platform: &Platform,
     admissions: &Arc<Admissions>,
     failure: &Failure,
     control: &Handle,
@@ -407,6 +408,8 @@ fn follow(
     };
     cordon(parts);
     let mut ignored = IgnoredMetadata::default();
+    let descriptors = platform.descriptors;
+    let ready = is_broker.then(|| lost_replicas::start(parts, &platform.transport, control));
     let apply = move |delta: &ClusterDelta, image: &ClusterImage| {
         if image.broker(node).is_some() && !is_registered(image) {
             // This process would lead and acknowledge records in the name of the other one.
@@ -445,7 +448,7 @@ fn follow(
         }
         following.image.send_replace(Arc::new(image.clone()));
     };
-    Follower::start(parts.controller.watch(), is_registered, Box::new(apply))
+    Follower::start(parts.controller.watch(), ready, is_registered, Box::new(apply))
         .map_err(StartError::Thread)
 }
 

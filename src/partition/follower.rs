@@ -51,6 +51,11 @@ impl Partition {
         Ok(state.position())
     }
 
+    /// True once this replica has had all records that a leader knew to be committed.
+    pub fn has_caught_up(&self) -> bool {
+        self.state.lock().has_caught_up
+    }
+
     /// Stores the answer to a fetch at `asked`, and returns what to fetch next. Waits for the disk
     /// if `flush.messages` requires it, since the next fetch acknowledges the records.
     ///
@@ -117,7 +122,8 @@ impl PartitionState {
     fn check_follows(&self, epoch: LeaderEpoch) -> Result<(), PartitionError> {
         self.serves_in(epoch)?;
         match self.role {
-            Role::Follower => Ok(()),
+            // A leader would wait for a replica that fetches, although it can store nothing.
+            Role::Follower => Ok(self.log.check_online()?),
             _ => Err(PartitionError::NotLeaderOrFollower),
         }
     }
@@ -218,6 +224,7 @@ impl PartitionState {
     fn adopt(&mut self, fetched: &Fetched, stable: Offset) -> Result<(), PartitionError> {
         let before = self.high_watermark;
         let high = fetched.high_watermark.min(self.log.log_end_offset());
+        self.has_caught_up |= high == fetched.high_watermark;
         if high > before {
             self.high_watermark = high;
             self.log.high_watermark_advanced(high);

@@ -44,6 +44,8 @@ pub(super) struct PartitionState {
     pub(super) partition_epoch: i32,
     /// The end of the committed records, as far as this replica knows.
     pub(super) high_watermark: Offset,
+    /// It has reached the high watermark of a leader at some time since the start.
+    pub(super) has_caught_up: bool,
     pub(super) marks: ByteMarks,
     pub(super) watchers: Watchers,
     /// Producers and coordinators that wait for the high watermark.
@@ -75,6 +77,7 @@ impl PartitionState {
             leader_epoch: LeaderEpoch::NONE,
             partition_epoch: -1,
             high_watermark,
+            has_caught_up: false,
             marks: ByteMarks::default(),
             watchers: Watchers::default(),
             committed: OffsetWaiters::default(),

@@ -162,6 +162,7 @@ impl PartitionTable {
             let Some(ChangedPartition { topic, topic_id, .. }) = of_topic.first() else { continue };
             let config = LazyCell::new(|| self.log_config(image, topic));
             let hosted = of_topic.iter().map(|change| {
+                let active = with_online_replica(&active, image, &change.after);
                 let hosted = self.change(&topics, change, &active, || Arc::clone(&config));
                 (change.partition, hosted)
             });
@@ -172,7 +173,16 @@ impl PartitionTable {
         self.topics.store(Arc::clone(&topics));
         if !delta.brokers.is_empty() {
             let partitions = topics.by_name.values().flat_map(|topic| &topic.partitions);
-            partitions.filter_map(Hosted::online).for_each(|it| it.set_active_brokers(&active));
+            for partition in partitions.filter_map(Hosted::online) {
+                let name = partition.name();
+                if let Some(registration) = image.partition(&name.topic, name.partition) {
+                    partition.set_active_brokers(&with_online_replica(
+                        &active,
+                        image,
+                        registration,
+                    ));
+                }
+            }
         }
         self.reconfigure(delta, image);
     }
@@ -207,6 +217,13 @@ impl PartitionTable {
         }
         match self.host(existing, &name, change, active, config) {
             Ok(partition) => Hosted::Online(partition),
+            Err(LogError::Offline { .. }) => {
+                tracing::error!(
+                    "The log of {name} may be in a log directory that is offline. Repair the \
+                     directory, or give up its logs by removing it from log.dirs, and restart"
+                );
+                Hosted::Offline
+            }
             Err(error) => {
                 tracing::error!(partition = %name, %error, "cannot open the partition's log");
                 Hosted::Offline
@@ -226,8 +243,7 @@ impl PartitionTable {
             Some(partition) => partition,
             None => {
                 let Surroundings { local, store, clock, .. } = &self.surroundings;
-                let all_there = store.online().count() == store.directories().len();
-                let place = place(&change.after, *local, all_there);
+                let place = place(&change.after, *local, store.all_online());
                 let log = store.open_log(name, change.topic_id, config(), place)?;
                 let clock = Arc::clone(clock);
                 let partition = Partition::new(name.clone(), *local, clock, log);
@@ -331,8 +347,9 @@ fn find(topic: Option<&Arc<Replicas>>, partition: i32) -> Result<Arc<Partition>,
 
 /// Where a replica's log can be created. If a directory is missing that may contain the log, there
 /// must be no other one elsewhere: when the directory returns, the log that the controller does not
-/// know is deleted. A replica that can lead always has a log. An empty one in its place would count
-/// as that one, and acknowledged records would be lost.
+/// know is set aside. A replica that can lead always has a log. An empty one in its place would count
+/// as that one, and acknowledged records would be lost. Logs that are gone for good have been
+/// reported by now (`node/lost_replicas/`), and have no known directory.
 fn place(
     registration: &PartitionRegistration,
     local: BrokerId,
@@ -342,6 +359,7 @@ fn place(
     // Without replicas in sync, an eligible one leads, or else the last leader (KIP-966).
     let PartitionRegistration { isr, elr, last_known_elr, .. } = registration;
     let can_lead = [isr, elr, last_known_elr].iter().any(|replicas| replicas.contains(&local));
+    let can_lead = can_lead && !registration.is_lost(local);
     let is_known = !directory::is_reserved(known);
     // The directory may be unknown, but a partition that is not new has one.
     let may_be_offline = !all_there && (is_known || can_lead && registration.partition_epoch > 0);
@@ -355,6 +373,22 @@ fn place(
 fn active_brokers(image: &ClusterImage) -> ActiveBrokers {
     let active = image.brokers.values().filter(|broker| broker.is_active());
     Arc::new(active.map(|broker| (broker.id, broker.epoch)).collect())
+}
+
+/// The active brokers without those whose replica of this partition is offline. The controller keeps
+/// such a replica out of the ISR, so the leader must not wait for it.
+fn with_online_replica(
+    active: &ActiveBrokers,
+    image: &ClusterImage,
+    registration: &PartitionRegistration,
+) -> ActiveBrokers {
+    let mut online = Arc::clone(active);
+    for (id, directory) in registration.replicas.iter().zip(&registration.directories) {
+        if image.broker(*id).is_some_and(|broker| !broker.has_online_directory(*directory)) {
+            Arc::make_mut(&mut online).remove(id);
+        }
+    }
+    online
 }
 
 fn leadership(

@@ -252,3 +252,45 @@ fn with_old_metadata_a_smaller_isr_needs_a_new_leader_epoch() {
     rig.create(CreateTopic { assignments: vec![(0, brokers(&[1, 2]))], ..topic("a", -1) }).unwrap();
     assert_eq!(rig.alter(1, rig.change(&[1])).unwrap().leader_epoch, LeaderEpoch(1));
 }
+
+/// Broker 1 was the last one in sync and has lost its log. Brokers 2 and 3 are fenced.
+fn with_lost_leader() -> Rig {
+    let mut rig = cluster();
+    for id in [2, 3] {
+        rig.beat(id, rig.epoch(id), |beat| beat.want_fence = true);
+    }
+    let (topic_id, directory) = (rig.change(&[]).topic_id, crate::cluster::directory::LOST);
+    let lost = DirectoryAssignment { topic_id, partition: 0, directory };
+    rig.ask(Command::AssignReplicas(BrokerId(1), rig.epoch(1), vec![lost]));
+    rig
+}
+
+#[test]
+fn only_a_last_leader_that_has_lost_its_log_names_a_successor() {
+    let mut rig = with_lost_leader();
+    let named = AlterPartition { recovery: LeaderRecoveryState::Recovering, ..rig.change(&[3]) };
+    assert_eq!(rig.alter(1, named.clone()), Err(ErrorCode::IneligibleReplica), "fenced");
+    for id in [2, 3] {
+        rig.beat(id, rig.epoch(id), |beat| beat.metadata_offset = Offset(1000));
+    }
+    assert_eq!(rig.alter(3, named.clone()), Err(ErrorCode::InvalidRequest));
+    let restarted = AlterPartition { isr: vec![(BrokerId(3), 0)], ..named.clone() };
+    assert_eq!(rig.alter(1, restarted), Err(ErrorCode::IneligibleReplica));
+    let outdated = AlterPartition { partition_epoch: 0, ..named.clone() };
+    assert_eq!(rig.alter(1, outdated), Err(ErrorCode::InvalidUpdateVersion));
+    assert_eq!(rig.alter(1, named), Err(ErrorCode::NewLeaderElected));
+    assert_eq!(rig.written(), "change 0 leader 3 isr [3]\n");
+}
+
+#[test]
+fn an_unclean_election_takes_a_lost_replica_only_if_no_other_is_available() {
+    for (returned, leader) in [(4, 1), (3, 3)] {
+        let mut rig = with_lost_leader();
+        rig.beat(returned, rig.epoch(returned), |beat| beat.metadata_offset = Offset(1000));
+        let at = PartitionRef { topic: "a".into(), partition: 0 };
+        rig.ask(Command::ElectLeaders(ElectionKind::Unclean, vec![at]));
+        let partition = rig.machine.image().partition("a", 0).unwrap();
+        assert_eq!(partition.leader, Some(BrokerId(leader)));
+        assert!(!partition.is_lost(BrokerId(leader)));
+    }
+}

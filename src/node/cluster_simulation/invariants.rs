@@ -62,7 +62,7 @@ impl History {
 }
 
 fn candidates(partition: &PartitionRegistration) -> impl Iterator<Item = &BrokerId> {
-    partition.isr.iter().chain(&partition.elr)
+    partition.isr.iter().chain(&partition.elr).filter(|id| !partition.is_lost(**id))
 }
 
 /// The rules for a change of the committed metadata.
@@ -89,7 +89,8 @@ pub fn check_change(before: &ClusterImage, after: &ClusterImage, delta: &Cluster
         expect(added.all(|id| after.broker(*id).unwrap().is_active()), "only active brokers join");
         let is_enough = candidates(new).count() >= candidates(old).count().min(MINIMUM);
         let has_moved = old.replicas != new.replicas;
-        expect(is_enough || has_restarted || has_moved, "enough candidates remain");
+        let has_lost = candidates(old).any(|id| new.is_lost(*id));
+        expect(is_enough || has_restarted || has_moved || has_lost, "enough candidates remain");
     }
 }
 

@@ -1,5 +1,9 @@
 //! Single events in a simulated cluster that is otherwise undisturbed.
 
+mod lost_replicas;
+mod replicas;
+mod throttles;
+
 use super::*;
 use crate::cluster::ConfigResource;
 use crate::controller::{
