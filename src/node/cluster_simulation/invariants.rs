@@ -4,7 +4,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::cluster::{ChangedPartition, ClusterDelta, ClusterImage, PartitionRegistration};
+use crate::cluster::{
+    ChangedPartition, ClusterDelta, ClusterImage, ConfigResource, PartitionRegistration,
+};
 use crate::handlers::BrokerParts;
 use crate::log_manager::LogHolder as _;
 use crate::node::simulation::model::Kind;
@@ -87,7 +89,10 @@ pub fn check_change(before: &ClusterImage, after: &ClusterImage, delta: &Cluster
         expect(new.leader_epoch.0 >= least, "each leader has a new epoch");
         let mut added = new.isr.iter().filter(|id| !old.isr.contains(id));
         expect(added.all(|id| after.broker(*id).unwrap().is_active()), "only active brokers join");
-        let is_enough = candidates(new).count() >= candidates(old).count().min(MINIMUM);
+        let settings = after.settings(&ConfigResource::topic(&*change.topic));
+        let own = settings.and_then(|it| it.get("min.insync.replicas")?.parse().ok());
+        let minimum: usize = own.unwrap_or(MINIMUM);
+        let is_enough = candidates(new).count() >= candidates(old).count().min(minimum);
         let has_moved = old.replicas != new.replicas;
         let has_lost = candidates(old).any(|id| new.is_lost(*id));
         expect(is_enough || has_restarted || has_moved || has_lost, "enough candidates remain");
