@@ -5,15 +5,26 @@
 //! the backlog, and logs this once. Above the limit of an address, a connection is closed at once.
 //! Both are as in Kafka (KIP-402, KIP-308). The limits can change at any time: open connections
 //! stay, and a higher limit admits waiting ones at once.
+//!
+//! Clients must not keep the nodes of a cluster from reaching each other. So broker and controller
+//! count their connections separately, and the last file descriptors are reserved. A broker with
+//! several listeners also admits connections to its inter-broker listener when it is full, and closes
+//! the least recently used connection of another listener for each.
 
 use crate::sys::hash::{HashMap, HashSet};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
-use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use parking_lot::Mutex;
 use tokio::sync::Notify;
-use tracing::warn;
+use tokio::task::AbortHandle;
+use tracing::{info, warn};
+
+use super::ListenerInfo;
+use crate::protocol::apis::ListenerKind;
+use crate::sys::clock::{Clock, SystemClock};
 
 /// The configured limits.
 #[derive(Clone, Debug)]
@@ -26,6 +37,12 @@ pub struct ConnectionLimits {
     pub per_ip: usize,
     /// `max.connections.per.ip.overrides`, with resolved host names.
     pub overrides: HashMap<IpAddr, usize>,
+    /// The inter-broker listener, if the broker has others. `total` does not limit it.
+    pub protected: Option<String>,
+    /// File descriptors for the connections of all listeners.
+    pub descriptors: usize,
+    /// So many of them are only for the controller; the protected listener may use half of those.
+    pub reserved: usize,
 }
 
 impl Default for ConnectionLimits {
@@ -36,6 +53,9 @@ impl Default for ConnectionLimits {
             listeners: HashMap::default(),
             per_ip: unlimited,
             overrides: HashMap::default(),
+            protected: None,
+            descriptors: unlimited,
+            reserved: 0,
         }
     }
 }
@@ -48,6 +68,14 @@ impl ConnectionLimits {
     fn of_listener(&self, listener: &str) -> usize {
         *self.listeners.get(listener).unwrap_or(&usize::MAX)
     }
+
+    fn protects(&self, listener: &ListenerInfo) -> bool {
+        self.protected.as_ref() == Some(&listener.name)
+    }
+
+    fn descriptors_for_clients(&self) -> usize {
+        self.descriptors.saturating_sub(self.reserved)
+    }
 }
 
 /// Counts the connections of all listeners.
@@ -56,28 +84,88 @@ pub struct Admissions {
     state: Mutex<ConnectionCounts>,
     /// Notified when a connection ends or a limit changes.
     room: Notify,
+    /// Only orders the requests of real sockets.
+    clock: Arc<dyn Clock>,
 }
 
 #[derive(Debug, Default)]
 struct ConnectionCounts {
     limits: ConnectionLimits,
-    total: usize,
+    broker: RoleCounts,
+    controller: RoleCounts,
     listeners: HashMap<String, usize>,
-    per_ip: HashMap<IpAddr, usize>,
+    /// Connections that may be closed for those of other nodes.
+    evictable: BTreeMap<u64, Arc<Activity>>,
+    next_id: u64,
     /// Listeners whose full limit has been logged. It is logged again only after there was much
     /// room.
     said_full: HashSet<String>,
 }
 
+/// The connections of the broker, or those of the controller.
+#[derive(Debug, Default)]
+struct RoleCounts {
+    total: usize,
+    per_ip: HashMap<IpAddr, usize>,
+}
+
 impl ConnectionCounts {
-    fn has_room(&self, listener: &str) -> bool {
-        let here = *self.listeners.get(listener).unwrap_or(&0);
-        self.total < self.limits.total && here < self.limits.of_listener(listener)
+    fn role(&mut self, kind: ListenerKind) -> &mut RoleCounts {
+        match kind {
+            ListenerKind::Broker => &mut self.broker,
+            ListenerKind::Controller => &mut self.controller,
+        }
     }
 
-    fn has_plenty(&self, listener: &str) -> bool {
-        let here = *self.listeners.get(listener).unwrap_or(&0);
-        self.total <= self.limits.total / 2 && here <= self.limits.of_listener(listener) / 2
+    fn open(&self) -> usize {
+        self.broker.total + self.controller.total
+    }
+
+    fn has_room(&self, listener: &ListenerInfo) -> bool {
+        self.usage(listener).iter().all(|(count, limit)| count < limit)
+    }
+
+    fn has_plenty(&self, listener: &ListenerInfo) -> bool {
+        self.usage(listener).iter().all(|(count, limit)| *count <= limit / 2)
+    }
+
+    /// Count and limit for a listener's role, for the listener itself, and for descriptors.
+    fn usage(&self, listener: &ListenerInfo) -> [(usize, usize); 3] {
+        let limits = &self.limits;
+        let (of_role, descriptors) = match listener.kind {
+            ListenerKind::Controller => ((self.controller.total, limits.total), limits.descriptors),
+            ListenerKind::Broker if limits.protects(listener) => (
+                (self.broker.total, usize::MAX),
+                limits.descriptors_for_clients() + limits.reserved / 2,
+            ),
+            ListenerKind::Broker => {
+                ((self.broker.total, limits.total), limits.descriptors_for_clients())
+            }
+        };
+        let here = *self.listeners.get(&listener.name).unwrap_or(&0);
+        [of_role, (here, limits.of_listener(&listener.name)), (self.open(), descriptors)]
+    }
+
+    fn add_evictable(&mut self, clock: &Arc<dyn Clock>) -> Arc<Activity> {
+        let (id, clock, task) = (self.next_id, Arc::clone(clock), OnceLock::new());
+        let activity = Arc::new(Activity { id, clock, last_used_micros: 0.into(), task });
+        activity.touch();
+        self.next_id += 1;
+        self.evictable.insert(id, Arc::clone(&activity));
+        activity
+    }
+
+    /// The least recently used connection of a client, if a new one of this kind has exceeded the
+    /// limit of the broker or taken a reserved descriptor.
+    fn take_excess(&mut self, kind: ListenerKind) -> Option<Arc<Activity>> {
+        let limits = &self.limits;
+        let is_above_limit = kind == ListenerKind::Broker && self.broker.total > limits.total;
+        if !is_above_limit && self.open() <= limits.descriptors_for_clients() {
+            return None;
+        }
+        let last_used = |one: &&Arc<Activity>| one.last_used_micros.load(Ordering::Relaxed);
+        let id = self.evictable.values().min_by_key(last_used)?.id;
+        self.evictable.remove(&id)
     }
 }
 
@@ -85,7 +173,7 @@ impl Admissions {
     /// No connections.
     pub fn new(limits: ConnectionLimits) -> Arc<Self> {
         let state = Mutex::new(ConnectionCounts { limits, ..ConnectionCounts::default() });
-        Arc::new(Self { state, room: Notify::new() })
+        Arc::new(Self { state, room: Notify::new(), clock: SystemClock::shared() })
     }
 
     /// Changes the limits.
@@ -98,7 +186,7 @@ impl Admissions {
     }
 
     /// Waits until broker and listener can accept another connection.
-    pub async fn slot(self: &Arc<Self>, listener: &str) -> Slot {
+    pub async fn slot(self: &Arc<Self>, listener: &Arc<ListenerInfo>) -> Slot {
         loop {
             let room = self.room.notified();
             if let Some(slot) = self.try_slot(listener) {
@@ -108,12 +196,13 @@ impl Admissions {
         }
     }
 
-    fn try_slot(self: &Arc<Self>, listener: &str) -> Option<Slot> {
+    fn try_slot(self: &Arc<Self>, info: &Arc<ListenerInfo>) -> Option<Slot> {
+        let listener = &info.name;
         let mut state = self.state.lock();
-        if !state.has_room(listener) {
+        if !state.has_room(info) {
             if !state.said_full.contains(listener) {
                 state.said_full.insert(listener.to_owned());
-                let open = state.total;
+                let open = state.open();
                 warn!(
                     "Connection limit reached; new connections to listener {listener} wait: {open} are open, and \
                      max.connections, the listener's own limit or the process's file descriptors allow no more"
@@ -121,30 +210,42 @@ impl Admissions {
             }
             return None;
         }
-        state.total += 1;
+        state.role(info.kind).total += 1;
         match state.listeners.get_mut(listener) {
             Some(count) => *count += 1,
             None => drop(state.listeners.insert(listener.to_owned(), 1)),
         }
-        Some(Slot { admissions: self.clone(), listener: listener.to_owned() })
+        Some(Slot { admissions: self.clone(), listener: Arc::clone(info) })
     }
 
     /// Admits a connection from `ip`; `None` if the limit of its address is reached.
     pub fn admit(self: &Arc<Self>, ip: IpAddr, slot: Slot) -> Option<Admission> {
         let mut state = self.state.lock();
-        let count = *state.per_ip.get(&ip).unwrap_or(&0);
+        let count = *state.role(slot.listener.kind).per_ip.get(&ip).unwrap_or(&0);
         if count >= state.limits.of_ip(ip) {
             // Released before the slot is dropped, which takes the same lock.
             drop(state);
             return None;
         }
-        state.per_ip.insert(ip, count + 1);
-        Some(Admission { ip, slot })
+        state.role(slot.listener.kind).per_ip.insert(ip, count + 1);
+        let mut activity = None;
+        if state.limits.protects(&slot.listener) || slot.listener.kind == ListenerKind::Controller {
+            let excess = state.take_excess(slot.listener.kind);
+            drop(state);
+            if let Some(task) = excess.as_ref().and_then(|excess| excess.task.get()) {
+                let name = &slot.listener.name;
+                info!("Closing the least recently used connection for one to listener {name}");
+                task.abort();
+            }
+        } else if state.limits.protected.is_some() {
+            activity = Some(state.add_evictable(&self.clock));
+        }
+        Some(Admission { ip, slot, activity })
     }
 
     /// Number of open connections on all listeners.
     pub fn open(&self) -> usize {
-        self.state.lock().total
+        self.state.lock().open()
     }
 
     /// Number of open connections by listener.
@@ -163,18 +264,18 @@ impl Admissions {
 #[derive(Debug)]
 pub struct Slot {
     admissions: Arc<Admissions>,
-    listener: String,
+    listener: Arc<ListenerInfo>,
 }
 
 impl Drop for Slot {
     fn drop(&mut self) {
         let mut state = self.admissions.state.lock();
-        state.total -= 1;
-        if let Some(count) = state.listeners.get_mut(&self.listener) {
+        state.role(self.listener.kind).total -= 1;
+        if let Some(count) = state.listeners.get_mut(&self.listener.name) {
             *count -= 1;
         }
         if state.has_plenty(&self.listener) {
-            state.said_full.remove(&self.listener);
+            state.said_full.remove(&self.listener.name);
         }
         drop(state);
         self.admissions.room.notify_waiters();
@@ -186,17 +287,40 @@ impl Drop for Slot {
 pub struct Admission {
     ip: IpAddr,
     slot: Slot,
+    /// `None` if the connection is never closed for another one.
+    pub activity: Option<Arc<Activity>>,
 }
 
 impl Drop for Admission {
     fn drop(&mut self) {
         let mut state = self.slot.admissions.state.lock();
-        if let Some(count) = state.per_ip.get_mut(&self.ip) {
+        if let Some(activity) = &self.activity {
+            state.evictable.remove(&activity.id);
+        }
+        let per_ip = &mut state.role(self.slot.listener.kind).per_ip;
+        if let Some(count) = per_ip.get_mut(&self.ip) {
             *count -= 1;
             if *count == 0 {
-                state.per_ip.remove(&self.ip);
+                per_ip.remove(&self.ip);
             }
         }
+    }
+}
+
+/// When a connection was used last, and how it is closed.
+#[derive(Debug)]
+pub struct Activity {
+    id: u64,
+    clock: Arc<dyn Clock>,
+    last_used_micros: AtomicU64,
+    /// The task that serves the connection.
+    pub task: OnceLock<AbortHandle>,
+}
+
+impl Activity {
+    /// Notes that the connection is used now.
+    pub fn touch(&self) {
+        self.last_used_micros.store(self.clock.monotonic().as_micros() as u64, Ordering::Relaxed);
     }
 }
 
@@ -207,6 +331,22 @@ mod tests {
     const ONE: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(10, 0, 0, 1));
     const TWO: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(10, 0, 0, 2));
 
+    fn on(name: &str) -> Arc<ListenerInfo> {
+        let kind =
+            if name == "CONTROLLER" { ListenerKind::Controller } else { ListenerKind::Broker };
+        Arc::new(ListenerInfo { name: name.to_owned(), kind })
+    }
+
+    #[test]
+    fn the_last_descriptors_are_for_other_nodes() {
+        let protected = Some("BROKERS".to_owned());
+        let limits = ConnectionLimits { descriptors: 10, reserved: 4, protected, ..<_>::default() };
+        let admissions = Admissions::new(limits);
+        let fill = |name| std::iter::from_fn(|| admissions.try_slot(&on(name))).collect();
+        let slots: [Vec<_>; 3] = ["CLIENTS", "BROKERS", "CONTROLLER"].map(fill);
+        assert_eq!(slots.each_ref().map(Vec::len), [6, 2, 2]);
+    }
+
     #[tokio::test]
     async fn connections_are_limited_for_each_address() {
         let limits = ConnectionLimits {
@@ -215,14 +355,14 @@ mod tests {
             ..Default::default()
         };
         let admissions = Admissions::new(limits);
-        let first = admissions.admit(ONE, admissions.slot("A").await);
+        let first = admissions.admit(ONE, admissions.slot(&on("A")).await);
         assert!(first.is_some());
-        assert!(admissions.admit(ONE, admissions.slot("A").await).is_none());
-        assert!(admissions.admit(TWO, admissions.slot("A").await).is_none());
+        assert!(admissions.admit(ONE, admissions.slot(&on("A")).await).is_none());
+        assert!(admissions.admit(TWO, admissions.slot(&on("A")).await).is_none());
         drop(first);
-        assert!(admissions.state.lock().per_ip.is_empty());
-        assert_eq!(admissions.state.lock().total, 0);
-        assert!(admissions.admit(ONE, admissions.slot("A").await).is_some());
+        assert!(admissions.state.lock().broker.per_ip.is_empty());
+        assert_eq!(admissions.open(), 0);
+        assert!(admissions.admit(ONE, admissions.slot(&on("A")).await).is_some());
     }
 
     #[tokio::test]
@@ -230,29 +370,29 @@ mod tests {
         let listeners = HashMap::from_iter([("A".to_owned(), 1)]);
         let admissions =
             Admissions::new(ConnectionLimits { total: 2, listeners, ..Default::default() });
-        let first = admissions.try_slot("A").unwrap();
-        assert!(admissions.try_slot("A").is_none());
+        let first = admissions.try_slot(&on("A")).unwrap();
+        assert!(admissions.try_slot(&on("A")).is_none());
         assert!(admissions.state.lock().said_full.contains("A"));
-        let _second = admissions.try_slot("B").unwrap();
-        assert!(admissions.try_slot("B").is_none(), "the broker is full");
+        let _second = admissions.try_slot(&on("B")).unwrap();
+        assert!(admissions.try_slot(&on("B")).is_none(), "the broker is full");
         drop(first);
         assert!(!admissions.state.lock().said_full.contains("A"));
-        assert!(admissions.try_slot("B").is_some());
+        assert!(admissions.try_slot(&on("B")).is_some());
     }
 
     #[tokio::test]
     async fn a_higher_limit_admits_waiting_connections() {
         let admissions = Admissions::new(ConnectionLimits { total: 1, ..Default::default() });
-        let _first = admissions.slot("A").await;
+        let _first = admissions.slot(&on("A")).await;
         let waiting = tokio::spawn({
             let admissions = admissions.clone();
-            async move { admissions.slot("A").await }
+            async move { admissions.slot(&on("A")).await }
         });
         tokio::task::yield_now().await;
         assert!(!waiting.is_finished());
         admissions.set_limits(ConnectionLimits { total: 2, ..Default::default() });
         let _second = waiting.await.unwrap();
         admissions.set_limits(ConnectionLimits { total: 1, ..Default::default() });
-        assert!(admissions.try_slot("A").is_none(), "a lower limit holds for newcomers");
+        assert!(admissions.try_slot(&on("A")).is_none(), "a lower limit holds for newcomers");
     }
 }

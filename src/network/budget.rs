@@ -1,4 +1,4 @@
-//! Memory for large requests, shared by all connections.
+//! Memory for large requests, shared by all connections of a broker or controller.
 //!
 //! The memory that every connection can use ([`UNCOUNTED_BYTES`](super::frame::FREE_ROOM)) is not
 //! counted. What a frame needs beyond it is taken from the [`Budget`] as its bytes arrive. The

@@ -15,7 +15,7 @@ use tokio::runtime::Handle;
 use tokio::task::{JoinError, JoinHandle, JoinSet};
 use tracing::{debug, error, info, warn};
 
-use super::admission::{Admission, Admissions, Slot};
+use super::admission::{Activity, Admission, Admissions, Slot};
 use super::budget::Budget;
 use super::connection::{Connection, ConnectionSettings};
 use super::{ConnectionInfo, Dispatcher, ListenerInfo, Principal, stopped};
@@ -46,7 +46,7 @@ pub struct BindError {
     reason: io::Error,
 }
 
-/// What the connections of all listeners share.
+/// What the connections of the broker's listeners share, or those of the controller's.
 pub struct Shared {
     /// Processes frames.
     pub dispatcher: Arc<Dispatcher>,
@@ -187,9 +187,7 @@ impl Accepting {
             let next = async {
                 match self.accepted {
                     None => Next::Accepted(self.socket.accept().await),
-                    Some(_) => {
-                        Next::FrameBuffer(self.shared.admissions.slot(&self.info.name).await)
-                    }
+                    Some(_) => Next::FrameBuffer(self.shared.admissions.slot(&self.info).await),
                 }
             };
             tokio::select! {
@@ -238,18 +236,26 @@ impl Accepting {
         let stream = stream.into_std()?;
         let shared = self.shared.clone();
         let stopping = self.stopping.clone();
+        let activity = admission.activity.clone();
+        let dispatcher = noting_use(shared.dispatcher.clone(), activity.clone());
         let serve = async move {
             let _admission = admission;
             let Ok(stream) = TcpStream::from_std(stream) else { return };
             let (info, settings) = (Arc::new(info), shared.settings.clone());
-            let (dispatcher, budget) = (shared.dispatcher.clone(), shared.budget.clone());
+            let budget = shared.budget.clone();
             Connection::new(stream, info, settings, dispatcher, budget, stopping).run().await;
         };
         let runtimes = &self.shared.runtimes;
-        match usize::try_from(id).ok().and_then(|id| runtimes.get(id % runtimes.len().max(1))) {
+        let task = match usize::try_from(id)
+            .ok()
+            .and_then(|id| runtimes.get(id % runtimes.len().max(1)))
+        {
             Some(runtime) => self.connections.spawn_on(serve, runtime),
             None => self.connections.spawn(serve),
         };
+        if let Some(activity) = activity {
+            activity.task.get_or_init(|| task);
+        }
         Ok(())
     }
 
@@ -277,6 +283,15 @@ impl Accepting {
         within(self.pause, stopped(&mut self.stopping)).await;
         self.pause = (self.pause * 2).min(LONGEST_PAUSE);
     }
+}
+
+/// A dispatcher that notes the time of each request, if that matters for the connection.
+fn noting_use(inner: Arc<Dispatcher>, activity: Option<Arc<Activity>>) -> Arc<Dispatcher> {
+    let Some(activity) = activity else { return inner };
+    Arc::new(move |connection, frame| {
+        activity.touch();
+        inner(connection, frame)
+    })
 }
 
 fn log_panic(info: &ListenerInfo, ended: Result<(), JoinError>) {

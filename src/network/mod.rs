@@ -5,8 +5,8 @@
 //! most requests. While a request waits, for records or followers, the next one of the same
 //! connection is not started; Kafka also guarantees that requests of one connection take effect in
 //! order. This limits memory: a connection has one frame and its response in memory, a client that
-//! does not read its responses is not read from, and large frames of all connections share one
-//! [`Budget`].
+//! does not read its responses is not read from, and large frames share a [`Budget`]: one for the
+//! broker, and one for the controller.
 //!
 //! The server does not know what requests mean: the dispatcher is a function that it is given.
 //! [`client`] sends requests to other nodes.

@@ -105,10 +105,10 @@ pub fn registered(endpoint: &Endpoint) -> cluster::Endpoint {
     }
 }
 
-/// What the connections of all listeners share.
+/// What the connections of one role share. Each role has its own memory for requests, as in Kafka.
 pub fn shared(
     config: &Config,
-    descriptors: usize,
+    admissions: &Arc<Admissions>,
     dispatcher: Arc<Dispatcher>,
     runtimes: Vec<Handle>,
 ) -> Arc<Shared> {
@@ -125,7 +125,7 @@ pub fn shared(
     Arc::new(Shared {
         dispatcher,
         settings: Arc::new(ConnectionSettings { max_frame: unsigned(max_frame), max_idle }),
-        admissions: Admissions::new(limits(config, descriptors)),
+        admissions: Arc::clone(admissions),
         budget: Budget::new(budget, frames),
         runtimes,
         next_id: 0.into(),
@@ -139,8 +139,12 @@ pub fn limits(config: &Config, descriptors: usize) -> ConnectionLimits {
     let text = config.get(keys::MAX_CONNECTIONS_PER_IP_OVERRIDES);
     // The text was checked when the settings were read.
     let overrides = parse_ip_overrides(&text).unwrap_or_default();
+    let node = config.node();
     ConnectionLimits {
-        total: unsigned(config.get(keys::MAX_CONNECTIONS)).min(descriptors - for_files),
+        total: unsigned(config.get(keys::MAX_CONNECTIONS)),
+        protected: (node.listeners.len() > 1).then(|| node.inter_broker_listener.clone()),
+        descriptors: descriptors - for_files,
+        reserved: descriptors / 32,
         listeners: of_listeners(config),
         per_ip: unsigned(config.get(keys::MAX_CONNECTIONS_PER_IP)),
         overrides: resolved(&overrides),
@@ -149,7 +153,9 @@ pub fn limits(config: &Config, descriptors: usize) -> ConnectionLimits {
 
 /// `listener.name.{listener}.max.connections`, where it is a number.
 fn of_listeners(config: &Config) -> HashMap<String, usize> {
-    let listeners = config.node().listeners.iter().map(|endpoint| &endpoint.listener);
+    let node = config.node();
+    let endpoints = node.listeners.iter().chain(&node.controller_listeners);
+    let listeners = endpoints.map(|endpoint| &endpoint.listener);
     let limit = |name: &String| {
         let text = config.of_listener(name, keys::MAX_CONNECTIONS.name)?;
         Some((name.clone(), unsigned(text.trim().parse().ok()?)))

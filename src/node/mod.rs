@@ -138,20 +138,20 @@ impl Broker {
         let parts = &core.parts;
         let (answers, handles) = (core.protect(dispatcher(parts)), runtimes.handles());
         let settings = parts.config.current();
-        let shared = listeners::shared(&settings, platform.descriptors, answers, handles);
-        let controllers = serve(controllers, &shared)?;
-        let joined = core.join(&clients, &told_clients, &shared.admissions, platform).await;
+        let admissions = Admissions::new(listeners::limits(&settings, platform.descriptors));
+        let shared = || listeners::shared(&settings, &admissions, answers.clone(), handles.clone());
+        let controllers = serve(controllers, &shared())?;
+        let joined = core.join(&clients, &told_clients, &admissions, platform).await;
         let membership = match joined {
             Ok(membership) => membership,
             Err(error) => return Err(core.cause(error).await),
         };
         let address = listeners::inter_broker_address(&settings, &clients);
-        let clients = serve(clients, &shared)?;
+        let clients = serve(clients, &shared())?;
         if let Some(http) = &http {
-            http.started(for_http(parts, address, &shared, &membership));
+            http.started(for_http(parts, address, &admissions, &membership));
         }
         info!("[KafkaServer id={}] started", parts.node_id);
-        let admissions = Arc::clone(&shared.admissions);
         Ok(Self { core, membership, clients, controllers, http, admissions, runtimes, control })
     }
 
@@ -317,14 +317,14 @@ fn groups(
 fn for_http(
     parts: &Arc<BrokerParts>,
     address: Option<SocketAddr>,
-    shared: &Shared,
+    admissions: &Arc<Admissions>,
     membership: &Membership,
 ) -> Started {
     let state = membership.watch();
     Started {
         parts: Arc::clone(parts),
         address,
-        admissions: Arc::clone(&shared.admissions),
+        admissions: Arc::clone(admissions),
         state: Box::new(move || state.borrow().name()),
     }
 }
