@@ -25,6 +25,8 @@ use crate::sys::clock::within;
 const FIRST_PAUSE: Duration = Duration::from_millis(50);
 const LONGEST_PAUSE: Duration = Duration::from_secs(1);
 
+const ANY_IPV4: &str = "0.0.0.0";
+
 /// Settings of listening sockets and their connections.
 #[derive(Clone, Debug, Default)]
 pub struct SocketSettings {
@@ -34,6 +36,8 @@ pub struct SocketSettings {
     pub send_buffer: Option<usize>,
     /// `socket.receive.buffer.bytes`; `None` leaves it to the kernel.
     pub receive_buffer: Option<usize>,
+    /// `0.0.0.0` does not include IPv6, because another listener has the same port there.
+    pub ipv4_only: bool,
 }
 
 /// A listener's address cannot be bound.
@@ -73,8 +77,8 @@ pub struct Listener {
 }
 
 impl Listener {
-    /// Binds to `host:port`. Without a host, it listens on all addresses, IPv4 and IPv6; with port
-    /// 0 the system chooses one.
+    /// Binds to `host:port`. Without a host, or with `0.0.0.0` as in Java, it listens on all
+    /// addresses, also those of IPv6 if it can. With port 0 the system chooses one.
     pub fn bind(
         info: ListenerInfo,
         host: &str,
@@ -86,7 +90,11 @@ impl Listener {
             BindError { name, host, port, reason }
         };
         let socket = bind_first(host, port, &settings).map_err(failed)?;
-        let address = socket.local_addr().map_err(failed)?;
+        let mut address = socket.local_addr().map_err(failed)?;
+        if host == ANY_IPV4 {
+            // Callers connect to this address, also where loopback has no IPv6.
+            address.set_ip(Ipv4Addr::UNSPECIFIED.into());
+        }
         Ok(Self { socket, address, info: Arc::new(info), settings })
     }
 
@@ -308,7 +316,8 @@ fn bind_first(
     port: u16,
     settings: &SocketSettings,
 ) -> io::Result<std::net::TcpListener> {
-    let addresses: Vec<SocketAddr> = if host.is_empty() {
+    let is_dual_stack = host.is_empty() || (host == ANY_IPV4 && !settings.ipv4_only);
+    let addresses: Vec<SocketAddr> = if is_dual_stack {
         vec![(Ipv6Addr::UNSPECIFIED, port).into(), (Ipv4Addr::UNSPECIFIED, port).into()]
     } else {
         (host.trim_matches(['[', ']']), port).to_socket_addrs()?.collect()

@@ -1,6 +1,6 @@
 //! Binds listeners, and derives the limits of connections from the settings.
 
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs as _};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr, ToSocketAddrs as _};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -48,7 +48,10 @@ fn bind_one(
         return Err(StartError::UnservedProtocol { listener, protocol });
     }
     let info = ListenerInfo { name: endpoint.listener.clone(), kind };
+    let mut all = config.node().listeners.iter().chain(&config.node().controller_listeners);
+    let shares_port = all.any(|other| other != endpoint && other.port == endpoint.port);
     let settings = SocketSettings {
+        ipv4_only: shares_port && endpoint.port != 0,
         backlog: config.get(keys::SOCKET_LISTEN_BACKLOG_SIZE),
         send_buffer: given_size(config, keys::SOCKET_SEND_BUFFER_BYTES),
         receive_buffer: given_size(config, keys::SOCKET_RECEIVE_BUFFER_BYTES),
@@ -76,10 +79,8 @@ pub fn inter_broker_address(config: &Config, listeners: &[Listener]) -> Option<S
     let listener = listeners.iter().find(|listener| listener.info().name == *name)?;
     let mut address = listener.local_address();
     if address.ip().is_unspecified() {
-        address.set_ip(match address.ip() {
-            IpAddr::V4(_) => Ipv4Addr::LOCALHOST.into(),
-            IpAddr::V6(_) => Ipv6Addr::LOCALHOST.into(),
-        });
+        // Sockets on all addresses accept IPv4, and containers often have no `::1`.
+        address.set_ip(Ipv4Addr::LOCALHOST.into());
     }
     Some(address)
 }
