@@ -14,8 +14,8 @@ use crate::sys::signals::Signals;
 /// Exit code when the start fails.
 const FAILED: u8 = 1;
 
-/// Runs a broker until SIGTERM, SIGINT or SIGHUP. Returns 0 after a clean stop, 1 when the broker
-/// does not start or fails.
+/// Runs a broker until SIGTERM, SIGINT, or SIGHUP unless that is ignored. Returns 0 after a clean
+/// stop, 1 when the broker does not start or fails.
 pub fn run(config: Config) -> ExitCode {
     if let Err((error, limit)) = descriptors::raise_limit() {
         warn!("The limit of open files stays at {limit}: {error}");

@@ -155,6 +155,8 @@ fn a_blocked_log_output_does_not_affect_the_broker() {
 
 #[test]
 fn sigquit_logs_the_state_and_sighup_stops_cleanly() {
+    // If the tests run under `nohup`, the broker would inherit its "ignore"; a handler is not inherited.
+    signal_hook::flag::register(signal_hook::consts::SIGHUP, Default::default()).unwrap();
     let mut server = Server::start(Stdio::piped(), Stdio::null());
     let lines = BufReader::new(server.process.stdout.take().unwrap()).lines();
     let mut lines = lines.map(Result::unwrap);
