@@ -51,6 +51,7 @@ impl prometheus_client::collector::Collector for Collector {
         let mut families = Families(encoder);
         broker(&mut families, &self.0)?;
         controller(&mut families, &self.0)?;
+        quorum(&mut families, &self.0)?;
         topics(&mut families, &self.0)?;
         requests(&mut families, &self.0)?;
         partitions(&mut families, &self.0.partitions)?;
@@ -88,6 +89,11 @@ impl Families<'_> {
 
     /// A metric without labels.
     fn single(&mut self, name: &str, help: &str, value: usize) -> fmt::Result {
+        self.signed(name, help, value as i64)
+    }
+
+    /// A metric without labels that can be negative.
+    fn signed(&mut self, name: &str, help: &str, value: i64) -> fmt::Result {
         let metric = self.0.encode_descriptor(name, help, None, MetricType::Gauge)?;
         ConstGauge::new(value as f64).encode(metric)
     }
@@ -171,6 +177,25 @@ fn controller(families: &mut Families<'_>, figures: &Figures) -> fmt::Result {
         families.single(&format!("kafka_controller_kafkacontroller_{name}"), help, value)?;
     }
     families.single("kafka_brokers", "Brokers that serve clients.", active)
+}
+
+fn quorum(families: &mut Families<'_>, figures: &Figures) -> fmt::Result {
+    let Some(quorum) = figures.quorum else { return Ok(()) };
+    let leader = quorum.live_leader.map_or(-1, |leader| leader.0.into());
+    let about_leader = "The active controller; -1 if this node reaches none.";
+    for (name, help, value) in [
+        ("metadataloader_currentcontrollerid", about_leader, leader),
+        ("raftmetrics_current_leader", about_leader, leader),
+        ("raftmetrics_current_epoch", "Epoch of the metadata quorum.", quorum.epoch.0.into()),
+        ("raftmetrics_high_watermark", "End of the committed metadata.", quorum.high_watermark.0),
+    ] {
+        families.signed(&format!("kafka_server_{name}"), help, value)?;
+    }
+    families.gauge(
+        "kafka_server_raftmetrics_current_state",
+        "The role of this node in the metadata quorum.",
+        [([label("current_state", quorum.state)], 1.0)],
+    )
 }
 
 fn topics(families: &mut Families<'_>, figures: &Figures) -> fmt::Result {

@@ -13,6 +13,7 @@ use crate::metrics::RequestTimes;
 use crate::partition::PartitionFigures;
 use crate::partition::traffic::Traffic;
 use crate::protocol::apis::Api;
+use crate::raft::QuorumStatus;
 
 /// Maximum total length of names with committed offsets, because clients choose the number of
 /// groups and their names. Further groups are omitted.
@@ -29,6 +30,8 @@ pub struct Figures {
     pub state: &'static str,
     /// True while this node is the active controller.
     pub is_controller: bool,
+    /// `None` when the metadata log is closed.
+    pub quorum: Option<QuorumStatus>,
     /// The cluster metadata that this broker has applied.
     pub image: Arc<ClusterImage>,
     /// Open connections by listener.
@@ -63,6 +66,7 @@ impl Figures {
         Self {
             state: (broker.state)(),
             is_controller: quorum.is_some_and(|quorum| quorum.leader == parts.node_id),
+            quorum: broker.quorum(),
             connections: broker.admissions.by_listener(),
             partitions,
             offline,

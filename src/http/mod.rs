@@ -1,12 +1,16 @@
 //! Health, metrics and a page for people over HTTP, on `ottla.http.listener`.
 //!
-//! `/health` succeeds when the process runs, `/ready` when the broker serves clients and its
-//! coordinators are loaded, `/metrics` returns the text format of Prometheus, and `/` is the page of
-//! [`view`]. The server has a thread of its own, so a scrape of thousands of partitions delays no
-//! clients.
+//! `/health` succeeds when the process runs, `/ready` when the broker serves clients, reaches the
+//! active controller and has loaded its groups, `/metrics` returns the text format of Prometheus, and
+//! `/` is the page of [`view`]. The server has a thread of its own, so a scrape of thousands of
+//! partitions delays no clients.
+//!
+//! Requests for metrics and for data of the page can need much time and memory. They move to
+//! [`Slots`] of their own, so that they and the probes of a supervisor cannot displace each other.
 
 mod exposition;
 mod figures;
+mod slots;
 #[cfg(test)]
 mod tests;
 mod view;
@@ -26,18 +30,25 @@ use hyper::{Method, Request, Response, StatusCode};
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::Semaphore;
+use tokio::sync::Notify;
 use tracing::info;
 
 use self::figures::{Figures, RecentTimes};
+use self::slots::{Slot, Slots};
 use self::view::View;
 use crate::handlers::BrokerParts;
 use crate::network::{Admissions, Listener};
-use crate::sys::clock::{sleep, within};
+use crate::raft::QuorumStatus;
+use crate::sys::clock::{SystemClock, sleep, within};
 use crate::sys::thread::Runtimes;
+use crate::types::BrokerId;
 
-/// Maximum number of connections; others wait.
-const CONNECTIONS: usize = 16;
+/// Time for a client to send its request while others wait to be accepted.
+const CONNECTION_GRACE: Duration = Duration::from_millis(100);
+/// Maximum number of requests for metrics and data in progress.
+const MAX_DATA_REQUESTS: usize = 16;
+/// Time for such a request and its response while others wait.
+const DATA_GRACE: Duration = Duration::from_secs(2);
 /// Maximum size of a request's header in bytes.
 const HEAD: usize = 16 << 10;
 /// Timeout of a request, from the connection to the end of the response.
@@ -56,6 +67,18 @@ pub struct Started {
     pub admissions: Arc<Admissions>,
     /// Kafka's name of its state.
     pub state: Box<dyn Fn() -> &'static str + Send + Sync>,
+}
+
+impl Started {
+    /// `None` when the metadata log is closed.
+    fn quorum(&self) -> Option<QuorumStatus> {
+        Some(self.parts.controller.raft()?.status())
+    }
+
+    /// The active controller, while this node is in contact with it.
+    fn active_controller(&self) -> Option<BrokerId> {
+        self.quorum()?.live_leader
+    }
 }
 
 /// The HTTP server of a node.
@@ -91,7 +114,7 @@ impl Http {
     /// # Errors
     ///
     /// If the thread cannot be started.
-    pub fn serve(listener: Listener) -> io::Result<Self> {
+    pub fn serve(listener: Listener, descriptors: usize) -> io::Result<Self> {
         let address = listener.local_address();
         let thread = Runtimes::start("http", 1)?;
         let runtime = thread.first();
@@ -100,7 +123,7 @@ impl Http {
             TcpListener::from_std(listener.into_socket())?
         };
         let node = Arc::<HttpState>::default();
-        runtime.spawn(accept(listener, Arc::clone(&node)));
+        runtime.spawn(accept(listener, Arc::clone(&node), max_connections(descriptors)));
         info!("Serving health and metrics at http://{address}");
         Ok(Self { node, address, thread })
     }
@@ -121,24 +144,49 @@ impl Http {
     }
 }
 
-async fn accept(listener: TcpListener, node: Arc<HttpState>) {
-    let permits = Arc::new(Semaphore::new(CONNECTIONS));
-    while let Ok(permit) = Arc::clone(&permits).acquire_owned().await {
+/// The number of file descriptors that the server may use, of so many in the process.
+pub fn max_connections(descriptors: usize) -> usize {
+    (descriptors / 32).clamp(16, 256) + MAX_DATA_REQUESTS
+}
+
+async fn accept(listener: TcpListener, node: Arc<HttpState>, max_connections: usize) {
+    let clock = SystemClock::shared();
+    let others = Slots::new(max_connections - MAX_DATA_REQUESTS, CONNECTION_GRACE, clock.clone());
+    let for_data = Slots::new(MAX_DATA_REQUESTS, DATA_GRACE, clock);
+    loop {
         let Ok((stream, _)) = listener.accept().await else {
             sleep(PAUSE).await;
             continue;
         };
-        let node = Arc::clone(&node);
+        let close = Arc::new(Notify::new());
+        let slot = others.acquire(&close).await;
+        let (node, for_data) = (Arc::clone(&node), Arc::clone(&for_data));
         tokio::spawn(async move {
-            let _ = within(TIMEOUT, serve(stream, &node)).await;
-            drop(permit);
+            tokio::select! {
+                biased;
+                _ = within(TIMEOUT, serve(stream, &node, slot, &for_data, &close)) => {}
+                () = close.notified() => {}
+            }
         });
     }
 }
 
 /// Serves one connection. Errors only concern the client.
-async fn serve(stream: TcpStream, node: &HttpState) {
-    let service = service_fn(async |request: Request<Incoming>| {
+async fn serve(
+    stream: TcpStream,
+    node: &HttpState,
+    slot: Slot,
+    for_data: &Arc<Slots>,
+    close: &Arc<Notify>,
+) {
+    // Kept until the response is sent.
+    let slot = &Mutex::new(slot);
+    let service = service_fn(move |request: Request<Incoming>| async move {
+        let path = request.uri().path();
+        if path == "/metrics" || path.starts_with("/api/") {
+            let moved = for_data.acquire(close).await;
+            *slot.lock() = moved;
+        }
         Ok::<_, Infallible>(node.answer(request).await)
     });
     let mut server = http1::Builder::new();
@@ -179,12 +227,15 @@ impl HttpState {
         self.started.get().map_or("STARTING", |broker| (broker.state)())
     }
 
-    /// Succeeds if the broker serves clients and its groups are loaded.
+    /// Succeeds if the broker serves clients, reaches the controller, and has loaded its groups.
     async fn ready(&self) -> Result<(), String> {
         let state = self.state();
         let Some(broker) = self.started.get().filter(|_| state == "RUNNING") else {
             return Err(format!("the broker is in state {state}"));
         };
+        if broker.active_controller().is_none() {
+            return Err("no active controller: this node finds no leader of the quorum".to_owned());
+        }
         match broker.parts.groups.list().await {
             Ok(_) => Ok(()),
             Err(error) => Err(format!("the group coordinator answers {error}")),

@@ -104,6 +104,8 @@ fn metrics_of_topics_requests_and_groups() {
     assert!(answer.starts_with("HTTP/1.1 200 OK\r\n"), "{answer}");
     for line in [
         "kafka_server_kafkaserver_brokerstate 3",
+        "kafka_server_raftmetrics_current_leader 1",
+        "kafka_server_raftmetrics_current_state{current_state=\"leader\"} 1",
         "kafka_server_replicamanager_underreplicatedpartitions 0",
         "kafka_server_brokertopicmetrics_messagesin_total{topic=\"orders\"} 3",
         "kafka_server_brokertopicmetrics_totalproducerequests_total 1",

@@ -12,7 +12,7 @@ use super::storage::open_files;
 use crate::cluster;
 use crate::config::listeners::{Endpoint, SecurityProtocol, parse_address, parse_ip_overrides};
 use crate::config::{Config, Key, keys};
-use crate::http::Http;
+use crate::http::{self, Http};
 use crate::network::{
     Admissions, Budget, ConnectionLimits, ConnectionSettings, Dispatcher, Listener, ListenerInfo,
     Shared, SocketSettings,
@@ -61,16 +61,16 @@ fn bind_one(
 }
 
 /// Starts the HTTP server on `ottla.http.listener`, if that is set.
-pub fn serve_http(config: &Config) -> Result<Option<Http>, StartError> {
+pub fn serve_http(config: &Config, descriptors: usize) -> Result<Option<Http>, StartError> {
     let Some(address) = config.get(keys::OTTLA_HTTP_LISTENER) else { return Ok(None) };
     let (host, port) = parse_address(&address).ok_or_else(|| {
         StartError::Bind(format!("ottla.http.listener is {address}, which is not HOST:PORT"))
     })?;
     let info = ListenerInfo { name: "HTTP".to_owned(), kind: ListenerKind::Broker };
-    let settings = SocketSettings { backlog: 50, ..SocketSettings::default() };
+    let settings = SocketSettings { backlog: 128, ..SocketSettings::default() };
     let listener = Listener::bind(info, host, port, settings)?;
     listener.listen()?;
-    Http::serve(listener).map(Some).map_err(StartError::Thread)
+    Http::serve(listener, descriptors).map(Some).map_err(StartError::Thread)
 }
 
 /// Where this process reaches its own listener for other brokers.
@@ -137,6 +137,8 @@ pub fn shared(
 /// open, and those that are open for a moment.
 pub fn limits(config: &Config, descriptors: usize) -> ConnectionLimits {
     let for_files = open_files(descriptors) + descriptors / 16;
+    let for_http =
+        config.get(keys::OTTLA_HTTP_LISTENER).map_or(0, |_| http::max_connections(descriptors));
     let text = config.get(keys::MAX_CONNECTIONS_PER_IP_OVERRIDES);
     // The text was checked when the settings were read.
     let overrides = parse_ip_overrides(&text).unwrap_or_default();
@@ -144,7 +146,7 @@ pub fn limits(config: &Config, descriptors: usize) -> ConnectionLimits {
     ConnectionLimits {
         total: unsigned(config.get(keys::MAX_CONNECTIONS)),
         protected: (node.listeners.len() > 1).then(|| node.inter_broker_listener.clone()),
-        descriptors: descriptors - for_files,
+        descriptors: descriptors.saturating_sub(for_files + for_http),
         reserved: descriptors / 32,
         listeners: of_listeners(config),
         per_ip: unsigned(config.get(keys::MAX_CONNECTIONS_PER_IP)),

@@ -122,7 +122,7 @@ impl Broker {
         let store = storage::open(&config, platform)?;
         let clients = listeners::bind(&config, ListenerKind::Broker)?;
         let controllers = listeners::bind(&config, ListenerKind::Controller)?;
-        let http = listeners::serve_http(&config)?;
+        let http = listeners::serve_http(&config, platform.descriptors)?;
         if quorum::is_alone(&config) {
             // Clients cannot use another broker meanwhile.
             clients.iter().try_for_each(Listener::listen)?;

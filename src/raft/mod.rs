@@ -35,6 +35,7 @@ mod rival;
 mod simulation;
 mod snapshot_file;
 mod snapshots;
+mod status;
 #[cfg(test)]
 mod tests;
 mod vote_file;
@@ -51,6 +52,7 @@ pub use self::replica::{
 };
 pub use self::snapshot_file::SnapshotError;
 pub use self::snapshots::{Retention, SnapshotId};
+pub use self::status::QuorumStatus;
 pub use self::voters::{ReplicaKey, Voter, VoterEndpoint, VoterSet};
 use crate::types::TopicId;
 

@@ -17,7 +17,7 @@ pub struct Overview {
     node_id: i32,
     /// Kafka's name of its state.
     state: &'static str,
-    /// The active controller, if this broker knows it.
+    /// The active controller, while this broker is in contact with it.
     controller_id: Option<i32>,
     brokers: Vec<Broker>,
     topics: usize,
@@ -69,7 +69,7 @@ pub fn overview(source: &Source<'_>) -> Overview {
         version: env!("CARGO_PKG_VERSION"),
         node_id: parts.node_id.0,
         state: (source.broker.state)(),
-        controller_id: parts.controller.leader().map(|id| id.0),
+        controller_id: source.broker.active_controller().map(|id| id.0),
         brokers: image.brokers.values().map(|one| describe(one, count(Some(one.id)))).collect(),
         topics: image.topics.len(),
         partitions,

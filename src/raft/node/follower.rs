@@ -33,7 +33,7 @@ impl Follower {
     }
 
     /// True if this leader has responded.
-    pub(super) fn has_fetched(&self) -> bool {
+    pub fn has_fetched(&self) -> bool {
         self.has_fetched
     }
 }

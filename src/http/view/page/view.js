@@ -164,7 +164,9 @@ async function watch() {
     if (samples.length && counters.at < samples.at(-1).at) samples = [];
     samples = [...samples, counters].slice(-SAMPLES - 1);
     state.textContent = `broker ${nodeId}, ${overview.state.toLowerCase().replaceAll('_', ' ')}, ${count(counters.connections, 'connection')}`;
-    state.className = '';
+    const quorumLost = overview.controllerId === null;
+    if (quorumLost) state.textContent += '. No active controller: this page may be out of date.';
+    state.className = quorumLost ? 'alert' : '';
   } catch (error) {
     state.textContent = error instanceof TypeError || error.name === 'TimeoutError' ? 'The broker does not answer.' : error.message;
     state.className = 'alert';

@@ -1,0 +1,88 @@
+//! A limit on connections that slow clients cannot use up: when all slots are taken, a newcomer
+//! displaces the oldest holder, once that has had its grace period.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
+
+use crate::sys::clock::{Clock, within};
+
+/// A fixed number of slots.
+pub struct Slots {
+    free: Arc<Semaphore>,
+    grace: Duration,
+    clock: Arc<dyn Clock>,
+    /// The end of each holder's grace period, and what closes it; oldest first.
+    holders: Mutex<VecDeque<(Duration, Arc<Notify>)>>,
+    /// Newcomers take turns, so that each displaces at most one holder.
+    queue: tokio::sync::Mutex<()>,
+}
+
+/// Frees its slot when dropped.
+pub struct Slot {
+    slots: Arc<Slots>,
+    close: Arc<Notify>,
+    _permit: Option<OwnedSemaphorePermit>,
+}
+
+impl Slots {
+    pub fn new(limit: usize, grace: Duration, clock: Arc<dyn Clock>) -> Arc<Self> {
+        let (holders, queue) = Default::default();
+        Arc::new(Self { free: Arc::new(Semaphore::new(limit)), grace, clock, holders, queue })
+    }
+
+    /// Waits for a slot. The caller must drop it when `close` is notified.
+    pub async fn acquire(self: &Arc<Self>, close: &Arc<Notify>) -> Slot {
+        let _turn = self.queue.lock().await;
+        let free = || Arc::clone(&self.free).acquire_owned();
+        let oldest = self.holders.lock().front().cloned();
+        let grace_ends = oldest.as_ref().map_or(Duration::ZERO, |(ends, _)| *ends);
+        let permit = match within(grace_ends.saturating_sub(self.clock.monotonic()), free()).await {
+            Some(permit) => permit,
+            None => {
+                if let Some((_, close)) = oldest {
+                    close.notify_one();
+                }
+                free().await
+            }
+        };
+        self.holders.lock().push_back((self.clock.monotonic() + self.grace, Arc::clone(close)));
+        Slot { slots: Arc::clone(self), close: Arc::clone(close), _permit: permit.ok() }
+    }
+}
+
+impl Drop for Slot {
+    fn drop(&mut self) {
+        self.slots.holders.lock().retain(|(_, close)| !Arc::ptr_eq(close, &self.close));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::sys::clock::{TimerClock, sleep};
+    use crate::types::Timestamp;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_newcomer_displaces_the_oldest_holder_after_its_grace_period() {
+        let clock = TimerClock::starting_at(Timestamp(0));
+        let slots = Slots::new(2, Duration::from_secs(5), clock.clone());
+        let hold = async || {
+            let close = Arc::new(Notify::new());
+            let slot = slots.acquire(&close).await;
+            tokio::spawn(async move {
+                close.notified().await;
+                drop(slot);
+            })
+        };
+        let (first, second) = (hold().await, hold().await);
+        assert_eq!(clock.monotonic().as_secs(), 0);
+        let third = hold().await;
+        assert_eq!(clock.monotonic().as_secs(), 5);
+        sleep(Duration::from_secs(60)).await;
+        assert_eq!([first, second, third].map(|task| task.is_finished()), [true, false, false]);
+    }
+}
