@@ -31,6 +31,8 @@ use crate::types::{BrokerId, LeaderEpoch, Offset};
 const INTERRUPT_INTERVAL: Duration = Duration::from_millis(100);
 /// The longest pause of a partition whose rate is limited.
 const LONGEST_THROTTLE: Duration = Duration::from_secs(1);
+/// A leader that works responds within this time after the end of a request's wait.
+const OVERDUE: Duration = Duration::from_secs(2);
 /// How long to wait for work when there is none.
 const IDLE: Duration = Duration::from_secs(3600);
 /// First version with the broker epoch (KIP-903).
@@ -79,6 +81,35 @@ pub struct Surroundings {
     pub throttles: Throttles,
     /// The leader to which the connection was lost last, and when.
     pub lost: Mutex<Option<(BrokerId, Duration)>>,
+}
+
+impl Surroundings {
+    fn max_wait(&self) -> Duration {
+        Duration::from_millis(self.settings.max_wait_ms.unsigned_abs().into())
+    }
+
+    fn client(&self, leader: &Endpoint) -> NodeClient {
+        NodeClient::new(
+            Arc::clone(&self.transport),
+            format!("broker-{}-fetcher", self.local),
+            leader.host.to_string(),
+            leader.port,
+            self.settings.timeout + self.max_wait(),
+        )
+    }
+
+    /// Opens the connection that replaces that of an interrupted request. A leader at its limit of
+    /// connections would give the old one's place to a client, so this returns without a connection
+    /// only when the response to that request is overdue, or no longer matters.
+    async fn replacement(&self, leader: &Endpoint, orders: &Orders) -> NodeClient {
+        let mut client = self.client(leader);
+        tokio::select! {
+            biased;
+            _ = within(self.max_wait() + OVERDUE, orders.stopped_or_moved()) => {}
+            true = async { client.versions().await.is_ok() } => {}
+        }
+        client
+    }
 }
 
 /// What a fetcher is to do next.
@@ -140,6 +171,13 @@ impl Orders {
         self.changed.notify_one();
     }
 
+    async fn stopped_or_moved(&self) {
+        let is_due = |pending: &Pending| pending.stop || pending.endpoint.is_some();
+        while !is_due(&self.pending.lock()) {
+            self.changed.notified().await;
+        }
+    }
+
     async fn urgent(&self) {
         while !self.pending.lock().is_urgent() {
             self.changed.notified().await;
@@ -166,6 +204,7 @@ pub struct Fetcher {
     surroundings: Arc<Surroundings>,
     leader: BrokerId,
     orders: Arc<Orders>,
+    endpoint: Option<Endpoint>,
     client: Option<NodeClient>,
     partitions: BTreeMap<PartitionId, Arc<Partition>>,
     plan: FetchPlan,
@@ -186,6 +225,7 @@ impl Fetcher {
             surroundings,
             leader,
             orders,
+            endpoint: None,
             client: None,
             partitions: BTreeMap::new(),
             plan,
@@ -252,15 +292,8 @@ impl Fetcher {
     fn take_orders(&mut self) -> bool {
         let Pending { changes, endpoint, stop } = std::mem::take(&mut *self.orders.pending.lock());
         if let Some(endpoint) = endpoint {
-            let Surroundings { local, settings, transport, .. } = &*self.surroundings;
-            self.client = Some(NodeClient::new(
-                Arc::clone(transport),
-                format!("broker-{local}-fetcher"),
-                endpoint.host.to_string(),
-                endpoint.port,
-                settings.timeout
-                    + Duration::from_millis(settings.max_wait_ms.unsigned_abs().into()),
-            ));
+            self.client = Some(self.surroundings.client(&endpoint));
+            self.endpoint = Some(endpoint);
             self.plan.start_over();
         }
         for change in changes {
@@ -294,12 +327,17 @@ impl Fetcher {
         let request = self.request(contents, version);
         let not_before = self.last_interrupt + INTERRUPT_INTERVAL;
         let (clock, orders) = (Arc::clone(&self.surroundings.clock), Arc::clone(&self.orders));
-        let Some(client) = &mut self.client else { return };
+        let (Some(client), Some(leader)) = (&mut self.client, &self.endpoint) else { return };
+        let interrupted = async {
+            orders.interrupted(not_before, &*clock).await;
+            Box::pin(self.surroundings.replacement(leader, &orders)).await
+        };
         let answer: Result<FetchResponse, CallError> = tokio::select! {
             biased;
             answer = client.call(Some(version), &request) => answer,
-            () = orders.interrupted(not_before, &*clock) => {
+            replacement = interrupted => {
                 // The next request needs a new connection and a new session.
+                self.client = Some(replacement);
                 self.last_interrupt = clock.monotonic();
                 self.plan.lost();
                 return;
