@@ -470,12 +470,12 @@ fn the_rules_hold() {
 #[test]
 fn planted_faults_are_found() {
     for (planted, first_seed) in [
-        (Planted::VoteNotDurable, 330),
+        (Planted::VoteNotDurable, 347),
         (Planted::ConfirmedUnsynced, 0),
         (Planted::NotTruncated, 0),
         (Planted::CommittedTooEarly, 0),
         // Only rare histories find it, first the one of this seed.
-        (Planted::EarlierEpochCommitted, 550),
+        (Planted::EarlierEpochCommitted, 687),
     ] {
         // After a change of the node, other seeds find it, and the test takes longer.
         let found = (first_seed..5000).find(|seed| run(*seed, planted, false).is_some());
