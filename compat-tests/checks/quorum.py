@@ -161,6 +161,23 @@ def a_broker_finds_a_controller_that_has_moved(arguments):
         start_together(cluster.nodes)
 
 
+def a_removed_voter_finds_a_controller_that_has_moved(arguments):
+    """Its log says that it votes, so it asks for votes at addresses where nobody listens."""
+    with unformatted(arguments) as cluster:
+        first, second, absent = cluster.start().nodes
+        absent.stop()
+        # Voters can change only when a new leader has committed something.
+        tool(cluster, "topics", "--bootstrap-server", first.address, "--create", "--topic", TOPIC, "--replication-factor", 1)
+        for node in (absent, second):
+            tool(cluster, "metadata-quorum", "--bootstrap-controller", cluster.controllers, "remove-controller", "--controller-id", node.number,
+                 "--controller-directory-id", node.directory_id())
+        second.stop()
+        first.stop()
+        cluster.move_controller(first)
+        start_together([first, absent])
+        tool(cluster, "metadata-quorum", "--bootstrap-controller", cluster.controllers, "--command-config", absent.properties, "add-controller")
+
+
 def tools_find_the_active_controller(arguments):
     with with_records(arguments) as cluster:
         for node in cluster.nodes:
@@ -176,7 +193,7 @@ def tools_find_the_active_controller(arguments):
 
 STEPS = [an_empty_node_joins, new_nodes_found_no_quorum_each, a_single_node_knows_its_alias, a_second_founder_does_not_start,
          a_second_founder_is_not_followed, an_empty_static_voter_elects_no_stale_log, metadata_that_are_fetched_again_discard_no_log,
-         a_broker_finds_a_controller_that_has_moved, tools_find_the_active_controller]
+         a_broker_finds_a_controller_that_has_moved, a_removed_voter_finds_a_controller_that_has_moved, tools_find_the_active_controller]
 
 
 def options(parser):

@@ -108,6 +108,7 @@ impl Tool for Options {
                     ))
                 })?;
                 let request = RemoveRaftVoterRequest {
+                    cluster_id: None,
                     voter_id: *controller_id,
                     voter_directory_id: directory,
                     ..Default::default()
@@ -193,6 +194,7 @@ impl Options {
             .collect();
         if !is_dry_run {
             let request = AddRaftVoterRequest {
+                cluster_id: None,
                 timeout_ms: 30_000,
                 voter_id: node.id,
                 voter_directory_id: directory,
