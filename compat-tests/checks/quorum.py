@@ -128,7 +128,7 @@ def a_second_founder_is_not_followed(arguments):
 
 
 def an_empty_static_voter_elects_no_stale_log(arguments):
-    with with_records(arguments, dynamic=False, read=False) as cluster:
+    with with_records(arguments, dynamic=False) as cluster:
         whole = leader(cluster)
         stale, empty = (node for node in cluster.nodes if node is not whole)
         stale.stop()

@@ -21,14 +21,14 @@ STEP_SECONDS = 120
 
 
 class Program:
-    """One of Kafka's programs, with the events that it prints, one JSON object on each line."""
+    """One of Kafka's programs, or another `command`, with the events that it prints, one JSON object on each line."""
 
-    def __init__(self, directory, name, kind, *arguments):
+    def __init__(self, directory, name, kind, *arguments, command=None):
         self.name = name
         self.events = []
         self._changed = threading.Condition()
         errors = open(Path(directory) / f"{name}.log", "ab")
-        command = software.kafka_command(f"org.apache.kafka.tools.{kind}", *arguments)
+        command = command or software.kafka_command(f"org.apache.kafka.tools.{kind}", *arguments)
         self.process = subprocess.Popen(list(map(str, command)), stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=errors, text=True)
         self._reader = threading.Thread(target=self._read, daemon=True)
         self._reader.start()
