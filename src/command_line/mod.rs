@@ -14,6 +14,8 @@ use std::path::{Path, PathBuf};
 
 use clap::{Args, Parser, Subcommand};
 
+#[cfg(test)]
+pub(crate) use self::tools::format_storage;
 use crate::config::{Config, Sources};
 
 /// A broker that speaks the Kafka protocol.

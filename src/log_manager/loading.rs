@@ -13,6 +13,7 @@ use crate::log::file_names::{
     METADATA_LOG, PartitionDirectory, RECOVERY_POINT_CHECKPOINT, REMOTE_LOG_INDEX_CACHE,
 };
 use crate::log::{Log, LogConfig, LogError, LogOptions, RecoveryReport};
+use crate::sys::tasks::spawn_scoped;
 use crate::types::{DirectoryId, Offset, Timestamp, TopicId, TopicPartition};
 
 /// Returns the settings of a topic's logs.
@@ -101,7 +102,7 @@ impl LogStore {
         std::thread::scope(|scope| {
             for (directory, found) in &lists {
                 let report = &report;
-                scope.spawn(move || {
+                spawn_scoped(scope, move || {
                     self.load_directory(directory, found, config_of, topic_of, directory_of, report)
                 });
             }
@@ -190,7 +191,7 @@ impl LogStore {
         let threads = self.options.recovery_threads_per_dir.clamp(1, current.len().max(1));
         std::thread::scope(|scope| {
             // This thread is one of them.
-            (1..threads).for_each(|_| drop(scope.spawn(work)));
+            (1..threads).for_each(|_| spawn_scoped(scope, work));
             work();
         });
         for (name, path) in &found.futures {

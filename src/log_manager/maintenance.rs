@@ -14,6 +14,7 @@ use crate::log::pending_jobs::PeriodicJob;
 use crate::log::{Log, LogError, LogMarks};
 use crate::sys::disk::is_exhaustion;
 use crate::sys::page_cache::CacheMisses;
+use crate::sys::tasks::spawn_scoped;
 use crate::types::{Offset, TopicPartition};
 
 /// Up to this number, logs are synced one by one on shutdown; otherwise the whole volume is synced.
@@ -212,7 +213,7 @@ impl LogStore {
         };
         let threads = self.options.recovery_threads_per_dir * self.directories.len().max(1);
         std::thread::scope(|scope| {
-            (1..threads.clamp(1, names.len().max(1))).for_each(|_| drop(scope.spawn(work)));
+            (1..threads.clamp(1, names.len().max(1))).for_each(|_| spawn_scoped(scope, work));
             work();
         });
         unsynced.into_inner()

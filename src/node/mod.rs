@@ -116,10 +116,7 @@ impl Broker {
     }
 
     async fn start_on(config: Config, platform: &Platform) -> Result<Self, StartError> {
-        if config.formats_itself() {
-            quorum::format_if_new(&config, platform)?;
-        }
-        let store = storage::open(&config, platform)?;
+        let store = open_storage(&config, platform)?;
         let clients = listeners::bind(&config, ListenerKind::Broker)?;
         let controllers = listeners::bind(&config, ListenerKind::Controller)?;
         let http = listeners::serve_http(&config, platform.descriptors)?;
@@ -216,6 +213,14 @@ impl Broker {
         self.control.stop();
         info!("[KafkaServer id={node}] shut down completed");
     }
+}
+
+/// Formats new directories if the node may, and opens all of them.
+fn open_storage(config: &Config, platform: &Platform) -> Result<Arc<LogStore>, StartError> {
+    if config.formats_itself() {
+        quorum::format_if_new(config, platform)?;
+    }
+    Ok(storage::open(config, platform)?)
 }
 
 /// Advertised endpoints, with the port that the system has chosen in place of port 0.

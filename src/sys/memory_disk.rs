@@ -108,6 +108,8 @@ type Name = (String, Option<Arc<Mutex<Contents>>>);
 struct Contents {
     now: Vec<u8>,
     synced: Vec<u8>,
+    /// So many bytes at the start are known to be synced, and need not be copied again.
+    unchanged: usize,
     modified: i64,
     read_only: bool,
     /// Pages that are not in memory.
@@ -216,6 +218,7 @@ impl MemoryDisk {
         let contents = self.volume.lock().file(path).unwrap();
         let mut contents = contents.lock();
         change(&mut contents.now);
+        contents.unchanged = 0;
         contents.sync();
     }
 
@@ -253,7 +256,9 @@ impl Directory {
 
 impl Contents {
     fn sync(&mut self) {
-        self.synced.clone_from(&self.now);
+        self.synced.truncate(self.unchanged);
+        self.synced.extend_from_slice(&self.now[self.unchanged..]);
+        self.unchanged = self.now.len();
     }
 
     fn pages(position: u64, len: usize) -> std::ops::Range<usize> {
@@ -594,13 +599,16 @@ impl DiskFile for MemoryFile {
             let len = contents.now.len().max(end);
             contents.now.resize(len, 0);
             contents.now[start..end].copy_from_slice(&bytes);
+            contents.unchanged = contents.unchanged.min(start);
         }
         failed.map_or(Ok(()), Err)
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
         self.mutate().map_err(|(error, _)| error)?;
-        self.contents.lock().now.resize(len as usize, 0);
+        let mut contents = self.contents.lock();
+        contents.now.resize(len as usize, 0);
+        contents.unchanged = contents.unchanged.min(len as usize);
         Ok(())
     }
 

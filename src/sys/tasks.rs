@@ -25,6 +25,19 @@ pub fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) ->
     tokio::task::spawn_blocking(work)
 }
 
+/// Does work on another thread of a scope. A simulation does it at once, so that the order of its
+/// steps is the same in each run.
+pub fn spawn_scoped<'scope>(
+    scope: &'scope thread::Scope<'scope, '_>,
+    work: impl FnOnce() + Send + 'scope,
+) {
+    #[cfg(test)]
+    if simulated::disk().is_some() {
+        return work();
+    }
+    scope.spawn(work);
+}
+
 /// A task on a thread of its own, where each step may wait for the disk. It can use the network.
 #[derive(Debug)]
 pub struct DiskTask(Place);

@@ -272,12 +272,16 @@ fn parse_voters(text: &str, listener: &str) -> Result<VoterSet, Failure> {
     Ok(set)
 }
 
+/// Runs the command with these flags on a simulated disk, and returns its output or error.
 #[cfg(test)]
-mod tests {
+pub fn format_storage(
+    flags: &str,
+    config: &Config,
+    disk: Arc<dyn Disk>,
+    random: Random,
+    now: Timestamp,
+) -> Result<String, String> {
     use clap::Parser;
-
-    use super::*;
-    use crate::sys::memory_disk::MemoryDisk;
 
     #[derive(Parser)]
     struct Line {
@@ -285,20 +289,24 @@ mod tests {
         arguments: Arguments,
     }
 
+    let line = Line::try_parse_from(["format"].into_iter().chain(flags.split_whitespace()));
+    let (line, mut out) = (line.map_err(|error| error.to_string())?, Vec::new());
+    run(&line.arguments, config, &Platform { disk, random, now }, &mut out)
+        .map_err(|error| error.to_string())?;
+    Ok(String::from_utf8(out).unwrap())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::sys::memory_disk::MemoryDisk;
+
     const VOTERS: &str = "controller.quorum.voters";
 
     /// Runs the command with these flags and settings, and returns its output or error.
     fn format(disk: &MemoryDisk, flags: &str, settings: &[(&str, &str)]) -> Result<String, String> {
-        let line = Line::try_parse_from(
-            ["format", "-t", "id"].into_iter().chain(flags.split_whitespace()),
-        );
-        let platform =
-            Platform { disk: disk.shared(), random: Random::from_seed(1), now: Timestamp(1000) };
-        let config = Config::from_overrides(settings).unwrap();
-        let mut out = Vec::new();
-        run(&line.map_err(|e| e.to_string())?.arguments, &config, &platform, &mut out)
-            .map_err(|error| error.to_string())?;
-        Ok(String::from_utf8(out).unwrap())
+        let (flags, config) = (format!("-t id {flags}"), Config::from_overrides(settings).unwrap());
+        format_storage(&flags, &config, disk.shared(), Random::from_seed(1), Timestamp(1000))
     }
 
     #[test]

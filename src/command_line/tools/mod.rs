@@ -54,6 +54,8 @@ use std::time::Duration;
 
 use clap::{Args, Parser};
 
+#[cfg(test)]
+pub use self::format::format_storage;
 use self::syntax::{Given, Syntax, run};
 use crate::client::{Client, ClientError, ClientSettings};
 use crate::config::listeners::parse_address;

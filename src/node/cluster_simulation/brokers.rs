@@ -10,10 +10,11 @@ use parking_lot::Mutex;
 use super::host::NODES;
 use super::network::BROKER_PORT;
 use crate::cluster::ClusterImage;
-use crate::coordinator::GROUP_TOPIC;
+use crate::controller::Controller;
 use crate::coordinator::transaction::TRANSACTION_TOPIC;
+use crate::coordinator::{GROUP_TOPIC, shard_of};
 use crate::network::client::Transport;
-use crate::node::simulation::clients::{PARTITIONS, Surroundings, committed};
+use crate::node::simulation::clients::{GROUP, PARTITIONS, Surroundings, committed};
 use crate::node::simulation::connection::{Answering, Connection, Route, Subject};
 use crate::node::simulation::model::{Kind, Place, RETENTION_MS, Read};
 use crate::node::simulation::transactions::{TransactionalProducer, check_offset};
@@ -36,7 +37,7 @@ use crate::sys::clock::{sleep, within};
 use crate::sys::random::Random;
 use crate::testing::client::decode;
 use crate::testing::fuzz::pick;
-use crate::types::BrokerId;
+use crate::types::{BrokerId, LeaderEpoch};
 
 /// How long a client waits for a broker.
 const PATIENCE: Duration = Duration::from_secs(10);
@@ -47,11 +48,45 @@ pub struct Brokers {
     transport: Arc<dyn Transport>,
     random: Random,
     image: Arc<Mutex<Arc<ClusterImage>>>,
+    controllers: Arc<Mutex<Controllers>>,
+    /// The broker that gets all requests, if there is one.
+    only: Option<i32>,
+    transactional_id: Arc<str>,
+}
+
+/// What was seen of active controllers.
+#[derive(Debug, Default)]
+struct Controllers {
+    newest_epoch: Option<LeaderEpoch>,
+    /// The number of steps in which a controller was active after it had been replaced.
+    steps_with_replaced: u64,
 }
 
 impl Brokers {
     pub fn new(transport: Arc<dyn Transport>, random: Random) -> Self {
-        Self { transport, random, image: Arc::new(Mutex::new(Arc::new(ClusterImage::empty("")))) }
+        let image = Arc::new(Mutex::new(Arc::new(ClusterImage::empty(""))));
+        let (controllers, transactional_id) = (Arc::default(), Arc::default());
+        Self { transport, random, image, controllers, only: None, transactional_id }
+    }
+
+    /// The way to one broker.
+    pub fn only(&self, broker: i32) -> Self {
+        Self { only: Some(broker), ..self.clone() }
+    }
+
+    /// The way of a producer with this transactional id.
+    pub fn for_producer(&self, transactional_id: &str) -> Self {
+        Self { transactional_id: transactional_id.into(), ..self.clone() }
+    }
+
+    /// Notes whether one of the controllers does not know yet that it was replaced.
+    pub fn look_at_controllers<'a>(&self, controllers: impl Iterator<Item = &'a Controller>) {
+        let mut seen = self.controllers.lock();
+        for raft in controllers.filter(|it| it.is_active()).filter_map(Controller::raft) {
+            let epoch = Some(raft.standing().borrow().epoch);
+            seen.steps_with_replaced += u64::from(epoch < seen.newest_epoch);
+            seen.newest_epoch = seen.newest_epoch.max(epoch);
+        }
     }
 
     /// The newest metadata that any node has had.
@@ -73,11 +108,14 @@ impl Brokers {
 
 impl Route for Brokers {
     fn exchange(&self, subject: Subject, frame: Bytes) -> Answering {
+        let shard = |topic, key: &str| {
+            Some((topic, shard_of(key, self.image().topic(topic)?.partitions.len())?))
+        };
         let partition = match subject {
             Subject::Cluster => None,
             Subject::Partition((kind, partition)) => Some((kind.topic(), partition)),
-            Subject::Group => Some((GROUP_TOPIC, 0)),
-            Subject::Transactions => Some((TRANSACTION_TOPIC, 0)),
+            Subject::Group => shard(GROUP_TOPIC, GROUP),
+            Subject::Transactions => shard(TRANSACTION_TOPIC, &self.transactional_id),
         };
         Box::pin(self.clone().exchange_about(partition, frame))
     }
@@ -95,9 +133,11 @@ impl Brokers {
             self.image().partition(topic, partition).and_then(|partition| partition.leader)
         });
         let node = leader.filter(|_| !is_lost).map_or(any, |leader| leader.0);
+        let node = self.only.unwrap_or(node);
+        let host = self.image().broker(BrokerId(node))?.endpoints[0].host.to_string();
         let [key, version] = [4, 6].map(|at| i16::from_be_bytes([frame[at], frame[at + 1]]));
         let answer = within(PATIENCE, async {
-            let connecting = self.transport.connect(format!("node{node}"), BROKER_PORT);
+            let connecting = self.transport.connect(host, BROKER_PORT);
             connecting.await.ok()?.exchange(frame).await.ok()
         });
         let answer = answer.await.flatten()?;
@@ -120,7 +160,10 @@ pub async fn create_topics(connection: Connection) {
 }
 
 /// Returns false if the topics may not exist.
-async fn create(connection: &Connection, topics: impl IntoIterator<Item = (String, Kind)>) -> bool {
+pub async fn create(
+    connection: &Connection,
+    topics: impl IntoIterator<Item = (String, Kind)>,
+) -> bool {
     let topic = |(name, kind): (String, Kind)| {
         let of_kind = match kind {
             Kind::Kept | Kind::Recreated => ("retention.ms", "-1".to_owned()),
@@ -163,26 +206,49 @@ pub async fn change_topics(
     connection: Connection,
     around: Surroundings,
     topics: Arc<Mutex<Topics>>,
+    brokers: Arc<Brokers>,
 ) {
-    for number in 0.. {
+    loop {
         around.rest(15_000).await;
-        let name = format!("more-{number}");
+        let name = format!("more-{}", connection.clock.monotonic().as_millis());
         if create(&connection, [(name.clone(), Kind::Kept)]).await {
             around.note(&connection, format!("{name} is created"));
             topics.lock().created.push(name);
         }
         let unwanted = if around.random.below(3) == 0 { topics.lock().created.pop() } else { None };
         if let Some(name) = unwanted {
-            let is_certain = loop {
-                match delete(&connection, &name).await {
-                    Some(ErrorCode::None) => break true,
-                    // A controller that stood still while it was replaced does not know new topics.
-                    Some(ErrorCode::UnknownTopicOrPartition) => break false,
-                    _ => around.rest(1000).await,
-                }
-            };
-            around.note(&connection, format!("{name} is deleted: {is_certain}"));
-            topics.lock().deleted.extend(is_certain.then_some(name));
+            if let Err(violation) = delete_existing(&name, &connection, &around, &brokers).await {
+                around.model.lock().violations.push(violation);
+            }
+            around.note(&connection, format!("{name} is deleted"));
+            topics.lock().deleted.push(name);
+        }
+    }
+}
+
+/// Repeats the request until the topic is gone.
+async fn delete_existing(
+    name: &str,
+    connection: &Connection,
+    around: &Surroundings,
+    brokers: &Brokers,
+) -> Result<(), String> {
+    let exists = || brokers.image().topic(name).is_some();
+    let steps_with_replaced = || brokers.controllers.lock().steps_with_replaced;
+    if !exists() {
+        return Err(format!("{name} was created and does not exist"));
+    }
+    loop {
+        let before = steps_with_replaced();
+        match delete(connection, name).await {
+            Some(ErrorCode::None) => return Ok(()),
+            // The response to an earlier attempt was lost.
+            Some(ErrorCode::UnknownTopicOrPartition) if !exists() => return Ok(()),
+            // Only a controller that was replaced may not know a topic.
+            Some(ErrorCode::UnknownTopicOrPartition) if steps_with_replaced() == before => {
+                return Err(format!("the active controller does not know {name}"));
+            }
+            _ => around.rest(1000).await,
         }
     }
 }
@@ -229,7 +295,8 @@ pub async fn check_always(
 ) {
     loop {
         around.rest(1000).await;
-        for place in places() {
+        // Reading whole partitions is most of a seed's work.
+        for place in places().filter(|_| around.random.below(3) == 0) {
             check_records(place, false, &connection, &around).await;
         }
         for partition in 0..PARTITIONS {

@@ -12,25 +12,24 @@ use parking_lot::Mutex;
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::task::JoinSet;
 
+use super::deployment::CLUSTER_ID;
 use super::network::{
     Answer, BROKER_PORT, CONTROLLER_PORT, Envelope, Message, Network, unanswered,
 };
-use crate::cluster::features::ELR_VERSION;
+use crate::cluster::ClusterImage;
+use crate::command_line::format_storage;
 use crate::config::Config;
-use crate::controller::bootstrap::{Levels, format_metadata, levels};
 use crate::handlers::BrokerParts;
-use crate::log_manager::meta_properties::MetaProperties;
 use crate::network::{Admissions, ConnectionLimits};
-use crate::node::StartError;
 use crate::node::core::{Core, Membership};
 use crate::node::simulation::connection::{answer, info};
-use crate::node::storage::{self, Platform};
+use crate::node::storage::Platform;
+use crate::node::{StartError, open_storage};
 use crate::protocol::apis::ListenerKind;
-use crate::raft::{KRAFT_VERSIONS, ReplicaKey, Voter, VoterEndpoint, VoterSet};
 use crate::sys::clock::{Clock as _, TimerClock, sleep};
 use crate::sys::memory_disk::{Fault, MemoryDisk};
 use crate::sys::random::Random;
-use crate::types::{BrokerId, DirectoryId, Timestamp};
+use crate::types::{DirectoryId, Timestamp};
 
 /// An error that the simulation must find.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -46,11 +45,11 @@ pub enum Planted {
     MetadataNotSynced,
 }
 
+/// The number of brokers, and that of controllers.
 pub const NODES: i32 = 3;
 /// How far the processes run before they exchange messages.
 pub const QUANTUM: Duration = Duration::from_millis(5);
 const START: Timestamp = Timestamp(1_700_000_000_000);
-const DIRECTORY: &str = "/data";
 
 /// A thread of events with its own clock.
 #[derive(Debug)]
@@ -92,6 +91,8 @@ enum Standing {
     Running(Box<(Core, Membership)>),
     Stopping,
     Stopped,
+    /// The broker did not join in `initial.broker.registration.timeout.ms`.
+    TimedOut(String),
     Failed(String),
 }
 
@@ -117,7 +118,10 @@ impl Process {
     fn serves(&self, port: u16) -> bool {
         let is_serving = match *self.standing.lock() {
             Standing::Running(_) | Standing::Stopping => true,
-            Standing::Starting | Standing::Stopped | Standing::Failed(_) => port == CONTROLLER_PORT,
+            Standing::Starting
+            | Standing::Stopped
+            | Standing::TimedOut(_)
+            | Standing::Failed(_) => port == CONTROLLER_PORT,
         };
         is_serving && self.paused_until.is_none()
     }
@@ -162,48 +166,59 @@ pub struct Host {
     pub disk: MemoryDisk,
     life: u64,
     has_power: bool,
-    planted: Planted,
+    /// The disk has failed since the process started.
+    has_disk_fault: bool,
+    /// Why processes have failed whose disk had not.
+    pub unexplained_failures: Vec<String>,
+    /// The metadata of a process that has ended within a step, before anybody has seen them.
+    pub last_image: Option<Arc<ClusterImage>>,
     pub process: Option<Process>,
 }
 
 impl Host {
-    /// A computer whose directory is formatted for a quorum of all nodes.
+    /// A computer with an empty disk.
     pub fn new(id: i32, planted: Planted) -> Self {
         let disk = MemoryDisk::new();
         if planted == Planted::MetadataNotSynced {
             disk.ignore_syncs("/data/__cluster_metadata-0".as_ref());
         }
-        let voter = |id: i32| Voter {
-            key: ReplicaKey { id: BrokerId(id), directory: Some(directory(id)) },
-            endpoints: vec![VoterEndpoint {
-                name: "CONTROLLER".to_owned(),
-                host: format!("node{id}"),
-                port: CONTROLLER_PORT,
-            }],
-            kraft_versions: KRAFT_VERSIONS,
-        };
-        let asked = match planted {
-            Planted::NoEligibleReplicas => Levels::from([(ELR_VERSION.to_owned(), 0)]),
-            _ => Levels::new(),
-        };
-        let levels = levels(&asked, true).unwrap();
-        let voters = VoterSet::new((1..=NODES).map(voter));
-        let (shared, dir) = (disk.shared(), DIRECTORY.as_ref());
-        shared.create_dir_all(dir).unwrap();
-        format_metadata(&shared, dir, &levels, Some(&voters), START).unwrap();
-        let identity = MetaProperties {
-            cluster_id: "cluster".to_owned(),
-            node_id: BrokerId(id),
-            directory_id: Some(directory(id)),
-        };
-        identity.write(&*shared, dir).unwrap();
-        Self { id, disk, life: 0, has_power: true, planted, process: None }
+        let (has_disk_fault, unexplained_failures) = (false, Vec::new());
+        Self {
+            id,
+            disk,
+            life: 0,
+            has_power: true,
+            has_disk_fault,
+            unexplained_failures,
+            last_image: None,
+            process: None,
+        }
+    }
+
+    /// Runs `ottla storage format` with these flags.
+    pub fn format(&self, config: &Config, flags: &str, random: Random) {
+        let flags = format!("--cluster-id {CLUSTER_ID} {flags}");
+        format_storage(&flags, config, self.disk.shared(), random, START).unwrap();
+    }
+
+    /// The disk fails, which is a reason for the process to end.
+    pub fn break_disk(&mut self, fault: Fault) {
+        self.has_disk_fault = true;
+        self.disk.break_with(fault);
     }
 
     /// Starts a process.
-    pub fn start(&mut self, now: Duration, ahead: Duration, network: &Network, random: &Random) {
+    pub fn start(
+        &mut self,
+        config: Config,
+        now: Duration,
+        ahead: Duration,
+        network: &Network,
+        random: &Random,
+    ) {
         network.disconnect(self.id, self.life);
         (self.has_power, self.life) = (true, self.life + 1);
+        self.has_disk_fault = false;
         let timeline = Timeline::new(now, ahead);
         let platform = Platform {
             disk: self.disk.shared(),
@@ -213,7 +228,6 @@ impl Host {
             transport: network.of((self.id, self.life)),
         };
         let standing = Arc::new(Mutex::new(Standing::Starting));
-        let config = config(self.id, self.planted);
         let starting = async { start(config, platform, standing.clone()) };
         let parts = timeline.runtime.block_on(starting).unwrap();
         let requests = Arc::default();
@@ -233,9 +247,14 @@ impl Host {
         process.timeline.run_until(now);
         let reason = match &*process.standing.lock() {
             Standing::Stopped => None,
-            Standing::Failed(reason) => Some(reason.clone()),
+            Standing::Failed(reason) if !self.has_disk_fault => {
+                self.unexplained_failures.push(reason.clone());
+                Some(reason.clone())
+            }
+            Standing::TimedOut(reason) | Standing::Failed(reason) => Some(reason.clone()),
             Standing::Starting | Standing::Running(_) | Standing::Stopping => return None,
         };
+        self.last_image = Some(process.parts.controller.image());
         self.end(if reason.is_some() { End::Killed } else { End::Stopped }, network, None);
         Some(reason)
     }
@@ -333,7 +352,7 @@ fn start(
     platform: Platform,
     standing: Arc<Mutex<Standing>>,
 ) -> Result<Arc<BrokerParts>, StartError> {
-    let store = storage::open(&config, &platform)?;
+    let store = open_storage(&config, &platform)?;
     let node = config.node().clone();
     let controllers = &node.advertised_controller_listeners;
     let core = Core::open(config, store, controllers, &platform, Handle::current())?;
@@ -348,6 +367,9 @@ fn start(
         let joined = core.join(&[], &node.advertised_listeners, &admissions, &platform).await;
         *standing.lock() = match joined {
             Ok(membership) => Standing::Running(Box::new((core, membership))),
+            Err(error @ (StartError::Unregistered(_) | StartError::StaysFenced)) => {
+                Standing::TimedOut(error.to_string())
+            }
             Err(error) => Standing::Failed(error.to_string()),
         };
     });
@@ -356,31 +378,4 @@ fn start(
 
 pub fn directory(id: i32) -> DirectoryId {
     DirectoryId::from_u128(0xd0_0000 + id as u128)
-}
-
-fn config(id: i32, planted: Planted) -> Config {
-    let minimum = if planted == Planted::NoMinimum { "1" } else { "2" };
-    let unclean = if planted == Planted::UncleanElections { "true" } else { "false" };
-    let listeners = format!("PLAINTEXT://node{id}:9092,CONTROLLER://node{id}:9093");
-    let settings = [
-        ("node.id", &*id.to_string()),
-        ("log.dirs", DIRECTORY),
-        ("listeners", &listeners),
-        ("controller.quorum.bootstrap.servers", "node1:9093,node2:9093,node3:9093"),
-        ("num.recovery.threads.per.data.dir", "1"),
-        ("min.insync.replicas", minimum),
-        ("unclean.leader.election.enable", unclean),
-        ("default.replication.factor", "3"),
-        ("offsets.topic.replication.factor", "3"),
-        ("offsets.topic.num.partitions", "1"),
-        ("transaction.state.log.replication.factor", "3"),
-        ("transaction.state.log.min.isr", "2"),
-        ("transaction.state.log.num.partitions", "1"),
-        ("log.retention.check.interval.ms", "5000"),
-        ("log.cleaner.backoff.ms", "2000"),
-        ("metadata.log.max.record.bytes.between.snapshots", "5000"),
-        // Nodes that were away need a snapshot.
-        ("metadata.max.retention.bytes", "1"),
-    ];
-    Config::from_overrides(&settings).unwrap()
 }

@@ -9,14 +9,11 @@ use crate::cluster::{
 };
 use crate::handlers::BrokerParts;
 use crate::log_manager::LogHolder as _;
-use crate::node::simulation::model::Kind;
+use crate::node::simulation::model::{Kind, Model};
 use crate::partition::waiters::Isolation;
 use crate::partition::{Limits, Partition, Position, Reader};
 use crate::records::batch::batches;
 use crate::types::{BrokerId, LeaderEpoch, Offset, TopicId};
-
-/// `min.insync.replicas`
-const MINIMUM: usize = 2;
 
 /// What the nodes have shown so far.
 #[derive(Debug, Default)]
@@ -27,9 +24,60 @@ pub struct History {
     offsets: BTreeMap<BrokerId, Offset>,
     /// The highest high watermark that any replica has had.
     committed: BTreeMap<(TopicId, i32), Offset>,
+    /// The highest log start that any replica has had.
+    expired: BTreeMap<(TopicId, i32), Offset>,
+    replicas: BTreeMap<(BrokerId, TopicId, i32), Replica>,
+    /// `min.insync.replicas`
+    min_isr: usize,
+    /// How often a broker was fenced.
+    pub fencings: usize,
+}
+
+/// What a replica had when it was seen last.
+#[derive(Debug, Default)]
+struct Replica {
+    /// The metadata offset from which it was assigned without a break.
+    assigned_at: Offset,
+    high_watermark: Offset,
+    log_end: Offset,
 }
 
 impl History {
+    pub fn new(min_isr: usize) -> Self {
+        Self { min_isr, ..Self::default() }
+    }
+
+    /// A node has lost its power, a disk or a directory.
+    pub fn may_have_lost_records(&mut self, id: i32) {
+        for (_, replica) in self.replicas.iter_mut().filter(|(key, _)| key.0 == BrokerId(id)) {
+            *replica = Replica { assigned_at: replica.assigned_at, ..Replica::default() };
+        }
+    }
+
+    /// Checks a change of the committed metadata, and notes which replicas it assigns and removes.
+    pub fn check_change(
+        &mut self,
+        before: &ClusterImage,
+        after: &ClusterImage,
+        delta: &ClusterDelta,
+    ) {
+        check_change(before, after, delta, self.min_isr);
+        let is_fenced = |id| after.broker(id).is_none_or(|broker| broker.fenced);
+        self.fencings += before.unfenced_brokers().filter(|it| is_fenced(it.id)).count();
+        for change in &delta.changed_partitions {
+            let key =
+                |id: &BrokerId| (*id, after.topic(&change.topic).unwrap().id, change.partition);
+            let old = change.before.as_ref().map_or(&[][..], |old| &old.replicas);
+            for id in old.iter().filter(|id| !change.after.replicas.contains(id)) {
+                self.replicas.remove(&key(id));
+            }
+            for id in change.after.replicas.iter().filter(|id| !old.contains(id)) {
+                let replica = Replica { assigned_at: after.offset, ..Replica::default() };
+                self.replicas.insert(key(id), replica);
+            }
+        }
+    }
+
     /// All nodes have the same metadata at the same offset, whether they decide, follow, or have
     /// loaded a snapshot. So none has applied records that were replaced later.
     pub fn check_metadata(&mut self, node: &BrokerParts) {
@@ -42,9 +90,10 @@ impl History {
         assert_eq!(image, *known, "the metadata of {id} differ");
     }
 
-    /// Each replica that can be elected has all committed records, and offsets are in their order.
-    pub fn check_replicas(&mut self, node: &BrokerParts, newest: &ClusterImage) {
-        let id = node.node_id;
+    /// Each replica that can be elected has all committed records, none discards any while it is
+    /// assigned, and offsets are in their order. Tells the model which records a replica never had.
+    pub fn check_replicas(&mut self, node: &BrokerParts, newest: &ClusterImage, model: &mut Model) {
+        let (id, applied) = (node.node_id, node.image.borrow().offset);
         for topic in newest.topics.values() {
             for (number, partition) in (0..).zip(&topic.partitions) {
                 let Ok(replica) = node.partitions.get_by_id(topic.id, number) else { continue };
@@ -58,6 +107,20 @@ impl History {
                     !is_candidate || it.log_end >= *committed,
                     "{name} on {id} lacks records before {committed}: {it:?} {partition:?}"
                 );
+                let expired = self.expired.entry((topic.id, number)).or_default();
+                *expired = it.log_start.max(*expired);
+                let seen = self.replicas.get_mut(&(id, topic.id, number));
+                let Some(seen) = seen.filter(|seen| seen.assigned_at <= applied) else { continue };
+                // A follower deletes a log that has wholly expired, and can end in the middle of that.
+                assert!(
+                    it.log_end.max(*expired) >= seen.high_watermark,
+                    "{name} on {id} had {seen:?}: {it:?}"
+                );
+                if it.log_start > seen.log_end && *topic.name == *Kind::Expiring.topic() {
+                    model.may_forget_producers((Kind::Expiring, number), it.log_start.0);
+                }
+                seen.high_watermark = seen.high_watermark.max(it.high_watermark);
+                seen.log_end = it.log_end;
             }
         }
     }
@@ -68,7 +131,7 @@ fn candidates(partition: &PartitionRegistration) -> impl Iterator<Item = &Broker
 }
 
 /// The rules for a change of the committed metadata.
-pub fn check_change(before: &ClusterImage, after: &ClusterImage, delta: &ClusterDelta) {
+fn check_change(before: &ClusterImage, after: &ClusterImage, delta: &ClusterDelta, min_isr: usize) {
     assert!(after.next_producer_id >= before.next_producer_id, "producer ids are used twice");
     let mut has_restarted = false;
     for (id, new) in &delta.brokers {
@@ -91,7 +154,10 @@ pub fn check_change(before: &ClusterImage, after: &ClusterImage, delta: &Cluster
         expect(added.all(|id| after.broker(*id).unwrap().is_active()), "only active brokers join");
         let settings = after.settings(&ConfigResource::topic(&*change.topic));
         let own = settings.and_then(|it| it.get("min.insync.replicas")?.parse().ok());
-        let minimum: usize = own.unwrap_or(MINIMUM);
+        // As in Kafka, the replicas of the first partition limit the minimum of the whole topic.
+        let first =
+            |image: &ClusterImage| image.partition(&change.topic, 0).unwrap().replicas.len();
+        let minimum: usize = own.unwrap_or(min_isr).min(first(before)).min(first(after));
         let is_enough = candidates(new).count() >= candidates(old).count().min(minimum);
         let has_moved = old.replicas != new.replicas;
         let has_lost = candidates(old).any(|id| new.is_lost(*id));

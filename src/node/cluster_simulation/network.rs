@@ -3,6 +3,7 @@
 //! Messages take a random time. A cut delays them in one direction until it ends, as TCP sends them
 //! again. Connections break when a process at one end has ended, and sometimes without a reason. The
 //! computer of a process that was killed refuses connections; one without power says nothing.
+//! Servers close connections that are idle, and names can change or fail to resolve.
 
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
@@ -14,6 +15,7 @@ use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
 use crate::network::client::{Channel, Pending, Transport};
+use crate::sys::clock::sleep;
 use crate::sys::random::Random;
 
 /// A process: the number of its computer, and how many had run there before.
@@ -28,6 +30,9 @@ pub const BROKER_PORT: u16 = 9092;
 
 /// Pause until a connection to a computer that does not answer is tried again.
 const NEXT_TRY: Duration = Duration::from_secs(1);
+
+/// How long a name server takes to say that it does not know a name.
+const FAILED_LOOKUP: Duration = Duration::from_millis(5);
 
 /// What arrives at a computer.
 #[derive(Debug)]
@@ -67,6 +72,14 @@ struct Call {
     answer: oneshot::Sender<io::Result<Answer>>,
 }
 
+/// The server's end of a connection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Link {
+    Busy,
+    IdleSince(Duration),
+    Closed,
+}
+
 #[derive(Debug)]
 struct State {
     now: Duration,
@@ -74,6 +87,15 @@ struct State {
     /// By the time when it arrives.
     messages: BTreeMap<(Duration, u64), Envelope>,
     calls: BTreeMap<u64, Call>,
+    /// Connections, by the call that tells the client of their end.
+    links: BTreeMap<u64, Link>,
+    /// `connections.max.idle.ms`
+    max_idle: Duration,
+    /// The last process of each computer whose connections were reset.
+    ended: BTreeMap<i32, u64>,
+    names: BTreeMap<String, i32>,
+    /// Nodes cannot resolve the name of a computer before that time.
+    lookups_fail: BTreeMap<i32, Duration>,
     counter: u64,
     /// Directions in which nothing arrives before that time.
     cuts: BTreeMap<(i32, i32), Duration>,
@@ -90,12 +112,17 @@ pub struct Network {
 }
 
 impl Network {
-    pub fn new(random: Random) -> Self {
+    pub fn new(random: Random, max_idle: Duration) -> Self {
         let state = State {
             now: Duration::ZERO,
             random,
             messages: BTreeMap::new(),
             calls: BTreeMap::new(),
+            links: BTreeMap::new(),
+            max_idle,
+            ended: BTreeMap::new(),
+            names: BTreeMap::new(),
+            lookups_fail: BTreeMap::new(),
             counter: 0,
             cuts: BTreeMap::new(),
             latency: 5,
@@ -112,9 +139,34 @@ impl Network {
     /// The messages that arrive until `now`, in order.
     pub fn arrived(&self, now: Duration) -> Vec<Envelope> {
         let mut state = self.state.lock();
-        state.now = now;
+        if std::mem::replace(&mut state.now, now).as_secs() != now.as_secs() {
+            let max_idle = state.max_idle;
+            state.close_idle(max_idle);
+        }
         let later = state.messages.split_off(&(now, u64::MAX));
         std::mem::replace(&mut state.messages, later).into_values().collect()
+    }
+
+    /// Whether no message is on its way.
+    pub fn is_silent(&self) -> bool {
+        self.state.lock().messages.is_empty()
+    }
+
+    /// Gives a computer a name. Its old one no longer resolves.
+    pub fn set_name(&self, host: i32, name: &str) {
+        let names = &mut self.state.lock().names;
+        names.retain(|_, named| *named != host);
+        names.insert(name.to_owned(), host);
+    }
+
+    /// Nodes cannot resolve the names of these computers until then.
+    pub fn fail_lookups(&self, hosts: impl IntoIterator<Item = i32>, until: Duration) {
+        self.state.lock().lookups_fail.extend(hosts.into_iter().map(|host| (host, until)));
+    }
+
+    /// Servers close the connections that were not used for this time.
+    pub fn close_idle(&self, time: Duration) {
+        self.state.lock().close_idle(time);
     }
 
     /// The message arrives later.
@@ -150,14 +202,12 @@ impl Network {
     /// The connections to earlier processes of a computer break, and so do its own.
     pub fn disconnect(&self, host: i32, life: u64) {
         let mut state = self.state.lock();
+        state.ended.insert(host, life);
         let has_ended = |process: Process| process.0 == host && process.1 <= life;
         state.calls.retain(|_, call| !has_ended(call.from) && !call.answer.is_closed());
         let lost = state.calls.iter().filter(|(_, call)| call.to.is_some_and(has_ended));
-        let lost: Vec<_> = lost.map(|(number, call)| (*number, call.from)).collect();
-        for (call, from) in lost {
-            let message = Message::Answer(Err(ErrorKind::ConnectionReset.into()));
-            state.send(host, Envelope { from, to: from.0, call, message });
-        }
+        let lost: Vec<_> = lost.map(|(number, _)| *number).collect();
+        lost.into_iter().for_each(|call| state.reset(call));
     }
 
     /// Nothing gets from one computer to the other until then.
@@ -175,6 +225,7 @@ impl Network {
     pub fn heal(&self) {
         let mut state = self.state.lock();
         state.cuts.clear();
+        state.lookups_fail.clear();
         (state.latency, state.breaks) = (5, 0);
         let now = state.now;
         for envelope in std::mem::take(&mut state.messages).into_values() {
@@ -193,6 +244,29 @@ impl State {
         let cut = self.cuts.get(&(from, envelope.to)).copied().unwrap_or_default();
         let latency = Duration::from_micros(self.random.below(self.latency * 1000));
         self.arrives(self.now.max(cut) + latency, envelope);
+    }
+
+    /// The server answers a call by closing its connection.
+    fn reset(&mut self, call: u64) {
+        if let Some(&Call { from, to: Some(to), .. }) = self.calls.get(&call) {
+            let message = Message::Answer(Err(ErrorKind::ConnectionReset.into()));
+            self.send(to.0, Envelope { from, to: from.0, call, message });
+        }
+    }
+
+    fn close_idle(&mut self, time: Duration) {
+        let is_idle = |link| matches!(link, Link::IdleSince(since) if since + time <= self.now);
+        let idle = self.links.iter().filter(|(_, link)| is_idle(**link));
+        for link in idle.map(|(number, _)| *number).collect::<Vec<_>>() {
+            self.links.insert(link, Link::Closed);
+            self.reset(link);
+        }
+    }
+
+    fn resolve(&self, from: Process, name: &str) -> io::Result<i32> {
+        let fails = |host| self.lookups_fail.get(&host).is_some_and(|until| self.now < *until);
+        let host = self.names.get(name).copied().filter(|host| from == CLIENTS || !fails(*host));
+        host.ok_or_else(|| ErrorKind::NotFound.into())
     }
 
     /// Begins a call; the answer comes to the receiver.
@@ -219,7 +293,11 @@ impl Transport for Socket {
     fn connect(&self, host: String, port: u16) -> Pending<'static, Box<dyn Channel>> {
         let (network, from) = (self.network.clone(), self.process);
         Box::pin(async move {
-            let to = host.strip_prefix("node").and_then(|number| number.parse().ok()).unwrap();
+            let resolved = network.state.lock().resolve(from, &host);
+            if resolved.is_err() {
+                sleep(FAILED_LOOKUP).await;
+            }
+            let to = resolved?;
             let connecting = {
                 let mut state = network.state.lock();
                 let (call, connecting) = state.call(from, None);
@@ -228,7 +306,7 @@ impl Transport for Socket {
             };
             match connecting.await.map_err(io::Error::other)?? {
                 Answer::Connected(to) => {
-                    Ok(Box::new(Connection { network, from, to, port }) as Box<dyn Channel>)
+                    Ok(Box::new(Connection::new(network, from, to, port)) as Box<dyn Channel>)
                 }
                 Answer::Frame(_) => unreachable!(),
             }
@@ -242,17 +320,45 @@ struct Connection {
     from: Process,
     to: Process,
     port: u16,
+    link: u64,
+    /// Ready when the client learns that the server has closed the connection; none afterwards.
+    closing: Option<oneshot::Receiver<io::Result<Answer>>>,
+}
+
+impl Connection {
+    fn new(network: Network, from: Process, to: Process, port: u16) -> Self {
+        let mut state = network.state.lock();
+        let ((link, closing), now) = (state.call(from, Some(to)), state.now);
+        state.links.insert(link, Link::IdleSince(now));
+        if state.ended.get(&to.0).is_some_and(|life| *life >= to.1) {
+            state.reset(link);
+        }
+        drop(state);
+        Self { network, from, to, port, link, closing: Some(closing) }
+    }
+}
+
+impl Drop for Connection {
+    fn drop(&mut self) {
+        let mut state = self.network.state.lock();
+        state.links.remove(&self.link);
+        state.calls.remove(&self.link);
+    }
 }
 
 impl Channel for Connection {
     fn exchange(&mut self, frame: Bytes) -> Pending<'_, Bytes> {
-        let Self { network, from, to, port } = self;
+        let Self { network, from, to, port, link, .. } = self;
         Box::pin(async move {
             let answering = {
                 let mut state = network.state.lock();
                 let (call, answering) = state.call(*from, Some(*to));
                 let breaks = state.breaks;
-                let fate = if breaks == 0 { 2 } else { state.random.below(2 * breaks) };
+                let fate = match state.links.insert(*link, Link::Busy) {
+                    Some(Link::Closed) => 0,
+                    _ if breaks == 0 => 2,
+                    _ => state.random.below(2 * breaks),
+                };
                 if fate != 0 {
                     let message = Message::Request(*to, *port, frame.slice(4..));
                     state.send(from.0, Envelope { from: *from, to: to.0, call, message });
@@ -266,15 +372,24 @@ impl Channel for Connection {
                 answering
             };
             match answering.await.map_err(io::Error::other)?? {
-                Answer::Frame(frame) => Ok(frame),
+                Answer::Frame(frame) => {
+                    let state = &mut *network.state.lock();
+                    state.links.insert(*link, Link::IdleSince(state.now));
+                    Ok(frame)
+                }
                 Answer::Connected(_) => unreachable!(),
             }
         })
     }
 
     fn closed(&mut self) -> Pending<'_, ()> {
-        let (_, closing) = self.network.state.lock().call(self.from, Some(self.to));
-        Box::pin(async move { closing.await.map_err(io::Error::other)?.map(drop) })
+        Box::pin(async move {
+            if let Some(closing) = &mut self.closing {
+                let _ = closing.await;
+                self.closing = None;
+            }
+            Err(ErrorKind::ConnectionReset.into())
+        })
     }
 }
 

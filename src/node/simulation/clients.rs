@@ -9,7 +9,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 
 use super::connection::{Connection, Subject};
-use super::model::{Kind, Model, Place, Record, SESSION_TIMEOUT};
+use super::model::{Client, Kind, Model, Place, Record, SESSION_TIMEOUT};
 use crate::protocol::messages::consumer_protocol_subscription::ConsumerProtocolSubscription;
 use crate::protocol::messages::find_coordinator_request::FindCoordinatorRequest;
 use crate::protocol::messages::find_coordinator_response::FindCoordinatorResponse;
@@ -186,7 +186,7 @@ pub async fn produce(producer: Arc<Mutex<Producer>>, connection: Connection, aro
             }
             Some(ErrorCode::DuplicateSequenceNumber) => producer.lock().pending = None,
             Some(ErrorCode::OutOfOrderSequenceNumber)
-                if place.0 == Kind::Expiring && around.model.lock().forgets_producers =>
+                if around.model.lock().may_be_forgotten(place, records.0) =>
             {
                 let mut producer = producer.lock();
                 (producer.id, producer.pending) = (None, None);
@@ -205,6 +205,7 @@ pub async fn produce(producer: Arc<Mutex<Producer>>, connection: Connection, aro
 /// A member of the group, as its client sees it.
 #[derive(Clone, Debug, Default)]
 pub struct Member {
+    number: usize,
     instance: Option<Str>,
     id: Str,
     generation: i32,
@@ -216,7 +217,7 @@ impl Member {
     /// A member that has not joined; every second one is static.
     pub fn new(number: usize) -> Self {
         let instance = (number % 2 == 1).then(|| format!("static-{number}").into());
-        Self { instance, ..Self::default() }
+        Self { number, instance, ..Self::default() }
     }
 
     fn join_request(&self) -> JoinGroupRequest {
@@ -375,6 +376,9 @@ async fn read_on(member: &mut Member, connection: &Connection, around: &Surround
             ..Default::default()
         };
         let response: Option<HeartbeatResponse> = connection.call(4, &request).await;
+        if response.as_ref().is_some_and(|response| response.error_code == 0) {
+            around.model.lock().progress.served.insert(Client::Member(member.number));
+        }
         return response.into_iter().for_each(|response| member.fail(response.error_code));
     };
     // As with auto.offset.reset=earliest, after records were deleted that it has not read.

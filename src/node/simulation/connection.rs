@@ -22,6 +22,8 @@ use crate::protocol::messages::list_offsets_request::{
 use crate::protocol::messages::list_offsets_response::ListOffsetsResponse;
 use crate::protocol::{Chunk, Message, Records};
 use crate::records::batch::batches;
+use crate::records::compression::stored_records;
+use crate::records::record;
 use crate::sys::clock::{Clock, within};
 use crate::testing::client::{decode, encode};
 
@@ -238,7 +240,8 @@ impl Fetched {
             if aborted.hides(&batch) {
                 continue;
             }
-            for record in batch.records().unwrap().map(Result::unwrap) {
+            let plain = stored_records(&batch).unwrap();
+            for record in record::Records::new(batch.header(), &plain).map(Result::unwrap) {
                 let text =
                     |bytes: Option<&[u8]>| String::from_utf8(bytes.unwrap().to_vec()).unwrap();
                 let (key, value) = (text(record.key), text(record.value));

@@ -137,7 +137,9 @@ impl World {
             // What the process would still do has no effect.
             self.disk.break_with(Fault::stop(0));
             drop(runtime);
-            self.around.model.lock().forgets_producers |= end == End::PowerLost;
+            if end == End::PowerLost {
+                self.around.model.lock().power_lost();
+            }
             match end {
                 End::Killed => self.disk.process_killed(),
                 End::Clean | End::PowerLost => self.disk.power_lost(&self.random),
@@ -375,8 +377,8 @@ impl World {
         let end = admin.parts.clock.monotonic() + RECOVERY;
         loop {
             sleep(Duration::from_secs(1)).await;
-            let progress = self.around.model.lock().progress;
-            let Progress { batches, commits, transactions } = progress;
+            let progress = self.around.model.lock().progress.clone();
+            let Progress { batches, commits, transactions, .. } = progress;
             if batches > 5 && commits > 2 && transactions > 2 {
                 break;
             }

@@ -88,6 +88,8 @@ struct Partition {
     acknowledged: BTreeMap<i64, Record>,
     /// DeleteRecords was asked for up to here.
     deleted_to: i64,
+    /// A replica may lack the state of producers whose records all lie before this offset.
+    forgotten_to: i64,
     /// Producers and numbers of records that were acknowledged before the topic was deleted.
     buried: BTreeSet<(usize, u64)>,
 }
@@ -122,14 +124,13 @@ impl Default for Commits {
 /// All that clients know together.
 #[derive(Debug, Default)]
 pub struct Model {
-    /// Retention may have deleted all records of a producer. A power failure then takes its state,
-    /// and a replica that did not have the records knows only the end of its transaction.
-    pub forgets_producers: bool,
     partitions: BTreeMap<Place, Partition>,
     commits: BTreeMap<i32, Commits>,
     transactions: BTreeMap<TransactionId, Transaction>,
     /// [`Kind::Recreated`] is being deleted or created.
     recreating: bool,
+    /// It was, at any time.
+    pub has_deleted_topic: bool,
     /// Who was given a partition in a generation.
     owners: BTreeMap<(i32, i32), (String, Duration)>,
     /// What happened, oldest first.
@@ -140,11 +141,23 @@ pub struct Model {
     pub progress: Progress,
 }
 
-#[derive(Clone, Copy, Debug, Default)]
+/// A client that can be stuck while others are served.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Client {
+    /// It is served when a batch is acknowledged, or a transaction committed.
+    Producer(usize),
+    /// It is served when it has its assignment and offsets, and a heartbeat succeeds.
+    Member(usize),
+    /// The owner of a partition is served when it has fetched from it and committed its position.
+    Reader(i32),
+}
+
+#[derive(Clone, Debug, Default)]
 pub struct Progress {
     pub batches: u64,
     pub commits: u64,
     pub transactions: u64,
+    pub served: BTreeSet<Client>,
 }
 
 impl Model {
@@ -159,6 +172,8 @@ impl Model {
     /// A batch was acknowledged with the offset of its first record.
     pub fn acknowledged(&mut self, place: Place, base_offset: i64, records: Vec<Record>) {
         self.progress.batches += 1;
+        let plain = records.iter().filter(|record| record.transaction().is_none());
+        self.progress.served.extend(plain.map(|record| Client::Producer(record.producer)));
         if place.0 == Kind::Recreated && self.recreating {
             return;
         }
@@ -170,9 +185,31 @@ impl Model {
         }
     }
 
+    /// A replica's log begins at this offset, and it did not have the records before, or has lost the
+    /// state of their producers with its power.
+    pub fn may_forget_producers(&mut self, place: Place, before: i64) {
+        let partition = self.partitions.entry(place).or_default();
+        partition.forgotten_to = partition.forgotten_to.max(before);
+    }
+
+    /// The only broker has lost its power, and with it the state of producers whose records had expired.
+    pub fn power_lost(&mut self) {
+        for (_, it) in self.partitions.iter_mut().filter(|(place, _)| place.0 == Kind::Expiring) {
+            it.forgotten_to = it.acknowledged.last_key_value().map_or(0, |(offset, _)| offset + 1);
+        }
+    }
+
+    /// Whether a leader can have forgotten the last sequence number of a producer, as in Kafka.
+    pub fn may_be_forgotten(&self, place: Place, producer: usize) -> bool {
+        self.partitions.get(&place).is_some_and(|it| {
+            let last = it.acknowledged.iter().rfind(|(_, record)| record.producer == producer);
+            last.is_some_and(|(offset, _)| *offset < it.forgotten_to)
+        })
+    }
+
     /// [`Kind::Recreated`] is about to be deleted. Its records may be lost from now on.
     pub fn deleting_topic(&mut self) {
-        self.recreating = true;
+        (self.recreating, self.has_deleted_topic) = (true, true);
     }
 
     /// The topic was deleted: its records must not come back. Otherwise it is unknown whether it was.
@@ -206,7 +243,7 @@ impl Model {
                 violations.push(format!("{record:?} at {offset} was not committed, but is read"));
             }
         }
-        let Partition { acknowledged, deleted_to, buried } =
+        let Partition { acknowledged, deleted_to, buried, .. } =
             self.partitions.entry(place).or_default();
         let (mut last, mut newest) = (BTreeMap::new(), BTreeMap::new());
         for (offset, record) in &read.records {
@@ -273,7 +310,10 @@ impl Model {
             }
             _ => {}
         }
-        self.progress.transactions += u64::from(outcome == Outcome::Committed);
+        if outcome == Outcome::Committed {
+            self.progress.transactions += 1;
+            self.progress.served.insert(Client::Producer(id.0));
+        }
     }
 
     /// The producer has lost its transaction. Unless it had requested the commit, it is aborted.
@@ -341,6 +381,7 @@ impl Model {
         let commits = self.commits.entry(partition).or_default();
         if is_done {
             self.progress.commits += 1;
+            self.progress.served.insert(Client::Reader(partition));
             commits.done = commits.done.max(number);
         } else {
             commits.requested[number] = commits.requested[number - 1];

@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use super::clients::{Batch, GROUP, PARTITIONS, Surroundings, any_place, fetch_offset};
 use super::connection::{Connection, Subject};
 use super::model::{
-    Kind, Outcome, Place, RECORDS_PER_TRANSACTION, Record, TRANSACTIONAL, TransactionId,
+    Kind, Model, Outcome, Place, RECORDS_PER_TRANSACTION, Record, TRANSACTIONAL, TransactionId,
 };
 use crate::protocol::messages::add_offsets_to_txn_request::AddOffsetsToTxnRequest;
 use crate::protocol::messages::add_offsets_to_txn_response::AddOffsetsToTxnResponse;
@@ -86,7 +86,15 @@ impl TransactionalProducer {
         self.is_ending
     }
 
-    fn name(&self) -> Str {
+    /// The application starts again, and knows nothing of its transaction.
+    pub fn restart(&mut self, model: &mut Model) {
+        model.lost((self.number, self.count));
+        self.steps.clear();
+        self.identify(None);
+    }
+
+    /// Its transactional id.
+    pub fn name(&self) -> Str {
         format!("transactions-{}", self.number).into()
     }
 
@@ -224,20 +232,30 @@ impl TransactionalProducer {
             | ErrorCode::KafkaStorageError
             | ErrorCode::UnknownTopicOrPartition => {}
             _ => {
-                model.lost(transaction);
                 // The coordinator aborts what takes too long.
                 let has_timed_out = now.0 - self.began.0 >= i64::from(TIMEOUT_MS);
-                let is_forgotten = model.forgets_producers
-                    && error == ErrorCode::OutOfOrderSequenceNumber
-                    && matches!(step, Step::Produce(batch) if batch.place.0 == Kind::Expiring);
-                if !has_timed_out && !is_forgotten && !self.is_disturbed {
+                let is_forgotten = error == ErrorCode::OutOfOrderSequenceNumber
+                    && matches!(step, Step::Produce(it) if model.may_be_forgotten(it.place, self.number));
+                let is_disturbed = self.is_disturbed && model.has_deleted_topic;
+                if !has_timed_out && !is_forgotten && !is_disturbed {
                     let what = format!("{transaction:?} fails without reason: {error:?}, {step:?}");
                     model.violations.push(what);
                 }
-                self.steps.clear();
-                self.identify(None);
+                self.restart(&mut model);
             }
         }
+    }
+}
+
+/// Begins a transaction and leaves it to its timeout.
+pub async fn abandon(name: Str, connection: Connection, around: Surroundings) {
+    loop {
+        around.rest(1000).await;
+        let Some(id) = initialize(name.clone(), &connection).await else { continue };
+        let source = (Kind::Compacted, 0);
+        let turn = Turn { transaction: (0, 0), name, id, source, adds_partitions: true };
+        turn.add_partition(source, &connection).await;
+        return;
     }
 }
 

@@ -16,6 +16,7 @@ fn with_one_behind(minimum: usize) -> World {
 }
 
 fn remove_log(world: &mut World, id: i32) {
+    world.history.may_have_lost_records(id);
     world.host(id).disk.shared().remove_dir_all("/data/copied-0".as_ref()).unwrap();
 }
 

@@ -4,6 +4,7 @@ mod lost_replicas;
 mod replicas;
 mod throttles;
 
+use super::host::{NODES, QUANTUM};
 use super::*;
 use crate::cluster::ConfigResource;
 use crate::controller::{
@@ -12,7 +13,7 @@ use crate::controller::{
 };
 use crate::coordinator::GROUP_TOPIC;
 use crate::coordinator::transaction::Cluster as _;
-use crate::node::simulation::clients::{Batch, fetch_offset};
+use crate::node::simulation::clients::{Batch, Member, consume, fetch_offset};
 use crate::node::simulation::model::{Kind, Record};
 use crate::protocol::messages::produce_response::ProduceResponse;
 use crate::protocol::messages::remove_raft_voter_request::RemoveRaftVoterRequest;
@@ -228,4 +229,16 @@ fn a_coordinator_that_was_replaced_returns_no_stable_offsets() {
     (1..=NODES).for_each(|other| world.network.cut(old.0, other, RECOVERY));
     world.expect_within(20_000, |world| leader(world) != Some(old));
     assert!(!answers(&mut world));
+}
+
+#[test]
+fn a_restarted_node_whose_name_does_not_resolve_yet_is_not_fenced_again() {
+    let mut world = World::idle();
+    let id = world.controller();
+    world.end(id);
+    world.network.fail_lookups([id], RECOVERY);
+    world.expect_within(3000, |world| world.is_fenced(id));
+    world.start(id);
+    world.run(Duration::from_secs(15));
+    assert_eq!((world.history.fencings, world.is_fenced(id)), (1, false));
 }

@@ -1,0 +1,207 @@
+//! What an operator has decided about a simulated cluster: roles, the kind of quorum, addresses,
+//! directories and settings.
+
+use std::ops::RangeInclusive;
+use std::time::Duration;
+
+use super::host::{NODES, Planted, QUANTUM, directory};
+use super::settings::{self, Settings};
+use crate::config::{Config, Sources};
+use crate::properties;
+use crate::sys::random::Random;
+use crate::testing::fuzz::pick;
+use crate::types::uuid_text;
+
+pub const CLUSTER_ID: &str = "cluster";
+
+/// How the controllers first learn who the voters are.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Quorum {
+    /// `controller.quorum.voters`
+    Static,
+    /// All are formatted with `--initial-controllers`.
+    InitialControllers,
+    /// The first is formatted with `--standalone`, and the others are added.
+    Standalone,
+}
+
+/// The settings in which nodes differ.
+#[derive(Clone, Debug)]
+pub struct NodeSettings {
+    pub host: String,
+    pub log_dirs: Vec<String>,
+    pub metadata_dir: String,
+}
+
+#[derive(Clone, Debug)]
+pub struct Deployment {
+    /// By id, from 1. The first three are brokers, and the last three controllers.
+    pub nodes: Vec<NodeSettings>,
+    pub quorum: Quorum,
+    /// New directories get `ottla storage format`. Otherwise the node formats them, as in a container.
+    pub uses_format_tool: bool,
+    /// What differs from the files in `config/cluster`.
+    pub settings: Settings,
+    pub planted: Planted,
+    /// How far the processes run before they exchange messages: the least latency of the network.
+    pub quantum: Duration,
+}
+
+impl Deployment {
+    /// The files in `config/cluster`, for three nodes with both roles or six with one.
+    pub fn shipped(nodes: i32) -> Self {
+        let node = |id| NodeSettings {
+            host: format!("node{id}"),
+            log_dirs: vec!["/data".to_owned()],
+            metadata_dir: "/data".to_owned(),
+        };
+        Self {
+            nodes: (1..=nodes).map(node).collect(),
+            quorum: Quorum::Static,
+            uses_format_tool: true,
+            settings: Settings::new(),
+            planted: Planted::Nothing,
+            quantum: QUANTUM,
+        }
+    }
+
+    /// Three nodes with few partitions and frequent jobs, for tests of single events.
+    pub fn small(planted: Planted) -> Self {
+        let minimum = if planted == Planted::NoMinimum { "1" } else { "2" };
+        let unclean = if planted == Planted::UncleanElections { "true" } else { "false" };
+        let settings = [
+            ("min.insync.replicas", minimum),
+            ("unclean.leader.election.enable", unclean),
+            ("offsets.topic.num.partitions", "1"),
+            ("transaction.state.log.num.partitions", "1"),
+            ("log.retention.check.interval.ms", "5000"),
+            ("log.cleaner.backoff.ms", "2000"),
+            ("metadata.log.max.record.bytes.between.snapshots", "5000"),
+            // Nodes that were away need a snapshot.
+            ("metadata.max.retention.bytes", "1"),
+        ];
+        let settings = settings.map(|(key, value)| (key.to_owned(), value.to_owned())).into();
+        Self { quorum: Quorum::InitialControllers, settings, planted, ..Self::shipped(NODES) }
+    }
+
+    /// Every third seed keeps the shipped settings.
+    pub fn of_seed(seed: u64, random: &Random) -> Self {
+        let mut deployment = Self::shipped(*pick(random, &[NODES, NODES, 2 * NODES]));
+        deployment.uses_format_tool = random.below(2) == 0;
+        deployment.quantum *= *pick(random, &[1, 2, 3, 3, 4, 4]);
+        if seed.is_multiple_of(3) {
+            return deployment;
+        }
+        deployment.settings = settings::draw(random);
+        deployment.quorum =
+            *pick(random, &[Quorum::Static, Quorum::InitialControllers, Quorum::Standalone]);
+        for node in &mut deployment.nodes[..NODES as usize] {
+            if random.below(3) == 0 {
+                node.log_dirs.push("/second".to_owned());
+            }
+            if random.below(4) == 0 {
+                node.metadata_dir = "/metadata".to_owned();
+            }
+        }
+        deployment
+    }
+
+    pub fn ids(&self) -> RangeInclusive<i32> {
+        1..=self.nodes.len() as i32
+    }
+
+    pub fn controllers(&self) -> RangeInclusive<i32> {
+        self.nodes.len() as i32 - 2..=self.nodes.len() as i32
+    }
+
+    pub fn node(&self, id: i32) -> &NodeSettings {
+        &self.nodes[id as usize - 1]
+    }
+
+    pub fn node_mut(&mut self, id: i32) -> &mut NodeSettings {
+        &mut self.nodes[id as usize - 1]
+    }
+
+    /// The number of copies that an acknowledged record is promised to have.
+    pub fn min_isr(&self) -> usize {
+        let drawn = self.settings.get("min.insync.replicas");
+        drawn.filter(|_| self.planted == Planted::Nothing).map_or(2, |it| it.parse().unwrap())
+    }
+
+    /// The flags of `ottla storage format` for a node of a new cluster; none if it formats itself.
+    pub fn first_format_flags(&self, id: i32) -> Option<String> {
+        let voter = |id, host: &str| format!("{id}@{host}:9093:{}", uuid_text(directory(id)));
+        let flags = match self.quorum {
+            Quorum::InitialControllers if self.controllers().contains(&id) => {
+                format!("--initial-controllers {}", self.list_controllers(voter))
+            }
+            Quorum::Standalone if id == *self.controllers().start() => "--standalone".to_owned(),
+            _ => return self.format_flags(),
+        };
+        Some(match self.planted {
+            Planted::NoEligibleReplicas => flags + " --feature eligible.leader.replicas.version=0",
+            _ => flags,
+        })
+    }
+
+    /// The same for a new directory in a cluster that exists.
+    pub fn format_flags(&self) -> Option<String> {
+        let flags = match self.quorum {
+            Quorum::Static => "--ignore-formatted",
+            _ => "--ignore-formatted --no-initial-controllers",
+        };
+        self.uses_format_tool.then(|| flags.to_owned())
+    }
+
+    fn list_controllers(&self, entry: impl Fn(i32, &str) -> String) -> String {
+        self.controllers().map(|id| entry(id, &self.node(id).host)).collect::<Vec<_>>().join(",")
+    }
+
+    /// What a node reads when it starts.
+    pub fn config(&self, id: i32) -> Config {
+        let NodeSettings { host, log_dirs, metadata_dir } = self.node(id);
+        let is_controller = self.controllers().contains(&id);
+        let file = match (id <= NODES, is_controller) {
+            (true, true) => include_str!("../../../config/cluster/node.properties"),
+            (true, false) => include_str!("../../../config/cluster/broker.properties"),
+            (false, _) => include_str!("../../../config/cluster/controller.properties"),
+        };
+        let mut settings: Settings =
+            properties::parse(file).into_iter().map(|it| (it.key, it.value)).collect();
+        settings.extend(self.settings.clone());
+        settings.remove("controller.quorum.voters");
+        if !is_controller || self.quorum == Quorum::Static {
+            settings.remove("controller.quorum.auto.join.enable");
+        }
+        let quorum = match self.quorum {
+            Quorum::Static => (
+                "controller.quorum.voters",
+                self.list_controllers(|id, host| format!("{id}@{host}:9093")),
+            ),
+            _ => (
+                "controller.quorum.bootstrap.servers",
+                self.list_controllers(|_, host| format!("{host}:9093")),
+            ),
+        };
+        let own = [
+            ("node.id", id.to_string()),
+            ("advertised.listeners", settings["listeners"].replace("//", &format!("//{host}"))),
+            ("log.dirs", log_dirs.join(",")),
+            ("metadata.log.dir", metadata_dir.clone()),
+            quorum,
+        ];
+        settings.extend(own.map(|(key, value)| (key.to_owned(), value)));
+        let env = vec![("CLUSTER_ID".to_owned(), CLUSTER_ID.to_owned())];
+        Config::load(Sources { file: None, env, overrides: settings.into_iter().collect() })
+            .unwrap()
+    }
+}
+
+/// A key that is misspelled or has no effect would give a warning.
+#[test]
+fn drawn_settings_are_valid_and_have_an_effect() {
+    for seed in 0..60 {
+        let config = Deployment::of_seed(seed, &Random::from_seed(seed)).config(1);
+        assert_eq!(config.warnings(), [""; 0], "seed {seed}");
+    }
+}

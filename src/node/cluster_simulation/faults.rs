@@ -1,0 +1,140 @@
+//! What goes wrong at random in a simulated cluster: processes are killed, stop, stand still and lose
+//! their power; disks fill up; the time is corrected; messages are late, connections break or are
+//! closed, names do not resolve, and nodes are cut off in one or both directions.
+
+use std::time::Duration;
+
+use super::World;
+use super::admin::throttle;
+use super::host::{End, Host, NODES};
+use crate::sys::memory_disk::Fault;
+use crate::testing::fuzz::pick;
+use crate::types::BrokerId;
+
+impl World {
+    pub(super) fn disturb(&mut self) {
+        let id = match self.random.below(4) {
+            0 => self.controller(),
+            _ => self.any_node(),
+        };
+        match self.random.below(27) {
+            0..6 => self.repair_nodes(),
+            6..10 => self.end(id),
+            10 | 11 => {
+                self.note(format!("{id} is asked to stop"));
+                self.host(id).stop();
+            }
+            12 | 13 => {
+                let until = self.now + self.up_to(15_000);
+                self.note(format!("{id} stands still until {until:?}"));
+                self.host(id).pause(until);
+            }
+            14..17 => self.cut(id),
+            17 => {
+                self.note("the network is bad");
+                self.network.disturb(200, 50);
+            }
+            18 | 19 => self.network.disturb(5, 0),
+            // The process ends by it, which the controller cannot tell from a power failure.
+            20 | 21 if !self.loses_power => self.fill_disk(id),
+            22 => {
+                let until = self.now + self.up_to(15_000);
+                let hosts = pick(&self.random, &[id..=id, self.deployment.ids()]).clone();
+                self.note(format!("the names of {hosts:?} do not resolve until {until:?}"));
+                self.network.fail_lookups(hosts, until);
+            }
+            23 => {
+                self.note("idle connections are closed");
+                self.network.close_idle(self.up_to(2000));
+            }
+            24 => (1..=NODES).for_each(|id| {
+                self.spawn(throttle(id, self.connection_to(id), self.around.clone()));
+            }),
+            25 => self.abandon_transactions(),
+            _ => {
+                let by = self.up_to(120_000);
+                self.note(format!("the clocks are set forward by {by:?}"));
+                self.ahead += by;
+                self.clients.clock.jump(by);
+                self.hosts.iter().for_each(|host| host.set_clock_forward(by));
+            }
+        }
+    }
+
+    /// All directories of a node fill up, or one of them.
+    fn fill_disk(&mut self, id: i32) {
+        let one = pick(&self.random, &self.deployment.node(id).log_dirs);
+        let dir = if self.random.below(3) == 0 { "/".to_owned() } else { one.clone() };
+        self.note(format!("{dir} of {id} fills up"));
+        let fault = Fault::full(self.random.below(30)).under(dir);
+        self.host(id).break_disk(fault);
+    }
+
+    /// Makes room on full disks, stops nodes that have given up a directory, and starts those that
+    /// have ended.
+    pub(super) fn repair_nodes(&mut self) {
+        for id in self.deployment.ids() {
+            self.host(id).disk.repair();
+            let store = self.process(id).map(|process| &process.parts.log_store);
+            if store.is_some_and(|store| store.online().count() < store.directories().len()) {
+                self.host(id).stop();
+            }
+            self.start(id);
+        }
+        self.replace_voters();
+    }
+
+    pub(super) fn up_to(&self, millis: u64) -> Duration {
+        Duration::from_millis(self.random.below(millis))
+    }
+
+    /// Cuts a node off, from another one or all, in one or both directions.
+    pub(super) fn cut(&mut self, id: i32) {
+        let until = self.now + self.up_to(15_000);
+        let (from, to) = (self.random.below(3) > 0, self.random.below(3) > 0);
+        let other = self.any_node();
+        let is_alone = self.random.below(2) == 0;
+        for other in
+            (0..=self.hosts.len() as i32).filter(|it| *it != id && (is_alone || *it == other))
+        {
+            if from {
+                self.network.cut(id, other, until);
+            }
+            if to {
+                self.network.cut(other, id, until);
+            }
+        }
+        let others = if is_alone { "all".to_owned() } else { other.to_string() };
+        self.note(format!("{id} is cut off from {others} until {until:?} ({from}, {to})"));
+    }
+
+    pub(super) fn end(&mut self, id: i32) {
+        if self.host(id).process.is_none() || self.loses_power && !self.may_lose_records(id) {
+            return;
+        }
+        let (network, random) = (self.network.clone(), self.random.clone());
+        if self.loses_power {
+            self.note(format!("{id} loses its power"));
+            self.host(id).end(End::PowerLost, &network, Some(&random));
+            self.history.may_have_lost_records(id);
+        } else {
+            self.kill(id);
+        }
+    }
+
+    /// The records of a node exist elsewhere, and the controller knows which nodes have them.
+    fn may_lose_records(&self, id: i32) -> bool {
+        let image = self.brokers.image();
+        let is_known = |host: &Host| {
+            let registration = image.broker(BrokerId(host.id));
+            let incarnation = host.process.as_ref().map(|process| process.parts.incarnation_id);
+            registration.map(|broker| broker.incarnation_id) == incarnation && incarnation.is_some()
+        };
+        let others = self.hosts[..NODES as usize].iter().filter(|host| host.id != id).all(is_known);
+        let partitions = image.topics.iter().flat_map(|(_, topic)| topic.partitions.iter());
+        others && {
+            let mut all = partitions;
+            all.all(|it| it.isr.iter().chain(&it.elr).any(|member| member.0 != id))
+        }
+    }
+}
