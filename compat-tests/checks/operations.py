@@ -13,12 +13,11 @@ import tempfile
 import time
 from pathlib import Path
 
+from checks.transactions import CONFLUENT_KAFKA
+from checks.verifiable import PARTITIONS, TOPIC, Program, consumer, judge, last_offsets
 from rig import software
 from rig.cluster import Cluster
 from rig.steps import expect, run_steps, until
-
-from checks.transactions import CONFLUENT_KAFKA
-from checks.verifiable import PARTITIONS, TOPIC, Program, consumer, judge, last_offsets
 
 EARLIER_COMMIT = "9a830fd"
 SETTINGS = [f"num.partitions={PARTITIONS}", "offsets.topic.num.partitions=5", "group.initial.rebalance.delay.ms=0"]
