@@ -157,6 +157,30 @@ def files_are_moved_and_their_folder_stays(cluster, node):
     expect_records(cluster, 1)
 
 
+def lose_two_replicas_and_the_third_broker(cluster):
+    """The first replica is empty, and the second has all records in another log directory."""
+    empty, moved, gone = cluster.nodes[:3]
+    for node in (gone, moved, empty):
+        node.stop()
+    shutil.rmtree(second(empty) / f"{TOPIC}-0")
+    (second(moved) / f"{TOPIC}-0").rename(moved.data / f"{TOPIC}-0")
+    start(empty, moved)
+
+
+@with_replicas("1:2:3", nodes=5)
+def an_unregistered_broker_is_not_waited_for(cluster, node):
+    lose_two_replicas_and_the_third_broker(cluster)
+    software.sh([node.binary, "cluster", "unregister", "--bootstrap-server", node.address, "--id", "3"], timeout=60)
+    expect_records(cluster, 2)
+
+
+@with_replicas("1:2:3", nodes=5)
+def a_truncated_replica_rejoins_an_idle_partition(cluster, _):
+    lose_two_replicas_and_the_third_broker(cluster)
+    tool(cluster, "leader-election", "--election-type", "unclean", "--topic", TOPIC, "--partition", "0")
+    expect_records(cluster, 2, 0)
+
+
 def break_second_directory(cluster, node):
     """The next checkpoint cannot be written."""
     second(node).rename(node.directory / "away")
@@ -182,5 +206,6 @@ def options(parser):
 def run(arguments):
     return run_steps([the_last_leader_returns_with_new_disks, the_only_replica_returns_with_new_disks,
                       a_log_directory_is_missing_then_removed_then_added_again, a_folder_vanishes_after_a_clean_stop,
-                      files_are_moved_and_their_folder_stays, a_log_directory_of_the_leader_breaks,
+                      files_are_moved_and_their_folder_stays, an_unregistered_broker_is_not_waited_for,
+                      a_truncated_replica_rejoins_an_idle_partition, a_log_directory_of_the_leader_breaks,
                       a_log_directory_of_a_follower_breaks], arguments.binary or software.ottla())

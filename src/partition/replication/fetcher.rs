@@ -393,6 +393,10 @@ impl Fetcher {
                 }
                 let outcome = outcome::apply(partition, &asked, answer.as_ref().map_err(|e| *e));
                 if let (Ok(fetched), Outcome::Continue(next)) = (&answer, &outcome) {
+                    if fetched.diverging.is_some() && !partition.has_caught_up() {
+                        // This high watermark did not count, and a session does not repeat it.
+                        self.plan.lost();
+                    }
                     self.set_lagging(id, next.fetch_offset < fetched.high_watermark);
                 }
                 if matches!(outcome, Outcome::OutOfRange) {
