@@ -17,6 +17,9 @@ from rig.steps import expect, run_steps, until
 SETTINGS = ["offsets.topic.num.partitions=2", "transaction.state.log.num.partitions=1", "group.initial.rebalance.delay.ms=0",
             "transaction.abort.timed.out.transaction.cleanup.interval.ms=1000", "broker.session.timeout.ms=120000",
             "replica.lag.time.max.ms=120000", "auto.create.topics.enable=false"]
+# For a second cluster.
+IDLE_SECONDS = 2
+UNUSUAL_SETTINGS = ["transaction.partition.verification.enable=false", f"connections.max.idle.ms={IDLE_SECONDS * 1000}"]
 TOPIC, COMMITTED = "records", 3
 # Groups with an even hash are on three replicas, the others on two.
 ON_THREE, ON_TWO, MEMBERS, TRANSACTIONAL = "b", "a", "d", "f"
@@ -47,8 +50,6 @@ class Site:
         subprocess.run(["kcat", "-b", self.address, "-P", "-t", TOPIC, "-p", "0"], input=b"0\n1\n2\n3\n4\n", check=True)
         for group in (ON_THREE, ON_TWO, MEMBERS):
             self.succeed("OffsetCommit", 7, GroupId=group, Topics=offsets(TOPIC, COMMITTED))
-        self.succeed("EndTxn", 3, Committed=True, **self.send_offset("kept", TRANSACTIONAL, TOPIC, COMMITTED))
-        until("the transaction is complete", lambda: self.transactions()["kept"] == "CompleteCommit")
 
     def connect(self):
         return contextlib.closing(Client(self.messages, self.address, timeout=TIMEOUT))
@@ -128,6 +129,26 @@ class Site:
         command = ["kcat", "-b", self.address, "-G", MEMBERS, "-q", "-c", "1", TOPIC]
         expect(f"(?m)^{COMMITTED}$", software.sh(command, timeout=TIMEOUT))
         self.succeed("OffsetCommit", 7, GroupId=MEMBERS, Topics=offsets(TOPIC, COMMITTED))
+
+
+def librdkafka_commits_an_offset_in_a_transaction(site):
+    program = software.python("send_offset.py", "confluent-kafka==2.16.1")()
+    software.sh([*program, site.address, TOPIC, TRANSACTIONAL, str(COMMITTED)], timeout=TIMEOUT)
+    until("the transaction is complete", lambda: site.transactions()[TRANSACTIONAL] == "CompleteCommit")
+    equal(site.offset(TRANSACTIONAL, TOPIC, stable=True), COMMITTED)
+
+
+def offsets_are_committed_without_verification(site):
+    librdkafka_commits_an_offset_in_a_transaction(site)
+
+
+def consumers_start_after_idle_connections_were_closed(site):
+    # This opens the coordinator's connections to the other replicas.
+    equal(site.offset(MEMBERS, TOPIC, stable=True), COMMITTED)
+    time.sleep(IDLE_SECONDS + 1)
+    site.consumers_start(MEMBERS, "subscribe")
+    time.sleep(IDLE_SECONDS + 1)
+    site.kcat_starts()
 
 
 def a_deleted_topic_takes_pending_offsets_along(site):
@@ -212,8 +233,15 @@ def options(parser):
 def run(arguments):
     software.need("kcat")
     java = software.java("FirstOffset.java", *software.KAFKA_COORDINATES)() if arguments.java else None
-    with Cluster(tempfile.mkdtemp(prefix="ottla-coordinators-"), arguments.binary, settings=SETTINGS) as cluster:
-        return run_steps([a_deleted_topic_takes_pending_offsets_along, transactions_time_out_with_small_batches,
-                          rebalances_and_timeouts_are_logged, consumers_start_with_a_paused_follower, reads_answer_from_committed_state,
-                          consumers_start_with_a_stopped_follower, consumers_start_without_a_quorum,
-                          consumers_of_transactions_wait_for_a_witness], Site(cluster.start(), java))
+
+    def run_on_cluster(settings, steps):
+        with Cluster(tempfile.mkdtemp(prefix="ottla-coordinators-"), arguments.binary, settings=settings) as cluster:
+            return run_steps(steps, Site(cluster.start(), java))
+
+    usual = run_on_cluster(SETTINGS, [
+        librdkafka_commits_an_offset_in_a_transaction, a_deleted_topic_takes_pending_offsets_along, transactions_time_out_with_small_batches,
+        rebalances_and_timeouts_are_logged, consumers_start_with_a_paused_follower, reads_answer_from_committed_state,
+        consumers_start_with_a_stopped_follower, consumers_start_without_a_quorum, consumers_of_transactions_wait_for_a_witness])
+    unusual = run_on_cluster(SETTINGS + UNUSUAL_SETTINGS, [
+        offsets_are_committed_without_verification, consumers_start_after_idle_connections_were_closed])
+    return tuple(map(sum, zip(usual, unusual)))
