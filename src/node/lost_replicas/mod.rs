@@ -179,8 +179,8 @@ async fn restore(parts: &BrokerParts, transport: &Arc<dyn Transport>, mut lost: 
             next_warning = now + WARNING_INTERVAL;
             warn!(
                 "{waiting} partitions have no leader because this broker has lost their records, \
-                 such as {name}: {reason}. Start all brokers with their replicas, or accept a loss \
-                 of records with `leader-election --election-type unclean`"
+                 such as {name}: {reason}. Start all brokers with their replicas. If one will not \
+                 return, give up the records that only it has with `ottla cluster unregister`"
             );
         }
     }
