@@ -7,6 +7,7 @@ import shutil
 import tempfile
 
 from rig import software, wire
+from rig.broker import CLUSTER_ID
 from rig.cluster import Cluster
 from rig.steps import expect, run_steps, until
 
@@ -137,6 +138,26 @@ def a_log_directory_is_missing_then_removed_then_added_again(cluster, node):
     expect("-stray", str(list(away.iterdir())))
 
 
+@with_replicas("1", nodes=1)
+def a_node_that_formats_itself_waits_for_its_disk(cluster, node):
+    node.stop()
+    node.prefix = ("env", f"CLUSTER_ID={CLUSTER_ID}")
+    away = second(node).rename(node.directory / "away")
+    for _ in range(2):
+        node.spawn()
+        node.process.wait(20)
+        expect("Mount its disk", node.tail(1))
+    shutil.rmtree(second(node))
+    away.rename(second(node))
+    node.configure(f"log.dirs={second(node)},{node.data},{node.directory / 'added'}").start()
+    expect_records(cluster, 1)
+    expect("directory.id", (node.directory / "added" / "meta.properties").read_text())
+    node.stop()
+    shutil.rmtree(second(node))
+    node.format().start()
+    expect_records(cluster, 1, 0)
+
+
 @with_replicas("1:2")
 def a_folder_vanishes_after_a_clean_stop(cluster, node):
     cluster.nodes[1].stop()
@@ -208,4 +229,5 @@ def run(arguments):
                       a_log_directory_is_missing_then_removed_then_added_again, a_folder_vanishes_after_a_clean_stop,
                       files_are_moved_and_their_folder_stays, an_unregistered_broker_is_not_waited_for,
                       a_truncated_replica_rejoins_an_idle_partition, a_log_directory_of_the_leader_breaks,
-                      a_log_directory_of_a_follower_breaks], arguments.binary or software.ottla())
+                      a_log_directory_of_a_follower_breaks, a_node_that_formats_itself_waits_for_its_disk],
+                     arguments.binary or software.ottla())

@@ -21,7 +21,8 @@ use super::follower::Follower;
 use super::lifecycle::{BrokerState, LifecycleHandle, Request};
 use super::storage::{self, Platform};
 use super::{
-    StartError, broker_watch, follow, moves, parts, quorum, register, replication, topics_at_start,
+    StartError, added_directories, broker_watch, follow, moves, parts, quorum, register,
+    replication, topics_at_start,
 };
 use crate::cluster::ClusterImage;
 use crate::config::listeners::Endpoint;
@@ -121,6 +122,12 @@ impl Core {
         self.quorum.find_leader(timeout).await.map_err(StartError::Unregistered)?;
         self.quorum.caught_up(&parts.controller).await?;
         self.check_acls().await?;
+        added_directories::confirm(
+            store,
+            parts.node_id,
+            &parts.controller.image(),
+            &*platform.disk,
+        )?;
         let registered = register(parts, endpoints).await?;
         let image = within(timeout, self.image_with_registration()).await;
         let image = image.ok_or(StartError::StaysFenced)??;

@@ -5,6 +5,7 @@
 //! unfence the broker, serve clients. Stop: the controller moves leadership away, clients get their
 //! last responses, logs are closed and marked as clean, the controller stops last.
 
+mod added_directories;
 mod authorizer;
 mod background;
 mod broker_watch;
@@ -217,10 +218,14 @@ impl Broker {
 
 /// Formats new directories if the node may, and opens all of them.
 fn open_storage(config: &Config, platform: &Platform) -> Result<Arc<LogStore>, StartError> {
+    let mut added = Vec::new();
     if config.formats_itself() {
+        added = added_directories::find(config.node(), &*platform.disk);
         quorum::format_if_new(config, platform)?;
     }
-    Ok(storage::open(config, platform)?)
+    let store = storage::open(config, platform);
+    added_directories::make_provisional(added, &*platform.disk)?;
+    Ok(store?)
 }
 
 /// Advertised endpoints, with the port that the system has chosen in place of port 0.
