@@ -268,8 +268,9 @@ impl Target {
         let kept = replicas.iter().zip(&*directories).filter(|(replica, _)| stays(replica));
         let kept: Vec<_> = kept.map(|(replica, directory)| (*replica, *directory)).collect();
         let emptied = !removing.is_empty() && (isr.is_empty() || kept.is_empty());
-        let waiting = adding.iter().any(|replica| !isr.contains(replica));
-        let shrinks = adding.len() < removing.len();
+        // A second reassignment can remove what the first one adds. Kafka then waits forever.
+        let waiting = adding.iter().filter(stays).any(|replica| !isr.contains(replica));
+        let shrinks = adding.iter().filter(stays).count() < removing.len();
         let lagging = kept.iter().any(|(replica, _)| !isr.contains(replica));
         if emptied || waiting || (shrinks && lagging) {
             return;

@@ -257,3 +257,12 @@ fn quotas_are_stored_and_only_changes_write_records() {
          user=a})"
     );
 }
+
+#[test]
+fn a_reassignment_ends_that_removes_what_an_earlier_one_adds() {
+    let mut rig = three_brokers();
+    rig.reassign(Some(&[1, 2, 3]), true);
+    rig.reassign(Some(&[1, 2]), true);
+    let partition = rig.machine.image().partition("a", 0).unwrap().clone();
+    assert_eq!((partition.replicas, partition.adding_replicas), (brokers(&[1, 2]), Vec::new()));
+}
