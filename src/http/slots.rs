@@ -77,6 +77,7 @@ mod tests {
                 close.notified().await;
                 drop(slot);
             })
+            .abort_handle()
         };
         let (first, second) = (hold().await, hold().await);
         assert_eq!(clock.monotonic().as_secs(), 0);

@@ -153,7 +153,7 @@ impl Entry for VerificationEntry {
         let outcomes = entries.iter().map(|Self { who, partitions, .. }| {
             let keys =
                 partitions.iter().map(|it| (&*who.transactional_id, &*it.topic, it.partition));
-            keys.map(|key| error(of_request.or(codes.get(&key)))).collect()
+            keys.map(|key| error(of_request.or_else(|| codes.get(&key)))).collect()
         });
         outcomes.collect()
     }

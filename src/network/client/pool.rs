@@ -75,6 +75,6 @@ impl NodeClients {
             !idle.is_empty() || Arc::strong_count(peer) > 1
         });
         let peer = Peer { permits: Semaphore::new(Self::MAX_CONNECTIONS), idle: Mutex::default() };
-        Arc::clone(peers.entry(address).or_insert(Arc::new(peer)))
+        Arc::clone(peers.entry(address).or_insert_with(|| Arc::new(peer)))
     }
 }

@@ -45,7 +45,7 @@ struct Replica {
 
 impl Replica {
     fn registration<'i>(&self, image: &'i ClusterImage) -> Option<&'i PartitionRegistration> {
-        Some(image.topic_by_id(self.topic_id)?.partition(self.name.partition)?)
+        image.topic_by_id(self.topic_id)?.partition(self.name.partition)
     }
 
     fn assigned_to(&self, directory: DirectoryId) -> DirectoryAssignment {
