@@ -12,6 +12,8 @@ use super::loading::{DirectoryContents, DirectoryOf};
 use crate::log::file_names::{FileKind, Phase, SegmentFile};
 use crate::types::{DirectoryId, Offset, TopicPartition};
 
+/// The directory that the metadata name until the broker has reported one (KIP-858).
+const UNASSIGNED: DirectoryId = DirectoryId::from_u128(1);
 /// The directory that the metadata names while a replica is being restored (KIP-858).
 const LOST: DirectoryId = DirectoryId::from_u128(2);
 
@@ -111,8 +113,10 @@ fn choose(folders: &[Folder], assigned: Option<DirectoryId>, all_online: bool) -
     let usable = || folders.iter().filter(|folder| all_online || !folder.is_future);
     let highest = usable().map(rank).max()?;
     let mut best = usable().filter(|folder| rank(folder) == highest);
-    // A lost replica is compared with the others before it leads.
-    if best.clone().count() == 1 || assigned == Some(LOST) {
+    // A lost replica is compared with the others before it leads, and the logs of a replica that was
+    // removed are all stray. A directory that fills up leaves an empty folder of a new replica.
+    let is_new = assigned == Some(UNASSIGNED) && best.clone().all(|folder| folder.bytes.is_none());
+    if best.clone().count() == 1 || assigned.is_none_or(|it| it == LOST) || is_new {
         return best.max_by_key(|folder| folder.bytes);
     }
     best.find(|folder| Some(folder.directory) == assigned)

@@ -537,7 +537,9 @@ fn a_directory_without_an_id_gets_one() {
 #[test]
 fn unknown_and_duplicate_directories_stop_the_start() {
     let site = Site::new(&["/a", "/b"]);
-    let load = |site: &Site| site.open().unwrap().load(&|_| small(), &|_, found| found, &|_| None);
+    let elsewhere = Some(uuid::Uuid::from_u128(500));
+    let load =
+        |site: &Site| site.open().unwrap().load(&|_| small(), &|_, found| found, &|_| elsewhere);
     site.disk.create_dir_all(Path::new("/a/lost+found")).unwrap();
     load(&site).unwrap();
     site.disk.create_dir_all(Path::new("/a/my-backup")).unwrap();

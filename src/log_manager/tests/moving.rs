@@ -214,6 +214,18 @@ fn two_logs_of_one_partition_stop_the_start() {
     drop((take(&store, 0), store));
     site.disk.create_dir_all(Path::new("/b/t-0")).unwrap();
     let store = site.open().unwrap();
-    let loaded = store.load(&|_| small(), &|_, found| found, &|_| None);
+    let elsewhere = Some(uuid::Uuid::from_u128(500));
+    let loaded = store.load(&|_| small(), &|_, found| found, &|_| elsewhere);
     assert!(matches!(loaded, Err(StoreError::Duplicate(..))));
+}
+
+#[test]
+fn two_empty_folders_of_a_new_or_removed_replica_do_not_stop_the_start() {
+    for assigned in [None, Some(crate::cluster::directory::UNASSIGNED)] {
+        let site = Site::new(&[A, B]);
+        site.disk.create_dir_all(Path::new("/a/t-0")).unwrap();
+        site.disk.create_dir_all(Path::new("/b/t-0")).unwrap();
+        site.open().unwrap().load(&|_| small(), &|_, found| found, &|_| assigned).unwrap();
+        assert_eq!(ending(&site, A, "-stray"), 1);
+    }
 }
