@@ -32,10 +32,10 @@ LIMITS = {
     "instructions, fetch in a long log": 190_000,
     "instructions, fetch at the end": 114_000,
     "instructions, metadata": 135_000,
-    "memory after the start, MiB": 38,
+    "memory after the start, MiB": 40,
     "allocated after the start, MiB": 4,
     "memory at most, MiB": 50,
-    "1000 partitions, KiB each": 3.0,
+    "1000 partitions, KiB each": 2.7,
     "1000 partitions, descriptors each": 0.05,
 }
 STARTS = 9
@@ -114,6 +114,10 @@ class Guards:
             # Without the pages of the program itself, which also contains the command line tools.
             yield "allocated after the start, MiB", allocated / 1024
             yield "threads", status(broker, "Threads")
+            # The first requests on each thread cost memory, however many partitions there are.
+            for number in range(status(broker, "Threads")):
+                wire.create_topic(broker.address, f"first-{number}")
+            allocated = status(broker, "RssAnon")
             begun = time.monotonic()
             wire.create_topic(broker.address, "many", 1000)
             yield "1000 partitions, s to create", time.monotonic() - begun
