@@ -83,8 +83,10 @@ class Normal:
             if isinstance(given, str) and given in text:
                 text = text.replace(given, f"<{name}>")
         broker = self.side.broker
-        for known, name in ((self.side.name, "~"), (str(broker.directory), "<directory>"), *((str(port), "<port>") for port in broker.ports)):
+        for known, name in ((self.side.name, "~"), (str(broker.directory), "<directory>")):
             text = text.replace(known, name)
+        for port in broker.ports:
+            text = re.sub(rf"(?<!\d){port}(?!\d)", "<port>", text)
         return UUID.sub("<id>", text)
 
     @staticmethod
