@@ -29,11 +29,12 @@ const DEFAULT_PRINCIPAL_BUILDER: &str =
 
 /// What a controller always serves: without these, no node could learn which ACLs are committed, or
 /// hand over its partitions when it stops.
-const QUORUM_APIS: [Api; 8] = [
+const QUORUM_APIS: [Api; 9] = [
     Api::ApiVersions,
     Api::Vote,
     Api::BeginQuorumEpoch,
     Api::EndQuorumEpoch,
+    Api::DescribeQuorum,
     Api::Fetch,
     Api::FetchSnapshot,
     Api::UpdateRaftVoter,
