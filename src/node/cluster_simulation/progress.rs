@@ -7,6 +7,7 @@ use super::brokers::create;
 use super::deployment::Quorum;
 use super::host::NODES;
 use super::{RECOVERY, World};
+use crate::coordinator::transaction::TRANSACTION_TOPIC;
 use crate::coordinator::{GROUP_TOPIC, shard_of};
 use crate::node::simulation::clients::{GROUP, PARTITIONS, fetch_offset};
 use crate::node::simulation::model::{Client, Kind, Progress, TRANSACTIONAL};
@@ -115,10 +116,18 @@ impl World {
         self.wait_until(Self::check_health);
         let end = self.now + TRANSACTIONS_END;
         loop {
+            // A shard that moves can be missing from the lists of both brokers.
+            let shards = |world: &Self| {
+                world.brokers.image().topic(TRANSACTION_TOPIC).unwrap().partitions.clone()
+            };
+            let before = shards(self);
             self.run_idle(Duration::from_secs(5));
             let open = [1, 2, 3].map(|id| {
                 self.finish("transactions are listed", open_transactions(self.connection_to(id)))
             });
+            if shards(self) != before && self.now < end {
+                continue;
+            }
             if open.iter().all(|open| open.as_ref().is_some_and(Vec::is_empty)) {
                 return self.wait_until(Self::check_health);
             }
