@@ -12,7 +12,7 @@
 //! one with the same `log.dirs`, and topics, records and committed offsets are there.
 //!
 //! The other modules are the parts of the program. How the broker works is described in
-//! `src/ARCHITECTURE.md`, for those who want to change it.
+//! `docs/architecture.md`, for those who want to change it.
 #![cfg_attr(
     not(test),
     allow(dead_code, reason = "tests use more of some types than the program does")

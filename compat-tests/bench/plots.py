@@ -62,11 +62,12 @@ def by_partitions(runs):
 
 
 def draw(results, beside):
-    """Writes the plots of what was measured beside a file; [(title, path)]."""
+    """Writes the plots of what was measured into `images/` beside a file; [(title, path)]."""
     drawn = []
 
     def write(title, svg):
-        path = beside.with_name(f"{beside.stem}-{re.sub(r'[^a-z0-9]+', '-', title.lower()).strip('-')}.svg")
+        path = beside.parent / "images" / f"{beside.stem}-{re.sub(r'[^a-z0-9]+', '-', title.lower()).strip('-')}.svg"
+        path.parent.mkdir(exist_ok=True)
         path.write_text(svg)
         drawn.append((title, path))
 

@@ -1,9 +1,9 @@
-"""The table in README.md: which operations of each client succeed with Apache Kafka, and in how many Ottla gives the same result.
+"""The table in docs/compatibility.md: which operations of each client succeed with Apache Kafka, and in how many Ottla gives the same result.
 It is generated from the recorded expectations and the known differences, so it is correct as long as `run` passes."""
 
 from rig import software
 
-README = software.REPOSITORY / "README.md"
+PAGE = software.REPOSITORY / "docs/compatibility.md"
 BEGIN, END = "<!-- matrix: written by compat-tests/run --table -->\n", "<!-- /matrix -->\n"
 
 # The columns: the title, and prefixes of the operations that belong to it. The first match counts; the last column has no prefix and takes all others.
@@ -51,15 +51,15 @@ def table(rows, known):
 
 
 def current(rows, known):
-    """README.md as it should be."""
-    before, _, rest = README.read_text().partition(BEGIN)
+    """docs/compatibility.md as it should be."""
+    before, _, rest = PAGE.read_text().partition(BEGIN)
     _, _, after = rest.partition(END)
     return before + BEGIN + "\n" + "\n".join(table(rows, known)) + "\n\n" + END + after
 
 
 def write(rows, known):
-    README.write_text(current(rows, known))
+    PAGE.write_text(current(rows, known))
 
 
 def is_current(rows, known):
-    return README.read_text() == current(rows, known)
+    return PAGE.read_text() == current(rows, known)

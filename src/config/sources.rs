@@ -206,10 +206,10 @@ mod tests {
         assert_eq!(read(""), [rack("")]);
     }
 
-    /// The compose files of `config/MIGRATION.md`, as they are after the change.
+    /// The compose files of `docs/containers.md`, as they are after the change.
     #[test]
     fn variables_for_other_images_are_accepted() {
-        let page = include_str!("../../config/MIGRATION.md");
+        let page = include_str!("../../docs/containers.md");
         let examples = page.split("```diff\n").skip(1).filter_map(|rest| rest.split("```").next());
         let mut count = 0;
         for example in examples {

@@ -1,7 +1,7 @@
 //! Checks of the source code that no other tool does: which layer uses which, purity of files marked
 //! `[P]`, a comment at the head of every file, the length of files, leftovers.
 //!
-//! The layers are those of the table in `src/ARCHITECTURE.md`.
+//! The layers are those of the table in `docs/architecture.md`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -122,9 +122,9 @@ fn assert_none(what: &str, found: &[String]) {
     assert!(found.is_empty(), "{what}:\n{}", found.join("\n"));
 }
 
-/// The table of layers in ARCHITECTURE.md: what each may use.
+/// The table of layers in architecture.md: what each may use.
 fn layers() -> BTreeMap<String, BTreeSet<String>> {
-    let page = include_str!("../ARCHITECTURE.md");
+    let page = include_str!("../../docs/architecture.md");
     let section = page.split("\n## ").find(|section| section.starts_with("Layers\n")).unwrap();
     let names = |cell: &str| -> BTreeSet<_> {
         cell.split('`').skip(1).step_by(2).map(str::to_owned).collect()
@@ -169,7 +169,7 @@ fn layers_use_only_what_the_architecture_allows() {
             continue;
         }
         let Some(allowed) = layers.get(&layer) else {
-            found.push(format!("src/{}: no row in ARCHITECTURE.md", source.path.display()));
+            found.push(format!("src/{}: no row in architecture.md", source.path.display()));
             continue;
         };
         for (number, line) in source.code() {
@@ -181,7 +181,7 @@ fn layers_use_only_what_the_architecture_allows() {
             }
         }
     }
-    assert_none("uses that the table of layers in ARCHITECTURE.md does not allow", &found);
+    assert_none("uses that the table of layers in architecture.md does not allow", &found);
 }
 
 #[test]
