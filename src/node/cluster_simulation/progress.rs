@@ -79,7 +79,8 @@ impl World {
         self.check_voters()
     }
 
-    /// All controllers are voters with their present disks and addresses, and have the committed log.
+    /// All controllers are voters with their present disks and addresses, and nothing is uncommitted:
+    /// a new voter that only the leader knows of does not outlast the leader.
     pub(super) fn check_voters(&self) -> Check {
         let quorum = self.quorum().ok_or("the quorum has no leader")?;
         for id in self.deployment.controllers() {
@@ -87,7 +88,7 @@ impl World {
                 let is_static = self.deployment.quorum == Quorum::Static;
                 (is_static || Some(voter.key) == self.replica_key(id))
                     && voter.endpoints[0].host == self.deployment.node(id).host
-                    && progress.log_end >= quorum.high_watermark
+                    && progress.log_end == quorum.high_watermark
             });
             require(is_voter, || format!("{id} is no voter: {quorum:?}"))?;
         }
