@@ -292,6 +292,9 @@ impl Log {
             self.active = Segment::create(&self.folder, base, now)?;
             return Ok(());
         }
+        if let Some(checkpoints) = self.rewound.as_ref().filter(|_| self.closed.is_empty()) {
+            checkpoints.ensure_recovery_point()?;
+        }
         self.active.seal()?;
         let new = Segment::create(&self.folder, base, now)?;
         let old = std::mem::replace(&mut self.active, new);

@@ -164,7 +164,7 @@ impl Loader {
             log.marks.set_cleaned_to(offset);
         }
         log.high_watermark_advanced(self.options.high_watermark.min(log_end).max(log_start));
-        if is_unknown && log_end > log.recovery_point {
+        if is_unknown && !log.closed.is_empty() && log_end > log.recovery_point {
             // Without a recovery point, recovery accepts gaps between segments. The first one that is
             // written must be behind them, or the next recovery would delete what follows.
             let flush = log.collect_flush(log_end)?;

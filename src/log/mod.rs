@@ -91,8 +91,8 @@ pub struct LogOptions {
     pub topic_id: Option<TopicId>,
     /// It was closed cleanly, so nothing must be checked.
     pub clean: bool,
-    /// Up to where the log was synced, according to the checkpoint. `None` if the checkpoint is
-    /// missing or damaged: then all segments are checked, and none is deleted because an earlier
+    /// Up to where the log was synced, according to the checkpoint. `None` if the checkpoint does
+    /// not name the log: then all segments are checked, and none is deleted because an earlier
     /// one is damaged.
     pub recovery_point: Option<Offset>,
     /// The log start offset in the checkpoint.
@@ -120,6 +120,10 @@ pub trait Rewound: Send + Sync + std::fmt::Debug {
     /// The recovery point of a log has decreased, and possibly its start offset. When this returns,
     /// the checkpoints must contain both.
     fn recovery_point_rewound(&self) -> io::Result<()>;
+
+    /// A log gets its second segment. When this returns, the checkpoint must have a recovery point
+    /// for it: without one, recovery accepts the hole that a power failure leaves between segments.
+    fn ensure_recovery_point(&self) -> io::Result<()>;
 }
 
 /// A log; see the module.

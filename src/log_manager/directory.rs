@@ -51,6 +51,8 @@ struct Logs {
     marks: BTreeMap<TopicPartition, Arc<LogMarks>>,
     /// Number of logs added and removed.
     changes: u64,
+    /// `changes` when the checkpoint of recovery points last named exactly these logs.
+    checkpointed: u64,
 }
 
 /// The contents of the clean-shutdown marker; empty in older versions.
@@ -201,14 +203,33 @@ impl LogDirectory {
 
     /// Writes the recovery points: up to where each log is synced.
     pub(super) fn write_recovery_points(&self) -> io::Result<()> {
-        self.write_offsets(RECOVERY_POINT_CHECKPOINT, |marks| Some(marks.recovery_point()))
+        let changes = self.logs.lock().changes;
+        self.write_offsets(RECOVERY_POINT_CHECKPOINT, |marks| Some(marks.recovery_point()))?;
+        let mut logs = self.logs.lock();
+        logs.checkpointed = logs.checkpointed.max(changes);
+        Ok(())
     }
 
-    /// Writes the recovery points if this run has not done so yet. Without a checkpoint, recovery
-    /// cannot distinguish a torn segment from a damaged one.
-    pub(super) fn write_first_recovery_points(&self) -> io::Result<()> {
-        let is_written = self.written.lock().contains_key(RECOVERY_POINT_CHECKPOINT);
-        if is_written { Ok(()) } else { self.write_recovery_points() }
+    /// Writes the recovery points if logs have come or gone since the last time. Without its entry,
+    /// recovery cannot tell a log's torn segment from a damaged or compacted one.
+    pub(super) fn write_missing_recovery_points(&self) -> io::Result<()> {
+        let is_complete = {
+            let logs = self.logs.lock();
+            logs.checkpointed == logs.changes
+        };
+        if is_complete { Ok(()) } else { self.write_recovery_points() }
+    }
+
+    /// After loading: rewrites the recovery points unless those that were `found` name exactly the
+    /// logs here. A log that was moved by hand needs an entry here, and none where it was.
+    pub(super) fn reconcile_recovery_points(&self, found: &Offsets) -> io::Result<()> {
+        let mut logs = self.logs.lock();
+        if logs.marks.keys().eq(found.keys()) {
+            logs.checkpointed = logs.changes;
+            return Ok(());
+        }
+        drop(logs);
+        self.write_recovery_points()
     }
 
     /// Writes the log start offsets that differ from the start of the first segment.
@@ -305,5 +326,9 @@ impl Rewound for LogDirectory {
         self.write_recovery_points()?;
         self.write_log_starts()?;
         self.write_cleaned()
+    }
+
+    fn ensure_recovery_point(&self) -> io::Result<()> {
+        self.write_missing_recovery_points()
     }
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 
 use super::directory::{LogDirectory, Offsets};
-use super::{DeletedDirectory, LogStore, Owner, RESERVED_IDS, StoreError};
+use super::{DeletedDirectory, LogStore, Owner, StoreError};
 use crate::log::file_names::{
     CLEANER_CHECKPOINT, DirectoryState, HIGH_WATERMARK_CHECKPOINT, LOG_START_CHECKPOINT,
     METADATA_LOG, PartitionDirectory, RECOVERY_POINT_CHECKPOINT, REMOTE_LOG_INDEX_CACHE,
@@ -54,8 +54,7 @@ pub type DirectoryOf<'c> = dyn Fn(&TopicPartition) -> Option<DirectoryId> + Sync
 /// The checkpoints of a directory.
 struct Checkpoints {
     clean: bool,
-    /// `None` if the file is missing or damaged.
-    recovery_points: Option<Offsets>,
+    recovery_points: Offsets,
     log_starts: Offsets,
     high_watermarks: Offsets,
     cleaned: Offsets,
@@ -63,13 +62,13 @@ struct Checkpoints {
 
 impl Checkpoints {
     fn names(&self) -> impl Iterator<Item = &TopicPartition> {
-        let others = [&self.log_starts, &self.high_watermarks, &self.cleaned];
-        self.recovery_points.iter().chain(others).flat_map(Offsets::keys)
+        let all = [&self.recovery_points, &self.log_starts, &self.high_watermarks, &self.cleaned];
+        all.into_iter().flat_map(Offsets::keys)
     }
 
     /// True if records of a log are gone that were synced or committed.
     fn show_loss(&self, name: &TopicPartition, log: &Log, recovery: &RecoveryReport) -> bool {
-        let reached = self.recovery_points.iter().chain([&self.high_watermarks]);
+        let reached = [&self.recovery_points, &self.high_watermarks].into_iter();
         let mut reached = reached.filter_map(|offsets| offsets.get(name));
         reached.any(|offset| *offset > log.log_end_offset())
             || self.clean && recovery.bytes_truncated > 0
@@ -103,7 +102,7 @@ impl LogStore {
             for (directory, found) in &lists {
                 let report = &report;
                 spawn_scoped(scope, move || {
-                    self.load_directory(directory, found, config_of, topic_of, directory_of, report)
+                    self.load_directory(directory, found, config_of, topic_of, report)
                 });
             }
         });
@@ -159,7 +158,6 @@ impl LogStore {
         found: &DirectoryContents,
         config_of: &ConfigOf<'_>,
         topic_of: &TopicOf<'_>,
-        directory_of: &DirectoryOf<'_>,
         report: &Mutex<LoadReport>,
     ) {
         let Ok(checkpoints) = directory.attempt(|| read_checkpoints(directory)) else { return };
@@ -170,16 +168,7 @@ impl LogStore {
                 if !directory.health().is_online() {
                     return;
                 }
-                let mut options = self.options_for(directory, &checkpoints, name, config_of);
-                let is_other =
-                    |id: DirectoryId| id.as_u128() >= RESERVED_IDS && id != directory.id();
-                if directory_of(name).is_some_and(is_other)
-                    && checkpoints.recovery_points.as_ref().is_some_and(|it| !it.contains_key(name))
-                {
-                    // It was moved here without its checkpoints. If it counted as never synced, a
-                    // gap that compaction has left would cost all segments after it.
-                    options.recovery_point = None;
-                }
+                let options = self.options_for(directory, &checkpoints, name, config_of);
                 let path = directory.path().join(name.to_string());
                 let opened = Log::open(&path, options);
                 if opened.as_ref().is_ok_and(|(log, it)| checkpoints.show_loss(name, log, it)) {
@@ -201,6 +190,9 @@ impl LogStore {
         if checkpoints.names().any(|name| self.directory_of(name) != Some(directory.id())) {
             directory.mark_checkpoints_stale();
         }
+        // An error takes the directory offline, which is reported.
+        let _ =
+            directory.attempt(|| directory.reconcile_recovery_points(&checkpoints.recovery_points));
     }
 
     fn options_for(
@@ -211,10 +203,11 @@ impl LogStore {
         config_of: &ConfigOf<'_>,
     ) -> LogOptions {
         let offset = |offsets: &Offsets| offsets.get(name).copied().unwrap_or(Offset::ZERO);
-        let recovery_points = checkpoints.recovery_points.as_ref();
         LogOptions {
             clean: checkpoints.clean,
-            recovery_point: recovery_points.map(offset),
+            // A log with several segments and no entry was moved here, or was unusable. If it
+            // counted as never synced, a gap of compaction would cost all segments after it.
+            recovery_point: checkpoints.recovery_points.get(name).copied(),
             log_start: offset(&checkpoints.log_starts),
             high_watermark: offset(&checkpoints.high_watermarks),
             cleaned_to: checkpoints.cleaned.get(name).copied(),
@@ -294,7 +287,7 @@ fn read_checkpoints(directory: &LogDirectory) -> std::io::Result<Checkpoints> {
     let read = |name| directory.read_offsets_leniently(name).map(Option::unwrap_or_default);
     let checkpoints = Checkpoints {
         clean,
-        recovery_points: directory.read_offsets_leniently(RECOVERY_POINT_CHECKPOINT)?,
+        recovery_points: read(RECOVERY_POINT_CHECKPOINT)?,
         log_starts: read(LOG_START_CHECKPOINT)?,
         high_watermarks: read(HIGH_WATERMARK_CHECKPOINT)?,
         cleaned: read(CLEANER_CHECKPOINT)?,

@@ -64,7 +64,7 @@ impl LogStore {
     /// Syncs rolled segments, and logs as `flush.ms` requires, every few seconds. The locks of logs
     /// are not held during a sync.
     pub fn run_flush(&self) {
-        self.write_first_recovery_points();
+        self.write_missing_recovery_points();
         let mut left = SYNCED_AT_A_LOOK;
         for name in self.changed_names(PeriodicJob::Flush, LogMarks::may_need_flush) {
             if left == 0 {
@@ -107,10 +107,11 @@ impl LogStore {
         });
     }
 
-    fn write_first_recovery_points(&self) {
+    /// Here, so that the first roll of a new log seldom has to wait for it.
+    fn write_missing_recovery_points(&self) {
         for directory in self.online() {
             // An error takes the directory offline, which is reported.
-            let _ = directory.attempt(|| directory.write_first_recovery_points());
+            let _ = directory.attempt(|| directory.write_missing_recovery_points());
         }
     }
 

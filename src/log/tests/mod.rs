@@ -55,6 +55,10 @@ impl Checkpoint {
 }
 
 impl Rewound for Checkpoint {
+    fn ensure_recovery_point(&self) -> std::io::Result<()> {
+        Ok(())
+    }
+
     fn recovery_point_rewound(&self) -> io::Result<()> {
         self.write();
         Ok(())

@@ -74,6 +74,9 @@ fn a_moved_log_keeps_the_segments_after_a_gap() {
     move_files(&site, site.entries("/a/t-0"), "/b/t-0");
     site.disk.remove_dir_all(Path::new("/a/t-0")).unwrap();
     assert_eq!(take(&reload(&site), 0).0.lock().log_end_offset(), Offset(30));
+    // The metadata no longer tell that it was moved.
+    site.disk.process_killed();
+    assert_eq!(take(&site.loaded().0, 0).0.lock().log_end_offset(), Offset(30));
 }
 
 #[test]
@@ -83,4 +86,22 @@ fn a_new_log_does_not_inherit_the_start_of_a_removed_one() {
     fill(&mut take(&reload(&site), 0).0.lock(), 5);
     site.disk.process_killed();
     assert_eq!(read_all(&take(&reload(&site), 0).0.lock()), values(0..5));
+}
+
+#[test]
+fn a_new_log_has_no_hole_after_a_power_failure() {
+    // The directory has no checkpoint yet; or it has one, and the metadata name another directory.
+    for is_new_disk in [true, false] {
+        let site = Site::new(&["/a", "/b"]);
+        let (store, _) = site.loaded();
+        let _others = [take(&store, 1), take(&store, 2), take(&store, 3)];
+        if !is_new_disk {
+            store.run_recovery_point_checkpoint();
+        }
+        fill(&mut take(&store, 0).0.lock(), 30);
+        site.disk.process_killed();
+        let first = Path::new("/b/t-0").join(&segments(&site, "/b/t-0")[0]);
+        crate::sys::disk::replace_file(&site.disk, &first, &[]).unwrap();
+        assert_eq!(take(&reload(&site), 0).0.lock().log_end_offset(), Offset(0), "{is_new_disk}");
+    }
 }
