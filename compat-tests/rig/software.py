@@ -260,9 +260,10 @@ def java(program, *coordinates, built_with=None):
     return ready
 
 
-def ottla(release=False):
-    """Builds Ottla; returns the path of its binary."""
+def ottla(release=False, profile=None):
+    """Builds Ottla; returns the path of its binary. Benchmarks use the profile `dist`, as packages do."""
+    profile = profile or ("release" if release else "dev")
     with _locks["cargo"]:
-        sh(["cargo", "build", "--bin", "ottla", *(["--release"] if release else [])], cwd=REPOSITORY, quiet=False)
+        sh(["cargo", "build", "--bin", "ottla", "--profile", profile], cwd=REPOSITORY, quiet=False)
     target = Path(os.environ.get("CARGO_TARGET_DIR", REPOSITORY / "target"))
-    return target / ("release" if release else "debug") / "ottla"
+    return target / ("debug" if profile == "dev" else profile) / "ottla"
