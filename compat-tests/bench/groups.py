@@ -122,9 +122,9 @@ def live(broker, prefix, groups, seconds):
                 raise RuntimeError(f"a {what} was refused with {error}")
             took[what].append(time.monotonic() - since)
     used = (broker.processor_seconds() - before) / (time.monotonic() - begun)
-    return {f"{groups} groups, processor, %": used * 100, "heartbeat p99, ms": percentile(took["beat"], 0.99) * 1000,
+    return {f"{groups} groups, CPU, %": used * 100, "heartbeat p99, ms": percentile(took["beat"], 0.99) * 1000,
             "commit p99, ms": percentile(took["commit"], 0.99) * 1000,
-            "memory, KiB a group": (broker.resident_mebibytes() - memory) * 1024 / groups}
+            "memory, KiB per group": (broker.resident_mebibytes() - memory) * 1024 / groups}
 
 
 def storm(broker, members):
@@ -143,8 +143,8 @@ def storm(broker, members):
         (error,) = struct.unpack_from(">h", connection.read(), 4)
         if error:
             raise RuntimeError(f"SyncGroup was refused with {error}")
-    return {f"{members} members join, s": joined - begun, f"{members} members are told, ms": (time.monotonic() - joined) * 1000,
-            "join and assignment, processor, s": broker.processor_seconds() - before}
+    return {f"{members} members join, s": joined - begun, f"{members} members get their assignments, ms": (time.monotonic() - joined) * 1000,
+            "join and assignment, CPU, s": broker.processor_seconds() - before}
 
 
 def reload(broker, commits, per_group=100):

@@ -212,12 +212,12 @@ def s9_partitions(run):
     for number in range(partitions // 1000):
         run.generate("requests", "metadata", "--topic", f"s9-{number}", "--partitions", 1000, "--seconds", 0, "--warm-up", 0, "--rate", 1)
     figures = {f"create {partitions} partitions, s": time.monotonic() - begun,
-               "memory, KiB a partition": (broker.resident_mebibytes() - idle) * 1024 / partitions,
-               "descriptors a partition": broker.descriptors() / partitions}
+               "memory, KiB per partition": (broker.resident_mebibytes() - idle) * 1024 / partitions,
+               "descriptors per partition": broker.descriptors() / partitions}
     time.sleep(2)
     before, rest = broker.processor_seconds(), max(10 if run.long else 2, run.seconds)
     time.sleep(rest)
-    figures["processor at rest, %"] = (broker.processor_seconds() - before) / rest * 100
+    figures["CPU at rest, %"] = (broker.processor_seconds() - before) / rest * 100
     broker.stop()
     figures["start after a clean stop, s"] = broker.start().ready_seconds
     broker.kill()
@@ -254,7 +254,7 @@ def s10_wide_fetch(run):
     end, cost = samples[-1]
     begun, before = next(sample for sample in samples if sample[0] >= end - run.seconds)
     return {f"{partitions} partitions end to end {p}, ms": said["end_to_end_us"][p] / 1000 for p in ("p50", "p99")} | {
-        "processor, µs a message": (cost - before) * 1e6 / (rate * (end - begun))}
+        "CPU, µs per message": (cost - before) * 1e6 / (rate * (end - begun))}
 
 
 def s11_groups(run):
@@ -287,8 +287,8 @@ def s12_start(run):
         stopping.append(time.monotonic() - begun)
     broker.start()
     median = statistics.median
-    return {"first answer, ms": median(answered) * 1000, "first acknowledged record, ms": median(acked) * 1000,
-            "memory, MiB": median(memory), "program, MB": broker.program_bytes() / 1e6, "SIGTERM to the end, ms": median(stopping) * 1000}
+    return {"first response, ms": median(answered) * 1000, "first acknowledged record, ms": median(acked) * 1000,
+            "memory, MiB": median(memory), "binary or jars, MB": broker.program_bytes() / 1e6, "SIGTERM to exit, ms": median(stopping) * 1000}
 
 
 def s12_unflushed(run):
