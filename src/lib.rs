@@ -30,6 +30,7 @@ pub use node::{Broker, StartError};
 
 mod network;
 use ottla_protocol as protocol;
+mod broker;
 mod client;
 mod handlers;
 mod http;

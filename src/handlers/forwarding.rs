@@ -7,7 +7,8 @@ use std::sync::Arc;
 use bytes::{Bytes, BytesMut};
 use tracing::warn;
 
-use super::{BrokerParts, Call, RequestContext, dispatch};
+use super::{Call, RequestContext, dispatch};
+use crate::broker::BrokerParts;
 use crate::controller::ApiError;
 use crate::network::exchange::Exchange;
 use crate::network::{ConnectionInfo, Principal, Reply};

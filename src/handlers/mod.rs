@@ -18,7 +18,6 @@ mod controller_call;
 #[cfg(test)]
 mod data_tests;
 mod duplicates;
-pub mod error_code;
 mod failover;
 mod fetch;
 mod forwarding;
@@ -26,7 +25,6 @@ mod groups;
 mod leader_hint;
 #[cfg(test)]
 mod limits_tests;
-mod other_brokers;
 mod produce;
 mod quorum;
 mod security;
@@ -36,91 +34,19 @@ mod transactions;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::sys::watch;
 use bytes::Bytes;
 use parking_lot::Mutex;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::sync::OwnedSemaphorePermit;
 use tracing::{error, warn};
-use uuid::Uuid;
 
-pub use self::cluster::broker_heartbeat::LastHeartbeats;
-pub use self::fetch::context::FetchSessions;
-pub use self::other_brokers::OtherBrokers;
-pub use self::produce::first_batches::RefusedFirstBatches;
-pub use self::topics::metadata_answers::MetadataAnswers;
-pub use self::transactions::markers::MarkerWriter;
-pub use self::transactions::producer_ids::ProducerIds;
+use crate::broker::{BrokerParts, error_code};
 use crate::cluster::ClusterImage;
-use crate::config::{RuntimeConfig, keys};
-use crate::controller::Controller;
-use crate::coordinator::{GroupCoordinator, TransactionCoordinator};
-use crate::log_manager::LogStore;
-use crate::metrics::RequestMetrics;
+use crate::config::keys;
 use crate::network::{ConnectionInfo, PendingReply, Reply, UNCOUNTED_BYTES};
 use crate::partition::Partition;
-use crate::partition::moves::Moves;
-use crate::partition::replication::ReplicaFetchers;
-use crate::partition::replication::isr_requests::IsrRequests;
-use crate::partition::table::PartitionTable;
 use crate::protocol::apis::{Api, ListenerKind};
 use crate::protocol::request::{RequestError, RequestHeader};
 use crate::protocol::{DecodeError, ErrorCode, Message, Reader, response};
-use crate::sys::clock::Clock;
-use crate::sys::random::Random;
-use crate::types::BrokerId;
-
-/// The parts of a running broker that handlers use.
-#[derive(Debug)]
-pub struct BrokerParts {
-    /// `node.id`.
-    pub node_id: BrokerId,
-    /// The cluster's id, as `meta.properties` holds it.
-    pub cluster_id: Arc<str>,
-    /// The current settings; call `current()` once per request.
-    pub config: RuntimeConfig,
-    /// The cluster metadata that has been applied on this broker. Clients get this image.
-    pub image: watch::Sender<Arc<ClusterImage>>,
-    /// Decides about changes of metadata. Its image can be newer.
-    pub controller: Controller,
-    /// The partitions that have a replica here.
-    pub partitions: Arc<PartitionTable>,
-    /// Fetch the partitions that other brokers lead.
-    pub replica_fetchers: ReplicaFetchers,
-    /// Identifies this process in the broker's registration.
-    pub incarnation_id: Uuid,
-    /// Partitions that may want other in-sync replicas.
-    pub isr_requests: IsrRequests,
-    /// Where the logs are.
-    pub log_store: Arc<LogStore>,
-    /// Replicas that move to other log directories.
-    pub moves: Arc<Moves>,
-    /// The sessions of incremental fetches.
-    pub fetch_sessions: FetchSessions,
-    /// Coordinates the groups whose shards this broker leads.
-    pub groups: GroupCoordinator,
-    /// Transactions of the shards that this broker leads.
-    pub transactions: TransactionCoordinator,
-    /// Writes transaction markers to the partitions that this broker leads.
-    pub markers: Arc<MarkerWriter>,
-    /// Sends requests to other brokers.
-    pub other_brokers: Arc<OtherBrokers>,
-    /// When other brokers have sent heartbeats to this node.
-    pub last_heartbeats: Arc<LastHeartbeats>,
-    /// Allocates producer ids.
-    pub producer_ids: Arc<ProducerIds>,
-    /// First batches of producers that later ones must not overtake.
-    pub refused_first_batches: RefusedFirstBatches,
-    /// Limits the memory of large requests.
-    pub large_requests: LargeRequests,
-    /// Counts and durations of requests.
-    pub requests: RequestMetrics,
-    /// Cached responses to Metadata.
-    pub metadata_answers: MetadataAnswers,
-    /// Clock for timestamps and deadlines.
-    pub clock: Arc<dyn Clock>,
-    /// Random numbers, seeded in tests.
-    pub random: Random,
-}
 
 /// One request with its connection and the broker that processes it.
 #[derive(Clone, Copy, Debug)]
@@ -137,7 +63,7 @@ pub struct RequestContext<'a> {
     pub received: Duration,
     /// True if a broker has checked the request, and sent it here in an Envelope.
     pub is_forwarded: bool,
-    /// What a large request has of [`LargeRequests`].
+    /// What a large request has of [`BrokerParts::large_requests`].
     turn: &'a Turn,
 }
 
@@ -149,9 +75,9 @@ impl RequestContext<'_> {
         if turn.is_none() {
             return true;
         }
-        let partitions = u32::try_from(partitions).unwrap_or(u32::MAX);
-        let waiting = Arc::clone(&self.broker.large_requests.waiting);
-        let Ok(permits) = waiting.try_acquire_many_owned(partitions) else { return false };
+        let Some(permits) = self.broker.large_requests.permit_wait(partitions) else {
+            return false;
+        };
         *turn = Some(permits);
         true
     }
@@ -358,26 +284,8 @@ pub fn handle(
 /// Maximum memory for the elements of a request that need no permit.
 const FREE_MEMORY: usize = 1 << 20;
 
-/// Maximum number of partitions of all large requests that wait for records or replicas.
-const MOST_WAITING: usize = 500_000;
-
-/// Lets requests that need much memory run one after another.
-#[derive(Debug)]
-pub struct LargeRequests {
-    running: Arc<Semaphore>,
-    /// A permit for each partition of those that wait.
-    waiting: Arc<Semaphore>,
-}
-
 /// The permits of a large request.
 type Turn = Mutex<Option<OwnedSemaphorePermit>>;
-
-impl Default for LargeRequests {
-    fn default() -> Self {
-        let limit = |permits| Arc::new(Semaphore::new(permits));
-        Self { running: limit(1), waiting: limit(MOST_WAITING) }
-    }
-}
 
 /// A request whose header has been parsed.
 struct Call {
@@ -420,7 +328,7 @@ impl Call {
             Err(RequestError::Malformed(DecodeError::TooMuchMemory { .. })) => {}
             decoded => return decoded,
         }
-        let turn = Arc::clone(&self.parts.large_requests.running).acquire_owned().await.ok();
+        let turn = self.parts.large_requests.turn().await;
         body.restart(start, None);
         let request = self.header.body(&mut body, unstable)?;
         // Members of a group wait for each other, so they must not hold a permit.

@@ -36,7 +36,7 @@ use tracing::info;
 use self::figures::{Figures, RecentTimes};
 use self::slots::{Slot, Slots};
 use self::view::View;
-use crate::handlers::BrokerParts;
+use crate::broker::BrokerParts;
 use crate::network::{Admissions, Listener};
 use crate::raft::QuorumStatus;
 use crate::sys::clock::{SystemClock, sleep, within};

@@ -24,11 +24,11 @@ use super::{
     StartError, added_directories, broker_watch, follow, moves, parts, quorum, register,
     replication, topics_at_start,
 };
+use crate::broker::BrokerParts;
 use crate::cluster::ClusterImage;
 use crate::config::listeners::Endpoint;
 use crate::config::{Config, RuntimeConfig, keys};
 use crate::controller::ControllerCloser;
-use crate::handlers::BrokerParts;
 use crate::log_manager::LogStore;
 use crate::network::{Admissions, Dispatcher, Listener};
 use crate::sys::clock::within;

@@ -19,10 +19,10 @@ use std::time::Duration;
 use crate::sys::watch;
 use tracing::{info, warn};
 
+use crate::broker::BrokerParts;
 use crate::cluster::records::level;
 use crate::config::{Config, keys};
 use crate::controller::{BrokerHeartbeat, Controller, HeartbeatReply, RegisterBroker};
-use crate::handlers::BrokerParts;
 use crate::log_manager::LogStore;
 use crate::sys::clock::{sleep, within};
 use crate::types::{BrokerId, DirectoryId, Offset};

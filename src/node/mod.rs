@@ -55,6 +55,10 @@ use self::ignored_metadata::IgnoredMetadata;
 use self::lifecycle::Registered;
 pub use self::start_error::StartError;
 use self::storage::Platform;
+use crate::broker::{
+    BrokerParts, FetchSessions, LargeRequests, MarkerWriter, MetadataAnswers, OtherBrokers,
+    ProducerIds, RefusedFirstBatches,
+};
 use crate::cluster::{ClusterDelta, ClusterImage, features};
 use crate::config::listeners::Endpoint;
 use crate::config::{Config, RuntimeConfig, keys};
@@ -62,10 +66,7 @@ use crate::controller::{Controller, RegisterBroker};
 use crate::coordinator::group::GroupConfig;
 use crate::coordinator::transaction::{TransactionConfig, TransactionMachine};
 use crate::coordinator::{GroupCoordinator, TransactionCoordinator};
-use crate::handlers::{
-    self, BrokerParts, FetchSessions, LargeRequests, MarkerWriter, MetadataAnswers, OtherBrokers,
-    ProducerIds, RefusedFirstBatches,
-};
+use crate::handlers;
 use crate::http::{Http, Started};
 use crate::log_manager::LogStore;
 use crate::metrics::RequestMetrics;

@@ -4,10 +4,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::storage::Platform;
+use crate::broker::BrokerParts;
 use crate::cluster::{ClusterDelta, ClusterImage, LeaderRecoveryState};
 use crate::config::{Config, keys};
 use crate::controller::{AlterPartition, AlteredPartition, ApiError};
-use crate::handlers::BrokerParts;
 use crate::partition::isr::IsrAnswer;
 use crate::partition::replicas::NO_BROKER_EPOCH;
 use crate::partition::replication::isr_requests::{IsrAnswers, IsrRequest};

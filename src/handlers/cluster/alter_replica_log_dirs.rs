@@ -4,8 +4,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use crate::broker::error_code::alter_dir_error;
 use crate::handlers::RequestContext;
-use crate::handlers::error_code::alter_dir_error;
 use crate::partition::moves::{AlterDirError, DirectoryChange};
 use crate::protocol::ErrorCode;
 use crate::protocol::messages::alter_replica_log_dirs_request::AlterReplicaLogDirsRequest;

@@ -1,34 +1,10 @@
 //! BrokerHeartbeat: a broker is alive, and may want to be fenced or to stop (KIP-631).
 
-use std::collections::BTreeMap;
-use std::time::Duration;
-
-use parking_lot::Mutex;
-
 use crate::controller::BrokerHeartbeat;
 use crate::handlers::RequestContext;
 use crate::protocol::messages::broker_heartbeat_request::BrokerHeartbeatRequest;
 use crate::protocol::messages::broker_heartbeat_response::BrokerHeartbeatResponse;
 use crate::types::{BrokerId, Offset};
-
-/// When this node has last accepted a heartbeat of each broker, for the detection of failures.
-#[derive(Debug, Default)]
-pub struct LastHeartbeats(Mutex<BTreeMap<BrokerId, Duration>>);
-
-impl LastHeartbeats {
-    /// The monotonic time of its arrival.
-    pub fn get(&self, broker: BrokerId) -> Option<Duration> {
-        self.0.lock().get(&broker).copied()
-    }
-
-    fn record(&self, context: &RequestContext<'_>, broker: BrokerId) {
-        let mut times = self.0.lock();
-        if times.insert(broker, context.received).is_none() {
-            let image = context.broker.controller.image();
-            times.retain(|id, _| image.broker(*id).is_some());
-        }
-    }
-}
 
 /// Passes the heartbeat to the controller.
 pub async fn handle(
@@ -46,7 +22,8 @@ pub async fn handle(
     };
     let reply = context.broker.controller.broker_heartbeat(heartbeat).await;
     if reply.is_ok() {
-        context.broker.last_heartbeats.record(context, BrokerId(request.broker_id));
+        let (parts, id) = (context.broker, BrokerId(request.broker_id));
+        parts.last_heartbeats.record(&parts.controller, id, context.received);
     }
     match reply {
         Ok(reply) => BrokerHeartbeatResponse {

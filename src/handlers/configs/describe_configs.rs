@@ -7,12 +7,12 @@ use super::view::{
     ConfigSource, Entry as ConfigEntry, Settings, broker_entries, client_metrics_entries,
     default_broker_entries, group_entries, logger_entries, topic_entries,
 };
+use crate::broker::error_code::INVALID_REQUEST_TEXT;
 use crate::cluster::{ClusterImage, ConfigResource, ResourceType};
 use crate::config::Config;
 use crate::controller::{ApiError, invalid_name};
 use crate::handlers::RequestContext;
 use crate::handlers::answer_limit::AnswerLimit;
-use crate::handlers::error_code::INVALID_REQUEST_TEXT;
 use crate::logging::loggers::loggers;
 use crate::protocol::messages::describe_configs_request::{
     DescribeConfigsRequest, DescribeConfigsResource,

@@ -4,7 +4,7 @@ use std::io;
 use std::os::fd::BorrowedFd;
 use std::sync::Arc;
 
-use super::session::{PartitionKey, PartitionStatus, TopicKey};
+use crate::broker::fetch_sessions::session::{PartitionKey, PartitionStatus, TopicKey};
 use crate::handlers::RequestContext;
 use crate::handlers::leader_hint::{leader_of, nodes};
 use crate::log::FileSlice;

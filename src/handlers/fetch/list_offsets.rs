@@ -1,8 +1,8 @@
 //! ListOffsets: the offset for a timestamp, or for a special value such as the end of the log.
 
+use crate::broker::error_code::partition_error;
 use crate::handlers::RequestContext;
 use crate::handlers::duplicates::{Named, merge_topics};
-use crate::handlers::error_code::partition_error;
 use crate::log::OffsetSpec;
 use crate::partition::waiters::Isolation;
 use crate::partition::{LookupError, OffsetQuestion};

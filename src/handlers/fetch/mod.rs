@@ -6,18 +6,18 @@
 //! its partitions together have enough, and reads those that changed.
 
 mod answer;
-pub mod context;
 pub mod list_offsets;
 pub mod offset_for_leader_epoch;
-pub mod session;
+mod read;
 mod throttling;
 
 use std::time::Duration;
 
 use super::RequestContext;
-use super::fetch::context::{Kind, ReadResult, Shared};
-use super::fetch::session::NO_SESSION;
+use super::fetch::read::{ReadResult, read_pending, settle};
 use super::quorum::fetch_metadata;
+use crate::broker::fetch_sessions::session::NO_SESSION;
+use crate::broker::fetch_sessions::{Kind, Shared};
 use crate::config::ignored::RACK_AWARE;
 use crate::config::keys;
 use crate::partition::replicas::NO_BROKER_EPOCH;
@@ -64,7 +64,7 @@ pub async fn handle(context: &RequestContext<'_>, request: FetchRequest) -> Fetc
     }
     let params = Params::of(context, &request);
     let sessions = &context.broker.fetch_sessions;
-    let (fetch, kind) = match sessions.open(context, &request, &params) {
+    let (fetch, kind) = match sessions.open(&*context.broker.clock, &request, params.by_topic_id) {
         Ok(opened) => opened,
         Err(error) => return FetchResponse { error_code: error.code(), ..Default::default() },
     };
@@ -74,7 +74,8 @@ pub async fn handle(context: &RequestContext<'_>, request: FetchRequest) -> Fetc
     let mut first = true;
     let mut permit = None;
     let result = loop {
-        let read = |misses: &mut _| fetch.lock().read(context, &params, first, misses);
+        let read =
+            |misses: &mut _| read_pending(&mut fetch.lock(), context, &params, first, misses);
         let result = until_cached(read).await;
         if out_of_time || result.is_enough(&params) {
             break result;
@@ -108,7 +109,7 @@ fn finish(
     kind: Kind,
     result: ReadResult,
 ) -> FetchResponse {
-    let answers = match fetch.lock().settle(kind, result, params.reader.isolation) {
+    let answers = match settle(&mut fetch.lock(), kind, result, params.reader.isolation) {
         Ok(answers) => answers,
         Err(error) => return FetchResponse { error_code: error.code(), ..Default::default() },
     };

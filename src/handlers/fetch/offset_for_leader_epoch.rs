@@ -1,7 +1,7 @@
 //! OffsetForLeaderEpoch: the end offset of an epoch in the leader's log (KIP-101).
 
+use crate::broker::error_code::partition_error;
 use crate::handlers::RequestContext;
-use crate::handlers::error_code::partition_error;
 use crate::protocol::ErrorCode;
 use crate::protocol::messages::offset_for_leader_epoch_request::{
     OffsetForLeaderEpochRequest, OffsetForLeaderPartition,

@@ -7,12 +7,12 @@ use base64::Engine as _;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD as URL_SAFE_NO_PAD;
 use tracing::warn;
 
+use crate::broker::error_code::INVALID_REQUEST_TEXT;
 use crate::cluster::ClusterImage;
 use crate::config::{Config, keys};
 use crate::controller::CreateTopic;
 use crate::coordinator::transaction::TRANSACTION_TOPIC;
 use crate::coordinator::{GROUP_TOPIC, shard_of};
-use crate::handlers::error_code::INVALID_REQUEST_TEXT;
 use crate::handlers::{RequestContext, failover};
 use crate::protocol::messages::find_coordinator_request::FindCoordinatorRequest;
 use crate::protocol::messages::find_coordinator_response::{Coordinator, FindCoordinatorResponse};

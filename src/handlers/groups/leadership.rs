@@ -12,11 +12,12 @@ use std::time::Duration;
 
 use tokio::sync::mpsc;
 
+use crate::broker::BrokerParts;
 use crate::cluster::ClusterImage;
 use crate::controller::AlterPartition;
 use crate::coordinator::{GROUP_TOPIC, shard_of};
+use crate::handlers::RequestContext;
 use crate::handlers::fetch::list_offsets::DEBUGGER;
-use crate::handlers::{BrokerParts, RequestContext};
 use crate::protocol::ErrorCode;
 use crate::protocol::messages::list_offsets_request::{
     ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic,

@@ -5,17 +5,17 @@
 //! reloads its metadata.
 
 mod answer;
-pub mod first_batches;
+mod first_batches;
 mod transactions;
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use super::duplicates::merge_topics;
-use super::error_code::{commit_error, missing_error, partition_error, validate_error};
 use super::produce::answer::{PartOutcome, TopicOutcomes};
 use super::produce::transactions::{Verified, verify_all};
 use super::{Outcome, RequestContext};
+use crate::broker::error_code::{commit_error, missing_error, partition_error, validate_error};
 use crate::cluster::ClusterImage;
 use crate::log::{AppendError, ProducerContext};
 use crate::partition::{Acks, Partition, PartitionError};
@@ -108,8 +108,7 @@ fn append_all(
     let appends = named.map(|(t, topic)| {
         let name = topic_name(&image, context.api_version, topic);
         let partitions = topic.partition_data.iter().enumerate().map(|(p, part)| {
-            let refused = &context.broker.refused_first_batches;
-            refused.in_order(context, (topic, name.as_deref()), part, || {
+            first_batches::in_order(context, (topic, name.as_deref()), part, || {
                 let Some(name) = &name else {
                     return PartOutcome::failed(part, ErrorCode::UnknownTopicId);
                 };

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::broker::error_code::partition_error;
 use crate::handlers::RequestContext;
 use crate::handlers::duplicates::merge_topics;
-use crate::handlers::error_code::partition_error;
 use crate::handlers::produce::is_internal;
 use crate::partition::Partition;
 use crate::protocol::ErrorCode;

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use uuid::Uuid;
 
 use super::auto_creation;
-use super::metadata_answers::Question;
 use super::view::{CLUSTER_OPERATIONS, NO_LEADER, TOPIC_OPERATIONS, View, ids, is_internal};
+use crate::broker::metadata_answers::Question;
 use crate::cluster::{ClusterImage, PartitionRegistration, Topic};
 use crate::config::keys;
 use crate::controller::invalid_name;

@@ -7,5 +7,4 @@ pub mod delete_records;
 pub mod delete_topics;
 pub mod describe_topic_partitions;
 pub mod metadata;
-pub mod metadata_answers;
 pub mod view;

@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use tokio::task::{JoinHandle, JoinSet};
 
-use super::batcher::{Batcher, Entry};
-use super::entries::{MarkerEntry, VerificationEntry};
 use super::gather::{MAX_STALL, gather};
-use super::markers::Marker;
 use super::{add_partitions_to_txn, producer, write_txn_markers};
+use crate::broker::batcher::{Batcher, Entry};
+use crate::broker::entries::{MarkerEntry, VerificationEntry};
+use crate::broker::markers::Marker;
 use crate::cluster::{Endpoint, SecurityProtocol};
 use crate::network::client::NodeClients;
 use crate::network::client::mock::MockNode;

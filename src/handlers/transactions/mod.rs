@@ -3,18 +3,14 @@
 pub mod add_offsets_to_txn;
 pub mod add_partitions_to_txn;
 pub mod allocate_producer_ids;
-pub mod batcher;
 #[cfg(test)]
 mod batcher_tests;
 pub mod describe_producers;
 pub mod describe_transactions;
 pub mod end_txn;
-pub mod entries;
 mod gather;
 pub mod init_producer_id;
 pub mod list_transactions;
-pub mod markers;
-pub mod producer_ids;
 #[cfg(test)]
 mod tests;
 pub mod txn_offset_commit;

@@ -5,13 +5,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::entries::VerificationEntry;
+use crate::broker::entries::VerificationEntry;
+use crate::broker::error_code::partition_error;
 use crate::config::keys;
 use crate::coordinator::shard_of;
 use crate::coordinator::transaction::TRANSACTION_TOPIC;
 use crate::coordinator::transaction::command::{Answer, Command, TransactionalProducer};
 use crate::handlers::RequestContext;
-use crate::handlers::error_code::partition_error;
 use crate::log::VerificationGuard;
 use crate::partition::Partition;
 use crate::protocol::ErrorCode;

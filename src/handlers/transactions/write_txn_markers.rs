@@ -1,9 +1,9 @@
 //! WriteTxnMarkers (27): ends transactions in partitions that this broker leads. Sent by
 //! transaction coordinators, and by administrators to end a transaction that hangs.
 
-use super::entries::MarkerEntry;
 use super::gather::gather;
-use super::markers::Marker;
+use crate::broker::entries::MarkerEntry;
+use crate::broker::markers::Marker;
 use crate::coordinator::transaction::state::ProducerIdAndEpoch;
 use crate::handlers::RequestContext;
 use crate::protocol::ErrorCode;

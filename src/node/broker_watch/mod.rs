@@ -18,10 +18,10 @@ use tokio::task::AbortHandle;
 use tracing::info;
 
 use self::detector::Detector;
+use crate::broker::{BrokerParts, LastHeartbeats};
 use crate::cluster::{ClusterImage, Endpoint};
 use crate::config::NodeConfig;
 use crate::controller::Controller;
-use crate::handlers::{BrokerParts, LastHeartbeats};
 use crate::network::client::Transport;
 use crate::sys::clock::{Clock, sleep};
 use crate::types::{BrokerId, Timestamp};

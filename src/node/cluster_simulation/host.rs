@@ -16,10 +16,10 @@ use super::deployment::CLUSTER_ID;
 use super::network::{
     Answer, BROKER_PORT, CONTROLLER_PORT, Envelope, Message, Network, unanswered,
 };
+use crate::broker::BrokerParts;
 use crate::cluster::ClusterImage;
 use crate::command_line::format_storage;
 use crate::config::Config;
-use crate::handlers::BrokerParts;
 use crate::network::{Admissions, ConnectionLimits};
 use crate::node::core::{Core, Membership};
 use crate::node::simulation::connection::{answer, info};

@@ -4,10 +4,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use crate::broker::BrokerParts;
 use crate::cluster::{
     ChangedPartition, ClusterDelta, ClusterImage, ConfigResource, PartitionRegistration,
 };
-use crate::handlers::BrokerParts;
 use crate::log_manager::LogHolder as _;
 use crate::node::simulation::model::{Kind, Model};
 use crate::partition::waiters::Isolation;

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::broker::BrokerParts;
 use crate::cluster::{BrokerRegistration, ClusterImage, PartitionRegistration};
-use crate::handlers::BrokerParts;
 use crate::network::client::{CallError, NodeClient, Transport};
 use crate::protocol::ErrorCode;
 use crate::protocol::messages::fetch_request::{FetchPartition, FetchRequest, FetchTopic};

@@ -20,10 +20,10 @@ use tracing::warn;
 
 use self::log_ends::LogEnds;
 use super::directories::assign;
+use crate::broker::BrokerParts;
 use crate::cluster::records::level;
 use crate::cluster::{ClusterImage, LeaderRecoveryState, PartitionRegistration, directory};
 use crate::controller::{AlterPartition, DirectoryAssignment};
-use crate::handlers::BrokerParts;
 use crate::log_manager::LogStore;
 use crate::network::client::Transport;
 use crate::protocol::ErrorCode;

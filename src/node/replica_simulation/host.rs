@@ -9,10 +9,10 @@ use bytes::Bytes;
 
 use super::Planted;
 use super::model::values;
+use crate::broker::error_code::partition_error;
 use crate::cluster::{ClusterDelta, ClusterImage};
 use crate::config::{Config, RuntimeConfig};
 use crate::controller::RegisterBroker;
-use crate::handlers::error_code::partition_error;
 use crate::log::ProducerContext;
 use crate::log_manager::LogStore;
 use crate::network::client::Tcp;

@@ -10,8 +10,9 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 
 use super::model::{Kind, Place, Record};
+use crate::broker::BrokerParts;
 use crate::client::fetch::Aborted;
-use crate::handlers::{self, BrokerParts};
+use crate::handlers;
 use crate::network::{ConnectionInfo, ListenerInfo, Principal, Reply};
 use crate::protocol::apis::{Api, ListenerKind};
 use crate::protocol::messages::fetch_request::{FetchPartition, FetchRequest, FetchTopic};

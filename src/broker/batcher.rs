@@ -4,7 +4,7 @@
 //! one is. A response waits for the replication of every partition in the request, and occupies its
 //! connection meanwhile. Two rules keep a partition whose replication has stalled from delaying
 //! others: a partition is in one request at a time, and those that are known to stall share a request
-//! of their own. [`gather`](super::gather) is how the other broker makes them known.
+//! of their own. The other broker makes them known in `handlers/transactions/gather.rs`.
 //!
 //! A request is never given up early to send its entries again: a marker that arrives after its
 //! copy could end the producer's next transaction.

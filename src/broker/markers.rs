@@ -8,15 +8,15 @@ use crate::sys::watch;
 use tokio::task::JoinSet;
 use tracing::{info, warn};
 
+use super::OtherBrokers;
 use super::entries::MarkerEntry;
+use super::error_code::{commit_error, partition_error};
 use crate::cluster::ClusterImage;
 use crate::coordinator::group::command as group;
 use crate::coordinator::transaction::command::{Answer, Command, Markers};
 use crate::coordinator::transaction::state::ProducerIdAndEpoch;
 use crate::coordinator::transaction::{TRANSACTION_TOPIC, TransactionMachine};
 use crate::coordinator::{GROUP_TOPIC, GroupCoordinator, ShardHandle, shard_of};
-use crate::handlers::OtherBrokers;
-use crate::handlers::error_code::{commit_error, partition_error};
 use crate::log::ProducerContext;
 use crate::partition::table::PartitionTable;
 use crate::partition::{Acks, LeaderOffset, Partition};

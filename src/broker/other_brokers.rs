@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use tracing::debug;
 
-use super::transactions::batcher::Batcher;
-use super::transactions::entries::{MarkerEntry, VerificationEntry};
+use super::batcher::Batcher;
+use super::entries::{MarkerEntry, VerificationEntry};
 use crate::cluster::{ClusterImage, Endpoint};
 use crate::network::client::{NodeClients, Transport};
 use crate::protocol::Message;
@@ -21,8 +21,8 @@ pub struct OtherBrokers {
     local: BrokerId,
     listener: String,
     clients: NodeClients,
-    pub(super) markers: Arc<Batcher<MarkerEntry>>,
-    pub(super) verifications: Arc<Batcher<VerificationEntry>>,
+    pub markers: Arc<Batcher<MarkerEntry>>,
+    pub verifications: Arc<Batcher<VerificationEntry>>,
 }
 
 impl OtherBrokers {

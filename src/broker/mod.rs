@@ -1,0 +1,95 @@
+//! The services and caches of a broker that outlive a request.
+//!
+//! `node` builds [`BrokerParts`] and runs its background tasks; `handlers` and `http` use it.
+
+pub mod batcher;
+pub mod entries;
+pub mod error_code;
+pub mod fetch_sessions;
+mod first_batches;
+mod large_requests;
+mod last_heartbeats;
+pub mod markers;
+pub mod metadata_answers;
+mod other_brokers;
+mod producer_ids;
+
+use std::sync::Arc;
+
+use uuid::Uuid;
+
+pub use self::fetch_sessions::FetchSessions;
+pub use self::first_batches::RefusedFirstBatches;
+pub use self::large_requests::LargeRequests;
+pub use self::last_heartbeats::LastHeartbeats;
+pub use self::markers::MarkerWriter;
+pub use self::metadata_answers::MetadataAnswers;
+pub use self::other_brokers::OtherBrokers;
+pub use self::producer_ids::ProducerIds;
+use crate::cluster::ClusterImage;
+use crate::config::RuntimeConfig;
+use crate::controller::Controller;
+use crate::coordinator::{GroupCoordinator, TransactionCoordinator};
+use crate::log_manager::LogStore;
+use crate::metrics::RequestMetrics;
+use crate::partition::moves::Moves;
+use crate::partition::replication::ReplicaFetchers;
+use crate::partition::replication::isr_requests::IsrRequests;
+use crate::partition::table::PartitionTable;
+use crate::sys::clock::Clock;
+use crate::sys::random::Random;
+use crate::sys::watch;
+use crate::types::BrokerId;
+
+/// The parts of a running broker that handlers use.
+#[derive(Debug)]
+pub struct BrokerParts {
+    /// `node.id`.
+    pub node_id: BrokerId,
+    /// The cluster's id, as `meta.properties` holds it.
+    pub cluster_id: Arc<str>,
+    /// The current settings; call `current()` once per request.
+    pub config: RuntimeConfig,
+    /// The cluster metadata that has been applied on this broker. Clients get this image.
+    pub image: watch::Sender<Arc<ClusterImage>>,
+    /// Decides about changes of metadata. Its image can be newer.
+    pub controller: Controller,
+    /// The partitions that have a replica here.
+    pub partitions: Arc<PartitionTable>,
+    /// Fetch the partitions that other brokers lead.
+    pub replica_fetchers: ReplicaFetchers,
+    /// Identifies this process in the broker's registration.
+    pub incarnation_id: Uuid,
+    /// Partitions that may want other in-sync replicas.
+    pub isr_requests: IsrRequests,
+    /// Where the logs are.
+    pub log_store: Arc<LogStore>,
+    /// Replicas that move to other log directories.
+    pub moves: Arc<Moves>,
+    /// The sessions of incremental fetches.
+    pub fetch_sessions: FetchSessions,
+    /// Coordinates the groups whose shards this broker leads.
+    pub groups: GroupCoordinator,
+    /// Transactions of the shards that this broker leads.
+    pub transactions: TransactionCoordinator,
+    /// Writes transaction markers to the partitions that this broker leads.
+    pub markers: Arc<MarkerWriter>,
+    /// Sends requests to other brokers.
+    pub other_brokers: Arc<OtherBrokers>,
+    /// When other brokers have sent heartbeats to this node.
+    pub last_heartbeats: Arc<LastHeartbeats>,
+    /// Allocates producer ids.
+    pub producer_ids: Arc<ProducerIds>,
+    /// First batches of producers that later ones must not overtake.
+    pub refused_first_batches: RefusedFirstBatches,
+    /// Limits the memory of large requests.
+    pub large_requests: LargeRequests,
+    /// Counts and durations of requests.
+    pub requests: RequestMetrics,
+    /// Cached responses to Metadata.
+    pub metadata_answers: MetadataAnswers,
+    /// Clock for timestamps and deadlines.
+    pub clock: Arc<dyn Clock>,
+    /// Random numbers, seeded in tests.
+    pub random: Random,
+}

@@ -1,0 +1,284 @@
+//! Reads the partitions of a fetch session, and selects those for the response.
+
+use std::sync::Arc;
+
+use super::answer::PartitionAnswer;
+use super::throttling::Throttling;
+use super::{Params, answer};
+use crate::broker::error_code::{missing_error, partition_error};
+use crate::broker::fetch_sessions::session::{
+    FetchPosition, PartitionKey, PartitionStatus, TopicKey,
+};
+use crate::broker::fetch_sessions::{FetchContext, Kind, SessionPartition};
+use crate::handlers::RequestContext;
+use crate::partition::waiters::Isolation;
+use crate::partition::{
+    CacheMisses, Limits, LogOffsetSnapshot, Partition, PartitionError, Position,
+};
+use crate::protocol::ErrorCode;
+use crate::types::{BrokerId, LeaderEpoch, Offset};
+
+/// The result of reading the partitions once.
+#[derive(Debug, Default)]
+pub struct ReadResult {
+    /// Partitions that exist, followed by those that do not.
+    parts: Vec<(u32, PartitionStatus, PartitionAnswer)>,
+    /// Bytes of records in all.
+    pub bytes: usize,
+    /// The response must be sent at once.
+    urgent: bool,
+    /// No partition of the fetch exists.
+    nothing_known: bool,
+    /// The effect of the rate limit for followers.
+    pub throttling: Throttling,
+}
+
+impl ReadResult {
+    /// True when the response can be sent.
+    pub fn is_enough(&self, params: &Params) -> bool {
+        // A throttled replica would not get more by waiting.
+        self.urgent
+            || self.throttling.bytes.lagging > 0
+            || self.nothing_known
+            || self.bytes >= params.min_bytes
+    }
+}
+
+/// Reads all partitions that are pending or have changed. If `misses` is not empty afterwards,
+/// load them and call this again.
+pub fn read_pending(
+    fetch: &mut FetchContext,
+    context: &RequestContext<'_>,
+    params: &Params,
+    first: bool,
+    misses: &mut CacheMisses,
+) -> ReadResult {
+    fetch.mark_dirty();
+    let mut result = ReadResult::default();
+    let mut unknown = Vec::new();
+    for slot in fetch.session.pending() {
+        match read_partition(fetch, context, params, slot, &mut result, first, misses) {
+            // This partition will fill the response, so the others need not be loaded.
+            Ok(PartitionRead::Missed(max_bytes)) => result.bytes += max_bytes,
+            Ok(PartitionRead::Answer(found, answer)) => {
+                result.bytes += found.bytes;
+                result.urgent |= found.error || found.redirects;
+                result.parts.push((slot, found, answer));
+            }
+            Err(error) => {
+                let Some(entry) = fetch.session.entry(slot) else { continue };
+                unknown.push((slot, ERROR, answer::unknown(&entry.key, error)));
+            }
+        }
+    }
+    result.nothing_known = result.parts.is_empty() && unknown.len() == fetch.session.len();
+    result.parts.append(&mut unknown);
+    result
+}
+
+/// Reads one partition; `Err` when the cluster does not have it.
+fn read_partition(
+    fetch: &mut FetchContext,
+    context: &RequestContext<'_>,
+    params: &Params,
+    slot: u32,
+    so_far: &mut ReadResult,
+    first: bool,
+    misses: &mut CacheMisses,
+) -> Result<PartitionRead, ErrorCode> {
+    let entry = fetch.session.entry_mut(slot).ok_or(ErrorCode::UnknownServerError)?;
+    let wanted = entry.wanted;
+    let own = usize::try_from(wanted.max_bytes).unwrap_or(0);
+    let max_bytes = params.max_bytes.saturating_sub(so_far.bytes).min(own);
+    let limits = Limits { max_bytes, at_least_one: so_far.bytes == 0 };
+    let position = position(params, &wanted);
+    for _ in 0..2 {
+        let partition = match &entry.state.partition {
+            Some(partition) => Arc::clone(partition),
+            None => match find(context, &entry.key, &mut entry.state.topic)? {
+                Ok(partition) => partition,
+                Err(error) => return Ok(failed(&entry.key, error)),
+            },
+        };
+        match nearer_replica(context, params, &partition, &position) {
+            Ok(Some((replica, offsets))) => {
+                entry.state.partition = Some(partition);
+                let (found, answer) = answer::elsewhere(&entry.key, &offsets, replica);
+                return Ok(PartitionRead::Answer(found, answer));
+            }
+            Ok(None) => {}
+            Err(error) => return Ok(failed(&entry.key, partition_error(&error))),
+        }
+        let lags = Throttling::lags(context, params, &partition);
+        let limits = match lags {
+            Some(true) => so_far.throttling.limit(context, limits),
+            _ => limits,
+        };
+        match partition.read_cached(&params.reader, &position, limits, misses) {
+            Ok(None) => return Ok(PartitionRead::Missed(limits.max_bytes)),
+            Ok(Some(readable)) => {
+                let offsets = readable.offsets;
+                // While the request waited, this broker may have learned that it leads.
+                let is_new = first || entry.state.seen.is_none();
+                if let (true, None, Some(follower)) =
+                    (is_new, readable.diverging, params.reader.follower)
+                {
+                    match partition.follower_fetched(follower, &position, &offsets) {
+                        Ok(true) => context.broker.isr_requests.add([Arc::clone(&partition)]),
+                        Ok(false) => {}
+                        Err(error) => return Ok(failed(&entry.key, partition_error(&error))),
+                    }
+                }
+                entry.state.partition = Some(partition);
+                entry.state.seen = Some(offsets);
+                let isolation = params.reader.isolation;
+                let (found, answer) = answer::read(&entry.key, readable, isolation);
+                if let Some(lags) = lags {
+                    so_far.throttling.bytes.add(found.bytes, lags);
+                }
+                return Ok(PartitionRead::Answer(found, answer));
+            }
+            // The topic was deleted, and may have been created again: look it up once more.
+            Err(PartitionError::Gone) => {
+                entry.state.unwatch(&fetch.waiter, slot);
+                let topic = Some(Arc::clone(&partition.name().topic));
+                entry.state = SessionPartition { topic, ..SessionPartition::default() };
+            }
+            Err(error) => {
+                entry.state.partition = Some(partition);
+                entry.state.seen = None;
+                return Ok(failed(&entry.key, partition_error(&error)));
+            }
+        }
+    }
+    Err(unknown(&entry.key))
+}
+
+/// The partitions for the response, after which the session knows what the client has seen.
+pub fn settle(
+    fetch: &mut FetchContext,
+    kind: Kind,
+    result: ReadResult,
+    isolation: Isolation,
+) -> Result<Vec<PartitionAnswer>, ErrorCode> {
+    if let Kind::Incremental { next_epoch, .. } = kind
+        && fetch.session.epoch() != next_epoch
+    {
+        return Err(ErrorCode::InvalidFetchSessionEpoch);
+    }
+    let to_consumer = |found: &PartitionStatus| found.bytes > 0 && isolation != Isolation::LogEnd;
+    for (slot, found, _) in result.parts.iter().filter(|(_, found, _)| to_consumer(found)) {
+        let entry = fetch.session.entry(*slot);
+        if let Some(partition) = entry.and_then(|entry| entry.state.partition.as_ref()) {
+            partition.sent(found.bytes);
+        }
+    }
+    if kind == Kind::Full {
+        return Ok(result.parts.into_iter().map(|(_, _, answer)| answer).collect());
+    }
+    let found: Vec<_> = result.parts.iter().map(|(slot, found, _)| (*slot, *found)).collect();
+    let told = fetch.session.settle(&found, kind == Kind::Opening);
+    for &(slot, _) in &found {
+        // A partition that is not read any more must report its changes.
+        if fetch.session.entry(slot).is_some_and(|entry| !entry.is_pending()) {
+            fetch.watch(slot, isolation);
+        }
+    }
+    let all = kind == Kind::Opening;
+    let parts = result.parts.into_iter().zip(told);
+    Ok(parts.filter(|(_, told)| *told || all).map(|((_, _, answer), _)| answer).collect())
+}
+
+/// A partition that is answered with an error code.
+const ERROR: PartitionStatus = PartitionStatus {
+    bytes: 0,
+    undrained: false,
+    high_watermark: Offset::NONE,
+    log_start: Offset::NONE,
+    error: true,
+    redirects: false,
+};
+
+/// The result of reading one partition.
+#[derive(Debug)]
+#[expect(
+    clippy::large_enum_variant,
+    reason = "passed on at once; a box would be one for each read"
+)]
+enum PartitionRead {
+    Answer(PartitionStatus, PartitionAnswer),
+    /// Something must be loaded from the disk first; the response could then have so many bytes.
+    Missed(usize),
+}
+
+fn failed(key: &PartitionKey, error: ErrorCode) -> PartitionRead {
+    PartitionRead::Answer(ERROR, answer::failed(key, error))
+}
+
+fn position(params: &Params, wanted: &FetchPosition) -> Position {
+    Position {
+        fetch_offset: wanted.fetch_offset,
+        current_leader_epoch: wanted.current_leader_epoch,
+        // A session can continue with an older version than it began with.
+        last_fetched_epoch: match params.knows_divergence {
+            true => wanted.last_fetched_epoch,
+            false => LeaderEpoch::NONE,
+        },
+        log_start: wanted.log_start,
+    }
+}
+
+/// The replica in the consumer's rack that it should read instead.
+fn nearer_replica(
+    context: &RequestContext<'_>,
+    params: &Params,
+    partition: &Partition,
+    position: &Position,
+) -> Result<Option<(BrokerId, LogOffsetSnapshot)>, PartitionError> {
+    let Some(rack) = &params.rack else { return Ok(None) };
+    let image = context.image();
+    let is_near = |broker| {
+        let broker = image.broker(broker).filter(|broker| !broker.fenced);
+        broker.is_some_and(|broker| broker.rack.as_deref() == Some(rack))
+    };
+    partition.nearest_replica(position, is_near)
+}
+
+fn unknown(key: &PartitionKey) -> ErrorCode {
+    match key.topic {
+        TopicKey::Id(_) => ErrorCode::UnknownTopicId,
+        TopicKey::Name(_) => ErrorCode::UnknownTopicOrPartition,
+    }
+}
+
+/// The partition on this broker. The outer error is for partitions that the cluster does not have,
+/// the inner one for those that this broker cannot serve. `known_as` is the former name of the
+/// topic, which the session remembers in case the id becomes unknown.
+fn find(
+    context: &RequestContext<'_>,
+    key: &PartitionKey,
+    known_as: &mut Option<Arc<str>>,
+) -> Result<Result<Arc<Partition>, ErrorCode>, ErrorCode> {
+    let table = &context.broker.partitions;
+    let hosted = match &key.topic {
+        TopicKey::Id(id) => table.get_by_id(*id, key.partition),
+        TopicKey::Name(name) => table.get(name, key.partition),
+    };
+    let missing = match hosted {
+        Ok(partition) => return Ok(Ok(partition)),
+        Err(missing) => missing,
+    };
+    let image = context.image();
+    let topic = match &key.topic {
+        TopicKey::Id(id) => image.topic_by_id(*id),
+        TopicKey::Name(name) => image.topic(name),
+    };
+    if let (None, Some(name)) = (topic, &known_as) {
+        image.partition(name, key.partition).ok_or(ErrorCode::UnknownTopicOrPartition)?;
+        return Ok(Err(ErrorCode::InconsistentTopicId));
+    }
+    let topic = topic.ok_or_else(|| unknown(key))?;
+    *known_as = Some(Arc::clone(&topic.name));
+    topic.partition(key.partition).ok_or(ErrorCode::UnknownTopicOrPartition)?;
+    Ok(Err(missing_error(missing, true)))
+}
