@@ -100,6 +100,11 @@ impl LogDirectory {
         &self.health
     }
 
+    /// False if the system lacks [`Self::sync_all`].
+    pub(super) fn can_sync_all(&self) -> bool {
+        self.lock.as_ref().is_some_and(|lock| lock.can_sync_all())
+    }
+
     /// Syncs the whole volume of the directory.
     pub(super) fn sync_all(&self) -> io::Result<()> {
         match &self.lock {

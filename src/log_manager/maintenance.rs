@@ -221,9 +221,9 @@ impl LogStore {
     }
 
     /// Syncs closed logs: one by one if they are few, because the volume can contain much other
-    /// data, or else all at once.
+    /// data, or else all at once if the system can.
     fn sync_closed(&self, directory: &LogDirectory, names: &[&TopicPartition]) {
-        let at_once = names.len() > SYNCED_ONE_BY_ONE;
+        let at_once = names.len() > SYNCED_ONE_BY_ONE && directory.can_sync_all();
         let synced = directory.attempt(|| match at_once {
             true => directory.sync_all(),
             false => Ok(()),

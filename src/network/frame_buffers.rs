@@ -7,8 +7,10 @@
 use std::io;
 use std::sync::Arc;
 
-use memmap2::{Advice, MmapMut, MmapOptions};
+use memmap2::{MmapMut, MmapOptions};
 use parking_lot::Mutex;
+
+use crate::sys::os;
 
 /// Minimum size of a buffer. Larger sizes are powers of two, so that a buffer can be reused for
 /// many frames.
@@ -45,9 +47,7 @@ impl FrameBuffers {
     /// A buffer that uses memory only as it is filled, because the size comes from the client.
     pub fn promised(self: &Arc<Self>, size: usize) -> io::Result<FrameBuffer> {
         let map = MmapOptions::new().len(rounded(size)).no_reserve_swap().map_anon()?;
-        // Otherwise the first byte would allocate a huge page of megabytes. This fails, without
-        // consequences, where there are none.
-        let _ = map.advise(Advice::NoHugePage);
+        os::avoid_huge_pages(&map);
         Ok(self.room(map))
     }
 

@@ -111,7 +111,7 @@ impl Broker {
             disk: RealDisk::shared(),
             clock: SystemClock::shared(),
             random: Random::from_system(),
-            descriptors: descriptors::limit(),
+            descriptors: descriptors::raise_limit_if_low(),
             transport: Arc::new(Tcp),
         };
         Self::start_on(config, &platform).await

@@ -61,6 +61,8 @@ pub trait Disk: Send + Sync + Debug + 'static {
 
 /// A file lock, until it is dropped.
 pub trait DiskLock: Send + Sync + Debug {
+    /// False if the system lacks [`Self::sync_all_beside`], so that each file must be synced.
+    fn can_sync_all(&self) -> bool;
     /// Syncs the whole volume that contains the file, for directories with so many files that
     /// syncing them one by one takes longer. Also returns write errors since the lock was taken.
     fn sync_all_beside(&self) -> io::Result<()>;
@@ -72,7 +74,8 @@ pub trait DiskFile: Send + Sync + Debug + 'static {
     fn len(&self) -> io::Result<u64>;
     /// Reads up to the length of `into` from `position`, and returns the number of bytes.
     fn read_at(&self, into: &mut [u8], position: u64) -> io::Result<usize>;
-    /// As [`Self::read_at`], but `WouldBlock` instead of waiting for the disk.
+    /// As [`Self::read_at`], but `WouldBlock` instead of waiting for the disk. Where the system
+    /// cannot tell, also for cached bytes that were not used recently.
     fn try_read_at(&self, into: &mut [u8], position: u64) -> io::Result<usize>;
     /// Writes all slices, one after another, from `position`.
     fn write_all_at(&self, slices: &mut [IoSlice<'_>], position: u64) -> io::Result<()>;

@@ -502,6 +502,10 @@ struct MemoryLock {
 }
 
 impl DiskLock for MemoryLock {
+    fn can_sync_all(&self) -> bool {
+        true
+    }
+
     fn sync_all_beside(&self) -> io::Result<()> {
         let directory = self.path.parent().unwrap_or(&self.path);
         let mut volume = self.volume.lock();

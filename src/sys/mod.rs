@@ -9,9 +9,11 @@ pub mod disk;
 pub mod hash;
 #[cfg(test)]
 pub mod memory_disk;
+pub mod os;
 pub mod page_cache;
 pub mod random;
 pub mod real_disk;
+mod recent_pages;
 pub mod signals;
 pub mod tasks;
 pub mod thread;

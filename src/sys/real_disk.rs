@@ -2,18 +2,21 @@
 
 use crate::sys::hash::HashSet;
 use std::fs::{self, File, OpenOptions};
-use std::io::{self, IoSlice, IoSliceMut};
+use std::io::{self, IoSlice};
 use std::os::fd::{AsFd as _, BorrowedFd};
 use std::os::unix::fs::{FileExt as _, MetadataExt as _};
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, UNIX_EPOCH};
 
 use parking_lot::Mutex;
 use rustix::fs::FlockOperation;
-use rustix::io::{Errno, ReadWriteFlags, preadv2};
+use rustix::io::Errno;
 
 use super::disk::{Disk, DiskFile, DiskLock, Entry, Open};
+use super::os;
+use super::recent_pages::{self, FileKey};
 
 /// The operating system's file system.
 #[derive(Clone, Copy, Debug, Default)]
@@ -42,7 +45,7 @@ impl Disk for RealDisk {
                 options.write(true).create_new(true);
             }
         }
-        Ok(Arc::new(RealFile { file: options.open(path)? }))
+        Ok(Arc::new(RealFile { file: options.open(path)?, key: AtomicU32::new(0) }))
     }
 
     fn create_dir_all(&self, path: &Path) -> io::Result<()> {
@@ -128,10 +131,12 @@ struct RealLock {
 }
 
 impl DiskLock for RealLock {
+    fn can_sync_all(&self) -> bool {
+        os::can_sync_file_system()
+    }
+
     fn sync_all_beside(&self) -> io::Result<()> {
-        // Since Linux 5.8, this fails if there was a write error since the file was opened, even if
-        // it was reported elsewhere.
-        Ok(rustix::fs::syncfs(&self.file)?)
+        os::sync_file_system(&self.file)
     }
 }
 
@@ -148,6 +153,32 @@ impl Drop for RealLock {
 #[derive(Debug)]
 struct RealFile {
     file: File,
+    /// Its [`FileKey`] once [`os::read_cached`] was unsupported; until then 0. The first read is
+    /// the probe: looking up the file system would cost a system call for each open file, too, and
+    /// also where reads are supported.
+    key: AtomicU32,
+}
+
+impl RealFile {
+    fn key(&self) -> Option<FileKey> {
+        FileKey::new(self.key.load(Ordering::Relaxed))
+    }
+
+    fn mark_used(&self, position: u64, len: usize) {
+        if let Some(key) = self.key() {
+            recent_pages::insert(key, position..position + len as u64);
+        }
+    }
+
+    fn read_if_recent(&self, key: FileKey, into: &mut [u8], position: u64) -> io::Result<usize> {
+        let end = position.saturating_add(into.len() as u64);
+        let is_recent = |end| recent_pages::contains(key, position..end);
+        // No load would ever bring the pages after the end of the file.
+        if is_recent(end) || is_recent(end.min(self.len()?)) {
+            return self.read_at(into, position);
+        }
+        Err(io::ErrorKind::WouldBlock.into())
+    }
 }
 
 impl DiskFile for RealFile {
@@ -165,20 +196,26 @@ impl DiskFile for RealFile {
                 Err(error) => return Err(error),
             }
         }
+        self.mark_used(position, filled);
         Ok(filled)
     }
 
     fn try_read_at(&self, into: &mut [u8], position: u64) -> io::Result<usize> {
+        if let Some(key) = self.key() {
+            return self.read_if_recent(key, into, position);
+        }
         let mut filled = 0;
         while let Some(rest) = into.get_mut(filled..).filter(|rest| !rest.is_empty()) {
-            let slices = &mut [IoSliceMut::new(rest)];
-            match preadv2(&self.file, slices, position + filled as u64, ReadWriteFlags::NOWAIT) {
+            match os::read_cached(&self.file, rest, position + filled as u64) {
                 Ok(0) => break,
                 Ok(count) => filled += count,
-                Err(Errno::INTR) => {}
-                // Not all file systems support this.
-                Err(Errno::OPNOTSUPP | Errno::NOSYS) => return self.read_at(into, position),
-                Err(error) => return Err(error.into()),
+                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+                Err(error) if error.kind() == io::ErrorKind::Unsupported => {
+                    let key = recent_pages::key_of(&self.file.metadata()?);
+                    self.key.store(key.get(), Ordering::Relaxed);
+                    return self.read_if_recent(key, into, position);
+                }
+                Err(error) => return Err(error),
             }
         }
         Ok(filled)
@@ -192,6 +229,7 @@ impl DiskFile for RealFile {
             match rustix::io::pwritev(&self.file, rest, position) {
                 Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
                 Ok(count) => {
+                    self.mark_used(position, count);
                     position += count as u64;
                     IoSlice::advance_slices(&mut rest, count);
                 }
@@ -235,6 +273,7 @@ impl DiskFile for RealFile {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::sys::page_cache::{CacheMiss, OnMiss};
 
     #[test]
     fn slices_are_written_in_order() {
@@ -254,13 +293,13 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let file = RealDisk.open(&dir.path().join("a"), Open::CreateNew).unwrap();
         let contents: Vec<u8> = (0..100_000).map(|i| (i % 251) as u8).collect();
+        assert_eq!(file.try_read_at(&mut [0], 0).unwrap(), 0);
         file.write_at(&contents, 0).unwrap();
         let mut bytes = vec![0; 200_000];
         assert_eq!(file.try_read_at(&mut bytes, 1000).unwrap(), 99_000);
         assert!(bytes.starts_with(&contents[1000..]));
         file.sync().unwrap();
-        let descriptor = file.descriptor().unwrap();
-        rustix::fs::fadvise(descriptor, 0, None, rustix::fs::Advice::DontNeed).unwrap();
+        os::evict(&File::open(dir.path().join("a")).unwrap());
         // Some file systems cannot evict data.
         match file.try_read_at(&mut bytes, 0) {
             Ok(count) => assert!(count == 100_000 && bytes.starts_with(&contents)),
@@ -268,6 +307,43 @@ mod tests {
         }
         assert_eq!(file.read_at(&mut bytes, 0).unwrap(), 100_000);
         assert!(bytes.starts_with(&contents));
+    }
+
+    #[test]
+    fn on_tmpfs_only_recently_used_bytes_are_read_without_a_load() {
+        // Far from what other tests have used of a file with the same inode.
+        const OLD: u64 = 900 << 20;
+        const END: u64 = OLD + (4 << 20);
+        let dir = tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir()).unwrap();
+        let path = dir.path().join("a");
+        let earlier = File::create_new(&path).unwrap();
+        earlier.write_all_at(b"old", OLD).unwrap();
+        let open = || RealDisk.open(&path, Open::Write).unwrap();
+        let read = |file: &Arc<dyn DiskFile>, position| {
+            let mut bytes = [0; 3];
+            OnMiss::Fail.read_exact_at(file, &mut bytes, position).map(|()| bytes)
+        };
+        let file = open();
+        // A kernel that can tell needs no estimate.
+        if os::read_cached(&earlier, &mut [0], OLD).is_err() {
+            let miss = CacheMiss::from_error(read(&file, OLD).unwrap_err()).unwrap();
+            file.write_at(b"new", END).unwrap();
+            assert_eq!(&read(&file, END).unwrap(), b"new");
+            read(&file, OLD).unwrap_err();
+            miss.load().unwrap();
+            read(&file, OLD + (2 << 20)).unwrap_err();
+        }
+        assert_eq!(&read(&file, OLD).unwrap(), b"old");
+        drop(file);
+        assert_eq!(&read(&open(), OLD).unwrap(), b"old");
+    }
+
+    #[test]
+    fn more_slices_than_one_system_call_takes_are_written() {
+        let dir = tempfile::tempdir().unwrap();
+        let file = RealDisk.open(&dir.path().join("a"), Open::CreateNew).unwrap();
+        file.write_all_at(&mut vec![IoSlice::new(b"abc"); 3000], 0).unwrap();
+        assert!(file.read_to_end_at(0, usize::MAX).unwrap() == b"abc".repeat(3000));
     }
 
     #[test]

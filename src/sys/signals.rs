@@ -4,6 +4,8 @@ use std::io;
 
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
+use super::os;
+
 /// SIGTERM, SIGINT, and SIGHUP, which comes when the terminal is closed.
 pub struct Signals {
     terminate: Signal,
@@ -19,7 +21,7 @@ impl Signals {
         Ok(Self {
             terminate: signal(SignalKind::terminate())?,
             interrupt: signal(SignalKind::interrupt())?,
-            hangup: (!is_ignored(hangup)).then(|| signal(hangup)).transpose()?,
+            hangup: (!os::ignores_hangup()).then(|| signal(hangup)).transpose()?,
         })
     }
 
@@ -32,12 +34,4 @@ impl Signals {
             Some(()) = hangup => "SIGHUP",
         }
     }
-}
-
-/// Reads the mask of ignored signals from `/proc`, because `sigaction` needs unsafe code.
-fn is_ignored(kind: SignalKind) -> bool {
-    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
-    let mask = mask.and_then(|mask| u128::from_str_radix(mask.trim(), 16).ok());
-    mask.is_some_and(|mask| mask & (1 << (kind.as_raw_value() - 1)) != 0)
 }

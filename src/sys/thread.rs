@@ -7,6 +7,8 @@ use std::time::Duration;
 use tokio::runtime::{Builder, Handle};
 use tokio::sync::oneshot;
 
+use super::os;
+
 /// The priority of a thread.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Priority {
@@ -16,9 +18,6 @@ pub enum Priority {
     Background,
 }
 
-/// Kafka's processes have a niceness of 0; background threads have a lower priority.
-const BACKGROUND_NICENESS: i32 = 10;
-
 /// Starts a thread.
 pub fn spawn(
     name: &str,
@@ -27,9 +26,7 @@ pub fn spawn(
 ) -> io::Result<JoinHandle<()>> {
     std::thread::Builder::new().name(name.to_owned()).spawn(move || {
         if priority == Priority::Background {
-            // On Linux this only affects the calling thread. If it is not allowed, the thread runs
-            // with normal priority.
-            let _ = rustix::process::setpriority_process(None, BACKGROUND_NICENESS);
+            os::lower_thread_priority();
         }
         work();
     })

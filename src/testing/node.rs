@@ -58,7 +58,7 @@ impl Node {
         for entry in entries.unwrap() {
             let file = std::fs::File::open(entry.unwrap().path()).unwrap();
             file.sync_all().unwrap();
-            rustix::fs::fadvise(&file, 0, None, rustix::fs::Advice::DontNeed).unwrap();
+            crate::sys::os::evict(&file);
         }
     }
 
