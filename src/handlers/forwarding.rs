@@ -169,7 +169,7 @@ pub async fn handle(context: &RequestContext<'_>, request: EnvelopeRequest) -> E
             let response_data = Some(joined(chunks).split_off(SIZE_BYTES));
             EnvelopeResponse { response_data, ..Default::default() }
         }
-        Reply::Silence | Reply::Close => refused(ErrorCode::InvalidRequest),
+        Reply::Silence | Reply::Close | Reply::AnswerThen(..) => refused(ErrorCode::InvalidRequest),
     }
 }
 

@@ -22,14 +22,13 @@ use std::time::Duration;
 use crate::sys::watch;
 use bytes::{Bytes, BytesMut};
 use thiserror::Error;
-use tokio::io::{AsyncReadExt as _, Interest};
-use tokio::net::TcpStream;
 use tracing::{debug, warn};
 
 use super::budget::{Budget, Lease};
 use super::frame::{FrameError, Front, SIZE_BYTES, UNCOUNTED_BYTES, room_for, take_front};
 use super::outgoing::Outgoing;
-use super::{ConnectionInfo, Dispatcher, PendingReply, Reply, stopped};
+use super::stream::Stream;
+use super::{ConnectionInfo, Dispatcher, FollowUp, PendingReply, Reply, stopped};
 use crate::sys::clock::{sleep, within};
 
 /// Size of the buffer for the first bytes after an idle time.
@@ -46,9 +45,6 @@ const WINDOW: Duration = Duration::from_secs(10);
 
 /// See [`WINDOW`].
 const PACE: usize = 1024 * 1024;
-
-/// Interval between checks of a connection that is not read while its request waits.
-const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The settings of all connections.
 #[derive(Clone, Debug)]
@@ -81,7 +77,7 @@ enum End {
 /// One connection, with requests that have not been processed and responses that have not been
 /// sent.
 pub struct Connection {
-    stream: TcpStream,
+    stream: Stream,
     info: Arc<ConnectionInfo>,
     settings: Arc<ConnectionSettings>,
     dispatcher: Arc<Dispatcher>,
@@ -98,7 +94,7 @@ pub struct Connection {
 impl Connection {
     /// A new connection.
     pub fn new(
-        stream: TcpStream,
+        stream: Stream,
         info: Arc<ConnectionInfo>,
         settings: Arc<ConnectionSettings>,
         dispatcher: Arc<Dispatcher>,
@@ -169,6 +165,11 @@ impl Connection {
                 self.flush().await?;
                 return Err(End::Refused);
             }
+            Reply::AnswerThen(chunks, follow_up) => {
+                self.outgoing.push(chunks);
+                self.flush().await?;
+                self.follow_up(*follow_up).await?;
+            }
         }
         if self.outgoing.len() >= COALESCED {
             self.turn_bytes += self.outgoing.len();
@@ -185,6 +186,21 @@ impl Connection {
             tokio::task::consume_budget().await;
         }
         Ok(())
+    }
+
+    async fn follow_up(&mut self, follow_up: FollowUp) -> Result<(), End> {
+        match follow_up {
+            // A disconnect does not end it: requests with acks=0 may still be unread.
+            FollowUp::Mute(time) => match within(time, stopped(&mut self.stopping)).await {
+                Some(()) => Err(End::Stopping),
+                None => Ok(()),
+            },
+            FollowUp::Authenticate(principal) => {
+                Arc::make_mut(&mut self.info).principal = principal;
+                Ok(())
+            }
+            FollowUp::Close => Err(End::Refused),
+        }
     }
 
     async fn dispatch(&mut self, frame: Bytes) -> Result<Reply, End> {
@@ -211,9 +227,8 @@ impl Connection {
     }
 
     async fn flush(&mut self) -> Result<(), End> {
-        self.outgoing.flush(&self.stream, self.settings.max_idle).await.map_err(|error| match error
-            .kind()
-        {
+        let flushed = self.outgoing.flush(&mut self.stream, self.settings.max_idle).await;
+        flushed.map_err(|error| match error.kind() {
             io::ErrorKind::TimedOut => End::Idle(self.settings.max_idle),
             _ => End::Io(error),
         })
@@ -225,13 +240,13 @@ impl Connection {
             self.buffer = BytesMut::new();
         }
         let idle = self.settings.max_idle;
+        let room = needed.max(READ_ROOM);
+        let read = self.stream.read_buf(&mut self.buffer, move |buffer| reserve(buffer, room));
         tokio::select! {
             biased;
-            ready = within(idle, self.stream.readable()) => ready.ok_or(End::Idle(idle))??,
-            () = stopped(&mut self.stopping) => return Err(End::Stopping),
+            read = within(idle, read) => received(read.ok_or(End::Idle(idle))?).map(drop),
+            () = stopped(&mut self.stopping) => Err(End::Stopping),
         }
-        let room = needed.max(READ_ROOM);
-        read_ready(&mut self.stream, &mut self.buffer, room).await
     }
 
     /// Reads the rest of a large frame, which needs `needed` bytes including its size, within the
@@ -258,15 +273,7 @@ impl Connection {
             }
             tokio::select! {
                 biased;
-                ready = self.stream.readable() => {
-                    ready?;
-                    match self.stream.try_read(room.rest(end)) {
-                        Ok(0) => return Err(End::PeerClosed),
-                        Ok(bytes) => room.advance(bytes),
-                        Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
-                        Err(error) => return Err(error.into()),
-                    }
-                }
+                read = self.stream.read(room.rest(end)) => room.advance(received(read)?),
                 () = &mut window => {
                     let arrived = room.len() - window_began_at;
                     if arrived < PACE && self.budget.is_short() {
@@ -301,55 +308,34 @@ impl Connection {
     }
 }
 
-/// Reads the available bytes from a readable socket, into a buffer with `room` bytes in total.
-async fn read_ready(stream: &mut TcpStream, buffer: &mut BytesMut, room: usize) -> Result<(), End> {
+/// Prepares a buffer for a read, up to `room` bytes in total.
+fn reserve(buffer: &mut BytesMut, room: usize) {
     if buffer.capacity() - buffer.len() < READ_ROOM.min(room.saturating_sub(buffer.len())).max(1) {
         buffer.reserve(room.saturating_sub(buffer.len()).max(1));
     }
-    let mut read = pin!(stream.read_buf(buffer));
-    // Polled once, because the socket may not be readable after all.
-    match poll_fn(|cx| Poll::Ready(read.as_mut().poll(cx))).await {
-        Poll::Ready(Ok(0)) => Err(End::PeerClosed),
-        Poll::Ready(Ok(_)) | Poll::Pending => Ok(()),
-        Poll::Ready(Err(error)) => Err(error.into()),
+}
+
+/// The number of bytes of a read, unless it has found the end of the stream.
+fn received(read: io::Result<usize>) -> Result<usize, End> {
+    match read? {
+        0 => Err(End::PeerClosed),
+        bytes => Ok(bytes),
     }
 }
 
 /// Ends when the client disconnects. What it sends meanwhile is kept, up to the memory that every
 /// connection has. A client that has sent more counts as disconnected after `max_idle`.
-async fn until_disconnected(
-    stream: &mut TcpStream,
-    buffer: &mut BytesMut,
-    max_idle: Duration,
-) -> End {
+async fn until_disconnected(stream: &mut Stream, buffer: &mut BytesMut, max_idle: Duration) -> End {
     while buffer.len() < UNCOUNTED_BYTES {
-        // Otherwise a task whose turn is over would find the socket readable again and again,
-        // without being allowed to read.
-        tokio::task::consume_budget().await;
-        if let Err(error) = stream.readable().await {
-            return error.into();
-        }
         let room = buffer.len() + READ_ROOM;
-        if let Err(end) = read_ready(stream, buffer, room).await {
+        if let Err(end) = received(stream.read_buf(buffer, |buffer| reserve(buffer, room)).await) {
             return end;
         }
     }
     within(max_idle, until_half_closed(stream, usize::MAX)).await.unwrap_or(End::Idle(max_idle))
 }
 
-/// Ends when the client has closed the connection, or its sending half, with fewer than `missing`
-/// more bytes. It reads nothing and checks periodically, because a socket with unread bytes is
-/// always readable.
-async fn until_half_closed(stream: &TcpStream, missing: usize) -> End {
-    loop {
-        sleep(CHECK_INTERVAL).await;
-        let ready = match stream.ready(Interest::READABLE).await {
-            Ok(ready) => ready,
-            Err(error) => return error.into(),
-        };
-        let waiting = rustix::io::ioctl_fionread(stream).unwrap_or(u64::MAX);
-        if ready.is_read_closed() && waiting < missing as u64 {
-            return End::PeerClosed;
-        }
-    }
+/// See [`Stream::closed_before`].
+async fn until_half_closed(stream: &Stream, missing: usize) -> End {
+    stream.closed_before(missing).await.map_or_else(End::Io, |()| End::PeerClosed)
 }

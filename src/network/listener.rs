@@ -18,8 +18,10 @@ use tracing::{debug, error, info, warn};
 use super::admission::{Activity, Admission, Admissions, Slot};
 use super::budget::Budget;
 use super::connection::{Connection, ConnectionSettings};
+use super::stream::Stream;
 use super::{ConnectionInfo, Dispatcher, ListenerInfo, Principal, stopped};
 use crate::sys::clock::within;
+use crate::sys::os;
 
 /// Pause after the first failed attempt to accept while descriptors or memory are exhausted.
 const FIRST_PAUSE: Duration = Duration::from_millis(50);
@@ -248,7 +250,7 @@ impl Accepting {
         let dispatcher = noting_use(shared.dispatcher.clone(), activity.clone());
         let serve = async move {
             let _admission = admission;
-            let Ok(stream) = TcpStream::from_std(stream) else { return };
+            let Ok(stream) = Stream::plaintext(stream) else { return };
             let (info, settings) = (Arc::new(info), shared.settings.clone());
             let budget = shared.budget.clone();
             Connection::new(stream, info, settings, dispatcher, budget, stopping).run().await;
@@ -272,7 +274,7 @@ impl Accepting {
         let socket = SockRef::from(stream);
         socket.set_keepalive(true)?;
         if let Some(bytes) = self.settings.send_buffer {
-            socket.set_send_buffer_size(bytes)?;
+            os::set_buffer_size(bytes, |bytes| socket.set_send_buffer_size(bytes))?;
         }
         Ok(())
     }
@@ -328,6 +330,11 @@ fn bind_first(
             Ok(socket) => return Ok(socket),
             Err(error) => failure = error,
         }
+        // Binding IPv4 alone could succeed, and take the clients of the broker that has the port.
+        let is_taken = is_dual_stack && failure.kind() == io::ErrorKind::AddrInUse;
+        if is_taken && !os::refuses_overlapping_binds() {
+            break;
+        }
     }
     Err(failure)
 }
@@ -341,7 +348,7 @@ fn bind_one(address: SocketAddr, settings: &SocketSettings) -> io::Result<std::n
     socket.set_reuse_address(true)?;
     if let Some(bytes) = settings.receive_buffer {
         // Before `listen`, so that accepted sockets have the size during the handshake.
-        socket.set_recv_buffer_size(bytes)?;
+        os::set_buffer_size(bytes, |bytes| socket.set_recv_buffer_size(bytes))?;
     }
     socket.set_nonblocking(true)?;
     socket.bind(&address.into())?;

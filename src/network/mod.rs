@@ -22,6 +22,7 @@ mod frame_buffers;
 mod listener;
 mod local;
 mod outgoing;
+mod stream;
 #[cfg(test)]
 mod tests;
 
@@ -30,6 +31,7 @@ use std::future::Future;
 use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use crate::sys::watch;
 use bytes::Bytes;
@@ -79,8 +81,9 @@ impl Principal {
 /// The session of a client: who it is, and where it is connected. Each request refers to it.
 ///
 /// A request that another broker has forwarded has a session of its own, with the principal and
-/// address of the original client.
-#[derive(Debug)]
+/// address of the original client. A request sees one principal from start to end:
+/// [`FollowUp::Authenticate`] gives later requests a new session.
+#[derive(Clone, Debug)]
 pub struct ConnectionInfo {
     /// The listener that accepted the connection.
     pub listener: Arc<ListenerInfo>,
@@ -106,6 +109,22 @@ pub enum Reply {
     /// Send nothing: Produce with acks=0.
     Silence,
     /// Close the connection without a response. The dispatcher has logged why.
+    Close,
+    /// Send this frame, if it is not empty, and then change the connection.
+    #[cfg_attr(not(test), expect(dead_code, reason = "no API throttles or authenticates yet"))]
+    AnswerThen(Vec<Chunk>, Box<FollowUp>),
+}
+
+/// What happens to a connection between a response and the next request, even if that request has
+/// arrived already.
+#[derive(Debug)]
+#[cfg_attr(not(test), expect(dead_code, reason = "no API throttles or authenticates yet"))]
+pub enum FollowUp {
+    /// Read nothing for this time, as Kafka does with a client that exceeds its quota.
+    Mute(Duration),
+    /// The session has this principal from now on.
+    Authenticate(Principal),
+    /// Close the connection. The dispatcher has logged why.
     Close,
 }
 

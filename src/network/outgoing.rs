@@ -1,16 +1,13 @@
 //! Sends responses: combines bytes into few system calls, and sends file ranges from the page
-//! cache.
+//! cache. If the stream cannot send files, they are copied, one piece at a time.
 
 use std::collections::VecDeque;
 use std::io::{self, IoSlice};
 use std::time::Duration;
 
 use bytes::{Buf as _, Bytes, BytesMut};
-use rustix::fs::sendfile;
-use rustix::net::{SendAncillaryBuffer, SendFlags, sendmsg};
-use tokio::io::Interest;
-use tokio::net::TcpStream;
 
+use super::stream::Stream;
 use crate::protocol::{Chunk, Region};
 use crate::sys::clock::within;
 use crate::sys::page_cache::run_blocking;
@@ -22,7 +19,7 @@ const SLICES: usize = 64;
 /// than a system call for each.
 const SMALL_REGION: usize = 16 * 1024;
 
-/// Maximum number of bytes that are read from files at once: from files without a descriptor, and
+/// Maximum number of bytes that are read from files at once: from a range that is copied, and
 /// from small ranges for one system call. A response never needs more memory for them.
 const PIECE: usize = 64 * 1024;
 
@@ -56,7 +53,7 @@ impl Outgoing {
     }
 
     /// Sends everything. Fails if the client reads nothing for `timeout`.
-    pub async fn flush(&mut self, stream: &TcpStream, timeout: Duration) -> io::Result<()> {
+    pub async fn flush(&mut self, stream: &mut Stream, timeout: Duration) -> io::Result<()> {
         let mut unyielded = 0;
         while let Some(front) = self.chunks.front() {
             if front.is_empty() {
@@ -64,7 +61,10 @@ impl Outgoing {
                 continue;
             }
             self.gather()?;
-            if let Some((region, len)) = self.missing_range() {
+            if let Some(region) = self.range_to_copy(stream) {
+                let piece = read_piece(region).await?;
+                self.replace_start(piece);
+            } else if let Some((region, len)) = self.missing_range() {
                 let load = move || region.file.load(region.position, len);
                 run_blocking(load).await?;
                 self.warm = len;
@@ -92,23 +92,27 @@ impl Outgoing {
     }
 
     /// Sends as much as one system call can.
-    fn send_some(&mut self, stream: &TcpStream) -> io::Result<usize> {
-        if let Some(Chunk::Region(region)) = self.chunks.front() {
-            if region.file.descriptor().is_some() {
-                // A slightly larger rest is sent at once.
-                let len = if self.warm > 2 * STRIDE { STRIDE } else { self.warm };
-                return send_region(stream, region, len);
-            }
-            let (len, position) = (self.warm.min(PIECE), region.position);
-            let piece = filled(len, |into| region.file.read_at(into, position))?;
-            let position = position + len as u64;
-            let rest =
-                Region { file: region.file.clone(), position, len: region.len - piece.len() };
-            self.chunks.pop_front();
-            self.chunks.push_front(Chunk::Region(rest));
-            self.chunks.push_front(Chunk::Bytes(piece));
-        }
-        self.send_bytes(stream)
+    fn send_some(&self, stream: &mut Stream) -> io::Result<usize> {
+        let Some(Chunk::Region(region)) = self.chunks.front() else {
+            return self.send_bytes(stream);
+        };
+        let file = region.file.descriptor().ok_or(io::ErrorKind::Unsupported)?;
+        // A slightly larger rest is sent at once.
+        let len = if self.warm > 2 * STRIDE { STRIDE } else { self.warm };
+        stream.try_send_file(file, region.position, len)
+    }
+
+    /// The first chunk, if it is a range that cannot be sent from the page cache.
+    fn range_to_copy(&self, stream: &Stream) -> Option<&Region> {
+        let Some(Chunk::Region(region)) = self.chunks.front() else { return None };
+        (!stream.can_send_file() || region.file.descriptor().is_none()).then_some(region)
+    }
+
+    /// Replaces the first bytes to send by their copy.
+    fn replace_start(&mut self, piece: Bytes) {
+        self.advance(piece.len());
+        self.len += piece.len();
+        self.chunks.push_front(Chunk::Bytes(piece));
     }
 
     /// The first range, and how much of it is needed next, if it must be loaded before it is sent.
@@ -151,24 +155,17 @@ impl Outgoing {
 
     /// Sends as many of the first byte chunks as one system call can. Tells the kernel if a file
     /// follows, so that they share packets.
-    fn send_bytes(&self, stream: &TcpStream) -> io::Result<usize> {
+    fn send_bytes(&self, stream: &mut Stream) -> io::Result<usize> {
         let mut slices = [IoSlice::new(&[]); SLICES];
         let mut count = 0;
-        let mut flags = SendFlags::NOSIGNAL;
         for chunk in &self.chunks {
             match (chunk, slices.get_mut(count)) {
                 (Chunk::Bytes(bytes), Some(slice)) => *slice = IoSlice::new(bytes),
-                _ => {
-                    flags |= SendFlags::MORE;
-                    break;
-                }
+                _ => break,
             }
             count += 1;
         }
-        stream.try_io(Interest::WRITABLE, || {
-            let mut no_ancillary = SendAncillaryBuffer::default();
-            Ok(sendmsg(stream, &slices[..count], &mut no_ancillary, flags)?)
-        })
+        stream.try_write_vectored(&slices[..count], count < self.chunks.len())
     }
 
     fn advance(&mut self, mut sent: usize) {
@@ -193,12 +190,20 @@ impl Outgoing {
     }
 }
 
-fn send_region(stream: &TcpStream, region: &Region, len: usize) -> io::Result<usize> {
-    let Some(file) = region.file.descriptor() else {
-        return Err(io::ErrorKind::Unsupported.into());
+/// Reads the first [`PIECE`] of a range. If it is not in memory, another thread reads it, and loads
+/// the next ones.
+async fn read_piece(region: &Region) -> io::Result<Bytes> {
+    let (position, len) = (region.position, region.len.min(PIECE));
+    match filled(len, |into| region.file.try_read_at(into, position)) {
+        Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
+        piece => return piece,
+    }
+    let region = region.clone();
+    let read = move || {
+        region.file.load(position, region.len.min(STRETCH))?;
+        filled(len, |into| region.file.read_at(into, position))
     };
-    let mut position = region.position;
-    stream.try_io(Interest::WRITABLE, || Ok(sendfile(stream, file, Some(&mut position), len)?))
+    run_blocking(read).await
 }
 
 /// Reads exactly `len` bytes; an error if the file is shorter.

@@ -41,6 +41,7 @@ fn start() -> Server {
 }
 
 fn start_with(host: &str, limits: ConnectionLimits) -> Server {
+    crate::sys::descriptors::raise_limit_if_low();
     let begun = Arc::new(AtomicUsize::new(0));
     let gate = Arc::new(Semaphore::new(0));
     let dropped = Arc::new(Semaphore::new(0));
@@ -76,7 +77,7 @@ fn dispatcher(
     dropped: Arc<Semaphore>,
     files: Arc<Files>,
 ) -> Arc<Dispatcher> {
-    Arc::new(move |_, frame| {
+    Arc::new(move |session, frame| {
         begun.fetch_add(1, Ordering::SeqCst);
         let (gate, files) = (gate.clone(), files.clone());
         let note = NotesItsDrop(dropped.clone());
@@ -92,6 +93,13 @@ fn dispatcher(
                 Some(b'P') => panic!("as the test wants it"),
                 Some(b'M') => answer(&[0; 1 << 20]),
                 Some(b'F') => Reply::Answer(files.answer(frame)),
+                Some(b'T') => answer_then(&frame, FollowUp::Mute(2 * IDLE)),
+                Some(b'B') => answer_then(&frame, FollowUp::Close),
+                Some(b'L') => {
+                    let principal = Principal { kind: "User".into(), name: "alice".into() };
+                    answer_then(&frame, FollowUp::Authenticate(principal))
+                }
+                Some(b'N') => answer(session.principal.name.as_bytes()),
                 _ => answer(&frame),
             }
         })
@@ -100,6 +108,10 @@ fn dispatcher(
 
 fn answer(body: &[u8]) -> Reply {
     Reply::Answer(vec![Chunk::Bytes(framed(body).into())])
+}
+
+fn answer_then(body: &[u8], follow_up: FollowUp) -> Reply {
+    Reply::AnswerThen(vec![Chunk::Bytes(framed(body).into())], Box::new(follow_up))
 }
 
 #[derive(Debug)]
@@ -243,12 +255,99 @@ impl RegionFile for Stretches {
     }
 }
 
+async fn stream_pair() -> (stream::Stream, std::net::TcpStream) {
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let peer = std::net::TcpStream::connect(listener.local_addr().unwrap()).unwrap();
+    let (socket, _) = listener.accept().await.unwrap();
+    (stream::Stream::plaintext(socket.into_std().unwrap()).unwrap(), peer)
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stream_that_waits_has_no_buffer() {
+    let (mut stream, mut peer) = stream_pair().await;
+    std::io::Write::write_all(&mut peer, b"x").unwrap();
+    // After this read, the socket still seems readable.
+    assert_eq!(stream.read(&mut [0]).await.unwrap(), 1);
+    let mut buffer = bytes::BytesMut::new();
+    let read = stream.read_buf(&mut buffer, |buffer| buffer.reserve(1000));
+    assert!(crate::sys::clock::within(IDLE, read).await.is_none());
+    assert_eq!(buffer.capacity(), 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn one_piece_is_copied_ahead_of_a_client_that_does_not_read() {
+    const LEN: usize = 1 << 30;
+    let (mut stream, _peer) = stream_pair().await;
+    let file = Arc::new(Stretches::default());
+    let mut outgoing = outgoing::Outgoing::default();
+    outgoing.push(vec![Chunk::Region(Region { file: file.clone(), position: 0, len: LEN })]);
+    let error = outgoing.flush(&mut stream, IDLE).await.unwrap_err();
+    assert_eq!(error.kind(), std::io::ErrorKind::TimedOut);
+    let unsent = file.now.load(Ordering::SeqCst) - (LEN - outgoing.len());
+    assert!((1..=64 << 10).contains(&unsent), "{unsent}");
+}
+
+#[tokio::test]
+async fn a_truncated_file_fails_the_response() {
+    let files = Files::new();
+    for file in [files.real.clone(), files.memory.clone()] {
+        let (mut stream, _peer) = stream_pair().await;
+        let mut outgoing = outgoing::Outgoing::default();
+        outgoing.push(vec![Chunk::Region(Region { file, position: FILE as u64 - 10, len: FILE })]);
+        let error = outgoing.flush(&mut stream, IDLE).await.unwrap_err();
+        assert_eq!(error.kind(), std::io::ErrorKind::UnexpectedEof);
+    }
+}
+
+#[tokio::test]
+async fn a_muted_connection_gets_its_response_and_then_waits() {
+    let server = start();
+    let mut muted = connect(&server).await;
+    muted.write_all(&[framed(b"Throttle"), framed(b"next one")].concat()).await.unwrap();
+    assert_eq!(receive(&mut muted).await, b"Throttle");
+    is_answered(&mut connect(&server).await, b"still here").await;
+    assert_eq!(server.begun.load(Ordering::SeqCst), 2);
+    tokio::time::pause();
+    assert_eq!(receive(&mut muted).await, b"next one", "muted time is not idle time");
+}
+
+#[tokio::test]
+async fn a_muted_connection_does_not_delay_the_shutdown() {
+    let server = start();
+    let mut muted = connect(&server).await;
+    is_answered(&mut muted, b"Throttle").await;
+    tokio::time::pause();
+    crate::sys::clock::within(IDLE / 2, server.serving.stop(IDLE)).await.unwrap();
+    assert!(is_closed(muted).await);
+}
+
+#[tokio::test]
+async fn a_response_can_be_the_last_of_its_connection() {
+    let server = start();
+    let mut stream = connect(&server).await;
+    stream.write_all(&[framed(b"Bye, then"), framed(b"never run")].concat()).await.unwrap();
+    assert_eq!(receive(&mut stream).await, b"Bye, then");
+    assert!(is_closed(stream).await);
+    assert_eq!(server.begun.load(Ordering::SeqCst), 1);
+}
+
+#[tokio::test]
+async fn a_new_principal_applies_to_later_requests_of_its_connection() {
+    let server = start();
+    let (mut stream, mut other) = (connect(&server).await, connect(&server).await);
+    let requests = [framed(b"Name, please"), framed(b"Log me in"), framed(b"Name, please")];
+    stream.write_all(&requests.concat()).await.unwrap();
+    for expected in ["ANONYMOUS", "Log me in", "alice"] {
+        assert_eq!(receive(&mut stream).await, expected.as_bytes());
+    }
+    send(&mut other, b"Name, please").await;
+    assert_eq!(receive(&mut other).await, b"ANONYMOUS");
+}
+
 #[tokio::test]
 async fn a_large_response_does_not_block_other_connections() {
     const LEN: usize = 16 << 20;
-    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let mut peer = std::net::TcpStream::connect(listener.local_addr().unwrap()).unwrap();
-    let (stream, _) = listener.accept().await.unwrap();
+    let (mut stream, mut peer) = stream_pair().await;
     let (done, taken) = std::sync::mpsc::channel();
     let take = move || done.send(std::io::copy(&mut peer, &mut std::io::sink()).unwrap()).unwrap();
     let reader = thread::spawn("peer", Priority::Normal, take).unwrap();
@@ -263,7 +362,7 @@ async fn a_large_response_does_not_block_other_connections() {
     };
     tokio::select! {
         biased;
-        sent = outgoing.flush(&stream, IDLE) => sent.unwrap(),
+        sent = outgoing.flush(&mut stream, IDLE) => sent.unwrap(),
         () = others => {}
     }
     drop(stream);
