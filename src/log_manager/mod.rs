@@ -14,6 +14,7 @@
 mod cleaning;
 mod directory;
 mod duplicates;
+mod letter_case;
 mod loading;
 mod maintenance;
 pub mod meta_properties;
@@ -375,6 +376,7 @@ impl LogStore {
         place: DirectoryChoice,
     ) -> Result<Log, LogError> {
         let directory = self.place(name, place)?;
+        self.check_case_collision(&directory, name)?;
         let path = directory.path().join(name.to_string());
         let written = directory.attempt(|| directory.drop_stale_checkpoints());
         written.map_err(|error| directory.health().explain(&path, error))?;

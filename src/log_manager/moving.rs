@@ -96,6 +96,7 @@ impl LogStore {
         if let Some(offline) = self.directories.iter().find(|dir| !dir.health().is_online()) {
             return Err(LogError::Offline { path: offline.path().to_owned() });
         }
+        self.check_case_collision(directory, name)?;
         let path = self.unique_path(directory, name, DirectoryState::Future);
         let options = LogOptions {
             topic_id: source.topic_id(),
@@ -182,6 +183,7 @@ impl LogStore {
         let directory = &future.directory;
         let mut copy = future.lock();
         copy.close_unsynced()?;
+        self.check_case_collision(directory, name)?;
         let synced = copy.recovery_point();
         copy.high_watermark_advanced(source.marks().high_watermark());
         if let Some(offset) = source.marks().cleaned_to() {

@@ -6,6 +6,7 @@ mod damage_matrix;
 mod misplaced;
 mod model;
 mod moving;
+mod portable;
 
 use std::collections::BTreeSet;
 use std::io;
@@ -21,7 +22,7 @@ use super::{DirectoryChoice, LogHolder, LogStore, StoreError, StoreOptions};
 use crate::log::compaction::cleaner::{CleanerLimits, Pace};
 use crate::log::tests::*;
 use crate::sys::clock::ManualClock;
-use crate::sys::disk::{Disk as _, Open};
+use crate::sys::disk::{Disk, Open};
 use crate::sys::memory_disk::{Fault, MemoryDisk};
 use crate::sys::random::Random;
 use crate::types::{BrokerId, DirectoryId, LeaderEpoch, Offset, TopicId, TopicPartition};
@@ -70,8 +71,12 @@ impl Site {
     }
 
     pub(super) fn open(&self) -> Result<Arc<LogStore>, StoreError> {
+        self.open_on(self.disk.shared())
+    }
+
+    fn open_on(&self, disk: Arc<dyn Disk>) -> Result<Arc<LogStore>, StoreError> {
         let options = StoreOptions {
-            disk: self.disk.shared(),
+            disk,
             clock: self.clock.clone(),
             random: Random::from_seed(1),
             log_dirs: self.dirs.clone(),
