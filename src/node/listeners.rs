@@ -73,6 +73,39 @@ pub fn serve_http(config: &Config, descriptors: usize) -> Result<Option<Http>, S
     Http::serve(listener, descriptors).map(Some).map_err(StartError::Thread)
 }
 
+/// One line about the listeners that are bound to more than loopback, with the settings that
+/// restrict them. No listener authenticates: [`bind`] accepts only PLAINTEXT.
+pub fn exposure_warning<'l>(
+    listeners: impl Iterator<Item = &'l Listener>,
+    http: Option<SocketAddr>,
+) -> Option<String> {
+    let is_exposed = |address: &SocketAddr| !address.ip().to_canonical().is_loopback();
+    let (mut exposed, mut restricted, mut settings) = (Vec::new(), Vec::new(), Vec::new());
+    for listener in listeners {
+        let (name, mut address) = (&listener.info().name, listener.local_address());
+        if is_exposed(&address) {
+            exposed.push(format!("{name} ({address})"));
+            address.set_ip(Ipv4Addr::LOCALHOST.into());
+        }
+        restricted.push(format!("{name}://{address}"));
+    }
+    if !exposed.is_empty() {
+        settings.push(format!("listeners={}", restricted.join(",")));
+    }
+    if let Some(address) = http.filter(is_exposed) {
+        exposed.push(format!("HTTP ({address})"));
+        settings.push(format!("ottla.http.listener=127.0.0.1:{}", address.port()));
+    }
+    (!exposed.is_empty()).then(|| {
+        format!(
+            "Other hosts can connect without authentication to {}. To serve only this host, set \
+             {}; in a container, publish the ports on 127.0.0.1 instead",
+            exposed.join(", "),
+            settings.join(" and ")
+        )
+    })
+}
+
 /// Where this process reaches its own listener for other brokers.
 pub fn inter_broker_address(config: &Config, listeners: &[Listener]) -> Option<SocketAddr> {
     let name = &config.node().inter_broker_listener;
@@ -213,6 +246,25 @@ mod tests {
         assert_eq!(listeners.len(), 1);
         assert_ne!(listeners[0].local_address().port(), 0);
         assert!(bind(&config, ListenerKind::Controller).unwrap().is_empty());
+    }
+
+    #[test]
+    fn listeners_beyond_loopback_get_a_warning_whose_advice_ends_it() {
+        let warning = |listeners: &str, http: &str| {
+            let config = Config::from_overrides(&[("listeners", listeners)]).unwrap();
+            let kinds = [ListenerKind::Broker, ListenerKind::Controller];
+            let bound = kinds.map(|kind| bind(&config, kind).unwrap());
+            exposure_warning(bound.iter().flatten(), http.parse().ok())
+        };
+        let local = "PLAINTEXT://localhost:0,CONTROLLER://127.0.0.1:0";
+        assert_eq!(warning(local, "[::1]:9404"), None);
+        let line = warning(local, "[::]:9404").unwrap();
+        assert!(line.contains("to HTTP ([::]:9404)."), "{line}");
+        assert!(line.contains("set ottla.http.listener=127.0.0.1:9404;"), "{line}");
+        let line = warning("PLAINTEXT://:0,CONTROLLER://127.0.0.1:0", "").unwrap();
+        assert!(line.contains("PLAINTEXT (") && !line.contains("CONTROLLER ("), "{line}");
+        let advice = line.split(['=', ';']).nth(1).unwrap();
+        assert_eq!(warning(advice, ""), None, "{advice}");
     }
 
     #[test]

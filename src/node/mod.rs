@@ -122,6 +122,10 @@ impl Broker {
         let clients = listeners::bind(&config, ListenerKind::Broker)?;
         let controllers = listeners::bind(&config, ListenerKind::Controller)?;
         let http = listeners::serve_http(&config, platform.descriptors)?;
+        let bound = clients.iter().chain(&controllers);
+        if let Some(line) = listeners::exposure_warning(bound, http.as_ref().map(Http::address)) {
+            warn!("{line}");
+        }
         if quorum::is_alone(&config) {
             // Clients cannot use another broker meanwhile.
             clients.iter().try_for_each(Listener::listen)?;
