@@ -20,7 +20,7 @@ use tracing::debug;
 
 use crate::cluster::Endpoint;
 use crate::network::client::NodeClients;
-use crate::protocol::Message;
+use crate::protocol::Request;
 use crate::sys::clock::within;
 use crate::types::TopicPartition;
 
@@ -33,8 +33,7 @@ const MAX_QUEUED: usize = 10_000;
 
 /// A part of a request, with a result of its own.
 pub trait Entry: Debug + Send + Sized + 'static {
-    type Request: Message + Send + Sync;
-    type Response: Message + Send;
+    type Request: Request<Response: Send> + Send + Sync;
     type Outcome: Debug + Send;
     type Key: Ord;
 
@@ -47,7 +46,10 @@ pub trait Entry: Debug + Send + Sized + 'static {
     /// The request with these entries.
     fn request(entries: &[Self]) -> Self::Request;
     /// The result of each entry, in order.
-    fn outcomes(entries: &[Self], response: &Self::Response) -> Vec<Self::Outcome>;
+    fn outcomes(
+        entries: &[Self],
+        response: &<Self::Request as Request>::Response,
+    ) -> Vec<Self::Outcome>;
     /// True if the broker has stopped waiting for the partition.
     fn has_stalled(outcome: &Self::Outcome) -> bool;
 }

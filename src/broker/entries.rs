@@ -30,7 +30,6 @@ pub struct MarkerEntry {
 
 impl Entry for MarkerEntry {
     type Request = WriteTxnMarkersRequest;
-    type Response = WriteTxnMarkersResponse;
     type Outcome = ErrorCode;
     type Key = ProducerId;
 
@@ -103,7 +102,6 @@ pub struct VerificationEntry {
 
 impl Entry for VerificationEntry {
     type Request = AddPartitionsToTxnRequest;
-    type Response = AddPartitionsToTxnResponse;
     /// An error for each partition, in order.
     type Outcome = Vec<ErrorCode>;
     type Key = Arc<str>;

@@ -12,7 +12,7 @@ use super::batcher::Batcher;
 use super::entries::{MarkerEntry, VerificationEntry};
 use crate::cluster::{ClusterImage, Endpoint};
 use crate::network::client::{NodeClients, Transport};
-use crate::protocol::Message;
+use crate::protocol::Request;
 use crate::types::BrokerId;
 
 /// Sends requests to other brokers on the listener that they have for each other.
@@ -56,12 +56,12 @@ impl OtherBrokers {
     }
 
     /// Sends a request that a broker answers at once; `None` if there is no response.
-    pub async fn call<Q: Message, R: Message>(
+    pub async fn call<Q: Request>(
         &self,
         image: &ClusterImage,
         broker: BrokerId,
         request: &Q,
-    ) -> Option<R> {
+    ) -> Option<Q::Response> {
         let endpoint = self.endpoint(image, broker)?;
         let response = self.clients.call((&endpoint.host, endpoint.port), request).await;
         response

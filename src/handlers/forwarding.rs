@@ -17,7 +17,9 @@ use crate::protocol::messages::default_principal_data::DefaultPrincipalData;
 use crate::protocol::messages::envelope_request::EnvelopeRequest;
 use crate::protocol::messages::envelope_response::EnvelopeResponse;
 use crate::protocol::request::RequestHeader;
-use crate::protocol::{Chunk, DecodeError, EncodeError, ErrorCode, Message, Reader, Writer};
+use crate::protocol::{
+    Chunk, DecodeError, EncodeError, ErrorCode, Message, Reader, Request, Writer,
+};
 
 /// Length of the size field in front of a response.
 const SIZE_BYTES: usize = 4;
@@ -70,10 +72,10 @@ pub async fn forward(call: Call, mut body: Reader) -> Reply {
 
 /// Asks the active controller on another node on behalf of the client, for the part of a request
 /// that this broker has not answered itself.
-pub async fn ask<Q: Message, R: Message>(
+pub async fn ask<Q: Request>(
     context: &RequestContext<'_>,
     request: &Q,
-) -> Result<R, ApiError> {
+) -> Result<Q::Response, ApiError> {
     let failed = |error: &dyn std::fmt::Display| {
         warn!("Cannot ask the controller: {error}");
         ApiError::bare(ErrorCode::UnknownServerError)
@@ -85,7 +87,7 @@ pub async fn ask<Q: Message, R: Message>(
         Some(EnvelopeResponse { error_code: 0, response_data: Some(response), .. }) => {
             let body = exchange.response::<Q>(version, response);
             let mut body = body.map_err(|error| failed(&error))?;
-            R::decode(&mut body, version).map_err(|error| failed(&error))
+            Q::Response::decode(&mut body, version).map_err(|error| failed(&error))
         }
         _ => Err(ApiError::bare(ErrorCode::NotController)),
     }

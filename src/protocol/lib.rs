@@ -22,6 +22,8 @@ mod writer;
 pub use codec::{DecodeError, EncodeError, Field, Message, Nullable};
 pub use error_code::ErrorCode;
 pub use reader::Reader;
+pub use request::Request;
+pub use response::Response;
 pub use values::{RawTaggedField, Records, Region, RegionFile, Str};
 pub use writer::{Chunk, Writer};
 

@@ -3,7 +3,16 @@
 use crate::apis::Api;
 use crate::codec::{DecodeError, Field as _, Message};
 use crate::reader::Reader;
+use crate::response::Response;
 use crate::values::{RawTaggedField, Str};
+
+/// The request of an API.
+pub trait Request: Message {
+    /// The API that has this message's key.
+    const API: Api;
+    /// What a node returns for it, in the same version.
+    type Response: Response;
+}
 
 /// The header of a request, in the version that the API requires.
 #[derive(Clone, Debug, PartialEq)]

@@ -4,6 +4,12 @@ use crate::apis::Api;
 use crate::codec::{EncodeError, Message};
 use crate::writer::{Chunk, Writer};
 
+/// The response of an API.
+pub trait Response: Message {
+    /// Tells the client how long a quota delays it. APIs and versions without that field ignore it.
+    fn set_throttle_time_ms(&mut self, _ms: i32) {}
+}
+
 /// Starts a response: space for the length, and the header. The header of ApiVersions is never
 /// flexible, so that every client can read it (KIP-511).
 pub fn begin(api: Api, api_version: i16, correlation_id: i32) -> Writer {
@@ -31,4 +37,25 @@ pub fn encode<M: Message>(
         return Err(EncodeError::TooLong);
     }
     Ok(writer.finish())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::messages::requests;
+    use crate::{Reader, Request};
+
+    fn throttled<Q: Request>(version: i16) -> Q::Response {
+        let (mut response, mut writer) = (Q::Response::default(), Writer::new());
+        response.set_throttle_time_ms(7);
+        response.encode(&mut writer, version).unwrap();
+        Q::Response::decode(&mut Reader::new(writer.into_bytes()), version).unwrap()
+    }
+
+    #[test]
+    fn the_throttle_time_is_sent_where_there_is_a_field_for_it() {
+        assert_eq!(throttled::<requests::Metadata>(3).throttle_time_ms, 7);
+        assert_eq!(throttled::<requests::Metadata>(2).throttle_time_ms, 0);
+        assert_eq!(throttled::<requests::Vote>(0), Default::default());
+    }
 }

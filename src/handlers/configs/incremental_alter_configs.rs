@@ -61,7 +61,7 @@ async fn ask(
         return controller.incremental_alter_configs(commands, validate_only).await;
     }
     let request = IncrementalAlterConfigsRequest { resources, validate_only, ..Default::default() };
-    let response: IncrementalAlterConfigsResponse = forwarding::ask(context, &request).await?;
+    let response = forwarding::ask(context, &request).await?;
     let named = request.resources.into_iter().map(|one| (one.resource_type, one.resource_name));
     let answers = response.responses.into_iter();
     let answers = answers

@@ -22,7 +22,6 @@ use crate::protocol::ErrorCode;
 use crate::protocol::messages::list_offsets_request::{
     ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic,
 };
-use crate::protocol::messages::list_offsets_response::ListOffsetsResponse;
 use crate::sys::clock::{sleep, within};
 use crate::types::{BrokerId, LeaderEpoch, Timestamp};
 
@@ -132,7 +131,7 @@ async fn ask_replicas(
         // The slower calls go on in their tasks, because a dropped call closes its connection.
         tokio::spawn(async move {
             let request = question(shard, epoch);
-            let call = others.call::<_, ListOffsetsResponse>(&image, replica, &request);
+            let call = others.call(&image, replica, &request);
             let error = within(TIMEOUT, call).await.flatten().and_then(|response| {
                 ErrorCode::from_code(response.topics.first()?.partitions.first()?.error_code)
             });

@@ -18,6 +18,7 @@ pub fn module(messages: &[Message]) -> String {
     for message in messages {
         emit_message(&mut out, message);
     }
+    emit_apis(&mut out, messages);
     out.push_str("/// Every message there is, by name.\npub const CATALOGUE: &[crate::catalogue::Entry] = &[\n");
     for message in messages {
         line!(
@@ -31,6 +32,33 @@ pub fn module(messages: &[Message]) -> String {
     }
     out.push_str("];\n");
     out
+}
+
+/// `Request` and `Response` for the two messages of each API, and the requests by the API's name.
+fn emit_apis(out: &mut String, messages: &[Message]) {
+    let path = |name: &str| format!("{}::{name}", snake(name));
+    let mut aliases = String::new();
+    for response in messages.iter().filter(|message| message.kind == "response") {
+        let api =
+            response.name.strip_suffix("Response").expect("a response is named after its API");
+        let setter = match response.fields.iter().any(|field| field.name == "ThrottleTimeMs") {
+            true => {
+                "#[inline] fn set_throttle_time_ms(&mut self, ms: i32) { self.throttle_time_ms = ms; }"
+            }
+            false => "",
+        };
+        let (request, response) = (path(&format!("{api}Request")), path(&response.name));
+        line!(out, "impl crate::Response for {response} {{ {setter} }}");
+        line!(
+            out,
+            "impl crate::Request for {request} {{
+                const API: crate::apis::Api = crate::apis::Api::{api};
+                type Response = {response};
+            }}"
+        );
+        line!(aliases, "pub use super::{request} as {api};");
+    }
+    line!(out, "/// Each request under the name of its API.\npub mod requests {{\n{aliases}}}");
 }
 
 /// True for what is stored in logs, which tools print as JSON.
