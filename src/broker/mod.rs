@@ -2,6 +2,7 @@
 //!
 //! `node` builds [`BrokerParts`] and runs its background tasks; `handlers` and `http` use it.
 
+pub mod authorizer;
 pub mod batcher;
 pub mod entries;
 pub mod error_code;
@@ -14,10 +15,11 @@ pub mod metadata_answers;
 mod other_brokers;
 mod producer_ids;
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use uuid::Uuid;
 
+use self::authorizer::Authorizer;
 pub use self::fetch_sessions::FetchSessions;
 pub use self::first_batches::RefusedFirstBatches;
 pub use self::large_requests::LargeRequests;
@@ -54,6 +56,9 @@ pub struct BrokerParts {
     pub image: watch::Sender<Arc<ClusterImage>>,
     /// Decides about changes of metadata. Its image can be newer.
     pub controller: Controller,
+    /// Without one, everything is allowed, so it must be set before a listener serves. No setting
+    /// creates one yet; `handlers/access/mod.rs` lists the handlers that would not ask it.
+    pub authorizer: OnceLock<Arc<dyn Authorizer>>,
     /// The partitions that have a replica here.
     pub partitions: Arc<PartitionTable>,
     /// Fetch the partitions that other brokers lead.

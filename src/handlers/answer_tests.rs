@@ -146,7 +146,7 @@ fn messages_are_null_or_empty_as_in_kafka() {
     };
     assert_eq!(describe(&[4, 2]), [(0, Some(0)), (3, Some(0))]);
     let spoiled =
-        (ErrorCode::InvalidRequest.code(), Some(super::error_code::INVALID_REQUEST_TEXT.len()));
+        (ErrorCode::InvalidRequest.code(), Some(crate::broker::error_code::INVALID_REQUEST_TEXT.len()));
     assert_eq!(describe(&[4, 99]), [spoiled, spoiled]);
 }
 

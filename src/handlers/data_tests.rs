@@ -122,7 +122,7 @@ impl Bench {
     }
 }
 
-fn create(client: &mut Client, topic: &str) -> TopicId {
+pub(super) fn create(client: &mut Client, topic: &str) -> TopicId {
     let topics = vec![MetadataRequestTopic { name: Some(topic.into()), ..Default::default() }];
     let request = MetadataRequest { topics: Some(topics), ..Default::default() };
     let clock = SystemClock::shared();
@@ -138,7 +138,7 @@ fn create(client: &mut Client, topic: &str) -> TopicId {
     panic!("topic does not come into being");
 }
 
-fn batch_of(options: BatchOptions, count: usize) -> Bytes {
+pub(super) fn batch_of(options: BatchOptions, count: usize) -> Bytes {
     let mut builder = BatchBuilder::new(options);
     for number in 0..count {
         builder.append(Timestamp(1_000 + number as i64), Some(b"k"), Some(b"value"));

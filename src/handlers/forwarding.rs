@@ -7,12 +7,12 @@ use std::sync::Arc;
 use bytes::{Bytes, BytesMut};
 use tracing::warn;
 
-use super::{Call, RequestContext, dispatch};
+use super::table::{self, Forwarding, Row};
+use super::{Call, RequestContext};
 use crate::broker::BrokerParts;
 use crate::controller::ApiError;
 use crate::network::exchange::Exchange;
 use crate::network::{ConnectionInfo, Principal, Reply};
-use crate::protocol::apis::Api;
 use crate::protocol::messages::default_principal_data::DefaultPrincipalData;
 use crate::protocol::messages::envelope_request::EnvelopeRequest;
 use crate::protocol::messages::envelope_response::EnvelopeResponse;
@@ -24,38 +24,9 @@ use crate::protocol::{
 /// Length of the size field in front of a response.
 const SIZE_BYTES: usize = 4;
 
-/// True if only the active controller can answer the request. Changes of settings are not among them,
-/// because a broker first checks those of its own.
-pub fn is_for_controller(api: Api) -> bool {
-    matches!(
-        api,
-        Api::CreateTopics
-            | Api::DeleteTopics
-            | Api::CreatePartitions
-            | Api::CreateAcls
-            | Api::DeleteAcls
-            | Api::ElectLeaders
-            | Api::AlterPartitionReassignments
-            | Api::ListPartitionReassignments
-            | Api::AlterClientQuotas
-            | Api::AlterUserScramCredentials
-            | Api::UpdateFeatures
-            | Api::DescribeQuorum
-            | Api::UnregisterBroker
-            | Api::UnregisterController
-            | Api::AddRaftVoter
-            | Api::RemoveRaftVoter
-    )
-}
-
-/// True if brokers send such requests in an Envelope, whole or in part.
-fn is_forwarded(api: Api) -> bool {
-    is_for_controller(api) || matches!(api, Api::AlterConfigs | Api::IncrementalAlterConfigs)
-}
-
 /// Forwards a request whose header has been read. If the active controller cannot be reached, this
 /// node answers, with the error that clients retry.
-pub async fn forward(call: Call, mut body: Reader) -> Reply {
+pub(super) async fn forward(row: &Row, call: Call, mut body: Reader) -> Reply {
     let start = body.position();
     body.restart(0, None);
     let whole = body.take(body.remaining()).unwrap_or_default();
@@ -66,7 +37,7 @@ pub async fn forward(call: Call, mut body: Reader) -> Reply {
             let size = Bytes::copy_from_slice(&size);
             Reply::Answer(vec![Chunk::Bytes(size), Chunk::Bytes(response)])
         }
-        _ => dispatch(call, body).await,
+        _ => (row.run)(call, body).await,
     }
 }
 
@@ -107,7 +78,7 @@ fn envelope(client: &ConnectionInfo, request_data: Bytes) -> EnvelopeRequest {
 }
 
 /// A principal as Kafka serializes it: a version and the message.
-fn write_principal(principal: &Principal) -> Result<Bytes, EncodeError> {
+pub(super) fn write_principal(principal: &Principal) -> Result<Bytes, EncodeError> {
     let principal = DefaultPrincipalData {
         r#type: principal.kind.clone(),
         name: principal.name.clone(),
@@ -142,16 +113,17 @@ pub async fn handle(context: &RequestContext<'_>, request: EnvelopeRequest) -> E
     };
     let mut body = Reader::new(request.request_data);
     let header = match RequestHeader::decode(&mut body) {
-        // Never another Envelope: a chain of them would overflow the stack.
-        Ok(header) if is_forwarded(header.api) => header,
-        Ok(header) => {
-            warn!("{} cannot be forwarded to a controller", header.api);
-            return refused(ErrorCode::InvalidRequest);
-        }
+        Ok(header) => header,
         Err(error) => {
             warn!("A forwarded request is invalid: {error}");
             return refused(ErrorCode::InvalidRequest);
         }
+    };
+    let row = table::served(header.api, context.connection.listener.kind);
+    // Never another Envelope: a chain of them would overflow the stack.
+    let Some(row) = row.filter(|row| row.forwarding != Forwarding::Local) else {
+        warn!("{} cannot be forwarded to a controller", header.api);
+        return refused(ErrorCode::InvalidRequest);
     };
     let connection = ConnectionInfo {
         listener: Arc::clone(&context.connection.listener),
@@ -164,7 +136,7 @@ pub async fn handle(context: &RequestContext<'_>, request: EnvelopeRequest) -> E
     let (connection, received) = (Arc::new(connection), context.received);
     let call =
         Call { parts, connection, header, received, is_forwarded: true, turn: Default::default() };
-    match dispatch(call, body).await {
+    match (row.run)(call, body).await {
         // Another controller may know the answer by now.
         _ if !context.broker.controller.is_active() => refused(ErrorCode::NotController),
         Reply::Answer(chunks) => {

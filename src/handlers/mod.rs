@@ -1,14 +1,15 @@
-//! Dispatches requests: one file for each API, and the list of them.
+//! Dispatches requests: one file for each API, and the table of them.
 //!
 //! [`handle`] parses the header, finds the API and runs its handler on the task that read the
 //! frame. For an API without a handler, an unsupported version or an invalid body it logs a warning
 //! and closes the connection, as Kafka does. Only ApiVersions has a response for unknown versions.
 //!
-//! To add an API, add a file here and a line to the list below; ApiVersions then advertises it. A
+//! To add an API, add a file here and a row to `table.rs`; ApiVersions then advertises it. A
 //! handler is dropped when its client disconnects, so its state must be valid at each `await`. A
 //! handler that waits for other clients or brokers drops its request first, and calls
 //! [`RequestContext::begin_wait`].
 
+mod access;
 mod answer_limit;
 #[cfg(test)]
 mod answer_tests;
@@ -28,6 +29,7 @@ mod limits_tests;
 mod produce;
 mod quorum;
 mod security;
+mod table;
 mod topics;
 mod transactions;
 
@@ -39,14 +41,15 @@ use parking_lot::Mutex;
 use tokio::sync::OwnedSemaphorePermit;
 use tracing::{error, warn};
 
-use crate::broker::{BrokerParts, error_code};
+use self::access::rules::Rule;
+use self::table::{Forwarding, Row};
+use crate::broker::BrokerParts;
 use crate::cluster::ClusterImage;
 use crate::config::keys;
 use crate::network::{ConnectionInfo, PendingReply, Reply, UNCOUNTED_BYTES};
-use crate::partition::Partition;
 use crate::protocol::apis::{Api, ListenerKind};
 use crate::protocol::request::{RequestError, RequestHeader};
-use crate::protocol::{DecodeError, ErrorCode, Message, Reader, response};
+use crate::protocol::{DecodeError, EncodeError, Reader, Request, Response, response};
 
 /// One request with its connection and the broker that processes it.
 #[derive(Clone, Copy, Debug)]
@@ -94,17 +97,6 @@ impl RequestContext<'_> {
         self.connection.listener.kind == ListenerKind::Controller
     }
 
-    /// The partition's replica here.
-    ///
-    /// # Errors
-    /// The error for the client when this broker has no usable replica.
-    pub fn partition(&self, topic: &str, index: i32) -> Result<Arc<Partition>, ErrorCode> {
-        self.broker.partitions.get(topic, index).map_err(|missing| {
-            let exists = self.image().partition(topic, index).is_some();
-            error_code::missing_error(missing, exists)
-        })
-    }
-
     /// Waits until all metadata that is committed now has been applied here.
     pub async fn caught_up(&self) {
         let committed = self.broker.controller.image().offset;
@@ -127,123 +119,26 @@ pub enum Outcome<R> {
     Close(String),
 }
 
-/// The list of APIs that have a handler: `Api => module, listeners;`. The module has `async fn
-/// handle(&RequestContext<'_>, XRequest) -> XResponse`; with `outcome` it returns an [`Outcome`].
-macro_rules! handlers {
-    ($($api:ident => $($kind:ident)? ($($module:ident)::+), $($listener:ident)+;)*) => {
-        /// True if requests of the API are accepted on listeners of that kind.
-        pub fn is_served(api: Api, on: ListenerKind) -> bool {
-            match api {
-                $(Api::$api => [$(ListenerKind::$listener),+].contains(&on),)*
-                _ => false,
-            }
-        }
-
-        fn dispatch(call: Call, body: Reader) -> PendingReply {
-            match call.header.api {
-                $(Api::$api => answer!($($kind)? call, body, $($module)::+),)*
-                _ => Box::pin(std::future::ready(call.unserved())),
-            }
-        }
-    };
+/// What the handler of an API with the response `R` can return.
+trait IntoReply<R> {
+    fn into_reply(self, call: &Call) -> Reply;
 }
 
-macro_rules! answer {
-    ($call:ident, $body:ident, $($module:ident)::+) => {
-        Box::pin(async move {
-            match $call.body($body).await {
-                Ok(request) => {
-                    $call.reply(&$($module)::+::handle(&$call.context(), request).await)
-                }
-                Err(error) => $call.refuse(&error),
-            }
-        })
-    };
-    (outcome $call:ident, $body:ident, $($module:ident)::+) => {
-        Box::pin(async move {
-            match $call.body($body).await {
-                Ok(request) => match $($module)::+::handle(&$call.context(), request).await {
-                    Outcome::Answer(response) => $call.reply(&response),
-                    Outcome::Encoded(body) => $call.reply_encoded(&body),
-                    Outcome::Silence => Reply::Silence,
-                    Outcome::Close(reason) => $call.close(&reason),
-                },
-                Err(error) => $call.refuse(&error),
-            }
-        })
-    };
+impl<R: Response> IntoReply<R> for R {
+    fn into_reply(mut self, call: &Call) -> Reply {
+        call.reply(&mut self)
+    }
 }
 
-handlers! {
-    Produce => outcome (produce), Broker;
-    Fetch => (fetch), Broker Controller;
-    ListOffsets => (fetch::list_offsets), Broker;
-    Metadata => outcome (topics::metadata), Broker;
-    OffsetCommit => (groups::offset_commit), Broker;
-    OffsetFetch => (groups::offset_fetch), Broker;
-    FindCoordinator => (groups::find_coordinator), Broker;
-    JoinGroup => (groups::join_group), Broker;
-    Heartbeat => (groups::heartbeat), Broker;
-    LeaveGroup => (groups::leave_group), Broker;
-    SyncGroup => (groups::sync_group), Broker;
-    DescribeGroups => (groups::describe_groups), Broker;
-    ListGroups => (groups::list_groups), Broker;
-    ApiVersions => (cluster::api_versions), Broker Controller;
-    CreateTopics => (topics::create_topics), Broker Controller;
-    DeleteTopics => (topics::delete_topics), Broker Controller;
-    DeleteRecords => (topics::delete_records), Broker;
-    InitProducerId => (transactions::init_producer_id), Broker;
-    OffsetForLeaderEpoch => (fetch::offset_for_leader_epoch), Broker;
-    AddPartitionsToTxn => (transactions::add_partitions_to_txn), Broker;
-    AddOffsetsToTxn => (transactions::add_offsets_to_txn), Broker;
-    EndTxn => (transactions::end_txn), Broker;
-    WriteTxnMarkers => (transactions::write_txn_markers), Broker;
-    TxnOffsetCommit => (transactions::txn_offset_commit), Broker;
-    DescribeAcls => outcome (security::describe_acls), Broker Controller;
-    CreateAcls => outcome (security::create_acls), Broker Controller;
-    DeleteAcls => outcome (security::delete_acls), Broker Controller;
-    DescribeConfigs => (configs::describe_configs), Broker Controller;
-    AlterConfigs => (configs::alter_configs), Broker Controller;
-    AlterReplicaLogDirs => (cluster::alter_replica_log_dirs), Broker;
-    DescribeLogDirs => (cluster::describe_log_dirs), Broker;
-    CreatePartitions => (topics::create_partitions), Broker Controller;
-    CreateDelegationToken => (security::create_delegation_token), Broker;
-    RenewDelegationToken => (security::renew_delegation_token), Broker;
-    ExpireDelegationToken => (security::expire_delegation_token), Broker;
-    DescribeDelegationToken => (security::describe_delegation_token), Broker;
-    DeleteGroups => (groups::delete_groups), Broker;
-    ElectLeaders => (cluster::elect_leaders), Broker Controller;
-    IncrementalAlterConfigs => (configs::incremental_alter_configs), Broker Controller;
-    AlterPartitionReassignments => (cluster::alter_partition_reassignments), Broker Controller;
-    ListPartitionReassignments => (cluster::list_partition_reassignments), Broker Controller;
-    OffsetDelete => (groups::offset_delete), Broker;
-    DescribeClientQuotas => (configs::describe_client_quotas), Broker;
-    AlterClientQuotas => (configs::alter_client_quotas), Broker Controller;
-    DescribeUserScramCredentials => (security::describe_user_scram_credentials), Broker Controller;
-    Vote => (quorum::vote), Controller;
-    BeginQuorumEpoch => (quorum::begin_quorum_epoch), Controller;
-    EndQuorumEpoch => (quorum::end_quorum_epoch), Controller;
-    DescribeQuorum => (cluster::describe_quorum), Broker Controller;
-    Envelope => (forwarding), Controller;
-    FetchSnapshot => (quorum::fetch_snapshot), Controller;
-    DescribeCluster => (cluster::describe_cluster), Broker Controller;
-    ListConfigResources => (configs::list_config_resources), Broker;
-    DescribeProducers => (transactions::describe_producers), Broker;
-    BrokerRegistration => (cluster::broker_registration), Controller;
-    BrokerHeartbeat => (cluster::broker_heartbeat), Controller;
-    DescribeTransactions => (transactions::describe_transactions), Broker;
-    ListTransactions => (transactions::list_transactions), Broker;
-    AllocateProducerIds => (transactions::allocate_producer_ids), Controller;
-    ControllerRegistration => (cluster::controller_registration), Controller;
-    UpdateFeatures => (cluster::update_features), Broker Controller;
-    AlterPartition => (cluster::alter_partition), Controller;
-    AssignReplicasToDirs => (cluster::assign_replicas_to_dirs), Controller;
-    DescribeTopicPartitions => (topics::describe_topic_partitions), Broker;
-    UnregisterBroker => (cluster::unregister_broker), Broker Controller;
-    AddRaftVoter => (quorum::add_raft_voter), Broker Controller;
-    RemoveRaftVoter => (quorum::remove_raft_voter), Broker Controller;
-    UpdateRaftVoter => (quorum::update_raft_voter), Controller;
-    UnregisterController => (cluster::unregister_controller), Broker Controller;
+impl<R: Response> IntoReply<R> for Outcome<R> {
+    fn into_reply(mut self, call: &Call) -> Reply {
+        match &mut self {
+            Self::Answer(response) => call.reply(response),
+            Self::Encoded(body) => call.reply_encoded(body),
+            Self::Silence => Reply::Silence,
+            Self::Close(reason) => call.close(reason),
+        }
+    }
 }
 
 /// Processes one frame. Listeners call this.
@@ -266,20 +161,24 @@ pub fn handle(
     parts.requests.started(header.api);
     let (parts, turn) = (parts.clone(), Turn::default());
     let call = Call { parts, connection, header, received, is_forwarded: false, turn };
-    if !is_served(call.header.api, call.connection.listener.kind) {
-        return Box::pin(std::future::ready(call.unserved()));
-    }
-    if call.header.api == Api::ApiVersions && !call.has_served_version() {
+    let Some(row) = call.row() else { return Box::pin(std::future::ready(call.unserved())) };
+    if row.flags.negotiates_version && !call.has_served_version() {
         return Box::pin(std::future::ready(call.unknown_api_versions()));
     }
-    if call.is_for_another_controller() {
-        return Box::pin(forwarding::forward(call, body));
+    if call.is_for_another_controller(row) {
+        return Box::pin(forwarding::forward(row, call, body));
     }
-    // Records stay slices of the frame until they are in the log. Other requests are copied,
-    // because they are small once parsed, and some wait for long.
-    body.set_copies(is_large && call.header.api != Api::Produce);
-    dispatch(call, body)
+    body.set_copies(is_large && !row.flags.shares_frame);
+    (row.run)(call, body)
 }
+
+/// True if requests of the API are accepted on listeners of that kind.
+pub fn is_served(api: Api, on: ListenerKind) -> bool {
+    table::served(api, on).is_some()
+}
+
+/// The throttle time of every response, because quotas are not enforced.
+const THROTTLE_TIME_MS: i32 = 0;
 
 /// Maximum memory for the elements of a request that need no permit.
 const FREE_MEMORY: usize = 1 << 20;
@@ -318,28 +217,52 @@ impl Call {
         }
     }
 
-    /// Parses the body. A request whose elements need much memory waits for its turn first, which
-    /// lasts until its end or [`RequestContext::begin_wait`].
-    async fn body<M: Message>(&self, mut body: Reader) -> Result<M, RequestError> {
+    fn row(&self) -> Option<&'static Row> {
+        table::served(self.header.api, self.connection.listener.kind)
+    }
+
+    /// Parses the body and checks the access rule. A request whose elements need much memory waits
+    /// for its turn first, which lasts until its end or [`RequestContext::begin_wait`].
+    async fn admit<Q: Request>(&self, mut body: Reader, rule: impl Rule<Q>) -> Result<Q, Reply> {
         let start = body.position();
         body.restart(start, Some(FREE_MEMORY));
         let unstable = || self.parts.config.current().get(keys::UNSTABLE_API_VERSIONS_ENABLE);
         match self.header.body(&mut body, unstable) {
             Err(RequestError::Malformed(DecodeError::TooMuchMemory { .. })) => {}
-            decoded => return decoded,
+            decoded => return self.check(decoded, &rule),
         }
         let turn = self.parts.large_requests.turn().await;
         body.restart(start, None);
-        let request = self.header.body(&mut body, unstable)?;
-        // Members of a group wait for each other, so they must not hold a permit.
-        let waits = matches!(self.header.api, Api::JoinGroup | Api::SyncGroup);
-        *self.turn.lock() = turn.filter(|_| !waits);
+        let admitted = self.check(self.header.body(&mut body, unstable), &rule);
+        self.keep_turn(turn);
+        admitted
+    }
+
+    fn check<Q: Request>(
+        &self,
+        decoded: Result<Q, RequestError>,
+        rule: &impl Rule<Q>,
+    ) -> Result<Q, Reply> {
+        let request = match decoded {
+            Ok(request) => request,
+            Err(error) => return Err(self.refuse(&error)),
+        };
+        if self.parts.authorizer.get().is_some()
+            && let Some(mut response) = rule.refusal(&self.context(), &request)
+        {
+            return Err(self.reply(&mut response));
+        }
         Ok(request)
     }
 
+    fn keep_turn(&self, turn: Option<OwnedSemaphorePermit>) {
+        let waits = self.row().is_some_and(|row| row.flags.waits_for_members);
+        *self.turn.lock() = turn.filter(|_| !waits);
+    }
+
     /// True if only the active controller can answer, and that is another node.
-    fn is_for_another_controller(&self) -> bool {
-        forwarding::is_for_controller(self.header.api)
+    fn is_for_another_controller(&self, row: &Row) -> bool {
+        row.forwarding == Forwarding::Forwarded
             && self.connection.listener.kind == ListenerKind::Broker
             && !self.parts.controller.is_active()
     }
@@ -348,19 +271,23 @@ impl Call {
         self.header.api.versions().contains(&self.header.api_version)
     }
 
-    fn reply<R: Message>(&self, response: &R) -> Reply {
+    fn reply<R: Response>(&self, response: &mut R) -> Reply {
         self.reply_in(self.header.api_version, response)
     }
 
-    fn reply_in<R: Message>(&self, version: i16, response: &R) -> Reply {
-        let header = &self.header;
-        match response::encode(header.api, version, header.correlation_id, response) {
+    fn reply_in<R: Response>(&self, version: i16, response: &mut R) -> Reply {
+        response.set_throttle_time_ms(THROTTLE_TIME_MS);
+        match response::encode(self.header.api, version, self.header.correlation_id, response) {
             Ok(chunks) => Reply::Answer(chunks),
-            Err(error) => {
-                error!("Cannot encode the response to {} version {version}: {error}", header.api);
-                Reply::Close
-            }
+            Err(error) => self.cannot_encode(version, &error),
         }
+    }
+
+    /// Not generic, so that the code of the log line is compiled once, and not for each API.
+    #[cold]
+    fn cannot_encode(&self, version: i16, error: &EncodeError) -> Reply {
+        error!("Cannot encode the response to {} version {version}: {error}", self.header.api);
+        Reply::Close
     }
 
     fn reply_encoded(&self, body: &Bytes) -> Reply {
@@ -372,7 +299,7 @@ impl Call {
 
     /// KIP-511: the client may not know any of our versions. Every client can read this response.
     fn unknown_api_versions(&self) -> Reply {
-        self.reply_in(0, &cluster::api_versions::unsupported_version())
+        self.reply_in(0, &mut cluster::api_versions::unsupported_version())
     }
 
     fn unserved(&self) -> Reply {

@@ -164,6 +164,11 @@ impl Broker {
         self.core.failure.happens().await
     }
 
+    #[cfg(test)]
+    pub(crate) fn parts(&self) -> &BrokerParts {
+        &self.core.parts
+    }
+
     /// `node.id`.
     pub fn node_id(&self) -> i32 {
         self.core.parts.node_id.0
@@ -293,6 +298,7 @@ fn parts(
         config: settings.clone(),
         image: applied,
         controller: controller.clone(),
+        authorizer: Default::default(),
         partitions,
         replica_fetchers: replication::fetchers(&config, platform),
         incarnation_id,

@@ -6,6 +6,7 @@ use tempfile::TempDir;
 use tokio::runtime::Runtime;
 
 use super::client::Client;
+use crate::broker::BrokerParts;
 use crate::config::Config;
 use crate::node::Broker;
 
@@ -60,6 +61,11 @@ impl Node {
             file.sync_all().unwrap();
             crate::sys::os::evict(&file);
         }
+    }
+
+    /// What the handlers use.
+    pub fn parts(&self) -> &BrokerParts {
+        self.broker.as_ref().unwrap().parts()
     }
 
     /// A new connection.

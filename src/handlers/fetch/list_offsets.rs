@@ -1,7 +1,9 @@
 //! ListOffsets: the offset for a timestamp, or for a special value such as the end of the log.
 
+use crate::broker::authorizer::Operation;
 use crate::broker::error_code::partition_error;
 use crate::handlers::RequestContext;
+use crate::handlers::access::AuthorizedTopic;
 use crate::handlers::duplicates::{Named, merge_topics};
 use crate::log::OffsetSpec;
 use crate::partition::waiters::Isolation;
@@ -46,10 +48,13 @@ pub async fn handle(
     // A topic without partitions is left out of the response.
     for topic in asked.iter().filter(|topic| !topic.partitions.is_empty()) {
         let mut partitions = Vec::with_capacity(topic.partitions.len());
+        let authorized = context.authorize_topic(Operation::Describe, &topic.name);
         for part in &topic.partitions {
-            let found = match named.is_repeated(&(topic.name.clone(), part.partition_index)) {
-                true => Err(ErrorCode::InvalidRequest),
-                false => look_up(context, &topic.name, part, isolation, leader_only).await,
+            let is_repeated = named.is_repeated(&(topic.name.clone(), part.partition_index));
+            let found = match authorized {
+                Err(error) => Err(error),
+                Ok(_) if is_repeated => Err(ErrorCode::InvalidRequest),
+                Ok(topic) => look_up(context, topic, part, isolation, leader_only).await,
             };
             partitions.push(found.unwrap_or_else(|error| ListOffsetsPartitionResponse {
                 partition_index: part.partition_index,
@@ -65,7 +70,7 @@ pub async fn handle(
 
 async fn look_up(
     context: &RequestContext<'_>,
-    topic: &str,
+    topic: AuthorizedTopic<'_>,
     part: &ListOffsetsPartition,
     isolation: Option<Isolation>,
     leader_only: bool,
@@ -73,7 +78,7 @@ async fn look_up(
     let spec = spec(part.timestamp, context.api_version)?;
     let current_leader_epoch = LeaderEpoch(part.current_leader_epoch);
     let question = OffsetQuestion { spec, isolation, current_leader_epoch, leader_only };
-    let partition = context.partition(topic, part.partition_index)?;
+    let partition = topic.partition(part.partition_index)?;
     let found = partition.offset_for(&question).await;
     let found = found.map_err(|error| lookup_error(&error, context.api_version))?;
     let mut answer = ListOffsetsPartitionResponse {

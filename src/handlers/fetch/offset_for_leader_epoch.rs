@@ -1,5 +1,6 @@
 //! OffsetForLeaderEpoch: the end offset of an epoch in the leader's log (KIP-101).
 
+use crate::broker::authorizer::Operation;
 use crate::broker::error_code::partition_error;
 use crate::handlers::RequestContext;
 use crate::protocol::ErrorCode;
@@ -54,7 +55,8 @@ fn end_of_epoch(
     topic: &str,
     part: &OffsetForLeaderPartition,
 ) -> Result<Option<(LeaderEpoch, Offset)>, ErrorCode> {
-    let partition = context.partition(topic, part.partition)?;
+    let topic = context.authorize_broker_or_topic(Operation::Describe, topic)?;
+    let partition = topic.partition(part.partition)?;
     let claimed = LeaderEpoch(part.current_leader_epoch);
     partition
         .end_of_epoch(claimed, LeaderEpoch(part.leader_epoch))

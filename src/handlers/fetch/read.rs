@@ -11,6 +11,7 @@ use crate::broker::fetch_sessions::session::{
 };
 use crate::broker::fetch_sessions::{FetchContext, Kind, SessionPartition};
 use crate::handlers::RequestContext;
+use crate::handlers::access::AuthorizedFetch;
 use crate::partition::waiters::Isolation;
 use crate::partition::{
     CacheMisses, Limits, LogOffsetSnapshot, Partition, PartitionError, Position,
@@ -54,6 +55,9 @@ pub fn read_pending(
     misses: &mut CacheMisses,
 ) -> ReadResult {
     fetch.mark_dirty();
+    if context.has_authorizer() && first {
+        mark_denied(fetch, context, params);
+    }
     let mut result = ReadResult::default();
     let mut unknown = Vec::new();
     for slot in fetch.session.pending() {
@@ -76,7 +80,20 @@ pub fn read_pending(
     result
 }
 
-/// Reads one partition; `Err` when the cluster does not have it.
+/// Makes the idle partitions pending that the client may not read, so that it gets their errors.
+fn mark_denied(fetch: &mut FetchContext, context: &RequestContext<'_>, params: &Params) {
+    let is_follower = params.reader.follower.is_some();
+    let denied = fetch.session.slots().filter(|(_, entry)| {
+        !entry.is_pending()
+            && context.authorize_fetch(is_follower, &entry.key, &entry.state).is_err()
+    });
+    let denied: Vec<_> = denied.map(|(slot, _)| slot).collect();
+    for slot in denied {
+        fetch.session.mark(slot);
+    }
+}
+
+/// Reads one partition; `Err` when the client may not, or the cluster does not have it.
 fn read_partition(
     fetch: &mut FetchContext,
     context: &RequestContext<'_>,
@@ -87,6 +104,8 @@ fn read_partition(
     misses: &mut CacheMisses,
 ) -> Result<PartitionRead, ErrorCode> {
     let entry = fetch.session.entry_mut(slot).ok_or(ErrorCode::UnknownServerError)?;
+    let authorized =
+        context.authorize_fetch(params.reader.follower.is_some(), &entry.key, &entry.state)?;
     let wanted = entry.wanted;
     let own = usize::try_from(wanted.max_bytes).unwrap_or(0);
     let max_bytes = params.max_bytes.saturating_sub(so_far.bytes).min(own);
@@ -95,7 +114,7 @@ fn read_partition(
     for _ in 0..2 {
         let partition = match &entry.state.partition {
             Some(partition) => Arc::clone(partition),
-            None => match find(context, &entry.key, &mut entry.state.topic)? {
+            None => match find(context, authorized, &mut entry.state.topic)? {
                 Ok(partition) => partition,
                 Err(error) => return Ok(failed(&entry.key, error)),
             },
@@ -256,15 +275,11 @@ fn unknown(key: &PartitionKey) -> ErrorCode {
 /// topic, which the session remembers in case the id becomes unknown.
 fn find(
     context: &RequestContext<'_>,
-    key: &PartitionKey,
+    authorized: AuthorizedFetch<'_>,
     known_as: &mut Option<Arc<str>>,
 ) -> Result<Result<Arc<Partition>, ErrorCode>, ErrorCode> {
-    let table = &context.broker.partitions;
-    let hosted = match &key.topic {
-        TopicKey::Id(id) => table.get_by_id(*id, key.partition),
-        TopicKey::Name(name) => table.get(name, key.partition),
-    };
-    let missing = match hosted {
+    let key = authorized.key();
+    let missing = match authorized.hosted() {
         Ok(partition) => return Ok(Ok(partition)),
         Err(missing) => missing,
     };

@@ -9,27 +9,28 @@ use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 
 use super::answer::PartOutcome;
 use crate::handlers::RequestContext;
+use crate::handlers::access::AuthorizedTopic;
 use crate::protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use crate::protocol::{ErrorCode, Records};
 use crate::records::batch::{BatchHeader, batches};
 
-/// Runs `append`, unless the batch would overtake a refused one. `name` is that of the topic, if
-/// it is known.
+/// Runs `append`, unless the batch would overtake a refused one. `authorized` is the topic, if its
+/// name is known and the client may write to it.
 pub(super) fn in_order(
     context: &RequestContext<'_>,
-    (topic, name): (&TopicProduceData, Option<&str>),
+    (topic, authorized): (&TopicProduceData, Option<AuthorizedTopic<'_>>),
     part: &PartitionProduceData,
     append: impl FnOnce() -> PartOutcome,
 ) -> PartOutcome {
     let refused = &context.broker.refused_first_batches;
     if refused.has_any()
-            && let Some((key, header)) = identify(topic, part)
-            && refused.is_refused(key, context.received)
-            && header.base_sequence > 0
-            // Another leader may have stored the first batch meanwhile.
-            && !name
-                .and_then(|name| context.broker.partitions.get(name, part.index).ok())
-                .is_some_and(|partition| partition.knows_producer(header.producer_id))
+        && let Some((key, header)) = identify(topic, part)
+        && refused.is_refused(key, context.received)
+        && header.base_sequence > 0
+        // Another leader may have stored the first batch meanwhile.
+        && !authorized
+            .and_then(|topic| topic.hosted(part.index).ok())
+            .is_some_and(|partition| partition.knows_producer(header.producer_id))
     {
         return PartOutcome::failed(part, ErrorCode::NotLeaderOrFollower);
     }

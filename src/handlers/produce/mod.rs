@@ -11,10 +11,12 @@ mod transactions;
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::access::AuthorizedTopic;
 use super::duplicates::merge_topics;
 use super::produce::answer::{PartOutcome, TopicOutcomes};
 use super::produce::transactions::{Verified, verify_all};
 use super::{Outcome, RequestContext};
+use crate::broker::authorizer::{Operation, ResourceType};
 use crate::broker::error_code::{commit_error, missing_error, partition_error, validate_error};
 use crate::cluster::ClusterImage;
 use crate::log::{AppendError, ProducerContext};
@@ -44,7 +46,7 @@ pub async fn handle(
     context: &RequestContext<'_>,
     mut request: ProduceRequest,
 ) -> Outcome<ProduceResponse> {
-    let refused = refusal(&request);
+    let refused = refusal(context, &request);
     request.topic_data = merge_topics(
         request.topic_data,
         |topic| (topic.name.clone(), topic.topic_id),
@@ -107,13 +109,18 @@ fn append_all(
     let named = named.filter(|(_, topic)| !topic.partition_data.is_empty());
     let appends = named.map(|(t, topic)| {
         let name = topic_name(&image, context.api_version, topic);
+        let authorized = match &name {
+            Some(name) => context.authorize_topic(Operation::Write, name),
+            None => Err(ErrorCode::UnknownTopicId),
+        };
         let partitions = topic.partition_data.iter().enumerate().map(|(p, part)| {
-            first_batches::in_order(context, (topic, name.as_deref()), part, || {
-                let Some(name) = &name else {
-                    return PartOutcome::failed(part, ErrorCode::UnknownTopicId);
+            first_batches::in_order(context, (topic, authorized.ok()), part, || {
+                let topic = match authorized {
+                    Ok(topic) => topic,
+                    Err(error) => return PartOutcome::failed(part, error),
                 };
                 match verified.context((t, p)) {
-                    Ok(producer) => append(context, request, &image, name, part, &producer)
+                    Ok(producer) => append(context, request, &image, topic, part, &producer)
                         .unwrap_or_else(|error| PartOutcome::failed(part, error)),
                     Err(unverified) => PartOutcome::unverified(part, unverified),
                 }
@@ -152,12 +159,12 @@ fn append(
     context: &RequestContext<'_>,
     request: &ProduceRequest,
     image: &ClusterImage,
-    topic: &str,
+    topic: AuthorizedTopic<'_>,
     part: &PartitionProduceData,
     producer: &ProducerContext,
 ) -> Result<PartOutcome, ErrorCode> {
-    let known = image.partition(topic, part.index).is_some();
-    let hosted = context.broker.partitions.get(topic, part.index);
+    let known = image.partition(topic.name(), part.index).is_some();
+    let hosted = topic.hosted(part.index);
     if !known && hosted.is_err() {
         return Err(ErrorCode::UnknownTopicOrPartition);
     }
@@ -166,7 +173,7 @@ fn append(
     let batch = ProducedBatch::parse(records, context.api_version);
     let batch = batch.map_err(|error| validate_error(&error))?;
     let acks = Acks::from_code(request.acks).ok_or(ErrorCode::InvalidRequiredAcks)?;
-    if is_internal(topic) && context.client_id != ADMIN_CLIENT {
+    if is_internal(topic.name()) && context.client_id != ADMIN_CLIENT {
         return Err(ErrorCode::InvalidTopicException);
     }
     let partition = hosted.map_err(|missing| missing_error(missing, true))?;
@@ -216,17 +223,23 @@ pub fn is_internal(topic: &str) -> bool {
 }
 
 /// Errors that concern the whole request, as in Kafka: a batch with an unreadable header, or a
-/// transactional batch in a request without transactional id. Returns the error and Kafka's message.
-fn refusal(request: &ProduceRequest) -> Option<(ErrorCode, Option<String>)> {
+/// transactional batch without a transactional id that the client may write with. Returns the error
+/// and Kafka's message.
+fn refusal(
+    context: &RequestContext<'_>,
+    request: &ProduceRequest,
+) -> Option<(ErrorCode, Option<String>)> {
     let parts = request.topic_data.iter().flat_map(|topic| &topic.partition_data);
     let heads = parts
         .filter_map(|part| part.records.as_ref()?.bytes())
         .map(|bytes| BatchHeader::parse(bytes));
+    let may_transact = || {
+        let id = request.transactional_id.as_ref();
+        id.is_some_and(|id| context.is_allowed(Operation::Write, ResourceType::TransactionalId, id))
+    };
     for head in heads {
         let text = match head {
-            Ok(head)
-                if head.attributes.is_transactional() && request.transactional_id.is_none() =>
-            {
+            Ok(head) if head.attributes.is_transactional() && !may_transact() => {
                 return Some((ErrorCode::TransactionalIdAuthorizationFailed, None));
             }
             Err(BatchError::UnknownMagic(magic)) => {

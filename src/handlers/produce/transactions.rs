@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use super::topic_name;
+use crate::broker::authorizer::Operation;
 use crate::config::keys;
 use crate::coordinator::transaction::command::TransactionalProducer;
 use crate::coordinator::transaction::state::ProducerIdAndEpoch;
@@ -68,14 +69,23 @@ pub async fn verify_all(
     let image = context.image();
     for (t, topic) in request.topic_data.iter().enumerate() {
         let Some(name) = topic_name(&image, context.api_version, topic) else { continue };
+        let authorized = context.authorize_topic(Operation::Write, &name);
         for (p, part) in topic.partition_data.iter().enumerate() {
             let Some(header) = transactional_header(part) else { continue };
+            let topic = match authorized {
+                Ok(topic) => topic,
+                Err(error) => {
+                    // Kept, so that a right that is granted meanwhile admits no unverified batch.
+                    verified.guards.insert((t, p), Err(Unverified { error, message: None }));
+                    continue;
+                }
+            };
             let of = ProducerIdAndEpoch { id: header.producer_id, epoch: header.producer_epoch };
             if *producer.get_or_insert(of) != of {
                 return Err(ErrorCode::InvalidProducerIdMapping);
             }
             // Other partitions get their error from the append.
-            if let Ok(partition) = context.broker.partitions.get(&name, part.index) {
+            if let Ok(partition) = topic.hosted(part.index) {
                 indexes.push((t, p));
                 targets.push(Target { partition, sequence: header.base_sequence });
             }
@@ -86,7 +96,7 @@ pub async fn verify_all(
     let client = Client::of_produce(context.api_version);
     let answers = verify(context, &who, client, &targets).await.into_iter();
     let answers = answers.map(|answer| answer.map_err(|error| client_error(client, error)));
-    verified.guards = indexes.into_iter().zip(answers).collect();
+    verified.guards.extend(indexes.into_iter().zip(answers));
     Ok(verified)
 }
 

@@ -3,8 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::broker::authorizer::Operation;
 use crate::broker::error_code::partition_error;
 use crate::handlers::RequestContext;
+use crate::handlers::access::AuthorizedTopic;
 use crate::handlers::duplicates::merge_topics;
 use crate::handlers::produce::is_internal;
 use crate::partition::Partition;
@@ -43,8 +45,9 @@ pub async fn handle(
     let mut begun = Vec::new();
     // A topic without partitions is left out of the response.
     for topic in named.iter().filter(|topic| !topic.partitions.is_empty()) {
+        let authorized = context.authorize_topic(Operation::Delete, &topic.name);
         let parts = topic.partitions.iter().map(|part| {
-            let deletion = begin(context, &topic.name, part);
+            let deletion = authorized.and_then(|topic| begin(topic, part));
             (part.partition_index, deletion.unwrap_or_else(Deletion::Failed))
         });
         begun.push((topic.name.clone(), parts.collect::<Vec<_>>()));
@@ -73,13 +76,9 @@ pub async fn handle(
     DeleteRecordsResponse { topics, ..Default::default() }
 }
 
-fn begin(
-    context: &RequestContext<'_>,
-    topic: &str,
-    part: &DeleteRecordsPartition,
-) -> Result<Deletion, ErrorCode> {
-    let partition = context.partition(topic, part.partition_index)?;
-    if is_internal(topic) {
+fn begin(topic: AuthorizedTopic<'_>, part: &DeleteRecordsPartition) -> Result<Deletion, ErrorCode> {
+    let partition = topic.partition(part.partition_index)?;
+    if is_internal(topic.name()) {
         return Err(ErrorCode::InvalidTopicException);
     }
     let offset = (part.offset != HIGH_WATERMARK).then_some(Offset(part.offset));

@@ -21,7 +21,7 @@ use crate::types::TopicPartition;
 /// First version whose clients know PRODUCER_FENCED.
 const FENCED_FROM: i16 = 2;
 /// First version that brokers send.
-const FROM_BROKERS: i16 = 4;
+pub const FROM_BROKERS: i16 = 4;
 
 /// Handles AddPartitionsToTxn.
 pub async fn handle(
@@ -111,7 +111,7 @@ fn known(
 }
 
 /// The response, with an error for each partition in the order of the request.
-pub(super) fn results(
+pub fn results(
     topics: &[AddPartitionsToTxnTopic],
     errors: impl IntoIterator<Item = ErrorCode>,
 ) -> Vec<AddPartitionsToTxnTopicResult> {

@@ -3,8 +3,10 @@
 
 use indexmap::{IndexMap, IndexSet};
 
+use crate::broker::authorizer::Operation;
 use crate::controller::invalid_name;
 use crate::handlers::RequestContext;
+use crate::handlers::access::AuthorizedTopic;
 use crate::log::producers::ProducerEntry;
 use crate::protocol::messages::describe_producers_request::DescribeProducersRequest;
 use crate::protocol::messages::describe_producers_response::{
@@ -27,15 +29,15 @@ pub async fn handle(
         topics.entry(topic.name).or_default().extend(topic.partition_indexes);
     }
     let topics = topics.into_iter().map(|(name, indexes)| {
-        let mut refused = refusal(context, &name);
-        let partition = |index: i32| match &mut refused {
-            Some((error, text)) => PartitionResponse {
+        let mut topic = find_topic(context, &name);
+        let partition = |index: i32| match &mut topic {
+            Err((error, text)) => PartitionResponse {
                 partition_index: index,
                 error_code: error.code(),
                 error_message: Some(take_message(text)),
                 ..Default::default()
             },
-            None => partition(context, &name, index),
+            Ok(topic) => partition(*topic, index),
         };
         let partitions = indexes.into_iter().map(partition).collect();
         TopicResponse { name, partitions, ..Default::default() }
@@ -52,22 +54,27 @@ fn take_message(text: &mut String) -> Str {
     message
 }
 
-/// Why nothing can be returned for a whole topic.
-fn refusal(context: &RequestContext<'_>, topic: &str) -> Option<(ErrorCode, String)> {
+/// The topic, or why nothing can be returned for it.
+fn find_topic<'a>(
+    context: &RequestContext<'a>,
+    topic: &'a str,
+) -> Result<AuthorizedTopic<'a>, (ErrorCode, String)> {
     if let Some(reason) = invalid_name(topic) {
         let text = format!("Topic name is invalid: {reason}");
-        return Some((ErrorCode::InvalidTopicException, text));
+        return Err((ErrorCode::InvalidTopicException, text));
     }
+    let authorized = context.authorize_topic(Operation::Read, topic);
+    let authorized = authorized.map_err(|error| (error, "Topic authorization failed.".into()))?;
     if context.image().topic(topic).is_none() {
         let text = "This server does not host this topic-partition.".to_owned();
-        return Some((ErrorCode::UnknownTopicOrPartition, text));
+        return Err((ErrorCode::UnknownTopicOrPartition, text));
     }
-    None
+    Ok(authorized)
 }
 
-fn partition(context: &RequestContext<'_>, topic: &str, partition_index: i32) -> PartitionResponse {
+fn partition(topic: AuthorizedTopic<'_>, partition_index: i32) -> PartitionResponse {
     let response = PartitionResponse { partition_index, ..Default::default() };
-    match context.partition(topic, partition_index) {
+    match topic.partition(partition_index) {
         Ok(partition) => {
             let active_producers = partition.producers().iter().map(state).collect();
             PartitionResponse { active_producers, ..response }

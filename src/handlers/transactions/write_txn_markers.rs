@@ -62,9 +62,9 @@ fn entries_of(asked: &WritableTxnMarker) -> impl Iterator<Item = MarkerEntry> {
 }
 
 /// `errors` are in the order of [`entries`]; `None` for a marker that is not committed yet.
-pub(super) fn response(
+pub fn response(
     request: &WriteTxnMarkersRequest,
-    errors: Vec<Option<ErrorCode>>,
+    errors: impl IntoIterator<Item = Option<ErrorCode>>,
 ) -> WriteTxnMarkersResponse {
     let mut errors = errors.into_iter().map(|error| error.unwrap_or(ErrorCode::RequestTimedOut));
     let markers = request.markers.iter().map(|asked| result(asked, &mut errors)).collect();

@@ -1,0 +1,172 @@
+//! Asks the authorizer. A node without one allows everything, at the cost of one branch.
+//!
+//! Dispatch checks the [`rules`] that concern a whole request. With `PerResource` the handler asks,
+//! and gets a partition that the client names only from an [`AuthorizedTopic`] or an
+//! [`AuthorizedFetch`]. Produce, Fetch, ListOffsets, OffsetForLeaderEpoch, DeleteRecords and
+//! DescribeProducers do so.
+//!
+//! **These handlers do not ask yet**, and must before a node can have an authorizer:
+//!
+//! | about | handlers |
+//! |---|---|
+//! | topics | Metadata (also for automatic creation; its cache is shared by all principals), DescribeTopicPartitions, CreateTopics, DeleteTopics, CreatePartitions |
+//! | topics, after dispatch has checked group or transactional id | OffsetCommit, OffsetDelete, TxnOffsetCommit, AddPartitionsToTxn up to version 3 |
+//! | groups, transactional ids and their topics | FindCoordinator, OffsetFetch, DescribeGroups, ListGroups, DeleteGroups, DescribeTransactions, ListTransactions |
+//! | settings | DescribeConfigs, AlterConfigs, IncrementalAlterConfigs |
+//! | users and tokens | CreateDelegationToken, DescribeDelegationToken (both always fail) |
+//!
+//! The authorized operations in responses, including DescribeCluster's, are constants.
+
+mod refusals;
+pub mod rules;
+#[cfg(test)]
+mod tests;
+
+use std::sync::Arc;
+
+use super::RequestContext;
+use crate::broker::BrokerParts;
+use crate::broker::authorizer::{CLUSTER_NAME, Operation, ResourceType};
+use crate::broker::error_code::missing_error;
+use crate::broker::fetch_sessions::SessionPartition;
+use crate::broker::fetch_sessions::session::{PartitionKey, TopicKey};
+use crate::partition::Partition;
+use crate::partition::table::Missing;
+use crate::protocol::ErrorCode;
+
+impl<'a> RequestContext<'a> {
+    /// False if everything is allowed.
+    #[inline]
+    pub fn has_authorizer(&self) -> bool {
+        self.broker.authorizer.get().is_some()
+    }
+
+    /// True if the client may do this with the resource.
+    #[inline]
+    pub fn is_allowed(&self, operation: Operation, kind: ResourceType, name: &str) -> bool {
+        let authorizer = self.broker.authorizer.get();
+        authorizer
+            .is_none_or(|authorizer| authorizer.allows(self.connection, operation, kind, name))
+    }
+
+    fn is_allowed_on_cluster(&self, operation: Operation) -> bool {
+        self.is_allowed(operation, ResourceType::Cluster, CLUSTER_NAME)
+    }
+
+    fn is_allowed_on_any(&self, operation: Operation, kind: ResourceType) -> bool {
+        let authorizer = self.broker.authorizer.get();
+        authorizer.is_none_or(|authorizer| authorizer.allows_any(self.connection, operation, kind))
+    }
+
+    /// Asks for a topic. Call it before looking the topic up, so that the error does not tell
+    /// whether it exists.
+    #[inline]
+    pub fn authorize_topic(
+        &self,
+        operation: Operation,
+        name: &'a str,
+    ) -> Result<AuthorizedTopic<'a>, ErrorCode> {
+        match self.is_allowed(operation, ResourceType::Topic, name) {
+            true => Ok(AuthorizedTopic { broker: self.broker, name }),
+            false => Err(ErrorCode::TopicAuthorizationFailed),
+        }
+    }
+
+    /// Like [`Self::authorize_topic`], but brokers, which have ClusterAction, need no more.
+    pub fn authorize_broker_or_topic(
+        &self,
+        operation: Operation,
+        name: &'a str,
+    ) -> Result<AuthorizedTopic<'a>, ErrorCode> {
+        match self.is_allowed_on_cluster(Operation::ClusterAction) {
+            true => Ok(AuthorizedTopic { broker: self.broker, name }),
+            false => self.authorize_topic(operation, name),
+        }
+    }
+
+    /// Asks for a partition of a fetch session. Call it for every read: rights can be revoked, and
+    /// any client can name the id of a session.
+    #[inline]
+    pub fn authorize_fetch(
+        &self,
+        is_follower: bool,
+        key: &'a PartitionKey,
+        state: &SessionPartition,
+    ) -> Result<AuthorizedFetch<'a>, ErrorCode> {
+        if self.has_authorizer() && !self.may_fetch(is_follower, &key.topic, state)? {
+            return Err(ErrorCode::TopicAuthorizationFailed);
+        }
+        Ok(AuthorizedFetch { broker: self.broker, key })
+    }
+
+    fn may_fetch(
+        &self,
+        is_follower: bool,
+        topic: &TopicKey,
+        state: &SessionPartition,
+    ) -> Result<bool, ErrorCode> {
+        // A follower's fetch commits records, so the right to read is not enough.
+        if is_follower {
+            return Ok(self.is_allowed_on_cluster(Operation::ClusterAction));
+        }
+        let may_read = |name: &str| self.is_allowed(Operation::Read, ResourceType::Topic, name);
+        match (topic, &state.partition) {
+            (TopicKey::Name(name), _) => Ok(may_read(name)),
+            (TopicKey::Id(_), Some(partition)) => Ok(may_read(&partition.name().topic)),
+            (TopicKey::Id(id), None) => {
+                let image = self.image();
+                let name = state.topic.as_ref().or_else(|| image.topic_names.get(id));
+                name.map(|name| may_read(name)).ok_or(ErrorCode::UnknownTopicId)
+            }
+        }
+    }
+}
+
+/// A topic on which the client may do what the handler has asked for. It need not exist.
+#[derive(Clone, Copy, Debug)]
+pub struct AuthorizedTopic<'a> {
+    broker: &'a BrokerParts,
+    name: &'a str,
+}
+
+impl AuthorizedTopic<'_> {
+    pub fn name(&self) -> &str {
+        self.name
+    }
+
+    /// The partition's replica here, or why there is none.
+    #[inline]
+    pub fn hosted(&self, index: i32) -> Result<Arc<Partition>, Missing> {
+        self.broker.partitions.get(self.name, index)
+    }
+
+    /// The partition's replica here, or the error for the client.
+    pub fn partition(&self, index: i32) -> Result<Arc<Partition>, ErrorCode> {
+        self.hosted(index).map_err(|missing| {
+            let exists = self.broker.image.borrow().partition(self.name, index).is_some();
+            missing_error(missing, exists)
+        })
+    }
+}
+
+/// A partition that the client may fetch. It need not exist.
+#[derive(Clone, Copy, Debug)]
+pub struct AuthorizedFetch<'a> {
+    broker: &'a BrokerParts,
+    key: &'a PartitionKey,
+}
+
+impl AuthorizedFetch<'_> {
+    pub fn key(&self) -> &PartitionKey {
+        self.key
+    }
+
+    /// The partition's replica here, or why there is none.
+    #[inline]
+    pub fn hosted(&self) -> Result<Arc<Partition>, Missing> {
+        match &self.key.topic {
+            TopicKey::Id(id) => self.broker.partitions.get_by_id(*id, self.key.partition),
+            TopicKey::Name(name) => self.broker.partitions.get(name, self.key.partition),
+        }
+    }
+}
