@@ -329,16 +329,6 @@ impl<S> SessionCache<S> {
         self.sessions.get(&id).map(|cached| &cached.session)
     }
 
-    /// Number of sessions.
-    pub fn len(&self) -> usize {
-        self.sessions.len()
-    }
-
-    /// Number of partitions in all sessions.
-    pub fn partitions(&self) -> usize {
-        self.partitions
-    }
-
     /// True when there is room for so many more partitions.
     pub fn has_room_for(&self, partitions: usize) -> bool {
         self.partitions.saturating_add(partitions) <= MOST_PARTITIONS
@@ -563,10 +553,10 @@ mod tests {
             cache.has_room_for(MOST_PARTITIONS - 10) && !cache.has_room_for(MOST_PARTITIONS - 9)
         );
         cache.touch(id, 3, seconds(2));
-        assert_eq!(cache.partitions(), 3);
+        assert_eq!(cache.partitions, 3);
         assert!(cache.evict_for(false, MOST_PARTITIONS - 2, seconds(3)).is_err());
         cache.remove(id);
-        assert_eq!(cache.partitions(), 0);
+        assert_eq!(cache.partitions, 0);
     }
 
     #[test]
@@ -598,7 +588,7 @@ mod tests {
         let mut cache = cache(&[(true, 9, 0), (false, 1, 10)]);
         assert_eq!(cache.evict_for(false, 1, seconds(120)), Err(Full));
         assert_eq!(cache.evict_for(false, 1, seconds(121)), Ok(Some(9)));
-        assert_eq!(cache.len(), 1);
+        assert_eq!(cache.sessions.len(), 1);
         assert_eq!(cache.evict_for(false, 1, seconds(121)), Ok(None), "there is room");
     }
 
@@ -618,7 +608,7 @@ mod tests {
             let size = *cache.get(id).unwrap();
             cache.touch(id, size, seconds(115));
         }
-        assert_eq!(cache.partitions(), 9);
+        assert_eq!(cache.partitions, 9);
         assert_eq!(cache.evict_for(false, 2, seconds(130)), Err(Full));
         assert_eq!(cache.evict_for(false, 4, seconds(130)), Ok(Some(3)));
         assert!(cache.get(2).is_none());
