@@ -145,8 +145,10 @@ fn messages_are_null_or_empty_as_in_kafka() {
         response.results.iter().map(told).collect::<Vec<_>>()
     };
     assert_eq!(describe(&[4, 2]), [(0, Some(0)), (3, Some(0))]);
-    let spoiled =
-        (ErrorCode::InvalidRequest.code(), Some(crate::broker::error_code::INVALID_REQUEST_TEXT.len()));
+    let spoiled = (
+        ErrorCode::InvalidRequest.code(),
+        Some(crate::broker::error_code::INVALID_REQUEST_TEXT.len()),
+    );
     assert_eq!(describe(&[4, 99]), [spoiled, spoiled]);
 }
 
