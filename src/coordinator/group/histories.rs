@@ -9,13 +9,12 @@ use bytes::Bytes;
 use proptest::prelude::*;
 use uuid::Uuid;
 
-use super::classic::Out;
 use super::command::{
     Answer, Command, Commit, Identity, Join, Leaver, PartitionCommit, Sync, Synced, WantedOffset,
 };
 use super::records::GroupRecord;
 use super::tests::{Rig, config};
-use super::{ClassicConfig, GroupConfig};
+use super::{ClassicConfig, GroupConfig, Out};
 use crate::protocol::ErrorCode;
 use crate::types::{LeaderEpoch, Offset};
 

@@ -5,14 +5,10 @@
 //! the state at the end of each rebalance: `replay` collects group records while the shard loads,
 //! and [`GroupMachine::activate`] creates the groups from them.
 
-mod answers;
 mod classic;
 pub mod command;
-mod expiry;
 #[cfg(test)]
 mod histories;
-mod member;
-mod notices;
 mod offsets;
 mod reads;
 pub mod records;
@@ -26,21 +22,20 @@ use std::sync::Arc;
 use std::time::Duration;
 
 pub use self::classic::ClassicConfig;
-use self::classic::{CONSUMER, ClassicGroup, ClassicGroupState, Out};
-use self::command::{
-    Answer, CheckTopics, Command, Commit, Join, Leaver, PartitionCommit, Sync, Transaction,
-};
-use self::offsets::{Offsets, tombstone};
-use self::reads::View;
+use self::classic::{ClassicGroup, ClassicGroupState, refuse_join, refuse_sync};
+use self::command::{Answer, CheckTopics, Command};
+use self::offsets::{Offsets, View};
 use self::records::{CommittedOffset, GroupRecord};
 use crate::config::{Config, keys};
 use crate::coordinator::undo_log::UndoLog;
 use crate::coordinator::{GROUP_TOPIC, ShardMachine};
-use crate::protocol::messages::consumer_protocol_subscription::ConsumerProtocolSubscription;
+use crate::protocol::ErrorCode;
 use crate::protocol::messages::group_metadata_value::GroupMetadataValue;
-use crate::protocol::{ErrorCode, Message as _, Reader};
 use crate::replicated::{Decision, Machine, Now, Refusal, Ticket};
-use crate::types::{Offset, Timestamp};
+use crate::types::Offset;
+
+/// Records to append and answers to send.
+type Out = Decision<GroupRecord, Answer, CheckTopics>;
 
 /// The settings of groups.
 #[derive(Clone, Debug)]
@@ -237,179 +232,6 @@ impl GroupMachine {
         }
     }
 
-    // ── membership ──────────────────────────────────────────────────────────
-
-    fn join(&mut self, now: Now, ticket: Ticket, join: Join) -> Out {
-        let mut out = Decision::nothing();
-        let (shortest, longest) = self.config.session_timeouts;
-        let refusal = if join.session_timeout < shortest || join.session_timeout > longest {
-            Some(ErrorCode::InvalidSessionTimeout)
-        } else if !join.member.is_empty() && !self.groups.contains_key(&join.group) {
-            Some(ErrorCode::UnknownMemberId)
-        } else {
-            None
-        };
-        if let Some(error) = refusal {
-            out.answers.push(answers::refuse_join(ticket, &join.member, error));
-            return out;
-        }
-        let is_new = !self.groups.contains_key(&join.group);
-        let id = join.group.clone();
-        let config = self.config.classic.clone();
-        let group = self.group_or_new(&id, now);
-        group.join(now, ticket, join, &config, &mut out);
-        if is_new {
-            // A join that fails creates an empty group, too.
-            out.records.push(empty_record(&id, now.wall));
-        }
-        self.arm(&id);
-        out
-    }
-
-    fn sync(&mut self, now: Now, ticket: Ticket, sync: Sync) -> Out {
-        let mut out = Decision::nothing();
-        let id = sync.identity.group.clone();
-        match self.group(&id) {
-            None => out.answers.push((ticket, answers::refuse_sync(ErrorCode::UnknownMemberId))),
-            Some(group) => group.sync(now, ticket, sync, &mut out),
-        }
-        if let Some(slot) = self.groups.get_mut(&id).filter(|_| !out.records.is_empty()) {
-            slot.assigned_at = now.next_offset;
-        }
-        self.arm(&id);
-        out
-    }
-
-    fn leave(&mut self, now: Now, ticket: Ticket, id: &Arc<str>, leavers: &[Leaver]) -> Out {
-        let mut out = Decision::nothing();
-        let config = self.config.classic.clone();
-        let members = match self.group(id) {
-            None => vec![ErrorCode::UnknownMemberId; leavers.len()],
-            Some(group) => group.leave(now, leavers, &config, &mut out),
-        };
-        out.answers.push((ticket, Answer::Left(members)));
-        self.arm(id);
-        out
-    }
-
-    // ── offsets ─────────────────────────────────────────────────────────────
-
-    /// Commits offsets, alone or as part of a producer's transaction.
-    fn commit(
-        &mut self,
-        now: Now,
-        ticket: Ticket,
-        commit: Commit,
-        transaction: Option<Transaction>,
-    ) -> Out {
-        let allowed = match transaction {
-            None => self.may_commit(now, &commit),
-            Some(_) => self.may_commit_in_transaction(now, &commit),
-        };
-        if let Err(error) = allowed {
-            let partitions = vec![error; commit.offsets.len()];
-            return Decision::answer(ticket, Answer::Offsets { error, partitions });
-        }
-        let limit = self.config.offset_metadata_max_bytes;
-        let expire = commit.retention.map(|retention| {
-            let millis = i64::try_from(retention.as_millis()).unwrap_or(i64::MAX);
-            Timestamp(now.wall.0.saturating_add(millis))
-        });
-        let mut out = Decision::nothing();
-        let group = commit.identity.group;
-        let mut partitions = Vec::with_capacity(commit.offsets.len());
-        for offset in commit.offsets {
-            if offset.metadata.encode_utf16().count() > limit {
-                partitions.push(ErrorCode::OffsetMetadataTooLarge);
-            } else {
-                partitions.push(ErrorCode::None);
-                let record = offset_record(&group, offset, now.wall, expire);
-                out.records.push(record.within(transaction));
-            }
-        }
-        if !out.records.is_empty() {
-            self.group_or_new(&group, now);
-        }
-        out.answers.push((ticket, Answer::Offsets { error: ErrorCode::None, partitions }));
-        out
-    }
-
-    /// Whether these offsets can be committed. A commit also counts as a heartbeat.
-    fn may_commit(&mut self, now: Now, commit: &Commit) -> Result<(), ErrorCode> {
-        let who = &commit.identity;
-        let Some(group) = self.group(&who.group) else {
-            // A commit without group membership creates the group.
-            return if who.generation < 0 { Ok(()) } else { Err(commit.unknown_group) };
-        };
-        if who.generation < 0 && group.state() == ClassicGroupState::Empty {
-            return Ok(());
-        }
-        if who.generation < 0 && who.member.is_empty() && who.instance.is_none() {
-            return Err(ErrorCode::UnknownMemberId);
-        }
-        group.validate(&who.member, who.instance.as_ref())?;
-        if who.generation != group.generation {
-            return Err(ErrorCode::IllegalGeneration);
-        }
-        if group.state() == ClassicGroupState::CompletingRebalance {
-            return Err(ErrorCode::RebalanceInProgress);
-        }
-        group.touch(now, &who.member);
-        Ok(())
-    }
-
-    /// As [`Self::may_commit`], with the fencing of KIP-447: older producers do not send a member,
-    /// and a rebalance in progress has no effect.
-    fn may_commit_in_transaction(&mut self, now: Now, commit: &Commit) -> Result<(), ErrorCode> {
-        let who = &commit.identity;
-        if !self.groups.contains_key(&who.group) && who.generation >= 0 {
-            return Err(commit.unknown_group);
-        }
-        let group = self.group_or_new(&who.group, now);
-        let is_anonymous = who.generation < 0 && who.member.is_empty() && who.instance.is_none();
-        if is_anonymous || who.generation < 0 && group.state() == ClassicGroupState::Empty {
-            return Ok(());
-        }
-        group.validate(&who.member, who.instance.as_ref())?;
-        if who.generation == group.generation { Ok(()) } else { Err(ErrorCode::IllegalGeneration) }
-    }
-
-    fn delete_offsets(
-        &mut self,
-        ticket: Ticket,
-        id: &Arc<str>,
-        partitions: Vec<(Arc<str>, i32)>,
-    ) -> Out {
-        let refuse =
-            |error| Decision::answer(ticket, Answer::Offsets { error, partitions: Vec::new() });
-        let Some(group) = self.group(id) else { return refuse(ErrorCode::GroupIdNotFound) };
-        if group.state() != ClassicGroupState::Empty
-            && group.protocol_type.as_deref() != Some(CONSUMER)
-        {
-            return refuse(ErrorCode::NonEmptyGroup);
-        }
-        let is_consumer = group.protocol_type.as_deref() == Some(CONSUMER);
-        let subscribed = subscribed_topics(group);
-        let mut out = Decision { atomic: false, ..Decision::nothing() };
-        let mut errors = Vec::with_capacity(partitions.len());
-        for (topic, partition) in partitions {
-            // The subscriptions of these consumers are unknown.
-            if subscribed.as_ref().map_or(is_consumer, |topics| topics.contains(&topic)) {
-                errors.push(ErrorCode::GroupSubscribedToTopic);
-                continue;
-            }
-            errors.push(ErrorCode::None);
-            let is_committed = self.offsets.get(id, &topic, partition).is_some();
-            if is_committed || self.offsets.is_pending(id, &topic, partition) {
-                out.records.push(tombstone(id, &topic, partition));
-            }
-        }
-        out.answers.push((ticket, Answer::Offsets { error: ErrorCode::None, partitions: errors }));
-        out
-    }
-
-    // ── administration ──────────────────────────────────────────────────────
-
     fn delete(&mut self, ticket: Ticket, id: &Arc<str>) -> Out {
         let error = match self.group(id) {
             None => ErrorCode::GroupIdNotFound,
@@ -423,24 +245,6 @@ impl GroupMachine {
         records.push(GroupRecord::Group { group: id.clone(), value: None });
         // The tombstones may need several batches. That of the group comes last.
         deletion(ticket, records)
-    }
-
-    /// Removes offsets that have expired, and groups with neither members nor offsets.
-    fn expire_offsets(&mut self, now: Now, out: &mut Out) {
-        let retention = self.config.offsets_retention;
-        let ids: Vec<Arc<str>> = self.groups.keys().cloned().collect();
-        for id in ids {
-            let Some(slot) = self.groups.get(&id) else { continue };
-            let group = &slot.group;
-            let subscribed = subscribed_topics(group);
-            let (records, all) = self.offsets.expired(&id, now.wall, retention, |topic, offset| {
-                offset_age_counts_from(group, subscribed.as_ref(), topic, offset)
-            });
-            out.records.extend(records);
-            if all && group.state() == ClassicGroupState::Empty && group.is_empty() {
-                out.records.push(GroupRecord::Group { group: id.clone(), value: None });
-            }
-        }
     }
 
     fn carry_out(&mut self, now: Now, ticket: Ticket, command: Command) -> Out {
@@ -554,7 +358,7 @@ impl Machine for GroupMachine {
         // They are about membership, which has changed in memory all the same.
         let mut out = Decision { notices: decision.notices, ..Decision::nothing() };
         for (ticket, answer) in decision.answers {
-            out.answers.push((ticket, answers::failed(answer, error)));
+            out.answers.push((ticket, failed(answer, error)));
         }
         let config = self.config.classic.clone();
         for record in decision.records {
@@ -611,69 +415,16 @@ fn deletion(ticket: Ticket, tombstones: Vec<GroupRecord>) -> Out {
     }
 }
 
-/// When the retention time of an offset began; `None` if it does not expire.
-fn offset_age_counts_from(
-    group: &ClassicGroup,
-    subscribed: Option<&BTreeSet<Arc<str>>>,
-    topic: &str,
-    offset: &CommittedOffset,
-) -> Option<Timestamp> {
-    let Some(protocol_type) = &group.protocol_type else { return Some(offset.commit_timestamp) };
-    match group.state() {
-        ClassicGroupState::Empty if group.state_since == Timestamp::NONE => {
-            Some(offset.commit_timestamp)
+/// The answer to a command whose records could not be appended.
+fn failed(answer: Answer, error: ErrorCode) -> Answer {
+    match answer {
+        Answer::Join(joined) => refuse_join(Ticket(0), &joined.member, error).1,
+        Answer::Sync(_) => refuse_sync(error),
+        Answer::Done(_) => Answer::Done(error),
+        Answer::Left(members) => Answer::Left(vec![error; members.len()]),
+        Answer::Offsets { partitions, .. } => {
+            Answer::Offsets { error, partitions: vec![error; partitions.len()] }
         }
-        ClassicGroupState::Empty => Some(group.state_since),
-        ClassicGroupState::Stable if &**protocol_type == CONSUMER => {
-            (!subscribed?.contains(topic)).then_some(offset.commit_timestamp)
-        }
-        _ => None,
+        other @ (Answer::Fetched(_) | Answer::Described(_) | Answer::Listed(_)) => other,
     }
-}
-
-/// The topics that a consumer group subscribes to; `None` if they are unknown, or the metadata of a
-/// member cannot be parsed.
-fn subscribed_topics(group: &ClassicGroup) -> Option<BTreeSet<Arc<str>>> {
-    let mut topics = BTreeSet::new();
-    for subscription in group.subscriptions.as_ref()? {
-        let mut reader = Reader::new(subscription.clone());
-        // Some clients write version 0 whatever the version field says. The topics come first in
-        // all versions.
-        reader.i16().ok()?;
-        let subscription = ConsumerProtocolSubscription::decode(&mut reader, 0).ok()?;
-        topics.extend(subscription.topics.iter().map(Arc::from));
-    }
-    Some(topics)
-}
-
-fn offset_record(
-    group: &Arc<str>,
-    commit: PartitionCommit,
-    now: Timestamp,
-    expire: Option<Timestamp>,
-) -> GroupRecord {
-    GroupRecord::Offset {
-        group: group.clone(),
-        topic: commit.topic,
-        partition: commit.partition,
-        value: Some(CommittedOffset {
-            offset: commit.offset,
-            leader_epoch: commit.leader_epoch,
-            metadata: commit.metadata,
-            commit_timestamp: now,
-            expire_timestamp: expire,
-            topic_id: commit.topic_id,
-        }),
-    }
-}
-
-/// The record of a group before its first generation.
-fn empty_record(id: &Arc<str>, now: Timestamp) -> GroupRecord {
-    let value = GroupMetadataValue {
-        protocol: None,
-        leader: None,
-        current_state_timestamp: now.0,
-        ..GroupMetadataValue::default()
-    };
-    GroupRecord::Group { group: id.clone(), value: Some(value) }
 }

@@ -8,13 +8,12 @@ use std::time::Duration;
 use bytes::Bytes;
 use uuid::Uuid;
 
-use super::classic::Out;
 use super::command::{
     Answer, Command, Commit, Identity, Join, Leaver, PartitionCommit, Sync, Transaction,
     WantedOffset,
 };
 use super::records::GroupRecord;
-use super::{ClassicConfig, GroupConfig, GroupMachine};
+use super::{ClassicConfig, GroupConfig, GroupMachine, Out};
 use crate::coordinator::{Producer, ShardMachine as _};
 use crate::log::VerificationGuard;
 use crate::protocol::messages::consumer_protocol_subscription::ConsumerProtocolSubscription;

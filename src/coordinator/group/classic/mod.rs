@@ -3,6 +3,13 @@
 //! The members' sessions are in memory only. The group is written to the log when a generation is
 //! complete. A new coordinator continues from there, and members only notice another address.
 
+mod answers;
+pub mod command;
+mod expiry;
+mod member;
+mod notices;
+pub mod offsets;
+mod shard;
 mod sync;
 
 use std::collections::BTreeSet;
@@ -12,14 +19,15 @@ use std::time::Duration;
 use bytes::Bytes;
 use indexmap::IndexMap;
 
-use super::answers::{load_member, refuse_join, refuse_sync};
-use super::command::{Answer, CheckTopics, Join};
-use super::member::{Member, Protocols};
-use super::notices::{Cause, Reason};
-use super::records::GroupRecord;
+use self::answers::load_member;
+pub use self::answers::{refuse_join, refuse_sync};
+use self::member::{Member, Protocols};
+use self::notices::{Cause, Reason};
+use super::Out;
+use super::command::{Answer, Join};
 use crate::protocol::ErrorCode;
 use crate::protocol::messages::group_metadata_value::GroupMetadataValue;
-use crate::replicated::{Decision, Now, Ticket};
+use crate::replicated::{Now, Ticket};
 use crate::sys::hash::{HashMap, HashSet};
 use crate::types::Timestamp;
 
@@ -38,9 +46,6 @@ pub(super) const CONSUMER: &str = "consumer";
 
 /// Up to this many protocols, a linear search is faster than a set.
 const FEW_PROTOCOLS: usize = 16;
-
-/// Records to append and answers to send.
-pub type Out = Decision<GroupRecord, Answer, CheckTopics>;
 
 /// The settings of classic groups.
 #[derive(Clone, Debug)]
@@ -659,7 +664,7 @@ impl ClassicGroup {
     pub fn leave(
         &mut self,
         now: Now,
-        leavers: &[super::command::Leaver],
+        leavers: &[command::Leaver],
         config: &ClassicConfig,
         out: &mut Out,
     ) -> Vec<ErrorCode> {

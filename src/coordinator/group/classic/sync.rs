@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+use super::answers::refuse_sync;
 use super::{ClassicGroup, ClassicGroupState, Out};
-use crate::coordinator::group::answers::refuse_sync;
 use crate::coordinator::group::command::{Answer, Sync, Synced};
 use crate::protocol::ErrorCode;
 use crate::replicated::{Now, Ticket};

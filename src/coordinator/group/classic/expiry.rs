@@ -6,8 +6,8 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::answers::refuse_join;
-use super::classic::{ClassicConfig, ClassicGroup, ClassicGroupState, JoinTimer, Out};
 use super::notices::{Cause, Reason};
+use super::{ClassicConfig, ClassicGroup, ClassicGroupState, JoinTimer, Out};
 use crate::protocol::ErrorCode;
 use crate::replicated::Now;
 

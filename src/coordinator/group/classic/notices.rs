@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use super::classic::{ClassicGroup, Out};
+use super::{ClassicGroup, Out};
 use crate::coordinator::quoted::Quoted;
 use crate::protocol::ErrorCode;
 

@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::classic::ClassicGroup;
-use super::command::{Answer, Joined, JoinedMember, Synced};
+use super::ClassicGroup;
 use super::member::Member;
-use super::records::GroupRecord;
+use crate::coordinator::group::command::{Answer, Joined, JoinedMember, Synced};
+use crate::coordinator::group::records::GroupRecord;
 use crate::protocol::messages::group_metadata_value::{GroupMetadataValue, MemberMetadata};
 use crate::protocol::{ErrorCode, Str};
 use crate::replicated::{Now, Ticket};
@@ -98,20 +98,6 @@ pub fn load_member(member: &MemberMetadata, protocol: Option<&Arc<str>>, now: No
         syncing: None,
         is_new: false,
         deadline: now.monotonic + session_timeout,
-    }
-}
-
-/// The answer to a command whose records could not be appended.
-pub fn failed(answer: Answer, error: ErrorCode) -> Answer {
-    match answer {
-        Answer::Join(joined) => refuse_join(Ticket(0), &joined.member, error).1,
-        Answer::Sync(_) => refuse_sync(error),
-        Answer::Done(_) => Answer::Done(error),
-        Answer::Left(members) => Answer::Left(vec![error; members.len()]),
-        Answer::Offsets { partitions, .. } => {
-            Answer::Offsets { error, partitions: vec![error; partitions.len()] }
-        }
-        other @ (Answer::Fetched(_) | Answer::Described(_) | Answer::Listed(_)) => other,
     }
 }
 

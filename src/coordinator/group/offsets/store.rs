@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use uuid::Uuid;
 
-use super::records::{CommittedOffset, GroupRecord};
+use crate::coordinator::group::records::{CommittedOffset, GroupRecord};
 use crate::coordinator::undo_log::UndoLog;
 use crate::types::{Offset, ProducerId, Timestamp};
 

@@ -1,0 +1,222 @@
+//! Commits, reads, deletes and expires the offsets of groups. `[P]`
+
+pub mod command;
+mod store;
+
+use std::sync::Arc;
+
+use self::command::{Commit, FetchedOffset, PartitionCommit, Transaction, WantedOffset};
+pub use self::store::Offsets;
+use self::store::tombstone;
+use super::classic::offsets::{offset_age_counts_from, subscribed_topics};
+use super::classic::{CONSUMER, ClassicGroupState};
+use super::command::Answer;
+use super::records::{CommittedOffset, GroupRecord};
+use super::{GroupMachine, Out};
+use crate::protocol::ErrorCode;
+use crate::replicated::{Decision, Now, Ticket};
+use crate::types::{LeaderEpoch, Offset, Timestamp};
+
+/// Which records a read sees.
+#[derive(Clone, Copy, Debug)]
+pub enum View {
+    /// Those below the high watermark.
+    Committed,
+    /// All; the answer must wait until they are committed.
+    Latest,
+}
+
+impl GroupMachine {
+    /// Commits offsets, alone or as part of a producer's transaction.
+    pub(super) fn commit(
+        &mut self,
+        now: Now,
+        ticket: Ticket,
+        commit: Commit,
+        transaction: Option<Transaction>,
+    ) -> Out {
+        let allowed = match transaction {
+            None => self.may_commit(now, &commit),
+            Some(_) => self.may_commit_in_transaction(now, &commit),
+        };
+        if let Err(error) = allowed {
+            let partitions = vec![error; commit.offsets.len()];
+            return Decision::answer(ticket, Answer::Offsets { error, partitions });
+        }
+        let limit = self.config.offset_metadata_max_bytes;
+        let expire = commit.retention.map(|retention| {
+            let millis = i64::try_from(retention.as_millis()).unwrap_or(i64::MAX);
+            Timestamp(now.wall.0.saturating_add(millis))
+        });
+        let mut out = Decision::nothing();
+        let group = commit.identity.group;
+        let mut partitions = Vec::with_capacity(commit.offsets.len());
+        for offset in commit.offsets {
+            if offset.metadata.encode_utf16().count() > limit {
+                partitions.push(ErrorCode::OffsetMetadataTooLarge);
+            } else {
+                partitions.push(ErrorCode::None);
+                let record = offset_record(&group, offset, now.wall, expire);
+                out.records.push(record.within(transaction));
+            }
+        }
+        if !out.records.is_empty() {
+            self.group_or_new(&group, now);
+        }
+        out.answers.push((ticket, Answer::Offsets { error: ErrorCode::None, partitions }));
+        out
+    }
+
+    /// Whether these offsets can be committed. A commit also counts as a heartbeat.
+    fn may_commit(&mut self, now: Now, commit: &Commit) -> Result<(), ErrorCode> {
+        let who = &commit.identity;
+        let Some(group) = self.group(&who.group) else {
+            // A commit without group membership creates the group.
+            return if who.generation < 0 { Ok(()) } else { Err(commit.unknown_group) };
+        };
+        if who.generation < 0 && group.state() == ClassicGroupState::Empty {
+            return Ok(());
+        }
+        if who.generation < 0 && who.member.is_empty() && who.instance.is_none() {
+            return Err(ErrorCode::UnknownMemberId);
+        }
+        group.validate(&who.member, who.instance.as_ref())?;
+        if who.generation != group.generation {
+            return Err(ErrorCode::IllegalGeneration);
+        }
+        if group.state() == ClassicGroupState::CompletingRebalance {
+            return Err(ErrorCode::RebalanceInProgress);
+        }
+        group.touch(now, &who.member);
+        Ok(())
+    }
+
+    /// As [`Self::may_commit`], with the fencing of KIP-447: older producers do not send a member,
+    /// and a rebalance in progress has no effect.
+    fn may_commit_in_transaction(&mut self, now: Now, commit: &Commit) -> Result<(), ErrorCode> {
+        let who = &commit.identity;
+        if !self.groups.contains_key(&who.group) && who.generation >= 0 {
+            return Err(commit.unknown_group);
+        }
+        let group = self.group_or_new(&who.group, now);
+        let is_anonymous = who.generation < 0 && who.member.is_empty() && who.instance.is_none();
+        if is_anonymous || who.generation < 0 && group.state() == ClassicGroupState::Empty {
+            return Ok(());
+        }
+        group.validate(&who.member, who.instance.as_ref())?;
+        if who.generation == group.generation { Ok(()) } else { Err(ErrorCode::IllegalGeneration) }
+    }
+
+    pub(super) fn delete_offsets(
+        &mut self,
+        ticket: Ticket,
+        id: &Arc<str>,
+        partitions: Vec<(Arc<str>, i32)>,
+    ) -> Out {
+        let refuse =
+            |error| Decision::answer(ticket, Answer::Offsets { error, partitions: Vec::new() });
+        let Some(group) = self.group(id) else { return refuse(ErrorCode::GroupIdNotFound) };
+        if group.state() != ClassicGroupState::Empty
+            && group.protocol_type.as_deref() != Some(CONSUMER)
+        {
+            return refuse(ErrorCode::NonEmptyGroup);
+        }
+        let is_consumer = group.protocol_type.as_deref() == Some(CONSUMER);
+        let subscribed = subscribed_topics(group);
+        let mut out = Decision { atomic: false, ..Decision::nothing() };
+        let mut errors = Vec::with_capacity(partitions.len());
+        for (topic, partition) in partitions {
+            // The subscriptions of these consumers are unknown.
+            if subscribed.as_ref().map_or(is_consumer, |topics| topics.contains(&topic)) {
+                errors.push(ErrorCode::GroupSubscribedToTopic);
+                continue;
+            }
+            errors.push(ErrorCode::None);
+            let is_committed = self.offsets.get(id, &topic, partition).is_some();
+            if is_committed || self.offsets.is_pending(id, &topic, partition) {
+                out.records.push(tombstone(id, &topic, partition));
+            }
+        }
+        out.answers.push((ticket, Answer::Offsets { error: ErrorCode::None, partitions: errors }));
+        out
+    }
+
+    /// Removes offsets that have expired, and groups with neither members nor offsets.
+    pub(super) fn expire_offsets(&mut self, now: Now, out: &mut Out) {
+        let retention = self.config.offsets_retention;
+        let ids: Vec<Arc<str>> = self.groups.keys().cloned().collect();
+        for id in ids {
+            let Some(slot) = self.groups.get(&id) else { continue };
+            let group = &slot.group;
+            let subscribed = subscribed_topics(group);
+            let (records, all) = self.offsets.expired(&id, now.wall, retention, |topic, offset| {
+                offset_age_counts_from(group, subscribed.as_ref(), topic, offset)
+            });
+            out.records.extend(records);
+            if all && group.state() == ClassicGroupState::Empty && group.is_empty() {
+                out.records.push(GroupRecord::Group { group: id.clone(), value: None });
+            }
+        }
+    }
+
+    pub(super) fn fetch_offsets(
+        &self,
+        group: &Arc<str>,
+        partitions: Option<Vec<WantedOffset>>,
+        view: View,
+    ) -> Answer {
+        let get = |topic: &Arc<str>, partition| match view {
+            View::Committed => self.offsets.get_replicated(group, topic, partition),
+            View::Latest => self.offsets.get(group, topic, partition),
+        };
+        let found =
+            |topic: &Arc<str>, partition: i32, value: Option<&CommittedOffset>| FetchedOffset {
+                topic: topic.clone(),
+                topic_id: value.map(|value| value.topic_id).unwrap_or_default(),
+                partition,
+                offset: value.map_or(Offset::NONE, |value| value.offset),
+                leader_epoch: value.map_or(LeaderEpoch::NONE, |value| value.leader_epoch),
+                metadata: value.map(|value| value.metadata.clone()).unwrap_or_default(),
+                pending: self.offsets.is_pending(group, topic, partition),
+            };
+        let Some(partitions) = partitions else {
+            let all = self.offsets.partitions_of(group).into_iter();
+            let all = all.filter_map(|(topic, partition)| {
+                get(topic, partition).map(|value| found(topic, partition, Some(value)))
+            });
+            return Answer::Fetched(all.collect());
+        };
+        let fetched = partitions.iter().map(|WantedOffset { topic, topic_id, partition }| {
+            found(topic, *partition, get(topic, *partition).filter(|value| value.is_of(*topic_id)))
+        });
+        Answer::Fetched(fetched.collect())
+    }
+
+    /// Whether the group gets no stable offsets from a coordinator that may have been replaced. Such
+    /// a coordinator cannot write, so neither a rebalance nor a transaction can succeed with it.
+    pub(super) fn needs_confirmation(&self, group: &str) -> bool {
+        self.groups.get(group).is_some_and(|slot| !slot.group.is_empty())
+            || self.offsets.has_transactional(group)
+    }
+}
+
+fn offset_record(
+    group: &Arc<str>,
+    commit: PartitionCommit,
+    now: Timestamp,
+    expire: Option<Timestamp>,
+) -> GroupRecord {
+    GroupRecord::Offset {
+        group: group.clone(),
+        topic: commit.topic,
+        partition: commit.partition,
+        value: Some(CommittedOffset {
+            offset: commit.offset,
+            leader_epoch: commit.leader_epoch,
+            metadata: commit.metadata,
+            commit_timestamp: now,
+            expire_timestamp: expire,
+            topic_id: commit.topic_id,
+        }),
+    }
+}
