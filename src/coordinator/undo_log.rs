@@ -30,6 +30,10 @@ impl<K, V> Default for UndoLog<K, V> {
 }
 
 impl<K: Clone + Ord, V> UndoLog<K, V> {
+    pub fn high_watermark(&self) -> Offset {
+        self.high_watermark
+    }
+
     /// Whether the record at this offset is below the high watermark.
     pub fn is_committed(&self, at: Offset) -> bool {
         at < self.high_watermark

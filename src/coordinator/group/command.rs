@@ -150,6 +150,8 @@ pub enum Answer {
 pub struct Listing {
     /// Its id.
     pub group: Arc<str>,
+    /// Kafka's name for its kind, such as `classic`.
+    pub group_type: &'static str,
     /// `consumer`, …; empty for a group that only commits.
     pub protocol_type: Arc<str>,
     /// `Stable`, `Empty`, …

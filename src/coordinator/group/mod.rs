@@ -1,16 +1,15 @@
-//! The state machine for the groups of one shard: membership of classic groups, and committed
-//! offsets. `[P]`
+//! The state machine for the groups of one shard. `[P]`
 //!
-//! Committed offsets are replayed from the log. Membership is kept in memory, and the log only has
-//! the state at the end of each rebalance: `replay` collects group records while the shard loads,
-//! and [`GroupMachine::activate`] creates the groups from them.
+//! This file has what all kinds of group share: their ids, timers, listing and deletion, and the
+//! dispatch of commands and records. `kind.rs` is the interface to each kind, `classic/` has the
+//! classic protocol, and `offsets/` the committed offsets.
 
 mod classic;
 pub mod command;
 #[cfg(test)]
 mod histories;
+mod kind;
 mod offsets;
-mod reads;
 pub mod records;
 #[cfg(test)]
 mod tests;
@@ -22,15 +21,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 pub use self::classic::ClassicConfig;
-use self::classic::{ClassicGroup, ClassicGroupState, refuse_join, refuse_sync};
-use self::command::{Answer, CheckTopics, Command};
+use self::classic::{LoadingGroups, refuse_join, refuse_sync};
+use self::command::{Answer, CheckTopics, Command, Listing};
+use self::kind::{Group, GroupType};
 use self::offsets::{Offsets, View};
 use self::records::{CommittedOffset, GroupRecord};
 use crate::config::{Config, keys};
 use crate::coordinator::undo_log::UndoLog;
 use crate::coordinator::{GROUP_TOPIC, ShardMachine};
 use crate::protocol::ErrorCode;
-use crate::protocol::messages::group_metadata_value::GroupMetadataValue;
 use crate::replicated::{Decision, Machine, Now, Refusal, Ticket};
 use crate::types::Offset;
 
@@ -83,20 +82,18 @@ impl GroupConfig {
 /// A group, and its next timeout.
 #[derive(Clone, Debug)]
 struct Slot {
-    group: ClassicGroup,
+    group: Group,
     armed: Option<Duration>,
     /// All records of the group are before this offset. Answers about the group depend only on
     /// these, and not on later records of other groups.
     written: Offset,
     /// False until the first record of the group is appended, which may fail.
     is_logged: bool,
-    /// Offset of the record with the assignments of its members.
-    assigned_at: Offset,
 }
 
 impl Slot {
-    fn new(group: ClassicGroup, written: Offset) -> Self {
-        Self { group, armed: None, written, is_logged: false, assigned_at: Offset::NONE }
+    fn new(group: Group, written: Offset) -> Self {
+        Self { group, armed: None, written, is_logged: false }
     }
 }
 
@@ -106,10 +103,10 @@ pub struct GroupMachine {
     config: GroupConfig,
     groups: HashMap<Arc<str>, Slot>,
     offsets: Offsets,
-    /// Uncommitted creations and deletions of groups. The values are protocol types.
-    existence: UndoLog<Arc<str>, Arc<str>>,
+    /// Uncommitted creations and deletions of groups.
+    existence: UndoLog<Arc<str>, GroupType>,
     /// Group records during loading; `None` when loading is complete.
-    loading: Option<HashMap<Arc<str>, (Offset, GroupMetadataValue)>>,
+    loading: Option<LoadingGroups>,
     /// The next timeout of each group.
     timers: BTreeSet<(Duration, Arc<str>)>,
     next_retention_check: Duration,
@@ -125,21 +122,16 @@ impl GroupMachine {
             groups: HashMap::default(),
             offsets: Offsets::default(),
             existence: UndoLog::default(),
-            loading: Some(HashMap::default()),
+            loading: Some(LoadingGroups::default()),
             timers: BTreeSet::new(),
             next_retention_check: Duration::ZERO,
             topics_checked_at: Offset::NONE,
         }
     }
 
-    /// Creates the groups from their records, and starts the sessions of their members.
+    /// Completes loading. Groups that have nothing but offsets exist, too.
     fn load_groups(&mut self, now: Now) {
-        for (id, (assigned_at, value)) in self.loading.take().unwrap_or_default() {
-            let group = ClassicGroup::load(id.clone(), &value, now);
-            let slot = Slot { assigned_at, ..Slot::new(group, now.next_offset) };
-            self.groups.insert(id.clone(), slot);
-            self.arm(&id);
-        }
+        self.load_classic_groups(now);
         let simple: Vec<Arc<str>> = self.offsets.groups().cloned().collect();
         for id in simple {
             self.group_or_new(&id, now);
@@ -148,12 +140,12 @@ impl GroupMachine {
         self.next_retention_check = now.monotonic + self.config.offsets_retention_check_interval;
     }
 
-    fn group_or_new(&mut self, id: &Arc<str>, now: Now) -> &mut ClassicGroup {
-        let new = || Slot::new(ClassicGroup::new(id.clone(), now.wall), now.next_offset);
+    fn group_or_new(&mut self, id: &Arc<str>, now: Now) -> &mut Group {
+        let new = || Slot::new(Group::simple(id.clone(), now.wall), now.next_offset);
         &mut self.groups.entry(id.clone()).or_insert_with(new).group
     }
 
-    fn group(&mut self, id: &str) -> Option<&mut ClassicGroup> {
+    fn group(&mut self, id: &str) -> Option<&mut Group> {
         self.groups.get_mut(id).map(|slot| &mut slot.group)
     }
 
@@ -176,14 +168,13 @@ impl GroupMachine {
         }
     }
 
-    /// The protocol type of a group, if the records that were replayed so far make it exist.
-    fn logged_type(&self, id: &str) -> Option<Arc<str>> {
+    /// The type of a group, if the records that were replayed so far make it exist.
+    fn logged_type(&self, id: &str) -> Option<GroupType> {
         let Some(loading) = &self.loading else {
             let slot = self.groups.get(id).filter(|slot| slot.is_logged)?;
-            return Some(slot.group.protocol_type.clone().unwrap_or_default());
+            return Some(slot.group.group_type());
         };
-        let recorded = loading.get(id).map(|(_, value)| Arc::from(&value.protocol_type));
-        recorded.or_else(|| self.offsets.has_group(id).then(Arc::default))
+        loading.group_type(id, self.offsets.has_group(id))
     }
 
     fn apply(&mut self, offset: Offset, record: &GroupRecord) {
@@ -218,10 +209,7 @@ impl GroupMachine {
                     }
                 }
                 if let Some(loading) = &mut self.loading {
-                    match value {
-                        Some(value) => drop(loading.insert(group.clone(), (offset, value.clone()))),
-                        None => drop(loading.remove(group)),
-                    }
+                    loading.replay(offset, group, value.as_ref());
                 }
             }
             GroupRecord::Other(_) => {}
@@ -232,18 +220,40 @@ impl GroupMachine {
         }
     }
 
-    fn delete(&mut self, ticket: Ticket, id: &Arc<str>) -> Out {
-        let error = match self.group(id) {
-            None => ErrorCode::GroupIdNotFound,
-            Some(group) if group.state() != ClassicGroupState::Empty => ErrorCode::NonEmptyGroup,
-            Some(_) => ErrorCode::None,
+    /// The groups that exist at the high watermark.
+    fn list(&self) -> Vec<Listing> {
+        let listing = |id: &Arc<str>, GroupType { name, protocol_type }, state| Listing {
+            group: id.clone(),
+            group_type: name,
+            protocol_type,
+            state,
         };
-        if !error.is_ok() {
-            return Decision::answer(ticket, Answer::Done(error));
+        let high_watermark = self.existence.high_watermark();
+        let unchanged = self
+            .groups
+            .iter()
+            .filter(|(id, slot)| slot.is_logged && !self.existence.is_changed(id))
+            .map(|(id, Slot { group, .. })| {
+                listing(id, group.group_type(), group.state_name(high_watermark))
+            });
+        let changed = self.existence.changed_from(Arc::default());
+        // Only empty groups are deleted.
+        let being_deleted =
+            changed.filter_map(|(id, group_type)| Some(listing(id, group_type?.clone(), "Empty")));
+        let mut groups: Vec<Listing> = unchanged.chain(being_deleted).collect();
+        groups.sort_by(|a, b| a.group.cmp(&b.group));
+        groups
+    }
+
+    fn delete(&self, ticket: Ticket, id: &Arc<str>) -> Out {
+        let refuse = |error| Decision::answer(ticket, Answer::Done(error));
+        let Some(slot) = self.groups.get(id) else { return refuse(ErrorCode::GroupIdNotFound) };
+        if let Err(error) = slot.group.validate_delete() {
+            return refuse(error);
         }
         let mut records = self.offsets.forget_group(id);
-        records.push(GroupRecord::Group { group: id.clone(), value: None });
-        // The tombstones may need several batches. That of the group comes last.
+        records.extend(slot.group.tombstones());
+        // The tombstones may need several batches. Those of the group come last.
         deletion(ticket, records)
     }
 
@@ -252,10 +262,7 @@ impl GroupMachine {
             Command::Join(join) => self.join(now, ticket, join),
             Command::Sync(sync) => self.sync(now, ticket, sync),
             Command::Heartbeat(who) => {
-                let error = self.group(&who.group).map_or(ErrorCode::UnknownMemberId, |group| {
-                    group.heartbeat(now, &who.member, who.instance.as_ref(), who.generation)
-                });
-                Decision::answer(ticket, Answer::Done(error))
+                Decision::answer(ticket, Answer::Done(self.heartbeat(now, &who)))
             }
             Command::Leave { group, members } => self.leave(now, ticket, &group, &members),
             Command::Commit(commit) => self.commit(now, ticket, commit, None),
@@ -276,7 +283,7 @@ impl GroupMachine {
                 Decision::answer(ticket, self.fetch_offsets(&group, partitions, View::Latest))
             }
             Command::Describe(group) => {
-                Decision::read(ticket, Answer::Described(self.describe(&group)))
+                Decision::read(ticket, Answer::Described(self.describe_classic(&group)))
             }
             Command::List => Decision::read(ticket, Answer::Listed(self.list())),
             Command::Delete(group) => self.delete(ticket, &group),
@@ -360,16 +367,10 @@ impl Machine for GroupMachine {
         for (ticket, answer) in decision.answers {
             out.answers.push((ticket, failed(answer, error)));
         }
-        let config = self.config.classic.clone();
         for record in decision.records {
-            let GroupRecord::Group { group: id, value: Some(_) } = record else { continue };
-            let Some(slot) = self.groups.get_mut(&id) else { continue };
-            slot.group.not_written(now, error, &config, &mut out);
-            if slot.group.generation == 0 {
-                // The group does not exist yet.
-                self.forget(&id);
+            if let GroupRecord::Group { group, value: Some(_) } = record {
+                self.classic_not_written(now, &group, error, &mut out);
             }
-            self.arm(&id);
         }
         out
     }
@@ -381,7 +382,6 @@ impl Machine for GroupMachine {
 
     fn expire(&mut self, now: Now) -> Out {
         let mut out = Decision { atomic: false, ..Decision::nothing() };
-        let config = self.config.classic.clone();
         // Each group once, although its next timeout may be due immediately.
         let due = self.timers.iter().take_while(|(deadline, _)| *deadline <= now.monotonic);
         for timer in due.cloned().collect::<Vec<_>>() {
@@ -389,7 +389,7 @@ impl Machine for GroupMachine {
             let (_, id) = timer;
             if let Some(slot) = self.groups.get_mut(&id) {
                 slot.armed = None;
-                slot.group.expire(now, &config, &mut out);
+                slot.group.expire(now, &self.config, &mut out);
             }
             self.arm(&id);
         }

@@ -7,9 +7,6 @@ use crate::protocol::messages::list_groups_request::ListGroupsRequest;
 use crate::protocol::messages::list_groups_response::{ListGroupsResponse, ListedGroup};
 use crate::sys::hash::HashSet;
 
-/// The type of all groups that are supported (KIP-848).
-const CLASSIC: &str = "classic";
-
 /// Answers a ListGroups.
 pub async fn handle(
     context: &RequestContext<'_>,
@@ -34,7 +31,8 @@ pub async fn handle(
         Answer::Listed(groups) => groups,
         _ => Vec::new(),
     });
-    let groups = groups.filter(|group| allows(&states, group.state) && allows(&types, CLASSIC));
+    let groups =
+        groups.filter(|group| allows(&states, group.state) && allows(&types, group.group_type));
     ListGroupsResponse { groups: groups.map(answer).collect(), ..ListGroupsResponse::default() }
 }
 
@@ -48,7 +46,7 @@ fn answer(group: Listing) -> ListedGroup {
         group_id: Str::from(&group.group),
         protocol_type: Str::from(&group.protocol_type),
         group_state: Str::from_static(group.state),
-        group_type: Str::from_static(CLASSIC),
+        group_type: Str::from_static(group.group_type),
         ..ListedGroup::default()
     }
 }

@@ -70,6 +70,10 @@ impl ClassicGroup {
         };
         GroupRecord::Group { group: self.id.clone(), value: Some(value) }
     }
+
+    pub fn tombstone(&self) -> GroupRecord {
+        GroupRecord::Group { group: self.id.clone(), value: None }
+    }
 }
 
 /// A member from its record, with a new session.

@@ -8,7 +8,8 @@ pub mod command;
 mod expiry;
 mod member;
 mod notices;
-pub mod offsets;
+mod offsets;
+mod reads;
 mod shard;
 mod sync;
 
@@ -23,13 +24,15 @@ use self::answers::load_member;
 pub use self::answers::{refuse_join, refuse_sync};
 use self::member::{Member, Protocols};
 use self::notices::{Cause, Reason};
+pub use self::reads::group_type;
+pub use self::shard::LoadingGroups;
 use super::Out;
 use super::command::{Answer, Join};
 use crate::protocol::ErrorCode;
 use crate::protocol::messages::group_metadata_value::GroupMetadataValue;
 use crate::replicated::{Now, Ticket};
 use crate::sys::hash::{HashMap, HashSet};
-use crate::types::Timestamp;
+use crate::types::{Offset, Timestamp};
 
 /// How long a new member can wait for its first answer. Its client may have disconnected and joined
 /// again under another id.
@@ -42,7 +45,7 @@ const SHORTEST_WAIT: Duration = Duration::from_millis(100);
 const MEMBER_BYTES: usize = 512;
 
 /// The protocol type of consumer groups; only these have subscriptions to topics.
-pub(super) const CONSUMER: &str = "consumer";
+const CONSUMER: &str = "consumer";
 
 /// Up to this many protocols, a linear search is faster than a set.
 const FEW_PROTOCOLS: usize = 16;
@@ -96,42 +99,44 @@ impl ClassicGroupState {
 
 /// The end of the join phase.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct JoinTimer {
-    pub(super) deadline: Duration,
+struct JoinTimer {
+    deadline: Duration,
     /// For the first rebalance: this delay, and how much can be added to it.
-    pub(super) initial: Option<(Duration, Duration)>,
+    initial: Option<(Duration, Duration)>,
 }
 
 /// A classic group.
 #[derive(Clone, Debug)]
 pub struct ClassicGroup {
     /// Its id.
-    pub id: Arc<str>,
-    pub(super) state: ClassicGroupState,
+    id: Arc<str>,
+    state: ClassicGroupState,
     /// The group was empty before the present rebalance.
-    pub(super) was_empty: bool,
+    was_empty: bool,
     /// When it entered this state.
-    pub state_since: Timestamp,
+    state_since: Timestamp,
     /// `consumer`, `connect`, …; `None` for a group that never had a member.
-    pub protocol_type: Option<Arc<str>>,
+    protocol_type: Option<Arc<str>>,
     /// The assignment protocol of this generation.
-    pub protocol: Option<Arc<str>>,
+    protocol: Option<Arc<str>>,
     /// The member that assigns partitions.
-    pub leader: Option<Arc<str>>,
+    leader: Option<Arc<str>>,
     /// Number of completed rebalances.
-    pub generation: i32,
-    pub(super) members: IndexMap<Arc<str>, Member>,
+    generation: i32,
+    members: IndexMap<Arc<str>, Member>,
     /// The subscriptions of this generation's members; `None` if this is not a consumer group or
     /// has had no generation yet.
-    pub(super) subscriptions: Option<Vec<Bytes>>,
+    subscriptions: Option<Vec<Bytes>>,
     static_members: HashMap<Arc<str>, Arc<str>>,
     /// New members that got their id and must join with it, each with its deadline.
-    pub(super) pending_join: HashMap<Arc<str>, Duration>,
+    pending_join: HashMap<Arc<str>, Duration>,
     /// Members that have not synced in this generation yet.
-    pub(super) pending_sync: BTreeSet<Arc<str>>,
-    pub(super) new_member_added: bool,
-    pub(super) join_timer: Option<JoinTimer>,
-    pub(super) sync_deadline: Option<Duration>,
+    pending_sync: BTreeSet<Arc<str>>,
+    new_member_added: bool,
+    join_timer: Option<JoinTimer>,
+    sync_deadline: Option<Duration>,
+    /// Offset of the record with the assignments of its members.
+    assigned_at: Offset,
 }
 
 impl ClassicGroup {
@@ -154,17 +159,19 @@ impl ClassicGroup {
             new_member_added: false,
             join_timer: None,
             sync_deadline: None,
+            assigned_at: Offset::NONE,
         }
     }
 
     /// The group from its record. Its members have a whole session timeout to send a heartbeat.
-    pub fn load(id: Arc<str>, value: &GroupMetadataValue, now: Now) -> Self {
+    pub fn load(id: Arc<str>, offset: Offset, value: &GroupMetadataValue, now: Now) -> Self {
         let mut group = Self::new(id, Timestamp(value.current_state_timestamp));
         group.protocol_type =
             (!value.protocol_type.is_empty()).then(|| Arc::from(&value.protocol_type));
         group.protocol = value.protocol.as_ref().map(Arc::from);
         group.leader = value.leader.as_ref().map(Arc::from);
         group.generation = value.generation;
+        group.assigned_at = offset;
         for member in &value.members {
             group.insert(load_member(member, group.protocol.as_ref(), now));
         }
@@ -173,16 +180,6 @@ impl ClassicGroup {
         }
         group.note_subscriptions();
         group
-    }
-
-    /// The group's state.
-    pub fn state(&self) -> ClassicGroupState {
-        self.state
-    }
-
-    /// Its members, in the order in which they joined.
-    pub fn members(&self) -> impl Iterator<Item = &Member> {
-        self.members.values()
     }
 
     /// True without members and without new members that must join again.
@@ -495,7 +492,7 @@ impl ClassicGroup {
         }
     }
 
-    pub(super) fn prepare_rebalance(
+    fn prepare_rebalance(
         &mut self,
         now: Now,
         reason: Reason<'_>,
@@ -524,12 +521,12 @@ impl ClassicGroup {
         }
     }
 
-    pub(super) fn all_joined(&self) -> bool {
+    fn all_joined(&self) -> bool {
         self.pending_join.is_empty() && self.members.values().all(|member| member.joining.is_some())
     }
 
     /// Ends the join phase: removes the members that have not joined, and starts a generation.
-    pub(super) fn complete_join(&mut self, now: Now, out: &mut Out) {
+    fn complete_join(&mut self, now: Now, out: &mut Out) {
         self.join_timer = None;
         let absent: Vec<Arc<str>> = self
             .members
@@ -706,7 +703,7 @@ impl ClassicGroup {
     }
 
     /// Removes a member, and answers its open requests.
-    pub(super) fn dismiss(&mut self, id: &Arc<str>, reason: Reason<'_>, out: &mut Out) {
+    fn dismiss(&mut self, id: &Arc<str>, reason: Reason<'_>, out: &mut Out) {
         if let Some(member) = self.remove(id) {
             self.notice_removal(reason, out);
             if let Some(ticket) = member.joining {

@@ -2,16 +2,54 @@
 
 use std::sync::Arc;
 
-use super::answers;
-use crate::coordinator::group::command::{Answer, Join, Leaver, Sync};
+use super::{ClassicGroup, answers, group_type};
+use crate::coordinator::group::command::{Answer, Identity, Join, Leaver, Sync};
+use crate::coordinator::group::kind::{Group, GroupType};
 use crate::coordinator::group::records::GroupRecord;
-use crate::coordinator::group::{GroupMachine, Out};
+use crate::coordinator::group::{GroupMachine, Out, Slot};
 use crate::protocol::ErrorCode;
 use crate::protocol::messages::group_metadata_value::GroupMetadataValue;
 use crate::replicated::{Decision, Now, Ticket};
-use crate::types::Timestamp;
+use crate::sys::hash::HashMap;
+use crate::types::{Offset, Timestamp};
+
+/// The last record of each classic group, with its offset, while the shard loads.
+///
+/// Membership is kept in memory, and the log only has the state at the end of each rebalance. So
+/// records create groups once, when loading is complete, and do not change them later.
+#[derive(Clone, Debug, Default)]
+pub struct LoadingGroups(HashMap<Arc<str>, (Offset, GroupMetadataValue)>);
+
+impl LoadingGroups {
+    pub fn replay(&mut self, offset: Offset, id: &Arc<str>, value: Option<&GroupMetadataValue>) {
+        match value {
+            Some(value) => drop(self.0.insert(id.clone(), (offset, value.clone()))),
+            None => drop(self.0.remove(id)),
+        }
+    }
+
+    /// The type of a group, if it exists. Offsets alone make a classic group, too.
+    pub fn group_type(&self, id: &str, has_offsets: bool) -> Option<GroupType> {
+        let recorded = self.0.get(id).map(|(_, value)| Arc::from(&value.protocol_type));
+        recorded.or_else(|| has_offsets.then(Arc::default)).map(group_type)
+    }
+}
 
 impl GroupMachine {
+    /// Creates the groups from their records, and starts the sessions of their members.
+    pub fn load_classic_groups(&mut self, now: Now) {
+        for (id, (offset, value)) in self.loading.take().unwrap_or_default().0 {
+            let group = Group::Classic(ClassicGroup::load(id.clone(), offset, &value, now));
+            self.groups.insert(id.clone(), Slot::new(group, now.next_offset));
+            self.arm(&id);
+        }
+    }
+
+    fn classic(&mut self, id: &str) -> Option<&mut ClassicGroup> {
+        let Group::Classic(group) = self.group(id)?;
+        Some(group)
+    }
+
     pub fn join(&mut self, now: Now, ticket: Ticket, join: Join) -> Out {
         let mut out = Decision::nothing();
         let (shortest, longest) = self.config.session_timeouts;
@@ -29,7 +67,7 @@ impl GroupMachine {
         let is_new = !self.groups.contains_key(&join.group);
         let id = join.group.clone();
         let config = self.config.classic.clone();
-        let group = self.group_or_new(&id, now);
+        let Group::Classic(group) = self.group_or_new(&id, now);
         group.join(now, ticket, join, &config, &mut out);
         if is_new {
             // A join that fails creates an empty group, too.
@@ -42,27 +80,48 @@ impl GroupMachine {
     pub fn sync(&mut self, now: Now, ticket: Ticket, sync: Sync) -> Out {
         let mut out = Decision::nothing();
         let id = sync.identity.group.clone();
-        match self.group(&id) {
+        match self.classic(&id) {
             None => out.answers.push((ticket, answers::refuse_sync(ErrorCode::UnknownMemberId))),
             Some(group) => group.sync(now, ticket, sync, &mut out),
-        }
-        if let Some(slot) = self.groups.get_mut(&id).filter(|_| !out.records.is_empty()) {
-            slot.assigned_at = now.next_offset;
         }
         self.arm(&id);
         out
     }
 
+    pub fn heartbeat(&mut self, now: Now, who: &Identity) -> ErrorCode {
+        self.classic(&who.group).map_or(ErrorCode::UnknownMemberId, |group| {
+            group.heartbeat(now, &who.member, who.instance.as_ref(), who.generation)
+        })
+    }
+
     pub fn leave(&mut self, now: Now, ticket: Ticket, id: &Arc<str>, leavers: &[Leaver]) -> Out {
         let mut out = Decision::nothing();
         let config = self.config.classic.clone();
-        let members = match self.group(id) {
+        let members = match self.classic(id) {
             None => vec![ErrorCode::UnknownMemberId; leavers.len()],
             Some(group) => group.leave(now, leavers, &config, &mut out),
         };
         out.answers.push((ticket, Answer::Left(members)));
         self.arm(id);
         out
+    }
+
+    /// The record of a group could not be appended, but the group has changed in memory already.
+    pub fn classic_not_written(
+        &mut self,
+        now: Now,
+        id: &Arc<str>,
+        error: ErrorCode,
+        out: &mut Out,
+    ) {
+        let config = self.config.classic.clone();
+        let Some(group) = self.classic(id) else { return };
+        group.not_written(now, error, &config, out);
+        if group.generation == 0 {
+            // The group does not exist yet.
+            self.forget(id);
+        }
+        self.arm(id);
     }
 }
 

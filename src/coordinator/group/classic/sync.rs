@@ -68,6 +68,7 @@ impl ClassicGroup {
         for member in self.members.values_mut() {
             member.assignment = assignments.remove(&member.id).unwrap_or_default();
         }
+        self.assigned_at = now.next_offset;
         out.records.push(self.record());
         self.answer_syncs(now, ErrorCode::None, out);
         self.enter(ClassicGroupState::Stable, now);

@@ -1,4 +1,6 @@
 //! Commits, reads, deletes and expires the offsets of groups. `[P]`
+//!
+//! This is the same for all kinds of group. Where their rules differ, it asks the group.
 
 pub mod command;
 mod store;
@@ -8,11 +10,9 @@ use std::sync::Arc;
 use self::command::{Commit, FetchedOffset, PartitionCommit, Transaction, WantedOffset};
 pub use self::store::Offsets;
 use self::store::tombstone;
-use super::classic::offsets::{offset_age_counts_from, subscribed_topics};
-use super::classic::{CONSUMER, ClassicGroupState};
 use super::command::Answer;
 use super::records::{CommittedOffset, GroupRecord};
-use super::{GroupMachine, Out};
+use super::{GroupMachine, Out, Slot};
 use crate::protocol::ErrorCode;
 use crate::replicated::{Decision, Now, Ticket};
 use crate::types::{LeaderEpoch, Offset, Timestamp};
@@ -35,11 +35,7 @@ impl GroupMachine {
         commit: Commit,
         transaction: Option<Transaction>,
     ) -> Out {
-        let allowed = match transaction {
-            None => self.may_commit(now, &commit),
-            Some(_) => self.may_commit_in_transaction(now, &commit),
-        };
-        if let Err(error) = allowed {
+        if let Err(error) = self.validate_commit(now, &commit, transaction.is_some()) {
             let partitions = vec![error; commit.offsets.len()];
             return Decision::answer(ticket, Answer::Offsets { error, partitions });
         }
@@ -67,44 +63,25 @@ impl GroupMachine {
         out
     }
 
-    /// Whether these offsets can be committed. A commit also counts as a heartbeat.
-    fn may_commit(&mut self, now: Now, commit: &Commit) -> Result<(), ErrorCode> {
+    fn validate_commit(
+        &mut self,
+        now: Now,
+        commit: &Commit,
+        is_transactional: bool,
+    ) -> Result<(), ErrorCode> {
         let who = &commit.identity;
-        let Some(group) = self.group(&who.group) else {
-            // A commit without group membership creates the group.
-            return if who.generation < 0 { Ok(()) } else { Err(commit.unknown_group) };
-        };
-        if who.generation < 0 && group.state() == ClassicGroupState::Empty {
-            return Ok(());
+        if let Some(group) = self.group(&who.group) {
+            return group.validate_commit(now, who, is_transactional);
         }
-        if who.generation < 0 && who.member.is_empty() && who.instance.is_none() {
-            return Err(ErrorCode::UnknownMemberId);
-        }
-        group.validate(&who.member, who.instance.as_ref())?;
-        if who.generation != group.generation {
-            return Err(ErrorCode::IllegalGeneration);
-        }
-        if group.state() == ClassicGroupState::CompletingRebalance {
-            return Err(ErrorCode::RebalanceInProgress);
-        }
-        group.touch(now, &who.member);
-        Ok(())
-    }
-
-    /// As [`Self::may_commit`], with the fencing of KIP-447: older producers do not send a member,
-    /// and a rebalance in progress has no effect.
-    fn may_commit_in_transaction(&mut self, now: Now, commit: &Commit) -> Result<(), ErrorCode> {
-        let who = &commit.identity;
-        if !self.groups.contains_key(&who.group) && who.generation >= 0 {
+        if who.generation >= 0 {
             return Err(commit.unknown_group);
         }
-        let group = self.group_or_new(&who.group, now);
-        let is_anonymous = who.generation < 0 && who.member.is_empty() && who.instance.is_none();
-        if is_anonymous || who.generation < 0 && group.state() == ClassicGroupState::Empty {
-            return Ok(());
+        // A commit without group membership creates the group: in a transaction at once, otherwise
+        // only if one of its offsets is accepted.
+        if is_transactional {
+            self.group_or_new(&who.group, now);
         }
-        group.validate(&who.member, who.instance.as_ref())?;
-        if who.generation == group.generation { Ok(()) } else { Err(ErrorCode::IllegalGeneration) }
+        Ok(())
     }
 
     pub(super) fn delete_offsets(
@@ -116,18 +93,14 @@ impl GroupMachine {
         let refuse =
             |error| Decision::answer(ticket, Answer::Offsets { error, partitions: Vec::new() });
         let Some(group) = self.group(id) else { return refuse(ErrorCode::GroupIdNotFound) };
-        if group.state() != ClassicGroupState::Empty
-            && group.protocol_type.as_deref() != Some(CONSUMER)
-        {
-            return refuse(ErrorCode::NonEmptyGroup);
+        if let Err(error) = group.validate_offset_delete() {
+            return refuse(error);
         }
-        let is_consumer = group.protocol_type.as_deref() == Some(CONSUMER);
-        let subscribed = subscribed_topics(group);
+        let subscribed = group.subscribed_topics();
         let mut out = Decision { atomic: false, ..Decision::nothing() };
         let mut errors = Vec::with_capacity(partitions.len());
         for (topic, partition) in partitions {
-            // The subscriptions of these consumers are unknown.
-            if subscribed.as_ref().map_or(is_consumer, |topics| topics.contains(&topic)) {
+            if subscribed.may_contain(&topic) {
                 errors.push(ErrorCode::GroupSubscribedToTopic);
                 continue;
             }
@@ -142,19 +115,17 @@ impl GroupMachine {
     }
 
     /// Removes offsets that have expired, and groups with neither members nor offsets.
-    pub(super) fn expire_offsets(&mut self, now: Now, out: &mut Out) {
+    pub(super) fn expire_offsets(&self, now: Now, out: &mut Out) {
         let retention = self.config.offsets_retention;
-        let ids: Vec<Arc<str>> = self.groups.keys().cloned().collect();
-        for id in ids {
-            let Some(slot) = self.groups.get(&id) else { continue };
-            let group = &slot.group;
-            let subscribed = subscribed_topics(group);
-            let (records, all) = self.offsets.expired(&id, now.wall, retention, |topic, offset| {
-                offset_age_counts_from(group, subscribed.as_ref(), topic, offset)
+        for (id, Slot { group, .. }) in &self.groups {
+            let subscribed = group.subscribed_topics();
+            let (records, all) = self.offsets.expired(id, now.wall, retention, |topic, offset| {
+                let start = group.retention_start(offset.commit_timestamp);
+                start.filter(|_| !subscribed.may_contain(topic))
             });
             out.records.extend(records);
-            if all && group.state() == ClassicGroupState::Empty && group.is_empty() {
-                out.records.push(GroupRecord::Group { group: id.clone(), value: None });
+            if all && group.is_empty() && group.validate_delete().is_ok() {
+                out.records.extend(group.tombstones());
             }
         }
     }
