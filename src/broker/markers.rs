@@ -13,7 +13,7 @@ use super::entries::MarkerEntry;
 use super::error_code::{commit_error, partition_error};
 use crate::cluster::ClusterImage;
 use crate::coordinator::group::command as group;
-use crate::coordinator::transaction::command::{Answer, Command, Markers};
+use crate::coordinator::transaction::command::{Markers, MarkersWritten};
 use crate::coordinator::transaction::state::ProducerIdAndEpoch;
 use crate::coordinator::transaction::{TRANSACTION_TOPIC, TransactionMachine};
 use crate::coordinator::{GROUP_TOPIC, GroupCoordinator, ShardHandle, shard_of};
@@ -152,17 +152,14 @@ impl MarkerWriter {
         if self.partitions.get(GROUP_TOPIC, partition).is_err() {
             return ErrorCode::UnknownTopicOrPartition;
         }
-        let command = group::Command::EndTransaction {
+        let command = group::EndTransaction {
             producer: (marker.producer.id, marker.producer.epoch),
             marker: marker.end,
             transaction_version: marker.transaction_version,
         };
-        match self.groups.submit_to(image, partition, command).await {
-            Ok(group::Answer::Done(error)) => error,
-            Ok(_) => ErrorCode::UnknownServerError,
-            // The sender addresses partitions, not coordinators.
-            Err(_) => ErrorCode::NotLeaderOrFollower,
-        }
+        let answer = self.groups.submit_to(image, partition, command).await;
+        // The sender addresses partitions, not coordinators.
+        answer.unwrap_or(ErrorCode::NotLeaderOrFollower)
     }
 
     /// Writes all markers of a transaction, and completes it.
@@ -267,10 +264,9 @@ impl MarkerWriter {
     /// Returns true if the transaction needs no more markers.
     async fn complete(&self, markers: &Markers, shard: &ShardHandle<TransactionMachine>) -> bool {
         let (transactional_id, producer) = (markers.transactional_id.clone(), markers.producer);
-        let completed = shard.submit(Command::MarkersWritten { transactional_id, producer }).await;
+        let completed = shard.submit(MarkersWritten { transactional_id, producer }).await;
         match completed {
-            Ok(Answer::Done(error)) => error.is_ok(),
-            Ok(_) => false,
+            Ok(error) => error.is_ok(),
             // The shard has ended. The next leader writes the markers again.
             Err(_) => true,
         }

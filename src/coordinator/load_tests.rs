@@ -5,7 +5,9 @@ use std::time::Duration;
 use uuid::Uuid;
 
 use super::*;
-use crate::coordinator::group::command::{Answer, Command, WantedOffset};
+use crate::coordinator::group::command::{
+    Answer, Command, Describe, FetchOffsets, List, WantedOffset,
+};
 use crate::coordinator::group::{ClassicConfig, GroupConfig, GroupMachine};
 use crate::protocol::messages::group_metadata_key::GroupMetadataKey;
 use crate::protocol::messages::group_metadata_value::{GroupMetadataValue, MemberMetadata};
@@ -122,13 +124,14 @@ fn ask(machine: &mut GroupMachine, command: Command) -> Answer {
 /// Offset, leader epoch and metadata of `t-0`.
 fn committed(machine: &mut GroupMachine, group: &str) -> (i64, i32, String) {
     let wanted = WantedOffset { topic: "t".into(), topic_id: Uuid::nil(), partition: 0 };
-    let command = Command::FetchOffsets { group: group.into(), partitions: Some(vec![wanted]) };
-    let Answer::Fetched(fetched) = ask(machine, command) else { panic!("not fetched") };
+    let command =
+        Command::from(FetchOffsets { group: group.into(), partitions: Some(vec![wanted]) });
+    let Answer::Fetched(Ok(fetched)) = ask(machine, command) else { panic!("not fetched") };
     (fetched[0].offset.0, fetched[0].leader_epoch.0, fetched[0].metadata.to_string())
 }
 
 fn groups(machine: &mut GroupMachine) -> Vec<(String, &'static str)> {
-    let Answer::Listed(groups) = ask(machine, Command::List) else { panic!("not listed") };
+    let Answer::Listed(groups) = ask(machine, Command::from(List)) else { panic!("not listed") };
     groups.into_iter().map(|group| (group.group.to_string(), group.state)).collect()
 }
 
@@ -164,7 +167,8 @@ fn groups_of_all_versions_are_loaded() {
     assert_eq!(unreadable, 0);
     for version in 0..=4 {
         let group = format!("v{version}");
-        let Answer::Described(Some(found)) = ask(&mut machine, Command::Describe(group.into()))
+        let Answer::Described(Some(found)) =
+            ask(&mut machine, Command::from(Describe(group.into())))
         else {
             panic!("version {version} is not there")
         };

@@ -7,6 +7,7 @@
 //!
 //! Read first: `machine.rs`, the interface of a sharded machine; then `shards.rs`.
 
+mod command;
 pub mod group;
 mod journal;
 mod load;
@@ -22,7 +23,8 @@ use std::sync::Arc;
 
 use uuid::Uuid;
 
-use self::group::command::{Answer, CheckTopics, Command, Listing};
+pub use self::command::ShardCommand;
+use self::group::command::{CheckTopics, List, Listing, TopicsDeleted, TopicsMissing};
 use self::group::{GroupConfig, GroupMachine};
 pub use self::machine::{KeyValue, Producer, ShardMachine, ShardRecord};
 use self::shards::CarryOut;
@@ -61,7 +63,7 @@ impl GroupCoordinator {
                 Box::pin(async move {
                     if !topics.is_empty() {
                         // After a failure, the next check finds them again.
-                        let _ = shard.submit(Command::TopicsMissing(topics)).await;
+                        let _ = shard.submit(TopicsMissing(topics)).await;
                     }
                 })
             });
@@ -77,7 +79,7 @@ impl GroupCoordinator {
         let mut groups = Vec::new();
         for shard in self.active()? {
             // A shard whose leader epoch has ended has no groups on this broker.
-            if let Ok(Answer::Listed(listed)) = shard.submit(Command::List).await {
+            if let Ok(listed) = shard.submit(List).await {
                 groups.extend(listed);
             }
         }
@@ -88,7 +90,7 @@ impl GroupCoordinator {
     pub async fn topics_deleted(&self, topics: Vec<(Arc<str>, Uuid)>) {
         for shard in self.once_loaded().await {
             // After a failure, the next `CheckTopics` of this shard or its successor removes them.
-            let _ = shard.submit(Command::TopicsDeleted(topics.clone())).await;
+            let _ = shard.submit(TopicsDeleted(topics.clone())).await;
         }
     }
 }

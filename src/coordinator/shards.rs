@@ -12,6 +12,7 @@ use tokio::sync::mpsc;
 use tokio::task::{AbortHandle, JoinSet};
 use tracing::{error, info, warn};
 
+use super::command::ShardCommand;
 use super::journal::{JournalError, ShardJournal};
 use super::load::{self, LoadError};
 use super::machine::ShardMachine;
@@ -33,7 +34,28 @@ const PAUSE: Duration = Duration::from_secs(1);
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Sends commands to one shard.
-pub type ShardHandle<M> = Handle<<M as Machine>::Command, <M as Machine>::Answer>;
+pub struct ShardHandle<M: Machine>(Handle<M::Command, M::Answer>);
+
+impl<M: Machine> Clone for ShardHandle<M> {
+    fn clone(&self) -> Self {
+        Self(self.0.clone())
+    }
+}
+
+impl<M: Machine> ShardHandle<M> {
+    /// Submits a command and returns its answer when what it depends on is committed.
+    ///
+    /// # Errors
+    /// [`ErrorCode::CoordinatorNotAvailable`] when that takes too long,
+    /// [`ErrorCode::NotCoordinator`] when the shard has ended.
+    pub async fn submit<C: ShardCommand<M>>(&self, command: C) -> Result<C::Answer, ErrorCode> {
+        match self.0.submit(command.into()).await {
+            Ok(answer) => C::answer(answer).ok_or(ErrorCode::UnknownServerError),
+            Err(NoAnswer::Stopped) => Err(ErrorCode::NotCoordinator),
+            Err(NoAnswer::NotCommitted) => Err(ErrorCode::CoordinatorNotAvailable),
+        }
+    }
+}
 
 /// Creates a machine for an empty log.
 pub type NewMachine<M> = dyn Fn() -> M + Send + Sync;
@@ -175,43 +197,48 @@ impl<M: ShardMachine> Coordinator<M> {
     /// time,
     /// [`ErrorCode::NotCoordinator`] when another broker leads the shard, or its topic is missing,
     /// [`ErrorCode::CoordinatorLoadInProgress`] until it has been replayed.
-    pub async fn submit(
+    pub async fn submit<C: ShardCommand<M>>(
         &self,
         image: &ClusterImage,
         key: &str,
-        command: M::Command,
-    ) -> Result<M::Answer, ErrorCode> {
-        let count = image.topic(M::TOPIC).map_or(0, |topic| topic.partitions.len());
-        let shard = shard_of(key, count).ok_or(ErrorCode::NotCoordinator)?;
-        self.submit_to(image, shard, command).await
+        command: C,
+    ) -> Result<C::Answer, ErrorCode> {
+        self.handle_for_key(image, key)?.submit(command).await
     }
 
     /// Submits a command to the shard of a partition. Errors are those of [`Self::submit`].
-    pub async fn submit_to(
+    pub async fn submit_to<C: ShardCommand<M>>(
         &self,
         image: &ClusterImage,
         shard: i32,
-        command: M::Command,
-    ) -> Result<M::Answer, ErrorCode> {
+        command: C,
+    ) -> Result<C::Answer, ErrorCode> {
+        self.handle(image, shard)?.submit(command).await
+    }
+
+    // Outside of the generic functions, so that it is not compiled again for each command.
+    fn handle_for_key(&self, image: &ClusterImage, key: &str) -> Result<ShardHandle<M>, ErrorCode> {
+        let count = image.topic(M::TOPIC).map_or(0, |topic| topic.partitions.len());
+        let shard = shard_of(key, count).ok_or(ErrorCode::NotCoordinator)?;
+        self.handle(image, shard)
+    }
+
+    fn handle(&self, image: &ClusterImage, shard: i32) -> Result<ShardHandle<M>, ErrorCode> {
         let state = self.shared.shards.lock().get(&shard).map(|shard| shard.state.borrow().clone());
         let registration = image.partition(M::TOPIC, shard);
         let leads = registration.is_some_and(|it| it.leader == Some(self.shared.local));
-        let handle = handle_of(state, leads)?;
-        handle.submit(command).await.map_err(|no_answer| match no_answer {
-            NoAnswer::Stopped => ErrorCode::NotCoordinator,
-            NoAnswer::NotCommitted => ErrorCode::CoordinatorNotAvailable,
-        })
+        handle_of(state, leads)
     }
 
     /// Submits a command to each shard that this broker leads according to the image.
     ///
     /// # Errors
     /// One that clients retry, if any shard gives no answer: a part of a list looks like all of it.
-    pub async fn submit_to_all(
+    pub async fn submit_to_all<C: ShardCommand<M>>(
         &self,
         image: &ClusterImage,
-        command: impl Fn() -> M::Command,
-    ) -> Result<Vec<M::Answer>, ErrorCode> {
+        command: impl Fn() -> C,
+    ) -> Result<Vec<C::Answer>, ErrorCode> {
         let partitions =
             image.topic(M::TOPIC).map(|topic| topic.partitions.as_slice()).unwrap_or_default();
         let mut answers = Vec::new();
@@ -339,6 +366,7 @@ impl<M: ShardMachine> Shared<M> {
         let (outbox, mut effects) = mpsc::unbounded_channel();
         let outbox = Outbox::<M>(outbox);
         let (mut runtime, handle) = Runtime::new(machine, journal, outbox, self.clock.clone());
+        let handle = ShardHandle(handle);
         runtime.start_once_committed(unfinished);
         state.send_replace(ShardState::Active(handle.clone()));
         let running = runtime.run();

@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 
 use super::Started;
 use crate::cluster::ClusterImage;
-use crate::coordinator::group::command::{Answer, Command, FetchedOffset};
+use crate::coordinator::group::command::{FetchOffsets, FetchedOffset};
 use crate::metrics::RequestTimes;
 use crate::partition::PartitionFigures;
 use crate::partition::traffic::Traffic;
@@ -86,8 +86,8 @@ async fn committed(broker: &Started, image: &ClusterImage) -> Vec<(Arc<str>, Vec
     let mut room = NAMES;
     for listing in groups.list().await.unwrap_or_default() {
         let group = listing.group;
-        let command = Command::FetchOffsets { group: group.clone(), partitions: None };
-        let Ok(Answer::Fetched(offsets)) = groups.submit(image, &group, command).await else {
+        let command = FetchOffsets { group: group.clone(), partitions: None };
+        let Ok(Ok(offsets)) = groups.submit(image, &group, command).await else {
             continue;
         };
         let names = |offset: &FetchedOffset| group.len() + offset.topic.len();

@@ -10,7 +10,8 @@ use proptest::prelude::*;
 use uuid::Uuid;
 
 use super::command::{
-    Answer, Command, Commit, Identity, Join, Leaver, PartitionCommit, Sync, Synced, WantedOffset,
+    Answer, Command, Commit, FetchOffsets, Heartbeat, Identity, Join, Leave, Leaver, OffsetErrors,
+    PartitionCommit, Sync, Synced, WantedOffset,
 };
 use super::records::GroupRecord;
 use super::tests::{Rig, config};
@@ -101,7 +102,7 @@ impl World {
                     member: self.clients[who].identity().member,
                     instance: self.clients[who].instance.clone(),
                 };
-                self.send(who, Command::Leave { group: "g".into(), members: vec![leaver] });
+                self.send(who, Command::from(Leave { group: "g".into(), members: vec![leaver] }));
             }
             14 => self.clients[who].forget(),
             15 => {
@@ -165,7 +166,7 @@ impl World {
     }
 
     fn beat(&mut self, who: usize) {
-        self.send(who, Command::Heartbeat(self.clients[who].identity()));
+        self.send(who, Command::from(Heartbeat(self.clients[who].identity())));
     }
 
     /// Reads and commits while it owns the partition.
@@ -198,7 +199,7 @@ impl World {
         }
         for (ticket, answer) in decision.answers {
             if let Some((partition, offset)) = self.commits.remove(&ticket.0)
-                && matches!(&answer, Answer::Offsets { partitions, .. } if partitions[0].is_ok())
+                && matches!(&answer, Answer::Offsets(OffsetErrors { partitions, .. }) if partitions[0].is_ok())
             {
                 let before = self.committed.insert(partition, offset).unwrap_or(0);
                 assert!(
@@ -234,7 +235,7 @@ impl World {
             }
             Answer::Join(_) | Answer::Left(_) => client.forget(),
             Answer::Sync(Synced { error, .. }) | Answer::Done(error) => client.fail(error),
-            Answer::Offsets { partitions, .. } => client.fail(partitions[0]),
+            Answer::Offsets(OffsetErrors { partitions, .. }) => client.fail(partitions[0]),
             _ => {}
         }
     }
@@ -252,9 +253,10 @@ impl World {
     /// The committed offset in the machine.
     fn position(&mut self, partition: i32) -> i64 {
         let wanted = WantedOffset { topic: "t".into(), topic_id: Uuid::nil(), partition };
-        let command = Command::FetchOffsets { group: "g".into(), partitions: Some(vec![wanted]) };
+        let command =
+            Command::from(FetchOffsets { group: "g".into(), partitions: Some(vec![wanted]) });
         let decision = self.rig.submit(command);
-        let Some((_, Answer::Fetched(fetched))) = decision.answers.into_iter().next() else {
+        let Some((_, Answer::Fetched(Ok(fetched)))) = decision.answers.into_iter().next() else {
             panic!("offsets are not told")
         };
         fetched[0].offset.0.max(0)

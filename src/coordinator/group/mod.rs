@@ -22,7 +22,11 @@ use std::time::Duration;
 
 pub use self::classic::ClassicConfig;
 use self::classic::{LoadingGroups, refuse_join, refuse_sync};
-use self::command::{Answer, CheckTopics, Command, Listing};
+use self::command::{
+    Answer, CheckTopics, Command, CommitInTransaction, Delete, DeleteOffsets, Describe,
+    EndTransaction, FetchOffsets, FetchStableOffsets, Heartbeat, Leave, List, Listing,
+    OffsetErrors, TopicsDeleted, TopicsMissing,
+};
 use self::kind::{Group, GroupType};
 use self::offsets::{Offsets, View};
 use self::records::{CommittedOffset, GroupRecord};
@@ -261,39 +265,39 @@ impl GroupMachine {
         match command {
             Command::Join(join) => self.join(now, ticket, join),
             Command::Sync(sync) => self.sync(now, ticket, sync),
-            Command::Heartbeat(who) => {
+            Command::Heartbeat(Heartbeat(who)) => {
                 Decision::answer(ticket, Answer::Done(self.heartbeat(now, &who)))
             }
-            Command::Leave { group, members } => self.leave(now, ticket, &group, &members),
+            Command::Leave(Leave { group, members }) => self.leave(now, ticket, &group, &members),
             Command::Commit(commit) => self.commit(now, ticket, commit, None),
-            Command::CommitInTransaction(transaction, commit) => {
+            Command::CommitInTransaction(CommitInTransaction(transaction, commit)) => {
                 self.commit(now, ticket, commit, Some(transaction))
             }
-            Command::EndTransaction { producer, marker, transaction_version } => {
+            Command::EndTransaction(EndTransaction { producer, marker, transaction_version }) => {
                 let record = GroupRecord::TransactionEnd { producer, marker, transaction_version };
                 Decision::atomic(vec![record], ticket, Answer::Done(ErrorCode::None))
             }
-            Command::FetchOffsets { group, partitions } => {
+            Command::FetchOffsets(FetchOffsets { group, partitions }) => {
                 Decision::read(ticket, self.fetch_offsets(&group, partitions, View::Committed))
             }
-            Command::FetchStableOffsets { group, partitions, is_confirmed } => {
+            Command::FetchStableOffsets(FetchStableOffsets { group, partitions, is_confirmed }) => {
                 if !is_confirmed && self.needs_confirmation(&group) {
-                    return Decision::read(ticket, Answer::Done(ErrorCode::NotCoordinator));
+                    return Decision::read(ticket, Answer::Fetched(Err(ErrorCode::NotCoordinator)));
                 }
                 Decision::answer(ticket, self.fetch_offsets(&group, partitions, View::Latest))
             }
-            Command::Describe(group) => {
+            Command::Describe(Describe(group)) => {
                 Decision::read(ticket, Answer::Described(self.describe_classic(&group)))
             }
-            Command::List => Decision::read(ticket, Answer::Listed(self.list())),
-            Command::Delete(group) => self.delete(ticket, &group),
-            Command::DeleteOffsets { group, partitions } => {
+            Command::List(List) => Decision::read(ticket, Answer::Listed(self.list())),
+            Command::Delete(Delete(group)) => self.delete(ticket, &group),
+            Command::DeleteOffsets(DeleteOffsets { group, partitions }) => {
                 self.delete_offsets(ticket, &group, partitions)
             }
-            Command::TopicsDeleted(topics) => {
+            Command::TopicsDeleted(TopicsDeleted(topics)) => {
                 deletion(ticket, self.offsets.delete_topics(&topics, CommittedOffset::is_of))
             }
-            Command::TopicsMissing(topics) => {
+            Command::TopicsMissing(TopicsMissing(topics)) => {
                 deletion(ticket, self.offsets.delete_topics(&topics, |it, id| it.topic_id == id))
             }
         }
@@ -422,8 +426,8 @@ fn failed(answer: Answer, error: ErrorCode) -> Answer {
         Answer::Sync(_) => refuse_sync(error),
         Answer::Done(_) => Answer::Done(error),
         Answer::Left(members) => Answer::Left(vec![error; members.len()]),
-        Answer::Offsets { partitions, .. } => {
-            Answer::Offsets { error, partitions: vec![error; partitions.len()] }
+        Answer::Offsets(OffsetErrors { partitions, .. }) => {
+            Answer::Offsets(OffsetErrors { error, partitions: vec![error; partitions.len()] })
         }
         other @ (Answer::Fetched(_) | Answer::Described(_) | Answer::Listed(_)) => other,
     }

@@ -9,8 +9,9 @@ use bytes::Bytes;
 use uuid::Uuid;
 
 use super::command::{
-    Answer, Command, Commit, Identity, Join, Leaver, PartitionCommit, Sync, Transaction,
-    WantedOffset,
+    Answer, Command, Commit, CommitInTransaction, Delete, DeleteOffsets, Describe, EndTransaction,
+    FetchOffsets, FetchStableOffsets, Heartbeat, Identity, Join, Leave, Leaver, List, OffsetErrors,
+    PartitionCommit, Sync, TopicsDeleted, Transaction, WantedOffset,
 };
 use super::records::GroupRecord;
 use super::{ClassicConfig, GroupConfig, GroupMachine, Out};
@@ -32,6 +33,8 @@ pub struct Rig {
     now: Duration,
     log: Vec<GroupRecord>,
     high_watermark: Offset,
+    /// The commands that have no answer yet.
+    open: BTreeMap<Ticket, Command>,
     last_id: u128,
     pub last_ticket: u64,
 }
@@ -92,7 +95,16 @@ impl Rig {
         let now = Duration::ZERO;
         machine.activate(at(now));
         let high_watermark = Offset(i64::MAX);
-        Self { machine, config, now, log: Vec::new(), high_watermark, last_id: 0, last_ticket: 0 }
+        Self {
+            machine,
+            config,
+            now,
+            log: Vec::new(),
+            high_watermark,
+            open: BTreeMap::new(),
+            last_id: 0,
+            last_ticket: 0,
+        }
     }
 
     /// Keeps only the log.
@@ -107,6 +119,7 @@ impl Rig {
 
     pub fn submit(&mut self, command: Command) -> Out {
         self.last_ticket += 1;
+        self.open.insert(Ticket(self.last_ticket), command.clone());
         let now = Now { next_offset: Offset(self.log.len().try_into().unwrap()), ..at(self.now) };
         let decision = self.machine.decide(now, Ticket(self.last_ticket), command);
         self.fold(decision)
@@ -119,6 +132,10 @@ impl Rig {
     }
 
     fn fold(&mut self, decision: Out) -> Out {
+        for (ticket, answer) in &decision.answers {
+            let command = self.open.remove(ticket).unwrap();
+            assert!(command.accepts(answer), "{answer:?} to {command:?}");
+        }
         for record in &decision.records {
             let offset = Offset(self.log.len().try_into().unwrap());
             self.machine.replay(offset, record).unwrap();
@@ -174,25 +191,25 @@ impl Rig {
                     (words.optional("type"), words.optional("protocol"));
                 Command::Sync(Sync { identity, protocol_type, protocol, assignments })
             }
-            "heartbeat" => Command::Heartbeat(identity),
+            "heartbeat" => Command::from(Heartbeat(identity)),
             "leave" => {
                 let reason = words.optional("reason");
                 let leaver =
                     Leaver { member: identity.member, instance: identity.instance, reason };
-                Command::Leave { group, members: vec![leaver] }
+                Command::from(Leave { group, members: vec![leaver] })
             }
             "end" => {
                 let committed = words.text("outcome") == "commit".into();
                 let marker = EndTransactionMarker { committed, coordinator_epoch: 0 };
                 let producer = words.producer().unwrap();
-                Command::EndTransaction { producer, marker, transaction_version: 0 }
+                Command::from(EndTransaction { producer, marker, transaction_version: 0 })
             }
             "commit" => {
                 let commit = Self::commit(identity, words);
                 match words.producer() {
                     Some(producer) => {
                         let guard = VerificationGuard::NONE;
-                        Command::CommitInTransaction(Transaction { producer, guard }, commit)
+                        Command::from(CommitInTransaction(Transaction { producer, guard }, commit))
                     }
                     None => Command::Commit(commit),
                 }
@@ -200,19 +217,19 @@ impl Rig {
             "fetch" => {
                 let topic_id = Uuid::from_u128(words.number("topic-id", 0) as u128);
                 let wanted = WantedOffset { topic: "t".into(), topic_id, partition: 0 };
-                Command::FetchOffsets { group, partitions: Some(vec![wanted]) }
+                Command::from(FetchOffsets { group, partitions: Some(vec![wanted]) })
             }
-            "fetch-all" => Command::FetchOffsets { group, partitions: None },
+            "fetch-all" => Command::from(FetchOffsets { group, partitions: None }),
             "fetch-unconfirmed" => {
-                Command::FetchStableOffsets { group, partitions: None, is_confirmed: false }
+                Command::from(FetchStableOffsets { group, partitions: None, is_confirmed: false })
             }
-            "describe" => Command::Describe(group),
-            "list" => Command::List,
-            "delete" => Command::Delete(group),
-            "forget" => Command::DeleteOffsets { group, partitions: vec![("t".into(), 0)] },
+            "describe" => Command::from(Describe(group)),
+            "list" => Command::from(List),
+            "delete" => Command::from(Delete(group)),
+            "forget" => Command::from(DeleteOffsets { group, partitions: vec![("t".into(), 0)] }),
             "drop-topic" => {
                 let topic_id = Uuid::from_u128(words.number("topic-id", 0) as u128);
-                Command::TopicsDeleted(vec![("t".into(), topic_id)])
+                Command::from(TopicsDeleted(vec![("t".into(), topic_id)]))
             }
             other => panic!("what is {other}?"),
         }
@@ -350,10 +367,10 @@ fn describe(answer: &Answer) -> String {
         Answer::Sync(synced) => {
             format!("{} [{}]", synced.error, String::from_utf8_lossy(&synced.assignment))
         }
-        Answer::Done(error) => error.to_string(),
+        Answer::Done(error) | Answer::Fetched(Err(error)) => error.to_string(),
         Answer::Left(members) => format!("{members:?}"),
-        Answer::Offsets { error, partitions } => format!("{error} {partitions:?}"),
-        Answer::Fetched(fetched) => {
+        Answer::Offsets(OffsetErrors { error, partitions }) => format!("{error} {partitions:?}"),
+        Answer::Fetched(Ok(fetched)) => {
             let offsets = fetched.iter().map(|found| {
                 let pending = if found.pending { " pending" } else { "" };
                 format!("{}={}{pending}", found.topic, found.offset)

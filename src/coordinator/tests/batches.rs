@@ -33,7 +33,7 @@ async fn a_record_beyond_a_lowered_limit_does_not_hold_up_the_others() {
         Site { disk, clock, log_config, table, coordinator, image: ClusterImage::empty("cluster") };
     site.lead(1, 1).await;
     assert_eq!(site.committed().await, Offset(7));
-    site.ask(Command::TopicsDeleted(vec![("t".into(), Uuid::nil())])).await;
+    site.ask(TopicsDeleted(vec![("t".into(), Uuid::nil())])).await;
     assert_eq!(site.committed().await, Offset::NONE);
     site.pass(RETENTION * 2).await;
     assert_eq!(site.groups().await, [long]);

@@ -4,9 +4,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::super::group::command::{Answer, Command, Listing};
+use super::super::group::command::{Describe, FetchStableOffsets, List};
 use super::super::group::{GroupConfig, GroupMachine};
-use super::super::{GROUP_TOPIC, GroupCoordinator, ShardMachine as _, load};
+use super::super::{GROUP_TOPIC, GroupCoordinator, ShardCommand, ShardMachine as _, load};
 use crate::cluster::ClusterImage;
 use crate::partition::table::PartitionTable;
 use crate::protocol::ErrorCode;
@@ -60,8 +60,9 @@ impl Loaded {
     }
 
     /// What it answers.
-    pub fn ask(&mut self, command: Command) -> Answer {
-        self.machine.decide(self.now, Ticket(0), command).answers.remove(0).1
+    pub fn ask<C: ShardCommand<GroupMachine>>(&mut self, command: C) -> C::Answer {
+        let mut decision = self.machine.decide(self.now, Ticket(0), command.into());
+        C::answer(decision.answers.remove(0).1).unwrap()
     }
 
     async fn compare(
@@ -71,26 +72,18 @@ impl Loaded {
     ) -> Result<Option<String>, ErrorCode> {
         let mut groups: Vec<Arc<str>> = Vec::new();
         groups.extend(coordinator.list().await?.into_iter().map(|listing| listing.group));
-        if let Answer::Listed(listed) = self.ask(Command::List) {
-            groups.extend(listed.into_iter().map(|Listing { group, .. }| group));
-        }
+        groups.extend(self.ask(List).into_iter().map(|listing| listing.group));
         for group in groups {
-            let fetch = Command::FetchStableOffsets {
-                group: group.clone(),
-                partitions: None,
-                is_confirmed: true,
-            };
+            let fetch =
+                FetchStableOffsets { group: group.clone(), partitions: None, is_confirmed: true };
             let live = coordinator.submit(image, &group, fetch.clone()).await?;
             let loaded = self.ask(fetch);
             if loaded != live {
                 return Ok(Some(format!("offsets of {group}: {loaded:?} loaded, {live:?} live")));
             }
-            let describe = Command::Describe(group.clone());
+            let describe = Describe(group.clone());
             let live = coordinator.submit(image, &group, describe.clone()).await?;
             let loaded = self.ask(describe);
-            let (Answer::Described(live), Answer::Described(loaded)) = (live, loaded) else {
-                return Ok(Some(format!("{group} is not described")));
-            };
             let is_same = match live.as_ref().map(|group| group.state) {
                 Some("Stable") => loaded == live,
                 Some("Empty") => loaded.as_ref().is_some_and(|it| it.members.is_empty()),

@@ -9,7 +9,10 @@ use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
 use std::time::Duration;
 
-use super::group::command::{Commit, Identity, Join, PartitionCommit, Sync, WantedOffset};
+use super::group::command::{
+    Commit, FetchOffsets, FetchStableOffsets, Heartbeat, Identity, Join, PartitionCommit, Sync,
+    WantedOffset,
+};
 use super::group::records::GroupRecord;
 use super::journal::ShardJournal;
 use super::shards::{ShardState, handle_of};
@@ -191,7 +194,7 @@ impl Site {
         self.image = image;
     }
 
-    async fn ask(&self, command: Command) -> Answer {
+    async fn ask<C: ShardCommand<GroupMachine>>(&self, command: C) -> C::Answer {
         self.coordinator.submit(&self.image, "g", command).await.unwrap()
     }
 
@@ -211,7 +214,7 @@ impl Site {
             reason: None,
             can_skip_assignment: false,
         };
-        let joining = self.ask(Command::Join(join));
+        let joining = self.ask(join);
         tokio::pin!(joining);
         let joined = loop {
             tokio::select! {
@@ -220,7 +223,6 @@ impl Site {
                 () = sleep(Duration::from_secs(1)) => self.clock.advance(Duration::from_secs(1)),
             }
         };
-        let Answer::Join(joined) = joined else { panic!("not joined") };
         let identity = Identity {
             group: "g".into(),
             member: joined.member,
@@ -233,26 +235,19 @@ impl Site {
             protocol: None,
             assignments: Vec::new(),
         };
-        let Answer::Sync(synced) = self.ask(Command::Sync(sync)).await else {
-            panic!("not synced")
-        };
-        assert_eq!(synced.error, ErrorCode::None);
+        assert_eq!(self.ask(sync).await.error, ErrorCode::None);
         identity
     }
 
     async fn commit(&self, identity: &Identity) {
         let commit = commit_of(identity, Uuid::nil(), 7);
-        let Answer::Offsets { partitions, .. } = self.ask(Command::Commit(commit)).await else {
-            panic!("not committed")
-        };
-        assert_eq!(partitions, [ErrorCode::None]);
+        assert_eq!(self.ask(commit).await.partitions, [ErrorCode::None]);
     }
 
     async fn committed(&self) -> Offset {
         let wanted = WantedOffset { topic: "t".into(), topic_id: Uuid::nil(), partition: 0 };
-        let command = Command::FetchOffsets { group: "g".into(), partitions: Some(vec![wanted]) };
-        let Answer::Fetched(fetched) = self.ask(command).await else { panic!("not fetched") };
-        fetched[0].offset
+        let command = FetchOffsets { group: "g".into(), partitions: Some(vec![wanted]) };
+        self.ask(command).await.unwrap()[0].offset
     }
 
     /// Advances the clock and timers.
@@ -273,8 +268,8 @@ impl Site {
             let step = left.min(Duration::from_secs(1));
             self.clock.advance(step);
             sleep(step).await;
-            let beat = self.ask(Command::Heartbeat(identity.clone())).await;
-            assert_eq!(beat, Answer::Done(ErrorCode::None));
+            let beat = self.ask(Heartbeat(identity.clone())).await;
+            assert_eq!(beat, ErrorCode::None);
             left -= step;
         }
     }
@@ -349,7 +344,7 @@ async fn a_shard_that_missed_the_deletion_of_a_topic_removes_its_offsets() {
         [(TOPIC_ID, Offset(7)), (Uuid::nil(), Offset(7)), (former, Offset::NONE)]
     {
         let mut site = Site::new().await;
-        let commit = Command::Commit(commit_of(&outsider("g"), topic_id, 7));
+        let commit = commit_of(&outsider("g"), topic_id, 7);
         site.ask(commit.clone()).await;
         site.lead(1, 1).await;
         site.pass(Duration::from_millis(1)).await;

@@ -8,10 +8,21 @@ use tokio::task::JoinHandle;
 
 use super::loaded::{Loaded, difference};
 use super::*;
-use crate::coordinator::group::command::{Leaver, Synced};
+use crate::coordinator::group::command::{
+    Answer, Command, Delete, Describe, FetchedOffset, Leave, Leaver, Synced,
+};
 use crate::protocol::messages::consumer_protocol_subscription::ConsumerProtocolSubscription;
 use crate::protocol::{Message as _, Writer};
 use crate::testing::fuzz::each_seed;
+
+/// A member waits for one answer, whichever command it has sent.
+impl ShardCommand<GroupMachine> for Command {
+    type Answer = Answer;
+
+    fn answer(answer: Answer) -> Option<Answer> {
+        Some(answer)
+    }
+}
 
 const GROUPS: usize = 3;
 const MEMBERS: usize = 7;
@@ -189,7 +200,7 @@ impl History {
                 let assignments = member.assigns_to.iter().map(part).collect();
                 Command::Sync(Sync { identity, protocol_type: None, protocol: None, assignments })
             }
-            Stage::Assigned => Command::Heartbeat(identity),
+            Stage::Assigned => Command::Heartbeat(Heartbeat(identity)),
         };
         self.members[who].waiting = Some(self.submit(command));
     }
@@ -203,10 +214,7 @@ impl History {
         };
         self.commits += 1;
         let (offset, partition) = (self.commits, self.random.below(PARTITIONS) as i32);
-        let commit = Command::Commit(commit_of(identity, partition, offset));
-        let Answer::Offsets { partitions, .. } = self.site.ask(commit).await else {
-            panic!("not committed")
-        };
+        let partitions = self.site.ask(commit_of(identity, partition, offset)).await.partitions;
         let group = identity.group.clone();
         self.steps.push(format!("{group} commits {offset} for {partition}: {partitions:?}"));
         if partitions == [ErrorCode::None] {
@@ -219,15 +227,15 @@ impl History {
         let Identity { group, member, instance, .. } = self.members[who].identity.clone();
         self.steps.push(format!("member {who} leaves"));
         let members = vec![Leaver { member, instance, reason: None }];
-        self.site.ask(Command::Leave { group, members }).await;
+        self.site.ask(Leave { group, members }).await;
         self.members[who].forget();
     }
 
     async fn delete_group(&mut self) {
         let group: Arc<str> = format!("g{}", self.random.below(GROUPS as u64)).into();
-        let answer = self.site.ask(Command::Delete(group.clone())).await;
+        let answer = self.site.ask(Delete(group.clone())).await;
         self.steps.push(format!("{group} is deleted: {answer:?}"));
-        if answer == Answer::Done(ErrorCode::None) {
+        if answer == ErrorCode::None {
             self.committed.retain(|(of, _), _| *of != group);
         }
     }
@@ -268,26 +276,23 @@ impl History {
         let mut loaded = Loaded::now(image, table, config(), &**clock).await.unwrap();
         for member in self.members.iter().filter(|member| member.stage == Stage::Assigned) {
             let group = member.identity.group.clone();
-            let Answer::Described(found) = self.site.ask(Command::Describe(group)).await else {
-                panic!("not described")
-            };
+            let found = self.site.ask(Describe(group)).await;
             if found.is_some_and(|group| group.state == "Stable") {
-                let heartbeat = Command::Heartbeat(member.identity.clone());
+                let heartbeat = Heartbeat(member.identity.clone());
                 let live = self.site.ask(heartbeat.clone()).await;
                 assert_eq!(loaded.ask(heartbeat), live, "{member:?}");
             }
         }
         for group in (0..GROUPS).map(|number| Arc::<str>::from(format!("g{number}"))) {
-            let fetch = Command::FetchOffsets { group: group.clone(), partitions: None };
-            let live = self.site.ask(fetch).await;
+            let fetch = FetchOffsets { group: group.clone(), partitions: None };
+            let live = self.site.ask(fetch).await.unwrap();
             self.check_commits(&group, &live);
         }
     }
 
     /// A group with members has all that it has committed; others may have lost it to
     /// `offsets.retention.minutes`.
-    fn check_commits(&mut self, group: &Arc<str>, fetched: &Answer) {
-        let Answer::Fetched(fetched) = fetched else { panic!("not fetched") };
+    fn check_commits(&mut self, group: &Arc<str>, fetched: &[FetchedOffset]) {
         let found = |partition| fetched.iter().find(|it| it.partition == partition);
         let lives = |member: &Member| {
             member.is_alive && member.stage == Stage::Assigned && member.identity.group == *group

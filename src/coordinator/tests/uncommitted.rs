@@ -20,7 +20,7 @@ async fn only_reads_of_stable_offsets_wait_for_followers() {
     site.commit(&outsider("g")).await;
     site.apply(1, with_follower(1)).await;
     for group in ["g", "new"] {
-        let commit = Command::Commit(commit_of(&outsider(group), Uuid::nil(), 8));
+        let commit = commit_of(&outsider(group), Uuid::nil(), 8);
         assert_eq!(within(SESSION, site.ask(commit)).await, None);
     }
     // The second shard loads the uncommitted records.
@@ -29,8 +29,7 @@ async fn only_reads_of_stable_offsets_wait_for_followers() {
         let reads = async { (site.committed().await, site.groups().await) };
         let read = within(Duration::from_millis(1), reads).await;
         assert_eq!(read, Some((Offset(7), vec!["g".to_owned()])));
-        let stable =
-            Command::FetchStableOffsets { group: "g".into(), partitions: None, is_confirmed: true };
+        let stable = FetchStableOffsets { group: "g".into(), partitions: None, is_confirmed: true };
         assert_eq!(within(SESSION, site.ask(stable)).await, None);
     }
     site.lead(1, 3).await;
@@ -41,7 +40,7 @@ async fn only_reads_of_stable_offsets_wait_for_followers() {
 async fn a_list_fails_if_a_shard_is_missing() {
     let site = Site::new().await;
     site.coordinator.apply(&ClusterImage::empty("cluster"), &site.table);
-    let listed = site.coordinator.submit_to_all(&site.image, || Command::List).await;
+    let listed = site.coordinator.submit_to_all(&site.image, || List).await;
     assert_eq!(listed, Err(ErrorCode::CoordinatorLoadInProgress));
 }
 

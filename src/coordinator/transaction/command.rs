@@ -3,52 +3,71 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use super::TransactionMachine;
 use super::state::{ProducerIdAndEpoch, Transaction, TransactionState};
+use crate::coordinator::command::commands;
 use crate::protocol::ErrorCode;
 use crate::types::{ProducerId, TopicPartition};
 
-/// A command to the transactions of one shard.
-#[derive(Clone, Debug)]
-pub enum Command {
-    /// InitProducerId.
-    InitProducerId(InitProducerId),
-    /// AddPartitionsToTxn and AddOffsetsToTxn.
-    AddPartitions {
-        /// The transaction's producer.
-        producer: TransactionalProducer,
-        /// Partitions; all exist.
-        partitions: Vec<TopicPartition>,
-        /// `transaction.version` of the client: 0 or 2.
-        client_version: i16,
-    },
-    /// AddPartitionsToTxn that only checks whether partitions are in the transaction.
-    VerifyPartitions {
-        /// The transaction's producer.
-        producer: TransactionalProducer,
-        /// The partitions.
-        partitions: Vec<TopicPartition>,
-    },
-    /// EndTxn.
-    End {
-        /// The transaction's producer.
-        producer: TransactionalProducer,
-        /// True to commit, false to abort.
-        commit: bool,
-        /// `transaction.version` of the client: 0 or 2.
-        client_version: i16,
-    },
-    /// All [`Markers`] of a transaction are written, except for deleted partitions.
-    MarkersWritten {
-        /// The transactional id.
-        transactional_id: Arc<str>,
-        /// The producer in the markers.
-        producer: ProducerIdAndEpoch,
-    },
-    /// DescribeTransactions for one id.
-    Describe(Arc<str>),
-    /// ListTransactions.
-    List(Filter),
+commands! {
+    for TransactionMachine;
+
+    InitProducerId => Producer(Result<ProducerIdAndEpoch, ErrorCode>),
+    AddPartitions => Done(ErrorCode),
+    VerifyPartitions => Verified(Result<Vec<ErrorCode>, ErrorCode>),
+    End => Producer(Result<ProducerIdAndEpoch, ErrorCode>),
+    MarkersWritten => Done(ErrorCode),
+    Describe => Described(Option<Transaction>),
+    List => Listed(Vec<Listing>),
 }
+
+/// AddPartitionsToTxn and AddOffsetsToTxn.
+#[derive(Clone, Debug)]
+pub struct AddPartitions {
+    /// The transaction's producer.
+    pub producer: TransactionalProducer,
+    /// Partitions; all exist.
+    pub partitions: Vec<TopicPartition>,
+    /// `transaction.version` of the client: 0 or 2.
+    pub client_version: i16,
+}
+
+/// AddPartitionsToTxn that only checks whether partitions are in the transaction.
+#[derive(Clone, Debug)]
+pub struct VerifyPartitions {
+    /// The transaction's producer.
+    pub producer: TransactionalProducer,
+    /// The partitions.
+    pub partitions: Vec<TopicPartition>,
+}
+
+/// EndTxn.
+#[derive(Clone, Debug)]
+pub struct End {
+    /// The transaction's producer.
+    pub producer: TransactionalProducer,
+    /// True to commit, false to abort.
+    pub commit: bool,
+    /// `transaction.version` of the client: 0 or 2.
+    pub client_version: i16,
+}
+
+/// All [`Markers`] of a transaction are written, except for deleted partitions.
+#[derive(Clone, Debug)]
+pub struct MarkersWritten {
+    /// The transactional id.
+    pub transactional_id: Arc<str>,
+    /// The producer in the markers.
+    pub producer: ProducerIdAndEpoch,
+}
+
+/// DescribeTransactions for one id.
+#[derive(Clone, Debug)]
+pub struct Describe(pub Arc<str>);
+
+/// ListTransactions.
+#[derive(Clone, Debug)]
+pub struct List(pub Filter);
 
 /// A request for a producer id and epoch.
 #[derive(Clone, Debug)]
@@ -113,7 +132,7 @@ pub struct Listing {
 }
 
 /// The markers that end a transaction. They are written after the record with the outcome is
-/// committed. Then [`Command::MarkersWritten`] completes the transaction.
+/// committed. Then [`MarkersWritten`] completes the transaction.
 ///
 /// The coordinator epoch in each marker is the shard's leader epoch.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -7,7 +7,10 @@ use std::time::Duration;
 
 use proptest::prelude::*;
 
-use super::command::{Answer, Command, InitProducerId, Markers, TransactionalProducer};
+use super::command::{
+    AddPartitions, Answer, Command, End, InitProducerId, Markers, MarkersWritten,
+    TransactionalProducer, VerifyPartitions,
+};
 use super::state::ProducerIdAndEpoch;
 use super::tests::Rig;
 use crate::log::producers::{Prepared, ProducerContext, Producers, VerificationGuard};
@@ -186,7 +189,7 @@ impl World {
         if !self.modern && !client.added.contains(&index) {
             let partitions = vec![partition(index)];
             let command =
-                Command::AddPartitions { producer: producers, partitions, client_version: 0 };
+                Command::from(AddPartitions { producer: producers, partitions, client_version: 0 });
             return match self.submit(command) {
                 Answer::Done(ErrorCode::None) => self.clients[who].added.push(index),
                 Answer::Done(error) => self.fail(who, error),
@@ -214,9 +217,9 @@ impl World {
     fn ask(&mut self, who: usize, producer: TransactionalProducer, index: usize) -> bool {
         let partitions = vec![partition(index)];
         let command = if self.modern {
-            Command::AddPartitions { producer, partitions, client_version: 2 }
+            Command::from(AddPartitions { producer, partitions, client_version: 2 })
         } else {
-            Command::VerifyPartitions { producer, partitions }
+            Command::from(VerifyPartitions { producer, partitions })
         };
         let error = match self.submit(command) {
             Answer::Done(error) | Answer::Verified(Err(error)) => error,
@@ -253,11 +256,11 @@ impl World {
             return;
         }
         let commit = client.ending.unwrap_or(commit);
-        let command = Command::End {
+        let command = Command::from(End {
             producer: self.transactional(who, producer),
             commit,
             client_version: self.version(),
-        };
+        });
         self.clients[who].ending = Some(commit);
         let answer = self.submit(command);
         if answer_is_lost {
@@ -327,7 +330,7 @@ impl World {
             let Sending { markers, coordinator_epoch, .. } = self.sending.remove(at);
             if coordinator_epoch == self.coordinator_epoch {
                 let Markers { transactional_id, producer, .. } = markers;
-                self.submit(Command::MarkersWritten { transactional_id, producer });
+                self.submit(Command::from(MarkersWritten { transactional_id, producer }));
             }
         }
     }

@@ -21,7 +21,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use self::command::{
-    Answer, Command, Filter, InitProducerId, Listing, Markers, TransactionalProducer,
+    AddPartitions, Answer, Command, Describe, End, Filter, InitProducerId, List, Listing, Markers,
+    MarkersWritten, TransactionalProducer, VerifyPartitions,
 };
 use self::records::TransactionRecord;
 use self::state::{
@@ -406,24 +407,24 @@ impl Machine for TransactionMachine {
     fn decide(&mut self, now: Now, ticket: Ticket, command: Command) -> Out {
         match command {
             Command::InitProducerId(request) => self.init_producer_id(now, ticket, &request),
-            Command::AddPartitions { producer, partitions, client_version } => {
+            Command::AddPartitions(AddPartitions { producer, partitions, client_version }) => {
                 self.add_partitions(now, ticket, &producer, partitions, client_version)
             }
-            Command::VerifyPartitions { producer, partitions } => {
+            Command::VerifyPartitions(VerifyPartitions { producer, partitions }) => {
                 let verified = self.verify_partitions(&producer, &partitions);
                 Decision::answer(ticket, Answer::Verified(verified))
             }
-            Command::End { producer, commit, client_version } => self
+            Command::End(End { producer, commit, client_version }) => self
                 .end(now.wall, ticket, &producer, commit, client_version)
                 .unwrap_or_else(|error| Decision::answer(ticket, Answer::Producer(Err(error)))),
-            Command::MarkersWritten { transactional_id, producer } => {
+            Command::MarkersWritten(MarkersWritten { transactional_id, producer }) => {
                 self.markers_written(now, ticket, &transactional_id, producer)
             }
-            Command::Describe(id) => {
+            Command::Describe(Describe(id)) => {
                 let committed = self.undo.committed(&id, self.transactions.get(&id));
                 Decision::read(ticket, Answer::Described(committed.cloned()))
             }
-            Command::List(filter) => {
+            Command::List(List(filter)) => {
                 Decision::read(ticket, Answer::Listed(self.list(now.wall, &filter)))
             }
         }

@@ -10,7 +10,10 @@ use std::time::Duration;
 
 use crate::sys::watch;
 
-use super::command::{Answer, Command, Filter, InitProducerId, Markers, TransactionalProducer};
+use super::command::{
+    AddPartitions, Answer, Command, Describe, End, Filter, InitProducerId, List, Markers,
+    MarkersWritten, TransactionalProducer, VerifyPartitions,
+};
 use super::records::TransactionRecord;
 use super::state::{ProducerIdAndEpoch, Transaction, TransactionState};
 use super::{Cluster, TransactionConfig, TransactionMachine};
@@ -101,7 +104,10 @@ impl Rig {
 
     pub fn submit(&mut self, command: Command) -> DecisionOf<TransactionMachine> {
         self.last_ticket += 1;
-        let decision = self.machine.decide(at(self.now), Ticket(self.last_ticket), command);
+        let decision = self.machine.decide(at(self.now), Ticket(self.last_ticket), command.clone());
+        for (_, answer) in &decision.answers {
+            assert!(command.accepts(answer), "{answer:?} to {command:?}");
+        }
         self.fold(&decision.records);
         decision
     }
@@ -207,15 +213,17 @@ fn command(verb: &str, words: &Words<'_>) -> Command {
             keep_prepared: words.number("keep", 0) == 1,
             expected: words.0.contains_key("as").then(|| words.producer()),
         }),
-        "add" => {
-            Command::AddPartitions { producer, partitions: words.partitions(), client_version }
-        }
-        "verify" => Command::VerifyPartitions { producer, partitions: words.partitions() },
-        "commit" => Command::End { producer, commit: true, client_version },
-        "abort" => Command::End { producer, commit: false, client_version },
-        "written" => Command::MarkersWritten { transactional_id, producer: words.producer() },
-        "describe" => Command::Describe(transactional_id),
-        "list" => Command::List(Filter {
+        "add" => Command::from(AddPartitions {
+            producer,
+            partitions: words.partitions(),
+            client_version,
+        }),
+        "verify" => Command::from(VerifyPartitions { producer, partitions: words.partitions() }),
+        "commit" => Command::from(End { producer, commit: true, client_version }),
+        "abort" => Command::from(End { producer, commit: false, client_version }),
+        "written" => Command::from(MarkersWritten { transactional_id, producer: words.producer() }),
+        "describe" => Command::from(Describe(transactional_id)),
+        "list" => Command::from(List(Filter {
             producer_ids: words
                 .0
                 .get("producer")
@@ -227,7 +235,7 @@ fn command(verb: &str, words: &Words<'_>) -> Command {
                 .get("state")
                 .map(|name| TransactionState::from_name(name).into_iter().collect()),
             older_than_ms: words.0.get("older").map(|older| older.parse().unwrap()),
-        }),
+        })),
         other => panic!("what is {other}?"),
     }
 }

@@ -3,7 +3,9 @@
 use std::sync::Arc;
 
 use crate::cluster::ClusterImage;
-use crate::coordinator::group::command::{Answer, Command, Identity};
+use crate::coordinator::ShardCommand;
+use crate::coordinator::group::GroupMachine;
+use crate::coordinator::group::command::Identity;
 use crate::handlers::RequestContext;
 use crate::protocol::{ErrorCode, Str};
 
@@ -12,11 +14,11 @@ pub const NO_GROUP: i32 = -1;
 
 impl RequestContext<'_> {
     /// Submits a command to the coordinator of a group, if that is this broker.
-    pub async fn submit_to_group(
+    pub async fn submit_to_group<C: ShardCommand<GroupMachine>>(
         &self,
         group: &Arc<str>,
-        command: Command,
-    ) -> Result<Answer, ErrorCode> {
+        command: C,
+    ) -> Result<C::Answer, ErrorCode> {
         self.broker.groups.submit(&self.image(), group, command).await
     }
 }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use crate::coordinator::group::command::{Answer, Command};
+use crate::coordinator::group::command::Delete;
 use crate::handlers::RequestContext;
 use crate::protocol::messages::delete_groups_request::DeleteGroupsRequest;
 use crate::protocol::messages::delete_groups_response::{
@@ -35,9 +35,7 @@ pub async fn handle(
 
 async fn delete(context: &RequestContext<'_>, group: &Str) -> ErrorCode {
     let id: Arc<str> = Arc::from(group);
-    match context.submit_to_group(&id, Command::Delete(id.clone())).await {
-        Ok(Answer::Done(error)) => error,
-        Ok(_) => ErrorCode::UnknownServerError,
-        Err(error) => error,
+    match context.submit_to_group(&id, Delete(id.clone())).await {
+        Ok(error) | Err(error) => error,
     }
 }

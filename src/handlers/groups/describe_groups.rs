@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use crate::coordinator::group::command::{Answer, Command, Description};
+use crate::coordinator::group::command::{Describe, Description};
 use crate::handlers::RequestContext;
 use crate::handlers::answer_limit::AnswerLimit;
 use crate::handlers::controller_call::code_and_text;
@@ -44,26 +44,21 @@ async fn describe(
 ) -> DescribedGroup {
     let id: Arc<str> = Arc::from(group);
     let described = DescribedGroup { group_id: group.clone(), ..DescribedGroup::default() };
-    match context.submit_to_group(&id, Command::Describe(id.clone())).await {
-        Ok(Answer::Described(Some(description))) => match limit.take(about_len(&description)) {
+    match context.submit_to_group(&id, Describe(id.clone())).await {
+        Ok(Some(description)) => match limit.take(about_len(&description)) {
             Ok(()) => fill(described, description),
             Err(error) => {
                 let (error_code, error_message) = code_and_text::<()>(&Err(error));
                 DescribedGroup { error_code, error_message, ..described }
             }
         },
-        Ok(Answer::Described(None)) if context.api_version >= UNKNOWN_GROUP_FROM => {
-            DescribedGroup {
-                error_code: ErrorCode::GroupIdNotFound.code(),
-                error_message: Some(Str::from(format!("Group {group} not found."))),
-                group_state: Str::from_static("Dead"),
-                ..described
-            }
-        }
-        Ok(Answer::Described(None)) => {
-            DescribedGroup { group_state: Str::from_static("Dead"), ..described }
-        }
-        Ok(_) => DescribedGroup { error_code: ErrorCode::UnknownServerError.code(), ..described },
+        Ok(None) if context.api_version >= UNKNOWN_GROUP_FROM => DescribedGroup {
+            error_code: ErrorCode::GroupIdNotFound.code(),
+            error_message: Some(Str::from(format!("Group {group} not found."))),
+            group_state: Str::from_static("Dead"),
+            ..described
+        },
+        Ok(None) => DescribedGroup { group_state: Str::from_static("Dead"), ..described },
         Err(error) => DescribedGroup { error_code: error.code(), ..described },
     }
 }

@@ -1,7 +1,7 @@
 //! Heartbeat (12): keeps a member of a classic group alive, and tells it of rebalances.
 
 use super::answers::identity;
-use crate::coordinator::group::command::{Answer, Command};
+use crate::coordinator::group::command::Heartbeat;
 use crate::handlers::RequestContext;
 use crate::protocol::ErrorCode;
 use crate::protocol::messages::heartbeat_request::HeartbeatRequest;
@@ -20,11 +20,9 @@ async fn beat(context: &RequestContext<'_>, request: &HeartbeatRequest) -> Error
     let instance = request.group_instance_id.as_ref();
     let identity = identity(&request.group_id, &request.member_id, instance, request.generation_id);
     let group = identity.group.clone();
-    match context.submit_to_group(&group, Command::Heartbeat(identity)).await {
-        Ok(Answer::Done(error)) => error,
-        Ok(_) => ErrorCode::UnknownServerError,
+    match context.submit_to_group(&group, Heartbeat(identity)).await {
         // While the coordinator loads, the member still exists and can continue.
         Err(ErrorCode::CoordinatorLoadInProgress) => ErrorCode::None,
-        Err(error) => error,
+        Ok(error) | Err(error) => error,
     }
 }

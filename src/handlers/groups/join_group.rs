@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::answers::{NO_GROUP, client_host};
-use crate::coordinator::group::command::{Answer, Command, Join, Joined};
+use crate::coordinator::group::command::{Join, Joined};
 use crate::handlers::RequestContext;
 use crate::protocol::messages::join_group_request::JoinGroupRequest;
 use crate::protocol::messages::join_group_response::{JoinGroupResponse, JoinGroupResponseMember};
@@ -26,9 +26,8 @@ pub async fn handle(context: &RequestContext<'_>, request: JoinGroupRequest) -> 
     let member = request.member_id.clone();
     let group = Arc::from(&request.group_id);
     let join = translate(context, request);
-    match context.submit_to_group(&group, Command::Join(join)).await {
-        Ok(Answer::Join(joined)) => answer(context.api_version, joined),
-        Ok(_) => refuse(context.api_version, ErrorCode::UnknownServerError, member),
+    match context.submit_to_group(&group, join).await {
+        Ok(joined) => answer(context.api_version, joined),
         Err(error) => refuse(context.api_version, error, member),
     }
 }

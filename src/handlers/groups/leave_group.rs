@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use crate::coordinator::group::command::{Answer, Command, Leaver};
+use crate::coordinator::group::command::{Leave, Leaver};
 use crate::handlers::RequestContext;
 use crate::protocol::messages::leave_group_request::{LeaveGroupRequest, MemberIdentity};
 use crate::protocol::messages::leave_group_response::{LeaveGroupResponse, MemberResponse};
@@ -30,10 +30,9 @@ pub async fn handle(
         instance: member.group_instance_id.as_ref().map(Arc::from),
         reason: member.reason.as_ref().map(Arc::from),
     });
-    let command = Command::Leave { group: group.clone(), members: leavers.collect() };
+    let command = Leave { group: group.clone(), members: leavers.collect() };
     match context.submit_to_group(&group, command).await {
-        Ok(Answer::Left(errors)) => answer(context.api_version, members.into_iter().zip(errors)),
-        Ok(_) => refuse(ErrorCode::UnknownServerError),
+        Ok(errors) => answer(context.api_version, members.into_iter().zip(errors)),
         Err(error) => refuse(error),
     }
 }

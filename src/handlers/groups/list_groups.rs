@@ -1,6 +1,6 @@
 //! ListGroups (16): the groups that this broker coordinates.
 
-use crate::coordinator::group::command::{Answer, Command, Listing};
+use crate::coordinator::group::command::{List, Listing};
 use crate::handlers::RequestContext;
 use crate::protocol::Str;
 use crate::protocol::messages::list_groups_request::ListGroupsRequest;
@@ -12,8 +12,7 @@ pub async fn handle(
     context: &RequestContext<'_>,
     request: ListGroupsRequest,
 ) -> ListGroupsResponse {
-    let shards = match context.broker.groups.submit_to_all(&context.image(), || Command::List).await
-    {
+    let shards = match context.broker.groups.submit_to_all(&context.image(), || List).await {
         Ok(shards) => shards,
         Err(error) => {
             return ListGroupsResponse {
@@ -27,10 +26,7 @@ pub async fn handle(
     let allows = |filter: &HashSet<String>, value: &str| {
         filter.is_empty() || filter.contains(&value.to_ascii_lowercase())
     };
-    let groups = shards.into_iter().flat_map(|shard| match shard {
-        Answer::Listed(groups) => groups,
-        _ => Vec::new(),
-    });
+    let groups = shards.into_iter().flatten();
     let groups =
         groups.filter(|group| allows(&states, group.state) && allows(&types, group.group_type));
     ListGroupsResponse { groups: groups.map(answer).collect(), ..ListGroupsResponse::default() }

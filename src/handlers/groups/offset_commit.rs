@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::answers::{identity, topic_name};
-use crate::coordinator::group::command::{Answer, Command, Commit, PartitionCommit};
+use crate::coordinator::group::command::{Commit, PartitionCommit};
 use crate::handlers::RequestContext;
 use crate::protocol::ErrorCode;
 use crate::protocol::messages::offset_commit_request::{
@@ -109,10 +109,9 @@ async fn commit(
     } else {
         ErrorCode::IllegalGeneration
     };
-    let command = Command::Commit(Commit { identity, offsets, retention, unknown_group });
+    let command = Commit { identity, offsets, retention, unknown_group };
     match context.submit_to_group(&group, command).await {
-        Ok(Answer::Offsets { partitions, .. }) => partitions,
-        Ok(_) => vec![ErrorCode::UnknownServerError; count],
+        Ok(errors) => errors.partitions,
         Err(error) => vec![error; count],
     }
 }

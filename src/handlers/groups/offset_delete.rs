@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use crate::coordinator::group::command::{Answer, Command};
+use crate::coordinator::group::command::{DeleteOffsets, OffsetErrors};
 use crate::handlers::RequestContext;
 use crate::protocol::ErrorCode;
 use crate::protocol::messages::offset_delete_request::OffsetDeleteRequest;
@@ -44,13 +44,10 @@ pub async fn handle(
         }
         response.topics.push(answer);
     }
-    let command = Command::DeleteOffsets { group: group.clone(), partitions };
+    let command = DeleteOffsets { group: group.clone(), partitions };
     match context.submit_to_group(&group, command).await {
-        Ok(Answer::Offsets { error: ErrorCode::None, partitions }) => {
-            fill(&mut response, partitions)
-        }
-        Ok(Answer::Offsets { error, .. }) | Err(error) => return refuse(error),
-        Ok(_) => return refuse(ErrorCode::UnknownServerError),
+        Ok(OffsetErrors { error: ErrorCode::None, partitions }) => fill(&mut response, partitions),
+        Ok(OffsetErrors { error, .. }) | Err(error) => return refuse(error),
     }
     response
 }

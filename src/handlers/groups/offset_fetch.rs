@@ -10,7 +10,9 @@ use super::answers::topic_name;
 use super::leadership::{Confirmations, Leadership};
 use crate::cluster::ClusterImage;
 use crate::coordinator::GROUP_TOPIC;
-use crate::coordinator::group::command::{Answer, Command, FetchedOffset, WantedOffset};
+use crate::coordinator::group::command::{
+    FetchOffsets, FetchStableOffsets, FetchedOffset, WantedOffset,
+};
 use crate::handlers::RequestContext;
 use crate::handlers::answer_limit::AnswerLimit;
 use crate::protocol::messages::offset_fetch_request::{
@@ -161,23 +163,26 @@ async fn read(
     partitions: Option<Vec<WantedOffset>>,
     stable: Option<&mut Confirmations>,
 ) -> Result<Vec<FetchedOffset>, ErrorCode> {
-    let command = match stable {
-        None => Command::FetchOffsets { group: group.clone(), partitions },
+    let answer = match stable {
+        None => {
+            let command = FetchOffsets { group: group.clone(), partitions };
+            context.submit_to_group(group, command).await
+        }
         Some(confirmations) => {
             let is_confirmed = match confirmations.confirm(context, group).await {
                 Leadership::Confirmed => true,
                 Leadership::Unknown => false,
                 Leadership::Lost => return Err(ErrorCode::NotCoordinator),
             };
-            Command::FetchStableOffsets { group: group.clone(), partitions, is_confirmed }
+            let command = FetchStableOffsets { group: group.clone(), partitions, is_confirmed };
+            context.submit_to_group(group, command).await
         }
     };
-    match context.submit_to_group(group, command).await {
-        Ok(Answer::Fetched(fetched)) => Ok(fetched),
+    match answer {
+        Ok(fetched) => fetched,
         // As in Kafka, whose consumers before 3.9 do not retry after the former.
         Err(ErrorCode::CoordinatorNotAvailable) => Err(ErrorCode::NotCoordinator),
-        Ok(Answer::Done(error)) | Err(error) => Err(error),
-        Ok(_) => Err(ErrorCode::UnknownServerError),
+        Err(error) => Err(error),
     }
 }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::answers::identity;
-use crate::coordinator::group::command::{Answer, Command, Sync, Synced};
+use crate::coordinator::group::command::{Sync, Synced};
 use crate::handlers::RequestContext;
 use crate::protocol::messages::sync_group_request::SyncGroupRequest;
 use crate::protocol::messages::sync_group_response::SyncGroupResponse;
@@ -39,9 +39,8 @@ pub async fn handle(context: &RequestContext<'_>, request: SyncGroupRequest) -> 
     };
     // The leader's assignment may take long; free the request meanwhile.
     drop(request);
-    match context.submit_to_group(&group, Command::Sync(sync)).await {
-        Ok(Answer::Sync(synced)) => answer(synced),
-        Ok(_) => refuse(ErrorCode::UnknownServerError),
+    match context.submit_to_group(&group, sync).await {
+        Ok(synced) => answer(synced),
         Err(error) => refuse(error),
     }
 }

@@ -2,7 +2,7 @@
 //! partition of `__consumer_offsets` to the transaction.
 
 use super::producer;
-use crate::coordinator::transaction::command::{Answer, Command};
+use crate::coordinator::transaction::command::AddPartitions;
 use crate::coordinator::{GROUP_TOPIC, shard_of};
 use crate::handlers::RequestContext;
 use crate::handlers::groups::find_coordinator::image_with;
@@ -37,13 +37,12 @@ async fn add(context: &RequestContext<'_>, request: &AddOffsetsToTxnRequest) -> 
     let Some(partition) = shard_of(&request.group_id, count) else {
         return ErrorCode::CoordinatorNotAvailable;
     };
-    let command = Command::AddPartitions {
+    let command = AddPartitions {
         producer: producer(&request.transactional_id, request.producer_id, request.producer_epoch),
         partitions: vec![TopicPartition::new(GROUP_TOPIC, partition)],
         client_version: 0,
     };
     match context.submit_to_transaction(&request.transactional_id, command).await {
-        Ok(Answer::Done(error)) | Err(error) => error,
-        Ok(_) => ErrorCode::UnknownServerError,
+        Ok(error) | Err(error) => error,
     }
 }

@@ -6,7 +6,9 @@
 use super::gather::gather;
 use super::producer;
 use crate::cluster::ClusterImage;
-use crate::coordinator::transaction::command::{Answer, Command, TransactionalProducer};
+use crate::coordinator::transaction::command::{
+    AddPartitions, TransactionalProducer, VerifyPartitions,
+};
 use crate::handlers::RequestContext;
 use crate::protocol::ErrorCode;
 use crate::protocol::messages::add_partitions_to_txn_request::{
@@ -74,15 +76,18 @@ async fn add(
     let count = partitions.len();
     let transactional_id = who.transactional_id.clone();
     let client_version = if context.api_version < FROM_BROKERS { 0 } else { 2 };
-    let command = if verify_only {
-        Command::VerifyPartitions { producer: who, partitions }
+    let error = if verify_only {
+        let command = VerifyPartitions { producer: who, partitions };
+        match context.submit_to_transaction(&transactional_id, command).await.flatten() {
+            Ok(errors) => return results(topics, errors),
+            Err(error) => error,
+        }
     } else {
-        Command::AddPartitions { producer: who, partitions, client_version }
-    };
-    let error = match context.submit_to_transaction(&transactional_id, command).await {
-        Ok(Answer::Verified(Ok(errors))) => return results(topics, errors),
-        Ok(Answer::Done(error) | Answer::Verified(Err(error))) | Err(error) => error,
-        Ok(_) => ErrorCode::UnknownServerError,
+        let command = AddPartitions { producer: who, partitions, client_version };
+        context
+            .submit_to_transaction(&transactional_id, command)
+            .await
+            .unwrap_or_else(|error| error)
     };
     results(topics, vec![context.fenced_error(FENCED_FROM, error); count])
 }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use crate::coordinator::transaction::command::{Answer, Command};
+use crate::coordinator::transaction::command::Describe;
 use crate::coordinator::transaction::state::Transaction;
 use crate::handlers::RequestContext;
 use crate::handlers::answer_limit::AnswerLimit;
@@ -44,11 +44,9 @@ async fn describe(
     if transactional_id.is_empty() {
         return Err(ErrorCode::InvalidRequest);
     }
-    let command = Command::Describe(Arc::from(transactional_id));
-    match context.submit_to_transaction(transactional_id, command).await? {
-        Answer::Described(transaction) => transaction.ok_or(ErrorCode::TransactionalIdNotFound),
-        _ => Err(ErrorCode::UnknownServerError),
-    }
+    let command = Describe(Arc::from(transactional_id));
+    let transaction = context.submit_to_transaction(transactional_id, command).await?;
+    transaction.ok_or(ErrorCode::TransactionalIdNotFound)
 }
 
 fn state(transaction: &Transaction) -> TransactionState {

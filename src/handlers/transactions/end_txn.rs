@@ -2,7 +2,7 @@
 //! committed; the markers are written afterwards.
 
 use super::producer;
-use crate::coordinator::transaction::command::Command;
+use crate::coordinator::transaction::command::End;
 use crate::coordinator::transaction::state::ProducerIdAndEpoch;
 use crate::handlers::RequestContext;
 use crate::protocol::ErrorCode;
@@ -34,7 +34,7 @@ async fn end(
     request: &EndTxnRequest,
 ) -> Result<ProducerIdAndEpoch, ErrorCode> {
     let bumps_epoch = context.api_version >= EPOCH_BUMP_FROM;
-    let command = || Command::End {
+    let command = || End {
         producer: producer(&request.transactional_id, request.producer_id, request.producer_epoch),
         commit: request.committed,
         client_version: if bumps_epoch { 2 } else { 0 },

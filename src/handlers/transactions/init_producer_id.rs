@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use crate::coordinator::transaction::command::{Command, InitProducerId};
+use crate::coordinator::transaction::command::InitProducerId;
 use crate::coordinator::transaction::state::ProducerIdAndEpoch;
 use crate::handlers::RequestContext;
 use crate::protocol::ErrorCode;
@@ -45,14 +45,12 @@ async fn init(
         let id = context.broker.producer_ids.next().await?;
         return Ok(ProducerIdAndEpoch { id, epoch: ProducerEpoch(0) });
     };
-    let command = || {
-        Command::InitProducerId(InitProducerId {
-            transactional_id: Arc::from(transactional_id),
-            timeout_ms: request.transaction_timeout_ms,
-            two_phase_commit: request.enable2_pc,
-            keep_prepared: request.keep_prepared_txn,
-            expected,
-        })
+    let command = || InitProducerId {
+        transactional_id: Arc::from(transactional_id),
+        timeout_ms: request.transaction_timeout_ms,
+        two_phase_commit: request.enable2_pc,
+        keep_prepared: request.keep_prepared_txn,
+        expected,
     };
     context.submit_for_producer(transactional_id, command).await
 }

@@ -3,7 +3,7 @@
 
 use regex_lite::{Regex, RegexBuilder};
 
-use crate::coordinator::transaction::command::{Answer, Command, Filter, Listing};
+use crate::coordinator::transaction::command::{Filter, List, Listing};
 use crate::coordinator::transaction::state::TransactionState as State;
 use crate::handlers::RequestContext;
 use crate::protocol::messages::list_transactions_request::ListTransactionsRequest;
@@ -41,17 +41,15 @@ pub async fn handle(
     };
     let mut response =
         ListTransactionsResponse { unknown_state_filters: unknown.collect(), ..Default::default() };
-    let command = || Command::List(filter.clone());
+    let command = || List(filter.clone());
     let shards = match context.broker.transactions.submit_to_all(&context.image(), command).await {
         Ok(shards) => shards,
         Err(error) => return refused(error),
     };
-    for shard in shards {
-        if let Answer::Listed(listed) = shard {
-            let matches = |id: &str| pattern.as_ref().is_none_or(|pattern| pattern.is_match(id));
-            let listed = listed.into_iter().filter(|listing| matches(&listing.transactional_id));
-            response.transaction_states.extend(listed.map(state));
-        }
+    for listed in shards {
+        let matches = |id: &str| pattern.as_ref().is_none_or(|pattern| pattern.is_match(id));
+        let listed = listed.into_iter().filter(|listing| matches(&listing.transactional_id));
+        response.transaction_states.extend(listed.map(state));
     }
     response
 }

@@ -19,7 +19,9 @@ pub mod write_txn_markers;
 
 use std::sync::Arc;
 
-use crate::coordinator::transaction::command::{Answer, Command, TransactionalProducer};
+use crate::coordinator::ShardCommand;
+use crate::coordinator::transaction::TransactionMachine;
+use crate::coordinator::transaction::command::TransactionalProducer;
 use crate::coordinator::transaction::state::ProducerIdAndEpoch;
 use crate::handlers::RequestContext;
 use crate::protocol::{ErrorCode, Str};
@@ -27,30 +29,30 @@ use crate::types::{ProducerEpoch, ProducerId};
 
 impl RequestContext<'_> {
     /// Sends a command to the coordinator of a transactional id, if this broker leads it.
-    pub async fn submit_to_transaction(
+    pub async fn submit_to_transaction<C: ShardCommand<TransactionMachine>>(
         &self,
         transactional_id: &str,
-        command: Command,
-    ) -> Result<Answer, ErrorCode> {
+        command: C,
+    ) -> Result<C::Answer, ErrorCode> {
         self.broker.transactions.submit(&self.image(), transactional_id, command).await
     }
 
     /// Submits a command that returns a producer. The controller is asked only if the coordinator
     /// needs a new producer id and this broker has none left.
-    async fn submit_for_producer(
+    async fn submit_for_producer<C>(
         &self,
         transactional_id: &str,
-        command: impl Fn() -> Command,
-    ) -> Result<ProducerIdAndEpoch, ErrorCode> {
+        command: impl Fn() -> C,
+    ) -> Result<ProducerIdAndEpoch, ErrorCode>
+    where
+        C: ShardCommand<TransactionMachine, Answer = Result<ProducerIdAndEpoch, ErrorCode>>,
+    {
         let mut answer = self.submit_to_transaction(transactional_id, command()).await?;
-        if let Answer::Producer(Err(ErrorCode::CoordinatorLoadInProgress)) = answer {
+        if answer == Err(ErrorCode::CoordinatorLoadInProgress) {
             self.broker.producer_ids.replenish().await?;
             answer = self.submit_to_transaction(transactional_id, command()).await?;
         }
-        match answer {
-            Answer::Producer(producer) => producer,
-            _ => Err(ErrorCode::UnknownServerError),
-        }
+        answer
     }
 
     /// Replaces PRODUCER_FENCED for clients that do not know it.

@@ -4,7 +4,9 @@ use std::sync::Arc;
 
 use super::producer;
 use super::verification::{Client, Target, verify};
-use crate::coordinator::group::command::{Answer, Command, Commit, PartitionCommit, Transaction};
+use crate::coordinator::group::command::{
+    Commit, CommitInTransaction, PartitionCommit, Transaction,
+};
 use crate::coordinator::{GROUP_TOPIC, shard_of};
 use crate::handlers::RequestContext;
 use crate::handlers::groups::answers::identity;
@@ -124,9 +126,8 @@ async fn commit(
         ErrorCode::IllegalGeneration
     };
     let commit = Commit { identity, offsets, retention: None, unknown_group };
-    match context.submit_to_group(&group, Command::CommitInTransaction(transaction, commit)).await {
-        Ok(Answer::Offsets { partitions, .. }) => partitions,
-        Ok(_) => vec![ErrorCode::UnknownServerError; count],
+    match context.submit_to_group(&group, CommitInTransaction(transaction, commit)).await {
+        Ok(errors) => errors.partitions,
         Err(error) => vec![error; count],
     }
 }

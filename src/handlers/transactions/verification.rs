@@ -10,7 +10,9 @@ use crate::broker::error_code::partition_error;
 use crate::config::keys;
 use crate::coordinator::shard_of;
 use crate::coordinator::transaction::TRANSACTION_TOPIC;
-use crate::coordinator::transaction::command::{Answer, Command, TransactionalProducer};
+use crate::coordinator::transaction::command::{
+    AddPartitions, TransactionalProducer, VerifyPartitions,
+};
 use crate::handlers::RequestContext;
 use crate::log::VerificationGuard;
 use crate::partition::Partition;
@@ -161,14 +163,12 @@ async fn verify_with_coordinator(
         };
         return errors.unwrap_or_else(|| vec![ErrorCode::NetworkException; count]);
     }
-    let command = if adds {
-        Command::AddPartitions { producer, partitions, client_version: 2 }
+    let id = &who.transactional_id;
+    let errors = if adds {
+        let command = AddPartitions { producer, partitions, client_version: 2 };
+        context.submit_to_transaction(id, command).await.map(|error| vec![error; count])
     } else {
-        Command::VerifyPartitions { producer, partitions }
+        context.submit_to_transaction(id, VerifyPartitions { producer, partitions }).await.flatten()
     };
-    match context.submit_to_transaction(&who.transactional_id, command).await {
-        Ok(Answer::Verified(Ok(errors))) => errors,
-        Ok(Answer::Done(error) | Answer::Verified(Err(error))) | Err(error) => vec![error; count],
-        Ok(_) => vec![ErrorCode::UnknownServerError; count],
-    }
+    errors.unwrap_or_else(|error| vec![error; count])
 }

@@ -54,6 +54,23 @@ pub struct Sync {
     pub assignments: Vec<(Arc<str>, Bytes)>,
 }
 
+/// Heartbeat.
+#[derive(Clone, Debug)]
+pub struct Heartbeat(pub Identity);
+
+/// DescribeGroups, one group.
+#[derive(Clone, Debug)]
+pub struct Describe(pub Arc<str>);
+
+/// LeaveGroup, of one or many.
+#[derive(Clone, Debug)]
+pub struct Leave {
+    /// The group.
+    pub group: Arc<str>,
+    /// The members that leave.
+    pub members: Vec<Leaver>,
+}
+
 /// A member that leaves, identified by member id, static identity, or both.
 #[derive(Clone, Debug)]
 pub struct Leaver {

@@ -9,7 +9,66 @@ use crate::coordinator::Producer;
 use crate::coordinator::group::command::Identity;
 use crate::log::VerificationGuard;
 use crate::protocol::ErrorCode;
+use crate::records::control::EndTransactionMarker;
 use crate::types::{LeaderEpoch, Offset};
+
+/// TxnOffsetCommit: the offsets count once the producer's transaction is committed.
+#[derive(Clone, Debug)]
+pub struct CommitInTransaction(pub Transaction, pub Commit);
+
+/// WriteTxnMarkers: the producer's transaction has ended.
+#[derive(Clone, Debug)]
+pub struct EndTransaction {
+    /// The transaction's producer.
+    pub producer: Producer,
+    /// The marker that ended it.
+    pub marker: EndTransactionMarker,
+    /// `transaction.version` of the client of the coordinator.
+    pub transaction_version: i16,
+}
+
+/// OffsetFetch of one group: the offsets at the high watermark, at once.
+#[derive(Clone, Debug)]
+pub struct FetchOffsets {
+    /// The group.
+    pub group: Arc<str>,
+    /// The partitions; `None` for all with a committed offset.
+    pub partitions: Option<Vec<WantedOffset>>,
+}
+
+/// OffsetFetch with `require_stable`: the latest offsets, when they are replicated.
+#[derive(Clone, Debug)]
+pub struct FetchStableOffsets {
+    /// The group.
+    pub group: Arc<str>,
+    /// The partitions; `None` for all with a committed offset.
+    pub partitions: Option<Vec<WantedOffset>>,
+    /// It is certain that no other coordinator has taken over. Otherwise a group with members or
+    /// with offsets from transactions gets an error.
+    pub is_confirmed: bool,
+}
+
+/// OffsetDelete.
+#[derive(Clone, Debug)]
+pub struct DeleteOffsets {
+    /// The group.
+    pub group: Arc<str>,
+    /// The partitions.
+    pub partitions: Vec<(Arc<str>, i32)>,
+}
+
+/// Topics were deleted, so the offsets committed for them are removed.
+#[derive(Clone, Debug)]
+pub struct TopicsDeleted(pub Vec<(Arc<str>, Uuid)>);
+
+/// The result of [`CheckTopics`]: offsets with exactly these names and ids are removed.
+#[derive(Clone, Debug)]
+pub struct TopicsMissing(pub Vec<(Arc<str>, Uuid)>);
+
+/// The effect that looks up whether these topics, which have offsets, still exist. A shard misses
+/// a deletion while it has no leader or cannot write.
+#[derive(Clone, Debug, PartialEq)]
+pub struct CheckTopics(pub Vec<(Arc<str>, Uuid)>);
 
 /// A transaction in which offsets are committed.
 #[derive(Clone, Copy, Debug)]
@@ -61,6 +120,15 @@ pub struct PartitionCommit {
     pub leader_epoch: LeaderEpoch,
     /// Any text of the client.
     pub metadata: Arc<str>,
+}
+
+/// The result of committing or deleting offsets.
+#[derive(Clone, Debug, PartialEq)]
+pub struct OffsetErrors {
+    /// For the group as a whole.
+    pub error: ErrorCode,
+    /// For each partition, in order.
+    pub partitions: Vec<ErrorCode>,
 }
 
 /// A committed offset; -1 where there is none.

@@ -7,7 +7,9 @@ mod store;
 
 use std::sync::Arc;
 
-use self::command::{Commit, FetchedOffset, PartitionCommit, Transaction, WantedOffset};
+use self::command::{
+    Commit, FetchedOffset, OffsetErrors, PartitionCommit, Transaction, WantedOffset,
+};
 pub use self::store::Offsets;
 use self::store::tombstone;
 use super::command::Answer;
@@ -37,7 +39,7 @@ impl GroupMachine {
     ) -> Out {
         if let Err(error) = self.validate_commit(now, &commit, transaction.is_some()) {
             let partitions = vec![error; commit.offsets.len()];
-            return Decision::answer(ticket, Answer::Offsets { error, partitions });
+            return Decision::answer(ticket, Answer::Offsets(OffsetErrors { error, partitions }));
         }
         let limit = self.config.offset_metadata_max_bytes;
         let expire = commit.retention.map(|retention| {
@@ -59,7 +61,8 @@ impl GroupMachine {
         if !out.records.is_empty() {
             self.group_or_new(&group, now);
         }
-        out.answers.push((ticket, Answer::Offsets { error: ErrorCode::None, partitions }));
+        out.answers
+            .push((ticket, Answer::Offsets(OffsetErrors { error: ErrorCode::None, partitions })));
         out
     }
 
@@ -90,8 +93,12 @@ impl GroupMachine {
         id: &Arc<str>,
         partitions: Vec<(Arc<str>, i32)>,
     ) -> Out {
-        let refuse =
-            |error| Decision::answer(ticket, Answer::Offsets { error, partitions: Vec::new() });
+        let refuse = |error| {
+            Decision::answer(
+                ticket,
+                Answer::Offsets(OffsetErrors { error, partitions: Vec::new() }),
+            )
+        };
         let Some(group) = self.group(id) else { return refuse(ErrorCode::GroupIdNotFound) };
         if let Err(error) = group.validate_offset_delete() {
             return refuse(error);
@@ -110,7 +117,10 @@ impl GroupMachine {
                 out.records.push(tombstone(id, &topic, partition));
             }
         }
-        out.answers.push((ticket, Answer::Offsets { error: ErrorCode::None, partitions: errors }));
+        out.answers.push((
+            ticket,
+            Answer::Offsets(OffsetErrors { error: ErrorCode::None, partitions: errors }),
+        ));
         out
     }
 
@@ -155,12 +165,12 @@ impl GroupMachine {
             let all = all.filter_map(|(topic, partition)| {
                 get(topic, partition).map(|value| found(topic, partition, Some(value)))
             });
-            return Answer::Fetched(all.collect());
+            return Answer::Fetched(Ok(all.collect()));
         };
         let fetched = partitions.iter().map(|WantedOffset { topic, topic_id, partition }| {
             found(topic, *partition, get(topic, *partition).filter(|value| value.is_of(*topic_id)))
         });
-        Answer::Fetched(fetched.collect())
+        Answer::Fetched(Ok(fetched.collect()))
     }
 
     /// Whether the group gets no stable offsets from a coordinator that may have been replaced. Such
