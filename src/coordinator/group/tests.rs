@@ -426,6 +426,7 @@ scripts! {
     joined_but_never_synced
     refusals
     offsets_of_subscribed_topics_stay
+    offsets_expire
     commits
     transactions
     restart_keeps_members_and_offsets
