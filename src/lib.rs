@@ -52,4 +52,6 @@ mod sys;
 mod types;
 
 #[cfg(test)]
+mod simulation;
+#[cfg(test)]
 mod testing;

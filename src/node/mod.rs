@@ -7,12 +7,10 @@
 
 mod added_directories;
 mod authorizer;
-mod background;
+pub mod background;
 mod broker_watch;
 mod cleaner;
-#[cfg(test)]
-mod cluster_simulation;
-mod core;
+pub mod core;
 mod directories;
 mod failure;
 mod follower;
@@ -22,19 +20,15 @@ mod listeners;
 mod lost_replicas;
 #[cfg(test)]
 mod move_tests;
-mod quorum;
+pub mod quorum;
 mod quorum_servers;
 #[cfg(test)]
 mod quorum_tests;
-#[cfg(test)]
-mod replica_simulation;
-mod replication;
+pub mod replication;
 #[cfg(test)]
 mod replication_tests;
-#[cfg(test)]
-mod simulation;
 mod start_error;
-mod storage;
+pub mod storage;
 #[cfg(test)]
 mod tests;
 mod topics_at_start;
@@ -227,7 +221,7 @@ impl Broker {
 }
 
 /// Formats new directories if the node may, and opens all of them.
-fn open_storage(config: &Config, platform: &Platform) -> Result<Arc<LogStore>, StartError> {
+pub fn open_storage(config: &Config, platform: &Platform) -> Result<Arc<LogStore>, StartError> {
     let mut added = Vec::new();
     if config.formats_itself() {
         added = added_directories::find(config.node(), &*platform.disk);

@@ -10,13 +10,13 @@ use crate::cluster::{
 use crate::controller::{AlterSettings, BrokerHeartbeat, CreateTopic, SettingChange};
 use crate::log::ProducerContext;
 use crate::network::client::Tcp;
-use crate::node::simulation::connection::Connection;
 use crate::partition::replication::ReplicaFetchers;
 use crate::partition::{Acks, CommitError, PartitionError};
 use crate::protocol::messages::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
 use crate::protocol::messages::fetch_response::FetchResponse;
 use crate::records::append_plan::AppendOrigin;
 use crate::records::batch_builder::{BatchBuilder, BatchOptions};
+use crate::simulation::connection::Connection;
 use crate::sys::clock::{sleep, within};
 use crate::types::{LeaderEpoch, Timestamp};
 

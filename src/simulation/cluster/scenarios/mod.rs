@@ -13,10 +13,10 @@ use crate::controller::{
 };
 use crate::coordinator::GROUP_TOPIC;
 use crate::coordinator::transaction::Cluster as _;
-use crate::node::simulation::clients::{Batch, Member, consume, fetch_offset};
-use crate::node::simulation::model::{Kind, Record};
 use crate::protocol::messages::produce_response::ProduceResponse;
 use crate::protocol::messages::remove_raft_voter_request::RemoveRaftVoterRequest;
+use crate::simulation::clients::{Batch, Member, consume, fetch_offset};
+use crate::simulation::model::{Kind, Record};
 
 impl World {
     /// Three nodes with topics and without clients.

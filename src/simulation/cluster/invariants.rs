@@ -1,5 +1,5 @@
 //! What must hold inside of the nodes at any time, and between their replicas in the end. What
-//! clients may see is in `../simulation/model.rs`.
+//! clients may see is in `../model.rs`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,10 +9,10 @@ use crate::cluster::{
     ChangedPartition, ClusterDelta, ClusterImage, ConfigResource, PartitionRegistration,
 };
 use crate::log_manager::LogHolder as _;
-use crate::node::simulation::model::{Kind, Model};
 use crate::partition::waiters::Isolation;
 use crate::partition::{Limits, Partition, Position, Reader};
 use crate::records::batch::batches;
+use crate::simulation::model::{Kind, Model};
 use crate::types::{BrokerId, LeaderEpoch, Offset, TopicId};
 
 /// What the nodes have shown so far.

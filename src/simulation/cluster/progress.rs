@@ -9,8 +9,8 @@ use super::host::NODES;
 use super::{RECOVERY, World};
 use crate::coordinator::transaction::TRANSACTION_TOPIC;
 use crate::coordinator::{GROUP_TOPIC, shard_of};
-use crate::node::simulation::clients::{GROUP, PARTITIONS, fetch_offset};
-use crate::node::simulation::model::{Client, Kind, Progress, TRANSACTIONAL};
+use crate::simulation::clients::{GROUP, PARTITIONS, fetch_offset};
+use crate::simulation::model::{Client, Kind, Progress, TRANSACTIONAL};
 use crate::types::BrokerId;
 
 /// The time in which transactions end whose producers have gone: their timeout, the longest interval

@@ -1,9 +1,6 @@
 //! The requests of an operator's tools: voters, throttles, lists of transactions.
 
 use super::network::CONTROLLER_PORT;
-use crate::node::simulation::clients::Surroundings;
-use crate::node::simulation::connection::Connection;
-use crate::node::simulation::model::Kind;
 use crate::protocol::ErrorCode;
 use crate::protocol::messages::add_raft_voter_request::{AddRaftVoterRequest, Listener};
 use crate::protocol::messages::add_raft_voter_response::AddRaftVoterResponse;
@@ -16,6 +13,9 @@ use crate::protocol::messages::list_transactions_response::ListTransactionsRespo
 use crate::protocol::messages::remove_raft_voter_request::RemoveRaftVoterRequest;
 use crate::protocol::messages::remove_raft_voter_response::RemoveRaftVoterResponse;
 use crate::raft::ReplicaKey;
+use crate::simulation::clients::Surroundings;
+use crate::simulation::connection::Connection;
+use crate::simulation::model::Kind;
 use crate::testing::fuzz::pick;
 
 const TOPIC_RESOURCE: i8 = 2;

@@ -7,8 +7,8 @@ use tokio::task::JoinSet;
 
 use super::World;
 use super::brokers::{change_topics, check_always, move_replicas};
-use crate::node::simulation::clients::{Member, Producer, Surroundings, consume, produce};
-use crate::node::simulation::transactions::{TransactionalProducer, abandon, transact};
+use crate::simulation::clients::{Member, Producer, Surroundings, consume, produce};
+use crate::simulation::transactions::{TransactionalProducer, abandon, transact};
 
 pub struct Applications {
     pub producers: Vec<Arc<Mutex<Producer>>>,

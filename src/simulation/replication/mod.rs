@@ -8,7 +8,7 @@
 //! A power failure can lose records on one broker at a time, and other brokers must have them: more
 //! is not promised with a minimum of two. Any number of processes can be killed.
 //!
-//! `SEEDS=10000 cargo test --release replica_simulation` runs that many seeds, `SEED=17` only one,
+//! `SEEDS=10000 cargo test --release simulation::replication` runs that many seeds, `SEED=17` only one,
 //! and `SEED=17 TRACE=1` shows what happened.
 
 mod host;
@@ -23,13 +23,13 @@ use std::time::Duration;
 
 use self::host::{Answer, Host, Process, TOPIC};
 use self::model::Model;
-use super::replication;
 use crate::cluster::{ClusterImage, PartitionRegistration, feature_level, features};
 use crate::config::{Config, RuntimeConfig};
 use crate::controller::{
     Answer as Decided, BrokerHeartbeat, Command, ControllerMachine, ControllerOptions, CreateTopic,
     ElectionKind, PartitionRef, SettingRules,
 };
+use crate::node::replication;
 use crate::partition::isr::{IsrAnswer, IsrChange};
 use crate::partition::replication::isr_requests::IsrRequest;
 use crate::partition::{CommitError, FetchingReplica, Position};

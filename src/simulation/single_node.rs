@@ -8,13 +8,8 @@
 //! members, committed offsets are what they were, and transactions are seen as a whole or not at
 //! all: see `model.rs`.
 //!
-//! `SEEDS=10000 cargo test --release simulation` runs that many seeds, `SEED=17` only one,
+//! `SEEDS=10000 cargo test --release single_node` runs that many seeds, `SEED=17` only one,
 //! and `SEED=17 TRACE=1` shows what happened.
-
-pub mod clients;
-pub mod connection;
-pub mod model;
-pub mod transactions;
 
 use std::collections::BTreeMap;
 use std::ops::Deref;
@@ -26,19 +21,19 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::runtime::{Builder, Handle};
 
-use self::clients::{Member, PARTITIONS, Producer, Surroundings, committed, consume, produce};
-use self::connection::Connection;
-use self::model::{Kind, Place, Progress, RETENTION_MS, Read};
-use self::transactions::{TransactionalProducer, check_offset, transact};
-use super::core::{Core, Membership};
-use super::storage::{self, Platform};
-use super::{StartError, quorum};
+use super::clients::{Member, PARTITIONS, Producer, Surroundings, committed, consume, produce};
+use super::connection::Connection;
+use super::model::{Kind, Place, Progress, RETENTION_MS, Read};
+use super::transactions::{TransactionalProducer, check_offset, transact};
 use crate::broker::BrokerParts;
 use crate::config::Config;
 use crate::coordinator::group::GroupConfig;
 use crate::coordinator::tests::loaded::difference;
 use crate::network::client::Tcp;
 use crate::network::{Admissions, ConnectionLimits};
+use crate::node::core::{Core, Membership};
+use crate::node::storage::{self, Platform};
+use crate::node::{StartError, quorum};
 use crate::protocol::ErrorCode;
 use crate::protocol::messages::create_topics_request::{
     CreatableTopic, CreatableTopicConfig, CreateTopicsRequest,

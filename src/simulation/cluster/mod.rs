@@ -5,13 +5,13 @@
 //! (`faults.rs`), and what an operator does (`operator.rs`). Nothing that was acknowledged is lost,
 //! doubled or out of order, deleted topics stay deleted, no partition belongs to two members of a
 //! generation, committed offsets stay, and transactions are seen as a whole or not at all: see
-//! `../simulation/model.rs`. Metadata and replicas keep the rules of `invariants.rs`. When the faults
+//! `../model.rs`. Metadata and replicas keep the rules of `invariants.rs`. When the faults
 //! end, everything recovers in the times that `progress.rs` checks.
 //!
 //! A power failure can lose records on one node at a time, and others must have them: more is not
 //! promised with two in-sync replicas as the minimum. Any number of processes can be killed.
 //!
-//! `SEEDS=1000 cargo test --release cluster_simulation` runs that many seeds, `SEED=17` only one, and
+//! `SEEDS=1000 cargo test --release simulation::cluster` runs that many seeds, `SEED=17` only one, and
 //! `SEED=17 TRACE=1` shows what happened.
 
 mod admin;
@@ -39,8 +39,8 @@ use self::deployment::Deployment;
 use self::host::{Host, Planted, Process, Timeline};
 use self::invariants::{History, compare_replicas};
 use self::network::{CLIENTS, Message, Network};
-use super::simulation::clients::Surroundings;
-use super::simulation::connection::Connection;
+use super::clients::Surroundings;
+use super::connection::Connection;
 use crate::broker::BrokerParts;
 use crate::cluster::ClusterDelta;
 use crate::config::keys;
