@@ -7,6 +7,7 @@
 mod clients;
 mod cluster;
 pub mod connection;
+mod host;
 mod model;
 mod replication;
 mod single_node;

@@ -23,13 +23,13 @@ use tokio::runtime::{Builder, Handle};
 
 use super::clients::{Member, PARTITIONS, Producer, Surroundings, committed, consume, produce};
 use super::connection::Connection;
+use super::host::{End, START, platform, terminate};
 use super::model::{Kind, Place, Progress, RETENTION_MS, Read};
 use super::transactions::{TransactionalProducer, check_offset, transact};
 use crate::broker::BrokerParts;
 use crate::config::Config;
 use crate::coordinator::group::GroupConfig;
 use crate::coordinator::tests::loaded::difference;
-use crate::network::client::Tcp;
 use crate::network::{Admissions, ConnectionLimits};
 use crate::node::core::{Core, Membership};
 use crate::node::storage::{self, Platform};
@@ -53,20 +53,11 @@ use crate::testing::fuzz::{each_seed, expect_the_same_in_another_process};
 use crate::types::Timestamp;
 
 const LIVES: usize = 4;
-const START: Timestamp = Timestamp(1_700_000_000_000);
 /// The longest that the disk takes for a step, as a rule and when it is slow.
 const FAST: Duration = Duration::from_millis(5);
 const SLOW: Duration = Duration::from_secs(3);
 /// The time in which all clients recover from disturbances.
 const RECOVERY: Duration = Duration::from_secs(90);
-
-/// How a life of the broker ends.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum End {
-    Clean,
-    Killed,
-    PowerLost,
-}
 
 /// A client that also looks into the broker.
 struct Admin {
@@ -129,15 +120,9 @@ impl World {
             self.set_disk_speed(FAST);
             let end = runtime.block_on(self.live(life == LIVES));
             self.note(format!("── {end:?}"));
-            // What the process would still do has no effect.
-            self.disk.break_with(Fault::stop(0));
-            drop(runtime);
+            terminate(runtime, &self.disk, (end != End::Killed).then_some(&self.random));
             if end == End::PowerLost {
                 self.around.model.lock().power_lost();
-            }
-            match end {
-                End::Killed => self.disk.process_killed(),
-                End::Clean | End::PowerLost => self.disk.power_lost(&self.random),
             }
             self.wall.0 += self.random.below(30_000) as i64;
         }
@@ -151,13 +136,7 @@ impl World {
     /// One life of the broker.
     async fn live(&mut self, is_last: bool) -> End {
         let clock = TimerClock::starting_at(self.wall);
-        let platform = Platform {
-            disk: self.disk.shared(),
-            clock: clock.clone(),
-            random: Random::from_seed(self.random.next_u64()),
-            descriptors: 1000,
-            transport: Arc::new(Tcp),
-        };
+        let platform = platform(&self.disk, clock.clone(), &self.random);
         let (core, membership) = self.start(&platform).await.unwrap();
         let admin = Admin::new(&core.parts);
         assert!(self.create_topics(&admin).await, "the topics are not created");
@@ -192,11 +171,11 @@ impl World {
         // The last disturbance counts, too: a broker that has failed does not stop cleanly.
         let has_failed = within(Duration::from_millis(1), core.failure.happens()).await.is_some();
         let end = match self.random.below(3) {
-            0 if !has_failed => End::Clean,
+            0 if !has_failed => End::Stopped,
             1 if self.syncs => End::PowerLost,
             _ => End::Killed,
         };
-        if end == End::Clean {
+        if end == End::Stopped {
             self.disk.repair();
             membership.leave(&core.parts).await;
             clients.shutdown().await;

@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use super::World;
 use super::admin::throttle;
-use super::host::{End, Host, NODES};
+use super::host::{Host, NODES};
+use crate::simulation::host::End;
 use crate::sys::memory_disk::Fault;
 use crate::testing::fuzz::pick;
 use crate::types::BrokerId;

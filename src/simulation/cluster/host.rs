@@ -26,6 +26,7 @@ use crate::node::storage::Platform;
 use crate::node::{StartError, open_storage};
 use crate::protocol::apis::ListenerKind;
 use crate::simulation::connection::{answer, info};
+use crate::simulation::host::{End, START, platform, terminate};
 use crate::sys::clock::{Clock as _, TimerClock, sleep};
 use crate::sys::memory_disk::{Fault, MemoryDisk};
 use crate::sys::random::Random;
@@ -49,7 +50,6 @@ pub enum Planted {
 pub const NODES: i32 = 3;
 /// How far the processes run before they exchange messages.
 pub const QUANTUM: Duration = Duration::from_millis(5);
-const START: Timestamp = Timestamp(1_700_000_000_000);
 
 /// A thread of events with its own clock.
 #[derive(Debug)]
@@ -152,14 +152,6 @@ impl Process {
     }
 }
 
-/// How a process ends.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum End {
-    Killed,
-    PowerLost,
-    Stopped,
-}
-
 #[derive(Debug)]
 pub struct Host {
     pub id: i32,
@@ -221,11 +213,8 @@ impl Host {
         self.has_disk_fault = false;
         let timeline = Timeline::new(now, ahead);
         let platform = Platform {
-            disk: self.disk.shared(),
-            clock: timeline.clock.clone(),
-            random: Random::from_seed(random.next_u64()),
-            descriptors: 1000,
             transport: network.of((self.id, self.life)),
+            ..platform(&self.disk, timeline.clock.clone(), random)
         };
         let standing = Arc::new(Mutex::new(Standing::Starting));
         let starting = async { start(config, platform, standing.clone()) };
@@ -293,13 +282,7 @@ impl Host {
 
     /// The process ends at once. A power failure loses what was not synced, at random.
     pub fn end(&mut self, how: End, network: &Network, random: Option<&Random>) {
-        // What the process would still do has no effect.
-        self.disk.break_with(Fault::stop(0));
-        self.process = None;
-        match random {
-            Some(random) => self.disk.power_lost(random),
-            None => self.disk.process_killed(),
-        }
+        terminate(self.process.take(), &self.disk, random);
         self.has_power = how != End::PowerLost;
         if self.has_power {
             network.disconnect(self.id, self.life);

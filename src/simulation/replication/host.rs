@@ -15,10 +15,9 @@ use crate::config::{Config, RuntimeConfig};
 use crate::controller::RegisterBroker;
 use crate::log::ProducerContext;
 use crate::log_manager::LogStore;
-use crate::network::client::Tcp;
 use crate::node::background::Job;
 use crate::node::quorum;
-use crate::node::storage::{self, Platform};
+use crate::node::storage;
 use crate::partition::follower::{Fetched, LogRange};
 use crate::partition::isr::{IsrAnswer, IsrChange};
 use crate::partition::replication::outcome::{Outcome, apply, of_replica};
@@ -28,8 +27,9 @@ use crate::partition::{Acks, Appended, FetchingReplica, Limits, Partition, Posit
 use crate::protocol::ErrorCode;
 use crate::records::append_plan::AppendOrigin;
 use crate::records::batch_builder::{BatchBuilder, BatchOptions};
+use crate::simulation::host::{platform, terminate};
 use crate::sys::clock::{Clock as _, ManualClock};
-use crate::sys::memory_disk::{Fault, MemoryDisk};
+use crate::sys::memory_disk::MemoryDisk;
 use crate::sys::random::Random;
 use crate::types::{BrokerId, LeaderEpoch, Offset, TopicId};
 
@@ -93,13 +93,7 @@ impl Host {
     /// Starts the process. It loads its logs when it has registered.
     pub fn start(&mut self, cluster_id: &Arc<str>, random: &Random, planted: Planted) {
         self.life += 1;
-        let platform = Platform {
-            disk: self.disk.shared(),
-            clock: self.clock.clone(),
-            random: Random::from_seed(random.next_u64()),
-            descriptors: 1000,
-            transport: Arc::new(Tcp),
-        };
+        let platform = platform(&self.disk, self.clock.clone(), random);
         let settings = [
             ("log.dirs", "/data"),
             ("node.id", &*self.id.to_string()),
@@ -144,16 +138,12 @@ impl Host {
 
     /// The process ends at once. What it has written stays.
     pub fn kill(&mut self) {
-        self.disk.break_with(Fault::stop(0));
-        self.process = None;
-        self.disk.process_killed();
+        terminate(self.process.take(), &self.disk, None);
     }
 
     /// The computer loses its power, and with it what was not synced.
     pub fn lose_power(&mut self, random: &Random, planted: Planted) {
-        self.disk.break_with(Fault::stop(0));
-        self.process = None;
-        self.disk.power_lost(random);
+        terminate(self.process.take(), &self.disk, Some(random));
         if let (Planted::OldEpochFile, Some(old)) = (planted, &self.old_epochs) {
             let epochs = Path::new(EPOCH_FILE);
             if self.disk.shared().exists(epochs) {

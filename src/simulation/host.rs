@@ -1,0 +1,43 @@
+//! What the computers of all simulations have in common: how a process starts and ends.
+
+use std::sync::Arc;
+
+use crate::network::client::Tcp;
+use crate::node::storage::Platform;
+use crate::sys::clock::Clock;
+use crate::sys::memory_disk::{Fault, MemoryDisk};
+use crate::sys::random::Random;
+use crate::types::Timestamp;
+
+/// The wall clock at the beginning.
+pub const START: Timestamp = Timestamp(1_700_000_000_000);
+
+/// How a process ends.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum End {
+    Killed,
+    PowerLost,
+    Stopped,
+}
+
+/// The platform of a new process. One that calls other nodes must get another transport.
+pub fn platform(disk: &MemoryDisk, clock: Arc<dyn Clock>, random: &Random) -> Platform {
+    Platform {
+        disk: disk.shared(),
+        clock,
+        random: Random::from_seed(random.next_u64()),
+        descriptors: 1000,
+        transport: Arc::new(Tcp),
+    }
+}
+
+/// Ends a process at once. A `power_failure` also loses a random part of what was not synced.
+pub fn terminate<P>(process: P, disk: &MemoryDisk, power_failure: Option<&Random>) {
+    // What the process would still do has no effect.
+    disk.break_with(Fault::stop(0));
+    drop(process);
+    match power_failure {
+        Some(random) => disk.power_lost(random),
+        None => disk.process_killed(),
+    }
+}
