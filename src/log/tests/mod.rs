@@ -55,7 +55,7 @@ impl Checkpoint {
 }
 
 impl Rewound for Checkpoint {
-    fn ensure_recovery_point(&self) -> std::io::Result<()> {
+    fn ensure_recovery_point(&self) -> io::Result<()> {
         Ok(())
     }
 
