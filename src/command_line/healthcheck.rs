@@ -170,7 +170,7 @@ async fn call<Q: Message, R: Message>(
     // The header of ApiVersions has no tagged fields, for clients that do not know the versions
     // yet.
     if R::is_flexible(version) && key != Api::ApiVersions.key() {
-        reader.tagged_fields(|_, _| Ok(()))?;
+        reader.tagged_fields(&mut |_, _| Ok(()))?;
     }
     Ok(R::decode(&mut reader, version)?)
 }

@@ -135,7 +135,7 @@ impl Exchange {
         }
         // Every client must be able to read the header of ApiVersions.
         if Q::is_flexible(version) && Q::KEY != Some(Api::ApiVersions.key()) {
-            reader.tagged_fields(|_, _| Ok(()))?;
+            reader.tagged_fields(&mut |_, _| Ok(()))?;
         }
         Ok(reader)
     }

@@ -46,8 +46,6 @@ pub struct Entry {
     pub reencode: fn(Bytes, i16) -> Result<(Bytes, usize), ReencodeError>,
     /// Encodes the message with default values.
     pub encode_default: fn(i16) -> Result<Bytes, EncodeError>,
-    /// Decodes a record and returns it as JSON; `None` for requests and responses.
-    pub json: Option<ToJson>,
 }
 
 /// Why a message cannot be decoded and encoded again.
@@ -71,13 +69,24 @@ impl Entry {
             is_flexible: M::is_flexible,
             reencode: reencode::<M>,
             encode_default: |version| encode(&M::default(), version),
-            json: None,
         }
     }
+}
 
-    /// The entry for record `M`.
-    pub const fn of_record<M: Message + Json>(kind: Kind) -> Self {
-        Self { json: Some(json::decode::<M>), ..Self::of::<M>(kind) }
+/// A message that is stored in logs. Unlike [`Entry`], it does not link the codecs of all messages
+/// into the program.
+#[derive(Clone, Copy, Debug)]
+pub struct RecordType {
+    pub name: &'static str,
+    pub kind: Kind,
+    /// The number that identifies it among those of its kind.
+    pub key: Option<i16>,
+    pub json: ToJson,
+}
+
+impl RecordType {
+    pub(crate) const fn of<M: Message + Json>(kind: Kind) -> Self {
+        Self { name: M::NAME, kind, key: M::KEY, json: json::decode::<M> }
     }
 }
 

@@ -130,7 +130,7 @@ impl Reader {
     /// read completely.
     pub fn tagged_fields(
         &mut self,
-        mut take: impl FnMut(u32, &mut Self) -> Result<(), DecodeError>,
+        take: &mut dyn FnMut(u32, &mut Self) -> Result<(), DecodeError>,
     ) -> Result<(), DecodeError> {
         let count = self.unsigned_varint()?;
         for _ in 0..count {
@@ -154,5 +154,16 @@ impl Reader {
         let data = if self.copies { Bytes::new() } else { self.bytes.slice(self.at..) };
         self.at = self.bytes.len();
         RawTaggedField { tag, data }
+    }
+
+    /// Reads the tag buffer of a struct whose schema has no tagged fields.
+    pub(crate) fn unknown_tagged_fields(
+        &mut self,
+        fields: &mut Vec<RawTaggedField>,
+    ) -> Result<(), DecodeError> {
+        self.tagged_fields(&mut |tag, payload| {
+            fields.push(payload.raw_tagged_field(tag));
+            Ok(())
+        })
     }
 }

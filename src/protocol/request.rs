@@ -59,7 +59,7 @@ impl RequestHeader {
         let client_id = Option::<Str>::read(reader, api_version, false)?;
         let mut unknown_tagged_fields = Vec::new();
         if api.is_flexible(api_version) {
-            reader.tagged_fields(|tag, payload| {
+            reader.tagged_fields(&mut |tag, payload| {
                 unknown_tagged_fields.push(payload.raw_tagged_field(tag));
                 Ok(())
             })?;

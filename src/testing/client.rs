@@ -119,7 +119,7 @@ pub fn decode<R: Message>(id: i32, version: i16, frame: Bytes) -> R {
     assert_eq!(reader.i32().unwrap(), id);
     let api = Api::from_key(R::KEY.unwrap()).unwrap();
     if R::is_flexible(version) && api != Api::ApiVersions {
-        reader.tagged_fields(|_, _| Ok(())).unwrap();
+        reader.tagged_fields(&mut |_, _| Ok(())).unwrap();
     }
     let response = R::decode(&mut reader, version).unwrap();
     assert_eq!(reader.remaining(), 0, "bytes after the answer to {api} {version}");

@@ -4,9 +4,9 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 
-use crate::protocol::catalogue::{Entry, Kind};
+use crate::protocol::catalogue::{Kind, RecordType};
 use crate::protocol::json::decode;
-use crate::protocol::messages::CATALOGUE;
+use crate::protocol::messages::RECORD_TYPES;
 use crate::protocol::messages::consumer_protocol_assignment::ConsumerProtocolAssignment;
 use crate::protocol::messages::consumer_protocol_subscription::ConsumerProtocolSubscription;
 use crate::protocol::messages::group_metadata_value::GroupMetadataValue;
@@ -161,9 +161,9 @@ impl Decoder {
         record: &Record<'_>,
     ) -> Result<Option<CoordinatorRecord>, DecodeError> {
         let find = |kind: Kind, key: i16| {
-            let mut all = CATALOGUE.iter();
-            let fits = |entry: &&Entry| entry.kind == kind && entry.key == Some(key);
-            all.find(|entry| fits(entry) && self.has(entry.name)).and_then(|entry| entry.json)
+            let mut all = RECORD_TYPES.iter();
+            let fits = |entry: &&RecordType| entry.kind == kind && entry.key == Some(key);
+            all.find(|entry| fits(entry) && self.has(entry.name)).map(|entry| entry.json)
         };
         let mut key = reader(record.key.unwrap_or_default());
         let kind = key.i16()?;
@@ -248,12 +248,12 @@ fn metadata(value: &[u8]) -> Result<String, String> {
     if frame != 1 {
         return Err(format!("Could not deserialize metadata record with frame version {frame}."));
     }
-    let entry = CATALOGUE.iter().find(|entry| {
+    let entry = RECORD_TYPES.iter().find(|entry| {
         entry.kind == Kind::Metadata
             && entry.key.map(i64::from) == Some(kind.into())
             && !entry.name.starts_with("Remote")
     });
-    let json = entry.and_then(|entry| Some((entry.name, entry.json?)));
+    let json = entry.map(|entry| (entry.name, entry.json));
     let (name, json) = json.ok_or_else(|| format!("Unknown metadata id {kind}"))?;
     let data = json(&mut reader, i16::try_from(version).unwrap_or(-1));
     let data = data.map_err(|error| error.to_string())?;

@@ -19,19 +19,36 @@ pub fn module(messages: &[Message]) -> String {
         emit_message(&mut out, message);
     }
     emit_apis(&mut out, messages);
-    out.push_str("/// Every message there is, by name.\npub const CATALOGUE: &[crate::catalogue::Entry] = &[\n");
+    out.push_str("/// Every message there is, by name.\n");
+    emit_list(&mut out, "const CATALOGUE", "Entry", messages.iter());
+    out.push_str("/// The messages that are stored in logs.\n");
+    emit_list(
+        &mut out,
+        "static RECORD_TYPES",
+        "RecordType",
+        messages.iter().filter(|it| is_record(it)),
+    );
+    out
+}
+
+/// A list with an `element` of `catalogue.rs` for each message.
+fn emit_list<'m>(
+    out: &mut String,
+    item: &str,
+    element: &str,
+    messages: impl Iterator<Item = &'m Message>,
+) {
+    line!(out, "pub {item}: &[crate::catalogue::{element}] = &[");
     for message in messages {
         line!(
             out,
-            "crate::catalogue::Entry::{}::<{}::{}>(crate::catalogue::Kind::{}),",
-            if is_record(message) { "of_record" } else { "of" },
+            "crate::catalogue::{element}::of::<{}::{}>(crate::catalogue::Kind::{}),",
             snake(&message.name),
             message.name,
             camel(&message.kind)
         );
     }
     out.push_str("];\n");
-    out
 }
 
 /// `Request` and `Response` for the two messages of each API, and the requests by the API's name.
@@ -196,8 +213,12 @@ fn emit_field_impl(out: &mut String, name: &str, fields: &[Field], scope: Scope)
 
 /// Code that reads the tag buffer; known tags set their fields.
 fn emit_tagged_read(out: &mut String, fields: &[Field], scope: Scope) {
+    if fields.iter().all(|field| field.tag.is_none()) {
+        out.push_str("if flexible { r.unknown_tagged_fields(&mut s.unknown_tagged_fields)?; }\n");
+        return;
+    }
     out.push_str(
-        "if flexible { let mut unknown = Vec::new();\nr.tagged_fields(|tag, r| { match tag {\n",
+        "if flexible { let mut unknown = Vec::new();\nr.tagged_fields(&mut |tag, r| { match tag {\n",
     );
     for field in fields {
         let Some(tag) = field.tag else { continue };

@@ -30,7 +30,7 @@ pub fn body<R: Message>(version: i16, frame: Bytes) -> Result<R, String> {
     let failed = |error: ottla_protocol::DecodeError| error.to_string();
     reader.i32().map_err(failed)?;
     if R::is_flexible(version) && R::KEY != Some(18) {
-        reader.tagged_fields(|_, _| Ok(())).map_err(failed)?;
+        reader.tagged_fields(&mut |_, _| Ok(())).map_err(failed)?;
     }
     R::decode(&mut reader, version).map_err(failed)
 }
