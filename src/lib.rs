@@ -45,11 +45,11 @@ mod replicated;
 mod log;
 mod log_manager;
 mod partition;
-mod records;
+use ottla_records as records;
 
 mod properties;
 mod sys;
-mod types;
+use ottla_types as types;
 
 #[cfg(test)]
 mod simulation;

@@ -120,9 +120,9 @@ impl Default for LogConfig {
     }
 }
 
-impl AppendRules {
-    /// The rules for appends that follow from a topic's settings.
-    pub fn of(config: &LogConfig) -> Self {
+/// The rules for appends that follow from a topic's settings.
+impl From<&LogConfig> for AppendRules {
+    fn from(config: &LogConfig) -> Self {
         Self {
             max_message_bytes: config.max_message_bytes,
             compression_type: config.compression_type,

@@ -95,7 +95,7 @@ fn read_every_way(bytes: &[u8]) {
     }
     let rules = AppendRules {
         max_unpacked_bytes: UNFOLDED_LIMIT,
-        ..AppendRules::of(&LogConfig::default())
+        ..AppendRules::from(&LogConfig::default())
     };
     for origin in [AppendOrigin::Client, AppendOrigin::Coordinator] {
         let recompress = AppendRules {
@@ -225,7 +225,7 @@ fn options(disk: &MemoryDisk, clean: bool) -> LogOptions {
 /// A log of several segments with all codecs, aborted and open transactions.
 fn write_log(disk: &MemoryDisk) -> Vec<Bytes> {
     let (mut log, _) = Log::open(Path::new(DIR), options(disk, true)).unwrap();
-    let rules = AppendRules::of(log.config());
+    let rules = AppendRules::from(&**log.config());
     log.assign_epoch(LeaderEpoch(0), Offset::ZERO).unwrap();
     let mut append = |records: Bytes, round: i32, origin| {
         let plan = validate(&records, origin, &rules, NOW).unwrap();
@@ -282,7 +282,7 @@ fn use_every_way(log: &mut Log) {
         }
     }
     let _ = log.aborted_transactions(log.log_start_offset(), end, OnMiss::Wait);
-    let rules = AppendRules::of(log.config());
+    let rules = AppendRules::from(&**log.config());
     let _ =
         log.append_as_leader(batch(Codec::None, 0), LeaderEpoch(9), AppendOrigin::Client, &rules);
     let _ = log.truncate_to(Offset(end.0 / 2));

@@ -21,7 +21,9 @@ pub const ROOT: &str = "root";
 fn modules<'m>() -> impl Iterator<Item = &'m str> {
     let declarations = include_str!("../lib.rs").lines().take_while(|line| *line != "#[cfg(test)]");
     declarations.filter_map(|line| {
-        line.trim_start_matches("pub ").strip_prefix("mod ").and_then(|name| name.strip_suffix(';'))
+        let module = line.trim_start_matches("pub ").strip_prefix("mod ");
+        let member = || Some(line.strip_prefix("use ottla_")?.split_once(" as ")?.1);
+        module.or_else(member)?.strip_suffix(';')
     })
 }
 

@@ -130,7 +130,7 @@ impl Partition {
         check: impl FnOnce(&AppendRules, Timestamp) -> Result<AppendPlan, ValidateError>,
     ) -> Result<Appended, PartitionError> {
         self.state.lock().check_may_append(epoch, acks)?;
-        let rules = AppendRules::of(&self.config.load());
+        let rules = AppendRules::from(&**self.config.load());
         let plan = check(&rules, self.clock.wall())
             .map_err(|error| PartitionError::Append(error.into()))?;
         let bytes = plan.total_len();

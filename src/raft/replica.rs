@@ -308,8 +308,10 @@ impl Raft {
             cleaned: now,
         };
         let (standing_sender, standing) = watch::channel(state.standing());
-        let rules =
-            AppendRules { max_message_bytes: usize::MAX, ..AppendRules::of(&LogConfig::default()) };
+        let rules = AppendRules {
+            max_message_bytes: usize::MAX,
+            ..AppendRules::from(&LogConfig::default())
+        };
         let shared = Arc::new(Shared {
             options,
             dir,

@@ -428,7 +428,7 @@ async fn records_of_a_killed_process_are_synced_before_they_are_confirmed() {
     let (second, port) = silent_voter().await;
     let rig = Rig::with([voter(9093), second]);
     let batch = data_batch(Offset(0), LeaderEpoch(1), Timestamp(5), &values(&["a"])).unwrap();
-    let rules = AppendRules::of(&LogConfig::default());
+    let rules = AppendRules::from(&LogConfig::default());
     let mut log = rig.open().0.log;
     log.append_as_leader(batch, LeaderEpoch(1), AppendOrigin::RaftLeader, &rules).unwrap();
     let log = rig.open().0;

@@ -192,7 +192,7 @@ mod tests {
             timestamp: Timestamp::NONE,
             key,
             value,
-            headers: crate::records::record::Headers::default(),
+            headers: crate::record::Headers::default(),
             body_len: 0,
         };
         let commit: Option<&[u8]> = Some(&[0, 0, 0, 1]);

@@ -239,7 +239,7 @@ fn aborted_transactions_are_returned_to_readers() {
         transactional: true,
         ..BatchOptions::default()
     };
-    let rules = AppendRules::of(log.config());
+    let rules = AppendRules::from(&**log.config());
     let data =
         validate::validate(&built(options, START, &["t"]), AppendOrigin::Client, &rules, START);
     let unverified =

@@ -298,7 +298,7 @@ pub(crate) fn transactional(log: &mut Log, producer: i64, sequence: i32, given: 
         verification_required: false,
         ..ProducerContext::of(AppendOrigin::Client)
     };
-    let rules = AppendRules::of(log.config());
+    let rules = AppendRules::from(&**log.config());
     let bytes = pairs(options, START, given);
     let plan = validate::validate(&bytes, AppendOrigin::Client, &rules, START).unwrap();
     log.append_plan(plan, LeaderEpoch(0), &context).unwrap();
@@ -309,7 +309,7 @@ fn end_transaction(log: &mut Log, producer: i64, committed: bool) {
     let marker = EndTransactionMarker { committed, coordinator_epoch: 0 };
     let producer = (ProducerId(producer), ProducerEpoch(0));
     let bytes = marker.batch(Offset(0), LeaderEpoch(0), START, producer).unwrap();
-    let rules = AppendRules::of(log.config());
+    let rules = AppendRules::from(&**log.config());
     log.append_as_leader(bytes, LeaderEpoch(0), AppendOrigin::Coordinator, &rules).unwrap();
     commit(log);
 }

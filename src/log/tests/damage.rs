@@ -187,7 +187,7 @@ fn a_log_opens_with_a_damaged_segment_that_is_not_checked() {
     let plan = validate::validate(
         &produced(5, 0, 8, &["x"]),
         AppendOrigin::Client,
-        &AppendRules::of(log.config()),
+        &AppendRules::from(&**log.config()),
         START,
     );
     log.append_plan(plan.unwrap(), LeaderEpoch(0), &ProducerContext::of(AppendOrigin::Client))

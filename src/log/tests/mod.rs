@@ -173,7 +173,7 @@ pub fn append_in(
     records: Bytes,
     epoch: LeaderEpoch,
 ) -> Result<AppendInfo, AppendError> {
-    let rules = AppendRules::of(log.config());
+    let rules = AppendRules::from(&**log.config());
     log.append_as_leader(records, epoch, AppendOrigin::Client, &rules)
 }
 

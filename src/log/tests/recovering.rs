@@ -345,7 +345,7 @@ fn the_metadata_log_is_checked_whole_and_keeps_its_snapshots() {
     let mut bench = Bench::small();
     bench.kind = LogKind::Metadata;
     let (mut log, _) = bench.open();
-    let rules = AppendRules::of(log.config());
+    let rules = AppendRules::from(&**log.config());
     for at in 0..30 {
         let options = BatchOptions {
             base_offset: Offset(at),

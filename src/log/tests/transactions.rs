@@ -31,7 +31,7 @@ fn produce(log: &mut Log, id: usize, producer: &mut Producer) -> Result<(), Appe
         verification_required: false,
         ..ProducerContext::of(AppendOrigin::Client)
     };
-    let rules = AppendRules::of(log.config());
+    let rules = AppendRules::from(&**log.config());
     let plan = validate::validate(&built(options, START, &["x"]), context.origin, &rules, START)?;
     log.append_plan(plan, LeaderEpoch(0), &context)?;
     producer.sequence += 1;
@@ -56,7 +56,7 @@ fn end(
     let bytes = marker.batch(Offset(0), LeaderEpoch(0), START, name).unwrap();
     let context =
         ProducerContext { transaction_version, ..ProducerContext::of(AppendOrigin::Coordinator) };
-    let rules = AppendRules::of(log.config());
+    let rules = AppendRules::from(&**log.config());
     let plan = validate::validate(&bytes, context.origin, &rules, START)?;
     log.append_plan(plan, LeaderEpoch(0), &context)?;
     Ok(())

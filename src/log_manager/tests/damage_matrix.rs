@@ -80,7 +80,7 @@ fn record(offset: i64) -> Bytes {
 }
 
 fn fill_with_all_kinds(log: &mut Log) {
-    let rules = AppendRules::of(log.config());
+    let rules = AppendRules::from(&**log.config());
     for offset in 0..END {
         let epoch = LeaderEpoch(i32::try_from(offset / 25).unwrap());
         let (origin, records) = if offset == ABORTED + 1 {

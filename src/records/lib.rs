@@ -12,3 +12,5 @@ pub mod record;
 mod record_stream;
 mod snappy;
 pub mod validate;
+
+use ottla_types as types;
