@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 use rand::rngs::StdRng;
-use rand::{RngCore as _, SeedableRng as _};
+use rand::{Rng as _, SeedableRng as _};
 use uuid::Uuid;
 
 use crate::types::is_ordinary_uuid;
@@ -19,7 +19,7 @@ pub struct Random {
 impl Random {
     /// A generator with a random seed.
     pub fn from_system() -> Self {
-        Self { random: Arc::new(Mutex::new(StdRng::from_os_rng())) }
+        Self { random: Arc::new(Mutex::new(rand::make_rng())) }
     }
 
     /// A generator that returns the same numbers for the same seed.
