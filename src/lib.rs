@@ -13,10 +13,6 @@
 //!
 //! The other modules are the parts of the program. How the broker works is described in
 //! `docs/architecture.md`, for those who want to change it.
-#![cfg_attr(
-    not(test),
-    allow(dead_code, reason = "tests use more of some types than the program does")
-)]
 
 pub mod command_line;
 pub mod config;

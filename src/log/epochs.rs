@@ -104,15 +104,10 @@ impl Epochs {
     }
 
     /// The epoch of an offset; `None` before the first.
+    #[cfg(test)]
     pub fn epoch_for_offset(&self, offset: Offset) -> Option<LeaderEpoch> {
         let above = self.entries.partition_point(|entry| entry.start_offset <= offset);
         above.checked_sub(1).and_then(|at| self.entries.get(at)).map(|entry| entry.epoch)
-    }
-
-    /// The epoch before this one.
-    pub fn previous_epoch(&self, epoch: LeaderEpoch) -> Option<LeaderEpoch> {
-        let at = self.entries.partition_point(|entry| entry.epoch < epoch);
-        at.checked_sub(1).and_then(|at| self.entries.get(at)).map(|entry| entry.epoch)
     }
 
     /// Removes epochs that end before the new start of the log, and lets the remaining first one
@@ -212,8 +207,6 @@ mod tests {
         for (offset, expected) in cases {
             assert_eq!(known.epoch_for_offset(Offset(offset)), expected.map(LeaderEpoch));
         }
-        assert_eq!(known.previous_epoch(LeaderEpoch(4)), Some(LeaderEpoch(2)));
-        assert_eq!(known.previous_epoch(LeaderEpoch(2)), None);
     }
 
     #[test]

@@ -230,6 +230,7 @@ pub struct MetadataSnapshot {
 
 impl MetadataSnapshot {
     /// The bootstrap snapshot that formatting writes.
+    #[cfg(test)]
     pub const BOOTSTRAP: Self =
         Self { end_offset: Offset::ZERO, epoch: LeaderEpoch(0), phase: SnapshotPhase::Live };
 

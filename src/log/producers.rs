@@ -244,6 +244,7 @@ impl Producers {
 
     /// Applies batches that are already in the log, while loading or as a follower. Errors are
     /// ignored, except for a contradiction in the log.
+    #[cfg(test)]
     pub fn replay(&mut self, facts: &BatchFacts) -> Result<Vec<DecidedTransaction>, ProducerError> {
         let context = ProducerContext::of(AppendOrigin::Replication);
         match self.prepare([facts], &context)? {
@@ -271,12 +272,6 @@ impl Producers {
     /// The first offset of an open transaction.
     pub fn first_undecided_offset(&self) -> Option<Offset> {
         self.ongoing.keys().next().copied()
-    }
-
-    /// The time of the last write to the oldest open transaction.
-    pub fn oldest_transaction_timestamp(&self) -> Option<Timestamp> {
-        let (_, producer_id) = self.ongoing.first_key_value()?;
-        self.entries.get(producer_id).map(|entry| entry.last_timestamp)
     }
 
     /// Applies a new high watermark: transactions with markers below it no longer hold back the
@@ -354,6 +349,7 @@ impl Producers {
     }
 
     /// Number of producers.
+    #[cfg(test)]
     pub fn len(&self) -> usize {
         self.entries.len()
     }

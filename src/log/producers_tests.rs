@@ -187,7 +187,6 @@ fn transactions_open_and_close() {
         (txn(PID, 0, 1, 3), "ok"),
     ]);
     assert_eq!(producers.first_unstable_offset(), Some(Offset(1)));
-    assert_eq!(producers.oldest_transaction_timestamp(), Some(Timestamp(3)));
 
     let end = marker(PID, 0, 4, 7);
     let Ok(Prepared::Update(update)) = producers.prepare([&end], &by(AppendOrigin::Coordinator))

@@ -56,6 +56,7 @@ impl LogSlice {
     }
 
     /// True when there is nothing to read.
+    #[cfg(test)]
     pub fn is_empty(&self) -> bool {
         self.regions.is_empty()
     }

@@ -52,6 +52,7 @@ impl Budget {
     }
 
     /// Number of bytes in use.
+    #[cfg(test)]
     pub fn used(&self) -> usize {
         self.state.lock().used
     }

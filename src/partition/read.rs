@@ -261,6 +261,7 @@ impl Partition {
     }
 
     /// True while this broker leads.
+    #[cfg(test)]
     pub fn is_leader(&self) -> bool {
         self.state.lock().leader().is_ok()
     }

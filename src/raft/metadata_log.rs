@@ -50,6 +50,7 @@ pub struct MetadataLogOptions {
     pub detects_failures: bool,
 }
 
+#[cfg(test)]
 impl MetadataLogOptions {
     /// Kafka's defaults.
     pub fn new(directory: &Path, disk: Arc<dyn Disk>, clock: Arc<dyn Clock>) -> Self {

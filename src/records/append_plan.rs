@@ -140,15 +140,6 @@ impl AppendPlan {
         self.batches.iter().map(|batch| batch.header().total_len).sum()
     }
 
-    /// The last offset of the first batch with the largest timestamp, for the time index. `None`
-    /// without batches.
-    pub fn offset_of_max_timestamp(&self) -> Option<Offset> {
-        let mut batches = self.batches.iter().map(PlannedBatch::header);
-        batches
-            .find(|header| header.max_timestamp >= self.max_timestamp)
-            .map(BatchHeader::last_offset)
-    }
-
     /// The bytes to write, in pieces.
     pub fn pieces(&self) -> impl Iterator<Item = &[u8]> {
         self.batches.iter().flat_map(|batch| [batch.front(), &batch.rest[..]])

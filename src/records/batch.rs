@@ -387,6 +387,7 @@ impl<'a> BatchView<'a> {
 
     /// The first fields with this offset and epoch. The rest of the batch, including the CRC, stays
     /// valid.
+    #[cfg(test)]
     pub fn stamp(&self, base_offset: Offset, leader_epoch: LeaderEpoch) -> [u8; STAMP_LEN] {
         stamp(self.header.total_len, base_offset, leader_epoch)
     }
@@ -430,6 +431,7 @@ pub struct Batches<'a> {
 
 impl Batches<'_> {
     /// Number of bytes of the batches so far.
+    #[cfg(test)]
     pub fn position(&self) -> usize {
         self.position
     }

@@ -124,12 +124,8 @@ impl BatchBuilder {
         self.count
     }
 
-    /// Size of the batch without compression.
-    pub fn plain_len(&self) -> usize {
-        HEADER_LEN + self.records.len()
-    }
-
     /// Largest timestamp so far, -1 for none.
+    #[cfg(test)]
     pub fn max_timestamp(&self) -> Timestamp {
         self.options.log_append_time.unwrap_or(self.max_timestamp)
     }
@@ -281,7 +277,6 @@ mod tests {
         let mut builder = BatchBuilder::new(options);
         builder.append(Timestamp(1000), None, None);
         assert_eq!((builder.max_timestamp(), builder.count()), (Timestamp(5), 1));
-        assert_eq!(builder.plain_len(), builder.clone().build().unwrap().len());
         let bytes = builder.build().unwrap();
         let batch = BatchView::parse(&bytes).unwrap();
         let record = batch.records().unwrap().next().unwrap().unwrap();

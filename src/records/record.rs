@@ -101,6 +101,7 @@ pub struct Headers<'a> {
 
 impl<'a> Headers<'a> {
     /// Number of headers.
+    #[expect(clippy::len_without_is_empty, reason = "nothing would call it")]
     pub fn len(&self) -> usize {
         self.count
     }

@@ -72,7 +72,6 @@ fn a_valid_batch_is_accepted_and_gets_offsets() {
         assert_eq!((plan.offset_count, plan.max_timestamp), (3, Timestamp(NOW.0 - 3)));
         assert_eq!((plan.log_append_time, plan.total_len()), (None, records.len()));
         plan.stamp(Offset(70), LeaderEpoch(2));
-        assert_eq!(plan.offset_of_max_timestamp(), Some(Offset(72)));
         let batch = &plan.batches[0];
         assert_eq!(batch.front().len(), 16, "only offset and epoch are rewritten");
         assert_eq!(*batch.rest(), records[16..]);

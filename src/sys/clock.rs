@@ -5,6 +5,7 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+#[cfg(test)]
 use parking_lot::Mutex;
 
 use crate::types::Timestamp;
@@ -50,11 +51,13 @@ impl Clock for SystemClock {
 }
 
 /// A clock for tests, which only [`Self::advance`] moves.
+#[cfg(test)]
 #[derive(Debug)]
 pub struct ManualClock {
     now: Mutex<(Timestamp, Duration)>,
 }
 
+#[cfg(test)]
 impl ManualClock {
     /// A clock that begins at `wall`, with a monotonic time of zero.
     pub fn starting_at(wall: Timestamp) -> Arc<Self> {
@@ -75,6 +78,7 @@ impl ManualClock {
     }
 }
 
+#[cfg(test)]
 impl Clock for ManualClock {
     fn wall(&self) -> Timestamp {
         self.now.lock().0
