@@ -400,6 +400,12 @@ impl Raft {
         self.shared.state.lock().membership.kraft_version()
     }
 
+    /// The offset of the last change of the voters in this log.
+    #[cfg(test)]
+    pub fn voters_changed_at(&self) -> Offset {
+        self.shared.state.lock().membership.changed_at()
+    }
+
     /// The high watermark: all records before it are committed; -1 if unknown. The channel closes
     /// when the log fails or is closed.
     pub fn committed(&self) -> watch::Receiver<Offset> {

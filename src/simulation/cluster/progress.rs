@@ -79,8 +79,7 @@ impl World {
         self.check_voters()
     }
 
-    /// All controllers are voters with their present disks and addresses, and nothing is uncommitted:
-    /// a new voter that only the leader knows of does not outlast the leader.
+    /// All controllers are voters with their present disks and addresses, and have the committed log.
     pub(super) fn check_voters(&self) -> Check {
         let quorum = self.quorum().ok_or("the quorum has no leader")?;
         for id in self.deployment.controllers() {
@@ -88,10 +87,14 @@ impl World {
                 let is_static = self.deployment.quorum == Quorum::Static;
                 (is_static || Some(voter.key) == self.replica_key(id))
                     && voter.endpoints[0].host == self.deployment.node(id).host
-                    && progress.log_end == quorum.high_watermark
+                    && progress.log_end >= quorum.high_watermark
             });
             require(is_voter, || format!("{id} is no voter: {quorum:?}"))?;
         }
+        // A new voter that only the leader knows of does not outlast the leader.
+        let mut logs = self.processes().filter_map(|process| process.parts.controller.raft());
+        let is_committed = logs.all(|log| log.voters_changed_at() < quorum.high_watermark);
+        require(is_committed, || format!("a change of voters is not committed: {quorum:?}"))?;
         require(quorum.high_watermark.0 >= 0, || "the quorum commits nothing".to_owned())
     }
 
