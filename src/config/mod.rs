@@ -22,6 +22,7 @@ pub mod listeners;
 pub mod lists;
 mod nearest;
 mod node;
+pub(crate) mod rules;
 mod runtime;
 mod sources;
 pub mod topic;
@@ -44,6 +45,14 @@ pub use value::{FromValue, Type, Value};
 
 use sources::{Given, ReadError};
 use topics_at_start::TopicAtStart;
+
+/// The former name of [`NodeConfig`].
+#[deprecated(note = "renamed to `NodeConfig`")]
+pub type Node = NodeConfig;
+
+/// The rules by which a controller accepts dynamic settings.
+#[deprecated(note = "not needed: a broker creates its own")]
+pub type Rules = rules::SettingRules;
 
 /// A value and its origin.
 #[derive(Clone, Debug, PartialEq)]
@@ -217,6 +226,12 @@ impl Config {
     /// or with `CLUSTER_ID`, which containers set.
     pub fn formats_itself(&self) -> bool {
         self.without_file || self.cluster_id.is_some()
+    }
+
+    /// True for a node that was started without a properties file.
+    #[deprecated(note = "use `formats_itself`, which is also true if `CLUSTER_ID` is set")]
+    pub fn is_without_file(&self) -> bool {
+        self.without_file
     }
 
     /// The cluster id for new log directories, if one is set.

@@ -5,24 +5,11 @@ use std::sync::Arc;
 
 use super::{ApiError, ConfigRules};
 use crate::cluster::{ConfigResource, ResourceType};
-use crate::config::{Definition, FromValue, RuntimeConfig, Scope, Type, Value, table, topic};
+pub use crate::config::rules::SettingRules;
+use crate::config::{Definition, FromValue, Scope, Type, Value, table, topic};
 use crate::protocol::ErrorCode;
 
-/// Checks settings against the table of `config/`. Where a resource has no value of its own,
-/// the value of the controller's node counts.
-#[derive(Clone, Debug)]
-pub struct SettingRules {
-    config: RuntimeConfig,
-}
-
 type Settings = BTreeMap<Arc<str>, Arc<str>>;
-
-impl SettingRules {
-    /// Rules on top of the configuration of the controller's node.
-    pub fn new(config: RuntimeConfig) -> Self {
-        Self { config }
-    }
-}
 
 /// The scope of a resource's keys.
 fn scope_of(kind: ResourceType) -> Option<Scope> {
@@ -303,7 +290,7 @@ fn is_match(pattern: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::Config;
+    use crate::config::{Config, RuntimeConfig};
 
     fn check(resource: &ConfigResource, settings: &[(&str, &str)]) -> Result<(), (i16, String)> {
         let rules = SettingRules::new(RuntimeConfig::new(Config::from_overrides(&[]).unwrap()));
