@@ -100,7 +100,7 @@ def the_controller_counts_its_own_connections(binary):
 def descriptors_are_reserved_for_other_nodes(binary):
     *ports, internal = free_ports(3)
     settings = with_internal_listener(ports, internal)
-    with formatted(binary, *settings, ports=ports, prefix=["prlimit", "--nofile=256"]) as broker, contextlib.ExitStack() as stack:
+    with formatted(binary, *settings, ports=ports, prefix=["sh", "-c", 'ulimit -n 256 && exec "$@"', "sh"]) as broker, contextlib.ExitStack() as stack:
         fill(stack, broker.start())
         for port in [ports[1]] * 5 + [internal] * 20:
             served(stack.enter_context(connect(port)))

@@ -191,7 +191,9 @@ fn a_thousand_members_share_a_group() {
     const MEMBERS: usize = 1000;
     // Both ends of each connection are in this process.
     let limit = getrlimit(Resource::Nofile);
-    setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit }).unwrap();
+    // On macOS the hard limit is infinite, which the soft one cannot be.
+    let current = limit.maximum.or(Some(10_240));
+    setrlimit(Resource::Nofile, Rlimit { current, ..limit }).unwrap();
     let dir = tempfile::tempdir().unwrap();
     with_broker_in(dir.path(), |address| {
         let mut other = wait_until_served(address);

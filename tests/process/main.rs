@@ -2,7 +2,6 @@
 
 #![expect(clippy::unwrap_used, clippy::disallowed_methods, reason = "tests of a real process")]
 
-use std::fs::File;
 use std::io::{BufRead as _, BufReader, ErrorKind, Read as _, Write as _};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::os::fd::OwnedFd;
@@ -125,8 +124,9 @@ fn sends_rubbish(address: SocketAddr) -> bool {
 }
 
 #[test]
+#[cfg(target_os = "linux")]
 fn a_full_disk_for_log_output_does_not_affect_the_broker() {
-    let full = || File::options().write(true).open("/dev/full").unwrap();
+    let full = || std::fs::File::options().write(true).open("/dev/full").unwrap();
     serves_and_stops(Server::start(full(), full()));
 }
 
