@@ -15,6 +15,7 @@ from rig import matrix, software
 from rig.broker import Broker
 from rig.cluster import Cluster
 from rig.software import go, go_tests, java, kcat, node, python, python_tests, rust
+from rig.steps import skip, total
 
 
 def clients(version):
@@ -192,6 +193,12 @@ def options(parser):
     parser.add_argument("--table", action="store_true", help="only update the table in docs/compatibility.md")
 
 
+def prepare(arguments):
+    software.java("DumpLog.java", *software.KAFKA_COORDINATES)()
+    for name in arguments.row or []:
+        ROWS[name]()
+
+
 def run(arguments):
     if arguments.table:
         matrix.write(*recorded())
@@ -205,20 +212,25 @@ def run(arguments):
         build = None if arguments.kafka or arguments.setup or arguments.binary else pool.submit(software.ottla, arguments.release)
         preparing = {name: pool.submit(ROWS[name]) for name in names}
         reader = pool.submit(software.java("DumpLog.java", *software.KAFKA_COORDINATES))
-        commands = {name: future.result() for name, future in preparing.items()}
         reader.result()
+        commands, unavailable = {}, []
+        for name, future in preparing.items():
+            try:
+                commands[name] = future.result()
+            except software.Missing as missing:
+                unavailable.append(skip(name, missing))
         binary = build.result() if build else arguments.binary
-    if arguments.setup:
-        return 0, 0
+    if arguments.setup or not commands:
+        return total(unavailable)
 
     with concurrent.futures.ThreadPoolExecutor(arguments.jobs) as pool:
-        futures = {name: pool.submit(run_row, name, commands[name], arguments, binary) for name in names}
+        futures = {name: pool.submit(run_row, name, commands[name], arguments, binary) for name in commands}
         rows = {name: future.result() for name, future in futures.items()}
     table(rows)
 
     if arguments.record:
         record(rows)
-    passed, failed, skipped = (sum(counts) for counts in zip(*(judge(name, seen, arguments.nodes) for name, seen in rows.items())))
+    passed, failed, skipped = total(unavailable + [judge(name, seen, arguments.nodes) for name, seen in rows.items()])
     if not (arguments.row or arguments.kafka or arguments.binary or arguments.nodes > 1 or matrix.is_current(*recorded())):
         say("The table in docs/compatibility.md is outdated: run compat-tests/run --table")
         failed += 1

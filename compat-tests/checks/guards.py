@@ -128,7 +128,6 @@ class Guards:
 
     def system_calls(self):
         """The system calls of all threads in a trace, between the first and the last of several requests."""
-        software.need("strace")
         trace = self.directory / "trace"
         with self.broker("calls", "strace", "-D", "-f", "-qq", "-o", trace) as broker:
             broker.start()
@@ -149,7 +148,6 @@ class Guards:
 
     def instructions(self):
         """The instructions of the broker's code in all threads, counted by valgrind."""
-        software.need("valgrind")
         counts = self.directory / "counts"
         with self.broker("instructions", "valgrind", "-q", "--tool=callgrind", f"--callgrind-out-file={counts}") as broker:
             broker.start()
@@ -173,7 +171,13 @@ def options(parser):
     parser.add_argument("--binary", type=Path, help="this program instead of building one; limits are for a debug build")
 
 
+def prepare(_arguments):
+    software.need_linux("/proc, strace and valgrind")
+    software.need("strace", "valgrind")
+
+
 def run(arguments):
+    prepare(arguments)
     guards = Guards(arguments.binary or software.ottla())
     lines, failed = [], 0
     for part in (guards.start, guards.rest, guards.system_calls, guards.instructions):

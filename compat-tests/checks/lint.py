@@ -1,34 +1,82 @@
-"""Runs ruff on Python files, and mypy on those that are no tests, except for the files in `unlinted.txt`."""
+"""Runs rustfmt, clippy and rustdoc, and on scripts ruff, mypy and shellcheck.
 
-import subprocess
+The scripts in `unlinted.txt` are left out, and mypy leaves out tests."""
+
+import os
+import re
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from rig import software
+from rig.steps import run_steps, total
 
 RUFF = "ruff==0.17.8"
 MYPY = "mypy==2.5.0"
+GENERATOR = ("--manifest-path", "compat-tests/bench/generator/Cargo.toml")
 
 
-def is_python(name):
-    path = software.REPOSITORY / name
-    return path.is_file() and (path.suffix == ".py" or path.read_bytes().startswith(b"#!/usr/bin/env python"))
+def sh(*command, **options):
+    return software.sh(command, cwd=software.REPOSITORY, **options)
+
+
+def scripts(suffix, interpreter):
+    """The files to check that have this suffix, or this interpreter in their first line."""
+    def matches(path):
+        return path.is_file() and (path.suffix == suffix or re.match(rb"#!.*\b" + interpreter, path.read_bytes()))
+
+    software.need("git")
+    if not (software.REPOSITORY / ".git").exists():
+        raise software.Missing("needs a clone of the repository, to list its files")
+    older = (software.HERE / "unlinted.txt").read_text().splitlines()
+    listed = sh("git", "ls-files", "--cached", "--others", "--exclude-standard").splitlines()
+    return [name for name in listed if name not in older and matches(software.REPOSITORY / name)]
 
 
 def is_test(name):
     return name.startswith("compat-tests/") or Path(name).name.startswith("test_")
 
 
-def passes(package, *arguments):
-    command = [software.venv(package), "-m", *arguments]
-    return subprocess.run(command, cwd=software.REPOSITORY, check=False).returncode == 0
+def rustfmt():
+    software.need_rust_component("fmt", "rustfmt")
+    sh("cargo", "fmt", "--all", "--check")
+    sh("cargo", "fmt", *GENERATOR, "--check")
 
 
-def run(_arguments):
-    older = (software.HERE / "unlinted.txt").read_text().splitlines()
-    listed = software.sh(["git", "ls-files", "--cached", "--others", "--exclude-standard"], cwd=software.REPOSITORY)
-    files = [name for name in listed.splitlines() if name not in older and is_python(name)]
-    results = [passes(RUFF, "ruff", "check", "--no-cache", "--line-length=160", "--config", "src = ['compat-tests']", *files)]
+def clippy():
+    software.need_rust_component("clippy", "clippy")
+    sh("cargo", "clippy", "--workspace", "--all-targets", "--", "-D", "warnings", quiet=False)
+
+
+def clippy_of_the_load_generator():
+    software.need_rust_component("clippy", "clippy")
+    sh("cargo", "clippy", "--quiet", *GENERATOR, "--target-dir", software.WORK / "generator", "--all-targets", "--", "-D", "warnings")
+
+
+def rustdoc():
+    sh("cargo", "doc", "--quiet", "--workspace", "--no-deps", env={**os.environ, "RUSTDOCFLAGS": "-D warnings"})
+
+
+def python_scripts():
+    files = scripts(".py", b"python")
+    sh(software.venv(RUFF), "-m", "ruff", "check", "--no-cache", "--line-length=160", "--config", "src = ['compat-tests']", *files)
     if source := [name for name in files if not is_test(name)]:
         flags = ["--strict", "--follow-imports=silent", "--scripts-are-modules", "--cache-dir", software.WORK / "mypy"]
-        results.append(passes(MYPY, "mypy", *flags, *source))
-    return results.count(True), results.count(False)
+        sh(software.venv(MYPY), "-m", "mypy", *flags, *source)
+
+
+def shell_scripts():
+    software.need("shellcheck")
+    sh("shellcheck", *scripts(".sh", rb"(ba|da)?sh\b"))
+
+
+def options(parser):
+    parser.add_argument("--scripts", action="store_true", help="only Python and shell, which takes seconds")
+
+
+def run(arguments):
+    of_scripts = [python_scripts, shell_scripts]
+    if arguments.scripts:
+        return run_steps(of_scripts)
+    # Cargo locks a target directory, and a large crate keeps only one core busy: the generator has its own of both.
+    with ThreadPoolExecutor() as pool:
+        return total(pool.map(run_steps, [[rustfmt, clippy, rustdoc], [clippy_of_the_load_generator, *of_scripts]]))

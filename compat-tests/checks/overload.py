@@ -176,6 +176,7 @@ def options(parser):
 
 
 def run(arguments):
+    software.need_linux("the figures in /proc")
     binary = None if arguments.kafka else arguments.binary or software.ottla()
     directory = Path(tempfile.mkdtemp(prefix="ottla-overload-"))
     failed = 0

@@ -129,6 +129,7 @@ def options(parser):
 
 
 def run(arguments):
+    software.need_linux("the figures in /proc")
     binary = None if arguments.kafka else arguments.binary or software.ottla()
     directory = Path(tempfile.mkdtemp(prefix="ottla-slow-readers-"))
     failed = 0

@@ -1,23 +1,47 @@
 """Checks that consist of steps: functions that raise an error if they fail."""
 
 import contextlib
+import os
 import re
 import subprocess
 import time
 
+from rig import software
+
+# What was skipped because this machine lacks something, for the end of the output.
+skip_lines = []
+
+
+def skip(name, missing):
+    """Reports a step that cannot run; returns its counts. It fails in CI and where tools can be installed, so that no gap goes unnoticed."""
+    if os.environ.get("CI") or software.can_install():
+        print(f"FAIL  {name}: {missing}", flush=True)
+        return 0, 1, 0
+    skip_lines.append(f"skip  {name}: {missing}")
+    print(skip_lines[-1], flush=True)
+    return 0, 0, 1
+
+
+def total(counts):
+    """Adds up counts of passed, failed and skipped steps."""
+    return tuple(map(sum, zip((0, 0, 0), *counts)))
+
 
 def run_steps(steps, *arguments):
-    """Calls each step with the arguments; returns how many passed and failed."""
-    failed = 0
+    """Calls each step with the arguments; returns how many passed, failed and were skipped."""
+    counts = []
     for step in steps:
         name = step.__name__.replace("_", " ")
         try:
             step(*arguments)
+            counts.append((1, 0, 0))
             print(f"ok    {name}", flush=True)
+        except software.Missing as missing:
+            counts.append(skip(name, missing))
         except (OSError, RuntimeError, subprocess.TimeoutExpired) as error:
-            failed += 1
+            counts.append((0, 1, 0))
             print(f"FAIL  {name}: {error}", flush=True)
-    return len(steps) - failed, failed
+    return total(counts)
 
 
 def expect(pattern, text):
