@@ -1,20 +1,37 @@
-"""Runs Ottla's own tests, as `cargo test --workspace` does, and those of the checks."""
+"""Runs Ottla's own tests, as `cargo test` does, and those of the checks.
 
+On Linux, the tests nearest to the system run a second time, with the portable system calls that other systems use."""
+
+import os
 import re
 import subprocess
 import sys
 
 from rig import software
+from rig.steps import total
+
+PORTABLE = (["--lib", "--", "sys::", "network::", "handlers::data_tests"], ["--test", "process"])
 
 
-def run(_arguments):
-    command = ["cargo", "test", "--workspace", "--no-fail-fast"]
-    with subprocess.Popen(command, cwd=software.REPOSITORY, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, text=True) as tests:
+def cargo_test(*selection, **variables):
+    command = ["cargo", "test", "--workspace", "--no-fail-fast", *selection]
+    with subprocess.Popen(command, cwd=software.REPOSITORY, env=os.environ | variables, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, text=True) as tests:
         passed = failed = 0
         for line in tests.stdout:
             print(line, end="", flush=True)
             if counts := re.match(r"test result: .*? (\d+) passed; (\d+) failed", line):
                 passed, failed = passed + int(counts[1]), failed + int(counts[2])
+    # A compile error counts as a failure, too, and so does a selection without tests.
+    return passed, failed or int(tests.returncode != 0 or passed == 0), 0
+
+
+def options(parser):
+    parser.add_argument("--all-portable", action="store_true", help="run all tests a second time, with the portable system calls")
+
+
+def run(arguments):
+    counts = [cargo_test()]
+    if sys.platform == "linux":
+        counts += [cargo_test(*selection, OTTLA_PORTABLE="1") for selection in ([[]] if arguments.all_portable else PORTABLE)]
     of_checks = subprocess.run([sys.executable, "-m", "unittest", "discover", "-s", software.HERE, "-p", "*_test.py"], stdin=subprocess.DEVNULL)
-    # A compile error counts as a failure, too.
-    return passed + (of_checks.returncode == 0), (failed or int(tests.returncode != 0)) + (of_checks.returncode != 0)
+    return total([*counts, (of_checks.returncode == 0, of_checks.returncode != 0, 0)])
