@@ -51,7 +51,7 @@ def run_row(name, ready):
 
 
 def options(parser):
-    parser.add_argument("--profile", default="release", help="Cargo's profile of the binary (default release; dev is built sooner)")
+    parser.add_argument("--profile", default="dist", help="Cargo's profile of the binary (default dist; dev is built sooner)")
     parser.add_argument("--row", action="append", choices=ROWS, help="run only this row; can be repeated")
 
 
