@@ -1,15 +1,17 @@
-"""Builds the packages for cargo, pip, npm and Debian, and installs and starts each in an empty directory.
+"""Builds the packages for cargo, pip, npm and Debian, installs each outside the checkout, and produces and consumes with it.
 
 Also runs the fixture for pytest, which is part of the Python package, and the extension for JUnit in examples/."""
 
 import os
 import shutil
+import subprocess
 import tempfile
 from pathlib import Path
 
 from rig import software
 from rig.broker import Broker
 from rig.software import REPOSITORY, need, sh
+from rig.steps import expect, run_steps, total
 
 PACKAGES = Path(os.environ.get("CARGO_TARGET_DIR", REPOSITORY / "target")) / "packages"
 
@@ -18,11 +20,19 @@ def build(package, pattern, profile):
     """Builds a package; returns its file."""
     shutil.rmtree(PACKAGES, ignore_errors=True)
     sh([REPOSITORY / "config/packages/build", "--profile", profile, package])
-    return next(PACKAGES.glob(pattern))
+    if not (file := next(PACKAGES.glob(pattern), None)):
+        raise RuntimeError(f"no {pattern} in {PACKAGES}")
+    return file
 
 
-def starts(binary, directory):
-    with Broker(directory / "broker", binary=binary).format().start() as broker:
+def serves(binary, directory):
+    """The installed program is broker, producer and consumer, and none of them runs in the checkout."""
+    in_directory = ["sh", "-c", 'cd "$0" && exec "$@"', directory]
+    with Broker(directory / "broker", binary=binary, prefix=in_directory).format().start() as broker:
+        topic = ["--bootstrap-server", broker.address, "--topic", "numbers"]
+        if subprocess.run([binary, "console-producer", *topic], input=b"1\n2\n3\n", cwd=directory, timeout=60).returncode != 0:
+            raise RuntimeError("the producer failed")
+        expect("(?m)^1\n2\n3$", sh([binary, "console-consumer", *topic, "--from-beginning", "--max-messages", "3"], cwd=directory, timeout=60))
         if broker.stop() != 0:
             raise RuntimeError(broker.tail())
 
@@ -31,12 +41,27 @@ def crate(directory, profile):
     sh([REPOSITORY / "config/packages/build", "crate"])
 
 
+def git(directory, profile):
+    """Installs the last commit, without the changes of the working tree."""
+    sh(["git", "clone", "--quiet", "--bare", REPOSITORY, directory / "ottla.git"])
+    # The package must be named, because those of compat-tests have programs, too.
+    sh(["cargo", "install", "--locked", "--git", (directory / "ottla.git").as_uri(), "ottla", "--profile", profile, "--root", directory], cwd=directory)
+    serves(directory / "bin/ottla", directory)
+
+
+def archive(directory, profile):
+    sh(["tar", "-xzf", build("archive", "*.tar.gz", profile)], cwd=directory)
+    serves(directory / "ottla", directory)
+
+
 def wheel(directory, profile):
+    if subprocess.run(["python3", "-c", "import ensurepip"], capture_output=True).returncode != 0:
+        need("ensurepip")
     file = build("wheel", "*.whl", profile)
     sh(["python3", "-m", "venv", directory / "venv"])
     programs = directory / "venv/bin"
     sh([programs / "pip", "install", "-q", "--disable-pip-version-check", file, "pytest", "confluent-kafka==2.16.1"])
-    starts(programs / "ottla", directory)
+    serves(programs / "ottla", directory)
     shutil.copy(REPOSITORY / "config/packages/python/test_ottla.py", directory)
     sh([programs / "python", "-m", "pytest", "-q", "test_ottla.py"], cwd=directory, env=with_path(programs))
 
@@ -45,12 +70,14 @@ def npm(directory, profile):
     os.environ["PATH"] = f"{software.venv(software.NODE).parent}:{os.environ['PATH']}"
     file = build("npm", "*.tgz", profile)
     sh(["npm", "install", "--silent", "--no-audit", "--no-fund", "--prefix", directory, file])
-    starts(directory / "node_modules/.bin/ottla", directory)
+    serves(directory / "node_modules/.bin/ottla", directory)
 
 
 def deb(directory, profile):
+    software.need_linux("a package for Debian")
+    need("dpkg-deb")
     sh(["dpkg-deb", "--extract", build("deb", "*.deb", profile), directory])
-    starts(directory / "usr/bin/ottla", directory)
+    serves(directory / "usr/bin/ottla", directory)
     need("mvn")
     need("javac")
     shutil.copytree(REPOSITORY / "examples/junit", directory / "junit")
@@ -61,19 +88,17 @@ def with_path(programs):
     return {**os.environ, "PATH": f"{programs}:{os.environ['PATH']}"}
 
 
+STEPS = {step.__name__: step for step in (crate, git, archive, wheel, npm, deb)}
+
+
 def options(parser):
-    parser.add_argument("--profile", default="release", help="the profile of Cargo to build with")
+    parser.add_argument("--profile", default="dist", help="Cargo's profile of the binary (default dist; dev is built sooner)")
+    parser.add_argument("--step", action="append", choices=STEPS, help="only this package (may be given again)")
 
 
 def run(arguments):
-    passed = failed = 0
-    for step in (crate, wheel, npm, deb):
+    counts = []
+    for name in arguments.step or STEPS:
         with tempfile.TemporaryDirectory(prefix="ottla-packages-") as directory:
-            try:
-                step(Path(directory), arguments.profile)
-                passed += 1
-                print(f"ok    {step.__name__}", flush=True)
-            except (OSError, RuntimeError, StopIteration) as error:
-                failed += 1
-                print(f"FAIL  {step.__name__}: {error}", flush=True)
-    return passed, failed
+            counts.append(run_steps([STEPS[name]], Path(directory), arguments.profile))
+    return total(counts)
