@@ -4,6 +4,7 @@ name: CI
 on:
   push:
     branches: [main]
+    tags: ["v*"]
   pull_request:
   schedule:
     - cron: "17 3 * * *"
@@ -31,16 +32,88 @@ jobs:
             compat-tests/.work
           key: ${{ runner.os }}-${{ hashFiles('Cargo.lock', 'compat-tests/**') }}
           restore-keys: ${{ runner.os }}-
-      - run: sudo apt-get update -q && sudo apt-get install -y -q kcat maven default-jdk-headless strace valgrind
+      - run: sudo apt-get update -q && sudo apt-get install -y -q kcat maven default-jdk-headless strace valgrind shellcheck
+      # With CI set, a check fails if it lacks a tool.
+      - if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
+        run: sudo apt-get install -y -q --no-install-recommends busybox-static docker-compose prometheus
       - run: .ci/run ${{ (github.event_name == 'schedule' || github.event_name == 'workflow_dispatch') && '--full' || '' }}
 
-  # docker/build creates the image for the processor that it runs on.
+  # docker/build creates the image for the processor that it runs on. Here it compiles as on a Mac.
   image-arm64:
     if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
     runs-on: ubuntu-24.04-arm
     timeout-minutes: 45
     steps:
       - uses: actions/checkout@v4
+      - run: docker/build --in-container && docker compose -f docker/compose.yaml up --wait
+
+  macos:
+    runs-on: macos-15
+    timeout-minutes: 45
+    steps:
+      - uses: actions/checkout@v4
       - run: rustup toolchain install 1.95 --profile minimal && rustup default 1.95
-      - run: sudo apt-get update -q && sudo apt-get install -y -q busybox-static
-      - run: docker/build && docker compose -f docker/compose.yaml up --wait
+      - run: compat-tests/run unit baseline
+      - run: compat-tests/run packages --profile dev --step wheel
+
+  # The other jobs run for a tag such as v1.2.3. Each platform builds and tries its own packages.
+  release-build:
+    if: github.event_name == 'push' && github.ref_type == 'tag'
+    strategy:
+      matrix:
+        runner: [ubuntu-24.04, ubuntu-24.04-arm, macos-15, macos-15-intel]
+    runs-on: ${{ matrix.runner }}
+    timeout-minutes: 90
+    steps:
+      - uses: actions/checkout@v4
+      - name: Compare the tag with the version
+        run: grep -Fx "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml
+      - run: rustup toolchain install 1.95 --profile minimal && rustup default 1.95
+      - name: Build the binary and the wheel
+        run: |
+          mkdir -p release/packages release/images
+          for package in archive wheel; do
+            compat-tests/run packages --step "$package"
+            cp target/packages/* release/packages/
+          done
+      - name: Build the image
+        if: runner.os == 'Linux'
+        run: |
+          sudo apt-get update -q
+          sudo apt-get install -y -q busybox-static
+          docker/build
+          docker compose -f docker/compose.yaml up --wait
+          docker save --output "release/images/$(dpkg --print-architecture).tar" ottla
+      - uses: actions/upload-artifact@v4
+        with:
+          name: ${{ matrix.runner }}
+          path: release
+
+  release:
+    needs: [check, macos, release-build]
+    runs-on: ubuntu-24.04
+    timeout-minutes: 15
+    permissions:
+      contents: write
+      packages: write
+    env:
+      GH_TOKEN: ${{ github.token }}
+    steps:
+      - uses: actions/download-artifact@v4
+        with:
+          merge-multiple: true
+      - name: Push one image for both architectures
+        run: |
+          image="ghcr.io/${GITHUB_REPOSITORY,,}:${GITHUB_REF_NAME#v}"
+          docker login ghcr.io --username "$GITHUB_ACTOR" --password-stdin <<< "$GH_TOKEN"
+          for architecture in amd64 arm64; do
+            docker load --input "images/$architecture.tar"
+            docker tag ottla "$image-$architecture"
+            docker push "$image-$architecture"
+          done
+          docker buildx imagetools create --tag "$image" "$image-amd64" "$image-arm64"
+      - name: Draft the release
+        working-directory: packages
+        run: |
+          sha256sum ottla-* > SHA256SUMS
+          gh release create "$GITHUB_REF_NAME" --repo "$GITHUB_REPOSITORY" --draft --verify-tag --generate-notes ./*
