@@ -1,0 +1,119 @@
+"""Links the program for macOS on arm64, and runs the one for Linux on arm64 under qemu.
+
+The program for macOS is not run, and its tests are only type-checked. Zig compiles the C libraries and links, so no SDK is needed.
+The standard libraries come from rustup if it has them, otherwise from conda-forge."""
+
+import functools
+import os
+import random
+import shlex
+import shutil
+import struct
+import subprocess
+import tempfile
+from pathlib import Path
+
+from rig import software
+from rig.broker import Broker
+from rig.software import sh
+from rig.steps import run_steps
+
+MACOS = "aarch64-apple-darwin"
+LINUX = "aarch64-unknown-linux-gnu"
+TARGET_DIR = (software.WORK / "cross").resolve()
+SYSROOT = Path("/usr/aarch64-linux-gnu")
+ZIG = ("ziglang==0.15.2", "cargo-zigbuild==0.24.1")
+CONDA_RUST = "1.96.0"
+# The magic number of 64-bit Mach-O, and CPU_TYPE_ARM64.
+MACH_O_ARM64 = struct.pack("<II", 0xFEEDFACF, 0x0100000C)
+# In the order of their numbers in a batch's attributes.
+CODECS = ("none", "gzip", "snappy", "lz4", "zstd")
+
+
+@functools.cache
+def conda_toolchain():
+    """The directory of a Rust from conda-forge; None if rustup has both targets."""
+    if shutil.which("rustup") and {MACOS, LINUX} <= set(sh(["rustup", "target", "list", "--installed"]).split()):
+        return None
+    if not shutil.which("micromamba"):
+        raise software.Missing(f"needs Rust for arm64; rustup target add {MACOS} {LINUX}")
+    host = sh(["rustc", "--print", "host-tuple"]).strip()
+    packages = [f"{name}={CONDA_RUST}" for name in ("rust", "rust-src", f"rust-std-{host}", f"rust-std-{MACOS}")]
+    recipe = " ".join(packages)
+    directory = software.named("rust", recipe).resolve()
+    create = ["micromamba", "create", "-q", "-y", "-p", directory / "env", "--override-channels", "-c", "conda-forge", "--no-deps", *packages]
+    return software.once(directory, recipe, lambda: sh(create)) / "env"
+
+
+def cargo(subcommand, target, *flags):
+    conda = conda_toolchain()
+    path = [software.venv(*ZIG).parent.resolve(), *([conda / "bin"] if conda else []), os.environ["PATH"]]
+    environment = {**os.environ, "PATH": os.pathsep.join(map(str, path)), "CARGO_PROFILE_DEV_DEBUG": "false", "CARGO_INCREMENTAL": "0"}
+    if conda:
+        # For both targets, or each would rebuild the macros that they share.
+        environment["RUSTC_BOOTSTRAP"] = "1"
+    if conda and target == LINUX:
+        flags = (*flags, "-Zbuild-std")
+    sh(["cargo-zigbuild", subcommand, "--locked", "--target", target, "--target-dir", TARGET_DIR, *flags], cwd=software.REPOSITORY, env=environment)
+
+
+def build(target):
+    cargo("zigbuild", target, "--bin", "ottla")
+    return TARGET_DIR / target / "debug/ottla"
+
+
+def require(holds, message):
+    if not holds:
+        raise RuntimeError(message)
+
+
+def macos_binary_links():
+    with open(build(MACOS), "rb") as binary:
+        require(binary.read(len(MACH_O_ARM64)) == MACH_O_ARM64, "not a Mach-O file for arm64")
+
+
+def macos_tests_compile():
+    cargo("check", MACOS, "--tests")
+
+
+def kcat(broker, topic, *arguments, records=b""):
+    command = ["kcat", "-q", "-b", broker.address, "-t", topic, "-p", "0", "-m", "60", *arguments]
+    done = subprocess.run(command, input=records, capture_output=True, timeout=180, check=False)
+    require(done.returncode == 0, f"{done.stderr.decode()}\n{broker.tail()}")
+    return done.stdout
+
+
+def stored_codecs(broker, topic):
+    log = (broker.data / f"{topic}-0/{0:020}.log").read_bytes()
+    position = 0
+    while position < len(log):
+        length, attributes = struct.unpack_from(">8xi9xh", log, position)
+        yield CODECS[attributes & 7]
+        position += 12 + length
+
+
+def arm64_linux_keeps_records_of_all_codecs_through_a_kill():
+    software.need("kcat", "qemu-aarch64")
+    if not (SYSROOT / "lib/libgcc_s.so.1").exists():
+        software.need("arm64 libraries")
+    numbers = random.Random(1)
+    records = "".join(f"{index} {numbers.randbytes(20).hex() * numbers.randint(1, 10)}\n" for index in range(2000)).encode()
+    with tempfile.TemporaryDirectory(prefix="ottla-cross-") as directory:
+        emulated = Path(directory) / "ottla"
+        emulated.write_text(f'#!/bin/sh\nexec qemu-aarch64 -L {SYSROOT} {shlex.quote(str(build(LINUX)))} "$@"\n')
+        emulated.chmod(0o755)
+        with Broker(directory, binary=emulated).format() as broker:
+            for copies in (1, 2):
+                broker.kill()
+                broker.start()
+                for codec in CODECS:
+                    kcat(broker, codec, "-P", "-X", f"compression.codec={codec}", "-X", "enable.idempotence=true", records=records)
+                    require(codec in stored_codecs(broker, codec), f"kcat did not use {codec}")
+                    read = kcat(broker, codec, "-C", "-o", "beginning", "-e", "-X", "check.crcs=true")
+                    require(read == records * copies, f"{codec}: other records after start {copies}")
+            require(broker.stop() == 0, broker.tail())
+
+
+def run(arguments):
+    software.need_linux("qemu's user mode")
+    return run_steps([macos_binary_links, arm64_linux_keeps_records_of_all_codecs_through_a_kill, macos_tests_compile])
