@@ -25,9 +25,9 @@ pub fn find(node: &NodeConfig, disk: &dyn Disk) -> Vec<PathBuf> {
     node.log_dirs.iter().filter(is_new).cloned().collect()
 }
 
-/// Takes back the formatting of directories that the store has opened, until [`confirm`].
+/// Takes back the formatting of added directories, until [`confirm`].
 pub fn make_provisional(added: Vec<PathBuf>, disk: &dyn Disk) -> Result<(), StartError> {
-    added.into_iter().try_for_each(|dir| {
+    added.into_iter().filter(|dir| disk.exists(&dir.join(META_PROPERTIES))).try_for_each(|dir| {
         let removed = disk.remove_file(&dir.join(META_PROPERTIES));
         removed
             .and_then(|()| disk.sync_dir(&dir))
@@ -72,4 +72,28 @@ fn missing_sole_replica(
         })?;
         Some(TopicPartition::new(topic.name.clone(), number))
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::Config;
+    use crate::node::open_storage;
+    use crate::simulation::host::{START, platform};
+    use crate::sys::clock::ManualClock;
+    use crate::sys::memory_disk::{Fault, MemoryDisk};
+    use crate::sys::random::Random;
+
+    #[test]
+    fn a_start_that_fails_while_formatting_leaves_no_directory_formatted() {
+        let disk = MemoryDisk::new();
+        let platform = platform(&disk, ManualClock::starting_at(START), &Random::from_seed(0));
+        let open = |dirs| {
+            open_storage(&Config::from_overrides(&[("log.dirs", dirs)]).unwrap(), &platform).is_ok()
+        };
+        assert!(open("/a"));
+        disk.break_with(Fault::read_only().under("/c"));
+        assert!(!open("/a,/b,/c"));
+        assert!(disk.exists("/b".as_ref()) && !disk.exists("/b/meta.properties".as_ref()));
+    }
 }

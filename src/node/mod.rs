@@ -222,14 +222,14 @@ impl Broker {
 
 /// Formats new directories if the node may, and opens all of them.
 pub fn open_storage(config: &Config, platform: &Platform) -> Result<Arc<LogStore>, StartError> {
-    let mut added = Vec::new();
+    let (mut added, mut formatted) = (Vec::new(), Ok(()));
     if config.formats_itself() {
         added = added_directories::find(config.node(), &*platform.disk);
-        quorum::format_if_new(config, platform)?;
+        formatted = quorum::format_if_new(config, platform);
     }
-    let store = storage::open(config, platform);
+    let store = formatted.and_then(|()| Ok(storage::open(config, platform)?));
     added_directories::make_provisional(added, &*platform.disk)?;
-    Ok(store?)
+    store
 }
 
 /// Advertised endpoints, with the port that the system has chosen in place of port 0.

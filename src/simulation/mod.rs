@@ -7,7 +7,7 @@
 mod clients;
 mod cluster;
 pub mod connection;
-mod host;
+pub mod host;
 mod model;
 mod replication;
 mod single_node;
