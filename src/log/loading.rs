@@ -167,9 +167,13 @@ impl Loader {
         if is_unknown && !log.closed.is_empty() && log_end > log.recovery_point {
             // Without a recovery point, recovery accepts gaps between segments. The first one that is
             // written must be behind them, or the next recovery would delete what follows.
-            let flush = log.collect_flush(log_end)?;
-            flush.run()?;
-            log.finish_flush(&flush);
+            // One segment at a time, because a sync keeps its files open.
+            let bases = log.closed.range(log.recovery_point + 1..).map(|(base, _)| *base);
+            for end in bases.chain([log_end]).collect::<Vec<_>>() {
+                let flush = log.collect_flush(end)?;
+                flush.run()?;
+                log.finish_flush(&flush);
+            }
         }
         Ok((log, self.report))
     }

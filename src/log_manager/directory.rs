@@ -225,11 +225,12 @@ impl LogDirectory {
         if is_complete { Ok(()) } else { self.write_recovery_points() }
     }
 
-    /// After loading: rewrites the recovery points unless those that were `found` name exactly the
-    /// logs here. A log that was moved by hand needs an entry here, and none where it was.
+    /// After loading: rewrites the recovery points unless those that were `found` still hold. Logs
+    /// can have been moved by hand, or have become shorter.
     pub(super) fn reconcile_recovery_points(&self, found: &Offsets) -> io::Result<()> {
         let mut logs = self.logs.lock();
-        if logs.marks.keys().eq(found.keys()) {
+        let loaded = logs.marks.iter().map(|(name, marks)| (name, marks.recovery_point()));
+        if loaded.eq(found.iter().map(|(name, offset)| (name, *offset))) {
             logs.checkpointed = logs.changes;
             return Ok(());
         }

@@ -8,14 +8,19 @@ use std::sync::Arc;
 
 use super::LogStore;
 use super::directory::LogDirectory;
-use super::loading::{DirectoryContents, DirectoryOf};
-use crate::log::file_names::{FileKind, Phase, SegmentFile};
-use crate::types::{DirectoryId, Offset, TopicPartition};
+use super::loading::{DirectoryContents, DirectoryOf, TopicOf};
+use crate::log::checkpoint_text::decode_partition_metadata;
+use crate::log::file_names::{FileKind, PARTITION_METADATA, Phase, SegmentFile};
+use crate::sys::disk::read_small_file;
+use crate::types::{DirectoryId, Offset, TopicId, TopicPartition};
 
 /// The directory that the metadata name until the broker has reported one (KIP-858).
 const UNASSIGNED: DirectoryId = DirectoryId::from_u128(1);
 /// The directory that the metadata names while a replica is being restored (KIP-858).
 const LOST: DirectoryId = DirectoryId::from_u128(2);
+
+/// `partition.metadata` has two short lines.
+const MAX_METADATA_BYTES: usize = 1024;
 
 type Listing<'d> = (&'d Arc<LogDirectory>, DirectoryContents);
 
@@ -26,6 +31,8 @@ struct Folder {
     directory: DirectoryId,
     name: String,
     is_future: bool,
+    /// It belongs to an earlier topic of the same name.
+    is_stray: bool,
     /// Size of its segments; `None` if it has never had a record.
     bytes: Option<u64>,
 }
@@ -35,11 +42,16 @@ impl LogStore {
     pub(super) fn settle_duplicates(
         &self,
         lists: &mut [Listing<'_>],
+        topic_of: &TopicOf<'_>,
         directory_of: &DirectoryOf<'_>,
     ) {
         for (name, mut folders) in unsettled(lists) {
             // A directory that cannot be read is offline from now on.
             folders.retain_mut(|folder| self.measure(lists[folder.at].0, folder).is_ok());
+            for folder in &mut folders {
+                let found = self.topic_id_in(lists[folder.at].0, folder);
+                folder.is_stray = found.is_some() && topic_of(&name, found).is_none();
+            }
             let assigned = directory_of(&name);
             let Some(kept) = choose(&folders, assigned, self.all_online()) else { continue };
             for other in folders.iter().filter(|it| !it.is_future && !std::ptr::eq(*it, kept)) {
@@ -50,7 +62,7 @@ impl LogStore {
                 let path = directory.path().join(&other.name);
                 // An error takes the directory offline, which is reported.
                 let _ = self.set_aside(directory, &name, &path, &reason);
-                if other.bytes > kept.bytes {
+                if other.bytes > kept.bytes && !other.is_stray {
                     self.incomplete.lock().insert(name.clone());
                 }
             }
@@ -70,6 +82,12 @@ impl LogStore {
         });
         folder.bytes = sizes.reduce(u64::saturating_add);
         Ok(())
+    }
+
+    fn topic_id_in(&self, directory: &LogDirectory, folder: &Folder) -> Option<TopicId> {
+        let path = directory.path().join(&folder.name).join(PARTITION_METADATA);
+        let bytes = read_small_file(&*self.options.disk, &path, MAX_METADATA_BYTES).ok()??;
+        decode_partition_metadata(str::from_utf8(&bytes).ok()?).ok()
     }
 
     /// Makes a copy the log. Nothing shows that it was complete.
@@ -96,7 +114,14 @@ fn unsettled(lists: &[Listing<'_>]) -> BTreeMap<TopicPartition, Vec<Folder>> {
         let current = found.current.iter().map(|name| (name, name.to_string(), false));
         let futures = found.futures.iter().map(|(name, folder)| (name, folder.clone(), true));
         for (partition, name, is_future) in current.chain(futures) {
-            let folder = Folder { at, directory: directory.id(), name, is_future, bytes: None };
+            let folder = Folder {
+                at,
+                directory: directory.id(),
+                name,
+                is_future,
+                is_stray: false,
+                bytes: None,
+            };
             all.entry(partition.clone()).or_default().push(folder);
         }
     }
@@ -104,12 +129,13 @@ fn unsettled(lists: &[Listing<'_>]) -> BTreeMap<TopicPartition, Vec<Folder>> {
     all
 }
 
-/// The folder that is the log. One without records never wins over one with records. Of several with
+/// The folder that is the log. One of another topic never wins over one of this topic, nor one without
+/// records over one with records. Of several with
 /// records, that in the `assigned` directory counts, since a move informs the controller before it
 /// renames anything. A copy replaces a log that is missing or empty, unless a directory is offline,
 /// which may contain the log.
 fn choose(folders: &[Folder], assigned: Option<DirectoryId>, all_online: bool) -> Option<&Folder> {
-    let rank = |folder: &Folder| (folder.bytes.is_some(), !folder.is_future);
+    let rank = |folder: &Folder| (!folder.is_stray, folder.bytes.is_some(), !folder.is_future);
     let usable = || folders.iter().filter(|folder| all_online || !folder.is_future);
     let highest = usable().map(rank).max()?;
     let mut best = usable().filter(|folder| rank(folder) == highest);

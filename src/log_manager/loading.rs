@@ -13,6 +13,7 @@ use crate::log::file_names::{
     METADATA_LOG, PartitionDirectory, RECOVERY_POINT_CHECKPOINT, REMOTE_LOG_INDEX_CACHE,
 };
 use crate::log::{Log, LogConfig, LogError, LogOptions, RecoveryReport};
+use crate::sys::hash::HashSet;
 use crate::sys::tasks::spawn_scoped;
 use crate::types::{DirectoryId, Offset, Timestamp, TopicId, TopicPartition};
 
@@ -95,17 +96,27 @@ impl LogStore {
                 lists.push((directory, found));
             }
         }
-        self.settle_duplicates(&mut lists, directory_of);
+        self.settle_duplicates(&mut lists, topic_of, directory_of);
         check_duplicates(&lists)?;
         let report = Mutex::new(LoadReport::default());
+        let readable = lists.iter().filter_map(|(directory, found)| {
+            Some((*directory, found, directory.attempt(|| read_checkpoints(directory)).ok()?))
+        });
+        let mut readable: Vec<_> = readable.collect();
+        forget_superseded_recovery_points(&mut readable);
         std::thread::scope(|scope| {
-            for (directory, found) in &lists {
+            for (directory, found, checkpoints) in &readable {
                 let report = &report;
                 spawn_scoped(scope, move || {
-                    self.load_directory(directory, found, config_of, topic_of, report)
+                    self.load_directory(directory, found, checkpoints, config_of, topic_of, report)
                 });
             }
         });
+        for (directory, _, checkpoints) in readable {
+            // An error takes the directory offline, which is reported.
+            let _ = directory
+                .attempt(|| directory.reconcile_recovery_points(&checkpoints.recovery_points));
+        }
         for (directory, found) in lists {
             self.delete_leftovers(directory, found.deleted);
         }
@@ -156,11 +167,11 @@ impl LogStore {
         &self,
         directory: &Arc<LogDirectory>,
         found: &DirectoryContents,
+        checkpoints: &Checkpoints,
         config_of: &ConfigOf<'_>,
         topic_of: &TopicOf<'_>,
         report: &Mutex<LoadReport>,
     ) {
-        let Ok(checkpoints) = directory.attempt(|| read_checkpoints(directory)) else { return };
         let next = AtomicUsize::new(0);
         let current = &found.current;
         let work = || {
@@ -168,7 +179,7 @@ impl LogStore {
                 if !directory.health().is_online() {
                     return;
                 }
-                let options = self.options_for(directory, &checkpoints, name, config_of);
+                let options = self.options_for(directory, checkpoints, name, config_of);
                 let path = directory.path().join(name.to_string());
                 let opened = Log::open(&path, options);
                 if opened.as_ref().is_ok_and(|(log, it)| checkpoints.show_loss(name, log, it)) {
@@ -184,15 +195,12 @@ impl LogStore {
             work();
         });
         for (name, path) in &found.futures {
-            let options = self.options_for(directory, &checkpoints, name, config_of);
+            let options = self.options_for(directory, checkpoints, name, config_of);
             self.load_future(directory, name, &directory.path().join(path), options, topic_of);
         }
         if checkpoints.names().any(|name| self.directory_of(name) != Some(directory.id())) {
             directory.mark_checkpoints_stale();
         }
-        // An error takes the directory offline, which is reported.
-        let _ =
-            directory.attempt(|| directory.reconcile_recovery_points(&checkpoints.recovery_points));
     }
 
     fn options_for(
@@ -234,6 +242,8 @@ impl LogStore {
                 tracing::error!(partition = %name, %error, "cannot load the log");
                 report.lock().unusable.push((name.clone(), error.to_string()));
                 self.unusable.lock().insert(name.clone(), Arc::new(error));
+                // The next start must not take it for recovered.
+                directory.not_clean();
                 return;
             }
         };
@@ -261,6 +271,27 @@ impl LogStore {
         for name in names {
             let path = directory.path().join(name);
             deleted.push(DeletedDirectory { directory: directory.clone(), path, due });
+        }
+    }
+}
+
+/// A log that was moved by hand can meet the entry of an unfinished copy of itself. The directory
+/// that it came from then has a higher one, and no folder for it.
+fn forget_superseded_recovery_points(
+    all: &mut [(&Arc<LogDirectory>, &DirectoryContents, Checkpoints)],
+) {
+    let mut orphans = Vec::new();
+    for (_, found, checkpoints) in all.iter() {
+        let futures = found.futures.iter().map(|(name, _)| name);
+        let present: HashSet<_> = found.current.iter().chain(futures).collect();
+        let absent = checkpoints.recovery_points.iter().filter(|(name, _)| !present.contains(name));
+        orphans.extend(absent.map(|(name, offset)| (name.clone(), *offset)));
+    }
+    for (_, _, Checkpoints { recovery_points, .. }) in all {
+        for (name, higher) in &orphans {
+            if recovery_points.get(name).is_some_and(|offset| offset < higher) {
+                recovery_points.remove(name);
+            }
         }
     }
 }

@@ -105,3 +105,54 @@ fn a_new_log_has_no_hole_after_a_power_failure() {
         assert_eq!(take(&reload(&site), 0).0.lock().log_end_offset(), Offset(0), "{is_new_disk}");
     }
 }
+
+fn write(site: &Site, path: &str, text: &str) {
+    crate::sys::disk::replace_file(&site.disk, Path::new(path), text.as_bytes()).unwrap();
+}
+
+/// Moves `/a/t-0` to `/b`, as after a kill.
+fn move_unclean(site: &Site) {
+    site.disk.remove_file(Path::new("/b/.kafka_cleanshutdown")).unwrap();
+    site.disk.rename(Path::new("/a/t-0"), Path::new("/b/t-0")).unwrap();
+}
+
+#[test]
+fn a_moved_log_does_not_inherit_the_recovery_point_of_its_copy() {
+    let site = stopped(0);
+    move_files(&site, [segments(&site, "/a/t-0").remove(1)], "/elsewhere");
+    write(&site, "/b/recovery-point-offset-checkpoint", "0\n1\nt 0 0\n");
+    move_unclean(&site);
+    assert_eq!(take(&reload(&site), 0).0.lock().log_end_offset(), Offset(30));
+}
+
+#[test]
+fn a_moved_log_can_have_more_segments_than_there_are_descriptors() {
+    let site = stopped(0);
+    let store = reload(&site);
+    let held = take(&store, 0);
+    fill(&mut held.0.lock(), 600);
+    store.close_clean(8);
+    drop((held, store));
+    move_unclean(&site);
+    site.disk.allow_open(30);
+    assert_eq!(take(&reload(&site), 0).0.lock().log_end_offset(), Offset(600));
+}
+
+#[test]
+fn loading_lowers_a_recovery_point_beyond_the_end_of_its_log() {
+    let site = stopped(0);
+    write(&site, "/a/recovery-point-offset-checkpoint", "0\n1\nt 0 99\n");
+    reload(&site);
+    assert_eq!(site.text("/a/recovery-point-offset-checkpoint"), "0\n1\nt 0 30\n");
+}
+
+#[test]
+fn the_folder_of_a_deleted_topic_never_replaces_the_log() {
+    let site = stopped(0);
+    move_files(&site, site.entries("/a/t-0"), "/b/t-0");
+    write(&site, "/a/t-0/partition.metadata", "version: 0\ntopic_id: AQIDBAUGBwgJCgsMDQ4PEA");
+    write(&site, "/a/t-0/00000000000000000000.log", &"x".repeat(10_000));
+    let store = reload(&site);
+    assert_eq!(read_all(&take(&store, 0).0.lock()), values(0..30));
+    assert!(!store.may_be_incomplete(&name(0)));
+}
