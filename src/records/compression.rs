@@ -1,7 +1,7 @@
 //! The codecs of record batches, with the framing of Kafka's clients. `[P]`
 //!
 //! Decompression stops at the caller's limit, so that a small batch cannot use all memory: see
-//! [`super::decoder`].
+//! `decoder`.
 
 use std::borrow::Cow;
 use std::io::{self, Read, Write};
