@@ -165,6 +165,19 @@ fn check_change(before: &ClusterImage, after: &ClusterImage, delta: &ClusterDelt
     }
 }
 
+/// True if a replica of a coordinator's partition has records above its high watermark.
+pub fn has_uncommitted_internal_records(nodes: &[Arc<BrokerParts>]) -> bool {
+    nodes.iter().any(|node| {
+        let image = node.controller.image();
+        let mut internal = image.topics.iter().filter(|(name, _)| name.starts_with("__"));
+        internal.any(|(name, topic)| {
+            let numbers = (0..).take(topic.partitions.len());
+            let replicas = numbers.filter_map(|number| node.partitions.get(name, number).ok());
+            replicas.map(|replica| replica.offsets()).any(|it| it.high_watermark < it.log_end)
+        })
+    })
+}
+
 /// When nothing happens any more, the assigned brokers have equal replicas, and others have none.
 pub fn compare_replicas(nodes: &[Arc<BrokerParts>], image: &ClusterImage) {
     for (name, topic) in image.topics.iter() {

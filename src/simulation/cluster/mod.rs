@@ -37,7 +37,7 @@ use self::applications::Applications;
 use self::brokers::{Brokers, Topics, check_records, create_topics, places};
 use self::deployment::Deployment;
 use self::host::{Host, Planted, Process, Timeline};
-use self::invariants::{History, compare_replicas};
+use self::invariants::{History, compare_replicas, has_uncommitted_internal_records};
 use self::network::{CLIENTS, Message, Network};
 use super::clients::Surroundings;
 use super::connection::Connection;
@@ -313,12 +313,18 @@ impl World {
         });
         let parts: Vec<_> =
             self.hosts.iter().map(|host| host.process.as_ref().unwrap().parts.clone()).collect();
-        // Records that only show that the controller lives are on their way.
+        // Even without clients, records can be on their way: those that show that the controller
+        // lives, and those of a coordinator whose groups or transactions expire.
         let offsets = || parts.iter().map(|parts| parts.controller.image().offset);
         let end = self.now + Duration::from_secs(10);
-        while offsets().min() != offsets().max() {
+        while offsets().min() != offsets().max() || has_uncommitted_internal_records(&parts) {
             self.step();
-            assert!(self.now < end, "the metadata end at {:?}", offsets().collect::<Vec<_>>());
+            let offsets = || offsets().collect::<Vec<_>>();
+            assert!(
+                self.now < end,
+                "records stay uncommitted; the metadata end at {:?}",
+                offsets()
+            );
         }
         let image = parts[0].controller.image();
         let topics = self.topics.lock();
