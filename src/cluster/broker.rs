@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use uuid::Uuid;
 
-use crate::types::{BrokerId, DirectoryId};
+use crate::types::{BrokerId, DirectoryId, directory};
 
 /// The registration of a broker, and its state.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -126,22 +126,5 @@ impl BrokerRegistration {
             !self.directories.is_empty()
                 && self.directories.iter().all(|directory| cordoned.contains(directory))
         })
-    }
-}
-
-/// Reserved directory ids (KIP-858).
-pub mod directory {
-    use crate::types::DirectoryId;
-
-    /// In some directory of the broker, which had no directory ids when the replica was created.
-    pub const MIGRATING: DirectoryId = DirectoryId::from_u128(0);
-    /// In no directory yet; the broker will choose one.
-    pub const UNASSIGNED: DirectoryId = DirectoryId::from_u128(1);
-    /// In a directory that failed.
-    pub const LOST: DirectoryId = DirectoryId::from_u128(2);
-
-    /// True for ids that do not identify a directory.
-    pub fn is_reserved(id: DirectoryId) -> bool {
-        id.as_u128() < 100
     }
 }

@@ -18,7 +18,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 pub use self::broker::{
-    BrokerRegistration, ControllerRegistration, Endpoint, SecurityProtocol, VersionRange, directory,
+    BrokerRegistration, ControllerRegistration, Endpoint, SecurityProtocol, VersionRange,
 };
 pub use self::delta::{ChangedPartition, ClusterDelta};
 pub use self::map::SharedMap;
@@ -26,6 +26,7 @@ pub use self::replay::{METADATA_VERSIONS, ReplayError};
 pub use self::security::{QuotaEntity, Security};
 pub use self::snapshot::feature_level;
 pub use self::topic::{LeaderRecoveryState, PartitionRegistration, Topic};
+pub use crate::types::directory;
 use crate::types::{BrokerId, LeaderEpoch, Offset, Timestamp, TopicId};
 
 /// The feature for the format of the metadata log.

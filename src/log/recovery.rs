@@ -28,6 +28,8 @@ pub struct RecoveryReport {
     pub segments_deleted: usize,
     /// Number of bytes that were truncated.
     pub bytes_truncated: u64,
+    /// A segment has lost its end, and later ones were kept.
+    pub has_hole: bool,
     /// The file with leader epochs was damaged and has been rebuilt.
     pub epochs_rebuilt: bool,
     /// All segments were deleted, because they ended before the log start offset.
@@ -111,6 +113,7 @@ impl Loader {
                 Checked::Sound => {}
                 // Later segments were synced: only this one is damaged.
                 Checked::Incomplete if base < unsynced || self.options.recovery_point.is_none() => {
+                    self.report.has_hole |= following.is_some();
                 }
                 Checked::Incomplete => {
                     self.delete_after(base)?;

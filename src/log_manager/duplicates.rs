@@ -12,12 +12,8 @@ use super::loading::{DirectoryContents, DirectoryOf, TopicOf};
 use crate::log::checkpoint_text::decode_partition_metadata;
 use crate::log::file_names::{FileKind, PARTITION_METADATA, Phase, SegmentFile};
 use crate::sys::disk::read_small_file;
+use crate::types::directory::{LOST, UNASSIGNED, is_reserved};
 use crate::types::{DirectoryId, Offset, TopicId, TopicPartition};
-
-/// The directory that the metadata name until the broker has reported one (KIP-858).
-const UNASSIGNED: DirectoryId = DirectoryId::from_u128(1);
-/// The directory that the metadata names while a replica is being restored (KIP-858).
-const LOST: DirectoryId = DirectoryId::from_u128(2);
 
 /// `partition.metadata` has two short lines.
 const MAX_METADATA_BYTES: usize = 1024;
@@ -68,6 +64,11 @@ impl LogStore {
             }
             if kept.is_future {
                 self.adopt_future(&mut lists[kept.at], name, &kept.name);
+            } else if let Some(copy) = folders.iter().find(|it| it.is_future && it.at == kept.at) {
+                self.set_aside_overtaken_future(&mut lists[kept.at], &name, &copy.name);
+                if copy.bytes > kept.bytes && !copy.is_stray {
+                    self.incomplete.lock().insert(name.clone());
+                }
             }
         }
     }
@@ -88,6 +89,37 @@ impl LogStore {
         let path = directory.path().join(&folder.name).join(PARTITION_METADATA);
         let bytes = read_small_file(&*self.options.disk, &path, MAX_METADATA_BYTES).ok()??;
         decode_partition_metadata(str::from_utf8(&bytes).ok()?).ok()
+    }
+
+    /// Sets aside a copy in the directory of its own log, which was moved there by hand. A directory
+    /// has one entry for each partition in its checkpoints, and that is the copy's.
+    fn set_aside_overtaken_future(
+        &self,
+        listing: &mut Listing<'_>,
+        name: &TopicPartition,
+        folder: &str,
+    ) {
+        let (directory, found) = listing;
+        found.futures.retain(|(_, known)| known != folder);
+        found.moved_here.push(name.clone());
+        let reason = "the log was moved into the directory of this copy";
+        // An error takes the directory offline, which is reported.
+        let _ = self.set_aside(directory, name, &directory.path().join(folder), reason);
+    }
+
+    /// Notes the logs whose directory, according to the metadata, is gone. They were moved by hand:
+    /// a broker creates no log in place of a lost one before the metadata say that it is lost.
+    pub(super) fn note_rescued_logs(
+        &self,
+        lists: &mut [Listing<'_>],
+        directory_of: &DirectoryOf<'_>,
+    ) {
+        let is_gone = |id: DirectoryId| !is_reserved(id) && self.online().all(|it| it.id() != id);
+        for (_, found) in lists {
+            let rescued =
+                found.current.iter().filter(|name| directory_of(name).is_some_and(is_gone));
+            found.moved_here.extend(rescued.cloned());
+        }
     }
 
     /// Makes a copy the log. Nothing shows that it was complete.

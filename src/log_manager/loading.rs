@@ -46,6 +46,8 @@ pub(super) struct DirectoryContents {
     pub(super) current: Vec<TopicPartition>,
     /// Copies, with the names of their directories.
     pub(super) futures: Vec<(TopicPartition, String)>,
+    /// Logs that are known to come from another directory.
+    pub(super) moved_here: Vec<TopicPartition>,
     deleted: Vec<String>,
 }
 
@@ -73,6 +75,7 @@ impl Checkpoints {
         let mut reached = reached.filter_map(|offsets| offsets.get(name));
         reached.any(|offset| *offset > log.log_end_offset())
             || self.clean && recovery.bytes_truncated > 0
+            || recovery.has_hole
     }
 }
 
@@ -98,6 +101,7 @@ impl LogStore {
         }
         self.settle_duplicates(&mut lists, topic_of, directory_of);
         check_duplicates(&lists)?;
+        self.note_rescued_logs(&mut lists, directory_of);
         let report = Mutex::new(LoadReport::default());
         let readable = lists.iter().filter_map(|(directory, found)| {
             Some((*directory, found, directory.attempt(|| read_checkpoints(directory)).ok()?))
@@ -275,8 +279,8 @@ impl LogStore {
     }
 }
 
-/// A log that was moved by hand can meet the entry of an unfinished copy of itself. The directory
-/// that it came from then has a higher one, and no folder for it.
+/// A log that was moved by hand can meet the entry of an unfinished copy of itself. If nothing else
+/// shows the move, the directory that it came from does: it has a higher entry, and no folder for it.
 fn forget_superseded_recovery_points(
     all: &mut [(&Arc<LogDirectory>, &DirectoryContents, Checkpoints)],
 ) {
@@ -287,7 +291,10 @@ fn forget_superseded_recovery_points(
         let absent = checkpoints.recovery_points.iter().filter(|(name, _)| !present.contains(name));
         orphans.extend(absent.map(|(name, offset)| (name.clone(), *offset)));
     }
-    for (_, _, Checkpoints { recovery_points, .. }) in all {
+    for (_, found, Checkpoints { recovery_points, .. }) in all {
+        for name in &found.moved_here {
+            recovery_points.remove(name);
+        }
         for (name, higher) in &orphans {
             if recovery_points.get(name).is_some_and(|offset| offset < higher) {
                 recovery_points.remove(name);

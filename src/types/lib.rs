@@ -105,6 +105,23 @@ pub type TopicId = Uuid;
 /// The id of a log directory (KIP-858).
 pub type DirectoryId = Uuid;
 
+/// Reserved directory ids (KIP-858).
+pub mod directory {
+    use crate::DirectoryId;
+
+    /// In some directory of the broker, which had no directory ids when the replica was created.
+    pub const MIGRATING: DirectoryId = DirectoryId::from_u128(0);
+    /// In no directory yet; the broker will choose one.
+    pub const UNASSIGNED: DirectoryId = DirectoryId::from_u128(1);
+    /// In a directory that failed.
+    pub const LOST: DirectoryId = DirectoryId::from_u128(2);
+
+    /// True for ids that do not identify a directory.
+    pub fn is_reserved(id: DirectoryId) -> bool {
+        id.as_u128() < 100
+    }
+}
+
 /// The text form of a UUID in Kafka: 22 characters of URL-safe base64 without padding.
 pub fn uuid_text(id: Uuid) -> String {
     URL_SAFE_NO_PAD.encode(id.as_bytes())

@@ -1,6 +1,7 @@
 //! Files of logs that were moved, copied or removed while the broker was down.
 
 use super::*;
+use crate::log::file_names::{HIGH_WATERMARK_CHECKPOINT, RECOVERY_POINT_CHECKPOINT};
 
 const FIRST: DirectoryId = DirectoryId::from_u128(1000);
 
@@ -123,6 +124,50 @@ fn a_moved_log_does_not_inherit_the_recovery_point_of_its_copy() {
     write(&site, "/b/recovery-point-offset-checkpoint", "0\n1\nt 0 0\n");
     move_unclean(&site);
     assert_eq!(take(&reload(&site), 0).0.lock().log_end_offset(), Offset(30));
+}
+
+#[test]
+fn a_log_that_is_moved_beside_its_copy_keeps_its_records() {
+    let site = stopped(0);
+    move_files(&site, [segments(&site, "/a/t-0").remove(1)], "/elsewhere");
+    let copy = "/b/t-0.0123456789abcdef0123456789abcdef-future";
+    site.disk.create_dir_all(Path::new(copy)).unwrap();
+    write(&site, &format!("{copy}/partition.metadata"), &site.text("/a/t-0/partition.metadata"));
+    write(&site, "/b/recovery-point-offset-checkpoint", "0\n1\nt 0 0\n");
+    site.disk.remove_file(Path::new("/a/recovery-point-offset-checkpoint")).unwrap();
+    move_unclean(&site);
+    for start in 1..=2 {
+        let store = reload(&site);
+        assert!(store.future_of(&name(0)).is_none() && store.all_online(), "{start}");
+        assert_eq!(take(&store, 0).0.lock().log_end_offset(), Offset(30), "{start}");
+        site.disk.process_killed();
+    }
+    assert!(site.entries("/b").iter().any(|name| name.ends_with("-stray")));
+}
+
+#[test]
+fn a_log_from_a_removed_directory_does_not_inherit_the_recovery_point_of_its_copy() {
+    let mut site = stopped(0);
+    move_files(&site, [segments(&site, "/a/t-0").remove(1)], "/elsewhere");
+    write(&site, "/b/recovery-point-offset-checkpoint", "0\n1\nt 0 0\n");
+    move_unclean(&site);
+    site.dirs.remove(0);
+    assert_eq!(take(&reload(&site), 0).0.lock().log_end_offset(), Offset(30));
+    site.disk.process_killed();
+    assert_eq!(take(&site.loaded().0, 0).0.lock().log_end_offset(), Offset(30));
+}
+
+#[test]
+fn a_log_with_a_torn_segment_and_no_recovery_point_is_incomplete() {
+    for (torn, is_incomplete) in [(0, true), (segments(&stopped(0), "/a/t-0").len() - 1, false)] {
+        let site = stopped(0);
+        for file in [".kafka_cleanshutdown", RECOVERY_POINT_CHECKPOINT, HIGH_WATERMARK_CHECKPOINT] {
+            site.disk.remove_file(&Path::new("/a").join(file)).unwrap();
+        }
+        let path = Path::new("/a/t-0").join(&segments(&site, "/a/t-0")[torn]);
+        crate::sys::disk::replace_file(&site.disk, &path, &site.disk.bytes(&path)[..20]).unwrap();
+        assert_eq!(reload(&site).may_be_incomplete(&name(0)), is_incomplete, "{torn}");
+    }
 }
 
 #[test]
