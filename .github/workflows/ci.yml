@@ -35,7 +35,9 @@ jobs:
       - run: sudo apt-get update -q && sudo apt-get install -y -q kcat maven default-jdk-headless strace valgrind shellcheck
       # With CI set, a check fails if it lacks a tool.
       - if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
-        run: sudo apt-get install -y -q --no-install-recommends busybox-static docker-compose prometheus
+        run: |
+          sudo apt-get install -y -q --no-install-recommends busybox-static docker-compose prometheus qemu-user libgcc-s1-arm64-cross
+          rustup target add aarch64-apple-darwin aarch64-unknown-linux-gnu
       - run: .ci/run ${{ (github.event_name == 'schedule' || github.event_name == 'workflow_dispatch') && '--full' || '' }}
 
   # docker/build creates the image for the processor that it runs on. Here it compiles as on a Mac.
