@@ -30,9 +30,40 @@ pub struct RequestMetrics {
 /// One more than the largest key of an API.
 const KEYS: usize = Api::ALL[Api::ALL.len() - 1] as usize + 1;
 
-/// The counters of one thread by API key, allocated with the first request.
+/// Who has sent a Fetch. Its handler finds out, and the request is counted for both API and sender.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Fetcher {
+    /// A client.
+    Consumer,
+    /// A replica of partitions.
+    Follower,
+    /// A replica of the metadata log.
+    Quorum,
+}
+
+const FETCHERS: [Fetcher; 3] = [Fetcher::Consumer, Fetcher::Follower, Fetcher::Quorum];
+
+/// What has counters of its own.
+pub trait RequestKind: Copy + Ord {
+    /// Where they are.
+    fn slot(self) -> usize;
+}
+
+impl RequestKind for Api {
+    fn slot(self) -> usize {
+        self as usize
+    }
+}
+
+impl RequestKind for Fetcher {
+    fn slot(self) -> usize {
+        KEYS + self as usize
+    }
+}
+
+/// The counters of one thread, allocated with the first request of their kind.
 struct PerThread {
-    apis: [OnceLock<Box<Counts>>; KEYS],
+    slots: [OnceLock<Box<Counts>>; KEYS + FETCHERS.len()],
 }
 
 struct Counts {
@@ -41,13 +72,32 @@ struct Counts {
     times: AtomicHistogram,
 }
 
-/// The requests of one API since the start.
+/// The requests of one kind since the start.
 #[derive(Clone, Debug)]
 pub struct RequestTimes {
     /// Number of requests that have arrived.
     pub started: u64,
     /// Durations of the finished ones in microseconds.
     pub times: Histogram,
+}
+
+impl RequestTimes {
+    /// Adds other requests.
+    pub fn merge(&mut self, other: &Self) {
+        self.started += other.started;
+        // All histograms have the same buckets.
+        let _ = self.times.checked_add_assign(&other.times);
+    }
+
+    /// Number of requests that have ended.
+    pub fn finished(&self) -> u64 {
+        self.times.as_slice().iter().sum()
+    }
+
+    /// Number of requests that have not.
+    pub fn in_progress(&self) -> u64 {
+        self.started.saturating_sub(self.finished())
+    }
 }
 
 impl fmt::Debug for RequestMetrics {
@@ -58,29 +108,29 @@ impl fmt::Debug for RequestMetrics {
 
 impl Default for PerThread {
     fn default() -> Self {
-        Self { apis: [const { OnceLock::new() }; KEYS] }
+        Self { slots: [const { OnceLock::new() }; KEYS + FETCHERS.len()] }
     }
 }
 
 impl RequestMetrics {
     /// Counts a request that has arrived.
-    pub fn started(&self, api: Api) {
-        if let Some(counts) = self.counts(api) {
+    pub fn started(&self, kind: impl RequestKind) {
+        if let Some(counts) = self.counts(kind.slot()) {
             counts.started.fetch_add(1, Ordering::Relaxed);
         }
     }
 
     /// Counts a request that was answered or dropped after this time.
-    pub fn finished(&self, api: Api, took: Duration) {
+    pub fn finished(&self, kind: impl RequestKind, took: Duration) {
         let micros = u64::try_from(took.as_micros()).unwrap_or(u64::MAX);
-        if let Some(counts) = self.counts(api) {
+        if let Some(counts) = self.counts(kind.slot()) {
             // It returns an error only for values beyond the last bucket.
             let _ = counts.times.increment(micros.min((1 << MAX_VALUE_POWER) - 1));
         }
     }
 
-    fn counts(&self, api: Api) -> Option<&Counts> {
-        let slot = self.threads.get_or_default().apis.get(api as usize)?;
+    fn counts(&self, slot: usize) -> Option<&Counts> {
+        let slot = self.threads.get_or_default().slots.get(slot)?;
         if slot.get().is_none() {
             let times = AtomicHistogram::new(GROUPING_POWER, MAX_VALUE_POWER).ok()?;
             let _ = slot.set(Box::new(Counts { started: AtomicU64::new(0), times }));
@@ -90,21 +140,23 @@ impl RequestMetrics {
 
     /// The sums of all threads by API, without APIs that were never called.
     pub fn all(&self) -> BTreeMap<Api, RequestTimes> {
+        self.sums(Api::ALL)
+    }
+
+    /// The fetches of all threads by sender, without senders that have sent none.
+    pub fn fetches(&self) -> BTreeMap<Fetcher, RequestTimes> {
+        self.sums(&FETCHERS)
+    }
+
+    fn sums<K: RequestKind>(&self, kinds: &[K]) -> BTreeMap<K, RequestTimes> {
         let mut all = BTreeMap::<_, RequestTimes>::new();
         for thread in &self.threads {
-            for api in Api::ALL {
-                let counts = thread.apis.get(*api as usize).and_then(OnceLock::get);
+            for kind in kinds {
+                let counts = thread.slots.get(kind.slot()).and_then(OnceLock::get);
                 let Some(counts) = counts else { continue };
-                let (started, times) =
-                    (counts.started.load(Ordering::Relaxed), counts.times.load());
-                match all.get_mut(api) {
-                    Some(sum) => {
-                        sum.started += started;
-                        // All histograms have the same buckets.
-                        let _ = sum.times.checked_add_assign(&times);
-                    }
-                    None => drop(all.insert(*api, RequestTimes { started, times })),
-                }
+                let started = counts.started.load(Ordering::Relaxed);
+                let requests = RequestTimes { started, times: counts.times.load() };
+                all.entry(*kind).and_modify(|sum| sum.merge(&requests)).or_insert(requests);
             }
         }
         all
