@@ -134,8 +134,8 @@ pub async fn handle(context: &RequestContext<'_>, request: EnvelopeRequest) -> E
     let parts: Arc<BrokerParts> = Arc::clone(context.broker);
     parts.requests.started(header.api);
     let (connection, received) = (Arc::new(connection), context.received);
-    let call =
-        Call { parts, connection, header, received, is_forwarded: true, turn: Default::default() };
+    let (turn, fetcher) = Default::default();
+    let call = Call { parts, connection, header, received, is_forwarded: true, turn, fetcher };
     match (row.run)(call, body).await {
         // Another controller may know the answer by now.
         _ if !context.broker.controller.is_active() => refused(ErrorCode::NotController),

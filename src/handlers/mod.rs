@@ -33,7 +33,7 @@ mod table;
 mod topics;
 mod transactions;
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -46,6 +46,7 @@ use self::table::{Forwarding, Row};
 use crate::broker::BrokerParts;
 use crate::cluster::ClusterImage;
 use crate::config::keys;
+use crate::metrics::Fetcher;
 use crate::network::{ConnectionInfo, PendingReply, Reply, UNCOUNTED_BYTES};
 use crate::protocol::apis::{Api, ListenerKind};
 use crate::protocol::request::{RequestError, RequestHeader};
@@ -68,6 +69,8 @@ pub struct RequestContext<'a> {
     pub is_forwarded: bool,
     /// What a large request has of [`BrokerParts::large_requests`].
     turn: &'a Turn,
+    /// The handler of Fetch sets this, for the metrics.
+    fetcher: &'a OnceLock<Fetcher>,
 }
 
 impl RequestContext<'_> {
@@ -159,8 +162,8 @@ pub fn handle(
         }
     };
     parts.requests.started(header.api);
-    let (parts, turn) = (parts.clone(), Turn::default());
-    let call = Call { parts, connection, header, received, is_forwarded: false, turn };
+    let (parts, turn, fetcher) = (parts.clone(), Turn::default(), OnceLock::new());
+    let call = Call { parts, connection, header, received, is_forwarded: false, turn, fetcher };
     let Some(row) = call.row() else { return Box::pin(std::future::ready(call.unserved())) };
     if row.flags.negotiates_version && !call.has_served_version() {
         return Box::pin(std::future::ready(call.unknown_api_versions()));
@@ -194,6 +197,7 @@ struct Call {
     received: Duration,
     is_forwarded: bool,
     turn: Turn,
+    fetcher: OnceLock<Fetcher>,
 }
 
 /// A request ends with its response, or when the connection drops it.
@@ -201,6 +205,9 @@ impl Drop for Call {
     fn drop(&mut self) {
         let took = self.parts.clock.monotonic().saturating_sub(self.received);
         self.parts.requests.finished(self.header.api, took);
+        if let Some(fetcher) = self.fetcher.get() {
+            self.parts.requests.finished(*fetcher, took);
+        }
     }
 }
 
@@ -214,6 +221,7 @@ impl Call {
             received: self.received,
             is_forwarded: self.is_forwarded,
             turn: &self.turn,
+            fetcher: &self.fetcher,
         }
     }
 

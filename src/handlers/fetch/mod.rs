@@ -20,6 +20,7 @@ use crate::broker::fetch_sessions::session::NO_SESSION;
 use crate::broker::fetch_sessions::{Kind, Shared};
 use crate::config::ignored::RACK_AWARE;
 use crate::config::keys;
+use crate::metrics::Fetcher;
 use crate::partition::replicas::NO_BROKER_EPOCH;
 use crate::partition::waiters::Isolation;
 use crate::partition::{FetchingReplica, Reader, until_cached};
@@ -60,9 +61,11 @@ pub struct Params {
 /// Answers a Fetch.
 pub async fn handle(context: &RequestContext<'_>, request: FetchRequest) -> FetchResponse {
     if context.connection.listener.kind == ListenerKind::Controller {
+        count(context, Fetcher::Quorum);
         return fetch_metadata::handle(context, request).await;
     }
     let params = Params::of(context, &request);
+    count(context, params.reader.follower.map_or(Fetcher::Consumer, |_| Fetcher::Follower));
     let sessions = &context.broker.fetch_sessions;
     let (fetch, kind) = match sessions.open(&*context.broker.clock, &request, params.by_topic_id) {
         Ok(opened) => opened,
@@ -100,6 +103,13 @@ pub async fn handle(context: &RequestContext<'_>, request: FetchRequest) -> Fetc
     };
     result.throttling.sent(context);
     finish(context, &params, fetch, kind, result)
+}
+
+/// Counts the request for its sender. Its time is added when it ends.
+fn count(context: &RequestContext<'_>, fetcher: Fetcher) {
+    if context.fetcher.set(fetcher).is_ok() {
+        context.broker.requests.started(fetcher);
+    }
 }
 
 fn finish(
