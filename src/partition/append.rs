@@ -99,9 +99,11 @@ impl Partition {
         context: &ProducerContext,
         acks: Acks,
     ) -> Result<Appended, PartitionError> {
-        self.append_checked(LeaderEpoch::NONE, context, acks, |rules, now| {
+        let appended = self.append_checked(LeaderEpoch::NONE, context, acks, |rules, now| {
             batch.validate(context.origin, rules, now)
-        })
+        });
+        self.traffic.produced(&appended);
+        appended
     }
 
     /// Appends batches while this broker leads in `epoch`: for writers whose state belongs to one
@@ -116,9 +118,11 @@ impl Partition {
         context: &ProducerContext,
         acks: Acks,
     ) -> Result<Appended, PartitionError> {
-        self.append_checked(epoch, context, acks, |rules, now| {
+        let appended = self.append_checked(epoch, context, acks, |rules, now| {
             validate(records, context.origin, rules, now)
-        })
+        });
+        self.traffic.produced(&appended);
+        appended
     }
 
     /// Records are checked before the lock is taken, since that is most of the work.

@@ -48,7 +48,7 @@ use crate::log::{AppendError, Log, LogConfig, LogError, ReadError};
 use crate::log_manager::LogHolder;
 use crate::sys::clock::Clock;
 pub use crate::sys::page_cache::CacheMisses;
-use crate::types::{BrokerId, TopicPartition};
+use crate::types::{BrokerId, Offset, TopicPartition};
 
 /// One partition's replica on this broker.
 #[derive(Debug)]
@@ -73,8 +73,13 @@ pub struct PartitionFigures {
     pub size: u64,
     /// Number of segments of its log.
     pub segments: usize,
+    /// False if its log directory has failed.
+    pub is_online: bool,
     /// True if this broker leads it.
     pub is_leader: bool,
+    /// The end of what consumers can read. `None` on a follower, and on a new leader whose high
+    /// watermark may still be below that of its predecessor.
+    pub committed_end: Option<Offset>,
     /// Number of assigned replicas; 0 if this broker does not lead.
     pub replicas: usize,
     /// Number of replicas in sync; 0 if this broker does not lead.
@@ -165,6 +170,11 @@ impl Partition {
         self.traffic.sent(bytes as u64);
     }
 
+    /// Counts fetches that have included this partition.
+    pub fn fetched(&self, fetches: u64) {
+        self.traffic.fetched(fetches);
+    }
+
     /// The current values of its metrics.
     pub fn figures(&self) -> PartitionFigures {
         let state = self.state.lock();
@@ -176,7 +186,11 @@ impl Partition {
             offsets: state.offsets(),
             size: state.log.size(),
             segments: state.log.segments().count(),
+            is_online: state.log.check_online().is_ok(),
             is_leader: leader.is_some(),
+            committed_end: leader
+                .filter(|replicas| replicas.epoch_start() <= state.high_watermark)
+                .map(|_| state.high_watermark),
             replicas: of_leader(Replicas::assigned),
             in_sync: of_leader(Replicas::in_sync),
             min_in_sync: leader.map_or(0, |all| all.effective_min_in_sync(min_in_sync)),

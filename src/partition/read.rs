@@ -330,7 +330,8 @@ impl Partition {
         }
         let Limits { max_bytes, at_least_one } = limits;
         let on_miss = misses.on_miss();
-        let slice = match state.log.try_read(from, end, max_bytes, at_least_one, on_miss)? {
+        let read = state.log.try_read(from, end, max_bytes, at_least_one, on_miss);
+        let slice = match read.map_err(|error| self.traffic.read_failed(error))? {
             Ok(slice) => slice,
             Err(miss) => {
                 misses.add(miss);
@@ -339,7 +340,8 @@ impl Partition {
         };
         let aborted = match reader.isolation {
             Isolation::LastStable => {
-                match state.log.aborted_transactions(from, slice.end_offset, on_miss)? {
+                let read = state.log.aborted_transactions(from, slice.end_offset, on_miss);
+                match read.map_err(|error| self.traffic.read_failed(error.into()))? {
                     Ok(aborted) => aborted,
                     Err(miss) => {
                         misses.add(miss);

@@ -47,7 +47,6 @@ pub struct PartitionTable {
     topics: ArcSwap<Topics>,
     /// The brokers that can be in sync. Held while a delta is applied.
     active: Mutex<ActiveBrokers>,
-    deleted_traffic: Mutex<Traffic>,
 }
 
 /// Both maps, replaced together.
@@ -55,6 +54,8 @@ pub struct PartitionTable {
 struct Topics {
     by_name: SharedMap<Arc<str>, Arc<Replicas>>,
     by_id: SharedMap<TopicId, Arc<Replicas>>,
+    /// The traffic of all replicas that are no longer here.
+    former_traffic: Traffic,
 }
 
 /// The replicas of one topic on this broker, by partition.
@@ -63,6 +64,8 @@ struct Replicas {
     name: Arc<str>,
     id: TopicId,
     partitions: Vec<Hosted>,
+    /// The traffic of the topic's replicas that are no longer here.
+    former_traffic: Traffic,
 }
 
 /// A partition as this broker has it.
@@ -96,12 +99,7 @@ impl std::fmt::Debug for PartitionTable {
 impl PartitionTable {
     /// A table without partitions.
     pub fn new(surroundings: Surroundings) -> Self {
-        Self {
-            surroundings,
-            topics: ArcSwap::default(),
-            active: Mutex::default(),
-            deleted_traffic: Mutex::default(),
-        }
+        Self { surroundings, topics: ArcSwap::default(), active: Mutex::default() }
     }
 
     /// The partition of that name.
@@ -144,7 +142,24 @@ impl PartitionTable {
 
     /// The traffic of partitions that have been deleted since the start.
     pub fn deleted_traffic(&self) -> Traffic {
-        *self.deleted_traffic.lock()
+        self.topics.load().former_traffic
+    }
+
+    /// The traffic since the start: in all, and of each topic that has or had a replica here. No
+    /// count falls when a replica leaves, which Prometheus would take for a restart.
+    pub fn traffic(&self) -> (Traffic, Vec<(Arc<str>, Traffic)>) {
+        let topics = self.topics.load();
+        let (mut all, mut by_topic) = (topics.former_traffic, Vec::new());
+        for topic in topics.by_name.values() {
+            let mut traffic = topic.traffic();
+            all += traffic;
+            traffic += topic.former_traffic;
+            let is_here = topic.partitions.iter().any(|hosted| hosted.online().is_some());
+            if is_here || traffic != Traffic::default() {
+                by_topic.push((Arc::clone(&topic.name), traffic));
+            }
+        }
+        (all, by_topic)
     }
 
     /// Applies the changes between two images. If something fails for a partition, this is logged
@@ -262,7 +277,6 @@ impl PartitionTable {
         let names: Vec<_> = partitions
             .map(|partition| {
                 partition.retire();
-                *self.deleted_traffic.lock() += partition.traffic.now();
                 partition.name().clone()
             })
             .collect();
@@ -308,18 +322,37 @@ impl Replicas {
     fn at(&self, partition: i32) -> Option<&Hosted> {
         self.partitions.get(usize::try_from(partition).ok()?)
     }
+
+    /// The traffic of the replicas that are here now.
+    fn traffic(&self) -> Traffic {
+        let mut sum = Traffic::default();
+        for partition in self.partitions.iter().filter_map(Hosted::online) {
+            sum += partition.traffic.now();
+        }
+        sum
+    }
 }
 
 impl Topics {
     fn put(&mut self, name: &Arc<str>, id: TopicId, changed: Vec<(i32, Hosted)>) {
         let mut replicas = match self.by_id.get(&id) {
             Some(replicas) => Replicas::clone(replicas),
-            None => Replicas { name: Arc::clone(name), id, partitions: Vec::new() },
+            None => Replicas {
+                name: Arc::clone(name),
+                id,
+                partitions: Vec::new(),
+                former_traffic: Traffic::default(),
+            },
         };
         for (partition, hosted) in changed {
             let Ok(index) = usize::try_from(partition) else { continue };
             if replicas.partitions.len() <= index {
                 replicas.partitions.resize_with(index + 1, Hosted::default);
+            }
+            if let (Some(leaving), None) = (replicas.partitions[index].online(), hosted.online()) {
+                let traffic = leaving.traffic.now();
+                replicas.former_traffic += traffic;
+                self.former_traffic += traffic;
             }
             replicas.partitions[index] = hosted;
         }
@@ -329,6 +362,7 @@ impl Topics {
     }
 
     fn remove(&mut self, replicas: &Replicas) {
+        self.former_traffic += replicas.traffic();
         self.by_id.remove(&replicas.id);
         // The name may belong to a new topic by now.
         if self.by_name.get(&replicas.name).is_some_and(|named| named.id == replicas.id) {

@@ -4,6 +4,7 @@
 pub mod session;
 
 use std::future::Future;
+use std::num::NonZeroU64;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -79,6 +80,9 @@ pub enum Kind {
 pub struct FetchContext {
     pub session: Session<SessionPartition>,
     pub waiter: Arc<FetchWaiter>,
+    /// Number of requests so far. Each counts as a fetch of all partitions, as in Kafka. They are
+    /// told only when metrics are read or they leave, so that an idle partition costs nothing.
+    fetches: u64,
 }
 
 /// What a session stores with each partition.
@@ -90,6 +94,9 @@ pub struct SessionPartition {
     pub seen: Option<LogOffsetSnapshot>,
     /// The name that the topic had when its id was last known.
     pub topic: Option<Arc<str>>,
+    /// The number of the first request that the partition's metrics do not include yet; `None` for
+    /// the latest one.
+    pub uncounted_from: Option<NonZeroU64>,
 }
 
 impl FetchSessions {
@@ -161,6 +168,7 @@ impl FetchSessions {
                     SessionError::TopicIds => ErrorCode::FetchSessionTopicIdError,
                 },
             )?;
+            fetch.fetches += 1;
             fetch.include(request, by_topic_id);
             fetch.forget(request, by_topic_id);
             fetch.session.next_request();
@@ -187,6 +195,14 @@ impl FetchSessions {
         id
     }
 
+    /// Adds the fetches of all stored sessions to the metrics of their partitions.
+    pub fn count_fetches(&self) {
+        let sessions: Vec<_> = self.cache.lock().all().map(Arc::clone).collect();
+        for session in sessions {
+            session.lock().count_fetches();
+        }
+    }
+
     fn close(&self, id: i32) {
         let closed = self.cache.lock().remove(id);
         drop(closed);
@@ -197,7 +213,7 @@ impl FetchContext {
     /// A fetch of the partitions in the request.
     fn full(request: &FetchRequest, by_topic_id: bool) -> Shared {
         let session = Session::new(by_topic_id);
-        let mut fetch = Self { session, waiter: Arc::default() };
+        let mut fetch = Self { session, waiter: Arc::default(), fetches: 1 };
         fetch.include(request, by_topic_id);
         Arc::new(Mutex::new(fetch))
     }
@@ -211,6 +227,7 @@ impl FetchContext {
     /// so that the response has room for them.
     fn include(&mut self, request: &FetchRequest, by_topic_id: bool) {
         self.mark_dirty();
+        let uncounted_from = NonZeroU64::new(self.fetches);
         for topic in &request.topics {
             let named = topic_key(by_topic_id, &topic.topic, topic.topic_id);
             for part in &topic.partitions {
@@ -223,7 +240,8 @@ impl FetchContext {
                     last_fetched_epoch: LeaderEpoch(part.last_fetched_epoch.max(-1)),
                 };
                 let key = PartitionKey { topic: named.clone(), partition: part.partition };
-                self.session.include(key, wanted, SessionPartition::default);
+                let state = || SessionPartition { uncounted_from, ..SessionPartition::default() };
+                self.session.include(key, wanted, state);
             }
         }
     }
@@ -234,13 +252,20 @@ impl FetchContext {
             let named = topic_key(by_topic_id, &topic.topic, topic.topic_id);
             for &partition in &topic.partitions {
                 let key = PartitionKey { topic: named.clone(), partition };
-                if let Some((slot, state)) = self.session.forget(&key) {
+                if let Some((slot, mut state)) = self.session.forget(&key) {
+                    state.count_fetches(self.fetches - 1);
                     state.unwatch(&self.waiter, slot);
                 }
             }
         }
         if !request.forgotten_topics_data.is_empty() {
             self.session.remove_forgotten();
+        }
+    }
+
+    fn count_fetches(&mut self) {
+        for state in self.session.states_mut() {
+            state.count_fetches(self.fetches);
         }
     }
 
@@ -279,6 +304,7 @@ impl FetchContext {
 
 impl Drop for FetchContext {
     fn drop(&mut self) {
+        self.count_fetches();
         for (slot, entry) in self.session.slots() {
             entry.state.unwatch(&self.waiter, slot);
         }
@@ -286,6 +312,14 @@ impl Drop for FetchContext {
 }
 
 impl SessionPartition {
+    /// Counts the requests of the session up to the one with this number.
+    fn count_fetches(&mut self, last: u64) {
+        let Some(partition) = &self.partition else { return };
+        let first = self.uncounted_from.map_or(last, NonZeroU64::get);
+        partition.fetched((last + 1).saturating_sub(first));
+        self.uncounted_from = NonZeroU64::new(last + 1);
+    }
+
     /// Removes the registration with the partition, if there is one.
     pub fn unwatch(&self, waiter: &Arc<FetchWaiter>, slot: u32) {
         if let (Some(partition), Some(_)) = (&self.partition, self.watched) {

@@ -220,6 +220,11 @@ impl<P> Session<P> {
         (0u32..).zip(&self.slots).filter_map(|(slot, entry)| Some((slot, entry.as_ref()?)))
     }
 
+    /// What the owner stores with each partition.
+    pub fn states_mut(&mut self) -> impl Iterator<Item = &mut P> {
+        self.slots.iter_mut().flatten().map(|entry| &mut entry.state)
+    }
+
     /// Decides what an incremental response contains: true for partitions that have something to
     /// return. A partition with data moves to the end of the queue, so that others have priority
     /// next time; one without is removed from the queue.
@@ -322,6 +327,11 @@ impl<S> SessionCache<S> {
             by_use: BTreeSet::new(),
             by_priority: BTreeSet::new(),
         }
+    }
+
+    /// All sessions, in any order.
+    pub fn all(&self) -> impl Iterator<Item = &S> {
+        self.sessions.values().map(|cached| &cached.session)
     }
 
     /// The session of that id.
