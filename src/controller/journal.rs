@@ -1,11 +1,12 @@
 //! The metadata log as the journal of the controller's state machine.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use crate::sys::watch;
 
-use crate::cluster::METADATA_VERSION;
 use crate::cluster::records::MetadataRecord;
+use crate::cluster::{LeaderRecoveryState, METADATA_VERSION};
 use crate::protocol::EncodeError;
 use crate::raft::{Raft, RaftError};
 use crate::replicated::{Appended, Journal, Refusal};
@@ -19,6 +20,7 @@ pub struct RaftJournal {
     epoch: LeaderEpoch,
     clock: Arc<dyn Clock>,
     metadata_version: i16,
+    unclean_elections: Arc<AtomicU64>,
 }
 
 /// Why records cannot be appended to the metadata log.
@@ -46,9 +48,16 @@ impl RaftJournal {
         epoch: LeaderEpoch,
         clock: Arc<dyn Clock>,
         metadata_version: i16,
+        unclean_elections: Arc<AtomicU64>,
     ) -> Self {
-        Self { raft, epoch, clock, metadata_version }
+        Self { raft, epoch, clock, metadata_version, unclean_elections }
     }
+}
+
+/// Kafka's definition: the record elects a leader that must recover.
+fn is_unclean_election(record: &MetadataRecord) -> bool {
+    matches!(record, MetadataRecord::PartitionChange(change)
+        if change.leader_recovery_state == LeaderRecoveryState::Recovering.code())
 }
 
 impl Journal for RaftJournal {
@@ -66,6 +75,8 @@ impl Journal for RaftJournal {
             }
         }
         let first_offset = self.raft.append(self.epoch, &values, self.clock.wall())?;
+        let unclean = records.iter().filter(|record| is_unclean_election(record)).count();
+        self.unclean_elections.fetch_add(unclean as u64, Ordering::Relaxed);
         let count = i64::try_from(records.len()).unwrap_or(i64::MAX);
         Ok(Appended { first_offset, last_offset: first_offset + (count - 1) })
     }

@@ -31,6 +31,7 @@ mod start_tests;
 mod tests;
 mod topics;
 
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -82,6 +83,7 @@ pub struct Controller {
     published: watch::Receiver<Arc<ClusterImage>>,
     /// Weak, so that a handle does not keep the log open.
     raft: Weak<Raft>,
+    unclean_elections: Arc<AtomicU64>,
 }
 
 impl Controller {
@@ -109,6 +111,11 @@ impl Controller {
     /// This node's replica of the metadata log; `None` when it is closed.
     pub fn raft(&self) -> Option<Arc<Raft>> {
         self.raft.upgrade()
+    }
+
+    /// Number of unclean leader elections that this node has decided since its start.
+    pub fn unclean_elections(&self) -> u64 {
+        self.unclean_elections.load(Ordering::Relaxed)
     }
 
     /// True if this node decides about metadata.

@@ -10,6 +10,7 @@
 //! records that are not committed yet, only exists on the active controller.
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 
 use crate::sys::watch;
 use tracing::info;
@@ -47,6 +48,7 @@ pub struct MetadataTask {
     /// All records before it are in the published image. The highest possible offset while this node
     /// leads.
     pub applied: watch::Sender<Offset>,
+    pub unclean_elections: Arc<AtomicU64>,
 }
 
 impl MetadataTask {
@@ -139,7 +141,8 @@ impl MetadataTask {
             Arc::clone(rules),
             random.clone(),
         );
-        let journal = RaftJournal::new(Arc::clone(raft), epoch, Arc::clone(clock), level);
+        let unclean = Arc::clone(&self.unclean_elections);
+        let journal = RaftJournal::new(Arc::clone(raft), epoch, Arc::clone(clock), level, unclean);
         self.publisher.begin_epoch(epoch, self.image.offset);
         let (mut runtime, handle) =
             Runtime::new(machine, journal, &mut self.publisher, Arc::clone(clock));

@@ -131,6 +131,7 @@ pub fn start(
         next: Offset::ZERO,
         active,
         applied,
+        unclean_elections: Arc::default(),
     };
     let remote =
         RemoteController::new(Arc::downgrade(&raft), transport, me.id, timeout, forward_timeout);
@@ -141,6 +142,7 @@ pub fn start(
         image,
         published,
         raft: raft_handle,
+        unclean_elections: Arc::clone(&task.unclean_elections),
     };
     let registering =
         is_controller.then(|| register(controller.clone(), me.id, incarnation_id, listeners));

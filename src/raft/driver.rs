@@ -309,7 +309,12 @@ impl Driver {
                 self.changed()
             }
             Output::Committed(high_watermark) => {
-                self.shared.state.lock().membership.forget_before(high_watermark);
+                let mut state = self.shared.state.lock();
+                state.membership.forget_before(high_watermark);
+                if state.standing().leads_from.is_some() {
+                    state.activity.committed(high_watermark, self.shared.options.clock.monotonic());
+                }
+                drop(state);
                 self.committed.send_replace(high_watermark);
                 Ok(())
             }
@@ -333,7 +338,7 @@ impl Driver {
         let Shared { me, options, rules, .. } = &*self.shared;
         let myself = self.shared.myself();
         let mut state = self.shared.state.lock();
-        let State { node, log, membership, .. } = &mut *state;
+        let State { node, log, membership, activity, .. } = &mut *state;
         let voters: Vec<BrokerId> = membership.voters().iter().map(|voter| voter.key.id).collect();
         let mut records = vec![Control::LeaderChange(me.id, voters)];
         let (offset, epoch) = (log.log_end_offset(), node.epoch());
@@ -349,6 +354,7 @@ impl Driver {
         }
         let batch = control_batch(offset, epoch, options.clock.wall(), &records)?;
         log.append_as_leader(batch, epoch, AppendOrigin::RaftLeader, rules)?;
+        activity.began_epoch(offset..log.log_end_offset());
         state.described = VoterSet::new([myself]);
         state.leading = Some(Leading { epoch, start: offset });
         Ok(())
@@ -385,7 +391,7 @@ impl Driver {
     /// Appends records of the leader.
     fn append(&self, records: &Bytes) -> Result<(), DriveError> {
         let mut state = self.shared.state.lock();
-        let State { node, log, membership, .. } = &mut *state;
+        let State { node, log, membership, activity, .. } = &mut *state;
         let before = log.log_end_offset();
         if let Err(error) = log.append_as_follower(records.clone(), node.epoch()) {
             log.check_online().map_err(RaftError::Log)?;
@@ -393,6 +399,7 @@ impl Driver {
             warn!(%error, "records of the metadata quorum's leader are invalid");
             return Ok(());
         }
+        activity.fetched(before..log.log_end_offset());
         for batch in batches(records) {
             let batch = batch.map_err(|error| OpenError::Batch { offset: before, error })?;
             if batch.header().last_offset() < log.log_end_offset() {

@@ -18,6 +18,8 @@
 //! only fetches.
 
 mod absence;
+mod activity;
+mod channel_traffic;
 mod control;
 mod driver;
 mod format;
@@ -43,6 +45,8 @@ mod voter_changes;
 mod voters;
 mod wire;
 
+pub use self::activity::LogActivity;
+pub use self::channel_traffic::ChannelTraffic;
 pub use self::format::{FormatRequest, format};
 pub use self::metadata_log::{Bootstrap, Loaded, MetadataLog, MetadataLogOptions, OpenError};
 pub use self::node::Timeouts;

@@ -11,6 +11,8 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, mpsc, oneshot};
 
+use super::activity::ActivityMeter;
+use super::channel_traffic::{ChannelTraffic, Counted};
 use super::control::data_batch;
 use super::driver::{Driver, Input};
 use super::log_view::MetadataLogView;
@@ -187,6 +189,7 @@ pub(super) struct Shared {
     pub(super) work: Notify,
     /// Bytes of the log since the last snapshot.
     unsnapshotted_bytes: AtomicU64,
+    pub(super) channel_traffic: Arc<Mutex<ChannelTraffic>>,
 }
 
 /// The state behind the lock. Only the driver changes `node`, and a follower's log.
@@ -210,6 +213,7 @@ pub(super) struct State {
     pub(super) failed: bool,
     /// The error with which the driver has ended.
     pub(super) failure: Option<String>,
+    pub(super) activity: ActivityMeter,
     cleaned: Duration,
 }
 
@@ -287,7 +291,9 @@ impl Raft {
         let MetadataLog { options, dir, log, snapshots, membership, stored, loaded_bytes } =
             metadata_log;
         let RaftStart { me, timeouts, peers, random, auto_join } = start;
-        let peers = Arc::new(peers);
+        let channel_traffic = Arc::default();
+        let counted = Counted { inner: peers.transport, totals: Arc::clone(&channel_traffic) };
+        let peers = Arc::new(PeerSettings { transport: Arc::new(counted), ..peers });
         let (now, period) = (options.clock.monotonic(), timeouts.fetch);
         let view = MetadataLogView { log: &log, snapshots: &snapshots, membership: &membership };
         let moment = Moment { now, random: random.next_u64() };
@@ -305,6 +311,7 @@ impl Raft {
             closing: false,
             failed: false,
             failure: None,
+            activity: ActivityMeter::default(),
             cleaned: now,
         };
         let (standing_sender, standing) = watch::channel(state.standing());
@@ -321,6 +328,7 @@ impl Raft {
             state: Mutex::new(state),
             work: Notify::new(),
             unsnapshotted_bytes: AtomicU64::new(loaded_bytes),
+            channel_traffic,
         });
         let (inputs, receiver) = mpsc::channel(QUEUED_INPUTS);
         let peers = Peers::new(me, peers, inputs.clone());
@@ -467,11 +475,13 @@ impl Raft {
         batch: Bytes,
     ) -> Result<(), RaftError> {
         self.shared.grew(batch.len());
-        let rules = &self.shared.rules;
+        let (rules, first) = (&self.shared.rules, state.log.log_end_offset());
         let appended = state.log.append_as_leader(batch, epoch, AppendOrigin::RaftLeader, rules);
         state.failed |= appended.is_err();
         self.shared.work.notify_one();
         appended?;
+        let now = self.shared.options.clock.monotonic();
+        state.activity.appended(first..state.log.log_end_offset(), now);
         Ok(())
     }
 

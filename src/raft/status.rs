@@ -1,7 +1,7 @@
 //! How the quorum looks from this node, for monitoring.
 
-use super::Raft;
 use super::node::Role;
+use super::{ChannelTraffic, LogActivity, Raft};
 use crate::types::{BrokerId, LeaderEpoch, Offset};
 
 /// What every node knows about the quorum.
@@ -16,6 +16,14 @@ pub struct QuorumStatus {
     pub epoch: LeaderEpoch,
     /// All records before it are committed; -1 if unknown.
     pub high_watermark: Offset,
+    /// The offset of the next record.
+    pub log_end: Offset,
+    /// The candidate that this node has voted for in the epoch.
+    pub vote: Option<BrokerId>,
+    /// What has happened to its log since the start.
+    pub activity: LogActivity,
+    /// Its requests to other nodes since the start.
+    pub channel_traffic: ChannelTraffic,
 }
 
 impl Raft {
@@ -24,7 +32,11 @@ impl Raft {
         let locked = self.shared.state.lock();
         let node = &locked.node;
         let is_voter = locked.membership.voters().contains(self.shared.me);
-        let has_voted = node.election_state().voted.is_some();
+        let vote = match node.role() {
+            Role::Leader(_) | Role::Candidate(_) => Some(self.shared.me.id),
+            _ => node.election_state().voted.map(|candidate| candidate.id),
+        };
+        let has_voted = vote.is_some();
         let (state, is_live) = match node.role() {
             Role::Leader(_) => ("leader", true),
             Role::Follower(follower) if is_voter => ("follower", follower.has_fetched()),
@@ -40,6 +52,10 @@ impl Raft {
             live_leader: node.leader().filter(|_| is_live && !locked.failed),
             epoch: node.epoch(),
             high_watermark: node.high_watermark(),
+            log_end: locked.log.log_end_offset(),
+            vote,
+            activity: locked.activity.totals,
+            channel_traffic: *self.shared.channel_traffic.lock(),
         }
     }
 }

@@ -11,6 +11,7 @@ pub mod hash;
 pub mod memory_disk;
 pub mod os;
 pub mod page_cache;
+pub mod process;
 pub mod random;
 pub mod real_disk;
 mod recent_pages;
