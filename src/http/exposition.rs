@@ -1,23 +1,18 @@
-//! Metrics in the text format of Prometheus. Their names are those of Kafka's JMX exporter with its
-//! usual rules, and those of kafka-exporter for offsets of groups and partitions, so that existing
-//! dashboards work. `[P]`
+//! The response to a scrape, and the metrics that Kafka itself has. Their names are those of its JMX
+//! exporter with Strimzi's rules, so that existing dashboards work. `[P]`
+//!
+//! As in Kafka, a node has only the metrics of its roles: dashboards count brokers by counting series.
 
-use std::collections::BTreeMap;
 use std::fmt;
 
-use prometheus_client::encoding::{
-    DescriptorEncoder, EncodeLabelSet, EncodeMetric, prometheus_text,
-};
-use prometheus_client::metrics::MetricType;
-use prometheus_client::metrics::counter::ConstCounter;
-use prometheus_client::metrics::gauge::ConstGauge;
+use prometheus_client::encoding::{DescriptorEncoder, prometheus_text};
 use prometheus_client::registry::Registry;
 
+use super::exporter;
+use super::families::{Families, Metric, label, partition_labels};
 use super::figures::Figures;
-use crate::metrics::RequestTimes;
 use crate::partition::PartitionFigures;
 use crate::partition::traffic::Traffic;
-use crate::protocol::apis::Api;
 
 /// Kafka's percentiles.
 const QUANTILES: [(f64, &str); 6] = [
@@ -48,69 +43,53 @@ impl fmt::Debug for Collector {
 
 impl prometheus_client::collector::Collector for Collector {
     fn encode(&self, encoder: DescriptorEncoder<'_>) -> fmt::Result {
-        let mut families = Families(encoder);
-        broker(&mut families, &self.0)?;
-        controller(&mut families, &self.0)?;
-        quorum(&mut families, &self.0)?;
-        topics(&mut families, &self.0)?;
-        requests(&mut families, &self.0)?;
-        partitions(&mut families, &self.0.partitions)?;
-        groups(&mut families, &self.0)
+        let (families, figures) = (&mut Families(encoder), &self.0);
+        process(families, figures)?;
+        quorum(families, figures)?;
+        requests(families, figures)?;
+        if figures.is_controller {
+            controller(families, figures)?;
+        }
+        if figures.is_broker {
+            broker(families, figures)?;
+            topics(families, figures)?;
+            partitions(families, figures)?;
+        }
+        exporter::encode(families, figures)
     }
 }
 
-/// The name and value of a label.
-type Label = (&'static str, String);
-
-fn label(name: &'static str, value: impl ToString) -> Label {
-    (name, value.to_string())
+fn process(families: &mut Families<'_>, figures: &Figures) -> fmt::Result {
+    let connections = figures.connections.iter();
+    families.gauge(
+        "kafka_server_socket_server_metrics_connection_count",
+        "Open connections.",
+        connections.map(|(listener, count)| ([label("listener", listener)], *count as f64)),
+    )?;
+    // The same threads do the work of both of Kafka's pools.
+    for name in [
+        "kafka_network_socketserver_networkprocessoravgidle_percent",
+        "kafka_server_kafkarequesthandlerpool_requesthandleravgidle_percent",
+    ] {
+        let help = "Recent idle time of the threads that serve connections, from 0 to 1.";
+        families.float(name, help, figures.rates.idle)?;
+    }
+    if let Some(bytes) = figures.disk_bytes {
+        let prefix = "kafka_server_kafkaserver_linux_disk";
+        let (read, written) = (bytes.read as f64, bytes.written as f64);
+        families.float(&format!("{prefix}_read_bytes"), "Bytes read from storage.", read)?;
+        families.float(&format!("{prefix}_write_bytes"), "Bytes written to storage.", written)?;
+    }
+    if let Some(open) = figures.open_descriptors {
+        families.single("process_open_fds", "Open files and sockets.", open)?;
+    }
+    Ok(())
 }
 
-/// The name and description of a metric, and its value for one series.
-type Metric<T, V> = (&'static str, &'static str, fn(&T) -> V);
-
-/// Writes metrics with all their series.
-struct Families<'e>(DescriptorEncoder<'e>);
-
-impl Families<'_> {
-    /// A metric whose value can decrease.
-    fn gauge<L: EncodeLabelSet>(
-        &mut self,
-        name: &str,
-        help: &str,
-        series: impl IntoIterator<Item = (L, f64)>,
-    ) -> fmt::Result {
-        let mut family = self.0.encode_descriptor(name, help, None, MetricType::Gauge)?;
-        for (labels, value) in series {
-            ConstGauge::new(value).encode(family.encode_family(&labels)?)?;
-        }
-        Ok(())
-    }
-
-    /// A metric without labels.
-    fn single(&mut self, name: &str, help: &str, value: usize) -> fmt::Result {
-        self.signed(name, help, value as i64)
-    }
-
-    /// A metric without labels that can be negative.
-    fn signed(&mut self, name: &str, help: &str, value: i64) -> fmt::Result {
-        let metric = self.0.encode_descriptor(name, help, None, MetricType::Gauge)?;
-        ConstGauge::new(value as f64).encode(metric)
-    }
-
-    /// A metric that only increases; `_total` is appended to its name.
-    fn counter(
-        &mut self,
-        name: &str,
-        help: &str,
-        series: impl IntoIterator<Item = (Vec<Label>, u64)>,
-    ) -> fmt::Result {
-        let mut family = self.0.encode_descriptor(name, help, None, MetricType::Counter)?;
-        for (labels, value) in series {
-            ConstCounter::new(value).encode(family.encode_family(&labels)?)?;
-        }
-        Ok(())
-    }
+/// As in Kafka, replicas that a reassignment is adding do not count. 0 if this broker does not lead.
+fn replication_factor(figures: &Figures, partition: &PartitionFigures) -> usize {
+    let registration = figures.image.partition(&partition.name.topic, partition.name.partition);
+    partition.replicas.saturating_sub(registration.map_or(0, |it| it.adding_replicas.len()))
 }
 
 fn broker(families: &mut Families<'_>, figures: &Figures) -> fmt::Result {
@@ -122,35 +101,40 @@ fn broker(families: &mut Families<'_>, figures: &Figures) -> fmt::Result {
         "SHUTTING_DOWN" => 7,
         _ => 0,
     };
-    let partitions = &figures.partitions;
-    let count = |is: fn(&PartitionFigures) -> bool| partitions.iter().filter(|one| is(one)).count();
     families.single(
         "kafka_server_kafkaserver_brokerstate",
         "3 while clients are served.",
         state,
     )?;
+    let (online, offline) = (figures.partitions.len(), figures.offline_replicas);
+    let led = || figures.partitions.iter().filter(|one| one.is_leader);
     for (name, help, value) in [
-        ("partitioncount", "Partitions with a replica here.", partitions.len()),
-        ("leadercount", "Partitions led by this broker.", count(|one| one.is_leader)),
+        ("partitioncount", "Partitions with a replica here.", online + offline),
+        ("leadercount", "Partitions led by this broker.", led().count()),
         (
             "underreplicatedpartitions",
             "Partitions led by this broker with replicas that are not in sync.",
-            count(|one| one.is_leader && one.in_sync < one.replicas),
+            led().filter(|one| one.in_sync < replication_factor(figures, one)).count(),
         ),
         (
             "underminisrpartitioncount",
             "Partitions led by this broker with fewer replicas in sync than acks=all needs.",
-            count(|one| one.is_leader && one.in_sync < one.min_in_sync),
+            led().filter(|one| one.in_sync < one.min_in_sync).count(),
         ),
-        ("offlinereplicacount", "Replicas here whose log cannot be used.", figures.offline),
+        ("offlinereplicacount", "Replicas here whose log cannot be used.", offline),
     ] {
         families.single(&format!("kafka_server_replicamanager_{name}"), help, value)?;
     }
-    let connections = figures.connections.iter();
+    families.single(
+        "kafka_log_logmanager_offlinelogdirectorycount",
+        "Log directories that have failed.",
+        figures.offline_directories,
+    )?;
+    let waiting = [("Produce", figures.waiting_produces), ("Fetch", figures.waiting_fetches)];
     families.gauge(
-        "kafka_server_socket_server_metrics_connection_count",
-        "Open connections.",
-        connections.map(|(listener, count)| ([label("listener", listener)], *count as f64)),
+        "kafka_server_delayedoperationpurgatory_purgatorysize",
+        "Requests that wait for records or replicas.",
+        waiting.map(|(name, count)| ([label("delayedOperation", name)], count as f64)),
     )
 }
 
@@ -159,167 +143,144 @@ fn controller(families: &mut Families<'_>, figures: &Figures) -> fmt::Result {
     let partitions = || image.topics.values().flat_map(|topic| &topic.partitions);
     let brokers = image.brokers.values().count();
     let active = image.unfenced_brokers().count();
-    let offline = partitions().filter(|partition| partition.leader.is_none()).count();
     let moved = partitions().filter(|one| one.leader != one.replicas.first().copied()).count();
     for (name, help, value) in [
         (
             "activecontrollercount",
             "1 on the node that is the active controller.",
-            usize::from(figures.is_controller),
+            usize::from(figures.active_controller() == Some(figures.node)),
         ),
         ("activebrokercount", "Brokers that serve clients.", active),
         ("fencedbrokercount", "Registered brokers that do not.", brokers - active),
         ("globaltopiccount", "Topics of the cluster.", image.topics.values().count()),
         ("globalpartitioncount", "Partitions of the cluster.", partitions().count()),
-        ("offlinepartitionscount", "Partitions without leader.", offline),
         ("preferredreplicaimbalancecount", "Partitions not led by their first replica.", moved),
     ] {
         families.single(&format!("kafka_controller_kafkacontroller_{name}"), help, value)?;
     }
-    families.single("kafka_brokers", "Brokers that serve clients.", active)
+    // Dashboards add this one up, so a standby reports it only while there is no active controller.
+    if figures.active_controller().is_none_or(|active| active == figures.node) {
+        families.single(
+            "kafka_controller_kafkacontroller_offlinepartitionscount",
+            "Partitions without leader.",
+            partitions().filter(|partition| partition.leader.is_none()).count(),
+        )?;
+    }
+    families.counter(
+        "kafka_controller_controllerstats_uncleanleaderelections",
+        "Leaders that this controller has elected although they may lack records.",
+        [(Vec::new(), figures.unclean_elections)],
+    )
 }
 
 fn quorum(families: &mut Families<'_>, figures: &Figures) -> fmt::Result {
     let Some(quorum) = figures.quorum else { return Ok(()) };
-    let leader = quorum.live_leader.map_or(-1, |leader| leader.0.into());
+    let [leader, vote] =
+        [quorum.live_leader, quorum.vote].map(|node| node.map_or(-1.0, |node| node.0.into()));
     let about_leader = "The active controller; -1 if this node reaches none.";
+    families.float("kafka_server_metadataloader_currentcontrollerid", about_leader, leader)?;
+    let rates = &figures.rates;
     for (name, help, value) in [
-        ("metadataloader_currentcontrollerid", about_leader, leader),
-        ("raftmetrics_current_leader", about_leader, leader),
-        ("raftmetrics_current_epoch", "Epoch of the metadata quorum.", quorum.epoch.0.into()),
-        ("raftmetrics_high_watermark", "End of the committed metadata.", quorum.high_watermark.0),
+        ("current_leader", about_leader, leader),
+        ("current_vote", "The node that this one has voted for in the epoch, or -1.", vote),
+        ("current_epoch", "Epoch of the metadata quorum.", quorum.epoch.0.into()),
+        ("high_watermark", "End of the committed metadata.", quorum.high_watermark.0 as f64),
+        ("log_end_offset", "End of the metadata log.", quorum.log_end.0 as f64),
+        ("append_records_rate", "Metadata records appended per second as leader.", rates.appended),
+        ("fetch_records_rate", "Metadata records fetched per second.", rates.fetched),
+        ("commit_latency_avg", "Milliseconds to commit a record as leader.", rates.commit_latency),
     ] {
-        families.signed(&format!("kafka_server_{name}"), help, value)?;
+        families.float(&format!("kafka_server_raftmetrics_{name}"), help, value)?;
     }
     families.gauge(
         "kafka_server_raftmetrics_current_state",
         "The role of this node in the metadata quorum.",
         [([label("current_state", quorum.state)], 1.0)],
-    )
-}
-
-fn topics(families: &mut Families<'_>, figures: &Figures) -> fmt::Result {
-    let mut by_topic = BTreeMap::<&str, Traffic>::new();
-    for partition in &figures.partitions {
-        *by_topic.entry(&partition.name.topic).or_default() += partition.traffic;
-    }
-    let metrics: [Metric<Traffic, u64>; 3] = [
-        ("messagesin", "Records written.", |traffic| traffic.records_in),
-        ("bytesin", "Bytes of records written.", |traffic| traffic.bytes_in),
-        ("bytesout", "Bytes of records read.", |traffic| traffic.bytes_out),
-    ];
-    for (name, help, value) in metrics {
-        // As in Kafka: first the sum of all topics without a label, then each topic.
-        let all = (Vec::new(), value(&figures.traffic));
-        let each =
-            by_topic.iter().map(|(topic, traffic)| (vec![label("topic", topic)], value(traffic)));
-        let name = format!("kafka_server_brokertopicmetrics_{name}");
-        families.counter(&name, help, std::iter::once(all).chain(each))?;
-    }
-    for (name, api) in [("produce", Api::Produce), ("fetch", Api::Fetch)] {
-        let count = figures.requests.get(&api).map_or(0, |requests| requests.started);
-        let name = format!("kafka_server_brokertopicmetrics_total{name}requests");
-        families.counter(&name, "Requests.", [(Vec::new(), count)])?;
+    )?;
+    let channel = quorum.channel_traffic;
+    for (name, help, value) in [
+        ("request", "Requests sent to other nodes of the quorum.", channel.requests),
+        ("outgoing_byte", "Bytes of those requests.", channel.bytes_out),
+        ("response", "Responses received from other nodes of the quorum.", channel.responses),
+        ("incoming_byte", "Bytes of those responses.", channel.bytes_in),
+    ] {
+        let name = format!("kafka_server_raftchannelmetrics_{name}");
+        families.counter(&name, help, [(Vec::new(), value)])?;
     }
     Ok(())
 }
 
-/// The requests of an API by Kafka's names: Fetch has one for consumers and one for followers.
-fn named(requests: &BTreeMap<Api, RequestTimes>) -> impl Iterator<Item = (Label, &RequestTimes)> {
-    requests.iter().flat_map(|(api, times)| {
-        let consumer = (*api == Api::Fetch).then_some("FetchConsumer");
-        let names = std::iter::once(api.name()).chain(consumer);
-        names.map(move |name| (label("request", name), times))
-    })
-}
-
-fn answered(requests: &RequestTimes) -> u64 {
-    requests.times.as_slice().iter().sum()
+fn topics(families: &mut Families<'_>, figures: &Figures) -> fmt::Result {
+    let metrics: [Metric<Traffic, u64>; 7] = [
+        ("messagesin", "Records written.", |it| it.records_in),
+        ("bytesin", "Bytes of records written.", |it| it.bytes_in),
+        ("bytesout", "Bytes of records read by consumers.", |it| it.bytes_out),
+        ("totalproducerequests", "Writes, counted for each partition.", |it| it.produces),
+        ("failedproducerequests", "Writes with an unexpected error.", |it| it.failed_produces),
+        ("totalfetchrequests", "Fetches, counted for each partition.", |it| it.fetches),
+        ("failedfetchrequests", "Fetches from a damaged log.", |it| it.failed_fetches),
+    ];
+    for (name, help, value) in metrics {
+        // As in Kafka: first the sum of all topics without a label, then each topic.
+        let all = (Vec::new(), value(&figures.traffic));
+        let each = figures.topics.iter();
+        let each = each.map(|(topic, traffic)| (vec![label("topic", topic)], value(traffic)));
+        let name = format!("kafka_server_brokertopicmetrics_{name}");
+        families.counter(&name, help, std::iter::once(all).chain(each))?;
+    }
+    Ok(())
 }
 
 fn requests(families: &mut Families<'_>, figures: &Figures) -> fmt::Result {
     let prefix = "kafka_network_requestmetrics";
+    let all = || figures.requests.iter().map(|(name, times)| (label("request", name), times));
     families.counter(
         &format!("{prefix}_requests"),
         "Requests.",
-        named(&figures.requests).map(|(name, times)| (vec![name], times.started)),
+        all().map(|(name, times)| (vec![name], times.started)),
     )?;
     families.gauge(
         &format!("{prefix}_totaltimems_count"),
         "Requests that have been answered.",
-        named(&figures.requests).map(|(name, times)| ([name], answered(times) as f64)),
+        all().map(|(name, times)| ([name], times.finished() as f64)),
     )?;
-    let quantiles = named(&figures.recent).flat_map(|(name, times)| {
+    let quantiles = figures.recent.iter().flat_map(|(name, times)| {
         QUANTILES.iter().filter_map(move |(quantile, text)| {
             let bucket = times.times.quantile_bucket(*quantile).ok()??;
             let millis = bucket.end() as f64 / 1000.0;
-            Some(([name.clone(), label("quantile", text)], millis))
+            Some(([label("request", name), label("quantile", text)], millis))
         })
     });
     families.gauge(
         &format!("{prefix}_totaltimems"),
         "Milliseconds from request to answer in the last five minutes.",
         quantiles,
-    )?;
-    let waiting = [("Produce", Api::Produce), ("Fetch", Api::Fetch)].map(|(name, api)| {
-        let requests = figures.requests.get(&api);
-        let waiting = requests.map_or(0, |all| all.started.saturating_sub(answered(all)));
-        ([label("delayedOperation", name)], waiting as f64)
-    });
-    families.gauge(
-        "kafka_server_delayedoperationpurgatory_purgatorysize",
-        "Requests that wait for records or replicas.",
-        waiting,
     )
 }
 
-fn partitions(families: &mut Families<'_>, partitions: &[PartitionFigures]) -> fmt::Result {
+fn partitions(families: &mut Families<'_>, figures: &Figures) -> fmt::Result {
+    let labeled = || {
+        let partitions = figures.partitions.iter();
+        partitions.map(|one| (partition_labels(&one.name.topic, one.name.partition), one))
+    };
     let metrics: [Metric<PartitionFigures, f64>; 6] = [
         ("kafka_log_log_size", "Bytes of the log.", |one| one.size as f64),
         ("kafka_log_log_numlogsegments", "Segments of the log.", |one| one.segments as f64),
         ("kafka_log_log_logstartoffset", "First offset.", |one| one.offsets.log_start.0 as f64),
         ("kafka_log_log_logendoffset", "Next offset.", |one| one.offsets.log_end.0 as f64),
-        ("kafka_topic_partition_current_offset", "End of what consumers can read.", |one| {
-            one.offsets.high_watermark.0 as f64
+        ("kafka_cluster_partition_atminisr", "1 on a leader that can spare no replica.", |one| {
+            f64::from(one.is_leader && one.in_sync == one.min_in_sync)
         }),
-        ("kafka_topic_partition_oldest_offset", "First offset.", |one| {
-            one.offsets.log_start.0 as f64
+        ("kafka_cluster_partition_underminisr", "1 on a leader that refuses acks=all.", |one| {
+            f64::from(one.in_sync < one.min_in_sync)
         }),
     ];
     for (name, help, value) in metrics {
-        let series = partitions.iter().map(|one| {
-            let (topic, partition) = (&one.name.topic, one.name.partition);
-            ([label("topic", topic), label("partition", partition)], value(one))
-        });
-        families.gauge(name, help, series)?;
+        families.gauge(name, help, labeled().map(|(labels, one)| (labels, value(one))))?;
     }
-    Ok(())
-}
-
-fn groups(families: &mut Families<'_>, figures: &Figures) -> fmt::Result {
-    let ends: BTreeMap<_, _> = (figures.partitions.iter())
-        .map(|one| ((&*one.name.topic, one.name.partition), one.offsets.high_watermark.0))
-        .collect();
-    let committed = || {
-        figures.groups.iter().flat_map(|(group, offsets)| {
-            offsets.iter().map(move |offset| {
-                let labels = [
-                    label("consumergroup", group),
-                    label("topic", &offset.topic),
-                    label("partition", offset.partition),
-                ];
-                (labels, offset)
-            })
-        })
-    };
     families.gauge(
-        "kafka_consumergroup_current_offset",
-        "Offset that a group has committed.",
-        committed().map(|(labels, offset)| (labels, offset.offset.0 as f64)),
-    )?;
-    let lags = committed().filter_map(|(labels, offset)| {
-        let end = ends.get(&(&*offset.topic, offset.partition))?;
-        Some((labels, end.saturating_sub(offset.offset.0).max(0) as f64))
-    });
-    families.gauge("kafka_consumergroup_lag", "Records that a group has not committed yet.", lags)
+        "kafka_cluster_partition_replicascount",
+        "The replication factor on the leader; 0 on followers.",
+        labeled().map(|(labels, one)| (labels, replication_factor(figures, one) as f64)),
+    )
 }

@@ -1,4 +1,4 @@
-//! Collects the values of all metrics from the parts of a broker.
+//! Collects the values of all metrics from the parts of a node.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -7,122 +7,164 @@ use std::time::Duration;
 use parking_lot::Mutex;
 
 use super::Started;
+use super::lag::{Groups, Leaders};
+use super::rates::{Rates, Samples};
 use crate::cluster::ClusterImage;
-use crate::coordinator::group::command::{FetchOffsets, FetchedOffset};
-use crate::metrics::RequestTimes;
+use crate::metrics::{Fetcher, RequestMetrics, RequestTimes};
 use crate::partition::PartitionFigures;
 use crate::partition::traffic::Traffic;
 use crate::protocol::apis::Api;
 use crate::raft::QuorumStatus;
-
-/// Maximum total length of names with committed offsets, because clients choose the number of
-/// groups and their names. Further groups are omitted.
-const NAMES: usize = 16 << 20;
+use crate::sys::process::{self, DiskBytes};
+use crate::types::BrokerId;
 
 /// Durations of requests cover the last five minutes, as in Kafka.
 const WINDOW: Duration = Duration::from_secs(300);
 /// The window advances in steps of at least this length.
 const STEP: Duration = Duration::from_secs(30);
 
+/// Requests by Kafka's name for their kind.
+type Requests = BTreeMap<&'static str, RequestTimes>;
+
 /// The values of all metrics.
 pub struct Figures {
+    /// This node.
+    pub node: BrokerId,
+    /// True if `process.roles` has `broker`.
+    pub is_broker: bool,
+    /// True if `process.roles` has `controller`.
+    pub is_controller: bool,
     /// Kafka's name of the broker's state.
     pub state: &'static str,
-    /// True while this node is the active controller.
-    pub is_controller: bool,
     /// `None` when the metadata log is closed.
     pub quorum: Option<QuorumStatus>,
-    /// The cluster metadata that this broker has applied.
+    /// Unclean leader elections that this node has decided.
+    pub unclean_elections: u64,
+    /// The cluster metadata that this node has applied.
     pub image: Arc<ClusterImage>,
     /// Open connections by listener.
     pub connections: BTreeMap<String, usize>,
-    /// Partitions with a replica on this broker.
+    /// Partitions with a usable replica on this broker.
     pub partitions: Vec<PartitionFigures>,
-    /// Number of partitions that are offline.
-    pub offline: usize,
-    /// Records and bytes of all partitions since the start, including deleted ones.
+    /// Number of replicas here whose log cannot be used.
+    pub offline_replicas: usize,
+    /// Number of log directories that have failed.
+    pub offline_directories: usize,
+    /// The traffic of all topics since the start, including deleted ones.
     pub traffic: Traffic,
+    /// The traffic of each topic.
+    pub topics: Vec<(Arc<str>, Traffic)>,
     /// Requests since the start.
-    pub requests: BTreeMap<Api, RequestTimes>,
+    pub requests: Requests,
     /// Requests of the last minutes.
-    pub recent: BTreeMap<Api, RequestTimes>,
-    /// The committed offsets of each group.
-    pub groups: Vec<(Arc<str>, Vec<FetchedOffset>)>,
+    pub recent: Requests,
+    /// Number of produce requests in progress.
+    pub waiting_produces: u64,
+    /// Number of fetches in progress, without those of the metadata log.
+    pub waiting_fetches: u64,
+    /// Averages of the last seconds.
+    pub rates: Rates,
+    /// `None` if the system does not count them.
+    pub disk_bytes: Option<DiskBytes>,
+    /// `None` if the system does not list them.
+    pub open_descriptors: Option<usize>,
+    /// The groups that this broker coordinates.
+    pub groups: Groups,
 }
 
 impl Figures {
+    /// The active controller, while this node is in contact with it.
+    pub fn active_controller(&self) -> Option<BrokerId> {
+        self.quorum?.live_leader
+    }
+}
+
+/// What is kept from one scrape to the next.
+#[derive(Debug, Default)]
+pub struct Collector {
+    /// Earlier totals, for averages.
+    pub samples: Samples,
+    recent: Mutex<RecentTimes>,
+    leaders: Leaders,
+}
+
+impl Collector {
     /// Collects the values.
-    pub async fn of(broker: &Started, recent: &Mutex<RecentTimes>) -> Self {
+    pub async fn collect(&self, broker: &Started) -> Figures {
         let parts = &broker.parts;
         let image = Arc::clone(&parts.image.borrow());
-        let requests = parts.requests.all();
-        let now = parts.clock.monotonic();
-        let (_, offline) = parts.partitions.count();
-        let partitions = parts.partitions.figures();
-        let mut traffic = parts.partitions.deleted_traffic();
-        partitions.iter().for_each(|partition| traffic += partition.traffic);
-        let quorum = parts.controller.quorum();
-        let recent = recent.lock().since_window(now, &requests);
-        Self {
+        // This may wait for other brokers. It comes first, so that all other values are fresh.
+        let groups = Groups::collect(parts, &image, &self.leaders).await;
+        let (requests, fetches) = (by_name(&parts.requests), parts.requests.fetches());
+        let of_partitions = fetches.iter().filter(|(fetcher, _)| **fetcher != Fetcher::Quorum);
+        let (partitions, failed): (Vec<_>, Vec<_>) =
+            parts.partitions.figures().into_iter().partition(|partition| partition.is_online);
+        let (_, not_opened) = parts.partitions.count();
+        parts.fetch_sessions.count_fetches();
+        let (traffic, topics) = parts.partitions.traffic();
+        let image = Arc::clone(&parts.image.borrow());
+        let recent = self.recent.lock().since_window(parts.clock.monotonic(), &requests);
+        let (config, store) = (parts.config.current(), &parts.log_store);
+        Figures {
+            node: parts.node_id,
+            is_broker: config.node().is_broker,
+            is_controller: config.node().is_controller,
             state: (broker.state)(),
-            is_controller: quorum.is_some_and(|quorum| quorum.leader == parts.node_id),
             quorum: broker.quorum(),
+            unclean_elections: parts.controller.unclean_elections(),
+            image,
             connections: broker.admissions.by_listener(),
             partitions,
-            offline,
+            offline_replicas: not_opened + failed.len(),
+            offline_directories: store.directories().len() - store.online().count(),
             traffic,
+            topics,
             recent,
+            waiting_produces: requests
+                .get(Api::Produce.name())
+                .map_or(0, RequestTimes::in_progress),
+            waiting_fetches: of_partitions.map(|(_, fetches)| fetches.in_progress()).sum(),
             requests,
-            groups: committed(broker, &image).await,
-            image,
+            rates: self.samples.rates(broker),
+            disk_bytes: process::disk_bytes(),
+            open_descriptors: process::open_descriptors(),
+            groups,
         }
     }
 }
 
-/// The committed offsets of the groups that this broker coordinates.
-async fn committed(broker: &Started, image: &ClusterImage) -> Vec<(Arc<str>, Vec<FetchedOffset>)> {
-    let groups = &broker.parts.groups;
-    let mut committed = Vec::new();
-    let mut room = NAMES;
-    for listing in groups.list().await.unwrap_or_default() {
-        let group = listing.group;
-        let command = FetchOffsets { group: group.clone(), partitions: None };
-        let Ok(Ok(offsets)) = groups.submit(image, &group, command).await else {
-            continue;
+/// As in Kafka, a fetch counts as `Fetch`, and also as `FetchConsumer` or `FetchFollower`.
+fn by_name(metrics: &RequestMetrics) -> Requests {
+    let mut all: Requests = metrics.all().into_iter().map(|(api, it)| (api.name(), it)).collect();
+    for (fetcher, fetches) in metrics.fetches() {
+        let name = match fetcher {
+            Fetcher::Consumer => "FetchConsumer",
+            Fetcher::Follower | Fetcher::Quorum => "FetchFollower",
         };
-        let names = |offset: &FetchedOffset| group.len() + offset.topic.len();
-        match room.checked_sub(offsets.iter().map(names).sum()) {
-            Some(left) => room = left,
-            None => break,
-        }
-        committed.push((group, offsets));
+        all.entry(name).and_modify(|sum| sum.merge(&fetches)).or_insert(fetches);
     }
-    committed
+    all
 }
 
 /// Histograms of earlier times, to calculate those of the last minutes.
 #[derive(Debug, Default)]
-pub struct RecentTimes {
+struct RecentTimes {
     /// Oldest first. Only the first is older than the window.
-    before: VecDeque<(Duration, BTreeMap<Api, RequestTimes>)>,
+    before: VecDeque<(Duration, Requests)>,
 }
 
 impl RecentTimes {
     /// Counts since the beginning of the window, from the total counts at `now`.
-    fn since_window(
-        &mut self,
-        now: Duration,
-        all: &BTreeMap<Api, RequestTimes>,
-    ) -> BTreeMap<Api, RequestTimes> {
+    fn since_window(&mut self, now: Duration, all: &Requests) -> Requests {
         let is_old = |(at, _): &(Duration, _)| now.saturating_sub(*at) >= WINDOW;
         while self.before.get(1).is_some_and(is_old) {
             self.before.pop_front();
         }
         let base = self.before.front().filter(|before| is_old(before)).map(|(_, all)| all);
-        let recent = all.iter().map(|(api, times)| {
-            let before = base.and_then(|base| base.get(api));
+        let recent = all.iter().map(|(name, times)| {
+            let before = base.and_then(|base| base.get(name));
             let rest = before.and_then(|before| times.times.checked_sub(&before.times).ok());
-            (*api, RequestTimes { times: rest.unwrap_or_else(|| times.times.clone()), ..*times })
+            (*name, RequestTimes { times: rest.unwrap_or_else(|| times.times.clone()), ..*times })
         });
         let recent = recent.collect();
         if self.before.back().is_none_or(|(at, _)| now.saturating_sub(*at) >= STEP) {
@@ -135,7 +177,6 @@ impl RecentTimes {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::metrics::RequestMetrics;
 
     #[test]
     fn durations_cover_the_last_minutes() {
@@ -144,8 +185,8 @@ mod tests {
             for _ in 0..new {
                 metrics.finished(Api::Fetch, Duration::from_millis(1));
             }
-            let times = recent.since_window(Duration::from_secs(seconds), &metrics.all());
-            times[&Api::Fetch].times.as_slice().iter().sum()
+            let times = recent.since_window(Duration::from_secs(seconds), &by_name(&metrics));
+            times["Fetch"].finished()
         };
         assert_eq!(count_at(10, 5), 5);
         assert_eq!(count_at(100, 2), 7);

@@ -8,8 +8,12 @@
 //! Requests for metrics and for data of the page can need much time and memory. They move to
 //! [`Slots`] of their own, so that they and the probes of a supervisor cannot displace each other.
 
+mod exporter;
 mod exposition;
+mod families;
 mod figures;
+mod lag;
+mod rates;
 mod slots;
 #[cfg(test)]
 mod tests;
@@ -30,10 +34,11 @@ use hyper::{Method, Request, Response, StatusCode};
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
 use tokio::net::{TcpListener, TcpStream};
+use tokio::runtime::Handle;
 use tokio::sync::Notify;
 use tracing::info;
 
-use self::figures::{Figures, RecentTimes};
+use self::figures::Collector;
 use self::slots::{Slot, Slots};
 use self::view::View;
 use crate::broker::BrokerParts;
@@ -67,6 +72,8 @@ pub struct Started {
     pub admissions: Arc<Admissions>,
     /// Kafka's name of its state.
     pub state: Box<dyn Fn() -> &'static str + Send + Sync>,
+    /// The runtimes that serve its connections, with one thread each.
+    pub request_threads: Vec<Handle>,
 }
 
 impl Started {
@@ -93,7 +100,7 @@ pub struct Http {
 #[derive(Default)]
 struct HttpState {
     started: OnceLock<Arc<Started>>,
-    recent: Mutex<RecentTimes>,
+    collector: Collector,
     view: View,
 }
 
@@ -130,7 +137,10 @@ impl Http {
 
     /// Sets the broker, which serves clients now.
     pub fn started(&self, broker: Started) {
-        let _ = self.node.started.set(Arc::new(broker));
+        let (node, broker) = (Arc::clone(&self.node), Arc::new(broker));
+        node.collector.samples.take(&broker);
+        let _ = node.started.set(Arc::clone(&broker));
+        self.thread.first().spawn(async move { node.collector.samples.keep_taking(&broker).await });
     }
 
     /// The address of the listener.
@@ -246,7 +256,7 @@ impl HttpState {
         let Some(broker) = self.started.get() else {
             return text(StatusCode::SERVICE_UNAVAILABLE, "the broker is starting\n");
         };
-        let figures = Figures::of(broker, &self.recent).await;
+        let figures = self.collector.collect(broker).await;
         match exposition::text(figures) {
             Ok(metrics) => text(StatusCode::OK, metrics),
             Err(error) => text(StatusCode::INTERNAL_SERVER_ERROR, format!("{error}\n")),

@@ -3,11 +3,13 @@
 use std::collections::BTreeSet;
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
+use std::os::unix::fs::FileExt as _;
 
 use bytes::Bytes;
 
-use crate::protocol::Records;
-use crate::protocol::messages::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
+use crate::protocol::messages::fetch_request::{
+    FetchPartition, FetchRequest, FetchTopic, ForgottenTopic,
+};
 use crate::protocol::messages::fetch_response::FetchResponse;
 use crate::protocol::messages::find_coordinator_request::FindCoordinatorRequest;
 use crate::protocol::messages::find_coordinator_response::FindCoordinatorResponse;
@@ -21,6 +23,7 @@ use crate::protocol::messages::produce_request::{
     PartitionProduceData, ProduceRequest, TopicProduceData,
 };
 use crate::protocol::messages::produce_response::ProduceResponse;
+use crate::protocol::{ErrorCode, Records};
 use crate::records::batch_builder::{BatchBuilder, BatchOptions};
 use crate::testing::client::Client;
 use crate::testing::node::Node;
@@ -44,6 +47,11 @@ pub fn ask_with(node: &Node, request: &str, headers: &str) -> String {
 
 /// Writes a batch to the first partition of a topic, which is created if it does not exist.
 pub fn produce(client: &mut Client, topic: &str, batch: Bytes) {
+    assert_eq!(try_produce(client, topic, batch), 0);
+}
+
+/// The same, which returns the error code.
+fn try_produce(client: &mut Client, topic: &str, batch: Bytes) -> i16 {
     let named = MetadataRequestTopic { name: Some(topic.into()), ..Default::default() };
     let metadata = MetadataRequest {
         topics: Some(vec![named]),
@@ -58,7 +66,34 @@ pub fn produce(client: &mut Client, topic: &str, batch: Bytes) {
     let produce =
         ProduceRequest { acks: -1, timeout_ms: 1000, topic_data: vec![data], ..Default::default() };
     let produced: ProduceResponse = client.call(9, &produce);
-    assert_eq!(produced.responses[0].partition_responses[0].error_code, 0);
+    produced.responses[0].partition_responses[0].error_code
+}
+
+fn one_record(key: Option<&[u8]>, value: &[u8]) -> Bytes {
+    let mut batch = BatchBuilder::new(BatchOptions::default());
+    batch.append(Timestamp(1), key, Some(value));
+    batch.build().unwrap()
+}
+
+/// A fetch from the start of the first partitions of a topic.
+fn fetch_of(topic: &str, partitions: i32) -> FetchRequest {
+    let part = |partition| FetchPartition {
+        partition,
+        partition_max_bytes: 1 << 20,
+        ..Default::default()
+    };
+    let partitions = (0..partitions).map(part).collect();
+    let topic = FetchTopic { topic: topic.into(), partitions, ..Default::default() };
+    FetchRequest { max_bytes: 1 << 20, topics: vec![topic], ..Default::default() }
+}
+
+/// The present values of these series.
+fn values<const N: usize>(node: &Node, series: [&str; N]) -> [f64; N] {
+    let answer = ask(node, "GET /metrics");
+    series.map(|series| {
+        let value = answer.lines().find_map(|line| line.strip_prefix(series)?.strip_prefix(' '));
+        value.unwrap_or_else(|| panic!("{series}\n{answer}")).parse().unwrap()
+    })
 }
 
 /// Writes records to a topic, reads them, and commits the offset after the first.
@@ -68,10 +103,7 @@ pub fn use_topic(client: &mut Client, topic: &str, group: &str) {
         batch.append(Timestamp(1), None, Some(b"value"));
     }
     produce(client, topic, batch.build().unwrap());
-    let part = FetchPartition { partition_max_bytes: 1 << 20, ..Default::default() };
-    let part = FetchTopic { topic: topic.into(), partitions: vec![part], ..Default::default() };
-    let fetch = FetchRequest { max_bytes: 1 << 20, topics: vec![part], ..Default::default() };
-    let _: FetchResponse = client.call(11, &fetch);
+    let _: FetchResponse = client.call(11, &fetch_of(topic, 1));
     let part = OffsetCommitRequestPartition { committed_offset: 1, ..Default::default() };
     let part = OffsetCommitRequestTopic {
         name: topic.into(),
@@ -108,7 +140,11 @@ fn metrics_of_topics_requests_and_groups() {
         "kafka_server_raftmetrics_current_state{current_state=\"leader\"} 1",
         "kafka_server_replicamanager_underreplicatedpartitions 0",
         "kafka_server_brokertopicmetrics_messagesin_total{topic=\"orders\"} 3",
-        "kafka_server_brokertopicmetrics_totalproducerequests_total 1",
+        "kafka_server_brokertopicmetrics_totalproducerequests_total{topic=\"orders\"} 1",
+        "kafka_server_brokertopicmetrics_totalfetchrequests_total{topic=\"orders\"} 1",
+        "kafka_server_raftmetrics_current_vote 1",
+        "kafka_topic_partitions{topic=\"orders\"} 1",
+        "ottla_consumergroup_lag_complete 1",
         "kafka_network_requestmetrics_requests_total{request=\"FetchConsumer\"} 1",
         "kafka_log_log_logendoffset{topic=\"orders\",partition=\"0\"} 3",
         "kafka_consumergroup_lag{consumergroup=\"a \\\"quoted\\\" group\",topic=\"orders\",partition=\"0\"} 2",
@@ -125,6 +161,85 @@ fn metrics_of_topics_requests_and_groups() {
     assert!(answer.contains(
         "kafka_network_requestmetrics_totaltimems{request=\"Produce\",quantile=\"0.99\"} "
     ));
+}
+
+#[test]
+fn a_fetch_counts_for_each_partition_of_its_session() {
+    let node = Node::start(&[("ottla.http.listener", "127.0.0.1:0"), ("num.partitions", "3")]);
+    let mut client = node.client();
+    produce(&mut client, "orders", one_record(None, b"value"));
+    let counted = || values(&node, ["kafka_server_brokertopicmetrics_totalfetchrequests_total"])[0];
+    let opening = FetchRequest { session_epoch: 0, ..fetch_of("orders", 2) };
+    let session_id = client.call::<_, FetchResponse>(11, &opening).session_id;
+    let mut next = |session_epoch, request| {
+        let request = FetchRequest { session_id, session_epoch, ..request };
+        assert_eq!(client.call::<_, FetchResponse>(11, &request).error_code, 0);
+    };
+    next(1, FetchRequest::default());
+    next(2, FetchRequest::default());
+    assert_eq!([counted(), counted()], [6.0; 2], "one of the two is idle");
+    next(3, fetch_of("orders", 3));
+    let forgotten =
+        ForgottenTopic { topic: "orders".into(), partitions: vec![0], ..Default::default() };
+    next(4, FetchRequest { forgotten_topics_data: vec![forgotten], ..Default::default() });
+    // This ends the session.
+    next(-1, fetch_of("orders", 1));
+    assert_eq!(counted(), 6.0 + 3.0 + 2.0 + 1.0);
+}
+
+#[test]
+fn only_unexpected_errors_count_as_failed_requests() {
+    let directory = tempfile::tempdir().unwrap();
+    let node = Node::start(&[
+        ("ottla.http.listener", "127.0.0.1:0"),
+        ("log.dirs", directory.path().to_str().unwrap()),
+        ("log.cleanup.policy", "compact"),
+        ("message.max.bytes", "1000"),
+    ]);
+    let mut client = node.client();
+    for (batch, error) in [
+        (one_record(Some(b"key"), b"first"), ErrorCode::None),
+        (one_record(Some(b"key"), b"second"), ErrorCode::None),
+        (one_record(Some(b"key"), &[0; 1000]), ErrorCode::MessageTooLarge),
+        (one_record(None, b"no key"), ErrorCode::InvalidRecord),
+    ] {
+        assert_eq!(try_produce(&mut client, "orders", batch), error.code());
+    }
+    let mut fetch = |fetch_offset| {
+        let mut request = fetch_of("orders", 1);
+        request.topics[0].partitions[0].fetch_offset = fetch_offset;
+        client.call::<_, FetchResponse>(11, &request).responses[0].partitions[0].error_code
+    };
+    assert_eq!(fetch(9), ErrorCode::OffsetOutOfRange.code());
+    let segment = directory.path().join("orders-0/00000000000000000000.log");
+    let segment = std::fs::File::options().write(true).open(segment).unwrap();
+    segment.write_all_at(&[0xff; 20], 0).unwrap();
+    assert_eq!(fetch(0), ErrorCode::CorruptMessage.code());
+    let names = ["totalproduce", "failedproduce", "totalfetch", "failedfetch"].map(|name| {
+        format!("kafka_server_brokertopicmetrics_{name}requests_total{{topic=\"orders\"}}")
+    });
+    assert_eq!(values(&node, names.each_ref().map(String::as_str)), [4.0, 1.0, 2.0, 1.0]);
+}
+
+#[test]
+fn replicas_in_a_failed_directory_are_offline() {
+    let directory = tempfile::tempdir().unwrap();
+    let log_dirs = format!("{0}/first,{0}/second", directory.path().display());
+    let node = Node::start(&[
+        ("ottla.http.listener", "127.0.0.1:0"),
+        ("log.dirs", &log_dirs),
+        ("num.partitions", "2"),
+    ]);
+    produce(&mut node.client(), "orders", one_record(None, b"value"));
+    let health = node.parts().log_store.directories()[1].health();
+    let _ = health.explain(directory.path(), std::io::Error::other("the disk has failed"));
+    let series = [
+        "kafka_log_logmanager_offlinelogdirectorycount",
+        "kafka_server_replicamanager_offlinereplicacount",
+        "kafka_server_replicamanager_leadercount",
+        "kafka_server_replicamanager_partitioncount",
+    ];
+    assert_eq!(values(&node, series), [1.0, 1.0, 1.0, 2.0]);
 }
 
 #[test]

@@ -146,7 +146,7 @@ impl Broker {
         let address = listeners::inter_broker_address(&settings, &clients);
         let clients = serve(clients, &shared())?;
         if let Some(http) = &http {
-            http.started(for_http(parts, address, &admissions, &membership));
+            http.started(for_http(parts, address, &admissions, &membership, &runtimes));
         }
         info!("[KafkaServer id={}] started", parts.node_id);
         Ok(Self { core, membership, clients, controllers, http, admissions, runtimes, control })
@@ -334,6 +334,7 @@ fn for_http(
     address: Option<SocketAddr>,
     admissions: &Arc<Admissions>,
     membership: &Membership,
+    runtimes: &Runtimes,
 ) -> Started {
     let state = membership.watch();
     Started {
@@ -341,6 +342,7 @@ fn for_http(
         address,
         admissions: Arc::clone(admissions),
         state: Box::new(move || state.borrow().name()),
+        request_threads: runtimes.handles(),
     }
 }
 

@@ -1,0 +1,196 @@
+//! The offsets of the groups that this broker coordinates, and the ends of their partitions.
+//!
+//! Only a partition's leader knows its end: a follower may be behind by any amount. So other leaders
+//! are asked, all at the same time and with a short timeout.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::task::JoinSet;
+
+use crate::broker::BrokerParts;
+use crate::cluster::ClusterImage;
+use crate::coordinator::GROUP_TOPIC;
+use crate::coordinator::group::command::{FetchOffsets, FetchedOffset, List};
+use crate::network::client::{NodeClients, Tcp};
+use crate::protocol::messages::list_offsets_request::{
+    ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic,
+};
+use crate::protocol::messages::list_offsets_response::ListOffsetsResponse;
+use crate::sys::clock::within;
+use crate::types::{BrokerId, Offset, TopicPartition};
+
+/// Maximum total length of names with committed offsets, because clients choose the number of
+/// groups and their names. Further groups are omitted.
+const MAX_NAME_BYTES: usize = 16 << 20;
+/// Time to read the offsets of all groups. Prometheus gives up on a scrape after twice as long.
+const GROUPS_TIMEOUT: Duration = Duration::from_secs(5);
+/// Time for another broker to respond, including the time to connect.
+const LEADER_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The replica id that gets the high watermark instead of the end of the log.
+const CONSUMER: i32 = -1;
+/// The timestamp that stands for the end.
+const LATEST: i64 = -1;
+
+/// The position of a group in a partition.
+#[derive(Debug)]
+pub struct GroupOffset {
+    /// The group's id.
+    pub group: Arc<str>,
+    /// The partition.
+    pub partition: TopicPartition,
+    /// The next offset that the group reads.
+    pub committed: Offset,
+    /// The end of what it can read; `None` if no leader has told it.
+    pub end: Option<Offset>,
+}
+
+/// The groups that this broker coordinates.
+#[derive(Debug, Default)]
+pub struct Groups {
+    /// Their offsets in partitions that exist.
+    pub offsets: Vec<GroupOffset>,
+    /// False if groups are missing, or the end of a partition is.
+    pub is_complete: bool,
+}
+
+/// Connections for scrapes only, so that these never delay other requests between brokers.
+#[derive(Debug)]
+pub struct Leaders(Arc<NodeClients>);
+
+impl Default for Leaders {
+    fn default() -> Self {
+        Self(Arc::new(NodeClients::new(Arc::new(Tcp), "ottla-metrics".to_owned(), LEADER_TIMEOUT)))
+    }
+}
+
+impl Groups {
+    /// Reads the offsets, and then the ends: in the other order, a lag could come out too small.
+    pub async fn collect(parts: &BrokerParts, image: &ClusterImage, leaders: &Leaders) -> Self {
+        let mut offsets = Vec::new();
+        let has_all = within(GROUPS_TIMEOUT, read_offsets(parts, image, &mut offsets)).await;
+        let wanted = offsets.iter().map(|offset| &offset.partition).collect();
+        let ends = leaders.ends(parts, image, wanted).await;
+        for offset in &mut offsets {
+            offset.end = ends.get(&offset.partition).copied();
+        }
+        let is_complete = has_all == Some(true) && offsets.iter().all(|it| it.end.is_some());
+        Self { offsets, is_complete }
+    }
+}
+
+/// Adds the committed offsets to `into`; false if groups are missing. A shard that is loading does
+/// not hide the others.
+async fn read_offsets(
+    parts: &BrokerParts,
+    image: &ClusterImage,
+    into: &mut Vec<GroupOffset>,
+) -> bool {
+    let shards = image.topic(GROUP_TOPIC).map(|topic| topic.partitions.as_slice());
+    let (mut has_all, mut room) = (true, MAX_NAME_BYTES);
+    for (shard, registration) in (0..).zip(shards.unwrap_or_default()) {
+        if registration.leader != Some(parts.node_id) {
+            // No broker reports the groups of a shard without a leader.
+            has_all &= registration.leader.is_some();
+            continue;
+        }
+        let listed = parts.groups.submit_to(image, shard, List).await;
+        has_all &= listed.is_ok();
+        for group in listed.unwrap_or_default().into_iter().map(|listing| listing.group) {
+            let command = FetchOffsets { group: Arc::clone(&group), partitions: None };
+            let Ok(Ok(offsets)) = parts.groups.submit_to(image, shard, command).await else {
+                has_all = false;
+                continue;
+            };
+            let names = offsets.iter().map(|offset| group.len() + offset.topic.len()).sum();
+            let Some(left) = room.checked_sub(names) else { return false };
+            room = left;
+            let valid = offsets.into_iter().filter(|offset| is_valid(offset, image));
+            into.extend(valid.map(|offset| GroupOffset {
+                group: Arc::clone(&group),
+                partition: TopicPartition::new(offset.topic, offset.partition),
+                committed: offset.offset,
+                end: None,
+            }));
+        }
+    }
+    has_all
+}
+
+/// False for -1, with which clients commit "no offset", and for offsets of a deleted topic that the
+/// coordinator has not removed yet.
+fn is_valid(offset: &FetchedOffset, image: &ClusterImage) -> bool {
+    let Some(topic) = image.topic(&offset.topic) else { return false };
+    offset.offset >= Offset::ZERO
+        && (offset.topic_id.is_nil() || offset.topic_id == topic.id)
+        && topic.partition(offset.partition).is_some()
+}
+
+impl Leaders {
+    /// The ends of those partitions whose leaders tell them in time.
+    async fn ends(
+        &self,
+        parts: &BrokerParts,
+        image: &ClusterImage,
+        wanted: BTreeSet<&TopicPartition>,
+    ) -> BTreeMap<TopicPartition, Offset> {
+        let mut ends = BTreeMap::new();
+        let mut questions = BTreeMap::<BrokerId, Vec<ListOffsetsTopic>>::new();
+        for name in wanted {
+            let Some(partition) = image.partition(&name.topic, name.partition) else { continue };
+            let Some(leader) = partition.leader else { continue };
+            if leader == parts.node_id {
+                ends.extend(own_end(parts, name).map(|end| (name.clone(), end)));
+                continue;
+            }
+            let question = ListOffsetsPartition {
+                partition_index: name.partition,
+                // A leader that has been replaced without knowing it must refuse.
+                current_leader_epoch: partition.leader_epoch.0,
+                timestamp: LATEST,
+                ..Default::default()
+            };
+            let topics = questions.entry(leader).or_default();
+            match topics.last_mut().filter(|topic| topic.name.as_str() == &*name.topic) {
+                Some(topic) => topic.partitions.push(question),
+                None => topics.push(ListOffsetsTopic {
+                    name: (&name.topic).into(),
+                    partitions: vec![question],
+                    ..Default::default()
+                }),
+            }
+        }
+        let mut calls = JoinSet::new();
+        for (leader, topics) in questions {
+            let Some(endpoint) = parts.other_brokers.endpoint(image, leader) else { continue };
+            let (clients, endpoint) = (Arc::clone(&self.0), endpoint.clone());
+            let request = ListOffsetsRequest { replica_id: CONSUMER, topics, ..Default::default() };
+            calls.spawn(
+                async move { clients.call((&endpoint.host, endpoint.port), &request).await },
+            );
+        }
+        while let Some(called) = calls.join_next().await {
+            if let Ok(Ok(response)) = called {
+                add_ends(&response, &mut ends);
+            }
+        }
+        ends
+    }
+}
+
+fn own_end(parts: &BrokerParts, name: &TopicPartition) -> Option<Offset> {
+    let figures = parts.partitions.get(&name.topic, name.partition).ok()?.figures();
+    figures.committed_end.filter(|_| figures.is_online)
+}
+
+fn add_ends(response: &ListOffsetsResponse, ends: &mut BTreeMap<TopicPartition, Offset>) {
+    for topic in &response.topics {
+        let name = Arc::<str>::from(topic.name.as_str());
+        for listed in topic.partitions.iter().filter(|it| it.error_code == 0 && it.offset >= 0) {
+            let partition = TopicPartition::new(Arc::clone(&name), listed.partition_index);
+            ends.insert(partition, Offset(listed.offset));
+        }
+    }
+}
