@@ -10,6 +10,7 @@ use crate::partition::table::Missing;
 use crate::partition::{CommitError, PartitionError};
 use crate::protocol::ErrorCode;
 use crate::records::append_plan::{ErrorKind, ValidateError};
+use crate::records::down_conversion::DownConversionError;
 
 /// Kafka's message for [`ErrorCode::InvalidRequest`] when there is no other.
 pub const INVALID_REQUEST_TEXT: &str = "This most likely occurs because of a request being \
@@ -60,6 +61,15 @@ pub fn validate_error(error: &ValidateError) -> ErrorCode {
         ErrorKind::UnsupportedCompressionType => ErrorCode::UnsupportedCompressionType,
         ErrorKind::InvalidRecord => ErrorCode::InvalidRecord,
         ErrorKind::Unexpected => ErrorCode::UnknownServerError,
+    }
+}
+
+/// For a record that cannot be sent in format 0 or 1.
+pub fn down_conversion_error(error: &DownConversionError) -> ErrorCode {
+    match error {
+        DownConversionError::Zstd => ErrorCode::UnsupportedCompressionType,
+        DownConversionError::TooLarge(_) => ErrorCode::MessageTooLarge,
+        DownConversionError::Corrupt(_) => ErrorCode::CorruptMessage,
     }
 }
 

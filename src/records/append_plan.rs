@@ -217,9 +217,12 @@ pub enum BatchProblem {
     /// There is more than one batch.
     #[error("more than one record batch")]
     TooMany,
-    /// Its magic is lower than 2.
-    #[error("record batches with magic {0} are not supported")]
+    /// Its magic does not fit the version of the request, or the message before it.
+    #[error("magic {0} is not allowed here")]
     Magic(i8),
+    /// A compressed message of format 0 or 1 is malformed.
+    #[error("invalid compressed message: {0}")]
+    Wrapper(&'static str),
     /// The base offset of a producer's batch must be 0.
     #[error("base offset is {0}, not 0")]
     BaseOffset(Offset),

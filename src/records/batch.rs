@@ -18,8 +18,8 @@
 //! at 61  records                one compressed block when the codec is not none
 //! ```
 //!
-//! Batches of magic 0 and 1 from old brokers can be skipped (length, offset, CRC), but their
-//! records cannot be read.
+//! A message of magic 0 or 1 counts as a batch with length, offset and CRC. Its contents are read
+//! by `message_set.rs`.
 //!
 //! No length is trusted: every access is checked, and nothing is allocated.
 #![cfg_attr(not(test), deny(clippy::indexing_slicing))]

@@ -141,7 +141,7 @@ pub fn decompress(codec: Codec, data: &[u8], limit: usize) -> Result<Vec<u8>, Co
 }
 
 /// Maximum size of a stored batch after decompression.
-const STORED_LIMIT: usize = 1 << 30;
+pub(super) const STORED_LIMIT: usize = 1 << 30;
 
 /// The decompressed records of a batch in the log.
 pub fn stored_records<'b>(batch: &BatchView<'b>) -> Result<Cow<'b, [u8]>, String> {

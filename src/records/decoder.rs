@@ -172,6 +172,11 @@ impl<'a> Decoder<'a> {
         Ok(Self { codec, stream, workspace, start: 0, end, limit, left: limit - end })
     }
 
+    /// Number of bytes that have been decompressed so far.
+    pub fn decompressed_len(&self) -> usize {
+        self.limit - self.left
+    }
+
     /// Converts an error of a read to its cause.
     pub fn explain(&self, error: &io::Error) -> CompressionError {
         if error.kind() == io::ErrorKind::FileTooLarge {

@@ -7,10 +7,15 @@ pub mod compression;
 pub mod control;
 pub mod crc;
 mod decoder;
+pub mod down_conversion;
 mod lz4;
+mod message_set;
+#[cfg(test)]
+mod message_set_tests;
 pub mod record;
 mod record_stream;
 mod snappy;
+mod up_conversion;
 pub mod validate;
 
 use ottla_types as types;

@@ -59,6 +59,25 @@ pub(super) fn write(level: Option<i32>, data: &[u8]) -> io::Result<Vec<u8>> {
     finished.map(|()| frame)
 }
 
+/// What the checksum of a frame's header covers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum HeaderChecksum {
+    /// The bytes after the magic.
+    Standard,
+    /// The magic, too: a bug that became part of message format 0 (KIP-57).
+    WithMagic,
+}
+
+/// Replaces the checksum of a frame's header, if the frame is long enough to have one.
+pub(super) fn set_header_checksum(frame: &mut [u8], kind: HeaderChecksum) {
+    let has_size = frame.get(MAGIC.len()).is_some_and(|flags| flags & CONTENT_SIZE != 0);
+    let header_len = MAGIC.len() + 2 + if has_size { size_of::<u64>() } else { 0 };
+    if let Some((header, [checksum, ..])) = frame.split_at_mut_checked(header_len) {
+        let start = if kind == HeaderChecksum::Standard { MAGIC.len() } else { 0 };
+        *checksum = (XxHash32::oneshot(0, header.get(start..).unwrap_or_default()) >> 8) as u8;
+    }
+}
+
 /// The blocks of the frame at the start of some data. As in Java's reader, data after the frame is
 /// ignored.
 pub(super) struct Blocks<'a> {

@@ -2,7 +2,7 @@
 //! decompressed, with constant memory. `[P]`
 #![cfg_attr(not(test), deny(clippy::indexing_slicing))]
 
-use std::io::{self, BufRead};
+use std::io::{self, BufRead, Read as _};
 
 use crate::types::Timestamp;
 
@@ -95,6 +95,51 @@ impl<R: BufRead> RecordStream<R> {
         }
         let timestamp = self.timestamp(timestamp_delta);
         Ok(RecordOutline { offset_delta, timestamp, key_len, value_len })
+    }
+
+    /// The next record whose offset delta is at least `first_delta`. Its key and value replace the
+    /// contents of the buffers. Earlier records can have any length.
+    pub fn next_with_fields(
+        &mut self,
+        first_delta: i64,
+        key: &mut Vec<u8>,
+        value: &mut Vec<u8>,
+    ) -> Result<Option<RecordOutline>, StreamError> {
+        while self.seen < self.declared {
+            self.seen += 1;
+            self.left = usize::MAX;
+            let length = self.varint()?;
+            let length =
+                usize::try_from(length).map_err(|_| RecordError::NegativeLength(length))?;
+            self.left = length;
+            self.skip(1)?;
+            let timestamp_delta = unzigzag_64(|| self.byte())?;
+            let offset_delta = self.varint()?;
+            if i64::from(offset_delta) < first_delta {
+                self.skip(self.left)?;
+                continue;
+            }
+            if length > self.max_record_len {
+                return Err(RecordError::TooLong { length, limit: self.max_record_len }.into());
+            }
+            let (key_len, value_len) = (self.read_nullable(key)?, self.read_nullable(value)?);
+            self.skip(self.left)?;
+            let timestamp = self.timestamp(timestamp_delta);
+            return Ok(Some(RecordOutline { offset_delta, timestamp, key_len, value_len }));
+        }
+        Ok(None)
+    }
+
+    /// Reads a field that can be null, and returns its length; -1 for null.
+    fn read_nullable(&mut self, into: &mut Vec<u8>) -> Result<i32, StreamError> {
+        into.clear();
+        let length = self.varint()?;
+        let Ok(wanted) = usize::try_from(length) else { return Ok(-1) };
+        self.left = self.left.checked_sub(wanted).ok_or(RecordError::Truncated)?;
+        if self.source.by_ref().take(wanted as u64).read_to_end(into)? < wanted {
+            return Err(RecordError::Truncated.into());
+        }
+        Ok(length)
     }
 
     #[inline]

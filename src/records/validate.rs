@@ -31,10 +31,13 @@ use super::compression::{Codec, Compression, CompressionType, decompress};
 use super::decoder::Decoder;
 use super::record::{RecordError, RecordOutline, Records};
 use super::record_stream::{RecordStream, StreamError};
+use super::up_conversion::up_convert;
 
 /// Default limit for the size of a decompressed batch. Kafka has none. Real batches of 1 MiB are
 /// much smaller.
 pub const MAX_UNPACKED_BYTES: usize = 256 << 20;
+/// First version of Produce that requires format 2.
+pub const FORMAT_2_FROM: i16 = 3;
 /// Maximum number of invalid records in an error; others are only counted. A few bytes of a
 /// compressed batch can contain thousands.
 const MAX_RECORD_PROBLEMS: usize = 1000;
@@ -90,8 +93,8 @@ pub struct ProducedBatch {
 }
 
 impl ProducedBatch {
-    /// Reads what a request of this version (3 or later) carries: exactly one batch, magic 2,
-    /// and zstd only from version 7 on.
+    /// Reads what a request of this version carries: exactly one batch of magic 2, with zstd only
+    /// from version 7 on. Before version 3, it can be a message set instead.
     ///
     /// # Errors
     /// There is no batch or more than one, or its header is invalid.
@@ -104,6 +107,9 @@ impl ProducedBatch {
             Some(first) => *first?.header(),
         };
         if first.magic != MAGIC_V2 {
+            if version < FORMAT_2_FROM {
+                return Ok(Self { header: first, bytes: records.clone() });
+            }
             return Err(BatchProblem::Magic(first.magic).into());
         }
         if version < 7 && first.codec() == Some(Codec::Zstd) {
@@ -132,7 +138,10 @@ impl ProducedBatch {
     ) -> Result<AppendPlan, ValidateError> {
         let mut plan = AppendPlan::new(rules, now);
         let batch = BatchView::of(self.header, &self.bytes);
-        plan.add(Validation { rules, now, batch, whole: &self.bytes }.check(origin)?);
+        plan.add(match self.header.magic {
+            MAGIC_V2 => Validation { rules, now, batch, whole: &self.bytes }.check(origin)?,
+            _ => up_convert(&self.header, &self.bytes, rules, now)?,
+        });
         Ok(plan)
     }
 }
@@ -214,11 +223,13 @@ pub fn check_given(
 }
 
 /// Iterates over the batches in a buffer, without an incomplete one at the end.
-fn whole_batches(records: &[u8]) -> impl Iterator<Item = Result<BatchView<'_>, BatchError>> {
+pub(super) fn whole_batches(
+    records: &[u8],
+) -> impl Iterator<Item = Result<BatchView<'_>, BatchError>> {
     batches(records).take_while(|batch| !matches!(batch, Err(BatchError::Truncated { .. })))
 }
 
-fn check_size(size: usize, limit: usize) -> Result<(), ValidateError> {
+pub(super) fn check_size(size: usize, limit: usize) -> Result<(), ValidateError> {
     if size > limit { Err(ValidateError::TooLarge { size, limit }) } else { Ok(()) }
 }
 
@@ -390,12 +401,12 @@ impl Validation<'_> {
 }
 
 /// Checks records one by one and collects the errors.
-struct RecordCheck<'a> {
+pub(super) struct RecordCheck<'a> {
     rules: &'a AppendRules,
     /// The range of valid timestamps.
     earliest: Timestamp,
     latest: Timestamp,
-    batch_has_append_time: bool,
+    pub(super) batch_has_append_time: bool,
     seen: i32,
     max_timestamp: Timestamp,
     refused: RefusedRecords,
@@ -404,7 +415,11 @@ struct RecordCheck<'a> {
 impl<'a> RecordCheck<'a> {
     fn new(validation: &Validation<'a>) -> Self {
         let kind = validation.batch.header().attributes.timestamp_type();
-        let (rules, now) = (validation.rules, validation.now.0);
+        Self::with_rules(validation.rules, validation.now, kind)
+    }
+
+    pub(super) fn with_rules(rules: &'a AppendRules, now: Timestamp, kind: TimestampType) -> Self {
+        let now = now.0;
         Self {
             rules,
             earliest: Timestamp(now.saturating_sub(rules.timestamp_before_max_ms)),
@@ -417,7 +432,7 @@ impl<'a> RecordCheck<'a> {
     }
 
     #[inline]
-    fn record(&mut self, record: RecordOutline) {
+    pub(super) fn record(&mut self, record: RecordOutline) {
         self.max_timestamp = self.max_timestamp.max(record.timestamp);
         if let Some(kind) = self.problem(record) {
             self.refuse(record, kind);
@@ -452,7 +467,7 @@ impl<'a> RecordCheck<'a> {
         outside.then_some(RecordProblemKind::TimestampOutOfRange { earliest, latest })
     }
 
-    fn finish(self) -> Result<Timestamp, ValidateError> {
+    pub(super) fn finish(self) -> Result<Timestamp, ValidateError> {
         if self.refused.count == 0 {
             Ok(self.max_timestamp)
         } else {

@@ -3,6 +3,8 @@
 //! Partitions are independent: an invalid batch fails only its own. With acks=0 there is no
 //! response. An error then closes the connection, which is the only way to inform the client; it
 //! reloads its metadata.
+//!
+//! The message sets of versions 0 to 2 become a batch when they are validated.
 
 mod answer;
 mod first_batches;
@@ -28,7 +30,7 @@ use crate::protocol::messages::produce_response::ProduceResponse;
 use crate::protocol::{ErrorCode, Records};
 use crate::records::append_plan::ValidateError;
 use crate::records::batch::{BatchError, BatchHeader};
-use crate::records::validate::ProducedBatch;
+use crate::records::validate::{FORMAT_2_FROM, ProducedBatch};
 use crate::sys::clock::within;
 
 /// First version that names topics by id (KIP-516).
@@ -170,8 +172,14 @@ fn append(
     }
     let records = part.records.as_ref().and_then(Records::bytes);
     let records = records.ok_or(ErrorCode::InvalidRecord)?;
-    let batch = ProducedBatch::parse(records, context.api_version);
-    let batch = batch.map_err(|error| validate_error(&error))?;
+    let batch = match ProducedBatch::parse(records, context.api_version) {
+        Ok(batch) => batch,
+        // Old clients can send an empty message set, which appends nothing.
+        Err(_) if records.is_empty() && context.api_version < FORMAT_2_FROM => {
+            return Ok(PartOutcome::failed(part, ErrorCode::None));
+        }
+        Err(error) => return Err(validate_error(&error)),
+    };
     let acks = Acks::from_code(request.acks).ok_or(ErrorCode::InvalidRequiredAcks)?;
     if is_internal(topic.name()) && context.client_id != ADMIN_CLIENT {
         return Err(ErrorCode::InvalidTopicException);
