@@ -1,10 +1,8 @@
 //! The list of Kafka's APIs: keys, supported versions, the first flexible version, and the
 //! listeners that have them. `[P]`
 //!
-//! The versions are the stable ones of Kafka 4.4, and older ones that Kafka 4.0 has removed, as far
-//! as they use record batches of magic 2. Not supported are Produce before 3 and Fetch before 4,
-//! which use magic 0 and 1, and ListOffsets 0, whose clients cannot read magic 2. Only APIs with a
-//! handler are advertised.
+//! The versions are the stable ones of Kafka 4.4, and those of clients that Kafka 4.0 has removed.
+//! Only APIs with a handler are advertised.
 
 use std::fmt;
 use std::ops::RangeInclusive;
@@ -72,9 +70,9 @@ macro_rules! apis {
 }
 
 apis! {
-    Produce 0, 3..=13, flexible 9, Broker;
-    Fetch 1, 4..=18, flexible 12, Broker Controller;
-    ListOffsets 2, 1..=11, flexible 6, Broker;
+    Produce 0, 0..=13, flexible 9, Broker;
+    Fetch 1, 0..=18, flexible 12, Broker Controller;
+    ListOffsets 2, 0..=11, flexible 6, Broker;
     Metadata 3, 0..=13, flexible 9, Broker;
     OffsetCommit 8, 0..=10, flexible 8, Broker;
     OffsetFetch 9, 0..=10, flexible 6, Broker;
@@ -177,13 +175,9 @@ impl Api {
         self as i16
     }
 
-    /// The versions in ApiVersions. Produce begins at 0, although 0 to 2 are not supported, because
-    /// librdkafka disables compression otherwise (KAFKA-18659).
+    /// The versions in ApiVersions: all that are supported.
     pub fn advertised(self) -> RangeInclusive<i16> {
-        match self {
-            Self::Produce => 0..=*self.versions().end(),
-            _ => self.versions(),
-        }
+        self.versions()
     }
 }
 

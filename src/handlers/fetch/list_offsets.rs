@@ -1,5 +1,6 @@
 //! ListOffsets: the offset for a timestamp, or for a special value such as the end of the log.
 
+use super::legacy::segment_offsets::offsets_before;
 use crate::broker::authorizer::Operation;
 use crate::broker::error_code::partition_error;
 use crate::handlers::RequestContext;
@@ -19,6 +20,8 @@ use crate::types::LeaderEpoch;
 const CONSUMER: i32 = -1;
 /// Replica id of tools that can ask any replica.
 pub const DEBUGGER: i32 = -2;
+/// First version that searches records instead of listing segments (KIP-79).
+const BY_RECORD_TIME: i16 = 1;
 /// First version with OFFSET_NOT_AVAILABLE (KIP-207).
 const KNOWS_NOT_AVAILABLE: i16 = 5;
 /// First version with the leader epoch of the offset.
@@ -79,12 +82,19 @@ async fn look_up(
     let current_leader_epoch = LeaderEpoch(part.current_leader_epoch);
     let question = OffsetQuestion { spec, isolation, current_leader_epoch, leader_only };
     let partition = topic.partition(part.partition_index)?;
-    let found = partition.offset_for(&question).await;
-    let found = found.map_err(|error| lookup_error(&error, context.api_version))?;
     let mut answer = ListOffsetsPartitionResponse {
         partition_index: part.partition_index,
         ..Default::default()
     };
+    if context.api_version < BY_RECORD_TIME {
+        let (max_count, now) = (part.max_num_offsets, context.broker.clock.wall());
+        let offsets = Box::pin(offsets_before(partition, question, max_count, now)).await;
+        answer.old_style_offsets =
+            offsets.map_err(|error| lookup_error(&error, context.api_version))?;
+        return Ok(answer);
+    }
+    let found = partition.offset_for(&question).await;
+    let found = found.map_err(|error| lookup_error(&error, context.api_version))?;
     if let Some(found) = found {
         answer.timestamp = found.timestamp.0;
         answer.offset = found.offset.0;
@@ -117,7 +127,7 @@ fn spec(timestamp: i64, version: i16) -> Result<OffsetSpec, ErrorCode> {
         -4 => 8,
         -5 => 9,
         -6 => 11,
-        _ => 1,
+        _ => 0,
     };
     if version < since {
         return Err(ErrorCode::UnsupportedVersion);
