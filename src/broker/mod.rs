@@ -4,6 +4,7 @@
 
 pub mod authorizer;
 pub mod batcher;
+pub mod down_conversions;
 pub mod entries;
 pub mod error_code;
 pub mod fetch_sessions;
@@ -20,6 +21,7 @@ use std::sync::{Arc, OnceLock};
 use uuid::Uuid;
 
 use self::authorizer::Authorizer;
+pub use self::down_conversions::DownConversions;
 pub use self::fetch_sessions::FetchSessions;
 pub use self::first_batches::RefusedFirstBatches;
 pub use self::large_requests::LargeRequests;
@@ -73,6 +75,8 @@ pub struct BrokerParts {
     pub moves: Arc<Moves>,
     /// The sessions of incremental fetches.
     pub fetch_sessions: FetchSessions,
+    /// Limits the memory of fetches in old message formats.
+    pub down_conversions: DownConversions,
     /// Coordinates the groups whose shards this broker leads.
     pub groups: GroupCoordinator,
     /// Transactions of the shards that this broker leads.

@@ -311,6 +311,7 @@ fn parts(
         producer_ids,
         refused_first_batches: RefusedFirstBatches::default(),
         large_requests: LargeRequests::default(),
+        down_conversions: Default::default(),
         requests: RequestMetrics::default(),
         metadata_answers: MetadataAnswers::default(),
         clock: platform.clock.clone(),

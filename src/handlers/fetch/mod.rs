@@ -6,6 +6,7 @@
 //! its partitions together have enough, and reads those that changed.
 
 mod answer;
+mod legacy;
 pub mod list_offsets;
 pub mod offset_for_leader_epoch;
 mod read;
@@ -63,6 +64,9 @@ pub async fn handle(context: &RequestContext<'_>, request: FetchRequest) -> Fetc
     if context.connection.listener.kind == ListenerKind::Controller {
         count(context, Fetcher::Quorum);
         return fetch_metadata::handle(context, request).await;
+    }
+    if context.api_version < legacy::FORMAT_2_FROM {
+        return legacy::handle(context, request).await;
     }
     let params = Params::of(context, &request);
     count(context, params.reader.follower.map_or(Fetcher::Consumer, |_| Fetcher::Follower));
