@@ -32,9 +32,12 @@ ROWS = {
     "aiokafka": python("aio_kafka.py", "aiokafka==0.14.0", "cramjam==2.14.0"),
     "kafkajs": node("kafkajs.js", "kafkajs@2.2.4", "kafkajs-snappy@1.1.0", "@platformatic/wasm-utils@0.2.1"),
     "platformatic": node("platformatic.js", "@platformatic/kafka@2.12.1"),
+    "kafka-node": node("kafka_node.js", "kafka-node@5.0.0", "snappyjs@0.7.0"),
     "franz-go": go("franz-go"),
     "kafka-go": go("kafka-go"),
     # Sarama uses the versions of the Kafka release in its configuration.
+    "sarama-0.8.2": go("sarama", "0.8.2.0"),
+    "sarama-0.10": go("sarama", "0.10.2.0"),
     "sarama-0.11": go("sarama", "0.11.0.0"),
     "sarama-2.0": go("sarama", "2.0.0"),
     "sarama-4.3": go("sarama", "4.3.1"),
@@ -58,6 +61,9 @@ SHIPPED = {
                                "KGO_SEEDS=BROKER", "KGO_TEST_RF=1", "KGO_TEST_RECORDS=50000", "KGO_LOG_LEVEL=none"),
 }
 ROWS |= SHIPPED
+# Kafka 4 refuses the message formats of these rows, so the last release that converts them is their reference.
+OLD_FORMAT_ROWS = ("kafka-node", "sarama-0.8.2", "sarama-0.10", "java-0.10.2.2")
+KAFKA_3_9 = ("org.apache.kafka:kafka_2.13:3.9.2", *(each for each in software.KAFKA_COORDINATES if "log4j" in each))
 SETTINGS_OF = {"kafka-python-tests": ["node.id=0", "num.partitions=4", "group.min.session.timeout.ms=1000"]}
 EXPECTED = software.HERE / "expected"
 KNOWN = software.HERE / "known-differences.tsv"
@@ -94,10 +100,15 @@ def run_row(name, command, arguments, binary):
     else:
         tested = Broker(directory, arguments.kafka, binary, settings=settings)
     nodes = getattr(tested, "nodes", [tested])
+    features = FEATURES
+    if arguments.kafka and name in OLD_FORMAT_ROWS:
+        features = []
+        for node in nodes:
+            node.coordinates = KAFKA_3_9
     with tested:
         try:
             for node in nodes:
-                node.format(FEATURES).spawn()
+                node.format(features).spawn()
             for node in nodes:
                 node.wait_until_ready()
             with open(directory / "errors.log", "wb") as errors:

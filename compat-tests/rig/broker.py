@@ -30,6 +30,9 @@ class Broker:
     """A cluster of one node with its data in `directory/data`. It can be stopped, killed and started again, and keeps its ports. Another
     kind of broker can use the same directory afterwards."""
 
+    # The Maven artifacts of Kafka; a check can choose another release before it formats the node.
+    coordinates = software.KAFKA_COORDINATES
+
     def __init__(self, directory, kafka=False, binary=None, ports=None, settings=(), prefix=(), jvm=("-Xms256m", "-Xmx1g"), host="127.0.0.1"):
         self.prefix, self.jvm, self.host = prefix, jvm, host
         self.directory = Path(directory)
@@ -65,12 +68,15 @@ class Broker:
             "share.coordinator.state.topic.min.isr=1",
             *settings, ""])
 
+    def kafka_command(self, main, *arguments, **options):
+        return [*software.java_command(main, *self.coordinates, **options), *map(str, arguments)]
+
     def format(self, features=()):
         """Formats the data directory; `features` are levels other than those of a new cluster."""
         arguments = ["format", "-t", CLUSTER_ID, "-c", self.properties, "--standalone"]
         arguments += [word for feature in features for word in ("--feature", feature)]
         if self.kafka:
-            software.sh(software.kafka_command("kafka.tools.StorageTool", *arguments))
+            software.sh(self.kafka_command("kafka.tools.StorageTool", *arguments))
         else:
             software.sh([self.binary, "storage", *arguments])
         return self
@@ -83,7 +89,7 @@ class Broker:
         """Starts the process and does not wait for it."""
         command = [self.binary, self.properties]
         if self.kafka:
-            command = software.kafka_command("kafka.Kafka", self.properties, log_level="INFO", jvm=["java", *self.jvm])
+            command = self.kafka_command("kafka.Kafka", self.properties, log_level="INFO", jvm=["java", *self.jvm])
         self._begun = time.monotonic()
         with open(self.log, "ab") as log:
             self._log_seen = log.tell()

@@ -65,7 +65,7 @@ class Node(Broker):
         arguments = ["format", "-t", cluster_id, "-c", self.properties, *self.flags]
         arguments += [word for feature in features for word in ("--feature", feature)]
         if self.kafka:
-            software.sh(software.kafka_command("kafka.tools.StorageTool", *arguments))
+            software.sh(self.kafka_command("kafka.tools.StorageTool", *arguments))
         else:
             software.sh([self.binary, "storage", *arguments])
         return self

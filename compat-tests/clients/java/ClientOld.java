@@ -1,5 +1,5 @@
 // Rows java-0.10.2.2 and java-2.0.0: Kafka's client of 2017 and of 2018 (Apache-2.0), with the API of that time. Operations that the
-// older one lacks are skipped; errors of Apache Kafka 4 are results.
+// older one lacks are skipped. It uses message format 1.
 
 import java.nio.charset.StandardCharsets;
 import java.util.*;
@@ -99,10 +99,6 @@ public class ClientOld {
             List<Future<RecordMetadata>> sent = new ArrayList<>();
             for (ProducerRecord<byte[], byte[]> record : records) sent.add(producer.send(record));
             for (Future<RecordMetadata> each : sent) offsets.add(each.get().offset());
-        } catch (ExecutionException error) {
-            // Kafka 4 does not support the record format of clients before 0.11.
-            if (!SINCE_0_11) skip("refused: " + Operations.refusal(error.getCause()));
-            throw error;
         } finally {
             producer.close(0, TimeUnit.SECONDS);
         }
@@ -202,13 +198,11 @@ public class ClientOld {
         TopicPartition where = new TopicPartition("seek", 0);
         List<Object> looked = new ArrayList<>();
         try (Consumer<byte[], byte[]> consumer = consumer()) {
-            // First the operations without records, which all clients support.
             make("seek", consumer);
             looked.add("empty " + consumer.beginningOffsets(List.of(where)) + consumer.endOffsets(List.of(where)) + consumer.offsetsForTimes(Map.of(where, 0L)));
             consumer.assign(List.of(where));
             consumer.seekToEnd(List.of(where));
             looked.add("end " + consumer.position(where));
-            if (!SINCE_0_11) return "looked up " + looked;
             produce(IntStream.range(0, 100).mapToObj(number -> new ProducerRecord<byte[], byte[]>("seek", 0, first + number * 1000L, null, bytes("x"))).collect(Collectors.toList()));
             looked.add(consumer.beginningOffsets(List.of(where)).get(where));
             looked.add(consumer.endOffsets(List.of(where)).get(where));
@@ -312,7 +306,6 @@ public class ClientOld {
         steps.add("committed " + committed("only-commits", where));
         try (Member first = new Member(topic, "one")) {
             steps.add("assigned " + first.untilAssigned(1));
-            if (!SINCE_0_11) return steps.toString();
             produce(records(topic, 0, values("first", 100)));
             first.untilRead(100);
         }

@@ -35,7 +35,7 @@ func main() {
 	version, err := sarama.ParseKafkaVersion(os.Args[1])
 	must(err)
 	c := &client{address: os.Args[2], version: version}
-	c.admin, err = sarama.NewClusterAdmin([]string{c.address}, c.config())
+	c.admin, err = sarama.NewClusterAdmin([]string{c.address}, c.withBatches().config())
 	must(err)
 	type operation struct {
 		name string
@@ -53,6 +53,9 @@ func main() {
 		operation{"transactions-outcome", c.transactionsOutcome}, operation{"transactions-offsets", c.transactionsOffsets},
 		operation{"transactions-fencing", c.transactionsFencing})
 	for _, each := range operations {
+		if c.hasOldFormat() {
+			each.run = c.inOldFormat(each.name, each.run)
+		}
 		status, detail := attempt(each.run)
 		fmt.Printf("%s\t%s\t%s\n", each.name, status, strings.Join(strings.Fields(detail), " "))
 	}
@@ -278,7 +281,7 @@ func (c *client) acks() string {
 }
 
 func (c *client) codec(codec string) string {
-	if codec == "zstd" && !c.version.IsAtLeast(sarama.V2_1_0_0) {
+	if codec == "zstd" && !c.version.IsAtLeast(sarama.V2_1_0_0) || codec == "lz4" && !c.version.IsAtLeast(sarama.V0_10_0_0) {
 		panic(skip("not in this version"))
 	}
 	c.create(codec, 1)
@@ -322,6 +325,9 @@ func (c *client) records() string {
 	var wanted, seen []string
 	for _, message := range sent {
 		message.Topic = "records"
+		if c.hasOldFormat() {
+			message.Headers = nil
+		}
 		wanted = append(wanted, fmt.Sprint(message.Key, message.Value, message.Headers))
 	}
 	must(c.produce(sent))
@@ -353,11 +359,17 @@ func (c *client) seek() string {
 	must(c.produce(sent))
 	start := first.UnixMilli()
 	var looked []int64
-	for _, at := range []int64{sarama.OffsetOldest, sarama.OffsetNewest, 0, start + 49_001, start + 99_000, start + 99_001} {
+	times := []int64{sarama.OffsetOldest, sarama.OffsetNewest}
+	if c.version.IsAtLeast(sarama.V0_10_1_0) {
+		times = append(times, 0, start+49_001, start+99_000, start+99_001)
+	}
+	for _, at := range times {
 		looked = append(looked, c.offset("seek", at))
 	}
 	at50 := c.read("seek", 0, 50, 1)[0]
-	expect("timestamp", at50.Timestamp.UnixMilli(), start+50_000)
+	if c.version.IsAtLeast(sarama.V0_10_0_0) {
+		expect("timestamp", at50.Timestamp.UnixMilli(), start+50_000)
+	}
 	consumer, err := sarama.NewConsumer([]string{c.address}, c.config())
 	must(err)
 	defer consumer.Close()
