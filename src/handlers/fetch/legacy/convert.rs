@@ -115,7 +115,7 @@ impl Conversion {
                         has_skipped |= offset > position.offset;
                         position.offset = offset;
                     }
-                    Err(error) => part.error_code = error.code(),
+                    Err(error) => (part.error_code, part.high_watermark) = (error.code(), -1),
                 }
             }
         }
