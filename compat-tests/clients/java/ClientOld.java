@@ -203,7 +203,7 @@ public class ClientOld {
             consumer.assign(List.of(where));
             consumer.seekToEnd(List.of(where));
             looked.add("end " + consumer.position(where));
-            produce(IntStream.range(0, 100).mapToObj(number -> new ProducerRecord<byte[], byte[]>("seek", 0, first + number * 1000L, null, bytes("x"))).collect(Collectors.toList()));
+            produce(IntStream.range(0, 100).mapToObj(number -> new ProducerRecord<byte[], byte[]>("seek", 0, first + number * 1000L, null, bytes("x"))).collect(Collectors.toList()), "acks", "all");
             looked.add(consumer.beginningOffsets(List.of(where)).get(where));
             looked.add(consumer.endOffsets(List.of(where)).get(where));
             OffsetAndTimestamp found = consumer.offsetsForTimes(Map.of(where, first + 29_500)).get(where);

@@ -56,7 +56,7 @@ class Client {
     const partition = records[0].partition ?? 0
     const messages = records.map(({ key = null, value }) => new kafka.KeyedMessage(key, value))
     return this.connected(async client => {
-      const sent = await call(new kafka.Producer(client, { requireAcks: acks }), 'send', [{ topic, partition, messages, attributes: ATTRIBUTES[codec] }])
+      const sent = await call(new kafka.Producer(client, { requireAcks: acks, ackTimeoutMs: 20_000 }), 'send', [{ topic, partition, messages, attributes: ATTRIBUTES[codec] }])
       return sent[topic]?.[partition]
     })
   }
