@@ -48,13 +48,17 @@ impl Replica {
         image.topic_by_id(self.topic_id)?.partition(self.name.partition)
     }
 
+    fn is_lost(&self, image: &ClusterImage, node: BrokerId) -> bool {
+        self.registration(image).is_some_and(|it| it.is_lost(node))
+    }
+
     fn assigned_to(&self, directory: DirectoryId) -> DirectoryAssignment {
         DirectoryAssignment { topic_id: self.topic_id, partition: self.name.partition, directory }
     }
 }
 
 /// Starts a task that marks the lost replicas once this process is registered, sends the signal, and
-/// ends when none is lost any more. The logs must be loaded, and none may be created before the signal.
+/// restores them. The logs must be loaded, and none may be created before the signal.
 pub fn start(
     parts: &Arc<BrokerParts>,
     transport: &Arc<dyn Transport>,
@@ -90,7 +94,16 @@ async fn run(parts: Arc<BrokerParts>, transport: Arc<dyn Transport>, marked: one
         within(RETRY_INTERVAL, applied).await;
     }
     let _ = marked.send(());
-    restore(&parts, &transport, lost.into_iter().map(|(replica, _)| replica).collect()).await;
+    let replicas: Vec<_> = lost.into_iter().map(|(replica, _)| replica).collect();
+    while !replicas.is_empty() {
+        restore(&parts, &transport, &replicas).await;
+        // A request that timed out above can still reach a controller, and mark a replica again.
+        let is_marked =
+            |image: &Arc<ClusterImage>| replicas.iter().any(|it| it.is_lost(image, node));
+        if images.wait_for(is_marked).await.is_err() {
+            return;
+        }
+    }
 }
 
 /// The replicas that may lack records, each with the directory to assign it to.
@@ -144,14 +157,18 @@ fn sign_of_loss(
 }
 
 /// Removes the marks of replicas that have caught up, and finds leaders for partitions that wait for
-/// a lost one.
-async fn restore(parts: &BrokerParts, transport: &Arc<dyn Transport>, mut lost: Vec<Replica>) {
+/// a lost one. Returns when none is lost.
+async fn restore(parts: &BrokerParts, transport: &Arc<dyn Transport>, replicas: &[Replica]) {
     let node = parts.node_id;
     let (mut next_election, mut next_warning) = (Duration::ZERO, Duration::ZERO);
-    while !lost.is_empty() {
+    loop {
         sleep(CHECK_INTERVAL).await;
         let image = parts.controller.image();
-        lost.retain(|replica| replica.registration(&image).is_some_and(|it| it.is_lost(node)));
+        let lost: Vec<_> =
+            replicas.iter().filter(|replica| replica.is_lost(&image, node)).collect();
+        if lost.is_empty() {
+            return;
+        }
         let caught_up = lost.iter().filter(|replica| {
             let partition = parts.partitions.get_by_id(replica.topic_id, replica.name.partition);
             partition.is_ok_and(|partition| partition.has_caught_up())

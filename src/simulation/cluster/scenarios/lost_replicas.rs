@@ -2,6 +2,8 @@
 
 use super::replicas::TOPIC;
 use super::*;
+use crate::cluster::directory::LOST;
+use crate::controller::DirectoryAssignment;
 use crate::types::Offset;
 
 /// Nodes 1 and 3 have ten committed records, and node 2, which is down, has five.
@@ -44,6 +46,29 @@ fn the_most_complete_replica_leads_in_any_order_of_return() {
             expect_all_records(&mut world);
         }
     }
+}
+
+#[test]
+fn a_replica_that_a_late_request_marks_again_is_restored_again() {
+    let mut world = World::idle();
+    world.create_copied(1, &[1, 3], 1);
+    world.fill_copied(0, 10, 10);
+    world.end(3);
+    world.expect_within(15_000, |world| world.copied(0).isr.len() == 1);
+    remove_log(&mut world, 3);
+    world.start(3);
+    expect_all_records(&mut world);
+    world.run(Duration::from_secs(1));
+
+    let (active, image) = (world.controller(), world.brokers.image());
+    let controller = world.parts(active).controller.clone();
+    let (topic_id, epoch) =
+        (image.topic(TOPIC).unwrap().id, image.broker(BrokerId(3)).unwrap().epoch);
+    let late = vec![DirectoryAssignment { topic_id, partition: 0, directory: LOST }];
+    let marked = async move { controller.assign_replicas_to_dirs(BrokerId(3), epoch, late).await };
+    assert!(world.on(active, marked).unwrap()[0].is_ok());
+    world.expect_within(100, |world| world.copied(0).isr.len() == 1);
+    expect_all_records(&mut world);
 }
 
 #[test]
