@@ -17,6 +17,7 @@ pub mod accepted;
 mod checks;
 pub mod definition;
 pub(crate) mod ignored;
+mod images;
 pub mod keys;
 pub mod listeners;
 pub mod lists;

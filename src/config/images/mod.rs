@@ -1,0 +1,3 @@
+//! The rules of other container images.
+
+pub mod variables;
