@@ -2,7 +2,7 @@
 //!
 //! The format of `java.util.Properties.load`: comments with `#` and `!`; `=`, `:` or whitespace as
 //! separator; a backslash at the end of a line continues it; escapes `\t \n \r \f \u0041`; any
-//! other backslash is removed.
+//! other backslash is removed. Unlike Java, it skips the byte-order mark of editors on Windows.
 
 use std::iter::Peekable;
 use std::str::Chars;
@@ -16,6 +16,25 @@ pub struct Property {
     pub value: String,
     /// The number of its first line, from 1.
     pub line: usize,
+}
+
+const BYTE_ORDER_MARK: char = '\u{feff}';
+
+/// The text of a file that people edit: UTF-16 if it begins with that byte-order mark, as in
+/// Windows PowerShell, otherwise UTF-8, or Latin-1 if it is not valid UTF-8.
+pub fn decode(bytes: &[u8]) -> String {
+    let utf16 = |bytes: &[u8], high: usize| {
+        let unit = |pair: &[u8]| u16::from_be_bytes([pair[high], pair[1 - high]]);
+        String::from_utf16_lossy(&bytes.chunks_exact(2).map(unit).collect::<Vec<_>>())
+    };
+    match bytes {
+        [0xff, 0xfe, rest @ ..] => utf16(rest, 1),
+        [0xfe, 0xff, rest @ ..] => utf16(rest, 0),
+        [0xef, 0xbb, 0xbf, rest @ ..] | rest => match str::from_utf8(rest) {
+            Ok(text) => text.to_owned(),
+            Err(_) => rest.iter().copied().map(char::from).collect(),
+        },
+    }
 }
 
 /// Parses all entries in order. If a key is repeated, the last entry counts.
@@ -46,9 +65,13 @@ fn logical_lines(text: &str) -> Vec<(usize, String)> {
     done
 }
 
-/// Lines end with LF, CR or both.
-fn natural_lines(text: &str) -> Vec<&str> {
-    text.split('\n').flat_map(|line| line.strip_suffix('\r').unwrap_or(line).split('\r')).collect()
+/// Lines end with LF, CR or both. In files that were concatenated, any line can begin with a
+/// byte-order mark, which is removed.
+pub fn natural_lines(text: &str) -> Vec<&str> {
+    text.split('\n')
+        .flat_map(|line| line.strip_suffix('\r').unwrap_or(line).split('\r'))
+        .map(|line| line.trim_start_matches(BYTE_ORDER_MARK))
+        .collect()
 }
 
 fn assignment(line: usize, logical: &str) -> Property {
@@ -136,6 +159,7 @@ fn escape(plain: &str, is_key: bool, into: &mut String) {
             '\n' => into.push_str("\\n"),
             '\r' => into.push_str("\\r"),
             '\u{c}' => into.push_str("\\f"),
+            BYTE_ORDER_MARK => into.push_str("\\uFEFF"),
             '\\' | '=' | ':' | '#' | '!' => into.extend(['\\', c]),
             c => into.push(c),
         }
@@ -184,6 +208,26 @@ mod tests {
         assert_eq!(pairs("a\\ b\\=c\\:d=e"), pair("a b=c:d", "e"));
         assert_eq!(pairs("a=\\ud83d\\ude00\\z\\t"), pair("a", "\u{1f600}z\t"));
         assert_eq!(pairs("a=\\uD83D!"), pair("a", "\u{fffd}!"));
+    }
+
+    #[test]
+    fn byte_order_marks_are_no_part_of_the_first_key() {
+        let text = "\u{feff}a=\u{e9}\r\n";
+        let big: Vec<u8> = text.encode_utf16().flat_map(u16::to_be_bytes).collect();
+        let little: Vec<u8> = big.chunks(2).flat_map(|pair| [pair[1], pair[0]]).collect();
+        for bytes in [text.as_bytes(), &big, &little, b"\xef\xbb\xbfa=\xe9", b"a=\xe9"] {
+            assert_eq!(pairs(&decode(bytes)), pair("a", "\u{e9}"), "{bytes:x?}");
+        }
+        assert_eq!(pairs("\u{feff}# one\n\u{feff}a=b"), pair("a", "b"));
+        assert_eq!(pairs(&write([("\u{feff}a", "b")])), pair("\u{feff}a", "b"));
+    }
+
+    #[test]
+    fn damaged_files_are_decoded() {
+        let corpus = [b"\xff\xfea\0=\0b\0".to_vec(), b"\xfe\xff\0a\xd8\0".to_vec()];
+        crate::testing::fuzz::fuzz(500, &corpus, |bytes| {
+            assert!(decode(bytes).chars().count() <= bytes.len());
+        });
     }
 
     proptest! {

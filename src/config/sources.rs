@@ -115,8 +115,7 @@ pub struct ReadError {
 /// Reads a text file. Java reads such files as UTF-8 or Latin-1, depending on the caller.
 pub fn read_text(path: &Path) -> Result<String, ReadError> {
     let bytes = std::fs::read(path).map_err(|source| ReadError { path: path.into(), source })?;
-    Ok(String::from_utf8(bytes)
-        .unwrap_or_else(|error| error.as_bytes().iter().map(|byte| char::from(*byte)).collect()))
+    Ok(properties::decode(&bytes))
 }
 
 fn file_layer(sources: &Sources) -> Result<Layer, ReadError> {

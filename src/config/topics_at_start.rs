@@ -6,6 +6,8 @@
 //! separated by spaces. Topics are separated by commas in the key, and by lines in the file, where
 //! values can contain commas.
 
+use crate::properties::natural_lines;
+
 /// A topic to create, unless it exists.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TopicAtStart {
@@ -26,7 +28,7 @@ pub fn parse_list(text: &str) -> Result<Vec<TopicAtStart>, String> {
 
 /// Reads the content of a file; lines that begin with `#` are comments.
 pub fn parse_file(text: &str) -> Result<Vec<TopicAtStart>, String> {
-    let lines = text.lines().map(str::trim).enumerate();
+    let lines = natural_lines(text).into_iter().map(str::trim).enumerate();
     let topics = lines.filter(|(_, line)| !line.is_empty() && !line.starts_with('#'));
     topics
         .map(|(index, line)| parse(line).map_err(|reason| format!("line {}: {reason}", index + 1)))
@@ -84,6 +86,14 @@ mod tests {
         let settings = [("retention.ms", "1000"), ("cleanup.policy", "compact,delete")];
         assert_eq!(parse_file(text), Ok(vec![topic("orders", 3, -1, &settings)]));
         assert!(parse_file("# shop\norders:none").unwrap_err().starts_with("line 2: "));
+    }
+
+    #[test]
+    fn a_file_can_have_a_byte_order_mark_and_any_line_ends() {
+        let both = vec![topic("a", 1, -1, &[]), topic("b", 2, -1, &[])];
+        for text in ["\u{feff}a:1\r\nb:2", "\u{feff}# shop\ra:1\rb:2\r"] {
+            assert_eq!(parse_file(text).as_ref(), Ok(&both), "{text:?}");
+        }
     }
 
     #[test]
