@@ -2,6 +2,7 @@
 
 use std::process::ExitCode;
 
+use rustix::process::{WaitOptions, getpid, wait};
 use tokio::runtime::Builder;
 use tokio::signal::unix::{SignalKind, signal};
 use tracing::{error, info, warn};
@@ -24,7 +25,22 @@ pub fn run(config: Config) -> ExitCode {
         Ok(runtime) => runtime,
         Err(error) => return failed(&StartError::Thread(error)),
     };
+    if getpid().is_init() {
+        runtime.spawn(reap_orphans());
+    }
     runtime.block_on(serve(config))
+}
+
+/// The first process of a container inherits what its health checks leave behind, such as the timer
+/// of busybox's `timeout`. Each would keep its process id for ever.
+async fn reap_orphans() {
+    let Ok(mut ended) = signal(SignalKind::child()) else { return };
+    loop {
+        while let Ok(Some(_)) = wait(WaitOptions::NOHANG) {}
+        if ended.recv().await.is_none() {
+            return;
+        }
+    }
 }
 
 async fn serve(config: Config) -> ExitCode {

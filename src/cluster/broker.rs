@@ -104,9 +104,11 @@ impl VersionRange {
 }
 
 impl BrokerRegistration {
-    /// The endpoint that the broker advertises for a listener.
+    /// The endpoint that the broker advertises for a listener. For `NAME@HOST`, the alias that a
+    /// broker in a container gives its listener, other brokers have the endpoint of `NAME`.
     pub fn endpoint(&self, listener: &str) -> Option<&Endpoint> {
-        self.endpoints.iter().find(|endpoint| &*endpoint.listener == listener)
+        let named = |name: &str| self.endpoints.iter().find(|endpoint| &*endpoint.listener == name);
+        named(listener).or_else(|| named(listener.split_once('@')?.0))
     }
 
     /// It can join an ISR and lead.

@@ -3,6 +3,7 @@
 //! A warning names the key and never the value, which may be a secret.
 
 use super::definition::is_effective_when_dynamic;
+use super::images::zookeeper;
 use super::sources::Given;
 use super::{Config, Scope, UpdateMode, keys, nearest, table, without_file};
 
@@ -69,6 +70,12 @@ fn of_key(config: &Config, key: &str, text: &str) -> Option<String> {
     if key == keys::REPLICA_SELECTOR_CLASS.name && !["", RACK_AWARE].contains(&text) {
         return Some(format!("{key} has no effect: only {RACK_AWARE} is supported"));
     }
+    if key == zookeeper::CONNECT {
+        return Some(zookeeper::warning(config));
+    }
+    if let Some(successor) = successor(key, text).filter(|name| config.is_set(name)) {
+        return Some(format!("{key} has no effect: {successor} takes precedence"));
+    }
     if let Some(known) = table().get(Scope::Broker, key) {
         return (!known.effective).then(|| not_yet(key));
     }
@@ -81,6 +88,16 @@ fn of_key(config: &Config, key: &str, text: &str) -> Option<String> {
     }
     let is_of_plug_in = PLUG_IN_PREFIXES.iter().any(|prefix| key.starts_with(prefix));
     Some(if is_of_plug_in { not_yet(key) } else { unknown(Scope::Broker, key) })
+}
+
+/// The key that has replaced one of Kafka before 3.0.
+fn successor(key: &str, text: &str) -> Option<&'static str> {
+    let is_port = text.parse::<u16>().is_ok();
+    match (key, is_port) {
+        ("advertised.host.name", _) | ("advertised.port", true) => Some(without_file::ADVERTISED),
+        ("host.name", _) | ("port", true) => Some(without_file::LISTENERS),
+        _ => None,
+    }
 }
 
 /// `max.connections` is the only key that single listeners support.
@@ -176,6 +193,8 @@ mod tests {
             "config/cluster/broker.properties",
             "config/cluster/controller.properties",
             "docker/kafka/etc/kafka/kafka.properties",
+            "docker/kafka/opt/kafka/config/server.properties",
+            "docker/kafka/opt/kafka/config/kraft/server.properties",
         ] {
             let file = Some(format!("{}/{name}", env!("CARGO_MANIFEST_DIR")).into());
             let config = Config::load(Sources { file, ..Sources::default() }).unwrap();

@@ -9,6 +9,8 @@
 //! Without a file, the configuration is that of a single node for development: broker and
 //! controller, node 1, port 9092 for clients and 9093 for controllers, data in `ottla-data`.
 //!
+//! In the container image, `images` adds the variables and directories of other images.
+//!
 //! Settings can change while the broker runs (KIP-226): [`RuntimeConfig`] combines the static
 //! configuration with dynamic settings. In the order of precedence: dynamic setting of this broker,
 //! dynamic default of all brokers, static configuration, default.
@@ -17,7 +19,7 @@ pub mod accepted;
 mod checks;
 pub mod definition;
 pub(crate) mod ignored;
-mod images;
+pub(crate) mod images;
 pub mod keys;
 pub mod listeners;
 pub mod lists;
@@ -34,6 +36,7 @@ mod without_file;
 use crate::sys::hash::HashMap;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -44,6 +47,8 @@ pub use runtime::RuntimeConfig;
 pub use sources::Sources;
 pub use value::{FromValue, Type, Value};
 
+use images::Container;
+use images::variables::Variables;
 use sources::{Given, ReadError};
 use topics_at_start::TopicAtStart;
 
@@ -114,6 +119,7 @@ pub struct Config {
     others: BTreeMap<String, Given>,
     warnings: Vec<String>,
     without_file: bool,
+    container: Option<Container>,
     cluster_id: Option<String>,
     topics_at_start: Vec<TopicAtStart>,
     node: NodeConfig,
@@ -126,9 +132,18 @@ impl Config {
     ///
     /// The first value that is missing, invalid, or contradicts another.
     pub fn load(sources: Sources) -> Result<Self, ConfigError> {
-        let mut settings = sources::gather(&sources)?;
-        if sources.file.is_none() {
-            without_file::complete(&mut settings);
+        Self::load_under(&sources, Path::new("/"))
+    }
+
+    /// `root` is where the files of a container are looked for.
+    fn load_under(sources: &Sources, root: &Path) -> Result<Self, ConfigError> {
+        let (variables, has_file) = (Variables(&sources.env), sources.file.is_some());
+        let mut gathered = sources::gather(sources)?;
+        let mut container = None;
+        if variables.is_in_image() {
+            container = Some(images::complete(&mut gathered, has_file, variables, root)?);
+        } else if !has_file {
+            without_file::complete(&mut gathered.settings, without_file::Port::Advertised);
         }
         let mut config = Self {
             given: HashMap::default(),
@@ -136,13 +151,14 @@ impl Config {
             dynamic_broker: HashMap::default(),
             dynamic_listeners: HashMap::default(),
             others: BTreeMap::new(),
-            warnings: Vec::new(),
-            without_file: sources.file.is_none(),
+            warnings: gathered.warnings,
+            without_file: !has_file,
+            container,
             cluster_id: sources.cluster_id().map(str::to_owned),
             topics_at_start: Vec::new(),
             node: NodeConfig::default(),
         };
-        for (key, given) in settings {
+        for (key, given) in gathered.settings {
             config.take(key, given)?;
         }
         config.node_and_broker_id();
@@ -151,9 +167,14 @@ impl Config {
                 return Err(ConfigError::Missing(key.name));
             }
         }
-        let host_name = if sources.file.is_some() { host_name() } else { "localhost".to_owned() };
+        let advertised = config.get(keys::ADVERTISED_LISTENERS).unwrap_or_default();
+        let host_name = match &config.container {
+            Some(container) => container.host_name.clone(),
+            None if has_file || advertised.iter().any(|one| one.contains("://:")) => host_name(),
+            None => "localhost".to_owned(),
+        };
         config.node = NodeConfig::read(&config, &host_name)?;
-        config.topics_at_start = config.read_topics_at_start()?;
+        config.topics_at_start = config.read_topics_at_start(variables)?;
         let warnings = checks::check(&config)?;
         config.warnings.extend(ignored::warnings(&config));
         config.warnings.extend(warnings);
@@ -216,6 +237,11 @@ impl Config {
     /// True if the key has its value only because the node has no properties file.
     pub(crate) fn is_implied(&self, name: &str) -> bool {
         self.origin(name) == Some(without_file::ORIGIN)
+    }
+
+    /// The container, if the node runs in Ottla's image.
+    pub(crate) fn container(&self) -> Option<&Container> {
+        self.container.as_ref()
     }
 
     /// Id, roles, addresses and directories of this node.
@@ -300,10 +326,19 @@ impl Config {
         Ok(())
     }
 
-    fn read_topics_at_start(&self) -> Result<Vec<TopicAtStart>, ConfigError> {
+    fn read_topics_at_start(
+        &self,
+        variables: Variables<'_>,
+    ) -> Result<Vec<TopicAtStart>, ConfigError> {
         let (list, file) = (keys::OTTLA_CREATE_TOPICS, keys::OTTLA_CREATE_TOPICS_FILE);
-        let mut topics = topics_at_start::parse_list(&self.get(list).unwrap_or_default())
-            .map_err(|reason| self.refuse(list.name, &reason))?;
+        // In a list of variables in a compose file, quotes are part of the value.
+        let text = self.get(list).unwrap_or_default();
+        let text = text.trim().trim_matches(['"', '\'']);
+        let topics = match variables.topic_separators() {
+            Some(separators) => topics_at_start::parse_file(&text.replace(&*separators, "\n")),
+            None => topics_at_start::parse_list(text),
+        };
+        let mut topics = topics.map_err(|reason| self.refuse(list.name, &reason))?;
         if let Some(path) = self.get(file) {
             let text = sources::read_text(path.as_ref())?;
             let more = topics_at_start::parse_file(&text);
@@ -366,7 +401,7 @@ mod tests {
         assert_eq!(node.advertised_listeners[0].to_string(), "PLAINTEXT://localhost:9092");
         assert_eq!(node.controller_listeners[0].port, 9093);
         assert_eq!(node.inter_broker_listener, "PLAINTEXT");
-        assert_eq!(node.log_dirs, [std::path::Path::new("ottla-data")]);
+        assert_eq!(node.log_dirs, [Path::new("ottla-data")]);
         assert_eq!(node.metadata_log_dir, node.log_dirs[0]);
         assert_eq!(config.get(keys::OFFSETS_TOPIC_REPLICATION_FACTOR), 1);
         assert!(config.warnings().is_empty(), "{:?}", config.warnings());

@@ -9,8 +9,8 @@ use std::path::{Path, PathBuf};
 
 use ::config::{Map, Source, Value, ValueKind};
 
-use super::images::variables::from_variable;
-use super::without_file;
+use super::images::Template;
+use super::images::variables::Variables;
 use crate::properties;
 
 /// The sources of a configuration.
@@ -19,7 +19,7 @@ pub struct Sources {
     /// The properties file; without one, a single node for development.
     pub file: Option<PathBuf>,
     /// The environment variables. Of those that do not begin with `KAFKA_`, only `CLUSTER_ID` is
-    /// used.
+    /// used, except in Ottla's container image.
     pub env: Vec<(String, String)>,
     /// `--override key=value`, in order.
     pub overrides: Vec<(String, String)>,
@@ -35,10 +35,10 @@ impl Sources {
         Self { file, env, overrides }
     }
 
-    /// `CLUSTER_ID`, with which Kafka's images format new directories.
+    /// `CLUSTER_ID`, with which Kafka's images format new directories, or one of Bitnami's names
+    /// for it.
     pub fn cluster_id(&self) -> Option<&str> {
-        let (_, id) = self.env.iter().rfind(|(name, _)| name == "CLUSTER_ID")?;
-        Some(id.trim()).filter(|id| !id.is_empty())
+        Variables(&self.env).cluster_id()
     }
 }
 
@@ -50,6 +50,23 @@ pub struct Given {
     /// File and line, variable, or option.
     pub origin: String,
 }
+
+/// Settings by key, before they are parsed.
+pub type GivenSettings = BTreeMap<String, Given>;
+
+/// What the sources say, without defaults.
+#[derive(Debug)]
+pub struct Gathered {
+    /// The value that counts for each key.
+    pub settings: GivenSettings,
+    /// About values that do not count.
+    pub warnings: Vec<String>,
+    /// Set if the file is one of the container image's.
+    pub template: Option<Template>,
+}
+
+/// The origin of overrides.
+pub const OVERRIDE: &str = "--override";
 
 /// The table's key in the tree of the crate `config`.
 const TABLE: &str = "kafka";
@@ -78,17 +95,13 @@ impl Source for Layer {
     }
 }
 
-/// Merges the file, or the settings of a node without one, with variables and overrides.
-pub fn gather(sources: &Sources) -> Result<BTreeMap<String, Given>, ReadError> {
-    let base: &[(&str, &str)] = if sources.file.is_some() { &[] } else { &without_file::SETTINGS };
-    let built_in = base.iter().map(|(key, value)| {
-        let (text, origin) = ((*value).to_owned(), without_file::ORIGIN.to_owned());
-        ((*key).to_owned(), Given { text, origin })
-    });
+/// Merges the file with variables and overrides.
+pub fn gather(sources: &Sources) -> Result<Gathered, ReadError> {
+    let (file, template) = file_layer(sources)?;
+    let mut warnings = Vec::new();
     let layers = [
-        Layer(built_in.collect()),
-        file_layer(sources)?,
-        Layer(sources.env.iter().flat_map(from_variable).collect()),
+        file,
+        Layer(Variables(&sources.env).settings(&mut warnings)),
         Layer(sources.overrides.iter().map(from_override).collect()),
     ];
     let mut builder = ::config::Config::builder();
@@ -96,7 +109,8 @@ pub fn gather(sources: &Sources) -> Result<BTreeMap<String, Given>, ReadError> {
         builder = builder.add_source(layer);
     }
     let tree = builder.build().and_then(|tree| tree.get_table(TABLE));
-    Ok(tree.unwrap_or_default().into_iter().map(|(key, value)| (key, given(value))).collect())
+    let settings = tree.unwrap_or_default().into_iter().map(|(key, value)| (key, given(value)));
+    Ok(Gathered { settings: settings.collect(), warnings, template })
 }
 
 fn given(value: Value) -> Given {
@@ -118,18 +132,21 @@ pub fn read_text(path: &Path) -> Result<String, ReadError> {
     Ok(properties::decode(&bytes))
 }
 
-fn file_layer(sources: &Sources) -> Result<Layer, ReadError> {
-    let Some(path) = &sources.file else { return Ok(Layer::default()) };
+fn file_layer(sources: &Sources) -> Result<(Layer, Option<Template>), ReadError> {
+    let Some(path) = &sources.file else { return Ok((Layer::default(), None)) };
     let text = read_text(path)?;
-    let assignments = properties::parse(&text).into_iter().map(|property| {
+    let template = Template::of(&text).filter(|_| Variables(&sources.env).is_in_image());
+    let mut lines = properties::parse(&text);
+    lines.retain(|line| template.is_none() || !Template::is_unchanged(&line.key, &line.value));
+    let assignments = lines.into_iter().map(|property| {
         let origin = format!("{}:{}", path.display(), property.line);
         (property.key, Given { text: property.value, origin })
     });
-    Ok(Layer(assignments.collect()))
+    Ok((Layer(assignments.collect()), template))
 }
 
 fn from_override((key, value): &(String, String)) -> (String, Given) {
-    (key.clone(), Given { text: value.clone(), origin: "--override".to_owned() })
+    (key.clone(), Given { text: value.clone(), origin: OVERRIDE.to_owned() })
 }
 
 #[cfg(test)]
@@ -148,14 +165,13 @@ mod tests {
             ],
             overrides: vec![pair("max.connections", "200"), pair("max.connections", "300")],
         };
-        let all = gather(&sources).unwrap();
+        let all = gather(&sources).unwrap().settings;
         let text = |key: &str| (all[key].text.as_str(), all[key].origin.as_str());
         assert_eq!(text("max.connections"), ("300", "--override"));
         assert_eq!(
             text("max.connections.per.ip"),
             ("10", "environment KAFKA_MAX_CONNECTIONS_PER_IP")
         );
-        assert_eq!(text("node.id"), ("1", "no file given"));
     }
 
     #[test]
@@ -164,7 +180,7 @@ mod tests {
         let path = dir.path().join("server.properties");
         std::fs::write(&path, "# comment\nnode.id = 3\nnode.id=4\nname=\u{e9}\n").unwrap();
         let sources = Sources { file: Some(path.clone()), ..Sources::default() };
-        let all = gather(&sources).unwrap();
+        let all = gather(&sources).unwrap().settings;
         assert_eq!(all["node.id"].text, "4");
         assert_eq!(all["node.id"].origin, format!("{}:3", path.display()));
         assert_eq!(all["name"].text, "\u{e9}");

@@ -4,10 +4,8 @@
 //! was in a process of its own, or there was none. So that each variable changes one setting and
 //! the node still starts, what they leave open is derived here.
 
-use std::collections::BTreeMap;
-
-use super::listeners::parse_address;
-use super::sources::Given;
+use super::listeners::{SecurityProtocol, parse_address};
+use super::sources::{Given, GivenSettings};
 
 /// The origin of the values below.
 pub const ORIGIN: &str = "no file given";
@@ -28,57 +26,250 @@ pub const SETTINGS: [(&str, &str); 12] = [
     ("group.initial.rebalance.delay.ms", "0"),
 ];
 
-const LISTENERS: &str = "listeners";
-const ADVERTISED: &str = "advertised.listeners";
+/// The key of the addresses to listen on.
+pub const LISTENERS: &str = "listeners";
+/// The key of the addresses for clients.
+pub const ADVERTISED: &str = "advertised.listeners";
 const PROTOCOLS: &str = "listener.security.protocol.map";
+const ROLES: &str = "process.roles";
+const NAMES: &str = "controller.listener.names";
+const VOTERS: &str = "controller.quorum.voters";
 const SERVERS: &str = "controller.quorum.bootstrap.servers";
-/// With one of these, the configuration is about controllers, and must be complete.
-const OF_CONTROLLERS: [&str; 4] =
-    ["process.roles", "controller.listener.names", "controller.quorum.voters", SERVERS];
+/// With one of these, the configuration is about controllers.
+const OF_CONTROLLERS: [&str; 4] = [ROLES, NAMES, VOTERS, SERVERS];
 
-/// Adds what follows from other settings: the node has the broker's id, the broker listens on the
-/// ports that it advertises, as in Kafka's images, and the controller on a free one for this node.
-pub fn complete(settings: &mut BTreeMap<String, Given>) {
+/// Kafka's default, and the listener for the host that confluent-local knows.
+const KNOWN_PROTOCOLS: &str = "PLAINTEXT:PLAINTEXT,SSL:SSL,SASL_PLAINTEXT:SASL_PLAINTEXT,\
+                               SASL_SSL:SASL_SSL,PLAINTEXT_HOST:PLAINTEXT";
+
+/// Where a broker listens that advertises only PLAINTEXT and has no `listeners`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Port {
+    /// On the advertised port, as in the images of Apache and Confluent.
+    Advertised,
+    /// On 9092, as in other images. The advertised port is the published one.
+    Default,
+}
+
+/// Adds the defaults and what follows from other settings: the node has the broker's id, the broker
+/// listens on the ports that it advertises, and the controller on that of its voter or a free one.
+pub fn complete(settings: &mut GivenSettings, port: Port) {
     drop_empty(settings);
-    let given = |key: &str| settings.get(key).filter(|given| given.origin != ORIGIN).cloned();
-    let names_controllers = OF_CONTROLLERS.iter().any(|key| given(key).is_some());
-    let (id, old_id) = (given("node.id"), given("broker.id"));
-    let (bound, advertised) = (given(LISTENERS), given(ADVERTISED));
-    if let (None, Some(old_id)) = (id, old_id) {
-        settings.insert("node.id".to_owned(), old_id);
+    add_identity(settings);
+    let has_listeners = settings.contains_key(LISTENERS);
+    let controller = text(settings, NAMES).and_then(|names| entries(names).next());
+    let controller = controller.unwrap_or("CONTROLLER").to_uppercase();
+    if has_role(settings, "broker") {
+        translate_host_and_port(settings, &controller);
     }
-    if let (None, Some(advertised)) = (bound, advertised) {
-        let text = on_all_addresses(&advertised.text);
-        settings.insert(LISTENERS.to_owned(), Given { text, ..advertised });
-    }
-    let Some(listeners) = settings.get_mut(LISTENERS).filter(|_| !names_controllers) else {
-        return;
+    add_listeners(settings, port, &controller);
+    let is_added = match has_role(settings, "controller") {
+        true => add_controller_listener(settings, has_listeners, &controller),
+        false => !settings.contains_key(NAMES),
     };
-    if entries(&listeners.text).any(|entry| entry.starts_with("CONTROLLER:")) {
+    add_protocols(settings, is_added, &controller);
+    add_inter_broker_listener(settings, &controller);
+    for (key, value) in SETTINGS {
+        settings.entry(key.to_owned()).or_insert_with(|| implied(value));
+    }
+}
+
+fn implied(text: impl Into<String>) -> Given {
+    Given { text: text.into(), origin: ORIGIN.to_owned() }
+}
+
+fn text<'s>(settings: &'s GivenSettings, key: &str) -> Option<&'s str> {
+    settings.get(key).map(|given| given.text.trim())
+}
+
+fn has_role(settings: &GivenSettings, role: &str) -> bool {
+    text(settings, ROLES).is_none_or(|roles| entries(roles).any(|one| one == role))
+}
+
+/// Name, host and port of each valid listener in a setting.
+fn endpoints<'s>(settings: &'s GivenSettings, key: &str) -> Vec<(String, &'s str, u16)> {
+    let endpoint = |entry: &'s str| {
+        let (name, address) = entry.split_once("://")?;
+        parse_address(address).map(|(host, port)| (name.to_uppercase(), host, port))
+    };
+    entries(text(settings, key).unwrap_or_default()).filter_map(endpoint).collect()
+}
+
+fn listener(name: &str, host: &str, port: u16) -> String {
+    match host.contains(':') && !host.starts_with('[') {
+        true => format!("{name}://[{host}]:{port}"),
+        false => format!("{name}://{host}:{port}"),
+    }
+}
+
+/// The address of this node in `controller.quorum.voters`.
+fn own_voter(settings: &GivenSettings) -> Option<(&str, u16)> {
+    let id = text(settings, "node.id").unwrap_or("1");
+    let mut voters = entries(text(settings, VOTERS)?).filter_map(|voter| voter.split_once('@'));
+    parse_address(voters.find(|(voter, _)| *voter == id)?.1)
+}
+
+fn add_identity(settings: &mut GivenSettings) {
+    // With this id, ZooKeeper chose one.
+    if text(settings, "broker.id") == Some("-1") {
+        settings.remove("broker.id");
+    }
+    if let Some(id) = settings.get("broker.id").cloned() {
+        settings.entry("node.id".to_owned()).or_insert(id);
+    }
+    // So that the same line makes one cluster of all brokers that shared a ZooKeeper.
+    let has = |key: &str| settings.contains_key(key);
+    if has("zookeeper.connect") && has(VOTERS) && !has(ROLES) && own_voter(settings).is_none() {
+        settings.insert(ROLES.to_owned(), implied("broker"));
+    }
+}
+
+/// Replaces the keys that Kafka had until 3.0, and that wurstmeister's and Debezium's images still
+/// use. As there, they count only in place of `listeners` and `advertised.listeners`.
+fn translate_host_and_port(settings: &mut GivenSettings, controller: &str) {
+    if settings.contains_key(ADVERTISED) {
         return;
     }
-    let taken: Vec<u16> = entries(&listeners.text)
-        .filter_map(|entry| Some(parse_address(entry.split_once("://")?.1)?.1))
-        .collect();
-    let Some(port) = (9093..=u16::MAX).find(|port| !taken.contains(port)) else { return };
-    let text = entries(&listeners.text).collect::<Vec<_>>().join(",");
-    listeners.text = format!("{text},CONTROLLER://localhost:{port}");
-    settings.insert(
-        SERVERS.to_owned(),
-        Given { text: format!("localhost:{port}"), origin: ORIGIN.to_owned() },
-    );
-    if let Some(protocols) = settings.get_mut(PROTOCOLS)
-        && !entries(&protocols.text).any(|entry| entry.starts_with("CONTROLLER:"))
+    let take_host = |settings: &mut GivenSettings, key: &str| {
+        settings.remove(key).filter(|host| !["", "0.0.0.0"].contains(&host.text.trim()))
+    };
+    // Kubernetes sets KAFKA_PORT to a URL.
+    let take_port = |settings: &mut GivenSettings, key: &str| {
+        let port: u16 = text(settings, key)?.parse().ok()?;
+        Some((port, settings.remove(key)?.origin))
+    };
+    let advertised_host = take_host(settings, "advertised.host.name");
+    let advertised_port = take_port(settings, "advertised.port");
+    let origin = advertised_host.as_ref().map(|host| host.origin.clone());
+    let origin = origin.or_else(|| advertised_port.as_ref().map(|(_, origin)| origin.clone()));
+    if !settings.contains_key(LISTENERS) {
+        let (host, port) = (take_host(settings, "host.name"), take_port(settings, "port"));
+        let name = host.as_ref().map_or("", |host| host.text.trim());
+        let text = listener("PLAINTEXT", name, port.as_ref().map_or(9092, |(port, _)| *port));
+        let own = host.map(|host| host.origin).or_else(|| port.map(|(_, origin)| origin));
+        if let Some(origin) = own.or_else(|| origin.clone()) {
+            settings.insert(LISTENERS.to_owned(), Given { text, origin });
+        }
+    }
+    let Some(origin) = origin else { return };
+    let advertise = |(name, host, port): (String, &str, u16)| {
+        let (is_main, is_wildcard) = (name == "PLAINTEXT", ["", "0.0.0.0"].contains(&host));
+        let host = match &advertised_host {
+            Some(advertised) if is_main || is_wildcard => advertised.text.trim(),
+            _ if is_wildcard => "",
+            _ => host,
+        };
+        let port = advertised_port.as_ref().filter(|_| is_main).map_or(port, |(port, _)| *port);
+        (name != controller).then(|| listener(&name, host, port))
+    };
+    let all: Vec<_> = endpoints(settings, LISTENERS).into_iter().filter_map(advertise).collect();
+    if !all.is_empty() {
+        settings.insert(ADVERTISED.to_owned(), Given { text: all.join(","), origin });
+    }
+}
+
+/// Adds `listeners`, without one for the controller unless that is advertised.
+fn add_listeners(settings: &mut GivenSettings, port: Port, controller: &str) {
+    if settings.contains_key(LISTENERS) {
+        return;
+    }
+    let listeners = match settings.get(ADVERTISED) {
+        Some(advertised) => {
+            let mut all = endpoints(settings, ADVERTISED);
+            let mut of_broker = all.iter_mut().filter(|(name, ..)| name != controller);
+            let text = match (of_broker.next(), of_broker.next()) {
+                (Some((name, _, own)), None) if name == "PLAINTEXT" && port == Port::Default => {
+                    *own = 9092;
+                    let all = all.iter().map(|(name, _, port)| listener(name, "", *port));
+                    all.collect::<Vec<_>>().join(",")
+                }
+                _ => on_all_addresses(&advertised.text),
+            };
+            Given { text, origin: advertised.origin.clone() }
+        }
+        None if has_role(settings, "broker") => implied("PLAINTEXT://:9092"),
+        None => implied(""),
+    };
+    settings.insert(LISTENERS.to_owned(), listeners);
+}
+
+/// Returns true if it has added one. `has_listeners` is true if the user wrote `listeners`; then
+/// settings of controllers must be complete, unless the voters tell the port.
+fn add_controller_listener(settings: &mut GivenSettings, has_listeners: bool, name: &str) -> bool {
+    let bound = endpoints(settings, LISTENERS);
+    let has = |key: &str| settings.contains_key(key);
+    if bound.iter().any(|(other, ..)| other == name) || (has_listeners && has(NAMES)) {
+        return false;
+    }
+    let is_default = settings.get(LISTENERS).is_some_and(|given| given.origin == ORIGIN);
+    let server = text(settings, SERVERS).and_then(|all| parse_address(entries(all).next()?));
+    let added = match (own_voter(settings), server) {
+        (Some((host @ ("localhost" | "127.0.0.1"), port)), _) if has_listeners => {
+            listener(name, host, port)
+        }
+        (Some((_, port)), _) => listener(name, "", port),
+        _ if is_default => listener(name, "", 9093),
+        _ if has_listeners && OF_CONTROLLERS.into_iter().any(has) => return false,
+        (None, Some((_, port))) => listener(name, "", port),
+        (None, None) => {
+            let is_free = |port: &u16| bound.iter().all(|(.., taken)| taken != port);
+            let Some(port) = (9093..=u16::MAX).find(is_free) else { return false };
+            settings.insert(SERVERS.to_owned(), implied(format!("localhost:{port}")));
+            listener(name, "localhost", port)
+        }
+    };
+    if let Some(listeners) = settings.get_mut(LISTENERS) {
+        listeners.text = entries(&listeners.text).chain([&*added]).collect::<Vec<_>>().join(",");
+    }
+    true
+}
+
+/// Gives a protocol to the listeners that the user could not know of. `is_added` is true if the
+/// controller's is one of them.
+fn add_protocols(settings: &mut GivenSettings, mut is_added: bool, controller: &str) {
+    if !settings.contains_key(PROTOCOLS) {
+        let bound = endpoints(settings, LISTENERS);
+        let is_secure = |name: &str| {
+            SecurityProtocol::from_name(name).is_some_and(|it| it != SecurityProtocol::Plaintext)
+        };
+        let is_secured = bound.iter().any(|(name, ..)| is_secure(name));
+        // Otherwise Kafka's default serves, in which controllers have PLAINTEXT unless secured.
+        if (is_added && is_secured) || bound.iter().any(|(name, ..)| name == "PLAINTEXT_HOST") {
+            settings.insert(PROTOCOLS.to_owned(), implied(KNOWN_PROTOCOLS));
+            is_added |= !is_secured;
+        }
+    }
+    let names_controller = |entry: &str| {
+        entry.rsplit_once(':').is_some_and(|(name, _)| name.trim().eq_ignore_ascii_case(controller))
+    };
+    if let Some(protocols) = settings.get_mut(PROTOCOLS).filter(|_| is_added)
+        && !entries(&protocols.text).any(names_controller)
     {
-        protocols.text.push_str(",CONTROLLER:PLAINTEXT");
+        protocols.text = format!("{},{controller}:PLAINTEXT", protocols.text.trim());
+    }
+}
+
+/// Without a listener PLAINTEXT, brokers use the only one, or INTERNAL as in Bitnami's image.
+fn add_inter_broker_listener(settings: &mut GivenSettings, controller: &str) {
+    const KEY: &str = "inter.broker.listener.name";
+    if settings.contains_key(KEY) || settings.contains_key("security.inter.broker.protocol") {
+        return;
+    }
+    let bound = endpoints(settings, LISTENERS).into_iter().map(|(name, ..)| name);
+    let names: Vec<_> = bound.filter(|name| name != controller).collect();
+    if has_role(settings, "broker")
+        && !names.iter().any(|name| name == "PLAINTEXT")
+        && let Some(name) = names.iter().find(|name| names.len() == 1 || *name == "INTERNAL")
+    {
+        settings.insert(KEY.to_owned(), implied(name));
     }
 }
 
 /// Compose files that pass variables on leave these empty. As in Kafka's images, empty `listeners`
 /// are those that are advertised, and a controller needs to advertise none.
-fn drop_empty(settings: &mut BTreeMap<String, Given>) {
-    let text = |key: &str| settings.get(key).map(|given| given.text.trim());
-    let (bound, advertised, roles) = (text(LISTENERS), text(ADVERTISED), text("process.roles"));
+fn drop_empty(settings: &mut GivenSettings) {
+    let text = |key: &str| text(settings, key);
+    let (bound, advertised, roles) = (text(LISTENERS), text(ADVERTISED), text(ROLES));
     if bound == Some("") && advertised.is_some_and(|text| !text.is_empty()) {
         settings.remove(LISTENERS);
     } else if advertised == Some("") && roles == Some("controller") {
@@ -86,7 +277,8 @@ fn drop_empty(settings: &mut BTreeMap<String, Given>) {
     }
 }
 
-fn entries(list: &str) -> impl Iterator<Item = &str> {
+/// The values of a list that are not empty.
+pub fn entries(list: &str) -> impl Iterator<Item = &str> {
     list.split(',').map(str::trim).filter(|entry| !entry.is_empty())
 }
 

@@ -16,6 +16,7 @@ use tokio::task::{JoinError, JoinHandle, JoinSet};
 use tracing::{debug, error, info, warn};
 
 use super::admission::{Activity, Admission, Admissions, Slot};
+use super::aliases::Aliases;
 use super::budget::Budget;
 use super::connection::{Connection, ConnectionSettings};
 use super::stream::Stream;
@@ -76,6 +77,7 @@ pub struct Listener {
     address: SocketAddr,
     info: Arc<ListenerInfo>,
     settings: SocketSettings,
+    aliases: Option<Aliases>,
 }
 
 impl Listener {
@@ -97,7 +99,12 @@ impl Listener {
             // Callers connect to this address, also where loopback has no IPv6.
             address.set_ip(Ipv4Addr::UNSPECIFIED.into());
         }
-        Ok(Self { socket, address, info: Arc::new(info), settings })
+        Ok(Self { socket, address, info: Arc::new(info), settings, aliases: None })
+    }
+
+    /// Lets connections belong to an alias of this listener. Its limits still apply to all of them.
+    pub fn set_aliases(&mut self, aliases: Aliases) {
+        self.aliases = Some(aliases);
     }
 
     /// The bound address, with the real port.
@@ -137,6 +144,7 @@ impl Listener {
             socket,
             info: self.info,
             settings: self.settings,
+            aliases: self.aliases,
             shared,
             stopping,
             connections: JoinSet::new(),
@@ -177,6 +185,7 @@ struct Accepting {
     socket: TcpListener,
     info: Arc<ListenerInfo>,
     settings: SocketSettings,
+    aliases: Option<Aliases>,
     shared: Arc<Shared>,
     stopping: watch::Receiver<bool>,
     connections: JoinSet<()>,
@@ -238,7 +247,11 @@ impl Accepting {
     ) -> io::Result<()> {
         self.configure(&stream)?;
         let id = self.shared.next_id.fetch_add(1, Ordering::Relaxed);
-        let listener = self.info.clone();
+        let alias = match &self.aliases {
+            Some(aliases) => aliases.choose(peer.ip(), stream.local_addr()?.ip().to_canonical()),
+            None => None,
+        };
+        let listener = alias.unwrap_or(&self.info).clone();
         let principal = Principal::ANONYMOUS;
         let info = ConnectionInfo { listener, principal, peer, software: OnceLock::new() };
         // Removed from the poller of this runtime, because the runtime that serves the connection

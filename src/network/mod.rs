@@ -13,6 +13,7 @@
 //! Read [`Listener`] first, then `connection.rs`.
 
 mod admission;
+mod aliases;
 mod budget;
 pub mod client;
 mod connection;
@@ -22,6 +23,7 @@ mod frame_buffers;
 mod listener;
 mod local;
 mod outgoing;
+mod routes;
 mod stream;
 #[cfg(test)]
 mod tests;
@@ -40,6 +42,7 @@ use crate::protocol::apis::ListenerKind;
 use crate::protocol::{Chunk, Str};
 
 pub use self::admission::{Admissions, ConnectionLimits};
+pub use self::aliases::{Aliases, Origins};
 pub use self::budget::Budget;
 pub use self::connection::ConnectionSettings;
 pub use self::frame::UNCOUNTED_BYTES;

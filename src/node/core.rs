@@ -147,7 +147,7 @@ impl Core {
         if !lifecycle.reaches(BrokerState::Running, lifecycle.timeout()).await {
             return Err(StartError::StaysFenced);
         }
-        topics_at_start::create(&parts.controller, wanted.topics_at_start()).await?;
+        topics_at_start::create(&parts.controller, &wanted).await?;
         // The first client must find this broker in the cluster: some remember for
         // minutes that there was none.
         let running = parts.controller.image().offset;

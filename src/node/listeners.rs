@@ -11,7 +11,7 @@ use super::StartError;
 use super::storage::open_files;
 use crate::cluster;
 use crate::config::listeners::{Endpoint, SecurityProtocol, parse_address, parse_ip_overrides};
-use crate::config::{Config, Key, keys};
+use crate::config::{Config, Key, images, keys};
 use crate::http::{self, Http};
 use crate::network::{
     Admissions, Budget, ConnectionLimits, ConnectionSettings, Dispatcher, Listener, ListenerInfo,
@@ -68,8 +68,15 @@ pub fn serve_http(config: &Config, descriptors: usize) -> Result<Option<Http>, S
     })?;
     let info = ListenerInfo { name: "HTTP".to_owned(), kind: ListenerKind::Broker };
     let settings = SocketSettings { backlog: 128, ..SocketSettings::default() };
-    let listener = Listener::bind(info, host, port, settings)?;
-    listener.listen()?;
+    let bound = Listener::bind(info, host, port, settings);
+    let listener = match bound.and_then(|listener| listener.listen().map(|()| listener)) {
+        // Containers on the host's network share the port, and their users have not asked for it.
+        Err(error) if config.origin(keys::OTTLA_HTTP_LISTENER.name) == Some(images::ORIGIN) => {
+            warn!("{error}. For probes and metrics, set ottla.http.listener to a free port");
+            return Ok(None);
+        }
+        listener => listener?,
+    };
     Http::serve(listener, descriptors).map(Some).map_err(StartError::Thread)
 }
 

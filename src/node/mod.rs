@@ -6,6 +6,7 @@
 //! last responses, logs are closed and marked as clean, the controller stops last.
 
 mod added_directories;
+mod aliases;
 mod authorizer;
 pub mod background;
 mod broker_watch;
@@ -20,6 +21,7 @@ mod listeners;
 mod lost_replicas;
 #[cfg(test)]
 mod move_tests;
+mod permissions;
 pub mod quorum;
 mod quorum_servers;
 #[cfg(test)]
@@ -112,8 +114,9 @@ impl Broker {
     }
 
     async fn start_on(config: Config, platform: &Platform) -> Result<Self, StartError> {
-        let store = open_storage(&config, platform)?;
-        let clients = listeners::bind(&config, ListenerKind::Broker)?;
+        let store = open_storage(&config, platform);
+        let store = store.map_err(|error| permissions::explain(&config, error))?;
+        let mut clients = listeners::bind(&config, ListenerKind::Broker)?;
         let controllers = listeners::bind(&config, ListenerKind::Controller)?;
         let http = listeners::serve_http(&config, platform.descriptors)?;
         let bound = clients.iter().chain(&controllers);
@@ -125,7 +128,8 @@ impl Broker {
             clients.iter().try_for_each(Listener::listen)?;
         }
         let node = config.node();
-        let told_clients = with_ports(&node.advertised_listeners, &clients);
+        let mut told_clients = with_ports(&node.advertised_listeners, &clients);
+        aliases::add(&config, &mut clients, &mut told_clients);
         let told_controllers = with_ports(&node.advertised_controller_listeners, &controllers);
 
         let runtimes = Runtimes::one_per_core("ottla").map_err(StartError::Thread)?;

@@ -11,6 +11,7 @@ use uuid::Uuid;
 use super::quorum_servers::{bootstrap_servers, other_controller};
 use super::storage::Platform;
 use super::{StartError, replication};
+use crate::config::images::DEFAULT_CLUSTER_ID;
 use crate::config::listeners::Endpoint;
 use crate::config::{Config, NodeConfig, RuntimeConfig, keys};
 use crate::controller::bootstrap::{Levels, format_metadata, levels};
@@ -52,6 +53,7 @@ pub fn format_if_new(config: &Config, platform: &Platform) -> Result<(), StartEr
     }
     if let (Some(found), Some(given)) = (&cluster_id, config.cluster_id())
         && found != given
+        && given != DEFAULT_CLUSTER_ID
     {
         warn!("The data belong to cluster {found}, so CLUSTER_ID={given} has no effect");
     }

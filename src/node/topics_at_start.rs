@@ -2,22 +2,28 @@
 
 use tracing::info;
 
-use super::StartError;
+use super::{StartError, quorum};
 use crate::config::topics_at_start::TopicAtStart;
+use crate::config::{Config, keys};
 use crate::controller::{Controller, CreateTopic};
 use crate::protocol::ErrorCode;
+use crate::sys::clock::within;
 
 /// Creates the topics that do not exist. Existing ones are not changed.
 ///
 /// # Errors
 ///
 /// If the controller refuses one of them. The others are created.
-pub async fn create(controller: &Controller, topics: &[TopicAtStart]) -> Result<(), StartError> {
+pub async fn create(controller: &Controller, config: &Config) -> Result<(), StartError> {
+    let topics = config.topics_at_start();
     let image = controller.image();
     let missing: Vec<_> =
         topics.iter().filter(|topic| image.topic(&topic.name).is_none()).collect();
     if missing.is_empty() {
         return Ok(());
+    }
+    if !quorum::is_alone(config) {
+        wait_for_brokers(controller, config, &missing).await;
     }
     let refused = |name: &str, reason| StartError::Topic { name: name.to_owned(), reason };
     let commands = missing.iter().map(|topic| command(topic)).collect();
@@ -37,6 +43,21 @@ pub async fn create(controller: &Controller, topics: &[TopicAtStart]) -> Result<
         }
     }
     outcome
+}
+
+/// The nodes of a new cluster start together, so the first one finds too few brokers for replicas.
+async fn wait_for_brokers(controller: &Controller, config: &Config, topics: &[&TopicAtStart]) {
+    let replicas = |topic: &&TopicAtStart| match topic.replication_factor {
+        -1 => config.get(keys::DEFAULT_REPLICATION_FACTOR),
+        given => given.into(),
+    };
+    let wanted = usize::try_from(topics.iter().map(replicas).max().unwrap_or(1)).unwrap_or(1);
+    let mut images = controller.watch();
+    let joined = async {
+        // If they do not come, the controller's refusal says so.
+        let _ = images.wait_for(|image| image.unfenced_brokers().count() >= wanted).await;
+    };
+    within(config.millis(keys::INITIAL_BROKER_REGISTRATION_TIMEOUT_MS), joined).await;
 }
 
 fn command(topic: &TopicAtStart) -> CreateTopic {

@@ -1,3 +1,136 @@
-//! The rules of other container images.
+//! Ottla's container image in the place of other images of Kafka.
+//!
+//! [`variables`] translates each family's variables to Kafka's keys, and [`data`] finds the volume
+//! that the family would use. The image sets `OTTLA_IMAGE`. Without it, only variables that begin
+//! with `KAFKA_` count, and no volume is looked for.
+//!
+//! The image's defaults are here and not in the Dockerfile, because its variables would take
+//! precedence over a mounted file.
 
+mod data;
+mod mounts;
+#[cfg(test)]
+mod tests;
 pub mod variables;
+pub mod zookeeper;
+
+use std::path::Path;
+
+use self::variables::Variables;
+use super::sources::{Gathered, Given, GivenSettings};
+use super::without_file::{self, ADVERTISED, LISTENERS, Port};
+use super::{ConfigError, keys};
+
+/// The origin of the image's defaults.
+pub const ORIGIN: &str = "default of the image";
+
+/// `CLUSTER_ID` in the Dockerfile, which is that of Apache's image.
+pub const DEFAULT_CLUSTER_ID: &str = "5L6g3nShT-eMCtK--X86sw";
+
+const HTTP_LISTENER: &str = ":9404";
+
+/// The first line of the properties files in the image, which start scripts name and edit.
+const TEMPLATE_HEAD: &str = "# Defaults of Ottla's image.";
+
+/// Where the data of Kafka's own `server.properties` is.
+const TEMPLATE_LOG_DIR: &str = "/tmp/kraft-combined-logs";
+
+/// The lines of those files besides the settings of a node without a file.
+const TEMPLATE_LINES: [(&str, &str); 3] = [
+    (ADVERTISED, "PLAINTEXT://localhost:9092"),
+    ("log.dirs", TEMPLATE_LOG_DIR),
+    ("log.dirs", data::DEFAULT),
+];
+
+/// A properties file of the image. Its lines are defaults until they are changed.
+#[derive(Clone, Copy, Debug)]
+pub struct Template {
+    /// The log directory if no volume is mounted. Scripts that format it with a random cluster id
+    /// on each start rely on one that ends with the container.
+    log_dir: &'static str,
+}
+
+impl Template {
+    /// The template that a file with this text is, or was copied from.
+    pub fn of(text: &str) -> Option<Self> {
+        let log_dir =
+            if text.contains(TEMPLATE_LOG_DIR) { TEMPLATE_LOG_DIR } else { data::DEFAULT };
+        text.starts_with(TEMPLATE_HEAD).then_some(Self { log_dir })
+    }
+
+    /// True for a line as the image has it.
+    pub fn is_unchanged(key: &str, value: &str) -> bool {
+        without_file::SETTINGS.iter().chain(&TEMPLATE_LINES).any(|line| *line == (key, value))
+    }
+}
+
+/// What a node in the image knows about its container.
+#[derive(Clone, Debug)]
+pub struct Container {
+    /// The name that is advertised for an empty host.
+    pub host_name: String,
+    /// True in a pod, where connections from the gateway are not those of the developer's computer.
+    pub is_in_kubernetes: bool,
+}
+
+impl Container {
+    /// True if the host name is the container's id, which only other containers can resolve.
+    pub fn has_generated_name(&self) -> bool {
+        self.host_name.len() == 12 && self.host_name.bytes().all(|byte| byte.is_ascii_hexdigit())
+    }
+}
+
+/// Adds the variables of other images and the defaults of this one to the settings. `root` is the
+/// root of the file system.
+pub fn complete(
+    gathered: &mut Gathered,
+    has_file: bool,
+    variables: Variables<'_>,
+    root: &Path,
+) -> Result<Container, ConfigError> {
+    let Gathered { settings, warnings, template } = gathered;
+    // A file without roles was written for ZooKeeper, and lacks what variables for it lack.
+    let is_complete =
+        has_file && template.is_none() && settings.contains_key(keys::PROCESS_ROLES.name);
+    variables.add_aliases(settings, warnings);
+    if !is_complete {
+        let has_fixed_port = has_file || variables.is_for_bitnami() || variables.is_for_debezium();
+        without_file::complete(
+            settings,
+            if has_fixed_port { Port::Default } else { Port::Advertised },
+        );
+        advertise_wildcards(settings);
+    }
+    let http = || Given { text: HTTP_LISTENER.to_owned(), origin: ORIGIN.to_owned() };
+    settings.entry(keys::OTTLA_HTTP_LISTENER.name.to_owned()).or_insert_with(http);
+    let fallback = template.map_or(data::DEFAULT, |template| template.log_dir);
+    let located = data::locate(settings, variables, fallback, root);
+    warnings.extend(located.map_err(ConfigError::Conflict)?);
+
+    let hosts = std::fs::read_to_string(root.join("etc/hosts")).unwrap_or_default();
+    Ok(Container {
+        host_name: canonical_name(&super::host_name(), &hosts),
+        is_in_kubernetes: variables.get("KUBERNETES_SERVICE_HOST").is_some(),
+    })
+}
+
+/// Kafka refuses to advertise `0.0.0.0`, so other images have a default for `advertised.listeners`.
+fn advertise_wildcards(settings: &mut GivenSettings) {
+    if !settings.contains_key(ADVERTISED)
+        && let Some(listeners) = settings.get_mut(LISTENERS)
+    {
+        listeners.text = listeners.text.replace("://0.0.0.0:", "://:");
+    }
+}
+
+/// The first name on the host's line of `/etc/hosts`, as Java finds it. In a pod of a stateful set,
+/// other pods can resolve only that one.
+fn canonical_name(host: &str, hosts: &str) -> String {
+    let canonical = hosts.lines().find_map(|line| {
+        let mut names = line.split_whitespace().skip(1);
+        let first = names.next()?;
+        let is_longer = first.strip_prefix(host).is_some_and(|domain| domain.starts_with('.'));
+        (is_longer && names.any(|name| name == host)).then_some(first)
+    });
+    canonical.filter(|_| host != "localhost").unwrap_or(host).to_owned()
+}

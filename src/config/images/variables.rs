@@ -1,12 +1,133 @@
-//! Translates the variables of Kafka's images to keys. `[P]`
+//! Translates the variables of each image family to Kafka's keys. `[P]`
+//!
+//! Most follow one rule, in `key_of_variable`. The others are in `ALIASES`. Those whose value is a
+//! command need a shell, so the image's start script runs them.
 
+use super::DEFAULT_CLUSTER_ID;
 use crate::config::keys;
-use crate::config::sources::Given;
+use crate::config::sources::{Given, GivenSettings};
 use crate::properties;
 
+/// Set by Ottla's image.
+const IMAGE: &str = "OTTLA_IMAGE";
+
+/// The names of the cluster id: of Apache, Confluent and Debezium; of Bitnami since 4.0 and before.
+const CLUSTER_IDS: [&str; 3] = ["CLUSTER_ID", "KAFKA_CLUSTER_ID", "KAFKA_KRAFT_CLUSTER_ID"];
+
+/// wurstmeister's: each of its characters separates topics.
+const TOPIC_SEPARATOR: &str = "KAFKA_CREATE_TOPICS_SEPARATOR";
+
+/// Variables with names of their own. They count in the image, where nothing else sets their key.
+const ALIASES: [(&str, &str); 8] = [
+    // Debezium
+    ("NODE_ID", "node.id"),
+    ("BROKER_ID", "node.id"),
+    ("NODE_ROLE", "process.roles"),
+    ("HOST_NAME", "host.name"),
+    ("ADVERTISED_HOST_NAME", "advertised.host.name"),
+    ("ADVERTISED_PORT", "advertised.port"),
+    ("ZOOKEEPER_CONNECT", "zookeeper.connect"),
+    ("CREATE_TOPICS", keys::OTTLA_CREATE_TOPICS.name),
+];
+
+/// Bitnami's older names, which mean nothing to other images.
+const BITNAMI_ALIASES: [(&str, &str); 4] = [
+    ("KAFKA_LOGS_DIRS", "log.dirs"),
+    ("KAFKA_SEGMENT_BYTES", "log.segment.bytes"),
+    ("KAFKA_MAX_MESSAGE_BYTES", "message.max.bytes"),
+    ("KAFKA_PORT_NUMBER", "port"),
+];
+
+/// The environment of a node.
+#[derive(Clone, Copy, Debug)]
+pub struct Variables<'e>(pub &'e [(String, String)]);
+
+impl<'e> Variables<'e> {
+    /// The value of a variable, unless it is blank.
+    pub fn get(self, name: &str) -> Option<&'e str> {
+        self.untrimmed(name).map(str::trim).filter(|value| !value.is_empty())
+    }
+
+    fn untrimmed(self, name: &str) -> Option<&'e str> {
+        self.0.iter().rfind(|(other, _)| other == name).map(|(_, value)| value.as_str())
+    }
+
+    /// True in Ottla's image.
+    pub fn is_in_image(self) -> bool {
+        self.get(IMAGE).is_some()
+    }
+
+    /// True if a variable is one that only Bitnami's image reads.
+    pub fn is_for_bitnami(self) -> bool {
+        let has_prefix = self.0.iter().any(|(name, _)| name.starts_with("KAFKA_CFG_"));
+        has_prefix || self.get("ALLOW_PLAINTEXT_LISTENER").is_some()
+    }
+
+    /// True if a variable is one that only Debezium's image reads.
+    pub fn is_for_debezium(self) -> bool {
+        self.get("NODE_ROLE").and_then(roles).is_some() || self.get("ZOOKEEPER_CONNECT").is_some()
+    }
+
+    /// The cluster id under any of its names. The image's own value comes last.
+    pub fn cluster_id(self) -> Option<&'e str> {
+        let ids = CLUSTER_IDS.into_iter().filter_map(|name| self.get(name));
+        ids.min_by_key(|id| *id == DEFAULT_CLUSTER_ID)
+    }
+
+    /// The characters that separate topics, if not commas do.
+    pub fn topic_separators(self) -> Option<Vec<char>> {
+        let text = self.untrimmed(TOPIC_SEPARATOR).filter(|text| !text.is_empty())?;
+        Some(text.replace("\\n", "\n").chars().collect())
+    }
+
+    /// The settings, of which later ones take precedence. As in Bitnami's image, `KAFKA_X` does over
+    /// `KAFKA_CFG_X`, whatever their order.
+    pub fn settings(self, warnings: &mut Vec<String>) -> Vec<(String, Given)> {
+        let (prefixed, plain): (Vec<_>, Vec<_>) =
+            self.0.iter().partition(|(name, _)| name.starts_with("KAFKA_CFG_"));
+        for (name, value) in &prefixed {
+            let other = name.replacen("CFG_", "", 1);
+            if self.untrimmed(&other).is_some_and(|other| other.trim() != value.trim()) {
+                warnings
+                    .push(format!("environment {name} has no effect: {other} takes precedence"));
+            }
+        }
+        prefixed.into_iter().chain(plain).flat_map(from_variable).collect()
+    }
+
+    /// Adds the settings of the variables that do not follow the rule.
+    pub fn add_aliases(self, settings: &mut GivenSettings, warnings: &mut Vec<String>) {
+        let of_bitnami: &[_] = if self.is_for_bitnami() { &BITNAMI_ALIASES } else { &[] };
+        for &(name, key) in ALIASES.iter().chain(of_bitnami) {
+            let value = self.get(name);
+            let value = if name == "NODE_ROLE" { value.and_then(roles) } else { value };
+            let Some(text) = value else { continue };
+            let origin = format!("environment {name}");
+            settings.retain(|_, given| given.origin != origin);
+            let former_name = settings.get(keys::BROKER_ID.name).filter(|_| key == "node.id");
+            match settings.get(key).or(former_name) {
+                None => drop(settings.insert(key.to_owned(), Given { text: text.into(), origin })),
+                Some(other) if other.text.trim() == text => {}
+                Some(other) => warnings
+                    .push(format!("{origin} has no effect: {} takes precedence", other.origin)),
+            }
+        }
+    }
+}
+
+/// `process.roles` for Debezium's `NODE_ROLE`. Other values are meant for another program.
+fn roles(role: &str) -> Option<&str> {
+    match role {
+        "combined" => Some("broker,controller"),
+        "broker" | "controller" => Some(role),
+        _ => None,
+    }
+}
+
 /// Variables of Kafka's images that concern the Java process and are not settings.
-const NOT_SETTINGS: [&str; 11] = [
+const NOT_SETTINGS: [&str; 12] = [
     "KAFKA_VERSION",
+    "KAFKA_HOME",
     "KAFKA_HEAP_OPTS",
     "KAFKA_LOG4J_OPTS",
     "KAFKA_OPTS",
@@ -21,9 +142,13 @@ const NOT_SETTINGS: [&str; 11] = [
 
 /// Kafka's images write each variable as a line of `server.properties`. So backslashes mean what
 /// they mean there, and a line break begins another setting.
-pub fn from_variable((name, value): &(String, String)) -> Vec<(String, Given)> {
+fn from_variable((name, value): &(String, String)) -> Vec<(String, Given)> {
     let Some(key) = key_of_variable(name) else { return Vec::new() };
     let origin = format!("environment {name}");
+    // wurstmeister's image reads it itself, and its manual has a topic on each line.
+    if name == "KAFKA_CREATE_TOPICS" {
+        return vec![(key, Given { text: value.replace("\\\n", ""), origin })];
+    }
     let properties = properties::parse(&format!("{key}={value}")).into_iter();
     properties.map(|p| (p.key, Given { text: p.value, origin: origin.clone() })).collect()
 }
@@ -31,7 +156,7 @@ pub fn from_variable((name, value): &(String, String)) -> Vec<(String, Given)> {
 /// The key for a variable, by the rule of Kafka's images: after `KAFKA_` (or `KAFKA_CFG_`, as in
 /// other images), in lower case, `_` is a dot, `__` an underscore, `___` a dash.
 fn key_of_variable(name: &str) -> Option<String> {
-    if NOT_SETTINGS.contains(&name) {
+    if NOT_SETTINGS.contains(&name) || CLUSTER_IDS.contains(&name) || name == TOPIC_SEPARATOR {
         return None;
     }
     if name == "KAFKA_CREATE_TOPICS" {

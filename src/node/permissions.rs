@@ -1,0 +1,34 @@
+//! Tells the user of a container who may write to its log directories.
+//!
+//! Other images run as other users: Bitnami's as 1001, wurstmeister's as root.
+
+use std::os::unix::fs::MetadataExt as _;
+use std::path::Path;
+
+use rustix::fs::{Access, access};
+use rustix::io::Errno;
+
+use super::StartError;
+use crate::config::Config;
+
+/// Adds the cure to an error of the log directories, if their owner is its cause.
+pub fn explain(config: &Config, error: StartError) -> StartError {
+    let node = config.node();
+    let mut dirs = node.log_dirs.iter().chain([&node.metadata_log_dir]);
+    let owner = config.container().and_then(|_| dirs.find_map(|dir| other_owner(dir)));
+    let Some(owner) = owner else { return error };
+    let user = rustix::process::geteuid().as_raw();
+    StartError::Storage(format!(
+        "{error}. The container runs as user {user}, and the directory belongs to user {owner}: set \
+         `user: \"{owner}\"`, give the directory to user {user}, or set KAFKA_LOG_DIRS to another"
+    ))
+}
+
+/// The owner of what this process cannot write: the directory's lock, or else the directory, or the
+/// one in which it would be created.
+fn other_owner(dir: &Path) -> Option<u32> {
+    let lock = dir.join(".lock");
+    let existing = lock.ancestors().find(|path| path.exists())?;
+    let is_denied = access(existing, Access::WRITE_OK) == Err(Errno::ACCESS);
+    Some(existing.metadata().ok().filter(|_| is_denied)?.uid())
+}
