@@ -239,6 +239,12 @@ impl Config {
         self.origin(name) == Some(without_file::ORIGIN)
     }
 
+    /// True if the settings name controllers, so that other nodes can be meant to join.
+    pub(crate) fn has_quorum_settings(&self) -> bool {
+        !self.node.voters.is_empty()
+            || !self.is_implied(keys::CONTROLLER_QUORUM_BOOTSTRAP_SERVERS.name)
+    }
+
     /// The container, if the node runs in Ottla's image.
     pub(crate) fn container(&self) -> Option<&Container> {
         self.container.as_ref()

@@ -36,9 +36,9 @@ impl Sources {
     }
 
     /// `CLUSTER_ID`, with which Kafka's images format new directories, or one of Bitnami's names
-    /// for it.
+    /// for it. With a file, those count only in Ottla's container image.
     pub fn cluster_id(&self) -> Option<&str> {
-        Variables(&self.env).cluster_id()
+        Variables(&self.env).cluster_id(self.file.is_some())
     }
 }
 
@@ -101,7 +101,7 @@ pub fn gather(sources: &Sources) -> Result<Gathered, ReadError> {
     let mut warnings = Vec::new();
     let layers = [
         file,
-        Layer(Variables(&sources.env).settings(&mut warnings)),
+        Layer(Variables(&sources.env).settings(sources.file.is_some(), &mut warnings)),
         Layer(sources.overrides.iter().map(from_override).collect()),
     ];
     let mut builder = ::config::Config::builder();

@@ -2,7 +2,7 @@
 
 use tracing::info;
 
-use super::{StartError, quorum};
+use super::StartError;
 use crate::config::topics_at_start::TopicAtStart;
 use crate::config::{Config, keys};
 use crate::controller::{Controller, CreateTopic};
@@ -22,7 +22,7 @@ pub async fn create(controller: &Controller, config: &Config) -> Result<(), Star
     if missing.is_empty() {
         return Ok(());
     }
-    if !quorum::is_alone(config) {
+    if config.has_quorum_settings() {
         wait_for_brokers(controller, config, &missing).await;
     }
     let refused = |name: &str, reason| StartError::Topic { name: name.to_owned(), reason };
@@ -52,6 +52,9 @@ async fn wait_for_brokers(controller: &Controller, config: &Config, topics: &[&T
         given => given.into(),
     };
     let wanted = usize::try_from(topics.iter().map(replicas).max().unwrap_or(1)).unwrap_or(1);
+    if controller.image().unfenced_brokers().count() < wanted {
+        info!("Waiting for {wanted} brokers, which the topics to create at start need");
+    }
     let mut images = controller.watch();
     let joined = async {
         // If they do not come, the controller's refusal says so.

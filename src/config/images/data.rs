@@ -161,10 +161,14 @@ impl Files<'_> {
         let is_own = |place: &&Place| {
             place.dir == DEFAULT || self.volume(place).is_some() || !self.mounts.contain(&place.dir)
         };
-        let mut with_data = places.iter().filter(is_own).filter(|place| self.has_data(&place.dir));
+        // A volume that was mounted on a log directory before has the data at its top.
+        let dirs = places.iter().filter(is_own).flat_map(|place| {
+            [Some(&*place.dir), self.volume(place).filter(|volume| *volume != place.dir)]
+        });
+        let mut with_data = dirs.flatten().filter(|dir| self.has_data(dir));
         match (with_data.next(), with_data.next()) {
-            (Some(one), Some(other)) => return Err(ambiguous(&one.dir, &other.dir)),
-            (Some(one), None) => return Ok(&one.dir),
+            (Some(one), Some(other)) => return Err(ambiguous(one, other)),
+            (Some(one), None) => return Ok(one),
             _ => {}
         }
         let mounted = places.iter().find(|place| self.volume(place).is_some());

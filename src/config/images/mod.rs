@@ -94,7 +94,7 @@ pub fn complete(
         has_file && template.is_none() && settings.contains_key(keys::PROCESS_ROLES.name);
     variables.add_aliases(settings, warnings);
     if !is_complete {
-        let has_fixed_port = has_file || variables.is_for_bitnami() || variables.is_for_debezium();
+        let has_fixed_port = has_file || variables.have_fixed_port();
         without_file::complete(
             settings,
             if has_fixed_port { Port::Default } else { Port::Advertised },

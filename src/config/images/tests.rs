@@ -130,6 +130,7 @@ fn data_of_earlier_images_is_found() {
         assert_eq!((setup.dir().as_str(), setup.load().node().id), (DEFAULT, 1));
         assert!(setup.warnings().contains(warning), "{}", setup.warnings());
     }
+    assert_eq!(container(&[]).volume("/bitnami").data("/bitnami").dir(), "/bitnami");
     let both = container(&["KAFKA_LOG_DIRS=/a", "KAFKA_CFG_LOG_DIRS=/b"]);
     assert_eq!(both.dir(), "/a");
     assert_eq!(both.data("/b").dir(), "/b");
@@ -186,6 +187,11 @@ fn listeners_follow_from_the_variables_of_each_family() {
             "NODE_ID=2 NODE_ROLE=combined KAFKA_CONTROLLER_QUORUM_VOTERS=1@a:7,2@b:8",
             "PLAINTEXT://:9092,CONTROLLER://:8",
             "PLAINTEXT://HOST:9092",
+        ),
+        (
+            "KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://a:7 ALLOW_PLAINTEXT_LISTENER=yes",
+            "PLAINTEXT://:7,CONTROLLER://localhost:9093",
+            "PLAINTEXT://a:7",
         ),
         ("NODE_ROLE=controller", "CONTROLLER://:9093", ""),
         (
@@ -246,6 +252,14 @@ fn bitnamis_names_are_read_in_any_order() {
     assert_eq!((config.get(keys::NUM_PARTITIONS), config.get(keys::MESSAGE_MAX_BYTES)), (2, 7));
     let [warning] = config.warnings() else { panic!("{:?}", config.warnings()) };
     assert!(warning.starts_with("environment KAFKA_CFG_NUM_PARTITIONS has no effect"));
+}
+
+#[test]
+fn bitnamis_cluster_id_formats_no_server_outside_of_the_image() {
+    let mut setup = container(&["KAFKA_CLUSTER_ID=mine"]).file(KRAFT_FILE);
+    setup.sources.env.drain(..2);
+    assert!(!setup.load().formats_itself());
+    assert!(setup.warnings().starts_with("environment KAFKA_CLUSTER_ID has no effect"));
 }
 
 #[test]

@@ -58,20 +58,30 @@ impl<'e> Variables<'e> {
     }
 
     /// True if a variable is one that only Bitnami's image reads.
-    pub fn is_for_bitnami(self) -> bool {
+    fn is_for_bitnami(self) -> bool {
         let has_prefix = self.0.iter().any(|(name, _)| name.starts_with("KAFKA_CFG_"));
         has_prefix || self.get("ALLOW_PLAINTEXT_LISTENER").is_some()
     }
 
-    /// True if a variable is one that only Debezium's image reads.
-    pub fn is_for_debezium(self) -> bool {
-        self.get("NODE_ROLE").and_then(roles).is_some() || self.get("ZOOKEEPER_CONNECT").is_some()
+    /// True for the variables of Bitnami's and Debezium's images, which listen on 9092 whatever they
+    /// advertise. Only those count that files for other images do not carry along by mistake.
+    pub fn have_fixed_port(self) -> bool {
+        let names =
+            ["KAFKA_CFG_ADVERTISED_LISTENERS", "KAFKA_CFG_ZOOKEEPER_CONNECT", "ZOOKEEPER_CONNECT"];
+        names.iter().any(|name| self.get(name).is_some())
+            || self.get("NODE_ROLE").and_then(roles).is_some()
     }
 
     /// The cluster id under any of its names. The image's own value comes last.
-    pub fn cluster_id(self) -> Option<&'e str> {
-        let ids = CLUSTER_IDS.into_iter().filter_map(|name| self.get(name));
-        ids.min_by_key(|id| *id == DEFAULT_CLUSTER_ID)
+    pub fn cluster_id(self, has_file: bool) -> Option<&'e str> {
+        let names = CLUSTER_IDS.into_iter().filter(|name| self.counts(name, has_file));
+        names.filter_map(|name| self.get(name)).min_by_key(|id| *id == DEFAULT_CLUSTER_ID)
+    }
+
+    /// Kafka's quick start sets `KAFKA_CLUSTER_ID` for the format tool. That must not make a server
+    /// format a directory whose disk is not mounted.
+    fn counts(self, cluster_id: &str, has_file: bool) -> bool {
+        cluster_id == "CLUSTER_ID" || !has_file || self.is_in_image()
     }
 
     /// The characters that separate topics, if not commas do.
@@ -82,7 +92,11 @@ impl<'e> Variables<'e> {
 
     /// The settings, of which later ones take precedence. As in Bitnami's image, `KAFKA_X` does over
     /// `KAFKA_CFG_X`, whatever their order.
-    pub fn settings(self, warnings: &mut Vec<String>) -> Vec<(String, Given)> {
+    pub fn settings(self, has_file: bool, warnings: &mut Vec<String>) -> Vec<(String, Given)> {
+        let unused = |name: &&str| self.get(name).is_some() && !self.counts(name, has_file);
+        for name in CLUSTER_IDS.into_iter().filter(unused) {
+            warnings.push(format!("environment {name} has no effect with a properties file"));
+        }
         let (prefixed, plain): (Vec<_>, Vec<_>) =
             self.0.iter().partition(|(name, _)| name.starts_with("KAFKA_CFG_"));
         for (name, value) in &prefixed {
