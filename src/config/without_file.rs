@@ -187,8 +187,8 @@ fn add_listeners(settings: &mut GivenSettings, port: Port, controller: &str) {
             };
             Given { text, origin: advertised.origin.clone() }
         }
-        None if has_role(settings, "broker") => implied("PLAINTEXT://:9092"),
-        None => implied(""),
+        None if has_role(settings, "controller") && !has_role(settings, "broker") => implied(""),
+        None => implied("PLAINTEXT://:9092"),
     };
     settings.insert(LISTENERS.to_owned(), listeners);
 }
