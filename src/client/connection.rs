@@ -2,8 +2,6 @@
 
 use std::io::{self, Read as _, Write as _};
 use std::net::{TcpStream, ToSocketAddrs as _};
-use std::os::fd::{AsFd as _, BorrowedFd};
-use std::time::Duration;
 
 use bytes::Bytes;
 
@@ -15,15 +13,14 @@ use crate::protocol::{Message, Reader};
 
 /// Maximum size of a response. Larger sizes mean that the other side does not speak Kafka's
 /// protocol.
-const LONGEST_ANSWER: u32 = 1 << 30;
+pub const LONGEST_ANSWER: u32 = 1 << 30;
 /// Memory reserved for a response before it arrives.
 const FIRST_ROOM: usize = 64 << 10;
 
-/// A request whose response was not read yet.
-#[derive(Clone, Copy, Debug)]
-pub struct Begun {
-    correlation_id: i32,
-    version: i16,
+/// The newest version of a request that both sides support.
+pub fn version_of<Q: Message>(exchange: &Exchange) -> Result<i16, ClientError> {
+    let name = || Q::KEY.and_then(Api::from_key).map_or(Q::NAME, Api::name);
+    exchange.version::<Q>().ok_or_else(|| ClientError::Unserved(name()))
 }
 
 /// A connection for which the API versions are known.
@@ -67,11 +64,6 @@ impl Connection {
         self.is_open
     }
 
-    /// Changes the timeout of responses.
-    pub fn set_patience(&self, patience: Duration) -> Result<(), ClientError> {
-        Ok(self.stream.set_read_timeout(Some(patience))?)
-    }
-
     /// The broker's response with its API versions.
     pub fn versions(&self) -> &ApiVersionsResponse {
         self.exchange.versions()
@@ -79,8 +71,7 @@ impl Connection {
 
     /// The newest version of a request that both sides support.
     pub fn version<Q: Message>(&self) -> Result<i16, ClientError> {
-        let name = || Q::KEY.and_then(Api::from_key).map_or(Q::NAME, Api::name);
-        self.exchange.version::<Q>().ok_or_else(|| ClientError::Unserved(name()))
+        version_of::<Q>(&self.exchange)
     }
 
     /// Sends a request and waits for its response.
@@ -107,34 +98,9 @@ impl Connection {
         R::decode(&mut answer, version).map_err(ClientError::Answer)
     }
 
-    /// Sends a request without a response, with at most version `newest`.
-    pub fn send_up_to<Q: Message>(&mut self, newest: i16, request: &Q) -> Result<(), ClientError> {
-        self.send(self.version::<Q>()?.min(newest), request)
-    }
-
-    /// Sends a request, with at most version `newest`, whose response is read later: first those
-    /// to earlier requests. Returns what [`Self::finish`] needs.
-    pub fn begin_up_to<Q: Message>(
-        &mut self,
-        newest: i16,
-        request: &Q,
-    ) -> Result<Begun, ClientError> {
-        let version = self.version::<Q>()?.min(newest);
-        self.send(version, request)?;
-        Ok(Begun { correlation_id: self.exchange.correlation_id(), version })
-    }
-
-    /// Waits for the response to the oldest request that has none yet.
-    pub fn finish<Q: Message, R: Message>(&mut self, begun: Begun) -> Result<R, ClientError> {
-        let frame = self.read()?;
-        let answer = Exchange::response_to::<Q>(begun.correlation_id, begun.version, frame);
-        self.is_open = answer.is_ok();
-        R::decode(&mut answer?, begun.version).map_err(ClientError::Answer)
-    }
-
-    /// The socket, to wait for responses of several connections.
-    pub fn socket(&self) -> BorrowedFd<'_> {
-        self.stream.as_fd()
+    /// The socket and the negotiated state, for use without blocking.
+    pub fn into_parts(self) -> (TcpStream, Exchange) {
+        (self.stream, self.exchange)
     }
 
     /// Returns the body of the response.

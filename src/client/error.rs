@@ -45,6 +45,31 @@ pub enum ClientError {
     /// No broker could be reached in several attempts.
     #[error("Timed out waiting for a broker")]
     NoBroker,
+    /// The program was told to stop.
+    #[error("Stopped before the broker responded")]
+    Stopped,
+}
+
+/// One error can be the result of many requests. `io::Error` keeps its kind and text.
+impl Clone for ClientError {
+    fn clone(&self) -> Self {
+        let copy = |error: &io::Error| io::Error::new(error.kind(), error.to_string());
+        match self {
+            Self::Refused(refusal) => Self::Refused(refusal.clone()),
+            Self::Unreachable { host, port, source } => {
+                Self::Unreachable { host: host.clone(), port: *port, source: copy(source) }
+            }
+            Self::Io(error) => Self::Io(copy(error)),
+            Self::NotKafka => Self::NotKafka,
+            Self::NoServers => Self::NoServers,
+            Self::Unserved(api) => Self::Unserved(api),
+            Self::Request(error) => Self::Request(error.clone()),
+            Self::Answer(error) => Self::Answer(error.clone()),
+            Self::TimedOut(last) => Self::TimedOut(last.clone()),
+            Self::NoBroker => Self::NoBroker,
+            Self::Stopped => Self::Stopped,
+        }
+    }
 }
 
 /// An error code with its message.
@@ -131,6 +156,15 @@ fn text(code: ErrorCode) -> String {
         ErrorCode::LeaderNotAvailable => {
             "There is no leader for this topic-partition as we are in the middle of a leadership \
              election."
+        }
+        ErrorCode::MessageTooLarge => {
+            "The request included a message larger than the max message size the server will accept."
+        }
+        ErrorCode::NotEnoughReplicas | ErrorCode::NotEnoughReplicasAfterAppend => {
+            "The partition has fewer replicas in sync than min.insync.replicas."
+        }
+        ErrorCode::InconsistentGroupProtocol => {
+            "The group's members use other protocols; see partition.assignment.strategy."
         }
         ErrorCode::RequestTimedOut => "The request timed out.",
         ErrorCode::OffsetOutOfRange => {

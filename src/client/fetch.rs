@@ -1,275 +1,117 @@
-//! Reads records from partitions, with one request to each leader.
+//! The records that a fetch returned for one partition. `[P]`
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
+use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
-use super::offsets::{EARLIEST, LATEST, list_offsets};
-use super::{Client, ClientError, check};
+use super::ClientError;
 use crate::protocol::ErrorCode;
-use crate::protocol::messages::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
-use crate::protocol::messages::fetch_response::{AbortedTransaction, FetchResponse, PartitionData};
+use crate::protocol::messages::fetch_response::{AbortedTransaction, PartitionData};
 use crate::records::batch::{BatchError, BatchView, batches};
 use crate::records::compression::stored_records;
 use crate::records::control::EndTransactionMarker;
 use crate::records::record::{Record, Records};
 use crate::types::TopicPartition;
 
-/// The newest version that identifies topics by name.
-const FETCH: i16 = 12;
-/// Maximum size of a response and of one partition in it. A larger first batch is still returned.
-const ANSWER: i32 = 50 << 20;
-const PARTITION: i32 = 1 << 20;
-
-/// Where to begin without an offset.
+/// Where reading continues.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Reset {
-    /// At the first record.
-    Earliest,
-    /// At the end.
-    Latest,
-    /// Return an error.
-    None,
+pub struct Position {
+    /// Of the next record.
+    pub offset: i64,
+    /// The leader epoch of the record before it; -1 if unknown.
+    pub epoch: i32,
 }
 
-/// Reads a set of partitions.
-#[derive(Debug)]
-pub struct Reader {
-    /// The next offset of each partition.
-    positions: BTreeMap<TopicPartition, i64>,
-    /// The partitions by leader; `None` if they must be requested.
-    leaders: Option<BTreeMap<i32, Vec<TopicPartition>>>,
-    reset: Reset,
-    read_committed: bool,
-    partition_bytes: i32,
+impl Position {
+    /// A position at which nothing was read yet.
+    pub fn at(offset: i64) -> Self {
+        Self { offset, epoch: -1 }
+    }
+
+    fn after(self, batch: &BatchView<'_>) -> Self {
+        let header = batch.header();
+        Self { offset: self.offset.max(header.next_offset().0), epoch: header.leader_epoch.0 }
+    }
 }
 
-/// The result of one fetch for a partition: whole batches, beginning at `position`.
+/// Whole batches of a partition.
 #[derive(Debug)]
 pub struct Fetched {
     /// The partition.
     pub name: TopicPartition,
-    position: i64,
-    bytes: Bytes,
-    aborted: Vec<AbortedTransaction>,
+    /// How far [`Self::read`] has come.
+    pub position: Position,
+    /// The position after the last batch.
+    pub end: Position,
+    /// The batches. The first can begin before the position.
+    pub bytes: Bytes,
+    /// With `read_committed`, the aborted transactions among them.
+    pub aborted: Vec<AbortedTransaction>,
+    /// All transactions before this offset have ended.
+    pub last_stable_offset: i64,
 }
 
-impl Reader {
-    /// A reader without partitions; see [`Self::assign`].
-    pub fn new(reset: Reset, read_committed: bool) -> Self {
-        let positions = BTreeMap::new();
-        Self { positions, leaders: None, reset, read_committed, partition_bytes: PARTITION }
-    }
+fn corrupt(name: &TopicPartition, reason: impl std::fmt::Display) -> ClientError {
+    let text = format!("{name} holds a batch that cannot be read: {reason}");
+    ClientError::refused(ErrorCode::CorruptMessage, text)
+}
 
-    /// The same with another limit of bytes for each partition in a response.
-    pub fn with_partition_bytes(self, partition_bytes: i32) -> Self {
-        Self { partition_bytes, ..self }
-    }
-
-    /// The offset after the last record that was taken, for each partition.
-    pub fn positions(&self) -> &BTreeMap<TopicPartition, i64> {
-        &self.positions
-    }
-
-    /// Sets the partitions to read. Those without an offset begin as `reset` says.
-    pub fn assign(
-        &mut self,
-        client: &mut Client,
-        partitions: BTreeMap<TopicPartition, Option<i64>>,
-    ) -> Result<(), ClientError> {
-        let missing = partitions.iter().filter(|(_, offset)| offset.is_none());
-        let missing = missing.map(|(name, _)| name.clone()).collect();
-        let known = partitions.into_iter().filter_map(|(name, offset)| Some((name, offset?)));
-        self.positions = known.collect();
-        self.leaders = None;
-        self.reset(client, missing)
-    }
-
-    fn reset(
-        &mut self,
-        client: &mut Client,
-        partitions: BTreeSet<TopicPartition>,
-    ) -> Result<(), ClientError> {
-        let time = match self.reset {
-            _ if partitions.is_empty() => return Ok(()),
-            Reset::Earliest => EARLIEST,
-            Reset::Latest => LATEST,
-            Reset::None => {
-                let names: Vec<_> = partitions.iter().map(ToString::to_string).collect();
-                return Err(ClientError::refused(
-                    ErrorCode::OffsetOutOfRange,
-                    format!(
-                        "Undefined offset with no reset policy for partitions: [{}]",
-                        names.join(", ")
-                    ),
-                ));
-            }
-        };
-        let wanted = partitions.into_iter().map(|name| (name, time)).collect();
-        for (name, offset) in list_offsets(client, &wanted)? {
-            self.positions.insert(name, offset?);
-        }
-        Ok(())
-    }
-
-    /// Fetches records from the leaders of all partitions, and waits for the first ones at most
-    /// that long. Partitions with a temporary error have no records.
-    pub fn fetch(
-        &mut self,
-        client: &mut Client,
-        wait: Duration,
-    ) -> Result<Vec<Fetched>, ClientError> {
-        let leaders = match self.leaders.take() {
-            Some(leaders) => leaders,
-            None => self.find_leaders(client)?,
-        };
-        let wait = wait / u32::try_from(leaders.len()).unwrap_or(1).max(1);
-        if leaders.is_empty() {
-            client.pause(wait);
-        }
-        let mut fetched = Vec::new();
-        let mut lost = BTreeSet::new();
-        let mut is_current = !leaders.is_empty();
-        for (leader, partitions) in &leaders {
-            let request = self.request(partitions, wait);
-            let connected = client.broker(*leader);
-            let answer: FetchResponse =
-                match connected.and_then(|broker| broker.call_up_to(FETCH, &request)) {
-                    Err(error) if error.may_pass() => {
-                        is_current = false;
-                        continue;
-                    }
-                    answer => answer?,
-                };
-            check(answer.error_code, None)?;
-            for topic in answer.responses {
-                for partition in topic.partitions {
-                    let name = TopicPartition::new(&*topic.topic, partition.partition_index);
-                    match check(partition.error_code, None) {
-                        Ok(()) => fetched.extend(self.fetched(name, partition)),
-                        Err(error) if error.code() == Some(ErrorCode::OffsetOutOfRange) => {
-                            lost.insert(name);
-                        }
-                        Err(error)
-                            if error.may_pass()
-                                || error.code() == Some(ErrorCode::UnknownTopicOrPartition) =>
-                        {
-                            is_current = false;
-                        }
-                        Err(error) => return Err(error),
-                    }
-                }
-            }
-        }
-        self.leaders = is_current.then_some(leaders);
-        self.reset(client, lost)?;
-        Ok(fetched)
-    }
-
-    fn fetched(&self, name: TopicPartition, data: PartitionData) -> Option<Fetched> {
-        let position = *self.positions.get(&name)?;
-        let bytes = data.records?.bytes()?.clone();
-        let aborted = data.aborted_transactions.filter(|_| self.read_committed);
-        (!bytes.is_empty()).then(|| Fetched {
-            name,
-            position,
-            bytes,
-            aborted: aborted.unwrap_or_default(),
-        })
-    }
-
-    /// The partitions by leader.
-    fn find_leaders(
-        &self,
-        client: &mut Client,
-    ) -> Result<BTreeMap<i32, Vec<TopicPartition>>, ClientError> {
-        let mut topics: Vec<&str> = self.positions.keys().map(|name| &*name.topic).collect();
-        topics.dedup();
-        let mut leaders = BTreeMap::<i32, Vec<_>>::new();
-        if topics.is_empty() {
-            return Ok(leaders);
-        }
-        for topic in client.retry(|client| client.metadata(Some(&topics)))?.topics {
-            for partition in topic.partitions.iter().filter(|partition| partition.leader_id >= 0) {
-                let topic = topic.name.as_deref().unwrap_or_default();
-                let name = TopicPartition::new(topic, partition.partition_index);
-                if self.positions.contains_key(&name) {
-                    leaders.entry(partition.leader_id).or_default().push(name);
-                }
-            }
-        }
-        Ok(leaders)
-    }
-
-    fn request(&self, partitions: &[TopicPartition], wait: Duration) -> FetchRequest {
-        let mut topics = Vec::<FetchTopic>::new();
-        for name in partitions {
-            if topics.last().is_none_or(|topic| *topic.topic != *name.topic) {
-                topics.push(FetchTopic { topic: (&name.topic).into(), ..Default::default() });
-            }
-            if let Some(topic) = topics.last_mut() {
-                topic.partitions.push(FetchPartition {
-                    partition: name.partition,
-                    fetch_offset: self.positions.get(name).copied().unwrap_or(0),
-                    partition_max_bytes: self.partition_bytes,
-                    ..Default::default()
-                });
-            }
-        }
-        FetchRequest {
-            max_wait_ms: i32::try_from(wait.as_millis()).unwrap_or(i32::MAX),
-            min_bytes: 1,
-            max_bytes: ANSWER,
-            isolation_level: i8::from(self.read_committed),
-            topics,
-            ..Default::default()
-        }
-    }
-
-    /// Passes the records to `take` in order until it returns false, and advances the position
-    /// after the last one taken.
-    pub fn take<E>(
-        &mut self,
-        fetched: &Fetched,
-        mut take: impl FnMut(&Record<'_>, &BatchView<'_>) -> Result<bool, E>,
-    ) -> Result<bool, E>
-    where
-        E: From<ClientError>,
-    {
-        let corrupt = |reason: String| {
-            let text = format!("{} holds a batch that cannot be read: {reason}", fetched.name);
-            ClientError::refused(ErrorCode::CorruptMessage, text)
-        };
-        let mut position = fetched.position;
-        let mut aborted = Aborted::new(&fetched.aborted);
-        for batch in batches(&fetched.bytes) {
-            let batch = match batch {
+impl Fetched {
+    /// The batches of a response to a fetch at that position; `None` if it has no whole one.
+    pub fn new(
+        name: TopicPartition,
+        position: Position,
+        data: PartitionData,
+    ) -> Result<Option<Self>, ClientError> {
+        let bytes = data.records.and_then(|records| records.bytes().cloned()).unwrap_or_default();
+        let (mut end, mut len) = (position, 0);
+        for batch in batches(&bytes) {
+            match batch {
+                Ok(batch) => (end, len) = (end.after(&batch), len + batch.bytes().len()),
                 // A response can end within a batch.
                 Err(BatchError::Truncated { .. }) => break,
-                batch => batch.map_err(|error| corrupt(error.to_string()))?,
-            };
-            let next = batch.header().next_offset().0;
+                // The batches before it are read first.
+                Err(_) if end.offset > position.offset => break,
+                Err(error) => return Err(corrupt(&name, error)),
+            }
+        }
+        Ok((end.offset > position.offset).then(|| Self {
+            name,
+            position,
+            end,
+            bytes: bytes.slice(..len),
+            aborted: data.aborted_transactions.unwrap_or_default(),
+            last_stable_offset: data.last_stable_offset,
+        }))
+    }
+
+    /// Passes the records to `take` in order until it returns false or an error, and moves the
+    /// position behind the last one taken.
+    pub fn read<E: From<ClientError>>(
+        &mut self,
+        mut take: impl FnMut(&Record<'_>, &BatchView<'_>) -> Result<bool, E>,
+    ) -> Result<(), E> {
+        let Self { name, position, bytes, aborted, .. } = self;
+        let mut aborted = Aborted::new(aborted);
+        for batch in batches(bytes).map_while(Result::ok) {
             if !aborted.hides(&batch) {
-                batch.check_crc().map_err(|error| corrupt(error.to_string()))?;
-                let plain = stored_records(&batch).map_err(corrupt)?;
+                batch.check_crc().map_err(|error| corrupt(name, error))?;
+                let plain = stored_records(&batch).map_err(|error| corrupt(name, error))?;
+                let epoch = batch.header().leader_epoch.0;
                 for record in Records::new(batch.header(), &plain) {
-                    let record = record.map_err(|error| corrupt(error.to_string()))?;
-                    if record.offset.0 < position {
+                    let record = record.map_err(|error| corrupt(name, error))?;
+                    if record.offset.0 < position.offset {
                         continue;
                     }
                     if !take(&record, &batch)? {
-                        self.positions.insert(fetched.name.clone(), position);
-                        return Ok(false);
+                        return Ok(());
                     }
-                    position = record.offset.0 + 1;
-                    self.positions.insert(fetched.name.clone(), position);
+                    *position = Position { offset: (record.offset + 1).0, epoch };
                 }
             }
-            position = position.max(next);
-            self.positions.insert(fetched.name.clone(), position);
+            *position = position.after(&batch);
         }
-        Ok(true)
+        Ok(())
     }
 }
 

@@ -2,8 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::consumer::decode_assignment;
+use super::leaders::by_topic;
 use super::{Client, ClientError, check};
-use crate::protocol::ErrorCode;
 use crate::protocol::messages::consumer_group_describe_request::ConsumerGroupDescribeRequest;
 use crate::protocol::messages::consumer_group_describe_response::{
     Assignment, ConsumerGroupDescribeResponse,
@@ -14,16 +15,23 @@ use crate::protocol::messages::describe_groups_request::DescribeGroupsRequest;
 use crate::protocol::messages::describe_groups_response::{
     DescribeGroupsResponse, DescribedGroupMember,
 };
+use crate::protocol::messages::offset_commit_request::{
+    OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
+};
+use crate::protocol::messages::offset_commit_response::OffsetCommitResponse;
 use crate::protocol::messages::offset_delete_request::{
     OffsetDeleteRequest, OffsetDeleteRequestPartition, OffsetDeleteRequestTopic,
 };
 use crate::protocol::messages::offset_delete_response::OffsetDeleteResponse;
 use crate::protocol::messages::offset_fetch_request::OffsetFetchRequest;
 use crate::protocol::messages::offset_fetch_response::OffsetFetchResponse;
+use crate::protocol::{ErrorCode, Str};
 use crate::types::TopicPartition;
 
 /// The newest version that identifies topics by name and has a single group.
-const OFFSET_FETCH: i16 = 7;
+pub(super) const OFFSET_FETCH: i16 = 7;
+/// The newest version that identifies topics by name.
+pub(super) const OFFSET_COMMIT: i16 = 9;
 
 /// An offset that a group has committed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,16 +48,22 @@ pub fn committed(
     group: &str,
 ) -> Result<BTreeMap<TopicPartition, Committed>, ClientError> {
     let request = OffsetFetchRequest { group_id: group.into(), topics: None, ..Default::default() };
-    let answer = client.retry(|client| {
+    client.retry(|client| {
         let coordinator = client.coordinator(group)?;
-        let broker = client.broker(coordinator)?;
-        let answer: OffsetFetchResponse = broker.call_up_to(OFFSET_FETCH, &request)?;
-        check(answer.error_code, None)?;
-        Ok(answer)
-    })?;
+        committed_offsets(&client.broker(coordinator)?.call_up_to(OFFSET_FETCH, &request)?)
+    })
+}
+
+pub(super) fn committed_offsets(
+    answer: &OffsetFetchResponse,
+) -> Result<BTreeMap<TopicPartition, Committed>, ClientError> {
+    check(answer.error_code, None)?;
     let mut committed = BTreeMap::new();
     for topic in &answer.topics {
         for partition in &topic.partitions {
+            if partition.error_code == ErrorCode::UnknownTopicOrPartition.code() {
+                continue;
+            }
             check(partition.error_code, None)?;
             let leader_epoch = Some(partition.committed_leader_epoch).filter(|epoch| *epoch >= 0);
             let offset = Committed { offset: partition.committed_offset, leader_epoch };
@@ -60,6 +74,49 @@ pub fn committed(
         }
     }
     Ok(committed)
+}
+
+/// Commits offsets for a group without members.
+pub fn commit(
+    client: &mut Client,
+    group: &str,
+    offsets: &BTreeMap<TopicPartition, i64>,
+) -> Result<(), ClientError> {
+    let request = commit_request(group, offsets);
+    client.retry(|client| {
+        let coordinator = client.coordinator(group)?;
+        check_commit(&client.broker(coordinator)?.call_up_to(OFFSET_COMMIT, &request)?, false)
+    })
+}
+
+/// A commit by no member.
+pub(super) fn commit_request(
+    group: &str,
+    offsets: &BTreeMap<TopicPartition, i64>,
+) -> OffsetCommitRequest {
+    let topics = by_topic(offsets.keys()).into_iter().map(|(name, indexes)| {
+        let partitions = indexes.into_iter().filter_map(|partition_index| {
+            Some(OffsetCommitRequestPartition {
+                partition_index,
+                committed_offset: *offsets.get(&TopicPartition::new(name, partition_index))?,
+                committed_metadata: Some(Str::default()),
+                ..Default::default()
+            })
+        });
+        let partitions = partitions.collect();
+        OffsetCommitRequestTopic { name: name.into(), partitions, ..Default::default() }
+    });
+    OffsetCommitRequest { group_id: group.into(), topics: topics.collect(), ..Default::default() }
+}
+
+/// The first error of a commit. A member goes on with its other topics if one was deleted.
+pub(super) fn check_commit(
+    response: &OffsetCommitResponse,
+    ignores_deleted: bool,
+) -> Result<(), ClientError> {
+    let codes = response.topics.iter().flat_map(|topic| &topic.partitions).map(|it| it.error_code);
+    let deleted = ErrorCode::UnknownTopicOrPartition.code();
+    codes.filter(|code| !ignores_deleted || *code != deleted).try_for_each(|code| check(code, None))
 }
 
 /// The description of a group.
@@ -171,7 +228,7 @@ fn describe_classic(
             instance_id: member.group_instance_id.as_ref().map(ToString::to_string),
             client_id: member.client_id.to_string(),
             host: member.client_host.to_string(),
-            assigned: super::member::assigned(member.member_assignment.clone())?,
+            assigned: decode_assignment(member.member_assignment.clone())?,
             ..Default::default()
         })
     };

@@ -1,10 +1,15 @@
 //! Requests to the leaders of partitions.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use super::{Client, ClientError};
 use crate::protocol::ErrorCode;
 use crate::types::TopicPartition;
+
+/// How long a partition without a leader is waited for: enough for an election, while one whose
+/// replicas are all down does not hold up the results of the others.
+const ELECTION_TIME: Duration = Duration::from_secs(3);
 
 /// The result for each partition.
 pub type Results<T> = BTreeMap<TopicPartition, Result<T, ClientError>>;
@@ -28,26 +33,47 @@ pub fn ask_leaders<T>(
     mut ask: impl FnMut(&mut Client, i32, &[TopicPartition]) -> Result<Results<T>, ClientError>,
 ) -> Result<Results<T>, ClientError> {
     let mut results = Results::new();
+    let mut leaderless_since = None;
     client.retry(|client| {
+        let mut leaderless = Vec::new();
         let missing = names.iter().filter(|name| !matches!(results.get(*name), Some(Ok(_))));
         let missing = missing.cloned().collect();
         for (leader, names) in leaders(client, &missing)? {
             match leader {
                 Ok(leader) => results.extend(ask(client, leader, &names)?),
                 Err(code) => {
+                    if code == ErrorCode::LeaderNotAvailable {
+                        leaderless.clone_from(&names);
+                    }
                     results.extend(names.into_iter().map(|name| (name, Err(code.into()))));
                 }
             }
         }
+        let now = client.clock().monotonic();
+        if leaderless.is_empty() || now < *leaderless_since.get_or_insert(now) + ELECTION_TIME {
+            leaderless.clear();
+        }
         // A temporary error is returned, so that the call is repeated.
-        let passing =
-            results.iter().find(|(_, result)| matches!(result, Err(error) if error.may_pass()));
+        let passing = results.iter().find(|(name, result)| {
+            matches!(result, Err(error) if error.may_pass())
+                && leaderless.binary_search(name).is_err()
+        });
         match passing.map(|(name, _)| name.clone()).and_then(|name| results.remove(&name)) {
             Some(Err(error)) => Err(error),
             _ => Ok(()),
         }
     })?;
     Ok(results)
+}
+
+/// Those of the partitions that exist and have no leader.
+pub fn without_leader(
+    client: &mut Client,
+    names: &BTreeSet<TopicPartition>,
+) -> Result<BTreeSet<TopicPartition>, ClientError> {
+    let all = client.retry(|client| leaders(client, names))?.into_iter();
+    let offline = all.filter(|(leader, _)| *leader == Err(ErrorCode::LeaderNotAvailable));
+    Ok(offline.flat_map(|(_, names)| names).collect())
 }
 
 /// A leader and its partitions, or why they have none.

@@ -1,8 +1,11 @@
 //! A client for Kafka brokers, which the command line tools and the page of `http` use.
 //!
-//! It has no threads: each call sends a request and waits for its response. [`Client`] knows the
-//! brokers of a cluster, finds coordinators, and retries after temporary errors. [`Connection`]
+//! [`Client`] is for administration: each call sends a request and waits for its response. It knows
+//! the brokers of a cluster, finds coordinators, and retries after temporary errors. [`Connection`]
 //! communicates with one broker, with the newest version of each API that both sides support.
+//!
+//! [`producer`] and [`consumer`] move records. They have requests to several brokers in flight, so
+//! that no broker and no partition holds up the others.
 
 mod connection;
 pub mod consumer;
@@ -10,19 +13,22 @@ mod error;
 pub mod fetch;
 pub mod groups;
 pub mod leaders;
-pub mod member;
+mod metadata;
 pub mod offsets;
-pub mod partitioner;
-pub mod pipeline;
+mod partitioner;
 pub mod producer;
+mod session;
 pub mod transactions;
+mod transport;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 pub use self::connection::Connection;
 pub use self::error::{ClientError, check};
+pub use self::transport::Waker;
 use crate::protocol::messages::describe_cluster_request::DescribeClusterRequest;
 use crate::protocol::messages::describe_cluster_response::{
     DescribeClusterBroker, DescribeClusterResponse,
@@ -80,8 +86,10 @@ pub struct Client {
     first: Option<Connection>,
     /// The index of the bootstrap server that is tried first.
     first_server: usize,
-    /// Called once if no bootstrap server can be reached.
+    /// Called with warnings, such as that a broker cannot be reached.
     report: Box<dyn FnMut(&str)>,
+    /// Not 0 after a request to stop.
+    stop: Arc<AtomicUsize>,
 }
 
 impl Client {
@@ -102,7 +110,41 @@ impl Client {
             first: None,
             first_server: 0,
             report,
+            stop: Arc::default(),
         }
+    }
+
+    /// A client of the broker at that address.
+    #[cfg(test)]
+    pub fn of(address: std::net::SocketAddr) -> Self {
+        let settings = ClientSettings {
+            bootstrap_servers: vec![(address.ip().to_string(), address.port())],
+            controllers: false,
+            client_id: "test".to_owned(),
+            request_timeout: Duration::from_secs(60),
+            api_timeout: Duration::from_secs(60),
+        };
+        Self::new(settings, crate::sys::clock::SystemClock::shared(), Box::new(|_| {}))
+    }
+
+    /// Another client of the same cluster, with connections of its own and without warnings.
+    pub fn fork(&self) -> Self {
+        let client = Self::new(self.settings.clone(), Arc::clone(&self.clock), Box::new(|_| {}));
+        Self { own_addresses: self.own_addresses.clone(), stop: self.stop_flag(), ..client }
+    }
+
+    /// Any value but 0 in this flag, such as the number of a signal, ends retries and waits soon.
+    pub fn stop_flag(&self) -> Arc<AtomicUsize> {
+        Arc::clone(&self.stop)
+    }
+
+    /// True after a request to stop.
+    pub fn is_stopping(&self) -> bool {
+        self.stop.load(Ordering::Relaxed) != 0
+    }
+
+    fn report(&mut self, warning: &str) {
+        (self.report)(warning);
     }
 
     /// Connects to a broker at this address instead of the one that the cluster advertises.
@@ -222,43 +264,7 @@ impl Client {
 
     /// Requests brokers and topics: the given ones, or all with `None`. Does not create topics.
     pub fn metadata(&mut self, topics: Option<&[&str]>) -> Result<MetadataResponse, ClientError> {
-        self.ask_metadata(topics, false)
-    }
-
-    /// The metadata of a topic. The broker may create it.
-    ///
-    /// # Errors
-    /// `LeaderNotAvailable`, among others, while it is being created.
-    pub fn topic(&mut self, name: &str) -> Result<MetadataResponseTopic, ClientError> {
-        let topic = self.ask_metadata(Some(&[name]), true)?.topics.pop();
-        let topic = topic.ok_or(ErrorCode::UnknownTopicOrPartition)?;
-        check(topic.error_code, None)?;
-        Ok(topic)
-    }
-
-    /// The metadata of a topic, once it exists: the broker may be creating it.
-    fn created_topic(&mut self, name: &str) -> Result<MetadataResponseTopic, ClientError> {
-        self.retry(|client| match client.topic(name) {
-            Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => {
-                Err(ErrorCode::LeaderNotAvailable.into())
-            }
-            topic => topic,
-        })
-    }
-
-    fn ask_metadata(
-        &mut self,
-        topics: Option<&[&str]>,
-        allow_auto_topic_creation: bool,
-    ) -> Result<MetadataResponse, ClientError> {
-        let named =
-            |name: &&str| MetadataRequestTopic { name: Some((*name).into()), ..Default::default() };
-        let request = MetadataRequest {
-            topics: topics.map(|topics| topics.iter().map(named).collect()),
-            allow_auto_topic_creation,
-            ..Default::default()
-        };
-        let metadata: MetadataResponse = self.call(&request)?;
+        let metadata: MetadataResponse = self.call(&metadata_request(topics, false))?;
         let address = |broker: &MetadataResponseBroker| {
             (broker.node_id, (broker.host.to_string(), u16::try_from(broker.port).unwrap_or(0)))
         };
@@ -299,20 +305,8 @@ impl Client {
 
     fn find_coordinator(&mut self, key: &str, key_type: i8) -> Result<i32, ClientError> {
         let version = self.any()?.version::<FindCoordinatorRequest>()?;
-        // Since version 4 the request can contain several groups.
-        let (key, coordinator_keys) = match version {
-            ..=3 => (key.into(), Vec::new()),
-            _ => (Str::default(), vec![key.into()]),
-        };
-        let request =
-            FindCoordinatorRequest { key, key_type, coordinator_keys, ..Default::default() };
-        let mut found: FindCoordinatorResponse = self.call(&request)?;
-        if let Some(found) = found.coordinators.pop() {
-            check(found.error_code, found.error_message.as_ref())?;
-            return Ok(found.node_id);
-        }
-        check(found.error_code, found.error_message.as_ref())?;
-        Ok(found.node_id)
+        let found = self.call(&coordinator_request(key, key_type, version))?;
+        found_coordinator(found).map(|(id, _)| id)
     }
 
     /// The groups of all brokers by name, optionally only those in certain states or of certain
@@ -327,16 +321,17 @@ impl Client {
             types_filter: types.iter().map(|kind| (*kind).into()).collect(),
             ..Default::default()
         };
-        self.retry(|client| client.metadata(Some(&[])))?;
-        let brokers: Vec<i32> = self.brokers.keys().copied().collect();
-        let mut groups = Vec::new();
-        for broker in brokers {
-            groups.extend(self.retry(|client| {
+        // If a broker ends, its groups move to others, so all are asked again.
+        let mut groups = self.retry(|client| {
+            client.metadata(Some(&[]))?;
+            let mut groups = Vec::new();
+            for broker in Vec::from_iter(client.brokers.keys().copied()) {
                 let answer: ListGroupsResponse = client.call_broker(broker, &request)?;
                 check(answer.error_code, None)?;
-                Ok(answer.groups)
-            })?);
-        }
+                groups.extend(answer.groups);
+            }
+            Ok(groups)
+        })?;
         groups.sort_by(|a, b| a.group_id.cmp(&b.group_id));
         Ok(groups)
     }
@@ -353,6 +348,9 @@ impl Client {
                 Err(error) if error.may_pass() => error,
                 done => return done,
             };
+            if self.is_stopping() {
+                return Err(ClientError::Stopped);
+            }
             if self.clock.monotonic() + BACKOFF >= deadline {
                 return Err(match error {
                     // It was reported.
@@ -362,7 +360,7 @@ impl Client {
             }
             if !reported && matches!(error, ClientError::Unreachable { .. }) {
                 reported = true;
-                (self.report)(&error.to_string());
+                self.report(&error.to_string());
             }
             self.pause(BACKOFF);
             let may_have_moved = matches!(error, ClientError::Unreachable { .. })
@@ -393,4 +391,33 @@ impl Client {
     pub fn clock(&self) -> &Arc<dyn Clock> {
         &self.clock
     }
+}
+
+/// A request for these topics, or for all.
+fn metadata_request(topics: Option<&[&str]>, creates_topics: bool) -> MetadataRequest {
+    let named =
+        |name: &&str| MetadataRequestTopic { name: Some((*name).into()), ..Default::default() };
+    MetadataRequest {
+        topics: topics.map(|topics| topics.iter().map(named).collect()),
+        allow_auto_topic_creation: creates_topics,
+        ..Default::default()
+    }
+}
+
+fn coordinator_request(key: &str, key_type: i8, version: i16) -> FindCoordinatorRequest {
+    // Since version 4 the request can contain several groups.
+    let (key, coordinator_keys) = match version {
+        ..=3 => (key.into(), Vec::new()),
+        _ => (Str::default(), vec![key.into()]),
+    };
+    FindCoordinatorRequest { key, key_type, coordinator_keys, ..Default::default() }
+}
+
+fn found_coordinator(mut found: FindCoordinatorResponse) -> Result<(i32, Address), ClientError> {
+    let (code, message, id, host, port) = match found.coordinators.pop() {
+        Some(it) => (it.error_code, it.error_message, it.node_id, it.host, it.port),
+        None => (found.error_code, found.error_message, found.node_id, found.host, found.port),
+    };
+    check(code, message.as_ref())?;
+    Ok((id, (host.to_string(), u16::try_from(port).unwrap_or(0))))
 }

@@ -1,10 +1,15 @@
-//! Transactions as brokers see them: their coordinators, and the producers of partitions.
+//! Transactions: those of a producer, and what coordinators and partitions know of any.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use super::leaders::{Results, ask_leaders, by_topic};
 use super::{Client, ClientError, check};
 use crate::protocol::ErrorCode;
+use crate::protocol::messages::add_partitions_to_txn_request::{
+    AddPartitionsToTxnRequest, AddPartitionsToTxnTopic,
+};
+use crate::protocol::messages::add_partitions_to_txn_response::AddPartitionsToTxnResponse;
 use crate::protocol::messages::describe_producers_request::{
     DescribeProducersRequest, TopicRequest,
 };
@@ -15,6 +20,8 @@ use crate::protocol::messages::describe_transactions_request::DescribeTransactio
 use crate::protocol::messages::describe_transactions_response::{
     DescribeTransactionsResponse, TransactionState as Description,
 };
+use crate::protocol::messages::end_txn_request::EndTxnRequest;
+use crate::protocol::messages::end_txn_response::EndTxnResponse;
 use crate::protocol::messages::init_producer_id_request::InitProducerIdRequest;
 use crate::protocol::messages::init_producer_id_response::InitProducerIdResponse;
 use crate::protocol::messages::list_transactions_request::ListTransactionsRequest;
@@ -25,25 +32,100 @@ use crate::protocol::messages::write_txn_markers_request::{
     WritableTxnMarker, WritableTxnMarkerTopic, WriteTxnMarkersRequest,
 };
 use crate::protocol::messages::write_txn_markers_response::WriteTxnMarkersResponse;
-use crate::types::TopicPartition;
+use crate::types::{ProducerEpoch, ProducerId, TopicPartition};
+
+/// The newest versions with which a transaction keeps the producer's epoch.
+const ADD_PARTITIONS: i16 = 3;
+const END_TXN: i16 = 4;
+
+/// The requests of a transactional producer to its coordinator.
+#[derive(Debug)]
+pub struct Transaction {
+    id: String,
+    producer_id: ProducerId,
+    epoch: ProducerEpoch,
+}
+
+impl Transaction {
+    /// Takes over a transactional id, which aborts the transaction of its former producer.
+    pub fn init(client: &mut Client, id: &str, timeout: Duration) -> Result<Self, ClientError> {
+        let request = InitProducerIdRequest {
+            transactional_id: Some(id.into()),
+            transaction_timeout_ms: i32::try_from(timeout.as_millis()).unwrap_or(i32::MAX),
+            ..Default::default()
+        };
+        client.retry(|client| {
+            let coordinator = client.transaction_coordinator(id)?;
+            let response: InitProducerIdResponse = client.call_broker(coordinator, &request)?;
+            check_transaction(response.error_code)?;
+            Ok(Self {
+                id: id.to_owned(),
+                producer_id: ProducerId(response.producer_id),
+                epoch: ProducerEpoch(response.producer_epoch),
+            })
+        })
+    }
+
+    /// The id and epoch of its batches.
+    pub fn producer(&self) -> (ProducerId, ProducerEpoch) {
+        (self.producer_id, self.epoch)
+    }
+
+    /// Adds a partition to the open transaction, or begins one with it.
+    pub fn add(&self, client: &mut Client, topic: &str, partition: i32) -> Result<(), ClientError> {
+        let (name, partitions) = (topic.into(), vec![partition]);
+        let topic = AddPartitionsToTxnTopic { name, partitions, ..Default::default() };
+        let request = AddPartitionsToTxnRequest {
+            v3_and_below_transactional_id: self.id.as_str().into(),
+            v3_and_below_producer_id: self.producer_id.0,
+            v3_and_below_producer_epoch: self.epoch.0,
+            v3_and_below_topics: vec![topic],
+            ..Default::default()
+        };
+        client.retry(|client| {
+            let coordinator = client.transaction_coordinator(&self.id)?;
+            let response: AddPartitionsToTxnResponse =
+                client.broker(coordinator)?.call_up_to(ADD_PARTITIONS, &request)?;
+            let topics = response.results_by_topic_v3_and_below.iter();
+            let mut results = topics.flat_map(|topic| &topic.results_by_partition);
+            results.try_for_each(|result| check_transaction(result.partition_error_code))
+        })
+    }
+
+    /// Commits or aborts the open transaction.
+    pub fn end(&self, client: &mut Client, committed: bool) -> Result<(), ClientError> {
+        let request = EndTxnRequest {
+            transactional_id: self.id.as_str().into(),
+            producer_id: self.producer_id.0,
+            producer_epoch: self.epoch.0,
+            committed,
+            ..Default::default()
+        };
+        client.retry(|client| {
+            let coordinator = client.transaction_coordinator(&self.id)?;
+            let response: EndTxnResponse =
+                client.broker(coordinator)?.call_up_to(END_TXN, &request)?;
+            check_transaction(response.error_code)
+        })
+    }
+}
 
 /// The transactions of all coordinators that fit the request, each with its coordinator.
 pub fn list(
     client: &mut Client,
     request: &ListTransactionsRequest,
 ) -> Result<Vec<(i32, Listed)>, ClientError> {
-    client.retry(|client| client.cluster(false))?;
-    let brokers: Vec<i32> = client.brokers().keys().copied().collect();
-    let mut all = Vec::new();
-    for broker in brokers {
-        let listed = client.retry(|client| {
+    // If a broker ends, its transactions move to others, so all are asked again.
+    client.retry(|client| {
+        client.cluster(false)?;
+        let mut all = Vec::new();
+        for broker in Vec::from_iter(client.brokers().keys().copied()) {
             let answer: ListTransactionsResponse = client.call_broker(broker, request)?;
             check(answer.error_code, None)?;
-            Ok(answer.transaction_states)
-        })?;
-        all.extend(listed.into_iter().map(|listed| (broker, listed)));
-    }
-    Ok(all)
+            all.extend(answer.transaction_states.into_iter().map(|listed| (broker, listed)));
+        }
+        Ok(all)
+    })
 }
 
 /// The state of a transactional id, and its coordinator.

@@ -1,29 +1,32 @@
 //! `kafka-console-consumer`: prints the records of topics.
 
-use std::collections::BTreeSet;
-use std::io::{self, Write as _};
+use std::io::{self, Write};
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use clap::Parser;
 
-use super::console_producer::{pairs, replaced};
+use super::client_config::{ClientConfig, simple_name};
+use super::console_producer::replaced;
 use super::internal_records::Decoder;
 use super::pattern::Pattern;
 use super::records::RecordFormat;
-use super::{Console, Failure, Given, Properties, Servers, Tool, client, lookup, read_properties};
-use crate::client::Client;
-use crate::client::consumer::Consumer;
-use crate::client::fetch::{Fetched, Reader, Reset};
-use crate::client::member::Member;
+use super::{
+    Console, Failure, Given, Properties, Servers, Tool, lookup, pairs, read_properties, set,
+    stop_on_signals, warn_of_others,
+};
+use crate::client::consumer::{Consumer, FetchSettings, Reset, Source};
+use crate::client::fetch::Fetched;
+use crate::records::batch::BatchView;
+use crate::records::record::Record;
 use crate::types::TopicPartition;
 
-/// Maximum wait of a fetch.
-const WAIT: Duration = Duration::from_millis(500);
-/// Interval of checks for new topics and partitions.
-const DISCOVERY: Duration = Duration::from_secs(5);
+/// Output is written when it has reached this size, and after the records of each response.
+const OUTPUT_CHUNK_BYTES: usize = 64 << 10;
+/// So long after the start, joining a group does not count towards `--timeout-ms`. Brokers delay
+/// the first rebalance by 3 seconds.
+const JOIN_GRACE: Duration = Duration::from_secs(5);
 
 /// This tool helps to read data from Kafka topics and outputs it to standard output.
 #[derive(Debug, Parser)]
@@ -76,7 +79,7 @@ pub struct Options {
     /// Ends when no record comes for so many milliseconds.
     #[arg(long, allow_hyphen_values = true)]
     timeout_ms: Option<i64>,
-    /// Accepted, without effect.
+    /// Goes on after a record that cannot be printed.
     #[arg(long)]
     skip_message_on_error: bool,
     /// The Kafka servers to connect to.
@@ -110,35 +113,60 @@ impl Tool for Options {
         properties.extend(pairs(&self.command_property));
         properties.extend(pairs(&self.consumer_property));
         let group = self.group(&properties)?;
-        let format = self.format()?;
-        let isolation = match lookup(&properties, "isolation.level") {
-            Some(level) if !given.has("isolation-level") => level,
-            _ => &self.isolation_level,
+        set(&mut properties, "group.id", group);
+        let isolation = given.has("isolation-level").then_some(&self.isolation_level);
+        set(&mut properties, "isolation.level", isolation);
+        let format = self.format(console)?;
+        let usual = FetchSettings { reset: self.reset(&properties)?, ..FetchSettings::default() };
+        let mut config = ClientConfig::new(&properties);
+        let (settings, group) = (config.fetching(&usual)?, config.group()?);
+        let source = self.source(&mut config)?;
+        let servers = Servers::Brokers(self.bootstrap_server.as_deref().unwrap_or_default());
+        let client = config.client(servers, "console-consumer")?;
+        stop_on_signals(&client)?;
+        let mut consumer = Consumer::new(client, source, settings, group)?;
+        let mut printer = Printer {
+            format,
+            skips_errors: self.skip_message_on_error,
+            count: 0,
+            max_count: self.max_messages.filter(|most| *most >= 0).unwrap_or(i64::MAX),
+            buffer: Vec::new(),
         };
-        let reader = Reader::new(self.reset(&properties)?, isolation == "read_committed");
-        let servers = self.bootstrap_server.as_deref().unwrap_or_default();
-        let client = client(Servers::Brokers(servers), "console-consumer", &properties)?;
-        let stop = Arc::new(AtomicBool::new(false));
-        for signal in [signal_hook::consts::SIGINT, signal_hook::consts::SIGTERM] {
-            signal_hook::flag::register(signal, Arc::clone(&stop))?;
-        }
-        let commits = group.is_some()
-            && lookup(&properties, "enable.auto.commit").is_none_or(|text| text != "false");
-        let consumer = Consumer::new(reader, commits);
-        let mut session = Session { client, consumer, format, stop, count: 0 };
-        let done = self.consume(&mut session, group, console);
-        writeln!(console.err, "Processed a total of {} messages", session.count)?;
-        done
+        let done = match self.consume(&mut consumer, &mut printer, console) {
+            Err(Failure::Output(error)) if error.kind() == io::ErrorKind::BrokenPipe => {
+                let _ = writeln!(console.err, "Unable to write to standard out, closing consumer.");
+                Ok(())
+            }
+            done => done,
+        };
+        let closed = consumer.close();
+        writeln!(console.err, "Processed a total of {} messages", printer.count)?;
+        done?;
+        Ok(closed?)
     }
 }
 
-/// A running consumer.
-struct Session {
-    client: Client,
-    consumer: Consumer,
+/// The topic, or those that match the pattern. As in Kafka, internal topics do not match by default.
+pub fn topics(
+    topic: Option<&str>,
+    pattern: Option<&str>,
+    config: &mut ClientConfig<'_>,
+) -> Result<Source, Failure> {
+    let Some(pattern) = pattern else { return Ok(Source::Topic(topic.unwrap_or_default().into())) };
+    let pattern = Pattern::new(pattern).map_err(Failure::Told)?;
+    let excludes = config.flag("exclude.internal.topics")?.unwrap_or(true);
+    let is_wanted =
+        move |name: &str, is_internal: bool| !(excludes && is_internal) && pattern.is_match(name);
+    Ok(Source::Matching(Box::new(is_wanted)))
+}
+
+/// Prints and counts records.
+struct Printer {
     format: Format,
-    stop: Arc<AtomicBool>,
+    skips_errors: bool,
     count: i64,
+    max_count: i64,
+    buffer: Vec<u8>,
 }
 
 /// How records are printed.
@@ -229,35 +257,40 @@ impl Options {
         Ok(group)
     }
 
+    /// Where partitions begin if `auto.offset.reset` is not given.
     fn reset(&self, properties: &Properties) -> Result<Reset, Failure> {
-        if self.partition.is_some() && self.offset.eq_ignore_ascii_case("earliest") {
-            return Ok(Reset::Earliest);
-        }
-        let beginning = if self.from_beginning { "earliest" } else { "latest" };
-        match lookup(properties, "auto.offset.reset").unwrap_or(beginning) {
-            other if self.from_beginning && other != "earliest" => Err(Failure::Told(format!(
-                "Can't simultaneously specify --from-beginning and 'auto.offset.reset={other}', \
-                 please remove one option"
-            ))),
-            "earliest" => Ok(Reset::Earliest),
-            "latest" => Ok(Reset::Latest),
-            "none" => Ok(Reset::None),
-            other => Err(Failure::Told(format!(
-                "Invalid value {other} for configuration auto.offset.reset"
-            ))),
+        match lookup(properties, "auto.offset.reset") {
+            Some(other) if self.from_beginning && other != "earliest" => {
+                Err(Failure::Told(format!(
+                    "Can't simultaneously specify --from-beginning and \
+                     'auto.offset.reset={other}', please remove one option"
+                )))
+            }
+            _ if self.from_beginning => Ok(Reset::Earliest),
+            _ => Ok(Reset::Latest),
         }
     }
 
-    /// Where the partition of `--partition` begins; `Some(None)` uses the reset.
-    fn position(&self) -> Option<Option<i64>> {
+    /// Where the partition of `--partition` begins; `None` if `--offset` is invalid.
+    fn position(&self) -> Option<Result<i64, Reset>> {
         match self.offset.to_lowercase().as_str() {
-            "earliest" | "latest" => Some(None),
-            offset => offset.parse().ok().filter(|offset| *offset >= 0).map(Some),
+            "latest" if !self.from_beginning => Some(Err(Reset::Latest)),
+            "earliest" | "latest" => Some(Err(Reset::Earliest)),
+            offset => offset.parse().ok().filter(|offset| *offset >= 0).map(Ok),
         }
     }
 
-    fn format(&self) -> Result<Format, Failure> {
-        match self.formatter.rsplit('.').next().unwrap_or_default() {
+    fn source(&self, config: &mut ClientConfig<'_>) -> Result<Source, Failure> {
+        match (self.topic.as_deref(), self.partition.zip(self.position())) {
+            (Some(topic), Some((partition, start))) => {
+                Ok(Source::Partition(TopicPartition::new(topic, partition), start))
+            }
+            (topic, _) => topics(topic, self.include.as_deref(), config),
+        }
+    }
+
+    fn format(&self, console: &mut Console<'_>) -> Result<Format, Failure> {
+        match simple_name(&self.formatter) {
             "DefaultMessageFormatter" | "LoggingMessageFormatter" => {}
             "NoOpMessageFormatter" => return Ok(Format::Nothing),
             "OffsetsMessageFormatter" => return Ok(Format::Internal(Decoder::Groups, &[0, 1])),
@@ -281,147 +314,91 @@ impl Options {
         }
         properties.extend(pairs(&self.formatter_property));
         properties.extend(pairs(&self.property));
+        warn_of_others(&properties, &RecordFormat::PROPERTIES, console.err)?;
         RecordFormat::new(&properties).map(Format::Plain).map_err(Failure::Usage)
-    }
-
-    /// The existing topics. A single one may be created by the broker.
-    fn topics(&self, client: &mut Client) -> Result<Vec<String>, Failure> {
-        let Some(include) = &self.include else {
-            return Ok(self.topic.iter().cloned().collect());
-        };
-        let pattern = Pattern::new(include).map_err(Failure::Told)?;
-        let topics = client.topics()?;
-        let names = topics.iter().filter(|topic| !topic.is_internal);
-        let names = names.filter_map(|topic| topic.name.as_deref());
-        Ok(names.filter(|name| pattern.is_match(name)).map(str::to_owned).collect())
-    }
-
-    /// All partitions, for reading without a group.
-    fn partitions(&self, client: &mut Client) -> Result<BTreeSet<TopicPartition>, Failure> {
-        let mut partitions = BTreeSet::new();
-        for topic in self.topics(client)? {
-            if let Some(partition) = self.partition {
-                partitions.insert(TopicPartition::new(topic, partition));
-                continue;
-            }
-            let found = client.retry(|client| client.topic(&topic))?;
-            let indexes = found.partitions.iter().map(|partition| partition.partition_index);
-            partitions.extend(indexes.map(|index| TopicPartition::new(topic.as_str(), index)));
-        }
-        Ok(partitions)
     }
 
     fn consume(
         &self,
-        session: &mut Session,
-        group: Option<String>,
+        consumer: &mut Consumer,
+        printer: &mut Printer,
         console: &mut Console<'_>,
     ) -> Result<(), Failure> {
-        match &group {
-            Some(group) => {
-                let topics = self.topics(&mut session.client)?;
-                if let Some(topic) = &self.topic {
-                    session.client.retry(|client| client.topic(topic))?;
-                }
-                session.consumer.subscribe(&mut session.client, Member::new(group, topics))?;
-            }
-            None => {
-                let start = self.position().flatten();
-                let partitions = self.partitions(&mut session.client)?;
-                let partitions = partitions.into_iter().map(|name| (name, start)).collect();
-                session.consumer.reader.assign(&mut session.client, partitions)?;
-            }
-        }
-        let done = self.read(session, group.is_some(), console);
-        session.consumer.close(&mut session.client)?;
-        done
-    }
-
-    fn read(
-        &self,
-        session: &mut Session,
-        is_in_group: bool,
-        console: &mut Console<'_>,
-    ) -> Result<(), Failure> {
-        let clock = Arc::clone(session.client.clock());
-        let most = self.max_messages.filter(|most| *most >= 0).unwrap_or(i64::MAX);
-        let idle = self.timeout_ms.and_then(|millis| u64::try_from(millis).ok());
-        let idle = idle.map_or(Duration::MAX, Duration::from_millis);
-        let (mut last_record, mut last_look) = (clock.monotonic(), clock.monotonic());
-        while session.count < most && !session.stop.load(Ordering::Relaxed) {
-            let left = idle.saturating_sub(clock.monotonic().saturating_sub(last_record));
-            if left.is_zero() {
-                return Ok(());
-            }
-            let fetched = session.consumer.fetch(&mut session.client, WAIT.min(left))?;
-            for fetched in &fetched {
-                if !session.print(fetched, most, console)? {
-                    writeln!(console.err, "Unable to write to standard out, closing consumer.")?;
-                    return Ok(());
-                }
-            }
+        let clock = Arc::clone(consumer.client().clock());
+        let timeout = self.timeout_ms.and_then(|millis| u64::try_from(millis).ok());
+        let timeout = timeout.map_or(Duration::MAX, Duration::from_millis);
+        let start = clock.monotonic();
+        let mut last_record = start;
+        while printer.count < printer.max_count && !consumer.client().is_stopping() {
             let now = clock.monotonic();
-            if !fetched.is_empty() {
+            if consumer.is_joining() && now < start + JOIN_GRACE {
                 last_record = now;
             }
-            session.consumer.keep_up(&mut session.client)?;
-            let looks = !is_in_group && self.partition.is_none();
-            if looks && now.saturating_sub(last_look) >= DISCOVERY {
-                self.look_for_more(session)?;
-                last_look = now;
+            let left = timeout.saturating_sub(now.saturating_sub(last_record));
+            if left.is_zero() {
+                break;
+            }
+            for mut fetched in consumer.poll(left)? {
+                let printed = printer.print(&mut fetched, console);
+                // Only what has been written may be committed.
+                if !matches!(printed, Err(Failure::Output(_))) {
+                    printer.flush(console.out)?;
+                    consumer.advance(&fetched);
+                }
+                printed?;
+                last_record = clock.monotonic();
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Printer {
+    fn print(&mut self, fetched: &mut Fetched, console: &mut Console<'_>) -> Result<(), Failure> {
+        let name = fetched.name.clone();
+        fetched.read(|record, batch| {
+            if self.count >= self.max_count {
+                return Ok(false);
+            }
+            self.count += 1;
+            let len = self.buffer.len();
+            if let Err(reason) = self.append(&name, record, batch) {
+                self.buffer.truncate(len);
+                let offset = record.offset;
+                let line = format!("Could not read record at offset {offset} of {name}: {reason}");
+                if !self.skips_errors {
+                    return Err(Failure::Told(line));
+                }
+                writeln!(console.err, "{line}")?;
+            }
+            if self.buffer.len() >= OUTPUT_CHUNK_BYTES {
+                self.flush(console.out)?;
+            }
+            Ok(true)
+        })
+    }
+
+    fn append(
+        &mut self,
+        name: &TopicPartition,
+        record: &Record<'_>,
+        batch: &BatchView<'_>,
+    ) -> Result<(), String> {
+        match &self.format {
+            Format::Nothing => {}
+            Format::Plain(format) => format.print(name, record, batch, &mut self.buffer)?,
+            Format::Internal(decoder, types) => {
+                let text = decoder.formatted(record, types).map_err(|error| error.to_string())?;
+                // As in Kafka, no line ends between them.
+                self.buffer.extend_from_slice(text.unwrap_or_default().as_bytes());
             }
         }
         Ok(())
     }
 
-    /// New partitions are read from their beginning.
-    fn look_for_more(&self, session: &mut Session) -> Result<(), Failure> {
-        let partitions = self.partitions(&mut session.client)?;
-        let known = session.consumer.reader.positions();
-        if partitions.iter().all(|name| known.contains_key(name)) {
-            return Ok(());
-        }
-        let position = |name: TopicPartition| {
-            let position = known.get(&name).copied().unwrap_or(0);
-            (name, Some(position))
-        };
-        let partitions = partitions.into_iter().map(position).collect();
-        Ok(session.consumer.reader.assign(&mut session.client, partitions)?)
-    }
-}
-
-impl Session {
-    /// Prints records; returns false if the output is closed.
-    fn print(
-        &mut self,
-        fetched: &Fetched,
-        most: i64,
-        console: &mut Console<'_>,
-    ) -> Result<bool, Failure> {
-        let Self { consumer, format, stop, count, .. } = self;
-        let mut out = io::BufWriter::new(&mut *console.out);
-        let printed = consumer.reader.take(fetched, |record, batch| {
-            if *count >= most || stop.load(Ordering::Relaxed) {
-                return Ok(false);
-            }
-            match format {
-                Format::Nothing => {}
-                Format::Plain(format) => format.print(&fetched.name, record, batch, &mut out)?,
-                Format::Internal(decoder, types) => {
-                    let text = decoder.formatted(record, types).map_err(|error| {
-                        let offset = record.offset.0;
-                        Failure::Told(format!("Could not read record at offset {offset}: {error}"))
-                    })?;
-                    // As in Kafka, no line ends between them.
-                    out.write_all(text.unwrap_or_default().as_bytes())?;
-                }
-            }
-            *count += 1;
-            Ok::<_, Failure>(true)
-        });
-        match printed.and_then(|_| Ok(out.flush()?)) {
-            Err(Failure::Output(error)) if error.kind() == io::ErrorKind::BrokenPipe => Ok(false),
-            printed => printed.map(|()| true),
-        }
+    fn flush(&mut self, out: &mut dyn Write) -> io::Result<()> {
+        out.write_all(&self.buffer)?;
+        self.buffer.clear();
+        out.flush()
     }
 }

@@ -1,21 +1,32 @@
 //! `kafka-console-producer`: writes a record for each line of the standard input.
 
-use std::io::{self, BufRead as _, IsTerminal as _, Write as _};
+use std::io::{self, IsTerminal as _, Read as _, Write};
 use std::path::PathBuf;
-use std::sync::mpsc::{Receiver, sync_channel};
+use std::sync::atomic::Ordering;
+use std::sync::mpsc::{Receiver, RecvTimeoutError, sync_channel};
 use std::time::Duration;
 
 use clap::Parser;
 
-use super::lines::LineFormat;
-use super::{Console, Failure, Given, Properties, Servers, Tool, client, lookup, read_properties};
-use crate::client::Client;
-use crate::client::producer::{NewRecord, Producer, ProducerSettings};
-use crate::records::compression::{Codec, Compression, CompressionType};
+use super::client_config::ClientConfig;
+use super::lines::{Line, LineFormat, LineSplitter};
+use super::{
+    Console, Failure, Given, Properties, Servers, Tool, pairs, read_properties, set,
+    stop_on_signals, warn_of_others,
+};
+use crate::client::producer::{Producer, ProducerSettings, too_large};
+use crate::client::{ClientError, Waker};
+use crate::protocol::ErrorCode;
 use crate::sys::thread::{Priority, spawn};
+use crate::types::Timestamp;
 
-/// Maximum number of lines that wait to be sent.
-const LINES: usize = 10_000;
+/// The input is read in pieces of this size, of which so many may wait.
+const READ_CHUNK_BYTES: usize = 64 << 10;
+const MAX_WAITING_CHUNKS: usize = 16;
+/// Half of Kafka's `buffer.memory`, which keeps the whole process below 64 MB.
+const BUFFER_BYTES: usize = 16 << 20;
+/// Before the first line, a request to stop is noticed within this time.
+const INPUT_WAIT: Duration = Duration::from_millis(100);
 
 /// This tool helps to read data from standard input and publish it to Kafka.
 #[derive(Debug, Parser)]
@@ -44,19 +55,19 @@ pub struct Options {
     /// How long a broker or topic that is not there is waited for.
     #[arg(long, default_value_t = 60_000)]
     max_block_ms: u64,
-    /// Accepted, without effect: a batch is repeated until the time is up.
+    /// How often a batch is sent again; by default until delivery.timeout.ms has passed.
     #[arg(long)]
     message_send_max_retries: Option<i32>,
-    /// Accepted, without effect.
+    /// Milliseconds before a batch is sent again.
     #[arg(long)]
     retry_backoff_ms: Option<i64>,
-    /// Accepted, without effect: a batch is sent as soon as no more lines are at hand.
+    /// Milliseconds that a batch waits for more lines; by default 5.
     #[arg(long)]
     timeout: Option<i64>,
-    /// Accepted, without effect.
+    /// Milliseconds after which new partitions are noticed.
     #[arg(long)]
     metadata_expiry_ms: Option<i64>,
-    /// Accepted, without effect.
+    /// Memory for lines that are not acknowledged yet.
     #[arg(long)]
     max_memory_bytes: Option<i64>,
     /// Old name of --batch-size.
@@ -113,15 +124,6 @@ pub fn replaced(
     Ok(())
 }
 
-/// Properties of the form KEY=VALUE; a missing value is empty.
-pub fn pairs(texts: &[String]) -> Properties {
-    let pair = |text: &String| match text.split_once('=') {
-        Some((key, value)) => (key.to_owned(), value.to_owned()),
-        None => (text.clone(), String::new()),
-    };
-    texts.iter().map(pair).collect()
-}
-
 impl Tool for Options {
     fn run(self, given: &Given<'_>, console: &mut Console<'_>) -> Result<(), Failure> {
         given.require(&["topic"])?;
@@ -130,24 +132,39 @@ impl Tool for Options {
         if self.line_reader != LINE_READER {
             return Err(Failure::Told(format!("{} is not supported", self.line_reader)));
         }
-        let mut properties = Properties::new();
-        for file in [&self.command_config, &self.producer_config].into_iter().flatten() {
-            properties.extend(read_properties(file)?);
-        }
-        properties.extend(pairs(&self.command_property));
-        properties.extend(pairs(&self.producer_property));
-        if lookup(&properties, "default.api.timeout.ms").is_none() {
-            properties.push(("default.api.timeout.ms".into(), self.max_block_ms.to_string()));
-        }
         let mut reading = self.reader_config.as_deref().map_or(Ok(Vec::new()), read_properties)?;
         reading.extend(pairs(&self.reader_property));
         reading.extend(pairs(&self.property));
         let format = LineFormat::new(&reading).map_err(Failure::Told)?;
-        let settings = self.settings(given, &properties)?;
-        let servers = self.bootstrap_server.as_deref().unwrap_or_default();
-        let mut client = client(Servers::Brokers(servers), "console-producer", &properties)?;
-        let mut producer = Producer::new(self.topic.as_deref().unwrap_or_default(), settings);
-        self.write_lines(&mut client, &mut producer, &format, console)
+        warn_of_others(&reading, &LineFormat::PROPERTIES, console.err)?;
+        let properties = self.properties(given)?;
+        let mut config = ClientConfig::new(&properties);
+        let request_timeout = Duration::from_millis(self.request_timeout_ms);
+        let settings = config.producer(&ProducerSettings {
+            request_timeout,
+            buffer_memory: BUFFER_BYTES,
+            ..Default::default()
+        })?;
+        let servers = Servers::Brokers(self.bootstrap_server.as_deref().unwrap_or_default());
+        let client = config.client(servers, "console-producer")?;
+        stop_on_signals(&client)?;
+        let (stop, topic) = (client.stop_flag(), self.topic.as_deref().unwrap_or_default());
+        let mut writer = LineWriter {
+            max_len: settings.max_request_size,
+            producer: Producer::new(client, topic, settings)?,
+            format,
+            topic,
+            is_sync: self.sync,
+            number: 0,
+            undelivered: 0,
+            err: console.err,
+        };
+        let done = writer.run();
+        if let Ok(signal @ 1..) = i32::try_from(stop.load(Ordering::Relaxed)) {
+            // The input was not read to its end, which the exit status must show.
+            signal_hook::low_level::emulate_default_handler(signal)?;
+        }
+        done
     }
 }
 
@@ -186,138 +203,149 @@ impl Options {
         Ok(())
     }
 
-    fn settings(
-        &self,
-        given: &Given<'_>,
-        properties: &Properties,
-    ) -> Result<ProducerSettings, Failure> {
-        let acks = match lookup(properties, "acks") {
-            Some(acks) if !given.has("request-required-acks") => acks,
-            _ => &self.request_required_acks,
-        };
-        let acks = match acks {
-            "all" | "-1" => -1,
-            "0" => 0,
-            "1" => 1,
-            _ => {
-                return Err(Failure::Told(format!(
-                    "Invalid value {acks} for configuration acks: String must be one of: all, -1, 0, 1"
-                )));
-            }
-        };
-        // As in Kafka, only the flag matters. Without it nothing is compressed.
-        let codec = self.compression_codec.as_deref().unwrap_or("none");
-        let compression = match CompressionType::from_name(codec) {
-            Some(CompressionType::Fixed(compression)) => compression,
-            _ if codec == "none" => Compression::of(Codec::None),
-            _ => {
-                return Err(Failure::Told(format!(
-                    "Invalid value {codec} for configuration compression.type: String must be one \
-                     of: none, gzip, snappy, lz4, zstd"
-                )));
-            }
-        };
-        Ok(ProducerSettings {
-            acks,
-            timeout: Duration::from_millis(self.request_timeout_ms),
-            compression,
-        })
+    /// The settings of the producer. Options take precedence.
+    fn properties(&self, given: &Given<'_>) -> Result<Properties, Failure> {
+        let mut all = Properties::new();
+        for file in [&self.command_config, &self.producer_config].into_iter().flatten() {
+            all.extend(read_properties(file)?);
+        }
+        all.extend(pairs(&self.command_property));
+        all.extend(pairs(&self.producer_property));
+        let acks = given.has("request-required-acks").then_some(&self.request_required_acks);
+        set(&mut all, "acks", acks);
+        let codec = self.compression_codec.as_deref();
+        set(&mut all, "compression.type", codec.map(|it| if it.is_empty() { "gzip" } else { it }));
+        set(&mut all, "batch.size", given.has("batch-size").then_some(self.batch_size));
+        set(&mut all, "batch.size", self.max_partition_memory_bytes);
+        let timeout = given.has("request-timeout-ms").then_some(self.request_timeout_ms);
+        set(&mut all, "request.timeout.ms", timeout);
+        set(&mut all, "max.block.ms", given.has("max-block-ms").then_some(self.max_block_ms));
+        set(&mut all, "retries", self.message_send_max_retries);
+        set(&mut all, "retry.backoff.ms", self.retry_backoff_ms);
+        set(&mut all, "linger.ms", self.timeout);
+        set(&mut all, "metadata.max.age.ms", self.metadata_expiry_ms);
+        set(&mut all, "buffer.memory", self.max_memory_bytes);
+        Ok(all)
+    }
+}
+
+/// Produces the lines of the standard input. Each record is tagged with the number of its line.
+struct LineWriter<'w> {
+    producer: Producer<usize>,
+    format: LineFormat,
+    topic: &'w str,
+    is_sync: bool,
+    max_len: usize,
+    /// Of the last line.
+    number: usize,
+    /// Lines that failed through no fault of their own.
+    undelivered: usize,
+    err: &'w mut dyn Write,
+}
+
+impl LineWriter<'_> {
+    fn run(&mut self) -> Result<(), Failure> {
+        let read = self.read_input();
+        // The lines before an invalid one are still produced.
+        if !matches!(read, Err(Failure::Client(_))) {
+            self.producer.flush()?;
+        }
+        self.report_outcomes()?;
+        read?;
+        match self.undelivered {
+            0 => Ok(()),
+            count => Err(Failure::Told(format!("{count} message(s) were not acknowledged."))),
+        }
     }
 
-    /// Produces lines as they arrive: those that are available are sent together.
-    fn write_lines(
-        &self,
-        client: &mut Client,
-        producer: &mut Producer,
-        format: &LineFormat,
-        console: &mut Console<'_>,
-    ) -> Result<(), Failure> {
-        let lines = read_lines()?;
-        let size = self.max_partition_memory_bytes.unwrap_or(self.batch_size);
-        let (mut number, mut is_open) = (0, true);
-        while is_open {
-            let (mut records, mut bytes) = (Vec::new(), 0);
-            while is_open && (records.is_empty() || bytes < size && !self.sync) {
-                let line = match records.is_empty() {
-                    true => lines.recv().map_err(|_| true),
-                    false => lines
-                        .try_recv()
-                        .map_err(|error| error == std::sync::mpsc::TryRecvError::Disconnected),
-                };
-                let line = match line {
-                    Ok(line) => line?,
-                    Err(is_end) => {
-                        is_open = !is_end;
-                        break;
-                    }
-                };
-                number += 1;
-                bytes += line.len();
-                let record = format.record(&line, number);
-                match record {
-                    Ok(record) => records.push(record),
-                    Err(reason) => {
-                        // The lines before the invalid one are still produced.
-                        self.write(client, producer, records, console)?;
-                        return Err(Failure::Told(reason));
-                    }
+    fn read_input(&mut self) -> Result<(), Failure> {
+        let chunks = read_chunks(self.producer.waker())?;
+        let mut splitter = LineSplitter::new(self.max_len);
+        while !self.producer.client().is_stopping() {
+            // The broker is not asked for the topic, which would create it, before there is a line.
+            let wait = if self.number == 0 { INPUT_WAIT } else { Duration::ZERO };
+            let chunk = chunks.recv_timeout(wait);
+            let now = self.producer.client().clock().wall();
+            match chunk {
+                Ok(chunk) => splitter.push(&chunk?, |line| self.write(line, now))?,
+                Err(RecvTimeoutError::Timeout) if self.number == 0 => {}
+                Err(RecvTimeoutError::Timeout) => self.producer.poll(Duration::MAX)?,
+                Err(RecvTimeoutError::Disconnected) => {
+                    return splitter.rest().map_or(Ok(()), |line| self.write(line, now));
                 }
             }
-            self.write(client, producer, records, console)?;
+            self.report_outcomes()?;
         }
         Ok(())
     }
 
-    fn write(
-        &self,
-        client: &mut Client,
-        producer: &mut Producer,
-        records: Vec<NewRecord>,
-        console: &mut Console<'_>,
-    ) -> Result<(), Failure> {
-        if records.is_empty() {
-            return Ok(());
+    fn write(&mut self, line: Line<'_>, now: Timestamp) -> Result<(), Failure> {
+        self.number += 1;
+        let line = match line {
+            Ok(line) => line,
+            Err(len) => return self.report(&[self.number], too_large(len, self.max_len)),
+        };
+        let record = self.format.record(line, self.number).map_err(Failure::Told)?;
+        self.producer.send(&record, now, self.number)?;
+        if self.is_sync {
+            self.producer.flush()?;
+            self.report_outcomes()?;
         }
-        let (count, now) = (records.len(), client.clock().wall());
-        match producer.send(client, records, now) {
-            Ok(()) => Ok(()),
-            Err(error) if self.sync => Err(error.into()),
-            // Kafka's tool continues, and exits with code 0.
-            Err(error) => Ok(writeln!(
-                console.err,
-                "Error when sending {count} message(s) to topic {}: {error}",
-                self.topic.as_deref().unwrap_or_default()
-            )?),
+        Ok(())
+    }
+
+    fn report_outcomes(&mut self) -> Result<(), Failure> {
+        for outcome in self.producer.outcomes() {
+            if let Err(error) = outcome.offset {
+                self.report(&outcome.tags, error)?;
+            }
         }
+        Ok(())
+    }
+
+    fn report(&mut self, lines: &[usize], error: ClientError) -> Result<(), Failure> {
+        if self.is_sync {
+            return Err(error.into());
+        }
+        // As in Kafka, lines that are refused for what they are leave the exit code at 0.
+        let refusals =
+            [ErrorCode::MessageTooLarge, ErrorCode::RecordListTooLarge, ErrorCode::InvalidRecord];
+        if lines.len() > 1 || !error.code().is_some_and(|code| refusals.contains(&code)) {
+            self.undelivered += lines.len();
+        }
+        let what = match lines {
+            [first, .., last] => format!("{} messages of lines {first} to {last}", lines.len()),
+            _ => format!("message of line {}", lines.first().unwrap_or(&0)),
+        };
+        // A closed error output is no reason to drop the other lines.
+        let _ = writeln!(self.err, "Error when sending {what} to topic {}: {error}", self.topic);
+        Ok(())
     }
 }
 
-/// Reads the lines of the standard input on another thread.
-fn read_lines() -> io::Result<Receiver<io::Result<Vec<u8>>>> {
-    let (sender, lines) = sync_channel(LINES);
+/// Reads the standard input on another thread, which wakes the producer for each piece.
+fn read_chunks(waker: Waker) -> io::Result<Receiver<io::Result<Vec<u8>>>> {
+    let (sender, chunks) = sync_channel(MAX_WAITING_CHUNKS);
     let is_terminal = io::stdin().is_terminal();
-    spawn("lines", Priority::Normal, move || {
-        let mut input = io::stdin().lock();
+    spawn("input", Priority::Normal, move || {
+        let (mut input, mut buffer) = (io::stdin().lock(), vec![0; READ_CHUNK_BYTES]);
         loop {
             if is_terminal {
                 let mut out = io::stdout();
                 let _ = out.write_all(b">").and_then(|()| out.flush());
             }
-            let mut line = Vec::new();
-            let read = input.read_until(b'\n', &mut line);
-            if line.last() == Some(&b'\n') {
-                line.pop();
-                if line.last() == Some(&b'\r') {
-                    line.pop();
-                }
+            let chunk = match input.read(&mut buffer) {
+                Ok(0) => break,
+                Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
+                read => read.map(|count| buffer.get(..count).unwrap_or_default().to_vec()),
+            };
+            if sender.send(chunk).is_err() {
+                break;
             }
-            match read {
-                Ok(0) => return,
-                Ok(_) if sender.send(Ok(line)).is_ok() => {}
-                Ok(_) => return,
-                Err(error) => return drop(sender.send(Err(error))),
-            }
+            waker.wake();
         }
+        drop(sender);
+        waker.wake();
     })?;
-    Ok(lines)
+    Ok(chunks)
 }

@@ -8,7 +8,10 @@ use std::path::PathBuf;
 
 use clap::Parser;
 
-use super::{Connect, Console, Failure, Given, Tool, groups_describe, groups_reset};
+use super::{
+    Connect, Console, Failure, Given, Servers, Tool, client, groups_describe, groups_reset,
+    read_properties, set,
+};
 use crate::client::groups::{delete, delete_offsets};
 use crate::client::{Client, ClientError};
 use crate::protocol::ErrorCode;
@@ -50,7 +53,7 @@ pub struct Options {
     /// Checks a regular expression.
     #[arg(long, value_name = "REGEX")]
     validate_regex: Option<String>,
-    /// Accepted, without effect: milliseconds that a call may take.
+    /// Milliseconds that a call may take, with its retries.
     #[arg(long)]
     timeout: Option<i64>,
     /// Only shows what a reset would do.
@@ -224,7 +227,11 @@ impl Options {
     }
 
     fn work(&self, console: &mut Console<'_>) -> Result<(), Failure> {
-        let mut client = self.connect.client("adminclient-1")?;
+        let file = self.connect.command_config.as_deref();
+        let mut properties = file.map(read_properties).transpose()?.unwrap_or_default();
+        set(&mut properties, "default.api.timeout.ms", self.timeout);
+        let servers = self.connect.bootstrap_server.as_deref().unwrap_or_default();
+        let mut client = client(Servers::Brokers(servers), "adminclient-1", &properties)?;
         if self.list {
             return self.print_list(&mut client, console);
         }

@@ -2,22 +2,17 @@
 
 use std::io::{self, Write};
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
 use clap::Parser;
 
-use super::console_producer::pairs;
+use super::client_config::ClientConfig;
+use super::console_consumer::topics;
 use super::dates::DateFormat;
-use super::pattern::Pattern;
-use super::{Console, Failure, Given, Servers, Tool, client, read_properties};
-use crate::client::Client;
-use crate::client::consumer::Consumer;
-use crate::client::fetch::{Reader, Reset};
-use crate::client::member::Member;
+use super::{Console, Failure, Given, Servers, Tool, lookup, pairs, read_properties, set};
+use crate::client::consumer::{Consumer, FetchSettings, Reset};
 use crate::sys::random::Random;
-
-/// Maximum wait of a fetch.
-const WAIT: Duration = Duration::from_millis(100);
 
 /// This tool is used to verify the consumer performance.
 #[derive(Debug, Parser)]
@@ -121,13 +116,24 @@ impl Options {
         }
     }
 
-    fn topics(&self, client: &mut Client) -> Result<Vec<String>, Failure> {
-        let Some(include) = &self.include else { return Ok(Vec::from_iter(self.topic.clone())) };
-        let pattern = Pattern::new(include).map_err(Failure::Told)?;
-        let topics = client.topics()?;
-        let names = topics.iter().filter(|topic| !topic.is_internal);
-        let names = names.filter_map(|topic| topic.name.as_deref());
-        Ok(names.filter(|name| pattern.is_match(name)).map(str::to_owned).collect())
+    fn consumer(&self, given: &Given<'_>) -> Result<Consumer, Failure> {
+        let file = self.consumer_config.as_deref().or(self.command_config.as_deref());
+        let mut properties = file.map(read_properties).transpose()?.unwrap_or_default();
+        properties.extend(pairs(&self.command_property));
+        let group = self.group.as_deref().or_else(|| lookup(&properties, "group.id"));
+        let new = || format!("perf-consumer-{}", Random::from_system().below(100_000));
+        let group = group.map_or_else(new, str::to_owned);
+        set(&mut properties, "group.id", Some(group));
+        let size = given.has("fetch-size").then_some(self.fetch_size);
+        set(&mut properties, "max.partition.fetch.bytes", size);
+        set(&mut properties, "auto.offset.reset", self.from_latest.then_some("latest"));
+        let mut config = ClientConfig::new(&properties);
+        let usual = FetchSettings { reset: Reset::Earliest, ..FetchSettings::default() };
+        let (settings, group) = (config.fetching(&usual)?, config.group()?);
+        let source = topics(self.topic.as_deref(), self.include.as_deref(), &mut config)?;
+        let servers = Servers::Brokers(self.bootstrap_server.as_deref().unwrap_or_default());
+        let client = config.client(servers, "perf-consumer-client")?;
+        Ok(Consumer::new(client, source, settings, group)?)
     }
 }
 
@@ -135,11 +141,7 @@ impl Tool for Options {
     fn run(self, given: &Given<'_>, console: &mut Console<'_>) -> Result<(), Failure> {
         self.check(given, console)?;
         let format = DateFormat::new(&self.date_format).map_err(Failure::Told)?;
-        let file = self.consumer_config.as_deref().or(self.command_config.as_deref());
-        let mut properties = file.map(read_properties).transpose()?.unwrap_or_default();
-        properties.extend(pairs(&self.command_property));
-        let servers = Servers::Brokers(self.bootstrap_server.as_deref().unwrap_or_default());
-        let mut client = client(servers, "perf-consumer-client", &properties)?;
+        let mut consumer = self.consumer(given)?;
         if !self.hide_header {
             let first =
                 if self.show_detailed_stats { "time, threadId" } else { "start.time, end.time" };
@@ -149,18 +151,16 @@ impl Tool for Options {
                  rebalance.time.ms, fetch.time.ms, fetch.MB.sec, fetch.nMsg.sec"
             )?;
         }
-        let start = client.clock().wall().0;
-        let reset = if self.from_latest { Reset::Latest } else { Reset::Earliest };
-        let reader = Reader::new(reset, false).with_partition_bytes(self.fetch_size);
-        let mut consumer = Consumer::new(reader, true);
-        let group = self
-            .group
-            .clone()
-            .unwrap_or_else(|| format!("perf-consumer-{}", Random::from_system().below(100_000)));
-        let topics = self.topics(&mut client)?;
-        consumer.subscribe(&mut client, Member::new(&group, topics))?;
-        let joined = client.clock().wall().0 - start;
-        let end = self.consume(&mut client, &mut consumer, (start, joined), &format, console)?;
+        let clock = Arc::clone(consumer.client().clock());
+        let start = clock.wall().0;
+        // Nothing is fetched before the first rebalance has ended.
+        while consumer.events().is_empty()
+            && (consumer.is_joining() || clock.wall().0 - start <= self.timeout)
+        {
+            consumer.poll(Duration::MAX)?;
+        }
+        let joined = clock.wall().0 - start;
+        let end = self.consume(&mut consumer, (start, joined), &format, console)?;
         let (elapsed, fetching) = (end.time - start, end.time - start - joined);
         if !self.show_detailed_stats {
             let (size, count) = (megabytes(end.bytes), end.records as f64);
@@ -176,35 +176,35 @@ impl Tool for Options {
                 per_second(count, fetching)
             )?;
         }
-        Ok(consumer.close(&mut client)?)
+        Ok(consumer.close()?)
     }
 }
 
 impl Options {
     fn consume(
         &self,
-        client: &mut Client,
         consumer: &mut Consumer,
         (start, joined): (i64, i64),
         format: &DateFormat,
         console: &mut Console<'_>,
     ) -> Result<Progress, Failure> {
+        let clock = Arc::clone(consumer.client().clock());
         let most = self.num_records.or(self.messages).unwrap_or_default();
-        let mut now = Progress { time: client.clock().wall().0, records: 0, bytes: 0 };
+        let mut now = Progress { time: clock.wall().0, records: 0, bytes: 0 };
         let mut last = Progress { time: start, ..now };
         let (mut last_record, mut joining) = (now.time, joined);
         while now.records < most && now.time - last_record <= self.timeout {
-            for fetched in consumer.fetch(client, WAIT)? {
-                consumer.reader.take(&fetched, |record, _| {
+            for mut fetched in consumer.poll(Duration::MAX)? {
+                fetched.read(|record, _| {
                     now.records += 1;
                     now.bytes += record.key.map_or(0, <[u8]>::len);
                     now.bytes += record.value.map_or(0, <[u8]>::len);
                     Ok::<_, Failure>(true)
                 })?;
-                last_record = client.clock().wall().0;
+                consumer.advance(&fetched);
+                last_record = clock.wall().0;
             }
-            consumer.keep_up(client)?;
-            now.time = client.clock().wall().0;
+            now.time = clock.wall().0;
             if now.time - last.time >= self.reporting_interval && now.records > last.records {
                 if self.show_detailed_stats {
                     print_progress(&last, &now, joining, format, console.out)?;

@@ -6,9 +6,10 @@ use std::path::PathBuf;
 use clap::Parser;
 use serde::Deserialize;
 
-use super::json::{Partition, read_list, repeated};
+use super::json::{read_list, repeated};
 use super::{Connect, Console, Failure, Given, Tool};
 use crate::client::offsets::delete_records;
+use crate::types::TopicPartition;
 
 /// This tool helps to delete records of the given partitions down to the specified offset.
 #[derive(Debug, Parser)]
@@ -23,9 +24,15 @@ pub struct Options {
 
 #[derive(Debug, Deserialize)]
 struct Offset {
-    #[serde(flatten)]
-    partition: Partition,
+    topic: String,
+    partition: i32,
     offset: i64,
+}
+
+impl Offset {
+    fn name(&self) -> TopicPartition {
+        TopicPartition::new(self.topic.as_str(), self.partition)
+    }
 }
 
 impl Tool for Options {
@@ -34,7 +41,7 @@ impl Tool for Options {
         let path = self.offset_json_file.unwrap_or_default();
         let offsets: Vec<Offset> = read_list(&path, "partitions")?
             .ok_or_else(|| Failure::told("Missing partitions field"))?;
-        let names = offsets.iter().map(|offset| offset.partition.name());
+        let names = offsets.iter().map(Offset::name);
         let twice: Vec<_> = repeated(names).iter().map(ToString::to_string).collect();
         if !twice.is_empty() {
             return Err(Failure::Told(format!(
@@ -43,7 +50,7 @@ impl Tool for Options {
             )));
         }
         let offsets: BTreeMap<_, _> =
-            offsets.iter().map(|offset| (offset.partition.name(), offset.offset)).collect();
+            offsets.iter().map(|offset| (offset.name(), offset.offset)).collect();
         let mut client = self.connect.client("adminclient-1")?;
         writeln!(console.out, "Executing records delete operation")?;
         let results = delete_records(&mut client, &offsets)?;

@@ -1,20 +1,18 @@
 //! `kafka-e2e-latency`: measures the time from a producer to a consumer.
 
-use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Parser;
 
-use super::{Console, Failure, Given, Servers, Tool, client, read_properties};
-use crate::client::fetch::{Reader, Reset};
+use super::client_config::ClientConfig;
+use super::{Console, Failure, Given, Servers, Tool, read_properties, set};
+use crate::client::consumer::{Consumer, FetchSettings, Source};
 use crate::client::producer::{NewRecord, Producer, ProducerSettings};
 use crate::client::{Client, check};
 use crate::protocol::messages::create_topics_request::{CreatableTopic, CreateTopicsRequest};
 use crate::protocol::messages::create_topics_response::CreateTopicsResponse;
-use crate::records::compression::{Codec, Compression};
 use crate::sys::random::Random;
-use crate::types::TopicPartition;
 
 /// How long a record may take.
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -135,11 +133,9 @@ impl Options {
         }
     }
 
-    fn record(&self, random: &Random) -> NewRecord {
-        let bytes = |size: i32| {
-            let letter = b'A' + u8::try_from(random.below(26)).unwrap_or(0);
-            usize::try_from(size).ok().map(|size| vec![letter; size])
-        };
+    /// A record whose parts are beginnings of `letters`.
+    fn record<'l>(&self, letters: &'l [u8]) -> NewRecord<'l> {
+        let bytes = |size: i32| letters.get(..usize::try_from(size).ok()?);
         let header = |_| {
             (bytes(self.record_header_key_size).unwrap_or_default(), bytes(self.record_header_size))
         };
@@ -164,9 +160,13 @@ impl Tool for Options {
         let options = self.with_positional(console)?;
         options.check(given)?;
         let file = options.command_config.as_deref();
-        let properties = file.map(read_properties).transpose()?.unwrap_or_default();
+        let mut properties = file.map(read_properties).transpose()?.unwrap_or_default();
         let servers = Servers::Brokers(options.bootstrap_server.as_deref().unwrap_or_default());
-        let mut client = client(servers, "e2e-latency", &properties)?;
+        set(&mut properties, "acks", options.producer_acks.as_ref());
+        let mut config = ClientConfig::new(&properties);
+        let producing = config.producer(&ProducerSettings::default())?;
+        let fetching = config.fetching(&FetchSettings::default())?;
+        let mut client = config.client(servers, "e2e-latency")?;
         let topic = options.topic.as_deref().unwrap_or_default();
         if !client.topics()?.iter().any(|known| known.name.as_deref() == Some(topic)) {
             writeln!(
@@ -178,7 +178,9 @@ impl Tool for Options {
                 let _ = writeln!(console.out, "Creation of topic {topic} failed");
             })?;
         }
-        options.measure(&mut client, topic, console)
+        let mut consumer =
+            Consumer::new(client.fork(), Source::Topic(topic.into()), fetching, None)?;
+        options.measure(&mut Producer::new(client, topic, producing)?, &mut consumer, console)
     }
 }
 
@@ -201,36 +203,33 @@ fn create(client: &mut Client, name: &str) -> Result<(), Failure> {
 impl Options {
     fn measure(
         &self,
-        client: &mut Client,
-        topic: &str,
+        producer: &mut Producer<()>,
+        consumer: &mut Consumer,
         console: &mut Console<'_>,
     ) -> Result<(), Failure> {
-        let settings = ProducerSettings {
-            acks: if self.producer_acks.as_deref() == Some("1") { 1 } else { -1 },
-            timeout: TIMEOUT,
-            compression: Compression::of(Codec::None),
-        };
-        let mut producer = Producer::new(topic, settings);
-        producer.connect(client)?;
-        let partitions = client.retry(|client| client.topic(topic))?.partitions;
-        let partitions: BTreeMap<_, _> = partitions
-            .iter()
-            .map(|partition| (TopicPartition::new(topic, partition.partition_index), None))
-            .collect();
-        let mut reader = Reader::new(Reset::Latest, false);
-        reader.assign(client, partitions)?;
+        producer.connect()?;
+        let clock = producer.client().clock().clone();
+        let deadline = clock.monotonic() + TIMEOUT;
+        while !consumer.is_positioned() {
+            if clock.monotonic() >= deadline {
+                return Err(Failure::told("Timed out waiting for the ends of the partitions"));
+            }
+            consumer.poll(Duration::MAX)?;
+        }
+        let sizes = [self.record_key_size, self.record_header_key_size, self.record_header_size];
+        let longest = sizes.into_iter().chain(self.record_size).max().unwrap_or(0);
+        let mut letters = vec![0; usize::try_from(longest).unwrap_or(0)];
         let random = Random::from_seed(0);
-        let clock = client.clock().clone();
         let mut latencies = Vec::new();
         for number in 0..self.num_records.unwrap_or(0) {
-            let record = self.record(&random);
+            letters.fill(b'A' + u8::try_from(random.below(26)).unwrap_or(0));
+            let record = self.record(&letters);
             let begin = clock.monotonic();
-            producer.send(client, vec![record.clone()], clock.wall())?;
-            let read = next(client, &mut reader, begin + TIMEOUT)?;
+            producer.send(&record, clock.wall(), ())?;
+            producer.flush()?;
+            producer.outcomes().into_iter().try_for_each(|outcome| outcome.offset.map(drop))?;
+            expect(consumer, &record, begin + TIMEOUT)?;
             let elapsed = clock.monotonic() - begin;
-            if read != record {
-                return Err(Failure::told("The record read did not match the record sent"));
-            }
             if number % 1000 == 0 {
                 writeln!(console.out, "{number}\t{:?}", elapsed.as_secs_f64() * 1000.0)?;
             }
@@ -254,33 +253,32 @@ impl Options {
     }
 }
 
-/// Waits for one record.
-fn next(
-    client: &mut Client,
-    reader: &mut Reader,
+/// Waits for one record, which must be this one.
+fn expect(
+    consumer: &mut Consumer,
+    sent: &NewRecord<'_>,
     deadline: Duration,
-) -> Result<NewRecord, Failure> {
-    let mut found = None;
-    while found.is_none() {
-        let wait = deadline.saturating_sub(client.clock().monotonic());
-        if wait.is_zero() {
+) -> Result<(), Failure> {
+    let mut has_arrived = false;
+    while !has_arrived {
+        if consumer.client().clock().monotonic() >= deadline {
             return Err(Failure::told(
                 "poll() timed out before finding a result (timeout:[60000ms])",
             ));
         }
-        for fetched in reader.fetch(client, wait.min(Duration::from_millis(500)))? {
-            reader.take(&fetched, |record, _| {
-                let owned = |bytes: Option<&[u8]>| bytes.map(<[u8]>::to_vec);
-                let headers =
-                    record.headers.iter().map(|(key, value)| (key.to_vec(), owned(value)));
-                let headers = headers.collect();
-                let (key, value) = (owned(record.key), owned(record.value));
-                match found.replace(NewRecord { key, value, headers }) {
-                    None => Ok(true),
-                    Some(_) => Err(Failure::told("Only one result was expected during this test.")),
+        for mut fetched in consumer.poll(Duration::MAX)? {
+            fetched.read(|record, _| {
+                let headers = record.headers.iter().collect();
+                if std::mem::replace(&mut has_arrived, true) {
+                    Err(Failure::told("Only one result was expected during this test."))
+                } else if (NewRecord { key: record.key, value: record.value, headers }) != *sent {
+                    Err(Failure::told("The record read did not match the record sent"))
+                } else {
+                    Ok(true)
                 }
             })?;
+            consumer.advance(&fetched);
         }
     }
-    found.ok_or_else(|| Failure::told("No record was read"))
+    Ok(())
 }

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::consumer_groups::print_error;
 use super::{Console, Failure};
 use crate::client::groups::{Committed, Group, GroupMember, committed, describe};
+use crate::client::leaders::without_leader;
 use crate::client::offsets::{LATEST, list_offsets};
 use crate::client::{Client, ClientError};
 use crate::types::TopicPartition;
@@ -112,8 +113,10 @@ pub fn offsets(
 fn rows(client: &mut Client, name: &str, group: &Group) -> Result<Vec<Row>, ClientError> {
     let committed = committed(client, name)?;
     let assigned: BTreeSet<_> = group.members.iter().flat_map(|member| &member.assigned).collect();
-    let wanted = committed.keys().chain(assigned.iter().copied());
-    let wanted = wanted.map(|name| (name.clone(), LATEST)).collect::<BTreeMap<_, _>>();
+    let names = committed.keys().chain(assigned.iter().copied()).cloned().collect();
+    let offline = without_leader(client, &names)?;
+    let wanted: BTreeMap<_, _> =
+        names.difference(&offline).map(|it| (it.clone(), LATEST)).collect();
     let ends = match wanted.is_empty() {
         true => BTreeMap::new(),
         false => list_offsets(client, &wanted)?,

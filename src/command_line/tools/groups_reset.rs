@@ -3,9 +3,11 @@
 use std::collections::BTreeMap;
 
 use super::consumer_groups::{Options, print_error};
+use super::dates::{duration_millis, timestamp_millis};
+use super::text_file::read_text;
 use super::{Console, Failure};
-use crate::client::groups::{committed, describe};
-use crate::client::member::{Committer, commit};
+use crate::client::groups::{commit, committed, describe};
+use crate::client::leaders::without_leader;
 use crate::client::offsets::{EARLIEST, LATEST, list_offsets};
 use crate::client::{Client, ClientError};
 use crate::protocol::ErrorCode;
@@ -40,7 +42,7 @@ pub fn run(
         }
         let offsets = plan(options, client, group, console)?;
         if options.execute && !options.dry_run && !offsets.is_empty() {
-            commit(client, group, Committer::default(), &offsets)?;
+            commit(client, group, &offsets)?;
         }
         plans.insert(group, offsets);
     }
@@ -108,13 +110,13 @@ fn plan(
     console: &mut Console<'_>,
 ) -> Result<Offsets, Failure> {
     if let Some(file) = &options.from_file {
-        let text = std::fs::read_to_string(file)
-            .map_err(|error| Failure::Usage(format!("{}: {error}", file.display())))?;
+        let text = read_text(file).map_err(|error| Failure::Usage(error.to_string()))?;
         let offsets = from_file(&text, group, options.group.len() == 1)?;
         if offsets.is_empty() {
             print_error(console, &format!("No reset plan for group {group} found."))?;
             return Ok(offsets);
         }
+        check_leaders(client, offsets.keys())?;
         return within_log(client, offsets);
     }
     let names = if options.all_topics {
@@ -131,6 +133,7 @@ fn plan(
         names
     };
     check_existence(client, &names)?;
+    check_leaders(client, &names)?;
     new_offsets(options, client, group, &names, console)
 }
 
@@ -172,18 +175,21 @@ fn new_offsets(
         }
         () if options.to_datetime.is_some() => {
             let text = options.to_datetime.as_deref().unwrap_or_default();
-            let time = timestamp(text).ok_or_else(|| {
-                Failure::Client(unparseable(format!("Unparseable date: \"{text}\"")))
+            let time = timestamp_millis(text).ok_or_else(|| {
+                // Kafka's message has the zone that was assumed.
+                let is_local = |(_, time): (&str, &str)| !time.contains(['Z', '+', '-']);
+                let zone = if text.split_once('T').is_some_and(is_local) { "Z" } else { "" };
+                Failure::Client(unparseable(format!("Unparseable date: \"{text}{zone}\"")))
             })?;
-            from_time(client, &all(time), console)
+            from_time(client, &all(time.max(0)), console)
         }
         () if options.by_duration.is_some() => {
             let text = options.by_duration.as_deref().unwrap_or_default();
-            let length = duration(text).ok_or_else(|| {
+            let length = duration_millis(text).ok_or_else(|| {
                 Failure::Client(unparseable("Text cannot be parsed to a Duration".into()))
             })?;
             let time = client.clock().wall().0.saturating_sub(length);
-            from_time(client, &all(time), console)
+            from_time(client, &all(time.max(0)), console)
         }
         () => Err(Failure::Usage(
             "Option '[reset-offsets]' requires one of the following scenarios: [to-offset], \
@@ -226,7 +232,20 @@ fn check_existence(client: &mut Client, names: &[TopicPartition]) -> Result<(), 
     }
 }
 
-/// The offsets at these timestamps.
+fn check_leaders<'n>(
+    client: &mut Client,
+    names: impl IntoIterator<Item = &'n TopicPartition>,
+) -> Result<(), ClientError> {
+    let offline = without_leader(client, &names.into_iter().cloned().collect())?;
+    if offline.is_empty() {
+        return Ok(());
+    }
+    let names = Vec::from_iter(offline.iter().map(ToString::to_string)).join(",");
+    let text = format!("The partitions \"{names}\" have no leader");
+    Err(ClientError::refused(ErrorCode::LeaderNotAvailable, text))
+}
+
+/// The offsets at these timestamps. Negative ones stand for the start or the end.
 fn at(client: &mut Client, times: &Offsets) -> Result<Offsets, Failure> {
     if times.is_empty() {
         return Ok(Offsets::new());
@@ -277,8 +296,8 @@ fn within_log(client: &mut Client, mut offsets: Offsets) -> Result<Offsets, Fail
 /// Parses lines of `TOPIC,PARTITION,OFFSET` for one group, or of `GROUP,TOPIC,PARTITION,OFFSET`.
 fn from_file(text: &str, group: &str, is_only: bool) -> Result<Offsets, Failure> {
     let mut offsets = Offsets::new();
-    for line in text.lines() {
-        let cells: Vec<&str> = line.split(',').map(|cell| cell.trim_matches('"')).collect();
+    for (number, line) in (1..).zip(text.lines()).filter(|(_, line)| !line.trim().is_empty()) {
+        let cells: Vec<&str> = line.split(',').map(|cell| cell.trim().trim_matches('"')).collect();
         let (of, rest) = match &cells[..] {
             [_, _, _] if is_only => (group, &cells[..]),
             [of, rest @ ..] => (*of, rest),
@@ -290,8 +309,11 @@ fn from_file(text: &str, group: &str, is_only: bool) -> Result<Offsets, Failure>
             ),
             _ => None,
         };
-        let (name, offset) = parsed
-            .ok_or_else(|| Failure::Client(unparseable(format!("{line:?} has no offset"))))?;
+        let (name, offset) = parsed.ok_or_else(|| {
+            Failure::Client(unparseable(format!(
+                "Line {number} is not [GROUP,]TOPIC,PARTITION,OFFSET: {line:?}"
+            )))
+        })?;
         if of == group {
             offsets.insert(name, offset);
         }
@@ -299,92 +321,14 @@ fn from_file(text: &str, group: &str, is_only: bool) -> Result<Offsets, Failure>
     Ok(offsets)
 }
 
-/// Milliseconds since 1970 of `2026-01-31T23:59:59.999`, optionally followed by `Z`, `+02`, `+0200`
-/// or `+02:00`. The default is UTC.
-fn timestamp(text: &str) -> Option<i64> {
-    let (date, time) = text.split_once('T')?;
-    let [year, month, day] = numbers(date, '-')?;
-    let zone_at = time.find(['Z', '+', '-']).unwrap_or(time.len());
-    let (time, zone) = time.split_at_checked(zone_at)?;
-    let (time, millis) = time.split_once('.')?;
-    let [hour, minute, second] = numbers(time, ':')?;
-    let millis: i64 = millis.parse().ok()?;
-    if !(1..=12).contains(&month)
-        || !(1..=31).contains(&day)
-        || hour > 23
-        || minute > 59
-        || second > 59
-    {
-        return None;
-    }
-    let offset = match zone {
-        "" | "Z" => 0,
-        _ => {
-            let digits: String = zone.get(1..)?.chars().filter(|c| *c != ':').collect();
-            let (hours, minutes) = digits.split_at_checked(2)?;
-            let minutes = if minutes.is_empty() { 0 } else { minutes.parse::<i64>().ok()? };
-            let minutes = hours.parse::<i64>().ok()? * 60 + minutes;
-            if zone.starts_with('-') { -minutes } else { minutes }
-        }
-    };
-    // Days since 1970, with years that begin in March.
-    let year = year - i64::from(month <= 2);
-    let day_of_year = (153 * ((month + 9) % 12) + 2) / 5 + day - 1;
-    let days =
-        365 * year + year.div_euclid(4) - year.div_euclid(100) + year.div_euclid(400) + day_of_year
-            - 719_468;
-    Some((((days * 24 + hour) * 60 + minute - offset) * 60 + second) * 1000 + millis)
-}
-
-fn numbers(text: &str, separator: char) -> Option<[i64; 3]> {
-    let numbers: Option<Vec<i64>> = text.split(separator).map(|part| part.parse().ok()).collect();
-    numbers?.try_into().ok()
-}
-
-/// Milliseconds of `P1DT2H3M4.5S`.
-fn duration(text: &str) -> Option<i64> {
-    let text = text.to_uppercase();
-    let (days, time) = text.strip_prefix('P')?.split_once('T').unwrap_or((text.get(1..)?, ""));
-    let mut millis = 0.0;
-    let mut number = String::new();
-    for c in days.chars().chain(std::iter::once('T')).chain(time.chars()) {
-        let unit = match c {
-            'T' if number.is_empty() => continue,
-            'D' => 86_400_000.0,
-            'H' => 3_600_000.0,
-            'M' => 60_000.0,
-            'S' => 1000.0,
-            _ => {
-                number.push(c);
-                continue;
-            }
-        };
-        millis += std::mem::take(&mut number).parse::<f64>().ok()? * unit;
-    }
-    (number.is_empty() && text.len() > 2).then_some(millis as i64)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
-    fn times_are_read_as_iso_8601_has_them() {
-        assert_eq!(timestamp("1970-01-01T00:00:00.000"), Some(0));
-        assert_eq!(timestamp("2026-01-01T00:06:30.000"), Some(1_767_225_990_000));
-        assert_eq!(timestamp("2026-01-01T00:06:30.000+02:00"), Some(1_767_218_790_000));
-        assert_eq!(timestamp("2024-02-29T23:59:59.999Z"), Some(1_709_251_199_999));
-        assert_eq!(timestamp("2026-01-01"), None);
-        assert_eq!(timestamp("2026-13-01T00:00:00.000"), None);
-        assert_eq!(duration("P1DT2H3M4.5S"), Some(93_784_500));
-        assert_eq!(duration("PT1S"), Some(1000));
-        assert_eq!((duration("P"), duration("1D"), duration("P1X")), (None, None, None));
-    }
-
-    #[test]
     fn plans_are_for_one_group_or_name_theirs() {
         let name = TopicPartition::new("orders", 1);
-        let only = from_file("orders,1,7\n", "shop", true).unwrap();
+        let only = from_file("orders, 1, 7\r\n\n", "shop", true).unwrap();
         assert_eq!(only, Offsets::from([(name.clone(), 7)]));
         let both = from_file("shop,orders,1,7\naudit,orders,1,9", "audit", false).unwrap();
         assert_eq!(both, Offsets::from([(name, 9)]));

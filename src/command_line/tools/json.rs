@@ -3,10 +3,11 @@
 use std::path::Path;
 
 use serde::Deserialize;
-use serde::de::DeserializeOwned;
+use serde::de::{DeserializeOwned, IgnoredAny};
 use serde_json::Value;
 
 use super::Failure;
+use super::text_file::read_text;
 use crate::types::TopicPartition;
 
 /// A partition in such a file.
@@ -24,20 +25,43 @@ impl Partition {
 
 /// Reads the list `key` of a file; `None` if the file does not have it.
 pub fn read_list<T: DeserializeOwned>(path: &Path, key: &str) -> Result<Option<Vec<T>>, Failure> {
-    let text = std::fs::read_to_string(path)
-        .map_err(|error| Failure::Told(format!("{}: {error}", path.display())))?;
-    parse_list(&text, key)
+    parse_list(&read_text(path)?, key).map_err(Failure::Told)
 }
 
-fn parse_list<T: DeserializeOwned>(text: &str, key: &str) -> Result<Option<Vec<T>>, Failure> {
-    let invalid = |_| Failure::told("The input string is not a valid JSON");
+fn parse_list<T: DeserializeOwned>(text: &str, key: &str) -> Result<Option<Vec<T>>, String> {
+    let invalid = |error| format!("The input string is not a valid JSON: {error}");
     let mut file: Value = serde_json::from_str(text).map_err(invalid)?;
-    let version = file.get("version").and_then(Value::as_i64).unwrap_or(1);
-    if version != 1 {
-        return Err(Failure::Told(format!("Not supported version field value {version}")));
+    if !file.is_object() {
+        return Err(format!("The JSON must be an object with the field \"{key}\""));
+    }
+    if let Some(version) = file.get("version").and_then(Value::as_i64).filter(|it| *it != 1) {
+        return Err(format!("Not supported version field value {version}"));
     }
     let list = file.get_mut(key).map(Value::take);
-    list.map(serde_json::from_value).transpose().map_err(|error| Failure::Told(error.to_string()))
+    list.map(serde_json::from_value).transpose().map_err(|error| {
+        // A `Value` has no lines, so the text is read again to find the place.
+        let located = match key {
+            "topics" => locate::<Lists<IgnoredAny, Vec<T>>>(text),
+            _ => locate::<Lists<Vec<T>, IgnoredAny>>(text),
+        };
+        located.unwrap_or_else(|| format!("Invalid field {key}: {error}"))
+    })
+}
+
+/// The lists that files can have.
+#[derive(Deserialize)]
+struct Lists<P, T> {
+    #[serde(rename = "partitions")]
+    _partitions: Option<P>,
+    #[serde(rename = "topics")]
+    _topics: Option<T>,
+}
+
+/// The first error, with its field, line and column.
+fn locate<F: DeserializeOwned>(text: &str) -> Option<String> {
+    let json = &mut serde_json::Deserializer::from_str(text);
+    let error = serde_path_to_error::deserialize::<_, F>(json).err()?;
+    Some(format!("Invalid field {}: {}", error.path(), error.inner()))
 }
 
 /// The elements that occur more than once, each once.
@@ -61,11 +85,19 @@ mod tests {
         assert_eq!(list[0].name(), TopicPartition::new("orders", 1));
         assert!(parse_list::<Partition>(text, "topics").unwrap().is_none());
         for (wrong, reason) in [
-            ("{", "not a valid JSON"),
+            ("{\n\"a\": 1,\n}", "not a valid JSON: trailing comma at line 3 column 1"),
+            ("[]", "an object with the field \"partitions\""),
+            (
+                "{\"partitions\": [\n{\"topic\": \"a\", \"partition\": \"0\"}]}",
+                "partitions[0].partition: invalid type: string \"0\", expected i32 at line 2",
+            ),
             (r#"{"version": 2}"#, "version field value 2"),
-            (r#"{"partitions": [{"topic": "orders"}]}"#, "missing field `partition`"),
+            (
+                r#"{"partitions": [{"topic": "orders"}]}"#,
+                "[0]: missing field `partition` at line 1",
+            ),
         ] {
-            let error = parse_list::<Partition>(wrong, "partitions").unwrap_err().to_string();
+            let error = parse_list::<Partition>(wrong, "partitions").unwrap_err();
             assert!(error.contains(reason), "{error}");
         }
         assert_eq!(repeated([3, 1, 3, 2, 3, 1]), [1, 3]);

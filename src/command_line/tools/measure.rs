@@ -1,48 +1,11 @@
-//! What the tools that measure have in common: settings of producers, rates, and JSON events.
+//! What the tools that measure have in common: rates and JSON events.
 
 use std::io::{self, Write};
 use std::time::Duration;
 
 use serde::Serialize;
 
-use super::{Failure, Properties, lookup};
 use crate::client::Client;
-use crate::client::pipeline::PipelineSettings;
-use crate::records::compression::CompressionType;
-
-/// The settings of a producer. Defaults are Kafka's.
-pub fn producer(properties: &Properties) -> Result<PipelineSettings, Failure> {
-    let invalid = |key: &str, value: &str| {
-        Failure::Told(format!("Invalid value {value} for configuration {key}"))
-    };
-    let number = |key: &str, default: usize| match lookup(properties, key) {
-        Some(text) => text.parse().map_err(|_| invalid(key, text)),
-        None => Ok(default),
-    };
-    let acks = match lookup(properties, "acks").unwrap_or("all") {
-        "all" | "-1" => -1,
-        "0" => 0,
-        "1" => 1,
-        other => return Err(invalid("acks", other)),
-    };
-    let codec = lookup(properties, "compression.type").unwrap_or("none");
-    let name = if codec == "none" { "uncompressed" } else { codec };
-    let Some(CompressionType::Fixed(compression)) = CompressionType::from_name(name) else {
-        return Err(invalid("compression.type", codec));
-    };
-    let millis = |key, default| number(key, default).map(|ms| Duration::from_millis(ms as u64));
-    Ok(PipelineSettings {
-        acks,
-        is_idempotent: lookup(properties, "enable.idempotence") != Some("false"),
-        transactional_id: lookup(properties, "transactional.id").map(str::to_owned),
-        compression,
-        batch_size: number("batch.size", 16_384)?,
-        linger: millis("linger.ms", 5)?,
-        buffer: number("buffer.memory", 32 << 20)?,
-        request_size: number("max.request.size", 1 << 20)?,
-        timeout: millis("request.timeout.ms", 30_000)?,
-    })
-}
 
 /// When records are due at a constant rate.
 #[derive(Clone, Copy, Debug)]

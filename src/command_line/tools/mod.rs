@@ -7,6 +7,7 @@
 
 mod acls;
 mod api_versions;
+mod client_config;
 mod client_metrics;
 mod cluster;
 mod configs;
@@ -16,6 +17,7 @@ mod consumer_groups;
 mod consumer_perf;
 mod dates;
 mod delete_records;
+mod deserializer;
 mod dump_log;
 mod e2e_latency;
 mod features;
@@ -38,9 +40,11 @@ mod reassign_directories;
 mod reassign_partitions;
 mod records;
 mod release;
+mod spelling;
 mod storage;
 mod syntax;
 mod table;
+mod text_file;
 mod topics;
 mod topics_describe;
 mod transactions;
@@ -50,17 +54,15 @@ mod verifiable_producer;
 use std::ffi::OsString;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
-use clap::{Args, Parser};
+use clap::{Args, Command, Parser};
 
+use self::client_config::ClientConfig;
 #[cfg(test)]
 pub use self::format::format_storage;
 use self::syntax::{Given, Syntax, run};
-use crate::client::{Client, ClientError, ClientSettings};
-use crate::config::listeners::parse_address;
+use crate::client::{Client, ClientError};
 use crate::properties;
-use crate::sys::clock::SystemClock;
 
 /// The release of Kafka whose tools are reimplemented.
 const KAFKA_VERSION: &str = "4.4.0";
@@ -68,53 +70,67 @@ const KAFKA_VERSION: &str = "4.4.0";
 /// The function of a tool, with its arguments without the name.
 type Run = fn(Vec<OsString>, &mut dyn Write, &mut dyn Write) -> u8;
 
-/// All tools by name, without `kafka-`.
-const TOOLS: &[(&str, Run)] = &[
-    ("acls", run::<acls::Options>),
-    ("broker-api-versions", run::<api_versions::Options>),
-    ("client-metrics", run::<client_metrics::Options>),
-    ("cluster", run::<cluster::Options>),
-    ("configs", run::<configs::Options>),
-    ("console-consumer", run::<console_consumer::Options>),
-    ("console-producer", run::<console_producer::Options>),
-    ("consumer-groups", run::<consumer_groups::Options>),
-    ("consumer-perf-test", run::<consumer_perf::Options>),
-    ("delete-records", run::<delete_records::Options>),
-    ("dump-log", run::<dump_log::Options>),
-    ("e2e-latency", run::<e2e_latency::Options>),
-    ("features", run::<features::Options>),
-    ("get-offsets", run::<get_offsets::Options>),
-    ("groups", run::<groups::Options>),
-    ("leader-election", run::<leader_election::Options>),
-    ("log-dirs", run::<log_dirs::Options>),
-    ("metadata-quorum", run::<metadata_quorum::Options>),
-    ("producer-perf-test", run::<producer_perf::Options>),
-    ("reassign-partitions", run::<reassign_partitions::Options>),
-    ("storage", run::<storage::Options>),
-    ("topics", run::<topics::Options>),
-    ("transactions", run::<transactions::Options>),
-    ("verifiable-consumer", run::<verifiable_consumer::Options>),
-    ("verifiable-producer", run::<verifiable_producer::Options>),
+/// A tool's name without `kafka-`, its function, and its options.
+type Entry = (&'static str, Run, fn() -> Command);
+
+const fn entry<T: Tool>(name: &'static str) -> Entry {
+    (name, run::<T>, T::command)
+}
+
+const TOOLS: &[Entry] = &[
+    entry::<acls::Options>("acls"),
+    entry::<api_versions::Options>("broker-api-versions"),
+    entry::<client_metrics::Options>("client-metrics"),
+    entry::<cluster::Options>("cluster"),
+    entry::<configs::Options>("configs"),
+    entry::<console_consumer::Options>("console-consumer"),
+    entry::<console_producer::Options>("console-producer"),
+    entry::<consumer_groups::Options>("consumer-groups"),
+    entry::<consumer_perf::Options>("consumer-perf-test"),
+    entry::<delete_records::Options>("delete-records"),
+    entry::<dump_log::Options>("dump-log"),
+    entry::<e2e_latency::Options>("e2e-latency"),
+    entry::<features::Options>("features"),
+    entry::<get_offsets::Options>("get-offsets"),
+    entry::<groups::Options>("groups"),
+    entry::<leader_election::Options>("leader-election"),
+    entry::<log_dirs::Options>("log-dirs"),
+    entry::<metadata_quorum::Options>("metadata-quorum"),
+    entry::<producer_perf::Options>("producer-perf-test"),
+    entry::<reassign_partitions::Options>("reassign-partitions"),
+    entry::<storage::Options>("storage"),
+    entry::<topics::Options>("topics"),
+    entry::<transactions::Options>("transactions"),
+    entry::<verifiable_consumer::Options>("verifiable-consumer"),
+    entry::<verifiable_producer::Options>("verifiable-producer"),
 ];
 
 /// Runs the tool for the program's name or the first argument; returns its exit code.
 pub fn run_named(arguments: &[OsString], out: &mut dyn Write, err: &mut dyn Write) -> Option<u8> {
     let name = Path::new(arguments.first()?).file_name()?.to_str()?;
     let name = name.strip_suffix(".sh").unwrap_or(name);
-    let tool = |name: &str| TOOLS.iter().find(|(tool, _)| *tool == name).map(|(_, run)| *run);
-    if let Some(run) = name.strip_prefix("kafka-").and_then(tool) {
+    let tool = |name: &str| TOOLS.iter().find(|(tool, ..)| *tool == name);
+    if let Some((_, run, _)) = name.strip_prefix("kafka-").and_then(tool) {
         return Some(run(arguments.get(1..)?.to_vec(), out, err));
     }
     let name = arguments.get(1)?.to_str()?;
     // `ottla cluster` has two meanings: without a command it starts nodes.
     let has_command = arguments.get(2).is_some_and(|next| !next.to_string_lossy().starts_with('-'));
-    let run = tool(name).filter(|_| name != "cluster" || has_command)?;
-    Some(run(arguments.get(2..)?.to_vec(), out, err))
+    let (_, run, command) = tool(name).filter(|_| name != "cluster" || has_command)?;
+    let mut arguments = arguments.get(2..)?.to_vec();
+    // Only here: under Kafka's names, tools require their servers as the originals do.
+    spelling::add_default_servers(&command(), &mut arguments);
+    Some(run(arguments, out, err))
 }
 
 /// The names of all tools.
 pub fn names() -> impl Iterator<Item = &'static str> {
-    TOOLS.iter().map(|(name, _)| *name)
+    TOOLS.iter().map(|(name, ..)| *name)
+}
+
+/// The options of all tools.
+pub fn commands() -> impl Iterator<Item = Command> {
+    TOOLS.iter().map(|(name, _, command)| command().name(*name))
 }
 
 /// A tool: its options, and its function.
@@ -170,9 +186,36 @@ struct Connect {
 type Properties = Vec<(String, String)>;
 
 fn read_properties(path: &Path) -> Result<Properties, Failure> {
-    let text = std::fs::read_to_string(path)
-        .map_err(|error| Failure::Told(format!("{}: {error}", path.display())))?;
+    let text = text_file::read_text(path)?;
     Ok(properties::parse(&text).into_iter().map(|one| (one.key, one.value)).collect())
+}
+
+/// Properties of the form KEY=VALUE; a missing value is empty.
+fn pairs(texts: &[String]) -> Properties {
+    let pair = |text: &String| match text.split_once('=') {
+        Some((key, value)) => (key.to_owned(), value.to_owned()),
+        None => (text.clone(), String::new()),
+    };
+    texts.iter().map(pair).collect()
+}
+
+/// Adds a setting if its option has a value. It replaces earlier ones.
+fn set(properties: &mut Properties, key: &str, value: Option<impl ToString>) {
+    properties.extend(value.map(|value| (key.to_owned(), value.to_string())));
+}
+
+/// Prints a warning for each property that is not among these.
+fn warn_of_others(properties: &Properties, known: &[&str], err: &mut dyn Write) -> io::Result<()> {
+    let mut others = properties.iter().filter(|(key, _)| !known.contains(&key.as_str()));
+    others.try_for_each(|(key, _)| writeln!(err, "Warning: the property {key} has no effect."))
+}
+
+/// Lets SIGINT and SIGTERM ask the client to stop, instead of ending the process.
+fn stop_on_signals(client: &Client) -> io::Result<()> {
+    for signal in [signal_hook::consts::SIGINT, signal_hook::consts::SIGTERM] {
+        signal_hook::flag::register_usize(signal, client.stop_flag(), signal as usize)?;
+    }
+    Ok(())
 }
 
 fn lookup<'p>(properties: &'p Properties, key: &str) -> Option<&'p str> {
@@ -236,35 +279,7 @@ fn client(
     client_id: &str,
     properties: &Properties,
 ) -> Result<Client, Failure> {
-    let protocol = lookup(properties, "security.protocol").unwrap_or("PLAINTEXT");
-    if !protocol.eq_ignore_ascii_case("PLAINTEXT") {
-        return Err(Failure::Told(format!(
-            "security.protocol={protocol} is not supported yet; only PLAINTEXT is"
-        )));
-    }
-    let millis = |key: &str, default: u64| {
-        let Some(text) = lookup(properties, key) else { return Ok(Duration::from_millis(default)) };
-        let refused = |_| Failure::Told(format!("Invalid value {text} for configuration {key}"));
-        text.parse().map(Duration::from_millis).map_err(refused)
-    };
-    let (servers, controllers) = match servers {
-        Servers::Brokers(servers) => (servers, false),
-        Servers::Controllers(servers) => (servers, true),
-    };
-    let addresses = servers.split(',').map(str::trim).filter(|server| !server.is_empty());
-    let addresses = addresses.map(|server| match parse_address(server) {
-        Some((host, port)) if !host.is_empty() && port != 0 => Ok((host.to_owned(), port)),
-        _ => Err(Failure::Told(format!("Invalid url in bootstrap.servers: {server}"))),
-    });
-    let settings = ClientSettings {
-        bootstrap_servers: addresses.collect::<Result<_, _>>()?,
-        controllers,
-        client_id: lookup(properties, "client.id").unwrap_or(client_id).to_owned(),
-        request_timeout: millis("request.timeout.ms", 30_000)?,
-        api_timeout: millis("default.api.timeout.ms", 60_000)?,
-    };
-    let report = |line: &str| drop(writeln!(io::stderr(), "{line}"));
-    Ok(Client::new(settings, SystemClock::shared(), Box::new(report)))
+    ClientConfig::new(properties).client(servers, client_id)
 }
 
 /// The numbers in a list with commas.

@@ -5,14 +5,12 @@ use std::path::{Path, PathBuf};
 
 use clap::{Args, Parser, ValueEnum};
 
-use super::console_producer::pairs;
-use super::measure::{Rate, producer};
+use super::client_config::ClientConfig;
+use super::measure::Rate;
 use super::{
-    Console, Failure, Given, Properties, Servers, Syntax, Tool, client, lookup, read_properties,
+    Console, Failure, Given, Properties, Servers, Syntax, Tool, lookup, pairs, read_properties,
 };
-use crate::client::Client;
-use crate::client::pipeline::{Outcome, Pipeline};
-use crate::client::producer::NewRecord;
+use crate::client::producer::{NewRecord, Producer, ProducerSettings};
 use crate::sys::random::Random;
 use crate::types::uuid_text;
 
@@ -198,15 +196,17 @@ impl Tool for Options {
         let servers = self.bootstrap_server.as_deref();
         let servers = servers.or_else(|| lookup(&properties, "bootstrap.servers"));
         let servers = Servers::Brokers(servers.unwrap_or_default());
-        let mut client = client(servers, "perf-producer-client", &properties)?;
-        let settings = producer(&properties)?;
+        let mut config = ClientConfig::new(&properties);
+        let mut settings = config.producer(&ProducerSettings::default())?;
+        config.transactions(&mut settings)?;
+        let client = config.client(servers, "perf-producer-client")?;
         let transaction = settings
             .transactional_id
             .is_some()
             .then(|| self.transaction_duration_ms.unwrap_or(DEFAULT_TRANSACTION_MS));
-        let mut pipeline = Pipeline::new(&self.topic, settings);
-        pipeline.connect(&mut client)?;
-        self.measure(&mut client, &mut pipeline, (&payloads, transaction), console)
+        let mut producer = Producer::new(client, &self.topic, settings)?;
+        producer.connect()?;
+        self.measure(&mut producer, (&payloads, transaction), console)
     }
 }
 
@@ -230,8 +230,7 @@ impl Options {
 
     fn measure(
         &self,
-        client: &mut Client,
-        pipeline: &mut Pipeline<Sent>,
+        producer: &mut Producer<Sent>,
         (payloads, transaction): (&[Vec<u8>], Option<i64>),
         console: &mut Console<'_>,
     ) -> Result<(), Failure> {
@@ -243,8 +242,8 @@ impl Options {
                  test summary."
             )?;
         }
-        let clock = client.clock().clone();
-        let rate = Rate::new(client, self.throughput);
+        let clock = producer.client().clock().clone();
+        let rate = Rate::new(producer.client(), self.throughput);
         let random = Random::from_seed(self.random_seed.cast_unsigned());
         let mut stats =
             Stats::new(self.num_records, self.reporting_interval, clock.wall().0, false);
@@ -259,41 +258,24 @@ impl Options {
                 steady = Some(Stats::new(count, interval, clock.wall().0, true));
                 stats.is_silent = true;
             }
-            let mut done = |outcome: Outcome<Sent>| {
-                let now = clock.wall().0;
-                if let Err(error) = &outcome.offset {
-                    // The tool goes on, as Kafka's does.
-                    let _ = writeln!(console.err, "{error}");
-                    return;
-                }
-                for sent in outcome.tags {
-                    let steady = steady.as_mut().filter(|_| sent.is_steady);
-                    for stats in [Some(&mut stats), steady].into_iter().flatten() {
-                        let _ = stats.record(now - sent.time, sent.bytes, now, console.out);
-                    }
-                }
-            };
-            loop {
-                let wait = rate.until(client, number.cast_unsigned());
-                if wait.is_zero() {
-                    break;
-                }
-                pipeline.advance(client, wait, &mut done)?;
+            while let wait = rate.until(producer.client(), number.cast_unsigned())
+                && !wait.is_zero()
+            {
+                producer.poll(wait)?;
+                count_outcomes(producer, &mut stats, &mut steady, console)?;
             }
             let now = clock.wall();
             let is_steady = warmup > 0 && number >= warmup;
             let sent = Sent { time: now.0, bytes: value.len(), is_steady };
-            let record = NewRecord { key, value: Some(value), headers: Vec::new() };
-            pipeline.add(client, (record, now), sent, &mut done)?;
-            if let Some(longest) = transaction
-                && now.0 - *begun.get_or_insert(now.0) >= longest
-            {
-                pipeline.commit(client, &mut done)?;
+            let record =
+                NewRecord { key: key.as_deref(), value: Some(&value), headers: Vec::new() };
+            producer.send(&record, now, sent)?;
+            let is_due = transaction.is_some_and(|it| now.0 - *begun.get_or_insert(now.0) >= it);
+            if is_due || number + 1 == self.num_records {
+                producer.commit()?;
                 begun = None;
             }
-            if number + 1 == self.num_records {
-                pipeline.commit(client, &mut done)?;
-            }
+            count_outcomes(producer, &mut stats, &mut steady, console)?;
         }
         for stats in [Some(stats), steady].into_iter().flatten() {
             stats.print_total(clock.wall().0, console.out)?;
@@ -330,6 +312,29 @@ impl Options {
         };
         Some(key.to_string().into_bytes())
     }
+}
+
+/// Counts acknowledged records. After an error the tool goes on, as Kafka's does.
+fn count_outcomes(
+    producer: &mut Producer<Sent>,
+    stats: &mut Stats,
+    steady: &mut Option<Stats>,
+    console: &mut Console<'_>,
+) -> io::Result<()> {
+    for outcome in producer.outcomes() {
+        if let Err(error) = &outcome.offset {
+            writeln!(console.err, "{} record(s) failed: {error}", outcome.tags.len())?;
+            continue;
+        }
+        let now = producer.client().clock().wall().0;
+        for sent in outcome.tags {
+            let steady = steady.as_mut().filter(|_| sent.is_steady);
+            for stats in [Some(&mut *stats), steady].into_iter().flatten() {
+                stats.record(now - sent.time, sent.bytes, now, console.out)?;
+            }
+        }
+    }
+    Ok(())
 }
 
 fn read_payloads(path: &Path, delimiter: &str) -> Result<Vec<Vec<u8>>, Failure> {

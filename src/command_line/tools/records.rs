@@ -1,7 +1,8 @@
 //! Prints records like Kafka's DefaultMessageFormatter. `[P]`
 
-use std::io::{self, Write};
+use std::io::Write as _;
 
+use super::deserializer::Deserializer;
 use super::{Properties, lookup};
 use crate::records::batch::{BatchView, TimestampType};
 use crate::records::record::Record;
@@ -22,41 +23,31 @@ pub struct RecordFormat {
     line_separator: String,
     headers_separator: String,
     null: String,
-    key_type: Bytes,
-    value_type: Bytes,
-    header_type: Bytes,
-}
-
-/// The type of a field, by the name of a Java deserializer.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Bytes {
-    Plain,
-    Integer,
-}
-
-impl Bytes {
-    fn new(class: Option<&str>) -> Result<Self, String> {
-        match class.map(|class| class.rsplit('.').next().unwrap_or_default()) {
-            None | Some("StringDeserializer") => Ok(Self::Plain),
-            Some("LongDeserializer" | "IntegerDeserializer" | "ShortDeserializer") => {
-                Ok(Self::Integer)
-            }
-            Some(other) => Err(format!("{other} is not supported")),
-        }
-    }
-
-    fn print(self, bytes: &[u8], out: &mut dyn Write) -> io::Result<()> {
-        let number = match (self, bytes) {
-            (Self::Integer, [a, b]) => i16::from_be_bytes([*a, *b]).into(),
-            (Self::Integer, [a, b, c, d]) => i32::from_be_bytes([*a, *b, *c, *d]).into(),
-            (Self::Integer, bytes) if let Ok(bytes) = bytes.try_into() => i64::from_be_bytes(bytes),
-            _ => return out.write_all(bytes),
-        };
-        write!(out, "{number}")
-    }
+    key_type: Deserializer,
+    value_type: Deserializer,
+    header_type: Deserializer,
 }
 
 impl RecordFormat {
+    /// The properties that it reads.
+    pub const PROPERTIES: [&str; 15] = [
+        "print.timestamp",
+        "print.partition",
+        "print.offset",
+        "print.delivery",
+        "print.epoch",
+        "print.headers",
+        "print.key",
+        "print.value",
+        "key.separator",
+        "line.separator",
+        "headers.separator",
+        "null.literal",
+        "key.deserializer",
+        "value.deserializer",
+        "headers.deserializer",
+    ];
+
     /// Reads the properties.
     pub fn new(properties: &Properties) -> Result<Self, String> {
         let is = |key: &str| {
@@ -80,20 +71,20 @@ impl RecordFormat {
             line_separator: text("line.separator", "\n"),
             headers_separator: text("headers.separator", ","),
             null: text("null.literal", "null"),
-            key_type: Bytes::new(lookup(properties, "key.deserializer"))?,
-            value_type: Bytes::new(lookup(properties, "value.deserializer"))?,
-            header_type: Bytes::new(lookup(properties, "headers.deserializer"))?,
+            key_type: Deserializer::new(lookup(properties, "key.deserializer"))?,
+            value_type: Deserializer::new(lookup(properties, "value.deserializer"))?,
+            header_type: Deserializer::new(lookup(properties, "headers.deserializer"))?,
         })
     }
 
-    /// Prints a record, given its partition and batch.
+    /// Appends the line of a record, given its partition and batch. Fails if a deserializer does.
     pub fn print(
         &self,
         name: &TopicPartition,
         record: &Record<'_>,
         batch: &BatchView<'_>,
-        out: &mut dyn Write,
-    ) -> io::Result<()> {
+        out: &mut Vec<u8>,
+    ) -> Result<(), String> {
         let columns = [
             self.timestamp,
             self.partition,
@@ -111,34 +102,34 @@ impl RecordFormat {
                         TimestampType::CreateTime => "CreateTime",
                         TimestampType::LogAppendTime => "LogAppendTime",
                     };
-                    write!(out, "{kind}:{}", record.timestamp.0)?;
+                    let _ = write!(out, "{kind}:{}", record.timestamp.0);
                 }
-                1 => write!(out, "Partition:{}", name.partition)?,
-                2 => write!(out, "Offset:{}", record.offset.0)?,
-                3 => write!(out, "Delivery:NOT_PRESENT")?,
+                1 => drop(write!(out, "Partition:{}", name.partition)),
+                2 => drop(write!(out, "Offset:{}", record.offset.0)),
+                3 => out.extend_from_slice(b"Delivery:NOT_PRESENT"),
                 // Kafka's tool does not pass the epoch to the formatter.
-                4 => write!(out, "Epoch:NOT_PRESENT")?,
+                4 => out.extend_from_slice(b"Epoch:NOT_PRESENT"),
                 5 => self.print_headers(record, out)?,
                 6 => self.print_bytes(record.key, self.key_type, out)?,
                 _ => self.print_bytes(record.value, self.value_type, out)?,
             }
             let is_last = !columns.iter().skip(column + 1).any(|is_shown| *is_shown);
             let separator = if is_last { &self.line_separator } else { &self.separator };
-            out.write_all(separator.as_bytes())?;
+            out.extend_from_slice(separator.as_bytes());
         }
         Ok(())
     }
 
-    fn print_headers(&self, record: &Record<'_>, out: &mut dyn Write) -> io::Result<()> {
+    fn print_headers(&self, record: &Record<'_>, out: &mut Vec<u8>) -> Result<(), String> {
         if record.headers.len() == 0 {
-            return out.write_all(b"NO_HEADERS");
+            out.extend_from_slice(b"NO_HEADERS");
         }
         for (index, (key, value)) in record.headers.iter().enumerate() {
             if index > 0 {
-                out.write_all(self.headers_separator.as_bytes())?;
+                out.extend_from_slice(self.headers_separator.as_bytes());
             }
-            out.write_all(key)?;
-            out.write_all(b":")?;
+            out.extend_from_slice(key);
+            out.extend_from_slice(b":");
             self.print_bytes(value, self.header_type, out)?;
         }
         Ok(())
@@ -147,13 +138,14 @@ impl RecordFormat {
     fn print_bytes(
         &self,
         bytes: Option<&[u8]>,
-        kind: Bytes,
-        out: &mut dyn Write,
-    ) -> io::Result<()> {
+        kind: Deserializer,
+        out: &mut Vec<u8>,
+    ) -> Result<(), String> {
         match bytes {
-            Some(bytes) => kind.print(bytes, out),
-            None => out.write_all(self.null.as_bytes()),
+            Some(bytes) => out.extend_from_slice(&kind.text(bytes)?),
+            None => out.extend_from_slice(self.null.as_bytes()),
         }
+        Ok(())
     }
 }
 

@@ -1,7 +1,8 @@
 //! How the tools read their options, and what they print for invalid ones.
 //!
 //! Kafka's tools use two libraries for this. Most tools have options only; others have commands,
-//! each with options of its own. Both accept abbreviated options if they are unambiguous.
+//! each with options of its own. Options can be abbreviated if that is unambiguous; see `spelling`
+//! for the other rules.
 
 use std::ffi::OsString;
 use std::io::{self, Write};
@@ -10,7 +11,10 @@ use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, ArgMatches, Command};
 
-use super::{Console, Failure, KAFKA_VERSION, Tool};
+use super::{Console, Failure, KAFKA_VERSION, Tool, spelling};
+
+/// What the help of an option begins with if it is only there for Kafka's scripts.
+const WITHOUT_EFFECT: &str = "Accepted, without effect";
 
 /// The syntax of a tool.
 pub enum Syntax {
@@ -50,6 +54,18 @@ impl Given<'_> {
                 "Option \"[{flag}]\" can't be used with option \"[{other}]\""
             ))),
             None => Ok(()),
+        }
+    }
+}
+
+/// Prints a warning for each option that was given and has no effect.
+fn warn_of_options(command: &Command, matches: &ArgMatches, err: &mut dyn Write) {
+    for arg in command.get_arguments() {
+        if arg.get_help().is_some_and(|help| help.to_string().starts_with(WITHOUT_EFFECT))
+            && matches.value_source(arg.get_id().as_str()) == Some(ValueSource::CommandLine)
+        {
+            let _ =
+                writeln!(err, "Warning: --{} has no effect.", arg.get_long().unwrap_or_default());
         }
     }
 }
@@ -95,17 +111,33 @@ fn run_options<T: Tool>(
     err: &mut dyn Write,
 ) -> Done {
     let flag = |name: &'static str| Arg::new(name).long(name).action(ArgAction::SetTrue);
+    // An option without a value can be repeated.
+    let command =
+        command.mut_args(|arg| match (arg.get_action().takes_values(), arg.get_id().clone()) {
+            (true, _) => arg,
+            (false, id) => arg.overrides_with(id),
+        });
     let mut command = command.disable_help_flag(true).arg(flag("help")).arg(flag("version"));
     let about = command.get_about().map(ToString::to_string).unwrap_or_default();
     let help = command.render_help().to_string();
     let help = help.find("Usage:").and_then(|start| help.get(start..)).unwrap_or_default();
     let refused = |error: &clap::Error| Failure::Told(format!("{prefix}{}", invalid_option(error)));
-    let done = match command.try_get_matches_from(arguments) {
+    let spelling::Rewritten { arguments, ignored } = spelling::of_options(&command, arguments);
+    let done = match command.try_get_matches_from_mut(&arguments) {
+        // Kafka's tools have no `-h`, so it need not be an error as their `--help` is.
+        _ if arguments.iter().any(|argument| argument == "-h") => {
+            let options = help.split_once("\n\n").map_or(help, |(_usage, options)| options);
+            write!(out, "{about}\n\n{options}").map_err(Failure::from)
+        }
         Ok(matches) if matches.get_flag("version") => {
             writeln!(out, "{KAFKA_VERSION}").map_err(Failure::from)
         }
         Ok(matches) if text.is_empty() || matches.get_flag("help") => Err(Failure::Usage(about)),
         Ok(matches) => {
+            for argument in ignored {
+                let _ = writeln!(err, "Warning: the argument '{argument}' has no effect.");
+            }
+            warn_of_options(&command, &matches, err);
             T::from_arg_matches(&matches).map_err(|error| refused(&error)).and_then(|tool| {
                 let given = Given { matches: &matches, arguments: text };
                 tool.run(&given, &mut Console { out, err })
@@ -124,12 +156,14 @@ fn run_commands<T: Tool>(
     out: &mut dyn Write,
     err: &mut dyn Write,
 ) -> Done {
-    let mut command = command.name(name).disable_help_subcommand(true);
+    let mut command = command.name(name).disable_help_subcommand(true).args_override_self(true);
     command.build();
+    let arguments = spelling::of_commands(&command, arguments);
     let usage = command.render_usage().to_string().replacen("Usage", "usage", 1) + "\n";
     let done = match command.clone().try_get_matches_from(arguments) {
         Ok(matches) => match T::from_arg_matches(&matches) {
             Ok(tool) => {
+                warn_of_options(&command, &matches, err);
                 let given = Given { matches: &matches, arguments: text };
                 tool.run(&given, &mut Console { out, err })
             }

@@ -2,24 +2,21 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use clap::Parser;
 use serde::Serialize;
 
+use super::client_config::ClientConfig;
 use super::measure::print_event;
 use super::verifiable_producer::Nothing;
-use super::{Console, Failure, Given, Servers, Syntax, Tool, client, read_properties};
+use super::{
+    Console, Failure, Given, Servers, Syntax, Tool, read_properties, set, stop_on_signals,
+};
 use crate::client::Client;
-use crate::client::consumer::Consumer;
-use crate::client::fetch::{Fetched, Reader, Reset};
-use crate::client::member::{Member, has_lost_partitions};
+use crate::client::consumer::{Consumer, Event, FetchSettings, Source};
+use crate::client::fetch::Fetched;
 use crate::types::TopicPartition;
-
-/// Maximum wait of a fetch.
-const WAIT: Duration = Duration::from_millis(200);
 
 /// This tool consumes messages from a specific topic and emits consumer events (e.g. group
 /// rebalances, received messages, and offsets committed) as JSON objects to STDOUT.
@@ -61,7 +58,8 @@ pub struct Options {
     /// earliest, latest or none: where partitions without an offset begin.
     #[arg(long, default_value = "earliest")]
     reset_policy: String,
-    /// The class that assigns partitions. Only RangeAssignor is supported.
+    /// The class that assigns partitions: RangeAssignor, RoundRobinAssignor or
+    /// CooperativeStickyAssignor.
     #[arg(long, default_value = "org.apache.kafka.clients.consumer.RangeAssignor")]
     assignment_strategy: String,
     /// Old name of --command-config.
@@ -127,39 +125,35 @@ impl Tool for Options {
     const SYNTAX: Syntax = Syntax::Commands("verifiable-consumer");
 
     fn run(self, _: &Given<'_>, console: &mut Console<'_>) -> Result<(), Failure> {
-        let reset = self.check(console)?;
-        let file = self.consumer_config.as_deref().or(self.command_config.as_deref());
-        let properties = file.map(read_properties).transpose()?.unwrap_or_default();
-        let servers = Servers::Brokers(&self.bootstrap_server);
-        let mut client = client(servers, "verifiable-consumer", &properties)?;
-        let stop = Arc::new(AtomicBool::new(false));
-        for signal in [signal_hook::consts::SIGINT, signal_hook::consts::SIGTERM] {
-            signal_hook::flag::register(signal, Arc::clone(&stop))?;
-        }
-        print_event(&client, "startup_complete", &Nothing {}, console.out)?;
-        let mut member = Member::new(&self.group_id, vec![self.topic.clone()]);
-        if let Some(id) = &self.group_instance_id {
-            member = member.with_instance_id(id);
-        }
-        if let Some(timeout) = self.session_timeout {
-            member = member.with_session_timeout(timeout);
-        }
-        let mut consumer = Consumer::new(Reader::new(reset, false), self.enable_autocommit);
-        consumer.subscribe(&mut client, member)?;
-        let done = self.consume(&mut client, &mut consumer, &stop, console);
-        let is_stopped = stop.load(Ordering::Relaxed);
+        self.check(console)?;
+        let mut consumer = self.consumer()?;
+        stop_on_signals(consumer.client())?;
+        print_event(consumer.client(), "startup_complete", &Nothing {}, console.out)?;
+        let done = self.consume(&mut consumer, console);
+        let is_stopped = consumer.client().is_stopping();
         if is_stopped {
-            print_event(&client, "shutdown_requested", &Nothing {}, console.out)?;
+            print_event(consumer.client(), "shutdown_requested", &Nothing {}, console.out)?;
         }
-        let own: BTreeSet<_> = consumer.reader.positions().keys().cloned().collect();
-        consumer.close(&mut client)?;
-        print_partitions(&client, "partitions_revoked", &own, console)?;
-        print_event(&client, "shutdown_complete", &Nothing {}, console.out)?;
+        let closed = consumer.close();
+        print_rebalances(&mut consumer, console)?;
+        print_event(consumer.client(), "shutdown_complete", &Nothing {}, console.out)?;
         if !is_stopped {
-            print_event(&client, "shutdown_requested", &Nothing {}, console.out)?;
+            print_event(consumer.client(), "shutdown_requested", &Nothing {}, console.out)?;
         }
-        done
+        done?;
+        Ok(closed?)
     }
+}
+
+fn print_rebalances(consumer: &mut Consumer, console: &mut Console<'_>) -> Result<(), Failure> {
+    consumer.events().iter().try_for_each(|event| match event {
+        Event::Revoked(names) => {
+            print_partitions(consumer.client(), "partitions_revoked", names, console)
+        }
+        Event::Assigned(names) => {
+            print_partitions(consumer.client(), "partitions_assigned", names, console)
+        }
+    })
 }
 
 fn print_partitions(
@@ -175,14 +169,9 @@ fn print_partitions(
 }
 
 impl Options {
-    fn check(&self, console: &mut Console<'_>) -> Result<Reset, Failure> {
+    fn check(&self, console: &mut Console<'_>) -> Result<(), Failure> {
         if !self.group_protocol.eq_ignore_ascii_case("classic") {
             return Err(Failure::told("--group-protocol: only classic is supported yet"));
-        }
-        if !self.assignment_strategy.ends_with("RangeAssignor") {
-            return Err(Failure::told(
-                "--assignment-strategy: only RangeAssignor is supported yet",
-            ));
         }
         if self.consumer_config.is_some() {
             if self.command_config.is_some() {
@@ -196,48 +185,45 @@ impl Options {
                  version. Use --command-config instead."
             )?;
         }
-        match self.reset_policy.as_str() {
-            "earliest" => Ok(Reset::Earliest),
-            "latest" => Ok(Reset::Latest),
-            "none" => Ok(Reset::None),
-            other => Err(Failure::Told(format!(
-                "Invalid value {other} for configuration auto.offset.reset"
-            ))),
-        }
+        Ok(())
     }
 
-    fn consume(
-        &self,
-        client: &mut Client,
-        consumer: &mut Consumer,
-        stop: &AtomicBool,
-        console: &mut Console<'_>,
-    ) -> Result<(), Failure> {
+    fn consumer(&self) -> Result<Consumer, Failure> {
+        let file = self.consumer_config.as_deref().or(self.command_config.as_deref());
+        let mut all = file.map(read_properties).transpose()?.unwrap_or_default();
+        set(&mut all, "group.id", Some(&self.group_id));
+        set(&mut all, "group.instance.id", self.group_instance_id.as_ref());
+        set(&mut all, "session.timeout.ms", self.session_timeout);
+        set(&mut all, "enable.auto.commit", Some(self.enable_autocommit));
+        set(&mut all, "auto.offset.reset", Some(&self.reset_policy));
+        set(&mut all, "partition.assignment.strategy", Some(&self.assignment_strategy));
+        let mut config = ClientConfig::new(&all);
+        let (settings, group) = (config.fetching(&FetchSettings::default())?, config.group()?);
+        let client =
+            config.client(Servers::Brokers(&self.bootstrap_server), "verifiable-consumer")?;
+        Ok(Consumer::new(client, Source::Topic(self.topic.clone()), settings, group)?)
+    }
+
+    fn consume(&self, consumer: &mut Consumer, console: &mut Console<'_>) -> Result<(), Failure> {
         let most = u64::try_from(self.max_messages).unwrap_or(u64::MAX);
         let mut count = 0;
-        let mut own = consumer.reader.positions().keys().cloned().collect();
-        print_partitions(client, "partitions_assigned", &own, console)?;
-        while count < most && !stop.load(Ordering::Relaxed) {
-            let mut ranges = Vec::new();
-            for fetched in consumer.fetch(client, WAIT)? {
-                let limit = most - count;
-                if let Some(range) = self.take(client, consumer, &fetched, limit, console)? {
-                    count += range.count.cast_unsigned();
-                    ranges.push(range);
-                }
+        while count < most && !consumer.client().is_stopping() {
+            let (mut ranges, all) = (Vec::new(), consumer.poll(Duration::MAX)?);
+            print_rebalances(consumer, console)?;
+            for mut fetched in all {
+                let range = self.take(consumer.client(), &mut fetched, most - count, console)?;
+                consumer.advance(&fetched);
+                count += range.as_ref().map_or(0, |range| range.count.cast_unsigned());
+                ranges.extend(range);
             }
             if !ranges.is_empty() {
                 let all = ranges.iter().map(|range| range.count).sum();
                 let consumed = Consumed { count: all, partitions: &ranges };
-                print_event(client, "records_consumed", &consumed, console.out)?;
+                print_event(consumer.client(), "records_consumed", &consumed, console.out)?;
                 if !self.enable_autocommit {
-                    commit(client, consumer, &ranges, console)?;
+                    commit(consumer, &ranges, console)?;
+                    print_rebalances(consumer, console)?;
                 }
-            }
-            if consumer.keep_up(client)? {
-                print_partitions(client, "partitions_revoked", &own, console)?;
-                own = consumer.reader.positions().keys().cloned().collect();
-                print_partitions(client, "partitions_assigned", &own, console)?;
             }
         }
         Ok(())
@@ -247,14 +233,13 @@ impl Options {
     fn take(
         &self,
         client: &Client,
-        consumer: &mut Consumer,
-        fetched: &Fetched,
+        fetched: &mut Fetched,
         limit: u64,
         console: &mut Console<'_>,
     ) -> Result<Option<Range>, Failure> {
-        let TopicPartition { topic, partition } = &fetched.name;
+        let TopicPartition { topic, partition } = &fetched.name.clone();
         let mut range: Option<Range> = None;
-        consumer.reader.take(fetched, |record, _| {
+        fetched.read(|record, _| {
             let offset = record.offset.0;
             let range = range.get_or_insert_with(|| Range {
                 topic: topic.to_string(),
@@ -289,16 +274,11 @@ impl Options {
 
 /// Commits what was consumed, and prints the result.
 fn commit(
-    client: &mut Client,
     consumer: &mut Consumer,
     ranges: &[Range],
     console: &mut Console<'_>,
 ) -> Result<(), Failure> {
-    let error = match consumer.commit(client) {
-        Ok(()) => None,
-        Err(error) if has_lost_partitions(&error) => Some(error.to_string()),
-        Err(error) => return Err(error.into()),
-    };
+    let error = consumer.commit()?.map(|error| error.to_string());
     let ends: BTreeMap<_, _> = ranges
         .iter()
         .map(|range| ((&range.topic, range.partition), range.max_offset + 1))
@@ -307,5 +287,5 @@ fn commit(
     let offsets = offsets.map(|((topic, partition), offset)| Offset { topic, partition, offset });
     let offsets = offsets.collect();
     let committed = Committed { offsets, success: error.is_none(), error };
-    Ok(print_event(client, "offsets_committed", &committed, console.out)?)
+    Ok(print_event(consumer.client(), "offsets_committed", &committed, console.out)?)
 }

@@ -1,18 +1,17 @@
 //! `kafka-verifiable-producer`: produces increasing numbers, and prints which were acknowledged.
 
 use std::path::PathBuf;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
 
 use clap::Parser;
 use serde::Serialize;
 
-use super::measure::{Rate, print_event, producer};
-use super::{Console, Failure, Given, Properties, Servers, Syntax, Tool, client, read_properties};
+use super::client_config::ClientConfig;
+use super::measure::{Rate, print_event};
+use super::{
+    Console, Failure, Given, Properties, Servers, Syntax, Tool, read_properties, stop_on_signals,
+};
 use crate::client::Client;
-use crate::client::pipeline::{Outcome, Pipeline};
-use crate::client::producer::NewRecord;
+use crate::client::producer::{NewRecord, Outcome, Producer, ProducerSettings};
 use crate::types::Timestamp;
 
 /// This tool produces increasing integers to the specified topic and prints JSON metadata to stdout
@@ -53,6 +52,7 @@ pub struct Options {
 }
 
 /// The contents of a message.
+#[derive(Clone)]
 struct Message {
     key: Option<String>,
     value: String,
@@ -108,21 +108,21 @@ impl Tool for Options {
         for file in [&self.producer_config, &self.command_config].into_iter().flatten() {
             properties.extend(read_properties(file)?);
         }
-        let servers = Servers::Brokers(&self.bootstrap_server);
-        let mut client = client(servers, "verifiable-producer", &properties)?;
-        let mut pipeline = Pipeline::new(&self.topic, producer(&properties)?);
-        let stop = Arc::new(AtomicBool::new(false));
-        for signal in [signal_hook::consts::SIGINT, signal_hook::consts::SIGTERM] {
-            signal_hook::flag::register(signal, Arc::clone(&stop))?;
-        }
+        let mut config = ClientConfig::new(&properties);
+        let settings = config.producer(&ProducerSettings::default())?;
+        let client =
+            config.client(Servers::Brokers(&self.bootstrap_server), "verifiable-producer")?;
+        stop_on_signals(&client)?;
         print_event(&client, "startup_complete", &Nothing {}, console.out)?;
         let start = client.clock().monotonic();
-        let (sent, acked) = self.produce(&mut client, &mut pipeline, &stop, console)?;
-        print_event(&client, "shutdown_complete", &Nothing {}, console.out)?;
+        let mut producer = Producer::new(client, &self.topic, settings)?;
+        let (sent, acked) = self.produce(&mut producer, console)?;
+        let client = producer.client();
+        print_event(client, "shutdown_complete", &Nothing {}, console.out)?;
         let seconds = (client.clock().monotonic() - start).as_secs_f64();
         let avg_throughput = acked as f64 / seconds;
         let totals = Totals { sent, acked, target_throughput: self.throughput, avg_throughput };
-        Ok(print_event(&client, "tool_data", &totals, console.out)?)
+        Ok(print_event(client, "tool_data", &totals, console.out)?)
     }
 }
 
@@ -130,49 +130,43 @@ impl Options {
     /// Returns how many messages were sent and how many acknowledged.
     fn produce(
         &self,
-        client: &mut Client,
-        pipeline: &mut Pipeline<Message>,
-        stop: &AtomicBool,
+        producer: &mut Producer<Message>,
         console: &mut Console<'_>,
     ) -> Result<(u64, u64), Failure> {
         let most = u64::try_from(self.max_messages).unwrap_or(u64::MAX);
-        let rate = Rate::new(client, f64::from(self.throughput));
-        let clock = client.clock().clone();
+        let rate = Rate::new(producer.client(), f64::from(self.throughput));
+        let clock = producer.client().clock().clone();
         let start = clock.wall();
-        let (mut sent, mut acked, mut closed) = (0, 0, None);
-        let mut outcomes = Vec::<Outcome<Message>>::new();
-        while sent < most && !stop.load(Ordering::Relaxed) && closed.is_none() {
-            let wait = rate.until(client, sent).min(Duration::from_millis(100));
-            if !wait.is_zero() {
-                pipeline.advance(client, wait, &mut |outcome| outcomes.push(outcome))?;
-            }
-            if rate.until(client, sent).is_zero() {
+        let (mut sent, mut acked, mut is_done) = (0, 0, false);
+        while !is_done {
+            let wait = rate.until(producer.client(), sent);
+            is_done = sent >= most || producer.client().is_stopping();
+            if is_done {
+                producer.flush()?;
+            } else if wait.is_zero() {
                 let now = clock.wall();
                 let time = match self.message_create_time {
                     -1 => now,
                     first => Timestamp(first.saturating_add(now.0 - start.0)),
                 };
                 let message = self.message(sent);
-                let record = NewRecord {
-                    key: message.key.clone().map(String::into_bytes),
-                    value: Some(message.value.clone().into_bytes()),
-                    headers: Vec::new(),
-                };
-                pipeline
-                    .add(client, (record, time), message, &mut |outcome| outcomes.push(outcome))?;
+                let key = message.key.as_deref().map(str::as_bytes);
+                let value = Some(message.value.as_bytes());
+                producer.send(
+                    &NewRecord { key, value, headers: Vec::new() },
+                    time,
+                    message.clone(),
+                )?;
                 sent += 1;
+            } else {
+                producer.poll(wait)?;
             }
-            for outcome in outcomes.drain(..) {
+            for outcome in producer.outcomes() {
                 acked += u64::from(outcome.offset.is_ok()) * outcome.tags.len() as u64;
-                closed = self.print(client, &outcome, console).err();
+                self.print(producer.client(), &outcome, console)?;
             }
         }
-        pipeline.flush(client, &mut |outcome| outcomes.push(outcome))?;
-        for outcome in &outcomes {
-            acked += u64::from(outcome.offset.is_ok()) * outcome.tags.len() as u64;
-            self.print(client, outcome, console)?;
-        }
-        closed.map_or(Ok((sent, acked)), Err)
+        Ok((sent, acked))
     }
 
     fn message(&self, number: u64) -> Message {

@@ -1,30 +1,62 @@
-//! What the page can change if `ottla.http.view.write.enable` is set: topics, records and groups.
+//! What the page can change if `ottla.http.view.write.enable` is set: topics and their settings,
+//! records, and groups and their offsets.
+
+use std::collections::BTreeMap;
 
 use hyper::StatusCode;
 use serde::Deserialize;
 
+use super::topics::offsets;
 use super::{Refusal, Source, TIMEOUT, parsed};
+use crate::client::offsets::{EARLIEST, LATEST, list_offsets};
 use crate::client::producer::{NewRecord, Producer, ProducerSettings};
 use crate::client::{Client, ClientError, check, groups};
+use crate::cluster::ResourceType;
 use crate::config::keys;
 use crate::protocol::messages::create_topics_request::{CreatableTopic, CreateTopicsRequest};
 use crate::protocol::messages::create_topics_response::CreateTopicsResponse;
 use crate::protocol::messages::delete_topics_request::{DeleteTopicState, DeleteTopicsRequest};
 use crate::protocol::messages::delete_topics_response::DeleteTopicsResponse;
-use crate::records::compression::{Codec, Compression};
+use crate::protocol::messages::incremental_alter_configs_request::{
+    AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
+};
+use crate::protocol::messages::incremental_alter_configs_response::IncrementalAlterConfigsResponse;
+use crate::types::TopicPartition;
 
 const TIMEOUT_MS: i32 = TIMEOUT.as_millis() as i32;
 /// Stands for the cluster's default number of partitions or replicas.
 const DEFAULT: i16 = -1;
+/// Operations of IncrementalAlterConfigs.
+const SET: i8 = 0;
+const DELETE: i8 = 1;
 
 /// The fields of all forms.
 #[derive(Deserialize)]
 struct Form {
-    /// The topic or group.
+    /// The topic, group or broker.
     name: String,
     partitions: Option<i32>,
     key: Option<String>,
     value: Option<String>,
+    /// The topic whose offsets are reset; without it, all that the group has offsets of.
+    topic: Option<String>,
+    to: Option<Target>,
+    /// The offset or time of the target.
+    at: Option<i64>,
+}
+
+/// Where offsets are reset to.
+#[derive(Clone, Copy, Deserialize)]
+#[serde(rename_all = "lowercase")]
+enum Target {
+    Earliest,
+    Latest,
+    Offset,
+    Time,
+}
+
+fn missing(field: &str) -> Refusal {
+    Refusal::new(StatusCode::BAD_REQUEST, format!("The field {field} is missing."))
 }
 
 /// Makes the change with this name.
@@ -36,10 +68,13 @@ pub fn apply(source: &mut Source<'_>, change: &str, form: &str) -> Result<(), Re
     let form: Form = parsed(form)?;
     match change {
         "delete-group" => groups::delete(&mut source.client, &form.name)?,
+        "reset-offsets" => reset_offsets(source, &form)?,
+        "set-broker-setting" => set(&mut source.client, ResourceType::Broker, form)?,
         _ if form.name.starts_with("__") => return forbidden("Internal topics cannot be changed."),
         "create-topic" => create_topic(&mut source.client, form)?,
         "delete-topic" => delete_topic(&mut source.client, form)?,
-        "produce" => produce(source, form)?,
+        "set-topic-setting" => set(&mut source.client, ResourceType::Topic, form)?,
+        "produce" => produce(source, &form)?,
         _ => return Err(Refusal::not_found("There is no such change.")),
     }
     Ok(())
@@ -64,12 +99,81 @@ fn delete_topic(client: &mut Client, form: Form) -> Result<(), ClientError> {
     answer.responses.iter().try_for_each(|it| check(it.error_code, it.error_message.as_ref()))
 }
 
-fn produce(source: &mut Source<'_>, form: Form) -> Result<(), Refusal> {
+/// Sets a setting, or without a value returns it to its default.
+fn set(client: &mut Client, kind: ResourceType, form: Form) -> Result<(), Refusal> {
+    let broker = form.name.parse().ok().filter(|_| kind == ResourceType::Broker);
+    let config = AlterableConfig {
+        name: form.key.ok_or_else(|| missing("key"))?.into(),
+        config_operation: if form.value.is_some() { SET } else { DELETE },
+        value: form.value.map(Into::into),
+        ..Default::default()
+    };
+    let resources = vec![AlterConfigsResource {
+        resource_type: kind.code(),
+        resource_name: form.name.into(),
+        configs: vec![config],
+        ..Default::default()
+    }];
+    let request = IncrementalAlterConfigsRequest { resources, ..Default::default() };
+    let response: IncrementalAlterConfigsResponse = match broker {
+        Some(broker) => client.call_broker(broker, &request)?,
+        None => client.call(&request)?,
+    };
+    let mut results = response.responses.iter();
+    Ok(results.try_for_each(|it| check(it.error_code, it.error_message.as_ref()))?)
+}
+
+/// Moves the offsets of a group without members: all of them, or none.
+fn reset_offsets(source: &mut Source<'_>, form: &Form) -> Result<(), Refusal> {
+    let conflict = |reason: String| Refusal::new(StatusCode::CONFLICT, reason);
+    let target = form.to.ok_or_else(|| missing("to"))?;
+    if !groups::describe(&mut source.client, &form.name)?.members.is_empty() {
+        return Err(conflict("Offsets can only be reset while the group has no members.".into()));
+    }
+    let names: Vec<TopicPartition> = match &form.topic {
+        Some(topic) => {
+            let indexes = (0..).take(source.topic(topic)?.partitions.len());
+            indexes.map(|index| TopicPartition::new(topic.as_str(), index)).collect()
+        }
+        None => groups::committed(&mut source.client, &form.name)?.into_keys().collect(),
+    };
+    let (starts, ends) = (offsets(source, &names, EARLIEST)?, offsets(source, &names, LATEST)?);
+    let at = || form.at.ok_or_else(|| missing("at"));
+    let from_time = match target {
+        Target::Time => {
+            let times = names.iter().map(|name| Ok((name.clone(), at()?.max(0))));
+            list_offsets(&mut source.client, &times.collect::<Result<_, Refusal>>()?)?
+        }
+        _ => BTreeMap::new(),
+    };
+    let mut new = BTreeMap::new();
+    for name in names {
+        let (Some(&start), Some(&end)) = (starts.get(&name), ends.get(&name)) else {
+            return Err(conflict(format!("{name} has no leader, so no offset was changed.")));
+        };
+        let offset = match (target, from_time.get(&name).cloned().transpose()?) {
+            (Target::Earliest, _) => start,
+            (Target::Offset, _) => at()?.min(end).max(start),
+            (Target::Time, Some(offset @ 0..)) => offset,
+            (Target::Latest | Target::Time, _) => end,
+        };
+        new.insert(name, offset);
+    }
+    Ok(groups::commit(&mut source.client, &form.name, &new)?)
+}
+
+fn produce(source: &Source<'_>, form: &Form) -> Result<(), Refusal> {
     let topic = source.topic(&form.name)?;
-    let settings =
-        ProducerSettings { acks: -1, timeout: TIMEOUT, compression: Compression::of(Codec::None) };
-    let [key, value] = [form.key, form.value].map(|text| text.map(String::into_bytes));
-    let records = vec![NewRecord { key, value, headers: Vec::new() }];
+    let settings = ProducerSettings {
+        request_timeout: TIMEOUT,
+        delivery_timeout: TIMEOUT,
+        max_block: TIMEOUT,
+        ..ProducerSettings::default()
+    };
+    let [key, value] = [&form.key, &form.value].map(|text| text.as_deref().map(str::as_bytes));
+    let mut producer = Producer::new(source.client.fork(), &topic.name, settings)?;
     let now = source.broker.parts.clock.wall();
-    Ok(Producer::new(&topic.name, settings).send(&mut source.client, records, now)?)
+    producer.send(&NewRecord { key, value, headers: Vec::new() }, now, ())?;
+    producer.flush()?;
+    Ok(producer.outcomes().into_iter().try_for_each(|outcome| outcome.offset.map(drop))?)
 }

@@ -1,6 +1,7 @@
-//! Groups: the list of them, and the members and offsets of one.
+//! Groups: the list of them, those that read a topic, and the members and offsets of one.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
@@ -8,10 +9,14 @@ use super::topics::offsets;
 use super::{Refusal, Source};
 use crate::client::groups::{Committed, Group, committed, describe as describe_group};
 use crate::client::offsets::LATEST;
+use crate::protocol::ErrorCode;
+use crate::protocol::messages::list_groups_response::ListedGroup;
 use crate::types::TopicPartition;
 
 /// Maximum number of groups in a response. Each takes several requests to its coordinator.
 const GROUPS: usize = 50;
+/// After this time, no further group is asked whether it reads a topic.
+const SEARCH_TIME: Duration = Duration::from_secs(2);
 
 #[derive(Deserialize)]
 pub struct ListQuery {
@@ -38,7 +43,12 @@ struct Row {
     topics: usize,
     /// Records that the group has not committed yet.
     lag: i64,
+    /// Partitions whose end is unknown. `lag` leaves them out.
+    unknown: usize,
 }
+
+/// A group with its offsets.
+type Found = (ListedGroup, Group, BTreeMap<TopicPartition, Committed>);
 
 /// Groups by name, a page at a time.
 pub fn list(source: &mut Source<'_>, query: &ListQuery) -> Result<List, Refusal> {
@@ -46,13 +56,50 @@ pub fn list(source: &mut Source<'_>, query: &ListQuery) -> Result<List, Refusal>
     let mut listed = source.client.groups(&[], &[])?;
     listed.retain(|group| group.group_id.to_lowercase().contains(&filter));
     let total = listed.len();
-    let mut found = Vec::new();
-    for group in listed.into_iter().skip(query.skip).take(GROUPS) {
-        // The group may have been deleted meanwhile.
-        let described = describe_group(&mut source.client, &group.group_id).unwrap_or_default();
-        let committed = committed(&mut source.client, &group.group_id).unwrap_or_default();
-        found.push((group, described, committed));
+    let shown = listed.into_iter().skip(query.skip).take(GROUPS);
+    let found = shown.map(|group| look_up(source, group)).collect::<Result<Vec<_>, _>>()?;
+    Ok(List { total, groups: rows(source, &found)? })
+}
+
+fn look_up(source: &mut Source<'_>, group: ListedGroup) -> Result<Found, Refusal> {
+    // The group may have been deleted meanwhile, or may not be one of consumers.
+    let described = describe_group(&mut source.client, &group.group_id).unwrap_or_default();
+    // An error here must not look like a group without lag.
+    let committed = match committed(&mut source.client, &group.group_id) {
+        Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) => BTreeMap::new(),
+        committed => committed?,
+    };
+    Ok((group, described, committed))
+}
+
+#[derive(Serialize)]
+pub struct Consumers {
+    /// Members and lag are those of this topic.
+    groups: Vec<Row>,
+    /// Number of groups that were not looked at.
+    unsearched: usize,
+}
+
+/// The groups that have offsets of a topic, or members that read it.
+pub fn of_topic(source: &mut Source<'_>, query: &Query) -> Result<Consumers, Refusal> {
+    let topic = source.topic(&query.name)?;
+    let deadline = source.client.clock().monotonic() + SEARCH_TIME;
+    let (mut listed, mut found) = (source.client.groups(&[], &[])?.into_iter(), Vec::new());
+    for group in listed.by_ref() {
+        let (group, mut described, mut committed) = look_up(source, group)?;
+        committed.retain(|name, _| name.topic == topic.name);
+        described.members.retain(|it| it.assigned.iter().any(|name| name.topic == topic.name));
+        if !committed.is_empty() || !described.members.is_empty() {
+            found.push((group, described, committed));
+        }
+        if found.len() == GROUPS || source.client.clock().monotonic() >= deadline {
+            break;
+        }
     }
+    Ok(Consumers { groups: rows(source, &found)?, unsearched: listed.len() })
+}
+
+fn rows(source: &mut Source<'_>, found: &[Found]) -> Result<Vec<Row>, Refusal> {
     let names: BTreeSet<_> = found.iter().flat_map(|(.., committed)| committed.keys()).collect();
     let ends = offsets(source, &names.into_iter().cloned().collect::<Vec<_>>(), LATEST)?;
     let groups = found.iter().map(|(group, described, committed)| Row {
@@ -61,8 +108,9 @@ pub fn list(source: &mut Source<'_>, query: &ListQuery) -> Result<List, Refusal>
         members: described.members.len(),
         topics: committed.keys().map(|name| &name.topic).collect::<BTreeSet<_>>().len(),
         lag: committed.iter().filter_map(|(name, offset)| lag(&ends, name, Some(offset))).sum(),
+        unknown: committed.keys().filter(|name| !ends.contains_key(name)).count(),
     });
-    Ok(List { total, groups: groups.collect() })
+    Ok(groups.collect())
 }
 
 fn lag(

@@ -15,6 +15,7 @@ mod records;
 #[cfg(test)]
 mod tests;
 mod topics;
+mod transactions;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -172,6 +173,7 @@ fn respond(source: &mut Source<'_>, name: &str, query: &str) -> Result<Vec<u8>, 
         "topic" => json(&topics::describe(source, &parsed(query)?)?),
         "groups" => json(&groups::list(source, &parsed(query)?)?),
         "group" => json(&groups::describe(source, &parsed(query)?)?),
+        "consumers" => json(&groups::of_topic(source, &parsed(query)?)?),
         "broker" => json(&brokers::describe(source, &parsed(query)?)?),
         "records" => json(&records::search(source, &parsed(query)?)?),
         "record" => json(&records::whole(source, &parsed(query)?)?),

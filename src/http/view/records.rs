@@ -11,16 +11,15 @@ use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use bytes::Bytes;
 use memchr::memmem::Finder;
 use serde::{Deserialize, Serialize};
 
 use super::topics::{Ends, offsets, partitions};
+use super::transactions::{Status, statuses};
 use super::{Refusal, Source, StatusCode};
-use crate::client::{ClientError, check};
+use crate::client::ClientError;
+use crate::client::consumer::{self, Consumer, FetchSettings, Reset};
 use crate::protocol::ErrorCode;
-use crate::protocol::messages::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
-use crate::protocol::messages::fetch_response::FetchResponse;
 use crate::records::batch::{BatchHeader, BatchView, batches};
 use crate::records::compression::{Codec, decompress};
 use crate::records::record::{Record, Records};
@@ -44,8 +43,6 @@ const WHOLE: usize = 1 << 20;
 const HEADERS: usize = 100;
 /// After this time no further partition is read.
 const PATIENCE: Duration = Duration::from_secs(2);
-/// The newest version of Fetch that identifies topics by name.
-const FETCH: i16 = 12;
 
 /// Where to begin.
 #[derive(Clone, Copy, Deserialize, PartialEq, Eq)]
@@ -88,6 +85,8 @@ pub struct Page {
     more: bool,
     /// Number of offsets that were searched.
     searched: i64,
+    /// The partitions that are left out because they have no leader.
+    offline: Vec<i32>,
 }
 
 #[derive(Serialize)]
@@ -101,6 +100,8 @@ pub struct Row {
     headers: Vec<(Field, Option<Field>)>,
     /// Why the batch that begins here cannot be read.
     error: Option<String>,
+    /// What became of its transaction, if it has one.
+    transaction: Option<Status>,
 }
 
 /// A key or value, or its first part.
@@ -117,12 +118,14 @@ pub fn search(source: &mut Source<'_>, query: &Query) -> Result<Page, Refusal> {
     let is_wanted = |name: &TopicPartition| query.partition.is_none_or(|one| one == name.partition);
     let names: Vec<_> = partitions(&topic).filter(is_wanted).take(PARTITIONS).collect();
     let ends = Ends::of(source, names.iter().cloned())?;
+    let offline = names.iter().filter(|name| ends.end(name).is_none());
+    let offline = offline.map(|name| name.partition).collect();
     let is_backward = query.from == Start::Newest;
     let positions = match &query.next {
         Some(text) => parsed(text, &names)?,
         None => begin(source, query, names)?,
     };
-    let mut reader = Reader { source, text: Text::new(&query.text), room: PREVIEW };
+    let mut reader = Reader::new(source, &topic.name, &query.text, PREVIEW)?;
     let deadline = reader.now() + PATIENCE;
     let (mut found, mut searched) = (Vec::new(), 0);
     for (name, at) in positions {
@@ -142,13 +145,13 @@ pub fn search(source: &mut Source<'_>, query: &Query) -> Result<Page, Refusal> {
     let next = found.iter().map(|one| format!("{}:{}", one.partition, one.next));
     let next = next.collect::<Vec<_>>().join(",");
     let more = found.iter().any(|one| one.more);
-    Ok(Page { records, next, more, searched: searched.try_into().unwrap_or(i64::MAX) })
+    Ok(Page { records, next, more, searched: searched.try_into().unwrap_or(i64::MAX), offline })
 }
 
 /// A single record with more of its key and value.
 pub fn whole(source: &mut Source<'_>, query: &RecordQuery) -> Result<Row, Refusal> {
     let name = TopicPartition::new(&*source.topic(&query.topic)?.name, query.partition);
-    let mut reader = Reader { source, text: Text::new(""), room: WHOLE };
+    let mut reader = Reader::new(source, &name.topic, "", WHOLE)?;
     let (rows, _) = reader.read(&name, query.offset, query.offset.saturating_add(1), 1)?;
     rows.into_iter().next().ok_or_else(|| Refusal::not_found("The record does not exist any more."))
 }
@@ -239,12 +242,31 @@ impl Text {
 
 struct Reader<'r, 's> {
     source: &'r mut Source<'s>,
+    consumer: Consumer,
     text: Text,
     /// Bytes of each field to return.
     room: usize,
 }
 
-impl Reader<'_, '_> {
+impl<'r, 's> Reader<'r, 's> {
+    fn new(
+        source: &'r mut Source<'s>,
+        topic: &str,
+        text: &str,
+        room: usize,
+    ) -> Result<Self, ClientError> {
+        let settings = FetchSettings {
+            reset: Reset::None,
+            max_bytes: BYTES,
+            partition_max_bytes: BYTES,
+            creates_topics: false,
+            ..FetchSettings::default()
+        };
+        let ranges = consumer::Source::Ranges(topic.to_owned());
+        let consumer = Consumer::new(source.client.fork(), ranges, settings, None)?;
+        Ok(Self { source, consumer, text: Text::new(text), room })
+    }
+
     fn now(&self) -> Duration {
         self.source.client.clock().monotonic()
     }
@@ -284,31 +306,30 @@ impl Reader<'_, '_> {
         end: i64,
         most: usize,
     ) -> Result<(Vec<Row>, i64), ClientError> {
-        let bytes = self.fetch(name, start)?;
+        let partition = self.source.image.partition(&name.topic, name.partition);
+        partition.and_then(|partition| partition.leader).ok_or(ErrorCode::LeaderNotAvailable)?;
+        let fetched = self.consumer.fetch_at(name, start, false)?;
+        let statuses = statuses(&fetched, &mut self.consumer, &mut self.source.client)?;
         let (mut rows, mut reached) = (Vec::new(), start);
-        // A response can end within a batch.
-        for batch in batches(&bytes).map_while(Result::ok) {
+        for batch in batches(&fetched.bytes).map_while(Result::ok) {
             if reached >= end || rows.len() >= most {
                 break;
             }
-            let header = batch.header();
+            let (header, before) = (batch.header(), rows.len());
             if !header.attributes.is_control()
                 && let Err(error) = self.take(name.partition, &batch, start..end, most, &mut rows)
             {
                 rows.push(Row::unreadable(name.partition, header, error));
+            }
+            for row in rows.iter_mut().skip(before) {
+                row.transaction = statuses.get(&header.base_offset.0).copied();
             }
             reached = match rows.last() {
                 Some(last) if rows.len() >= most && last.error.is_none() => last.offset + 1,
                 _ => header.next_offset().0,
             };
         }
-        match reached > start {
-            true => Ok((rows, reached.min(end))),
-            false => {
-                let reason = format!("The leader of {name} returned nothing from offset {start}.");
-                Err(ClientError::refused(ErrorCode::CorruptMessage, reason))
-            }
-        }
+        Ok((rows, reached.min(end)))
     }
 
     fn take(
@@ -335,32 +356,6 @@ impl Reader<'_, '_> {
         }
         Ok(())
     }
-
-    fn fetch(&mut self, name: &TopicPartition, offset: i64) -> Result<Bytes, ClientError> {
-        let partition = self.source.image.partition(&name.topic, name.partition);
-        let leader = partition.and_then(|partition| partition.leader);
-        let leader = leader.ok_or(ErrorCode::LeaderNotAvailable)?;
-        let partition = FetchPartition {
-            partition: name.partition,
-            fetch_offset: offset,
-            partition_max_bytes: BYTES,
-            ..Default::default()
-        };
-        let topic = FetchTopic {
-            topic: (&name.topic).into(),
-            partitions: vec![partition],
-            ..Default::default()
-        };
-        let request = FetchRequest { max_bytes: BYTES, topics: vec![topic], ..Default::default() };
-        let broker = self.source.client.broker(leader.0)?;
-        let mut response: FetchResponse = broker.call_up_to(FETCH, &request)?;
-        check(response.error_code, None)?;
-        let topic = response.responses.pop();
-        let partition = topic.and_then(|mut topic| topic.partitions.pop());
-        let partition = partition.ok_or(ErrorCode::UnknownTopicOrPartition)?;
-        check(partition.error_code, None)?;
-        Ok(partition.records.and_then(|records| records.bytes().cloned()).unwrap_or_default())
-    }
 }
 
 impl Row {
@@ -380,6 +375,7 @@ impl Row {
             value: record.value.map(|value| Field::new(value, room)),
             headers: headers.map(|(key, value)| (header(key), value.map(&mut header))).collect(),
             error: None,
+            transaction: None,
         }
     }
 
@@ -392,6 +388,7 @@ impl Row {
             value: None,
             headers: Vec::new(),
             error: Some(error),
+            transaction: None,
         }
     }
 }

@@ -5,6 +5,8 @@ use base64::engine::general_purpose::STANDARD;
 use serde_json::Value;
 
 use super::super::tests::{ask, ask_with, produce, use_topic};
+use crate::client::Client;
+use crate::client::producer::{NewRecord, Producer, ProducerSettings};
 use crate::records::batch_builder::{BatchBuilder, BatchOptions};
 use crate::records::compression::{Codec, Compression};
 use crate::testing::node::Node;
@@ -197,4 +199,87 @@ fn changes_must_be_switched_on_and_come_from_the_page() {
     assert_eq!(post(&node, OWN, "delete-topic", "name=__consumer_offsets"), "403");
     assert_eq!(post(&node, OWN, "delete-topic", "name=numbers"), "200");
     assert_eq!(["topics", "groups"].map(|all| data(&node, all)["total"].clone()), [0, 0]);
+}
+
+#[test]
+fn records_have_the_state_of_their_transaction() {
+    let node = node_with(&[("transaction.state.log.num.partitions", "1")]);
+    let write = |id: Option<&str>, size: usize| {
+        let settings =
+            ProducerSettings { transactional_id: id.map(Into::into), ..Default::default() };
+        let mut producer = Producer::new(Client::of(node.address()), "numbers", settings).unwrap();
+        let value = vec![b'x'; size];
+        producer
+            .send(&NewRecord { value: Some(&value), ..Default::default() }, Timestamp(1), ())
+            .unwrap();
+        producer.flush().unwrap();
+        producer
+    };
+    // Large records keep markers out of the response that has the first records.
+    let far = || drop([write(None, 700_000), write(None, 700_000)]);
+    let (mut committed, _aborted) = (write(Some("a"), 1), write(Some("b"), 1));
+    far();
+    committed.commit().unwrap();
+    // The successor aborts the transaction, and leaves its own open.
+    write(Some("b"), 1);
+    let mut behind_open = write(Some("c"), 1);
+    far();
+    behind_open.commit().unwrap();
+    write(Some("c"), 1).commit().unwrap();
+    write(Some("c"), 1);
+    let (mut states, mut next) = (Vec::new(), String::new());
+    while states.len() < 10 {
+        let page = data(&node, &format!("records?topic=numbers&from=oldest{next}"));
+        let records = page["records"].as_array().unwrap().iter();
+        states.extend(records.map(|it| it["transaction"].as_str().unwrap_or("-").to_owned()));
+        next = format!("&next={}", page["next"].as_str().unwrap());
+    }
+    assert_eq!(states.join(" "), "committed aborted - - open unknown - - committed open");
+}
+
+#[test]
+fn a_topic_has_its_consumers_whose_offsets_can_be_reset() {
+    let node = node_with(&[("ottla.http.view.write.enable", "true")]);
+    use_topic(&mut node.client(), "orders", "billing");
+    use_topic(&mut node.client(), "clicks", "others");
+    let lag = || {
+        let groups = data(&node, "consumers?name=orders")["groups"].take();
+        assert_eq!((&groups[0]["name"], &groups[1]), (&"billing".into(), &Value::Null));
+        groups[0]["lag"].as_i64().unwrap()
+    };
+    assert_eq!(lag(), 2);
+    for (target, expected) in [
+        ("earliest", 3),
+        ("latest&topic=orders", 0),
+        ("offset&at=2", 1),
+        ("offset&at=99", 0),
+        ("time&at=1", 3),
+        ("time&at=2", 0),
+    ] {
+        assert_eq!(post(&node, OWN, "reset-offsets", &format!("name=billing&to={target}")), "200");
+        assert_eq!(lag(), expected, "{target}");
+    }
+    assert_eq!(post(&node, OWN, "reset-offsets", "name=billing&to=offset"), "400");
+    assert_eq!(post(&node, OWN, "reset-offsets", "name=nobody&to=latest"), "404");
+}
+
+#[test]
+fn settings_can_be_set_and_returned_to_their_default() {
+    let node = node_with(&[("ottla.http.view.write.enable", "true")]);
+    use_topic(&mut node.client(), "orders", "billing");
+    let await_value = |path: &str, name: &str, value: &str| {
+        let has = |it: &Value| it["name"] == name && it["value"] == value;
+        assert!(
+            (0..1000).any(|_| data(&node, path)["settings"].as_array().unwrap().iter().any(has))
+        );
+    };
+    let set = |kind: &str, form: &str| post(&node, OWN, &format!("set-{kind}-setting"), form);
+    assert_eq!(set("topic", "name=orders&key=retention.ms&value=5000000000000"), "200");
+    await_value("topic?name=orders", "retention.ms", "5000000000000");
+    assert_eq!(set("topic", "name=orders&key=retention.ms"), "200");
+    await_value("topic?name=orders", "retention.ms", "604800000");
+    assert_eq!(set("broker", "name=1&key=message.max.bytes&value=5000"), "200");
+    await_value("broker?id=1", "message.max.bytes", "5000");
+    assert_eq!(set("topic", "name=orders&key=retention.ms&value=soon"), "502");
+    assert_eq!(set("topic", "name=__consumer_offsets&key=retention.ms&value=1"), "403");
 }

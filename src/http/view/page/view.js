@@ -77,6 +77,11 @@ function time(millis) {
 
 const count = (value, one, many = `${one}s`) => `${number(value)} ${value === 1 ? one : many}`;
 
+// The lag of some partitions. If the end of others is unknown, it is only a lower bound.
+const lagOf = ({ lag, unknown }) => unknown
+  ? element('span', { class: 'alert' }, `at least ${number(lag)}`, element('small', { class: 'alert' }, ` ${count(unknown, 'partition')} offline`))
+  : number(lag);
+
 // --- Requests and addresses
 
 let leaving = new AbortController(); // ends the requests of a page that is left
@@ -135,20 +140,53 @@ function pager(query, shown, total) {
 
 const input = (name, label, more) => element('input', { name, 'aria-label': label, placeholder: label, maxlength: 10000, ...more });
 
-// A form whose fields are sent together with `given`. After a removal, which must be confirmed, the page `back` is shown.
-function change(path, label, { fields = [], given = {}, back }) {
+const select = (name, label, options) => element('select', { name, 'aria-label': label }, options.map(([value, text]) => element('option', { value }, text)));
+
+// A form whose fields are sent together with `given`, after `prepare` has seen them. With `warning` it must be confirmed. So must a removal,
+// after which the page `back` is shown.
+function change(path, label, { fields = [], given = {}, back, warning = back && 'This cannot be undone.', prepare = values => values }) {
   const onsubmit = async event => {
     event.preventDefault();
-    if (back && !confirm(`${label} ${given.name}? This cannot be undone.`)) return;
+    if (warning && !confirm(`${label} ${given.name}? ${warning}`)) return;
     try {
-      await ask(path, { method: 'POST', body: encoded({ ...Object.fromEntries(new FormData(event.target)), ...given }) });
+      await ask(path, { method: 'POST', body: encoded(prepare({ ...Object.fromEntries(new FormData(event.target)), ...given })) });
     } catch (error) {
       return alert(error.message);
     }
     event.target.reset();
-    back ? location.assign(link(back)) : show();
+    if (back) return location.assign(link(back));
+    show();
+    // The broker that describes settings may learn of a change a moment later.
+    if (path.endsWith('-setting')) setTimeout(() => event.target.isConnected && show(), PERIOD / 4);
   };
   return overview?.writable && element('form', { class: 'bar', onsubmit }, fields, element('button', {}, label));
+}
+
+const settingForm = (kind, name, settings) => change(`set-${kind}-setting`, 'Set', {
+  given: { name },
+  fields: [
+    input('key', 'Setting', { list: 'settings', required: true }),
+    element('datalist', { id: 'settings' }, settings.map(one => element('option', { value: one.name }))),
+    input('value', 'Value; empty for the default'),
+  ],
+});
+
+function resetForm(name, partitions) {
+  const target = select('to', 'Reset to', [['earliest', 'To the first record'], ['latest', 'To the end'], ['offset', 'To offset'], ['time', 'To time']]);
+  const prepare = values => {
+    const at = { offset: values.offset, time: new Date(values.time).getTime() || '' }[values.to];
+    if (at === '') throw new Error(`Enter the ${values.to}.`);
+    return { name, topic: values.topic, to: values.to, at };
+  };
+  return change('reset-offsets', 'Reset offsets', {
+    given: { name }, prepare, warning: 'The present offsets are not kept.',
+    fields: [
+      select('topic', 'Topic', [['', 'All topics'], ...[...new Set(partitions.map(one => one.topic))].map(topic => [topic, topic])]),
+      target,
+      input('offset', 'Offset', { type: 'number', min: 0 }),
+      input('time', 'Time', { type: 'datetime-local', step: 1 }),
+    ],
+  });
 }
 
 // --- State and charts
@@ -228,10 +266,11 @@ async function topics(_, query) {
 async function topic([name, tab], query) {
   const heading = element('h1', {}, name);
   const tabs = element('nav', { 'aria-label': 'Topic' },
-    [['Records'], ['Partitions', 'partitions'], ['Settings', 'settings']].map(([title, path]) =>
+    [['Records'], ['Partitions', 'partitions'], ['Consumers', 'consumers'], ['Settings', 'settings']].map(([title, path]) =>
       element('a', { href: link('topics', name, ...(path ? [path] : [])), 'aria-current': tab === path && 'page' }, title)));
+  if (tab === 'consumers') return [heading, tabs, ...await consumers(name)];
   const { id, partitions, settings } = await get('topic', { name });
-  if (tab === 'settings') return [heading, tabs, change('delete-topic', 'Delete topic', { given: { name }, back: 'topics' }), ...settingsTable(settings, query)];
+  if (tab === 'settings') return [heading, tabs, change('delete-topic', 'Delete topic', { given: { name }, back: 'topics' }), settingForm('topic', name, settings), ...settingsTable(settings, query)];
   if (tab === 'partitions') return [heading, tabs, facts(`Topic id ${id}`), table([
     ['Partition', one => element('a', { href: `${link('topics', name)}?partition=${one.index}` }, one.index)],
     ['Leader', one => one.leader ?? element('span', { class: 'alert' }, 'none')],
@@ -243,6 +282,19 @@ async function topic([name, tab], query) {
   ], partitions, '')];
   const produce = change('produce', 'Produce', { fields: [input('key', 'Key'), input('value', 'Value', { required: true })], given: { name } });
   return [heading, tabs, produce, ...records(name, partitions, query)];
+}
+
+async function consumers(name) {
+  const { groups, unsearched } = await get('consumers', { name });
+  return [
+    table([
+      ['Group', group => element('a', { href: link('groups', group.name) }, group.name)],
+      ['State', group => group.state],
+      ['Members', group => number(group.members), 'number'],
+      ['Lag', lagOf, 'number'],
+    ], groups, 'No group reads this topic.'),
+    unsearched > 0 && element('p', { class: 'alert' }, `Not searched: ${count(unsearched, 'further group')}.`),
+  ];
 }
 
 function settingsTable(settings, query) {
@@ -266,7 +318,7 @@ async function groups(_, query) {
       ['State', group => group.state],
       ['Members', group => number(group.members), 'number'],
       ['Topics', group => number(group.topics), 'number wide'],
-      ['Lag', group => number(group.lag), 'number'],
+      ['Lag', lagOf, 'number'],
     ], groups, 'No groups.'),
     pager(query, groups.length, total),
   ];
@@ -275,19 +327,21 @@ async function groups(_, query) {
 async function group([name]) {
   const { state, assignor, coordinator, members, partitions } = await get('group', { name });
   const lag = partitions.reduce((sum, one) => sum + (one.lag ?? 0), 0);
+  const isUnknown = one => one.committed != null && one.end == null;
   const clients = new Map(members.map(one => [one.id, one.instance ?? one.client]));
   return [
     element('h1', {}, name),
-    facts(state, `Lag ${number(lag)}`, assignor && `Assignor ${assignor}`, `Coordinator ${coordinator}`),
+    facts(state, ['Lag ', lagOf({ lag, unknown: partitions.filter(isUnknown).length })], assignor && `Assignor ${assignor}`, `Coordinator ${coordinator}`),
     element('h2', {}, 'Partitions'),
     table([
       ['Topic', one => element('a', { href: `${link('topics', one.topic)}?partition=${one.index}` }, one.topic)],
       ['Partition', one => one.index, 'number'],
       ['Committed', one => number(one.committed), 'number'],
       ['End', one => number(one.end), 'number wide'],
-      ['Lag', one => number(one.lag), 'number'],
+      ['Lag', one => isUnknown(one) ? element('span', { class: 'alert' }, 'offline') : number(one.lag), 'number'],
       ['Read by', one => clients.get(one.member) ?? '', 'wide'],
     ], partitions, 'No committed offsets.'),
+    !members.length && partitions.length > 0 && resetForm(name, partitions),
     element('h2', {}, 'Members'),
     table([
       ['Client', one => [one.client, element('small', {}, one.id)]],
@@ -327,6 +381,7 @@ async function broker([id], query) {
       ['Size', one => size(one.size), 'number'],
       ['Free', one => size(one.free), 'number'],
     ], directories, ''),
+    settingForm('broker', id, settings),
     ...settingsTable(settings, query),
   ];
 }
@@ -362,6 +417,9 @@ function records(topic, partitions, query) {
   ];
 }
 
+// Records that a consumer with read_committed does not get, or not yet.
+const MARKS = { aborted: 'aborted', open: 'open', unknown: 'outcome unknown' };
+
 let recordList; // the one on the page
 
 class RecordList {
@@ -390,7 +448,7 @@ class RecordList {
         this.asked.next = page.next;
         this.searched += page.searched;
         this.add(page.records);
-        this.status.textContent = this.summary(page.more);
+        this.status.textContent = this.summary(page.more) + (page.offline.length ? ` Offline and left out: partition ${page.offline.join(', ')}.` : '');
         if (this.isLive && !page.more) await new Promise(resolve => setTimeout(resolve, PERIOD / 2));
         more = this.isLive || page.more && this.rows.length < enough;
         this.more.hidden = more || !page.more;
@@ -426,11 +484,12 @@ class RecordList {
   }
 
   draw(row) {
-    const { partition, offset, time: at, key, value, error } = row.record;
+    const { partition, offset, time: at, key, value, error, transaction } = row.record;
+    const mark = MARKS[transaction];
     const cell = (content, kind) => element('span', { class: kind }, content);
-    const brief = (field, kind) => field ? cell(line(field, this.as), kind) : cell('null', 'quiet');
+    const brief = (field, mark) => cell([mark && element('b', { class: 'mark' }, mark), field ? line(field, this.as) : 'null'], !field && 'quiet');
     const summary = element('summary', {}, cell(`${partition}:${offset}`), cell(time(at), 'quiet'),
-      ...(error ? [cell(''), cell(`This batch cannot be read: ${error}`, 'alert')] : [brief(key), brief(value)]));
+      ...(error ? [cell(''), cell(`This batch cannot be read: ${error}`, 'alert')] : [brief(key), brief(value, mark)]));
     update(row.node, [summary, ...(row.node.open ? [this.whole(row)] : [])]);
   }
 
@@ -549,7 +608,7 @@ async function show(isNew = false) {
 // Records are not requested again, and neither are settings.
 const isLive = () => {
   const { path: [section, name, tab] } = place();
-  return !name || section === 'groups' || tab === 'partitions';
+  return !name || section === 'groups' || tab === 'partitions' || tab === 'consumers';
 };
 
 async function repeat() {

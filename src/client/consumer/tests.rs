@@ -1,0 +1,202 @@
+//! The consumer against a whole broker, and its fetcher against changing leaders.
+
+use std::collections::BTreeMap;
+
+use super::*;
+use crate::client::groups::committed;
+use crate::client::metadata::Metadata;
+use crate::client::metadata::tests::response;
+use crate::client::producer::{NewRecord, Partitioner, Producer, ProducerSettings};
+use crate::protocol::messages::create_partitions_request::{
+    CreatePartitionsRequest, CreatePartitionsTopic,
+};
+use crate::protocol::messages::create_partitions_response::CreatePartitionsResponse;
+use crate::protocol::messages::list_offsets_response::{
+    ListOffsetsPartitionResponse, ListOffsetsResponse, ListOffsetsTopicResponse,
+};
+use crate::testing::node::Node;
+use crate::types::Timestamp;
+
+const DEADLINE: Duration = Duration::from_secs(60);
+
+fn node() -> Node {
+    Node::start(&[
+        ("num.partitions", "2"),
+        ("group.initial.rebalance.delay.ms", "0"),
+        ("offsets.topic.num.partitions", "1"),
+        ("transaction.state.log.num.partitions", "1"),
+    ])
+}
+
+fn producer(node: &Node, topic: &str, transactional_id: Option<&str>) -> Producer<()> {
+    let (partitioner, transactional_id) =
+        (Partitioner::RoundRobin, transactional_id.map(Into::into));
+    let settings = ProducerSettings { partitioner, transactional_id, ..Default::default() };
+    Producer::new(Client::of(node.address()), topic, settings).unwrap()
+}
+
+fn send(producer: &mut Producer<()>, values: &str) {
+    for value in values.split(' ') {
+        let record = NewRecord { value: Some(value.as_bytes()), ..Default::default() };
+        producer.send(&record, producer.client().clock().wall(), ()).unwrap();
+    }
+    producer.flush().unwrap();
+    assert!(producer.outcomes().iter().all(|outcome| outcome.offset.is_ok()));
+}
+
+fn consumer(node: &Node, source: Source, read_committed: bool, by: &[Assignor]) -> Consumer {
+    let soon = Duration::from_millis(50);
+    let settings = FetchSettings {
+        read_committed,
+        metadata_max_age: soon,
+        max_wait: soon,
+        ..Default::default()
+    };
+    let group = GroupSettings {
+        assignors: by.to_vec(),
+        heartbeat_interval: soon,
+        ..GroupSettings::new("g")
+    };
+    let group = (!by.is_empty()).then_some(group);
+    Consumer::new(Client::of(node.address()), source, settings, group).unwrap()
+}
+
+/// Polls all until the condition holds for them and the values so far; returns those, sorted.
+fn poll_until(
+    consumers: &mut [&mut Consumer],
+    is_done: impl Fn(&[&mut Consumer], &[String]) -> bool,
+) -> String {
+    let (start, mut values) = (consumers[0].session.now(), Vec::new());
+    while !is_done(consumers, &values) {
+        assert!(consumers[0].session.now() < start + DEADLINE, "only {values:?}");
+        for consumer in &mut *consumers {
+            for mut fetched in consumer.poll(Duration::from_millis(10)).unwrap() {
+                let read = fetched.read(|record, _| {
+                    values.push(String::from_utf8(record.value.unwrap().to_vec()).unwrap());
+                    Ok::<_, ClientError>(true)
+                });
+                read.unwrap();
+                consumer.advance(&fetched);
+            }
+        }
+    }
+    values.sort();
+    values.join(" ")
+}
+
+fn position(consumer: &mut Consumer) {
+    poll_until(&mut [consumer], |all, _| all[0].is_positioned());
+}
+
+fn read(consumer: &mut Consumer, count: usize) -> String {
+    poll_until(&mut [consumer], |_, values| values.len() >= count)
+}
+
+#[test]
+fn an_open_transaction_is_read_from_its_start() {
+    let node = node();
+    send(&mut producer(&node, "t", None), "old");
+    let mut open = producer(&node, "t", Some("open"));
+    send(&mut open, "a b");
+    let mut consumer = consumer(&node, Source::Topic("t".into()), true, &[]);
+    position(&mut consumer);
+    send(&mut open, "c");
+    open.commit().unwrap();
+    assert_eq!(read(&mut consumer, 3), "a b c");
+}
+
+#[test]
+fn a_group_reads_all_of_new_partitions_and_topics() {
+    let node = node();
+    send(&mut producer(&node, "t1", None), "old old");
+    let matching = Source::Matching(Box::new(|name, _| name.starts_with('t')));
+    let mut consumer = consumer(&node, matching, false, &[Assignor::Range]);
+    position(&mut consumer);
+    let (name, assignments) = ("t1".into(), None);
+    let topics = vec![CreatePartitionsTopic { name, count: 3, assignments, ..Default::default() }];
+    let request = CreatePartitionsRequest { topics, timeout_ms: 60_000, ..Default::default() };
+    let mut client = Client::of(node.address());
+    let created: CreatePartitionsResponse = client.call(&request).unwrap();
+    assert_eq!(created.results[0].error_code, 0);
+    while client.describe_topics(&["t1"]).unwrap()[0].partitions.len() < 3 {}
+    send(&mut producer(&node, "t1", None), "a b c");
+    send(&mut producer(&node, "t2", None), "d");
+    send(&mut producer(&node, "other", None), "e");
+    assert_eq!(read(&mut consumer, 4), "a b c d");
+    consumer.close().unwrap();
+    let offsets = committed(&mut client, "g").unwrap();
+    assert_eq!(offsets.values().map(|it| it.offset).sum::<i64>(), 6);
+}
+
+#[test]
+fn members_of_a_cooperative_group_hand_over_partitions() {
+    let node = node();
+    let mut producer = producer(&node, "t", None);
+    send(&mut producer, "old old");
+    let member = |by: &[Assignor]| consumer(&node, Source::Topic("t".into()), false, by);
+    let mut first = member(&[Assignor::CooperativeSticky]);
+    position(&mut first);
+    send(&mut producer, "a b");
+    assert_eq!(read(&mut first, 2), "a b");
+    let mut second = member(&GroupSettings::new("g").assignors);
+    send(&mut producer, "c d");
+    let shares = |all: &[&mut Consumer]| all.iter().all(|it| it.fetcher.positions().len() == 1);
+    let both = &mut [&mut first, &mut second];
+    assert_eq!(poll_until(both, |all, values| shares(all) && values.len() >= 2), "c d");
+    first.close().unwrap();
+    send(&mut producer, "e f");
+    assert_eq!(read(&mut second, 2), "e f");
+}
+
+#[test]
+fn records_that_were_not_taken_are_returned_again() {
+    let node = node();
+    send(&mut producer(&node, "t", None), "a - b - c");
+    let source = Source::Partition(TopicPartition::new("t", 0), Err(Reset::Earliest));
+    let mut consumer = consumer(&node, source, false, &[]);
+    let mut fetched = std::iter::repeat_with(|| consumer.poll(DEADLINE).unwrap()).flatten().next();
+    let fetched = fetched.as_mut().unwrap();
+    fetched.read(|record, _| Ok::<_, ClientError>(record.offset.0 < 1)).unwrap();
+    consumer.advance(fetched);
+    assert_eq!(read(&mut consumer, 2), "b c");
+}
+
+/// For each leader the partitions of its request, each with the offset or time that is asked for.
+fn asked(fetcher: &mut Fetcher, leaders: &[i32]) -> BTreeMap<i32, Vec<(i32, i64)>> {
+    let mut metadata = Metadata::default();
+    metadata.update(&response(1, 0, leaders));
+    let partitions = |request| match request {
+        fetcher::Request::Fetch(fetch) => {
+            fetch.topics[0].partitions.iter().map(|it| (it.partition, it.fetch_offset)).collect()
+        }
+        fetcher::Request::Offsets(list) => {
+            list.topics[0].partitions.iter().map(|it| (it.partition_index, it.timestamp)).collect()
+        }
+    };
+    let requests = fetcher.requests(&metadata, DEADLINE).into_iter();
+    requests.map(|(leader, request)| (leader, partitions(request))).collect()
+}
+
+#[test]
+fn a_partition_without_a_leader_waits_alone_and_continues_where_it_was() {
+    let mut fetcher = Fetcher::new(FetchSettings::default());
+    (0..2).for_each(|index| fetcher.seek(TopicPartition::new("t", index), 7));
+    assert_eq!(asked(&mut fetcher, &[1, -1]), [(1, vec![(0, 7)])].into());
+    assert!(fetcher.needs_metadata);
+    assert_eq!(asked(&mut fetcher, &[1, 2]), [(2, vec![(1, 7)])].into());
+}
+
+#[test]
+fn what_is_written_while_the_end_is_unknown_is_not_skipped() {
+    let mut fetcher = Fetcher::new(FetchSettings::default());
+    fetcher.add(TopicPartition::new("t", 0), Timestamp(1000)).unwrap();
+    assert!(asked(&mut fetcher, &[-1]).is_empty());
+    for (time, offset) in [(-1, 9), (1000, 5)] {
+        assert_eq!(asked(&mut fetcher, &[1]), [(1, vec![(0, time)])].into());
+        let partitions = vec![ListOffsetsPartitionResponse { offset, ..Default::default() }];
+        let topic = ListOffsetsTopicResponse { name: "t".into(), partitions, ..Default::default() };
+        let response = ListOffsetsResponse { topics: vec![topic], ..Default::default() };
+        fetcher.handle_offsets(1, Ok(response), Duration::ZERO).unwrap();
+    }
+    assert_eq!(asked(&mut fetcher, &[1]), [(1, vec![(0, 5)])].into());
+}

@@ -1,0 +1,165 @@
+//! The records of one batch, from the first append until its outcome is known. `[P]`
+
+use std::borrow::Cow;
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use super::NewRecord;
+use crate::records::batch::{
+    Attributes, BatchHeader, HEADER_LEN, MAGIC_V2, TimestampType, advance_sequence,
+};
+use crate::records::compression::{Codec, Compression, CompressionError, compress};
+use crate::records::record::{Records, write_record};
+use crate::types::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Timestamp};
+
+/// Most bytes that the lengths, offset and time of a record take, and the lengths of a header.
+const RECORD_OVERHEAD: usize = 36;
+const HEADER_OVERHEAD: usize = 10;
+
+/// What lets a broker recognise a batch that is sent again.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Sequence {
+    pub producer_id: ProducerId,
+    pub epoch: ProducerEpoch,
+    /// Of the first record.
+    pub number: i32,
+}
+
+impl Sequence {
+    const NONE: Self =
+        Self { producer_id: ProducerId::NONE, epoch: ProducerEpoch::NONE, number: -1 };
+
+    /// The sequence after so many records.
+    pub fn after(self, count: usize) -> Self {
+        let count = i32::try_from(count).unwrap_or(i32::MAX);
+        Self { number: advance_sequence(self.number, count), ..self }
+    }
+}
+
+/// An upper bound of the encoded size of a record.
+pub fn max_size(record: &NewRecord<'_>) -> usize {
+    let len = |part: Option<&[u8]>| part.map_or(0, <[u8]>::len);
+    let headers = record.headers.iter().map(|(key, value)| key.len() + len(*value));
+    let overhead = RECORD_OVERHEAD + HEADER_OVERHEAD * record.headers.len();
+    len(record.key) + len(record.value) + headers.sum::<usize>() + overhead
+}
+
+/// Encoded records, and what the caller passed with each.
+#[derive(Debug)]
+pub struct Batch<T> {
+    records: Vec<u8>,
+    pub tags: Vec<T>,
+    base_timestamp: Timestamp,
+    max_timestamp: Timestamp,
+    pub created: Duration,
+    /// It takes no more records.
+    pub is_closed: bool,
+    /// Set when it is first sent by an idempotent producer.
+    pub sequence: Option<Sequence>,
+    /// The request that it is in at present.
+    pub request: Option<u64>,
+    /// It has been sent, so a broker may have it.
+    pub was_sent: bool,
+    pub failures: u32,
+}
+
+impl<T> Batch<T> {
+    pub fn new(created: Duration) -> Self {
+        Self {
+            records: Vec::new(),
+            tags: Vec::new(),
+            base_timestamp: Timestamp::NONE,
+            max_timestamp: Timestamp::NONE,
+            created,
+            is_closed: false,
+            sequence: None,
+            request: None,
+            was_sent: false,
+            failures: 0,
+        }
+    }
+
+    /// Its size without compression.
+    pub fn size(&self) -> usize {
+        HEADER_LEN + self.records.len()
+    }
+
+    /// The memory that it holds.
+    pub fn memory(&self) -> usize {
+        size_of::<Self>() + self.records.capacity() + self.tags.capacity() * size_of::<T>()
+    }
+
+    /// Makes room for so many bytes. The buffer grows in few steps, and not beyond `limit`.
+    pub fn reserve(&mut self, bytes: usize, limit: usize) {
+        let needed = self.records.len() + bytes;
+        if needed > self.records.capacity() {
+            let capacity = needed.saturating_mul(8).min(limit).max(needed);
+            self.records.reserve_exact(capacity - self.records.len());
+        }
+    }
+
+    pub fn push(&mut self, record: &NewRecord<'_>, timestamp: Timestamp, tag: T) {
+        if self.tags.is_empty() {
+            self.base_timestamp = timestamp;
+        }
+        self.max_timestamp = self.max_timestamp.max(timestamp);
+        let offset = i32::try_from(self.tags.len()).unwrap_or(i32::MAX);
+        let time = timestamp.0.wrapping_sub(self.base_timestamp.0);
+        let headers = record.headers.iter().copied();
+        write_record(&mut self.records, offset, time, record.key, record.value, headers);
+        self.tags.push(tag);
+    }
+
+    /// Moves the records whose index is chosen to a second batch. The first begins at the sequence
+    /// of this one, and the second continues it. Neither counts as sent.
+    pub fn split(self, is_chosen: impl Fn(usize) -> bool) -> (Self, Self) {
+        let part = || Self { is_closed: true, ..Self::new(self.created) };
+        let (mut first, mut second) = (part(), part());
+        let header = self.header(Codec::None, false, self.records.len());
+        let records = Records::new(&header, &self.records).map_while(Result::ok);
+        for (index, (record, tag)) in records.zip(self.tags).enumerate() {
+            let headers = record.headers.iter().collect();
+            let copy = NewRecord { key: record.key, value: record.value, headers };
+            let part = if is_chosen(index) { &mut second } else { &mut first };
+            part.push(&copy, record.timestamp, tag);
+        }
+        first.sequence = self.sequence;
+        second.sequence = self.sequence.map(|sequence| sequence.after(first.tags.len()));
+        (first, second)
+    }
+
+    /// The batch as it is sent.
+    pub fn encode(
+        &self,
+        compression: Compression,
+        is_transactional: bool,
+    ) -> Result<Bytes, CompressionError> {
+        let payload = match compression.codec {
+            Codec::None => Cow::Borrowed(&self.records[..]),
+            _ => Cow::Owned(compress(compression, &self.records)?),
+        };
+        let header = self.header(compression.codec, is_transactional, payload.len());
+        Ok([&header.write_with_crc(&payload)[..], &payload[..]].concat().into())
+    }
+
+    fn header(&self, codec: Codec, is_transactional: bool, payload_len: usize) -> BatchHeader {
+        let record_count = i32::try_from(self.tags.len()).unwrap_or(i32::MAX);
+        let sequence = self.sequence.unwrap_or(Sequence::NONE);
+        BatchHeader {
+            base_offset: Offset::ZERO,
+            total_len: HEADER_LEN + payload_len,
+            leader_epoch: LeaderEpoch::NONE,
+            magic: MAGIC_V2,
+            crc: 0,
+            attributes: Attributes::new(codec, TimestampType::CreateTime, is_transactional, false),
+            last_offset_delta: record_count - 1,
+            base_timestamp: self.base_timestamp,
+            max_timestamp: self.max_timestamp,
+            producer_id: sequence.producer_id,
+            producer_epoch: sequence.epoch,
+            base_sequence: sequence.number,
+            record_count,
+        }
+    }
+}

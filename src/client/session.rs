@@ -1,0 +1,204 @@
+//! What producer and consumer share: a transport, and metadata that is kept up to date.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use super::metadata::Metadata;
+use super::transport::{Call, Lane, Reply, Transport, Waker, decode};
+use super::{Address, BACKOFF, Client, ClientError, metadata_request};
+use crate::protocol::Message;
+use crate::protocol::messages::metadata_response::MetadataResponse;
+
+/// Longest wait of a poll. Timeouts, retries and requests to stop are noticed within this time.
+const TICK: Duration = Duration::from_millis(100);
+/// Longest pause between requests for metadata while it is out of date.
+const MAX_BACKOFF: Duration = Duration::from_secs(1);
+/// After this time, a request that any broker can serve goes to another one.
+const ANY_TIMEOUT: Duration = Duration::from_secs(5);
+/// An address is reported once, when it has been unreachable for so long.
+const REPORT_DELAY: Duration = Duration::from_secs(1);
+
+/// Connections to one cluster. `K` identifies the caller's requests.
+pub struct Session<K> {
+    /// Settings and clock, and calls that may block.
+    pub client: Client,
+    /// The metadata so far.
+    pub metadata: Metadata,
+    /// The key `None` is a request for metadata.
+    transport: Transport<Option<K>>,
+    /// The topics of interest; `None` for all.
+    topics: Option<Vec<String>>,
+    creates_topics: bool,
+    max_age: Duration,
+    refresh: Refresh,
+    /// The broker that serves [`Lane::Any`], as an index of [`Self::addresses`].
+    any: usize,
+    changes_any: bool,
+    /// Since when addresses are unreachable; `None` after the report.
+    unreachable: BTreeMap<Address, Option<Duration>>,
+}
+
+#[derive(Default)]
+struct Refresh {
+    is_in_flight: bool,
+    is_urgent: bool,
+    /// When the last one ended.
+    last: Duration,
+    backoff: Duration,
+}
+
+impl<K> Session<K> {
+    /// A session that requests metadata for these topics, or for all, with its first poll.
+    pub fn new(
+        client: Client,
+        topics: Option<Vec<String>>,
+        creates_topics: bool,
+        max_age: Duration,
+    ) -> Result<Self, ClientError> {
+        if client.settings.bootstrap_servers.is_empty() {
+            return Err(ClientError::NoServers);
+        }
+        Ok(Self {
+            transport: Transport::new(client.settings.clone(), client.clock().clone())?,
+            client,
+            metadata: Metadata::default(),
+            topics,
+            creates_topics,
+            max_age,
+            refresh: Refresh { is_urgent: true, ..Refresh::default() },
+            any: 0,
+            changes_any: false,
+            unreachable: BTreeMap::new(),
+        })
+    }
+
+    /// The monotonic time.
+    pub fn now(&self) -> Duration {
+        self.client.clock().monotonic()
+    }
+
+    /// A handle with which other threads end the wait of [`Self::poll`].
+    pub fn waker(&self) -> Waker {
+        self.transport.waker()
+    }
+
+    /// Changes the topics of interest.
+    pub fn set_topics(&mut self, topics: Option<Vec<String>>) {
+        self.refresh.is_urgent |= topics != self.topics;
+        self.topics = topics;
+    }
+
+    /// Requests metadata soon, and from another broker: this one may be the cause of the error.
+    pub fn refresh_metadata(&mut self) {
+        if self.metadata.version > 0 && !self.refresh.is_in_flight {
+            (self.refresh.is_urgent, self.changes_any) = (true, true);
+        }
+    }
+
+    /// Sends a request that any broker can serve.
+    pub fn send_to_any<Q: Message + 'static>(
+        &mut self,
+        key: K,
+        build: impl FnOnce(i16) -> Q + 'static,
+    ) {
+        self.send_any(Some(key), build);
+    }
+
+    fn send_any<Q: Message + 'static>(
+        &mut self,
+        key: Option<K>,
+        build: impl FnOnce(i16) -> Q + 'static,
+    ) {
+        let addresses = self.addresses();
+        if self.changes_any && self.transport.is_idle(Lane::Any) {
+            (self.any, self.changes_any) = ((self.any + 1) % addresses.len().max(1), false);
+        }
+        let address = addresses.get(self.any).cloned().unwrap_or_default();
+        let call = Call::new(key, i16::MAX, self.client.settings.request_timeout.min(ANY_TIMEOUT));
+        self.transport.send(Lane::Any, &address, call, build);
+    }
+
+    /// The bootstrap servers, then the other brokers.
+    fn addresses(&self) -> Vec<Address> {
+        let bootstrap = &self.client.settings.bootstrap_servers;
+        let brokers = self.metadata.brokers.keys().map(|id| self.address(*id));
+        let others = brokers.filter(|address| !bootstrap.contains(address));
+        bootstrap.iter().cloned().chain(others).collect()
+    }
+
+    fn address(&self, broker: i32) -> Address {
+        let own = self.client.own_addresses.get(&broker);
+        own.or_else(|| self.metadata.brokers.get(&broker)).cloned().unwrap_or_default()
+    }
+
+    /// Sends a request to a broker that the metadata has.
+    pub fn send<Q: Message + 'static>(
+        &mut self,
+        lane: Lane,
+        broker: i32,
+        call: Call<K>,
+        build: impl FnOnce(i16) -> Q + 'static,
+    ) {
+        let Call { key, max_version, timeout, has_response } = call;
+        let call = Call { key: Some(key), max_version, timeout, has_response };
+        let address = self.address(broker);
+        self.transport.send(lane, &address, call, build);
+    }
+
+    /// Closes a connection. Its requests fail.
+    pub fn disconnect(&mut self, lane: Lane) {
+        self.transport.disconnect(lane);
+    }
+
+    /// Returns the replies to the caller's requests, for which it waits at most that long. It may
+    /// return earlier without any.
+    pub fn poll(&mut self, wait: Duration) -> Result<Vec<(K, Reply)>, ClientError> {
+        self.request_metadata();
+        let mut replies = Vec::new();
+        for (key, reply) in self.transport.poll(wait.min(TICK)) {
+            if let Err(error) = &reply {
+                self.report(error);
+            }
+            match key {
+                Some(key) => replies.push((key, reply)),
+                None => self.update_metadata(reply)?,
+            }
+        }
+        Ok(replies)
+    }
+
+    fn request_metadata(&mut self) {
+        let (age, refresh) = (self.now().saturating_sub(self.refresh.last), &mut self.refresh);
+        if refresh.is_in_flight || age < refresh.backoff || !refresh.is_urgent && age < self.max_age
+        {
+            return;
+        }
+        refresh.backoff = match refresh.is_urgent && age < 2 * MAX_BACKOFF {
+            true => (refresh.backoff * 2).clamp(BACKOFF / 4, MAX_BACKOFF),
+            false => BACKOFF / 4,
+        };
+        (refresh.is_in_flight, refresh.is_urgent) = (true, false);
+        let topics = self.topics.as_ref().map(|all| Vec::from_iter(all.iter().map(String::as_str)));
+        let request = metadata_request(topics.as_deref(), self.creates_topics);
+        self.send_any(None, move |_| request);
+    }
+
+    fn update_metadata(&mut self, reply: Reply) -> Result<(), ClientError> {
+        (self.refresh.is_in_flight, self.refresh.last) = (false, self.now());
+        match decode::<MetadataResponse>(reply) {
+            Ok(response) if !response.brokers.is_empty() => self.metadata.update(&response),
+            Err(error) if !error.may_pass() && self.metadata.version == 0 => return Err(error),
+            _ => (self.refresh.is_urgent, self.changes_any) = (true, true),
+        }
+        Ok(())
+    }
+
+    fn report(&mut self, error: &ClientError) {
+        let ClientError::Unreachable { host, port, .. } = error else { return };
+        let now = self.now();
+        let since = self.unreachable.entry((host.clone(), *port)).or_insert(Some(now));
+        if since.take_if(|since| now >= *since + REPORT_DELAY).is_some() {
+            self.client.report(&error.to_string());
+        }
+    }
+}

@@ -1,0 +1,72 @@
+//! What became of the transactions of records, so that the page can mark those that consumers with
+//! `read_committed` do not get.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::Serialize;
+
+use crate::client::consumer::Consumer;
+use crate::client::fetch::{Aborted, Fetched};
+use crate::client::{Client, ClientError, transactions};
+use crate::records::batch::{BatchHeader, batches};
+use crate::records::control::EndTransactionMarker;
+
+/// The state of a record's transaction.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Status {
+    Committed,
+    Aborted,
+    Open,
+    /// It has ended, but the broker tells how only when an earlier one has ended, too.
+    Unknown,
+}
+
+/// The status of each transactional batch by its first offset, for a fetch without `read_committed`.
+pub fn statuses(
+    fetched: &Fetched,
+    consumer: &mut Consumer,
+    client: &mut Client,
+) -> Result<BTreeMap<i64, Status>, ClientError> {
+    let mut statuses = BTreeMap::new();
+    // The batches of each producer whose marker is not in this response.
+    let mut undecided = BTreeMap::<i64, Vec<i64>>::new();
+    for batch in batches(&fetched.bytes).map_while(Result::ok) {
+        let BatchHeader { attributes, producer_id, base_offset, .. } = *batch.header();
+        if attributes.is_transactional() && !attributes.is_control() {
+            undecided.entry(producer_id.0).or_default().push(base_offset.0);
+        } else if attributes.is_control()
+            && let Some((marker, _)) = EndTransactionMarker::from_batch(&batch)
+        {
+            let status = if marker.committed { Status::Committed } else { Status::Aborted };
+            let offsets = undecided.remove(&producer_id.0).unwrap_or_default();
+            statuses.extend(offsets.into_iter().map(|offset| (offset, status)));
+        }
+    }
+    let is_stable = |offset: &i64| *offset < fetched.last_stable_offset;
+    if undecided.values().flatten().any(is_stable) {
+        let stable = consumer.fetch_at(&fetched.name, fetched.position.offset, true)?;
+        let mut aborted = Aborted::new(&stable.aborted);
+        for batch in batches(&stable.bytes).map_while(Result::ok) {
+            let status = if aborted.hides(&batch) { Status::Aborted } else { Status::Committed };
+            let header = batch.header();
+            if header.attributes.is_transactional() && !header.attributes.is_control() {
+                statuses.entry(header.base_offset.0).or_insert(status);
+            }
+        }
+    }
+    undecided.values_mut().for_each(|all| all.retain(|offset| !statuses.contains_key(offset)));
+    if undecided.values().all(Vec::is_empty) {
+        return Ok(statuses);
+    }
+    let producers = transactions::producers(client, &BTreeSet::from([fetched.name.clone()]), None)?;
+    let producers: Vec<_> = producers.into_values().flatten().flatten().collect();
+    for (id, offsets) in undecided {
+        let producer = producers.iter().find(|producer| producer.producer_id == id);
+        let start = producer.map_or(-1, |producer| producer.current_txn_start_offset);
+        let status =
+            |offset| if (0..=offset).contains(&start) { Status::Open } else { Status::Unknown };
+        statuses.extend(offsets.into_iter().map(|offset| (offset, status(offset))));
+    }
+    Ok(statuses)
+}
