@@ -4,6 +4,7 @@
 //! the broker to start. Exit codes: 0 on success, 1 on failure, 2 for invalid arguments.
 
 mod cluster;
+mod guidance;
 mod healthcheck;
 mod print;
 mod tools;
@@ -24,6 +25,7 @@ use crate::config::{Config, Sources};
 /// ./ottla-data.
 #[derive(Debug, Parser)]
 #[command(name = "ottla", version = VERSION, args_conflicts_with_subcommands = true)]
+#[command(after_help = "Kafka's tools are commands, too. `ottla help` lists them all.")]
 struct Arguments {
     #[command(flatten)]
     settings: Settings,
@@ -47,6 +49,8 @@ struct Settings {
 enum Command {
     /// Start several nodes on this computer, for development.
     Cluster(cluster::Arguments),
+    /// Print the script that completes commands and options in a shell.
+    Completions { shell: clap_complete::Shell },
     /// Show the settings that a broker would start with.
     Config(print::Arguments),
     /// Check whether the broker on this computer serves requests. The exit code is the result.
@@ -92,6 +96,13 @@ pub fn run(
         return Action::Exit(code);
     }
     let out = &mut UntilClosed(out);
+    if let Some(help) = guidance::help(&arguments) {
+        return Action::Exit(u8::from(write!(out, "{help}").is_err()));
+    }
+    if let Some(hint) = guidance::hint(&arguments) {
+        let _ = writeln!(err, "{hint}");
+        return Action::Exit(2);
+    }
     let arguments = match Arguments::try_parse_from(arguments) {
         Ok(arguments) => arguments,
         Err(refusal) => {
@@ -105,6 +116,9 @@ pub fn run(
     };
     let done = match arguments.command {
         Some(Command::Cluster(arguments)) => cluster::run(&arguments, out),
+        Some(Command::Completions { shell }) => {
+            guidance::completions(shell, out).map(|()| 0).map_err(CommandError::from)
+        }
         Some(Command::Config(arguments)) => print::run(arguments, out),
         Some(Command::Healthcheck(arguments)) => healthcheck::run(arguments, out),
         Some(Command::Tools) => {
@@ -214,6 +228,39 @@ mod tests {
         let (action, out, _) = ottla(&["storage", "format", "--help"]);
         assert_eq!(code(&action), Some(0));
         assert!(out.contains("--ignore-formatted"), "{out}");
+    }
+
+    #[test]
+    fn tools_have_help_in_the_usual_ways() {
+        for (arguments, text) in [
+            (&["help", "topics"][..], "--replication-factor"),
+            (&["topics", "-h"], "--replication-factor"),
+            (&["help", "storage", "format"], "--ignore-formatted"),
+            (&["help", "cluster"], "list-endpoints"),
+            (&["help"], "console-consumer"),
+            (&["completions", "bash"], "--from-beginning"),
+            (&["completions", "zsh"], "--from-beginning"),
+            (&["completions", "fish"], "from-beginning"),
+        ] {
+            let (action, out, err) = ottla(arguments);
+            assert_eq!(code(&action), Some(0), "{arguments:?}: {err}");
+            assert!(out.contains(text), "{arguments:?}: {out}");
+        }
+    }
+
+    #[test]
+    fn words_that_are_no_commands_get_a_hint() {
+        for (arguments, hint) in [
+            (&["topic"][..], "`ottla topics`"),
+            (&["topic", "--list"], "`ottla topics`"),
+            (&["kafka-topics.sh", "--list"], "`ottla topics`"),
+            (&["consumer-group"], "`ottla consumer-groups`"),
+            (&["start"], "run `ottla` alone"),
+        ] {
+            let (action, _, err) = ottla(arguments);
+            assert_eq!(code(&action), Some(2), "{arguments:?}");
+            assert!(err.contains(hint), "{arguments:?}: {err}");
+        }
     }
 
     #[test]

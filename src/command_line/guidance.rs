@@ -1,0 +1,77 @@
+//! For those who do not know the commands yet: `ottla help`, hints, and completions for shells.
+
+use std::ffi::OsString;
+use std::io::{self, Write};
+use std::path::Path;
+
+use clap::error::{ContextKind, ContextValue};
+use clap::{Command, CommandFactory as _};
+use clap_complete::Shell;
+
+use super::{Arguments, tools};
+
+/// What other servers are started with.
+const START_WORDS: [&str; 7] = ["start", "run", "serve", "server", "up", "broker", "server-start"];
+
+/// All commands, with the tools among them. It describes them, and parses none.
+fn all_commands() -> Command {
+    tools::commands().fold(Arguments::command(), |all, tool| {
+        let name = tool.get_name().to_owned();
+        match all.find_subcommand(&name) {
+            // `ottla cluster` starts nodes, and has the commands of Kafka's tool.
+            Some(_) => all.mut_subcommand(name, |own| own.subcommands(tool.get_subcommands())),
+            None => all.subcommand(tool),
+        }
+    })
+}
+
+/// Prints the script that completes commands and options in a shell.
+pub fn completions(shell: Shell, out: &mut dyn Write) -> io::Result<()> {
+    // The generator panics at errors of its output.
+    let mut script = Vec::new();
+    clap_complete::generate(shell, &mut all_commands(), "ottla", &mut script);
+    out.write_all(&script)
+}
+
+/// The help for `ottla help COMMAND...`; `None` for other arguments.
+pub fn help(arguments: &[OsString]) -> Option<String> {
+    let names = arguments.get(2..).filter(|_| arguments.get(1).is_some_and(|it| it == "help"))?;
+    let mut all = all_commands();
+    all.build();
+    let mut command = &mut all;
+    for name in names {
+        command = command.find_subcommand_mut(name)?;
+    }
+    Some(command.render_long_help().to_string())
+}
+
+/// What the user may have meant, if the first argument is neither a command nor a file.
+pub fn hint(arguments: &[OsString]) -> Option<String> {
+    let given = arguments.get(1)?.to_str()?;
+    let all = || all_commands().mut_arg("file", |file| file.long("file").index(None));
+    let is_command = || given == "help" || all().find_subcommand(given).is_some();
+    if given.starts_with('-') || Path::new(given).exists() || is_command() {
+        return None;
+    }
+    let word = given.trim_start_matches("kafka-").trim_end_matches(".sh");
+    let advice = if START_WORDS.contains(&word) {
+        "To start a broker, run `ottla` alone, or `ottla server.properties`.".to_owned()
+    } else if word.contains(['/', '.']) {
+        return None;
+    } else {
+        let similar = match all()
+            .args_conflicts_with_subcommands(false)
+            .try_get_matches_from(["ottla", word])
+        {
+            _ if all().find_subcommand(word).is_some() => word.to_owned(),
+            Err(error) => match error.get(ContextKind::SuggestedSubcommand)? {
+                // The most similar is last.
+                ContextValue::Strings(names) => names.last()?.clone(),
+                _ => return None,
+            },
+            Ok(_) => return None,
+        };
+        format!("Did you mean `ottla {similar}`? `ottla help` lists all commands.")
+    };
+    Some(format!("error: '{given}' is neither a command nor a file. {advice}"))
+}
