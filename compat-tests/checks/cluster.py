@@ -2,7 +2,8 @@
 record is read, each record is processed and copied once, and the cluster heals by itself.
 
 Three nodes with three replicas of each partition. The load: idempotent producers (clients/load.py), a group whose members come and go
-(clients/group.py), and, as in the check transactions, copiers and random transactions. At the end the logs of all replicas are the same.
+(clients/group.py), Ottla's console producer and consumer (rig/tool_load.py), and, as in the check transactions, copiers and random
+transactions. At the end the logs of all replicas are the same.
 Where network namespaces are not permitted, the faults that need them are left out."""
 
 import contextlib
@@ -17,6 +18,7 @@ from pathlib import Path
 from checks.transactions import CONFLUENT_KAFKA, RANDOM, copiers
 from rig import network, software, wire
 from rig.cluster import Cluster
+from rig.tool_load import ToolLoad
 
 # Sessions end soon, so that paused nodes are replaced within a round.
 SETTINGS = ["num.partitions=3", "log.segment.bytes=2097152", "broker.session.timeout.ms=3000", "broker.heartbeat.interval.ms=1000",
@@ -201,6 +203,7 @@ class Load:
         self.filling = self._start(*self.program, self.address, "fill", "input", seconds, COPIED_PER_SECOND)
         self.random = self._start(*random_program, self.address, RANDOM, seconds, Path(directory) / "history")
         self.members = Members(cluster, seed)
+        self.tools = ToolLoad(cluster.nodes[0].binary, self.address, directory, PER_SECOND)
         self.copiers = [copiers(client, directory, self.address, self.program) for client in ("java", "librdkafka")]
 
     @staticmethod
@@ -214,7 +217,7 @@ class Load:
     def finish(self):
         """Ends all; returns for each whether it has seen only what it may."""
         self.producers.send_signal(signal.SIGTERM)
-        passed = {"producers": self.producers.wait(600) == 0, "group": self.members.finish() == 0}
+        passed = {"producers": self.producers.wait(600) == 0, "group": self.members.finish() == 0, "tools": self.tools.finish()}
         self.filling.wait(600)
         for each in self.copiers:
             each.finish()
@@ -223,6 +226,7 @@ class Load:
         return passed
 
     def kill(self):
+        self.tools.kill()
         for process in [self.producers, self.filling, self.random, self.members.process, *(process for each in self.copiers for process in each.processes)]:
             process.kill()
 

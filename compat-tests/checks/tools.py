@@ -1,4 +1,5 @@
-"""Compares Ottla's command line tools with Kafka's: the same session against the same kind of broker, on Ottla and on Kafka.
+"""Compares Ottla's command line tools with Kafka's: the same session against the same kind of broker, on Ottla and on Kafka. A shorter
+session runs against three nodes of Ottla of which one is down.
 
 What must differ from run to run is taken out as for the row kafka-tools; beyond that, only what `normalised` names."""
 
@@ -13,6 +14,8 @@ from pathlib import Path
 
 from rig import software
 from rig.broker import Broker
+from rig.cluster import Cluster
+from rig.steps import total, until
 
 TOOLS = "org.apache.kafka.tools."
 # The class of each tool. Those with a + end their process in a way that a session cannot catch.
@@ -44,6 +47,8 @@ CLASSES = {
     "verifiable-consumer": "+" + TOOLS + "VerifiableConsumer",
     "verifiable-producer": "+" + TOOLS + "VerifiableProducer",
 }
+SERIALIZATION = "org.apache.kafka.common.serialization."
+ROUND_ROBIN = "--command-property partitioner.class=org.apache.kafka.clients.producer.RoundRobinPartitioner"
 READ = "console-consumer --timeout-ms 8000 --topic"
 # Files of the session, by the words that stand for them. DATA is the broker's log directory.
 FILES = {
@@ -94,6 +99,10 @@ topics --list --create
 topics --create
 topics --describe --if-not-exists
 topics --list --no-such-flag
+topics -describe -topic=orders --describe
+topics --list --bootstrap-server LISTENER
+topics --list --topic (?!a).*(?<!d)
+topics --list --topic \\Qa.b\\E|\\p{{Lower}}+
 console-producer --topic a.b --reader-property parse.key=true --reader-property key.separator=: << k1:one\\nk2:two\\nk3:three\\n
 console-producer --topic a.b --compression-codec lz4 << plain\\n\\nlast
 console-producer --topic a.b --reader-property parse.headers=true --reader-property null.marker=NULL << h:1,i:2\\twith headers\\nNULL\\tNULL\\n
@@ -107,6 +116,13 @@ console-producer << x\\n
 {READ} a.b --partition 0 --offset earliest --max-messages 1
 {READ} a.b --partition 0 --offset nowhere
 {READ} a.b --offset 3
+topics --create --topic floats --partitions 2
+console-producer --topic floats {ROUND_ROBIN} << @ABC\\n1234\\n
+console-producer --topic doubles << @ABCDEFG\\n12345678\\n
+{READ} doubles --from-beginning --max-messages 2 --value-deserializer {SERIALIZATION}DoubleDeserializer
+{READ} floats --from-beginning --max-messages 2 --value-deserializer {SERIALIZATION}FloatDeserializer
+get-offsets --topic floats
+{READ} a.b --from-beginning --max-messages 3 --value-deserializer {SERIALIZATION}BytesDeserializer
 get-offsets --topic a.b
 get-offsets --topic a.b --time earliest
 get-offsets --topic a.b --time 0
@@ -157,6 +173,8 @@ consumer-groups --reset-offsets --group readers --topic a.b --shift-by -2 --dry-
 consumer-groups --reset-offsets --group readers --all-topics --to-current
 consumer-groups --reset-offsets --group readers --all-topics --to-datetime 2020-01-01T00:00:00.000 --execute
 consumer-groups --reset-offsets --group readers --all-topics --by-duration PT0S --dry-run
+consumer-groups --reset-offsets --group readers --all-topics --by-duration P1M --execute
+consumer-groups --reset-offsets --group readers --all-topics --to-datetime 2020-02-31T00:00:00.000 --execute
 consumer-groups --reset-offsets --group readers --topic orders --to-latest --execute
 consumer-groups --reset-offsets --group readers --all-topics --to-offset 1 --export --dry-run
 consumer-groups --reset-offsets --group readers --from-file PLAN --execute
@@ -352,6 +370,32 @@ topics --delete --topic orders
 topics --delete --topic orders --if-exists
 topics --list --exclude-internal
 """
+# Node 3 is down. It has the only replica of spread-2, and led safe-2. The group has read 6 of the 9 records of each topic.
+DEGRADED = f"""
+topics --describe --exclude-internal
+topics --describe --unavailable-partitions
+topics --describe --under-replicated-partitions --exclude-internal
+cluster list-endpoints -b BROKER --include-fenced-brokers
+consumer-groups --list
+consumer-groups --describe --group readers
+consumer-groups --reset-offsets --group readers --topic spread --to-earliest --execute
+consumer-groups --reset-offsets --group readers --topic spread:0,1 --shift-by -1 --execute
+get-offsets --topic safe
+get-offsets --topic spread --partitions 0,1
+transactions list
+console-producer --topic spread {ROUND_ROBIN} << a\\nb\\nc\\nd\\n
+console-producer --topic safe {ROUND_ROBIN} << a\\nb\\nc\\n
+console-producer --topic spread << e\\nf\\n
+{READ} spread --from-beginning
+{READ} safe --from-beginning --max-messages 12
+get-offsets --topic safe
+{READ} safe --group readers --max-messages 6
+{READ} spread --group readers
+console-consumer --timeout-ms 1000 --topic spread --partition 2 --offset earliest
+producer-perf-test --topic spread --num-records 2000 --record-size 100 --throughput -1 --reporting-interval 600000
+consumer-perf-test --topic spread --num-records 2012
+leader-election --election-type preferred --topic safe --partition 2
+"""
 DEAD = [line for line in SESSION.splitlines() if "localhost:1" in line or "FOREIGN" in line]
 # Lines of the session whose output is known not to equal Kafka's, each with its reason.
 KNOWN = {
@@ -360,6 +404,7 @@ KNOWN = {
     "cluster unregister -b BROKER --id seven": "Kafka names the Java type of the number",
     "metadata-quorum remove-controller --controller-id 9 --controller-directory-id short": "Kafka has the text of a Java exception",
     "storage format -c NODE -t 4L6g3nShT-eMCtK--X86sw --standalone -r 4.0": "Kafka also prints a Java object with the levels",
+    "delete-records --offset-json-file BROKEN": "Ottla says where the JSON is wrong",
     "topics --list --bootstrap-server nonsense": "Kafka also says that it could not create a Java object",
     "topics --list --command-config /no/such/file": "Ottla says what is wrong with the file",
     **{line: "Ottla says which connection fails, and why" for line in DEAD},
@@ -368,6 +413,8 @@ KNOWN = {
 
 # Tools that wait for records or measure.
 SLOW = {"console-consumer", "consumer-perf-test", "e2e-latency", "producer-perf-test", "verifiable-consumer", "verifiable-producer"}
+# What the tools are compared against.
+KINDS = ["ottla", "kafka", "degraded"]
 # Tools that need no broker.
 OFFLINE = {"dump-log", "storage"}
 
@@ -380,16 +427,17 @@ class Foreign(socketserver.BaseRequestHandler):
         self.request.sendall(b"HTTP/1.1 400 Bad Request\r\nConnection: close\r\n\r\n")
 
 
-def session(broker, foreign):
+def session(broker, lines, foreign=0):
     """[(the line, the tool, its arguments, its input)]"""
     _, controller = broker.ports
-    words = {"BROKER": broker.address, "CONTROLLER": f"127.0.0.1:{controller}", "FOREIGN": f"127.0.0.1:{foreign}"}
+    words = {"BROKER": broker.address, "CONTROLLER": f"127.0.0.1:{controller}", "FOREIGN": f"127.0.0.1:{foreign}",
+             "LISTENER": f"PLAINTEXT://{broker.address}"}
     for name, text in FILES.items():
         path = broker.directory / name
         path.write_text(text.replace("DATA", str(broker.data)))
         words[name] = str(path)
     steps = []
-    for line in SESSION.strip().splitlines():
+    for line in lines.strip().splitlines():
         call, _, text = line.partition(" << ")
         tool, *given = call.split()
         arguments = [words.get(word, word) for word in given]
@@ -413,7 +461,7 @@ def java(steps, directory):
 
 
 def native(steps, binary):
-    """What Ottla's print, and the seconds of each."""
+    """What Ottla's print under Kafka's names, and the seconds of each."""
     printed, seconds = [], []
     for _, tool, arguments, text in steps:
         if tool == "pause":
@@ -421,7 +469,7 @@ def native(steps, binary):
             printed.append("")
             continue
         begun = time.monotonic()
-        done = subprocess.run([binary, tool, *arguments], input=text.replace("\\n", "\n"), text=True,
+        done = subprocess.run([f"kafka-{tool}", *arguments], executable=binary, input=text.replace("\\n", "\n"), text=True,
                               stdout=subprocess.PIPE, stderr=subprocess.STDOUT, timeout=100)
         seconds.append((time.monotonic() - begun, tool))
         printed.append((f"exit {done.returncode}: " if done.returncode else "") + done.stdout)
@@ -512,15 +560,48 @@ def compare(steps, expected, seen):
     return passed, failed, skipped
 
 
+def degrade(cluster):
+    """Fills a cluster for the session DEGRADED, and kills its third node."""
+    first = cluster.nodes[0]
+
+    def call(line, text=""):
+        tool, *arguments = line.split()
+        return subprocess.run([first.binary, tool, "--bootstrap-server", first.address, *arguments], input=text, text=True, capture_output=True,
+                              timeout=100, check=True).stdout
+
+    for topic, replicas in (("spread", "1,2,3"), ("safe", "1:2:3,2:3:1,3:1:2")):
+        call(f"topics --create --topic {topic} --replica-assignment {replicas}")
+        call(f"console-producer --topic {topic} {ROUND_ROBIN}", "1\n2\n3\n4\n5\n6\n")
+        call(f"console-consumer --topic {topic} --group readers --from-beginning --max-messages 6")
+        call(f"console-producer --topic {topic} {ROUND_ROBIN}", "7\n8\n9\n")
+    cluster.nodes[2].kill()
+    until("node 3 is out of all partitions", lambda: not re.search(r"Isr: [\d,]*3", call("topics --describe")))
+
+
+def compare_degraded(binary):
+    outputs = []
+    for tools in ("java", "native"):
+        settings = ["group.initial.rebalance.delay.ms=0", "offsets.topic.num.partitions=3"]
+        with tempfile.TemporaryDirectory() as directory, Cluster(directory, binary, settings=settings) as cluster:
+            degrade(cluster.start())
+            steps = session(cluster.nodes[0], DEGRADED)
+            outputs.append(java(steps, Path(directory)) if tools == "java" else native(steps, binary)[0])
+    return compare(steps, *outputs)
+
+
 def options(parser):
-    parser.add_argument("--broker", action="append", choices=["ottla", "kafka"], help="only against this broker")
+    parser.add_argument("--broker", action="append", choices=KINDS, help="only against this broker")
+    parser.add_argument("--binary", type=Path, help="this program instead of building one")
 
 
 def run(arguments):
-    binary = software.ottla()
+    binary = arguments.binary or software.ottla()
     totals = (0, 0, 0)
-    for kind in arguments.broker or ["ottla", "kafka"]:
+    for kind in arguments.broker or KINDS:
         print(f"against {kind}", flush=True)
+        if kind == "degraded":
+            totals = total([totals, compare_degraded(binary)])
+            continue
         outputs = []
         # Kafka has an authorizer, and the tools the right to do everything.
         settings = ["group.initial.rebalance.delay.ms=0"]
@@ -532,7 +613,7 @@ def run(arguments):
                 broker.format(["eligible.leader.replicas.version=0"]).start()
                 with socketserver.ThreadingTCPServer(("127.0.0.1", 0), Foreign) as foreign:
                     threading.Thread(target=foreign.serve_forever, daemon=True).start()
-                    steps = session(broker, foreign.server_address[1])
+                    steps = session(broker, SESSION, foreign.server_address[1])
                     if tools == "java":
                         outputs.append(java(steps, directory))
                     else:
@@ -545,7 +626,7 @@ def run(arguments):
         outputs[0] += java(files, directory)
         outputs[1] += native(files, binary)[0]
         counts = compare(steps, *outputs)
-        totals = tuple(map(sum, zip(totals, counts)))
+        totals = total([totals, counts])
         quick = sorted(took for took, tool in seconds if tool not in SLOW)
         print(f"  median of a tool {quick[len(quick) // 2] * 1000:.0f} ms, longest {quick[-1] * 1000:.0f} ms", flush=True)
     return totals

@@ -133,10 +133,26 @@ class Visit:
         self.tab_to("document.activeElement.name === 'value'")
         self.browser.press(f"a & b{ENTER}")
         self.see("a & b")
-        self.go("topics/notes/settings", "Delete topic")
+        self.go("topics/notes/settings?filter=segment.ms", "Delete topic")
+        self.tab_to("document.activeElement.name === 'key'")
+        self.browser.press(f"segment.ms{TAB}7654321{ENTER}")
+        self.see("7654321")
         self.browser.run("void (window.confirm = () => true)")
         self.click("form button")
         wait("the topics without notes", lambda: "orders" in (text := self.browser.text()) and "notes" not in text)
+
+    def transactions_and_offsets(self):
+        """Marks of records that are not committed, and a reset of the group that has read them."""
+        self.go("topics/refunds?from=oldest", "aborted", "open", "3 records")
+        marks = self.browser.run("[...document.querySelectorAll('summary')].map(one => one.querySelector('.mark')?.innerText ?? '')")
+        if marks != ["", "aborted", "open"]:
+            raise RuntimeError(f"the marks of the records are {marks}")
+        for target, lag in (("earliest", "5"), ("latest", "0")):
+            self.go("groups/audit", "Reset offsets")
+            self.browser.run(f"void (window.confirm = () => true, document.querySelector('[name=to]').value = '{target}')")
+            self.click("form button")
+            self.see(f"Lag {lag}")
+        self.go("topics/refunds/consumers", "audit", "Empty")
 
     def by_keyboard(self):
         """From the list of topics to a record, without a mouse."""
@@ -195,7 +211,7 @@ class Visit:
     def fits(self):
         """No page is wider than the screen."""
         for path, text in [("topics", "orders"), ("topics/orders", "Newest"), ("topics/orders/partitions", "Topic id"), ("groups/billing", "billing-1"),
-                           ("brokers", "PLAINTEXT"), ("brokers/1", "Origin")]:
+                           ("groups/audit", "Reset offsets"), ("topics/orders/settings", "Origin"), ("brokers", "PLAINTEXT"), ("brokers/1", "Origin")]:
             self.go(path, text)
             width, screen = self.browser.run("[document.documentElement.scrollWidth, innerWidth]")
             if width > screen:
@@ -221,22 +237,25 @@ def pictures(visit, directory):
 
 def options(parser):
     parser.add_argument("--pictures", type=Path, help="save screenshots of all pages in this directory")
+    parser.add_argument("--binary", type=Path, help="this program instead of building one")
 
 
 def run(arguments):
     directory = tempfile.mkdtemp(prefix="ottla-view-")
     http = free_ports(1)[0]
+    settings = [f"ottla.http.listener=127.0.0.1:{http}", "ottla.http.view.write.enable=true"]
     passed = failed = 0
     shop = browser = None
     try:
-        with Broker(directory, settings=[f"ottla.http.listener=127.0.0.1:{http}", "ottla.http.view.write.enable=true"]).format().start() as broker:
+        with Broker(directory, binary=arguments.binary, settings=settings).format().start() as broker:
             shop = subprocess.Popen([software.venv("confluent-kafka==2.16.1"), software.CLIENTS / "shop.py", broker.address], stdout=subprocess.PIPE, text=True)
             browser = Browser(directory)
             visit = Visit(browser, f"http://localhost:{http}")
             if "open" not in shop.stdout.readline():
                 raise RuntimeError("the clients did not start")
             steps = [(size, scheme, step) for size, scheme in (("desktop", "light"), ("phone", "dark"))
-                     for step in (visit.all_pages, visit.by_keyboard, visit.markup_stays_text, visit.records_in_each_form, visit.fits, visit.changes)]
+                     for step in (visit.all_pages, visit.by_keyboard, visit.markup_stays_text, visit.records_in_each_form, visit.fits, visit.changes,
+                                  visit.transactions_and_offsets)]
             for size, scheme, step in steps:
                 try:
                     browser.show_as(size, scheme)

@@ -8,10 +8,10 @@ import random
 import sys
 import time
 
-from confluent_kafka import Consumer, Producer
+from confluent_kafka import Consumer, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
 
-TOPICS = {"orders": 6, "payments": 3, "clicks": 12, "customers": 1}
+TOPICS = {"orders": 6, "payments": 3, "clicks": 12, "customers": 1, "refunds": 1}
 MARKUP = "<img src=x onerror=alert(1)>"
 RATE = 200  # records a second, on average
 
@@ -22,6 +22,21 @@ def order(number, chance):
     return {"order": 9007199254740993 + number, "customer": f"c{chance.randrange(400)}", "total": round(chance.uniform(5, 200), 2), "items": items}
 
 
+def refunds(address):
+    """A committed, an aborted and an open transaction, and a group without members. Returns the producer, which must stay."""
+    producer = Producer({"bootstrap.servers": address, "transactional.id": "refunds", "transaction.timeout.ms": 900_000})
+    producer.init_transactions()
+    for number, end in enumerate([producer.commit_transaction, producer.abort_transaction, producer.flush]):
+        producer.begin_transaction()
+        producer.produce("refunds", value=f"refund {number}")
+        producer.flush()
+        end()
+    audit = Consumer({"bootstrap.servers": address, "group.id": "audit"})
+    audit.commit(offsets=[TopicPartition("refunds", 0, 1)], asynchronous=False)
+    audit.close()
+    return producer
+
+
 def main(address):
     chance = random.Random(1)
     admin = AdminClient({"bootstrap.servers": address})
@@ -29,6 +44,7 @@ def main(address):
     for result in created.values():
         result.result()
     producer = Producer({"bootstrap.servers": address, "linger.ms": 20})
+    _refunds = refunds(address)
     readers = []
     for group, topics, instance in [("billing", ["orders", "payments"], "billing-1"), ("billing", ["orders", "payments"], "billing-2"),
                                     (MARKUP, ["clicks"], "clicks-1")]:

@@ -1,0 +1,195 @@
+"""Ottla's console producer and consumer lose nothing and do not hang: with records that are refused, with partitions that have no leader, and in
+a group with Kafka's consumer. Also `ottla cluster`, and the lag in the web UI while a partition is offline."""
+
+import contextlib
+import json
+import re
+import signal
+import subprocess
+import tempfile
+import urllib.request
+from pathlib import Path
+
+from rig import software
+from rig.broker import free_ports
+from rig.cluster import Cluster
+from rig.steps import expect, run_steps, total, until
+
+SETTINGS = ["group.initial.rebalance.delay.ms=0", "offsets.topic.num.partitions=3", "broker.session.timeout.ms=6000"]
+ROUND_ROBIN = "--command-property partitioner.class=org.apache.kafka.clients.producer.RoundRobinPartitioner"
+COOPERATIVE = "--command-property partition.assignment.strategy=org.apache.kafka.clients.consumer.CooperativeStickyAssignor"
+# Far above what the steps need, and below the timeouts that they must not wait for.
+PROMPT_SECONDS = 25
+
+
+def numbers(start, end):
+    return [str(number) for number in range(start, end)]
+
+
+def equal(what, seen, wanted):
+    if seen != wanted:
+        raise RuntimeError(f"{what}: {str(seen)[:500]} instead of {str(wanted)[:500]}")
+
+
+class Tools:
+    """Ottla's tools on three nodes."""
+
+    def __init__(self, cluster, binary, http):
+        self.cluster, self.binary, self.http, self.directory = cluster, binary, http, cluster.nodes[0].directory
+
+    def command(self, line):
+        tool, *arguments = line.split()
+        # The node that the steps stop comes first.
+        return [self.binary, tool, "--bootstrap-server", ",".join(node.address for node in reversed(self.cluster.nodes)), *arguments]
+
+    def run(self, line, lines=(), code=0):
+        done = subprocess.run(self.command(line), input="".join(f"{each}\n" for each in lines), capture_output=True, text=True,
+                              timeout=PROMPT_SECONDS, check=False)
+        equal(f"exit code of {line} ({done.stderr[-500:]})", done.returncode, code)
+        return done
+
+    def read(self, topic, count, flags=""):
+        return self.run(f"console-consumer --topic {topic} --from-beginning --max-messages {count} {flags}").stdout.split()
+
+    def count(self, topic):
+        return sum(int(line.split(":")[2]) for line in self.run(f"get-offsets --topic {topic}").stdout.split())
+
+    @contextlib.contextmanager
+    def started(self, command, name):
+        """A process, and a function that returns what it has printed."""
+        with open(self.directory / name, "wb") as out:
+            process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=out, stderr=subprocess.DEVNULL, text=True)
+        try:
+            yield process, lambda: (self.directory / name).read_text().split()
+        finally:
+            process.kill()
+            process.wait()
+
+    @contextlib.contextmanager
+    def third_node_down(self, topic):
+        self.cluster.nodes[2].kill()
+        try:
+            until("a partition without a leader", lambda: "Leader: none" in self.run(f"topics --describe --topic {topic}").stdout)
+            yield
+        finally:
+            self.cluster.nodes[2].start()
+
+
+def batches_are_split_to_fit_the_topic(tools):
+    for limit in (20000, 1000):
+        tools.run(f"topics --create --topic small-{limit} --config max.message.bytes={limit}")
+        equal("errors", tools.run(f"console-producer --topic small-{limit}", numbers(1, 20001)).stderr, "")
+        equal("records", tools.count(f"small-{limit}"), 20000)
+        equal("lines", tools.read(f"small-{limit}", 20000), numbers(1, 20001))
+
+
+def a_refused_line_leaves_its_neighbours(tools):
+    tools.run("topics --create --topic refusing --config max.message.bytes=1000 --config cleanup.policy=compact")
+    lines = ["k\t1", "k\t" + "x" * 2000, "k\t2", "no key", "k\t3", "k\t" + "x" * 3_000_000, "k\t4"]
+    errors = tools.run("console-producer --topic refusing --reader-property parse.key=true --reader-property ignore.error=true", lines).stderr
+    equal("lines with errors", sorted(re.findall(r"message of line (\d+)", errors)), ["2", "4", "6"])
+    equal("lines", tools.read("refusing", 4), numbers(1, 5))
+
+
+def idle_leaders_do_not_hold_up_a_busy_one(tools):
+    tools.run("topics --create --topic skewed --replica-assignment 1,2,3")
+    tools.run("console-producer --topic skewed --reader-property parse.key=true", ["k\t" + "x" * 10_000] * 500)
+    equal("lines", len(tools.read("skewed", 500, "--command-property fetch.max.wait.ms=100000")), 500)
+
+
+def a_partition_without_a_leader_holds_up_nothing(tools):
+    tools.run("topics --create --topic offline --replica-assignment 1,2,3")
+    tools.run(f"console-producer --topic offline {ROUND_ROBIN}", numbers(0, 6))
+    tools.read("offline", 6, "--group lagging")
+    tools.run(f"console-producer --topic offline {ROUND_ROBIN}", numbers(6, 9))
+    with tools.third_node_down("offline"):
+        expect(r"offline +2 +2 +- +- ", tools.run("consumer-groups --describe --group lagging").stdout)
+        request = urllib.request.Request(f"http://127.0.0.1:{tools.http}/api/groups?filter=lagging", headers={"ottla-view": "1"})
+        with urllib.request.urlopen(request, timeout=PROMPT_SECONDS) as response:
+            equal("lag and unknown partitions", [(group["lag"], group["unknown"]) for group in json.load(response)["groups"]], [(2, 1)])
+        expect("Skip getting offsets for topic-partition offline-2", tools.run("get-offsets --topic offline").stderr)
+        tools.run("console-producer --topic offline", numbers(9, 5000))
+        equal("lines", len(tools.read("offline", -1, "--timeout-ms 4000")), 4997)
+        keyed = "console-producer --topic offline --reader-property parse.key=true"
+        lines = [f"{key}\tkeyed" for key in range(30)]
+        expect("were not acknowledged", tools.run(f"{keyed} --command-property delivery.timeout.ms=3000", lines, code=1).stderr)
+        with (tools.started(tools.command("console-consumer --topic offline --group stopped --from-beginning"), "stopped") as (consumer, printed),
+              tools.started(tools.command(keyed), "producer") as (producer, _)):
+            producer.stdin.write("".join(f"{key}\tlast\n" for key in range(30)))
+            producer.stdin.close()
+            until("the last lines", lambda: "last" in printed())
+            for process, code in ((consumer, 0), (producer, -signal.SIGTERM)):
+                process.terminate()
+                equal("exit code", process.wait(PROMPT_SECONDS), code)
+
+
+def a_leader_that_returns_gets_and_gives_all_records(tools):
+    tools.run("topics --create --topic returning --replica-assignment 1,3")
+    tools.run("topics --create --topic measured --replica-assignment 3")
+    measure = tools.command("producer-perf-test --topic measured --num-records 500 --record-size 10 --throughput 100")
+    with (tools.started(tools.command("console-consumer --topic returning --from-beginning"), "returning") as (_, printed),
+          tools.started(tools.command("console-producer --topic returning --reader-property parse.key=true"), "producer") as (producer, _),
+          tools.started(measure, "measured") as (measuring, _)):
+        def write(start, end):
+            print(*(f"{number}\t{number}" for number in numbers(start, end)), sep="\n", file=producer.stdin, flush=True)
+
+        write(0, 100)
+        until("the first lines", lambda: len(printed()) == 100)
+        with tools.third_node_down("returning"):
+            write(100, 200)
+            until("the lines of the other partition", lambda: len(printed()) > 100)
+        producer.stdin.close()
+        equal("exit codes", (producer.wait(60), measuring.wait(60)), (0, 0))
+        until("all lines", lambda: len(printed()) >= 200)
+        equal("lines", sorted(printed(), key=int), numbers(0, 200))
+        equal("records", tools.count("measured"), 500)
+
+
+def a_cooperative_group_is_shared_with_kafkas_consumer(tools):
+    for first in ("ottla", "kafka"):
+        topic = f"led-by-{first}"
+        tools.run(f"topics --create --topic {topic} --partitions 4")
+        ours = tools.command(f"console-consumer --topic {topic} --group {topic} --from-beginning --command-property heartbeat.interval.ms=300")
+        commands = {"ottla": ours, "kafka": software.kafka_command("org.apache.kafka.tools.consumer.ConsoleConsumer", *ours[2:], *COOPERATIVE.split())}
+
+        def has(shares, topic=topic):
+            return re.findall(r"(?m) (\d+) *$", tools.run(f"consumer-groups --describe --members --group {topic}").stdout) == shares
+
+        with tools.started(commands.pop(first), "first") as (_, one):
+            until("one member", lambda: has(["4"]), 120)
+            with tools.started(*commands.values(), "second") as (_, other):
+                until("two members", lambda: has(["2", "2"]), 120)
+                tools.run(f"console-producer --topic {topic} {ROUND_ROBIN}", numbers(0, 100))
+                until("all lines", lambda one=one, other=other: (len(one()), len(other())) == (50, 50))
+                equal("lines", sorted(one() + other(), key=int), numbers(0, 100))
+
+
+def a_local_cluster_takes_settings_and_says_why_a_node_ended(binary):
+    port, http = next(pair for pair in iter(lambda: free_ports(2), None) if max(pair) <= 60000)
+    with tempfile.TemporaryDirectory() as directory:
+        command = [binary, "cluster", "--nodes", "1", "--port", str(port), "--http-port", str(http), "--override", "num.partitions=7"]
+        with subprocess.Popen([*command, "--directory", f"{directory}/first"], stdout=subprocess.DEVNULL) as first:
+            try:
+                until("metrics", lambda: b"kafka_" in urllib.request.urlopen(f"http://localhost:{http}/metrics", timeout=10).read())
+                expect("PartitionCount: 7", "".join(software.sh([binary, "topics", "--bootstrap-server", f"localhost:{port}", action, "--topic", "t"])
+                                                    for action in ("--create", "--describe")))
+                second = subprocess.run([*command, "--directory", f"{directory}/second"], capture_output=True, text=True, timeout=60, check=False)
+                expect(r"node 1 has ended \(exit status: 1\).*\n.*node-1.log: .*in use", second.stdout)
+            finally:
+                first.terminate()
+
+
+def options(parser):
+    parser.add_argument("--binary", type=Path, help="this program instead of building one")
+
+
+def run(arguments):
+    binary = arguments.binary or software.ottla()
+    http = free_ports(1)[0]
+    with tempfile.TemporaryDirectory() as directory, Cluster(directory, binary, settings=SETTINGS) as cluster:
+        cluster.nodes[0].configure(f"ottla.http.listener=127.0.0.1:{http}")
+        steps = [batches_are_split_to_fit_the_topic, a_refused_line_leaves_its_neighbours, idle_leaders_do_not_hold_up_a_busy_one,
+                 a_cooperative_group_is_shared_with_kafkas_consumer, a_partition_without_a_leader_holds_up_nothing,
+                 a_leader_that_returns_gets_and_gives_all_records]
+        counts = run_steps(steps, Tools(cluster.start(), binary, http))
+    return total([counts, run_steps([a_local_cluster_takes_settings_and_says_why_a_node_ended], binary)])
