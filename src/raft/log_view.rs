@@ -64,4 +64,8 @@ impl LogView for MetadataLogView<'_> {
     fn bootstrap_servers(&self) -> Vec<BrokerId> {
         self.membership.bootstrap_ids().collect()
     }
+
+    fn configured_controllers(&self) -> usize {
+        self.membership.bootstrap_count()
+    }
 }

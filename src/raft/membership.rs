@@ -30,6 +30,11 @@ impl Membership {
         Self { bootstrap_servers: ids.zip(servers.iter().cloned()).collect(), ..self }
     }
 
+    /// Number of all bootstrap servers.
+    pub fn bootstrap_count(&self) -> usize {
+        self.bootstrap_servers.len()
+    }
+
     /// The bootstrap servers that are not at the address of a voter.
     pub fn bootstrap_ids(&self) -> impl Iterator<Item = BrokerId> {
         let is_voter = |(host, port): &Address| {

@@ -29,7 +29,8 @@ impl Raft {
         if node.withholds_vote(&MetadataLogView { log, snapshots, membership }) {
             return "this controller has started without its metadata log or quorum-state, so its \
                     vote could elect a leader that lacks committed records; start all other \
-                    controllers. If one is lost for good, stop the rest and copy \
+                    controllers of controller.quorum.bootstrap.servers, and name only existing \
+                    ones there. If one is lost for good, stop the rest and copy \
                     __cluster_metadata-0 to this one from the one with the newest log"
                 .to_owned();
         }

@@ -66,6 +66,8 @@ pub trait LogView {
     fn bootstrap_servers(&self) -> Vec<BrokerId> {
         Vec::new()
     }
+    /// Number of other controllers in this node's settings, whether they are voters or not.
+    fn configured_controllers(&self) -> usize;
 }
 
 /// `controller.quorum.*`

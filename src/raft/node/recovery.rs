@@ -8,6 +8,8 @@
 //! - for an empty log while it knows of no other: the quorum is new.
 //!
 //! It stores no election state before it has caught up or voted, so a restart does not end this.
+//! The part of the log that it has fetched by then can end at a time with fewer voters, even with
+//! this node as the only one. So it also waits for as many others as its settings name.
 
 use std::collections::BTreeMap;
 
@@ -37,12 +39,12 @@ impl Recovery {
     }
 
     fn knows_all(&self, me: BrokerId, log: &dyn LogView) -> bool {
-        if log.voters().len() == 0 {
-            // The voters were lost with the log.
-            return self.positions.len() >= log.bootstrap_servers().len();
-        }
+        let are_lost = log.voters().len() == 0;
+        let are_dynamic = log.voters().iter().any(|voter| voter.key.directory.is_some());
+        let may_be_outdated = are_lost || are_dynamic && log.end() > Offset::ZERO;
         let mut ids = log.voters().iter().map(|voter| voter.key.id);
         ids.all(|id| id == me || self.positions.contains_key(&id))
+            && (!may_be_outdated || self.positions.len() >= log.configured_controllers())
     }
 }
 
@@ -65,7 +67,8 @@ impl Node {
     /// True if this node has refused votes because it has not heard from all voters.
     pub fn withholds_vote(&self, log: &dyn LogView) -> bool {
         self.recovery.as_ref().is_some_and(|recovery| {
-            recovery.positions.values().any(|(_, end)| *end > Offset::ZERO)
+            let is_waiting_alone = self.is_sole_voter(log) && log.end() > Offset::ZERO;
+            (is_waiting_alone || recovery.positions.values().any(|(_, end)| *end > Offset::ZERO))
                 && !recovery.knows_all(self.me.id, log)
         })
     }

@@ -102,6 +102,28 @@ fn a_sole_voter_leads_at_once_in_an_epoch_that_nobody_had() {
 }
 
 #[test]
+fn a_node_that_has_fetched_part_of_its_lost_log_does_not_trust_its_voters() {
+    let me = ReplicaKey { directory: Some(crate::types::DirectoryId::from_u128(1000)), ..key(1) };
+    let leads = |records: usize, configured: usize, stored: ElectionState| {
+        let only = Voter { key: me, endpoints: Vec::new(), kraft_versions: (0, 1) };
+        let mut log = SimulatedLog::new(VoterSet::new([only]));
+        for _ in 0..records {
+            log.append(Entry { epoch: LeaderEpoch(1), value: Value::LeaderChange });
+        }
+        log.sync();
+        log.configured_controllers = configured;
+        let mut node = Node::start(me, Timeouts::DEFAULT, stored, &log, at(NOW));
+        let leads = node.step(at(NOW), Event::Tick, &log).contains(&Output::BeginEpoch);
+        assert_eq!(node.withholds_vote(&log), !leads);
+        leads
+    };
+    assert!(!leads(3, 2, ElectionState::NONE));
+    assert!(leads(0, 2, ElectionState::NONE), "it founds the quorum");
+    assert!(leads(3, 0, ElectionState::NONE), "there is no other controller");
+    assert!(leads(3, 2, state(1, Some(1), None)), "the others have not joined yet");
+}
+
+#[test]
 fn the_high_watermark_follows_the_sync_within_the_own_epoch() {
     let mut log = log(&[1], &[1, 1]);
     let mut node = start(&log, state(1, Some(1), None));

@@ -35,11 +35,19 @@ pub struct SimulatedLog {
     synced: usize,
     snapshot: Option<Snapshot>,
     first_voters: VoterSet,
+    pub configured_controllers: usize,
 }
 
 impl SimulatedLog {
     pub fn new(first_voters: VoterSet) -> Self {
-        Self { entries: Vec::new(), start: 0, synced: 0, snapshot: None, first_voters }
+        Self {
+            entries: Vec::new(),
+            start: 0,
+            synced: 0,
+            snapshot: None,
+            first_voters,
+            configured_controllers: 0,
+        }
     }
 
     /// The voters that a node starts with.
@@ -111,6 +119,10 @@ impl SimulatedLog {
 }
 
 impl LogView for SimulatedLog {
+    fn configured_controllers(&self) -> usize {
+        self.configured_controllers
+    }
+
     fn start(&self) -> Offset {
         Offset(self.start as i64)
     }
