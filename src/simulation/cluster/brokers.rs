@@ -29,6 +29,7 @@ use crate::protocol::messages::delete_topics_response::DeleteTopicsResponse;
 use crate::protocol::messages::elect_leaders_request::ElectLeadersRequest;
 use crate::protocol::messages::elect_leaders_response::ElectLeadersResponse;
 use crate::protocol::messages::produce_response::ProduceResponse;
+use crate::protocol::messages::txn_offset_commit_response::TxnOffsetCommitResponse;
 use crate::simulation::clients::{GROUP, PARTITIONS, Surroundings, committed};
 use crate::simulation::connection::{Answering, Connection, Route, Subject};
 use crate::simulation::model::{Kind, Place, RETENTION_MS, Read};
@@ -147,6 +148,13 @@ impl Brokers {
             let response: ProduceResponse = decode(1, version, answer.clone());
             return (response.responses[0].partition_responses[0].error_code == 0)
                 .then_some(answer);
+        }
+        // Likewise, a replaced group coordinator asks a replaced transaction coordinator, which does
+        // not know producers that are newer.
+        if key == Api::TxnOffsetCommit.key() && leader != Some(BrokerId(node)) {
+            let response: TxnOffsetCommitResponse = decode(1, version, answer.clone());
+            let error = response.topics[0].partitions[0].error_code;
+            return (error != ErrorCode::InvalidProducerIdMapping.code()).then_some(answer);
         }
         Some(answer)
     }
