@@ -301,7 +301,8 @@ impl ControllerMachine {
             let failed = |id| request.offline_directories.contains(id);
             let is_ready =
                 request.metadata_offset >= registered_at && !broker.directories.iter().any(failed);
-            let next = if request.want_shut_down {
+            // A process never takes its shutdown back, so such a heartbeat is a late one.
+            let next = if request.want_shut_down || broker.in_controlled_shutdown {
                 BrokerControlState::ShutdownNow
             } else if !request.want_fence && is_ready {
                 BrokerControlState::Unfenced

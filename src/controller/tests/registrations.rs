@@ -56,6 +56,22 @@ fn a_broker_that_has_stopped_gets_replicas_of_new_topics() {
 }
 
 #[test]
+fn a_late_heartbeat_does_not_elect_a_broker_that_has_stopped() {
+    let mut rig = Rig::new();
+    rig.start(1, 7);
+    rig.create(topic("a", 1)).unwrap();
+    let offset = rig.machine.image().offset;
+    for want_shut_down in [true, true, false] {
+        rig.beat(1, rig.epoch(1), |beat| {
+            (beat.want_shut_down, beat.metadata_offset) = (want_shut_down, offset);
+        });
+    }
+    let image = rig.machine.image();
+    assert!(image.broker(BrokerId(1)).unwrap().fenced);
+    assert_eq!(image.partition("a", 0).unwrap().leader, None);
+}
+
+#[test]
 fn a_registration_is_checked_against_the_newest_feature_levels() {
     let mut rig = Rig::new();
     let mut old = registration(1, 7, rig.machine.image());
