@@ -68,7 +68,7 @@ impl Positions {
 pub enum Progress {
     /// The response can be sent.
     Done,
-    /// It has no messages, but positions have advanced, and there may be some after them.
+    /// It must be read again: positions have advanced before its first message, if it has any.
     Skipped,
     /// It has no messages, because memory is short.
     NoMemory,
@@ -110,6 +110,11 @@ impl Conversion {
                 };
                 let name = (&*topic.topic, part.partition_index);
                 match convert_partition(&mut converter, name, &regions, position) {
+                    // The client would not learn of the skip, so the earlier partition would get
+                    // no further for as long as this one has messages.
+                    Ok(Converted::Messages(_)) if has_skipped && sets.is_empty() => {
+                        return Progress::Skipped;
+                    }
                     Ok(Converted::Messages(range)) => sets.push((part, range)),
                     Ok(Converted::NothingBefore(offset)) => {
                         has_skipped |= offset > position.offset;

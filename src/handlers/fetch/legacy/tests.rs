@@ -152,6 +152,19 @@ fn a_fetch_continues_after_markers_and_waits_behind_the_last() {
 }
 
 #[test]
+fn a_busy_partition_does_not_keep_another_behind_a_marker() {
+    let mut bench = Bench::start();
+    bench.append_marker();
+    bench.append(0, 1000);
+    bench.append_marker();
+    bench.append(1, 10);
+    // The batch does not fit into one read with the marker.
+    assert_eq!(bench.fetch_offsets(3, &[0, 0], 1100), [[1], [0]]);
+    assert_eq!(bench.fetch_offsets(3, &[2, 0], 1100), [vec![], vec![0]]);
+    assert!((0..64).any(|_| bench.fetch_offsets(2, &[0, 0], 1100)[0] == [1]));
+}
+
+#[test]
 fn each_partition_gets_its_turn_for_an_oversized_message() {
     let mut bench = Bench::start();
     bench.append(0, 1000);
