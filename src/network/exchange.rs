@@ -89,7 +89,14 @@ impl Exchange {
         let offered = |theirs: &&ApiVersion| theirs.api_key == api.key();
         let theirs = self.versions.api_keys.iter().find(offered)?;
         let version = theirs.max_version.min(*ours.end());
-        (version >= theirs.min_version.max(*ours.start())).then_some(version)
+        // Older versions are only served: they have other message formats, or other fields.
+        let oldest = match api {
+            Api::Produce => 3,
+            Api::Fetch => 4,
+            Api::ListOffsets => 1,
+            _ => *ours.start(),
+        };
+        (version >= theirs.min_version.max(oldest)).then_some(version)
     }
 
     /// Encodes a request with its length and header.
