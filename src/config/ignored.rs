@@ -73,7 +73,9 @@ fn of_key(config: &Config, key: &str, text: &str) -> Option<String> {
     if key == zookeeper::CONNECT {
         return Some(zookeeper::warning(config));
     }
-    if let Some(successor) = successor(key, text).filter(|name| config.is_set(name)) {
+    if let Some(successor) = successor(key, text).filter(|name| config.is_set(name))
+        && config.container().is_some()
+    {
         return Some(format!("{key} has no effect: {successor} takes precedence"));
     }
     if let Some(known) = table().get(Scope::Broker, key) {

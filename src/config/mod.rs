@@ -143,7 +143,7 @@ impl Config {
         if variables.is_in_image() {
             container = Some(images::complete(&mut gathered, has_file, variables, root)?);
         } else if !has_file {
-            without_file::complete(&mut gathered.settings, without_file::Port::Advertised);
+            without_file::complete(&mut gathered.settings, None);
         }
         let mut config = Self {
             given: HashMap::default(),
@@ -243,6 +243,11 @@ impl Config {
     pub(crate) fn has_quorum_settings(&self) -> bool {
         !self.node.voters.is_empty()
             || !self.is_implied(keys::CONTROLLER_QUORUM_BOOTSTRAP_SERVERS.name)
+    }
+
+    /// True if a properties file was given.
+    pub(crate) fn has_file(&self) -> bool {
+        !self.without_file
     }
 
     /// The container, if the node runs in Ottla's image.

@@ -49,20 +49,25 @@ pub enum Port {
     Advertised,
     /// On 9092, as in other images. The advertised port is the published one.
     Default,
+    /// On both, because variables do not tell which one is published. Earlier versions of Ottla's
+    /// image listened on the advertised one.
+    Both,
 }
 
 /// Adds the defaults and what follows from other settings: the node has the broker's id, the broker
 /// listens on the ports that it advertises, and the controller on that of its voter or a free one.
-pub fn complete(settings: &mut GivenSettings, port: Port) {
+/// `port` is that of the image's family. Outside of the image, keys such as `port` do not count:
+/// applications have variables of those names, as `KAFKA_PORT`.
+pub fn complete(settings: &mut GivenSettings, port: Option<Port>) {
     drop_empty(settings);
     add_identity(settings);
     let has_listeners = settings.contains_key(LISTENERS);
     let controller = text(settings, NAMES).and_then(|names| entries(names).next());
     let controller = controller.unwrap_or("CONTROLLER").to_uppercase();
-    if has_role(settings, "broker") {
+    if port.is_some() && has_role(settings, "broker") {
         translate_host_and_port(settings, &controller);
     }
-    add_listeners(settings, port, &controller);
+    add_listeners(settings, port.unwrap_or(Port::Advertised), &controller);
     let is_added = match has_role(settings, "controller") {
         true => add_controller_listener(settings, has_listeners, &controller),
         false => !settings.contains_key(NAMES),
@@ -173,12 +178,15 @@ fn add_listeners(settings: &mut GivenSettings, port: Port, controller: &str) {
     if settings.contains_key(LISTENERS) {
         return;
     }
+    if port == Port::Both && add_both_ports(settings) {
+        return;
+    }
     let listeners = match settings.get(ADVERTISED) {
         Some(advertised) => {
             let mut all = endpoints(settings, ADVERTISED);
             let mut of_broker = all.iter_mut().filter(|(name, ..)| name != controller);
             let text = match (of_broker.next(), of_broker.next()) {
-                (Some((name, _, own)), None) if name == "PLAINTEXT" && port == Port::Default => {
+                (Some((name, _, own)), None) if name == "PLAINTEXT" && port != Port::Advertised => {
                     *own = 9092;
                     let all = all.iter().map(|(name, _, port)| listener(name, "", *port));
                     all.collect::<Vec<_>>().join(",")
@@ -191,6 +199,29 @@ fn add_listeners(settings: &mut GivenSettings, port: Port, controller: &str) {
         None => implied("PLAINTEXT://:9092"),
     };
     settings.insert(LISTENERS.to_owned(), listeners);
+}
+
+/// Adds a listener on 9092 that advertises the same address as the only one. Returns false where
+/// there is no second port, or the controller needs it.
+fn add_both_ports(settings: &mut GivenSettings) -> bool {
+    const SECOND: &str = "PLAINTEXT_HOST";
+    let all = endpoints(settings, ADVERTISED);
+    let [(name, host, port)] = all.as_slice() else { return false };
+    let server = text(settings, SERVERS).and_then(|all| parse_address(entries(all).next()?));
+    let is_taken = own_voter(settings).or(server).is_some_and(|(_, taken)| taken == *port);
+    if name != "PLAINTEXT" || *port == 9092 || is_taken {
+        return false;
+    }
+    let bound = format!("{name}://:{port},{SECOND}://:9092");
+    let told = format!("{},{}", listener(name, host, *port), listener(SECOND, host, *port));
+    let Some(advertised) = settings.get_mut(ADVERTISED) else { return false };
+    advertised.text = told;
+    let listeners = Given { text: bound, origin: advertised.origin.clone() };
+    settings.insert(LISTENERS.to_owned(), listeners);
+    if let Some(protocols) = settings.get_mut(PROTOCOLS).filter(|it| !it.text.contains(SECOND)) {
+        protocols.text = format!("{},{SECOND}:PLAINTEXT", protocols.text.trim());
+    }
+    true
 }
 
 /// Returns true if it has added one. `has_listeners` is true if the user wrote `listeners`; then
@@ -340,6 +371,11 @@ mod tests {
             listeners(&variables),
             pair("PLAINTEXT://:29092,PLAINTEXT_HOST://:9092", "CONTROLLER://localhost:9093")
         );
+    }
+
+    #[test]
+    fn the_host_and_port_of_an_application_move_no_listener() {
+        assert_eq!(listeners(&[("PORT", "29092"), ("HOST_NAME", "kafka")]), listeners(&[]));
     }
 
     #[test]

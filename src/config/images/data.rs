@@ -18,6 +18,10 @@ use crate::properties;
 pub const DEFAULT: &str = "/var/lib/kafka/data";
 const PARENT: &str = "/var/lib/kafka";
 
+/// Volumes that hold the data in some setups, and other things in others.
+const POSSIBLE_VOLUMES: [&str; 5] =
+    ["/tmp", "/data", "/kafka-logs", "/opt/kafka/data", "/var/lib/kafka-logs"];
+
 const LOG_DIRS: &str = keys::LOG_DIRS.name;
 
 /// A family's log directory, and where its users mount volumes.
@@ -92,10 +96,12 @@ pub fn locate(
     if let Some(dirs) = chosen {
         settings.remove(keys::LOG_DIR.name);
         settings.insert(LOG_DIRS.into(), Given { text: dirs.into(), origin: ORIGIN.into() });
-        warnings.extend(keep_node_id(settings, files.content(dirs)));
     }
     let dirs = chosen.or_else(|| given.as_ref().map(|(_, given)| given.text.as_str()));
-    warnings.extend(files.unused_volume(&places, dirs.unwrap_or_default()));
+    let dirs = dirs.unwrap_or_default();
+    warnings
+        .extend(entries(dirs).next().and_then(|dir| keep_node_id(settings, files.content(dir))));
+    warnings.extend(files.unused_volume(&places, dirs));
     Ok(warnings)
 }
 
@@ -109,15 +115,22 @@ fn former_dirs<'v>(key: &str, given: &Given, variables: Variables<'v>) -> Option
     }
 }
 
-/// Earlier versions of the image did not read Debezium's variables, and formatted for node 1.
+/// Earlier versions of the image formatted for node 1, because they read neither Debezium's
+/// variables nor these files. Voters that name the id were not written for such data.
 fn keep_node_id(settings: &mut GivenSettings, content: Content) -> Option<String> {
-    let id = settings.get_mut(keys::NODE_ID.name)?;
-    let is_alias = matches!(id.origin.as_str(), "environment NODE_ID" | "environment BROKER_ID");
-    if !is_alias || content != Content::Data(Some(1)) || id.text == "1" {
+    const FILES: [&str; 2] = ["/opt/kafka/config/", "/bitnami/kafka/config/"];
+    let id = settings.get(keys::NODE_ID.name)?;
+    let was_unread = matches!(id.origin.as_str(), "environment NODE_ID" | "environment BROKER_ID")
+        || FILES.iter().any(|dir| id.origin.contains(dir));
+    let own = format!("{}@", id.text.trim());
+    let voters = settings.get(keys::CONTROLLER_QUORUM_VOTERS.name);
+    let is_voter = voters.is_some_and(|all| entries(&all.text).any(|one| one.starts_with(&own)));
+    if !was_unread || is_voter || content != Content::Data(Some(1)) || id.text.trim() == "1" {
         return None;
     }
     let warning = format!("{} has no effect, because the data belongs to node 1", id.origin);
-    *id = Given { text: "1".to_owned(), origin: ORIGIN.to_owned() };
+    settings.remove(keys::BROKER_ID.name);
+    settings.insert(keys::NODE_ID.name.into(), Given { text: "1".into(), origin: ORIGIN.into() });
     Some(warning)
 }
 
@@ -212,7 +225,10 @@ impl Files<'_> {
             None if self.mounts.is_writable_at(PARENT) => {
                 (PARENT, format!("Mount it at {DEFAULT}"))
             }
-            None => return None,
+            None => {
+                let volume = POSSIBLE_VOLUMES.into_iter().find(|it| self.mounts.is_writable_at(it));
+                (volume?, "To use the volume, set KAFKA_LOG_DIRS to a directory on it".to_owned())
+            }
         };
         Some(format!(
             "The data in {dir} is not on the volume at {volume}, and can be lost with the \

@@ -94,11 +94,12 @@ pub fn complete(
         has_file && template.is_none() && settings.contains_key(keys::PROCESS_ROLES.name);
     variables.add_aliases(settings, warnings);
     if !is_complete {
-        let has_fixed_port = has_file || variables.have_fixed_port();
-        without_file::complete(
-            settings,
-            if has_fixed_port { Port::Default } else { Port::Advertised },
-        );
+        let port = match (has_file, variables.have_fixed_port()) {
+            (true, _) => Port::Default,
+            (false, true) => Port::Both,
+            (false, false) => Port::Advertised,
+        };
+        without_file::complete(settings, Some(port));
         advertise_wildcards(settings);
     }
     let http = || Given { text: HTTP_LISTENER.to_owned(), origin: ORIGIN.to_owned() };

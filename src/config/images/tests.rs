@@ -137,6 +137,19 @@ fn data_of_earlier_images_is_found() {
 }
 
 #[test]
+fn data_of_earlier_images_keeps_its_node_id() {
+    assert_eq!(container(&["BROKER_ID=2", "KAFKA_LOG_DIRS=/a"]).data("/a").load().node().id, 1);
+    let file = "opt/kafka/config/server.properties";
+    let mut mounted = container(&[]).append(file, "broker.id=0\nzookeeper.connect=zk\n");
+    mounted.sources.file = Some(mounted.root.path().join(file));
+    assert_eq!(mounted.load().node().id, 0);
+    assert_eq!(mounted.data(DEFAULT).load().node().id, 1);
+    // With the volume of another voter, it must not become that one.
+    let voter = container(&["NODE_ID=2", "KAFKA_CONTROLLER_QUORUM_VOTERS=1@a:7,2@b:7"]);
+    assert_eq!(voter.data(DEFAULT).load().node().id, 2);
+}
+
+#[test]
 fn the_user_chooses_between_two_directories_with_data() {
     const BITNAMI: &str = "/bitnami/kafka/data";
     let both = |variables| container(variables).volume("/bitnami").data(DEFAULT).data(BITNAMI);
@@ -166,6 +179,9 @@ fn a_volume_without_the_data_gets_a_warning() {
     assert!(elsewhere.volume(DEFAULT).warnings().contains("/tmp/logs is not on the volume"));
     let hidden = container(&[]).volume("/var/lib/kafka").warnings();
     assert!(hidden.ends_with("Mount it at /var/lib/kafka/data"), "{hidden}");
+    // Kafka's images have their data below it.
+    assert!(container(&[]).volume("/tmp").warnings().contains("is not on the volume at /tmp"));
+    assert_eq!(container(&[]).volume("/tmp").volume(DEFAULT).warnings(), "");
 }
 
 #[test]
@@ -176,8 +192,9 @@ fn listeners_follow_from_the_variables_of_each_family() {
         ("KAFKA_LISTENERS=PLAINTEXT://0.0.0.0:9092", local, "PLAINTEXT://HOST:9092"),
         ("KAFKA_ADVERTISED_HOST_NAME=a KAFKA_ADVERTISED_PORT=7", local, "PLAINTEXT://a:7"),
         ("KAFKA_ADVERTISED_HOST_NAME=::1 KAFKA_PORT=tcp://a:1", local, "PLAINTEXT://[::1]:9092"),
+        ("ADVERTISED_HOST=a ADVERTISED_PORT=7", local, "PLAINTEXT://a:7"),
         ("ADVERTISED_HOST_NAME=a HOST_NAME=0.0.0.0", local, "PLAINTEXT://a:9092"),
-        ("KAFKA_CFG_ADVERTISED_LISTENERS=PLAINTEXT://a:7", local, "PLAINTEXT://a:7"),
+        ("KAFKA_CFG_ADVERTISED_LISTENERS=PLAINTEXT://a:9092", local, "PLAINTEXT://a:9092"),
         (
             "KAFKA_ADVERTISED_HOST_NAME=a KAFKA_PORT=9093 KAFKA_BROKER_ID=-1",
             "PLAINTEXT://:9093,CONTROLLER://localhost:9094",
@@ -225,6 +242,19 @@ fn listeners_follow_from_the_variables_of_each_family() {
 }
 
 #[test]
+fn bitnamis_variables_listen_on_the_advertised_port_and_on_9092() {
+    let advertised = "KAFKA_CFG_ADVERTISED_LISTENERS=PLAINTEXT://a:9093";
+    let map = "KAFKA_CFG_LISTENER_SECURITY_PROTOCOL_MAP=PLAINTEXT:PLAINTEXT";
+    for variables in [&[advertised][..], &[advertised, map]] {
+        let (bound, told) = container(variables).listeners();
+        assert_eq!(bound, "PLAINTEXT://:9093,PLAINTEXT_HOST://:9092,CONTROLLER://localhost:9094");
+        assert_eq!(told, "PLAINTEXT://a:9093,PLAINTEXT_HOST://a:9093");
+    }
+    let voter = container(&[advertised, "KAFKA_CFG_CONTROLLER_QUORUM_VOTERS=1@b:9093"]);
+    assert_eq!(voter.listeners().0, "PLAINTEXT://:9092,CONTROLLER://:9093");
+}
+
+#[test]
 fn an_empty_host_is_the_canonical_name() {
     let hosts = "127.0.0.1 localhost\n192.0.2.7\tkafka-0.kafka.shop.svc\tkafka-0\n192.0.2.8 b a\n";
     assert_eq!(canonical_name("kafka-0", hosts), "kafka-0.kafka.shop.svc");
@@ -242,6 +272,18 @@ fn variables_without_a_prefix_count_last_and_only_in_the_image() {
     let setup = container(&["NODE_ID=2", "KAFKA_BROKER_ID=3"]);
     assert_eq!(setup.load().node().id, 3);
     assert!(setup.warnings().starts_with("environment NODE_ID has no effect"));
+    let foreign = container(&["NODE_ID=worker-1"]);
+    assert_eq!(foreign.warnings(), "environment NODE_ID has no effect: it is not a number");
+}
+
+#[test]
+fn outside_of_the_image_the_later_of_two_variables_counts() {
+    let mut setup = container(&["KAFKA_LOG_DIRS=/a", "KAFKA_CFG_LOG_DIRS=/b"]);
+    setup.sources.env.remove(0);
+    assert_eq!(setup.dir(), "/b");
+    assert!(setup.warnings().starts_with("environment KAFKA_LOG_DIRS has no effect"));
+    setup.sources.env.reverse();
+    assert_eq!(setup.dir(), "/a");
 }
 
 #[test]

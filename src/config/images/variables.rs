@@ -18,7 +18,7 @@ const CLUSTER_IDS: [&str; 3] = ["CLUSTER_ID", "KAFKA_CLUSTER_ID", "KAFKA_KRAFT_C
 const TOPIC_SEPARATOR: &str = "KAFKA_CREATE_TOPICS_SEPARATOR";
 
 /// Variables with names of their own. They count in the image, where nothing else sets their key.
-const ALIASES: [(&str, &str); 8] = [
+const ALIASES: [(&str, &str); 9] = [
     // Debezium
     ("NODE_ID", "node.id"),
     ("BROKER_ID", "node.id"),
@@ -28,6 +28,8 @@ const ALIASES: [(&str, &str); 8] = [
     ("ADVERTISED_PORT", "advertised.port"),
     ("ZOOKEEPER_CONNECT", "zookeeper.connect"),
     ("CREATE_TOPICS", keys::OTTLA_CREATE_TOPICS.name),
+    // Spotify's image and those made from it, together with `ADVERTISED_PORT`.
+    ("ADVERTISED_HOST", "advertised.host.name"),
 ];
 
 /// Bitnami's older names, which mean nothing to other images.
@@ -90,23 +92,28 @@ impl<'e> Variables<'e> {
         Some(text.replace("\\n", "\n").chars().collect())
     }
 
-    /// The settings, of which later ones take precedence. As in Bitnami's image, `KAFKA_X` does over
-    /// `KAFKA_CFG_X`, whatever their order.
+    /// The settings, of which later ones take precedence. In the image, `KAFKA_X` does over
+    /// `KAFKA_CFG_X` whatever their order, as in Bitnami's.
     pub fn settings(self, has_file: bool, warnings: &mut Vec<String>) -> Vec<(String, Given)> {
         let unused = |name: &&str| self.get(name).is_some() && !self.counts(name, has_file);
         for name in CLUSTER_IDS.into_iter().filter(unused) {
             warnings.push(format!("environment {name} has no effect with a properties file"));
         }
-        let (prefixed, plain): (Vec<_>, Vec<_>) =
-            self.0.iter().partition(|(name, _)| name.starts_with("KAFKA_CFG_"));
-        for (name, value) in &prefixed {
-            let other = name.replacen("CFG_", "", 1);
-            if self.untrimmed(&other).is_some_and(|other| other.trim() != value.trim()) {
+        let mut all: Vec<_> = self.0.iter().filter(|it| it.0.starts_with("KAFKA_")).collect();
+        if self.is_in_image() {
+            all.sort_by_key(|(name, _)| !name.starts_with("KAFKA_CFG_"));
+        }
+        for (index, (name, value)) in all.iter().enumerate() {
+            let other = match name.strip_prefix("KAFKA_CFG_") {
+                Some(rest) => format!("KAFKA_{rest}"),
+                None => name.replacen("KAFKA_", "KAFKA_CFG_", 1),
+            };
+            if all[index..].iter().any(|it| it.0 == other && it.1.trim() != value.trim()) {
                 warnings
                     .push(format!("environment {name} has no effect: {other} takes precedence"));
             }
         }
-        prefixed.into_iter().chain(plain).flat_map(from_variable).collect()
+        all.into_iter().flat_map(from_variable).collect()
     }
 
     /// Adds the settings of the variables that do not follow the rule.
@@ -117,6 +124,11 @@ impl<'e> Variables<'e> {
             let value = if name == "NODE_ROLE" { value.and_then(roles) } else { value };
             let Some(text) = value else { continue };
             let origin = format!("environment {name}");
+            // A file of variables that several services share can have it for another one.
+            if key == "node.id" && text.parse::<i32>().is_err() {
+                warnings.push(format!("{origin} has no effect: it is not a number"));
+                continue;
+            }
             settings.retain(|_, given| given.origin != origin);
             let former_name = settings.get(keys::BROKER_ID.name).filter(|_| key == "node.id");
             match settings.get(key).or(former_name) {
