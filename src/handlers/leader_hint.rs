@@ -55,7 +55,35 @@ fn node<'a>(broker: &'a BrokerRegistration, listener: &str) -> Option<LeaderEndp
     let endpoint = broker
         .endpoints
         .iter()
-        .find(|endpoint| endpoint.listener.eq_ignore_ascii_case(listener))?;
+        .find(|endpoint| endpoint.listener.eq_ignore_ascii_case(listener))
+        .or_else(|| broker.endpoint(listener))?;
     let rack = broker.rack.as_deref();
     Some(LeaderEndpoint { id: broker.id, host: &endpoint.host, port: endpoint.port, rack })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cluster::{Endpoint, SecurityProtocol};
+
+    #[test]
+    fn clients_of_an_alias_get_the_listener_of_a_broker_without_it() {
+        let security_protocol = SecurityProtocol::Plaintext;
+        let endpoint =
+            Endpoint { listener: "A".into(), host: "b".into(), port: 7, security_protocol };
+        let broker = BrokerRegistration {
+            id: BrokerId(2),
+            epoch: 1,
+            incarnation_id: uuid::Uuid::nil(),
+            endpoints: vec![endpoint],
+            features: [].into(),
+            rack: None,
+            fenced: false,
+            in_controlled_shutdown: false,
+            directories: Vec::new(),
+            cordoned_directories: None,
+        };
+        assert_eq!(node(&broker, "A@LOCALHOST").map(|leader| leader.host), Some("b"));
+        assert_eq!(node(&broker, "B@LOCALHOST"), None);
+    }
 }

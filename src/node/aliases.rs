@@ -21,13 +21,14 @@ pub fn add(config: &Config, listeners: &mut [Listener], endpoints: &mut Vec<Endp
     }
 }
 
-/// Without listener settings, all clients are answered by their origin. An empty host is the
-/// container's name, as in Kafka; if that is its id, the host cannot resolve it and gets
-/// `localhost`. Nodes of a cluster cannot all be there, so they have no aliases.
+/// Where neither `advertised.listeners` nor a file's `listeners` are given, all clients are answered
+/// by their origin. An empty host is the container's name, as in Kafka; if that is its id, the host
+/// cannot resolve it and gets `localhost`. Nodes that name others cannot all be there, so they have
+/// no aliases.
 fn origins(config: &Config, listener: &str) -> Option<Origins> {
     let container = config.container().filter(|_| quorum::is_alone(config))?;
     let advertised = config.get(keys::ADVERTISED_LISTENERS);
-    if advertised.is_none() && config.is_implied(keys::LISTENERS.name) {
+    if advertised.is_none() && (!config.has_file() || config.is_implied(keys::LISTENERS.name)) {
         return Some(Origins { host: !container.is_in_kubernetes, containers: true });
     }
     let entries = advertised.unwrap_or_else(|| config.get(keys::LISTENERS));
@@ -54,6 +55,8 @@ mod tests {
         let image = ("OTTLA_IMAGE", "true");
         assert_eq!(origins_with(&[]), None);
         assert_eq!(origins_with(&[image]), Some((true, true)));
+        let bound = ("KAFKA_LISTENERS", "PLAINTEXT://:9094");
+        assert_eq!(origins_with(&[image, bound]), Some((true, true)));
         let pod = ("KUBERNETES_SERVICE_HOST", "192.0.2.1");
         assert_eq!(origins_with(&[image, pod]), Some((false, true)));
         for setting in [
