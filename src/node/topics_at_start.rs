@@ -1,6 +1,6 @@
 //! Creates the topics of the configuration before clients are served.
 
-use tracing::info;
+use tracing::{info, warn};
 
 use super::StartError;
 use crate::config::topics_at_start::TopicAtStart;
@@ -39,10 +39,22 @@ pub async fn create(controller: &Controller, config: &Config) -> Result<(), Star
             }
             // Another node with the same configuration has created it.
             Err(error) if error.code == ErrorCode::TopicAlreadyExists => {}
+            Err(error) if error.code == ErrorCode::InvalidReplicationFactor && goes_on(config) => {
+                warn!("{}", refused(&topic.name, error));
+            }
             Err(error) => outcome = Err(refused(&topic.name, error)),
         }
     }
     outcome
+}
+
+/// Variables for other images often ask a single broker for more replicas, and those images start
+/// without the topic.
+fn goes_on(config: &Config) -> bool {
+    let origin = config.origin(keys::OTTLA_CREATE_TOPICS.name);
+    matches!(origin, Some("environment KAFKA_CREATE_TOPICS" | "environment CREATE_TOPICS"))
+        && config.container().is_some()
+        && !config.has_quorum_settings()
 }
 
 /// The nodes of a new cluster start together, so the first one finds too few brokers for replicas.
@@ -76,7 +88,7 @@ fn command(topic: &TopicAtStart) -> CreateTopic {
 
 #[cfg(test)]
 mod tests {
-    use crate::config::Config;
+    use crate::config::{Config, Sources};
     use crate::node::Broker;
     use crate::protocol::messages::describe_configs_request::{
         DescribeConfigsRequest, DescribeConfigsResource,
@@ -129,5 +141,24 @@ mod tests {
         let error = runtime.block_on(Broker::start(config.unwrap())).unwrap_err().to_string();
         assert!(error.contains("topic orders cannot be created"), "{error}");
         assert!(error.contains("eplication factor"), "{error}");
+    }
+
+    #[test]
+    fn in_the_image_a_single_broker_starts_without_a_topic_that_needs_more() {
+        let directory = tempfile::tempdir().unwrap();
+        let env = [
+            ("OTTLA_IMAGE", "true"),
+            ("KAFKA_OTTLA_HTTP_LISTENER", "127.0.0.1:0"),
+            ("KAFKA_LOG_DIRS", directory.path().to_str().unwrap()),
+            ("KAFKA_LISTENERS", "PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:0"),
+            ("KAFKA_CREATE_TOPICS", "orders:1:3,plain:1:1"),
+        ];
+        let env = env.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
+        let config = Config::load(Sources { env, ..Sources::default() }).unwrap();
+        let runtime = tokio::runtime::Runtime::new().unwrap();
+        let broker = runtime.block_on(Broker::start(config)).unwrap();
+        let exists = |name: &str| directory.path().join(name).exists();
+        assert!(exists("plain-0") && !exists("orders-0"));
+        runtime.block_on(broker.stop());
     }
 }
