@@ -4,6 +4,8 @@ FROM scratch AS small
 COPY small /
 # A new volume gets the owner and mode of its directory, which any user can write to.
 COPY --chown=1000:1000 data /var/lib/kafka
+# Only their owner can remove these, as the broker does if /tmp is its log directory.
+COPY --chown=1000:1000 tmp /tmp
 # With OTTLA_IMAGE, the broker has the image's defaults, which rank below all other settings: see src/config/images/.
 # The cluster id is that of Apache's image.
 ENV OTTLA_IMAGE=true \

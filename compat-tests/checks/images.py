@@ -144,7 +144,8 @@ def wurstmeister():
               f"kafka-broker-api-versions.sh --bootstrap-server localhost:9092 | grep '^{INSIDE} (id: 7 '"]
     keeps_data("/kafka", inside=checks, command=["start-kafka.sh"], HOSTNAME_COMMAND=f"echo {BROKER}", BROKER_ID_COMMAND="echo 7",
                KAFKA_CREATE_TOPICS="a:1:1,b:2:1", **ZOOKEEPER)
-    keeps_data("/kafka", KAFKA_LOG_DIRS="/kafka", PORT_COMMAND="echo 9092", KAFKA_ADVERTISED_LISTENERS=f"PLAINTEXT://{BROKER}:_{{PORT_COMMAND}}")
+    keeps_data("/kafka", KAFKA_LOG_DIRS="/kafka", HOSTNAME_COMMAND="false", PORT_COMMAND="echo 9092",
+               KAFKA_ADVERTISED_LISTENERS=f"PLAINTEXT://{BROKER}:_{{PORT_COMMAND}}")
 
 
 def debezium():

@@ -22,6 +22,7 @@ mod lost_replicas;
 #[cfg(test)]
 mod move_tests;
 mod permissions;
+mod placeholders;
 pub mod quorum;
 mod quorum_servers;
 #[cfg(test)]
@@ -114,6 +115,9 @@ impl Broker {
     }
 
     async fn start_on(config: Config, platform: &Platform) -> Result<Self, StartError> {
+        if config.container().is_some() {
+            placeholders::remove(&config.node().log_dirs, "/".as_ref());
+        }
         let store = open_storage(&config, platform);
         let store = store.map_err(|error| permissions::explain(&config, error))?;
         let mut clients = listeners::bind(&config, ListenerKind::Broker)?;
