@@ -243,9 +243,11 @@ mod tests {
                     let is_variable = name.starts_with("KAFKA_") || name == "CLUSTER_ID";
                     is_variable.then(|| (name.to_owned(), value.trim().to_owned()))
                 });
-            let env: Vec<_> = variables.collect();
+            let mut env: Vec<_> = variables.collect();
             count += env.len();
-            let config = Config::load(Sources { env, ..Sources::default() }).unwrap();
+            env.push((IMAGE.to_owned(), "true".to_owned()));
+            let (sources, root) = (Sources { env, ..Sources::default() }, tempfile::tempdir());
+            let config = Config::load_under(&sources, root.unwrap().path()).unwrap();
             assert_eq!(config.warnings(), Vec::<String>::new(), "{example}");
         }
         assert!(count > 10);
