@@ -85,24 +85,26 @@ impl<T> Queue<T> {
         full.map(|batch| batch.is_closed = true).is_some()
     }
 
+    /// Returns the bytes that the record takes.
     pub fn push(
         &mut self,
         (record, timestamp): (&NewRecord<'_>, Timestamp),
         tag: T,
         now: Duration,
         shared: &mut Shared<T>,
-    ) {
+    ) -> usize {
         let size = max_size(record);
         self.close_if_full(size, shared.batch_limit);
         if self.batches.back().is_none_or(|batch| batch.is_closed) {
             self.insert(self.batches.len(), Batch::new(now), shared);
         }
-        if let Some(batch) = self.batches.back_mut() {
-            shared.memory -= batch.memory();
-            batch.reserve(size, shared.batch_limit.saturating_sub(HEADER_LEN));
-            batch.push(record, timestamp, tag);
-            shared.memory += batch.memory();
-        }
+        let Some(batch) = self.batches.back_mut() else { return 0 };
+        let before = batch.size();
+        shared.memory -= batch.memory();
+        batch.reserve(size, shared.batch_limit.saturating_sub(HEADER_LEN));
+        batch.push(record, timestamp, tag);
+        shared.memory += batch.memory();
+        batch.size() - before
     }
 
     fn insert(&mut self, index: usize, batch: Batch<T>, shared: &mut Shared<T>) {

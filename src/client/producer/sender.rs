@@ -45,6 +45,8 @@ pub struct Sender<T> {
     last_request: u64,
     /// The partition of the next record that is not placed by its key.
     cursor: usize,
+    /// The bytes that this partition has got since its turn began.
+    cursor_bytes: usize,
     /// The queue that is served first, so that none waits for room in requests for ever.
     first_queue: usize,
 }
@@ -62,7 +64,16 @@ impl<T> Sender<T> {
             needs_metadata: false,
         };
         let (topic, queues, in_flight) = (topic.into(), Vec::new(), BTreeMap::new());
-        Self { topic, shared, queues, in_flight, last_request: 0, cursor, first_queue: 0 }
+        Self {
+            topic,
+            shared,
+            queues,
+            in_flight,
+            last_request: 0,
+            cursor,
+            cursor_bytes: 0,
+            first_queue: 0,
+        }
     }
 
     pub fn settings(&self) -> &ProducerSettings {
@@ -137,7 +148,11 @@ impl<T> Sender<T> {
             return None;
         }
         let (index, closed_batch) = self.choose(record.key, size);
-        self.queues.get_mut(index)?.push((record, timestamp), tag, now, &mut self.shared);
+        let queue = self.queues.get_mut(index)?;
+        let bytes = queue.push((record, timestamp), tag, now, &mut self.shared);
+        if index == self.cursor {
+            self.cursor_bytes = self.cursor_bytes.saturating_add(bytes);
+        }
         Some(Appended { partition: i32::try_from(index).ok()?, closed_batch })
     }
 
@@ -158,8 +173,11 @@ impl<T> Sender<T> {
             self.cursor = index + 1;
             return (index, is_full);
         }
-        // Records stay with a partition until they fill a batch.
-        self.cursor = if is_full { self.next_with_leader(index + 1) } else { index };
+        // Records stay with a partition until they fill a batch, or would have if they came faster.
+        self.cursor = index;
+        if is_full || self.cursor_bytes >= limit {
+            (self.cursor, self.cursor_bytes) = (self.next_with_leader(index + 1), 0);
+        }
         (self.cursor, is_full)
     }
 
