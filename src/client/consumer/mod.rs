@@ -217,6 +217,17 @@ impl Consumer {
         self.fetcher.advance(fetched);
     }
 
+    /// Keeps its place in the group while the caller takes long over the records of a poll. Returns
+    /// false if a rebalance has begun; the rest of those records must then be dropped.
+    pub fn keep_alive(&mut self) -> Result<bool, ClientError> {
+        if self.member.is_some() {
+            // Records that arrive meanwhile are fetched again later.
+            self.exchange(Duration::ZERO)?;
+            self.send_member_request()?;
+        }
+        Ok(self.may_read())
+    }
+
     /// The batches from an offset on that one response has, for [`Source::Ranges`].
     ///
     /// # Errors

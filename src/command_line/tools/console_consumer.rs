@@ -22,8 +22,11 @@ use crate::records::batch::BatchView;
 use crate::records::record::Record;
 use crate::types::TopicPartition;
 
-/// Output is written when it has reached this size, and after the records of each response.
-const OUTPUT_CHUNK_BYTES: usize = 64 << 10;
+/// Output is written when it has reached this size, and after the records of each response. Nothing
+/// else happens until the reader of the output has taken that much.
+const OUTPUT_CHUNK_BYTES: usize = 8 << 10;
+/// If the output is slow, printing pauses after this time for heartbeats and commits.
+const PRINT_TURN: Duration = Duration::from_millis(500);
 /// So long after the start, joining a group does not count towards `--timeout-ms`. Brokers delay
 /// the first rebalance by 3 seconds.
 const JOIN_GRACE: Duration = Duration::from_secs(5);
@@ -338,14 +341,9 @@ impl Options {
             if left.is_zero() {
                 break;
             }
-            for mut fetched in consumer.poll(left)? {
-                let printed = printer.print(&mut fetched, console);
-                // Only what has been written may be committed.
-                if !matches!(printed, Err(Failure::Output(_))) {
-                    printer.flush(console.out)?;
-                    consumer.advance(&fetched);
-                }
-                printed?;
+            let fetched = consumer.poll(left)?;
+            if !fetched.is_empty() {
+                printer.print_all(fetched, consumer, console)?;
                 last_record = clock.monotonic();
             }
         }
@@ -354,10 +352,49 @@ impl Options {
 }
 
 impl Printer {
-    fn print(&mut self, fetched: &mut Fetched, console: &mut Console<'_>) -> Result<(), Failure> {
-        let name = fetched.name.clone();
+    /// Prints the records of a poll, up to the last one wanted, a request to stop, or a rebalance.
+    fn print_all(
+        &mut self,
+        all: Vec<Fetched>,
+        consumer: &mut Consumer,
+        console: &mut Console<'_>,
+    ) -> Result<(), Failure> {
+        let clock = Arc::clone(consumer.client().clock());
+        let mut turn_end = clock.monotonic() + PRINT_TURN;
+        for mut fetched in all {
+            while fetched.position.offset < fetched.end.offset {
+                if self.count >= self.max_count || consumer.client().is_stopping() {
+                    return Ok(());
+                }
+                if clock.monotonic() >= turn_end {
+                    if !consumer.keep_alive()? {
+                        return Ok(());
+                    }
+                    turn_end = clock.monotonic() + PRINT_TURN;
+                }
+                let pauses = || consumer.client().is_stopping() || clock.monotonic() >= turn_end;
+                let printed = self.print(&mut fetched, pauses, console);
+                // Only what has been written may be committed.
+                if !matches!(printed, Err(Failure::Output(_))) {
+                    self.flush(console.out)?;
+                    consumer.advance(&fetched);
+                }
+                printed?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Prints records until `pauses`, which is asked after each write, returns true.
+    fn print(
+        &mut self,
+        fetched: &mut Fetched,
+        pauses: impl Fn() -> bool,
+        console: &mut Console<'_>,
+    ) -> Result<(), Failure> {
+        let (name, mut is_paused) = (fetched.name.clone(), false);
         fetched.read(|record, batch| {
-            if self.count >= self.max_count {
+            if is_paused || self.count >= self.max_count {
                 return Ok(false);
             }
             self.count += 1;
@@ -373,6 +410,7 @@ impl Printer {
             }
             if self.buffer.len() >= OUTPUT_CHUNK_BYTES {
                 self.flush(console.out)?;
+                is_paused = pauses();
             }
             Ok(true)
         })
