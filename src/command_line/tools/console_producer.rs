@@ -162,6 +162,10 @@ impl Tool for Options {
         let done = writer.run();
         if let Ok(signal @ 1..) = i32::try_from(stop.load(Ordering::Relaxed)) {
             // The input was not read to its end, which the exit status must show.
+            if std::process::id() == 1 {
+                // The first process of a container cannot end itself with a signal, and would crash.
+                signal_hook::low_level::exit(128 + signal);
+            }
             signal_hook::low_level::emulate_default_handler(signal)?;
         }
         done
@@ -280,6 +284,10 @@ impl LineWriter<'_> {
     }
 
     fn write(&mut self, line: Line<'_>, now: Timestamp) -> Result<(), Failure> {
+        // With `--sync`, the rest of a piece of input can take minutes.
+        if self.producer.client().is_stopping() {
+            return Ok(());
+        }
         self.number += 1;
         let line = match line {
             Ok(line) => line,
