@@ -3,10 +3,13 @@ a group with Kafka's consumer. Also `ottla cluster`, and the lag in the web UI w
 
 import contextlib
 import json
+import os
 import re
+import shutil
 import signal
 import subprocess
 import tempfile
+import time
 import urllib.request
 from pathlib import Path
 
@@ -18,6 +21,7 @@ from rig.steps import expect, run_steps, total, until
 SETTINGS = ["group.initial.rebalance.delay.ms=0", "offsets.topic.num.partitions=3", "broker.session.timeout.ms=6000"]
 ROUND_ROBIN = "--command-property partitioner.class=org.apache.kafka.clients.producer.RoundRobinPartitioner"
 COOPERATIVE = "--command-property partition.assignment.strategy=org.apache.kafka.clients.consumer.CooperativeStickyAssignor"
+AS_FIRST_PROCESS = ["unshare", "--map-root-user", "--pid", "--kill-child"]
 # Far above what the steps need, and below the timeouts that they must not wait for.
 PROMPT_SECONDS = 25
 
@@ -66,6 +70,15 @@ class Tools:
             process.wait()
 
     @contextlib.contextmanager
+    def piped(self, command):
+        """A process that waits while its output is not read."""
+        with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True) as process:
+            try:
+                yield process
+            finally:
+                process.kill()
+
+    @contextlib.contextmanager
     def third_node_down(self, topic):
         self.cluster.nodes[2].kill()
         try:
@@ -95,6 +108,52 @@ def idle_leaders_do_not_hold_up_a_busy_one(tools):
     tools.run("topics --create --topic skewed --replica-assignment 1,2,3")
     tools.run("console-producer --topic skewed --reader-property parse.key=true", ["k\t" + "x" * 10_000] * 500)
     equal("lines", len(tools.read("skewed", 500, "--command-property fetch.max.wait.ms=100000")), 500)
+
+
+def slow_lines_are_spread_over_the_partitions(tools):
+    tools.run("topics --create --topic spread --partitions 3")
+    tools.run("console-producer --topic spread --sync --batch-size 1000", ["x" * 100] * 60)
+    equal("empty partitions", re.findall(r"(?m)^.*:0$", tools.run("get-offsets --topic spread").stdout), [])
+
+
+def a_slow_reader_gets_each_line_once(tools):
+    lines = [number.zfill(99) for number in numbers(0, 9000)]
+    tools.run("topics --create --topic slow")
+    tools.run("console-producer --topic slow", lines)
+    tools.read("slow", 1, "--group slow")
+    # The lines of one response take longer than the session.
+    command = tools.command("console-consumer --topic slow --group slow --max-messages 9000 --command-property session.timeout.ms=6000")
+    with tools.piped(command) as consumer:
+        for line in lines[1:]:
+            equal("line", consumer.stdout.readline().strip(), line)
+            time.sleep(0.001)
+        tools.run("console-producer --topic slow", ["last"])
+        equal("the rest", consumer.stdout.read().split(), ["last"])
+
+
+def a_signal_does_not_wait_for_a_whole_response_or_input(tools):
+    tools.run("topics --create --topic stopping")
+    tools.run("console-producer --topic stopping", ["x" * 99] * 9000)
+    with tools.piped(tools.command("console-consumer --topic stopping --group stopping --from-beginning")) as consumer:
+        consumer.stdout.readline()
+        consumer.terminate()
+        printed = 1 + len(consumer.stdout.readlines())
+        equal("exit code, and whether it stopped early", (consumer.wait(PROMPT_SECONDS), printed < 4000), (0, True))
+    expect(rf"stopping +0 +{printed} ", tools.run("consumer-groups --describe --group stopping").stdout)
+    with tools.piped(tools.command("console-producer --topic stopping --sync")) as producer:
+        print("\n" * 60_000, file=producer.stdin, flush=True)
+        until("the first lines", lambda: tools.count("stopping") > 9000)
+        producer.terminate()
+        equal("exit code, and whether it stopped early", (producer.wait(PROMPT_SECONDS), tools.count("stopping") < 60_000), (-signal.SIGTERM, True))
+
+
+def the_first_process_of_a_container_ends_without_a_crash(tools):
+    tools.run("topics --create --topic first")
+    with tools.piped([*AS_FIRST_PROCESS, *tools.command("console-producer --topic first")]) as parent:
+        print("line", file=parent.stdin, flush=True)
+        until("the line", lambda: tools.count("first") == 1)
+        os.kill(int(Path(f"/proc/{parent.pid}/task/{parent.pid}/children").read_text()), signal.SIGINT)
+        equal("exit code", parent.wait(PROMPT_SECONDS), 128 + signal.SIGINT)
 
 
 def a_partition_without_a_leader_holds_up_nothing(tools):
@@ -189,7 +248,13 @@ def run(arguments):
     with tempfile.TemporaryDirectory() as directory, Cluster(directory, binary, settings=SETTINGS) as cluster:
         cluster.nodes[0].configure(f"ottla.http.listener=127.0.0.1:{http}")
         steps = [batches_are_split_to_fit_the_topic, a_refused_line_leaves_its_neighbours, idle_leaders_do_not_hold_up_a_busy_one,
+                 slow_lines_are_spread_over_the_partitions, a_slow_reader_gets_each_line_once,
+                 a_signal_does_not_wait_for_a_whole_response_or_input,
                  a_cooperative_group_is_shared_with_kafkas_consumer, a_partition_without_a_leader_holds_up_nothing,
                  a_leader_that_returns_gets_and_gives_all_records]
+        if shutil.which("unshare") and subprocess.run([*AS_FIRST_PROCESS, "true"], capture_output=True, check=False).returncode == 0:
+            steps.append(the_first_process_of_a_container_ends_without_a_crash)
+        else:
+            print("skipped: the first process of a container: PID namespaces are not permitted", flush=True)
         counts = run_steps(steps, Tools(cluster.start(), binary, http))
     return total([counts, run_steps([a_local_cluster_takes_settings_and_says_why_a_node_ended], binary)])
