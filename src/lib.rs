@@ -44,6 +44,7 @@ mod partition;
 use ottla_records as records;
 
 mod properties;
+use ottla_security as security;
 mod sys;
 use ottla_types as types;
 

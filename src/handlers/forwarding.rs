@@ -82,6 +82,7 @@ pub(super) fn write_principal(principal: &Principal) -> Result<Bytes, EncodeErro
     let principal = DefaultPrincipalData {
         r#type: principal.kind.clone(),
         name: principal.name.clone(),
+        token_authenticated: principal.token_authenticated,
         ..Default::default()
     };
     let mut writer = Writer::new();
@@ -94,7 +95,8 @@ fn read_principal(bytes: Bytes) -> Result<Principal, DecodeError> {
     let mut reader = Reader::new(bytes);
     let version = reader.i16()?;
     let principal = DefaultPrincipalData::decode(&mut reader, version)?;
-    Ok(Principal { kind: principal.r#type, name: principal.name })
+    let DefaultPrincipalData { r#type: kind, name, token_authenticated, .. } = principal;
+    Ok(Principal { kind, name, token_authenticated })
 }
 
 /// Envelope: answers the request in it as if the client had sent it here.

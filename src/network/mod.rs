@@ -38,8 +38,8 @@ use std::time::Duration;
 use crate::sys::watch;
 use bytes::Bytes;
 
+use crate::protocol::Chunk;
 use crate::protocol::apis::ListenerKind;
-use crate::protocol::{Chunk, Str};
 
 pub use self::admission::{Admissions, ConnectionLimits};
 pub use self::aliases::{Aliases, Origins};
@@ -47,6 +47,7 @@ pub use self::budget::Budget;
 pub use self::connection::ConnectionSettings;
 pub use self::frame::UNCOUNTED_BYTES;
 pub use self::listener::{BindError, Listener, Serving, Shared, SocketSettings};
+pub use crate::security::Principal;
 
 /// The listener that accepted a connection.
 #[derive(Debug)]
@@ -64,21 +65,6 @@ pub struct ClientSoftware {
     pub name: String,
     /// Such as `4.4.0`.
     pub version: String,
-}
-
-/// An authenticated identity, to which ACLs and quotas apply.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Principal {
-    /// Its type, such as `User`.
-    pub kind: Str,
-    /// Its name.
-    pub name: Str,
-}
-
-impl Principal {
-    /// The principal of clients that are not authenticated.
-    pub const ANONYMOUS: Self =
-        Self { kind: Str::from_static("User"), name: Str::from_static("ANONYMOUS") };
 }
 
 /// The session of a client: who it is, and where it is connected. Each request refers to it.

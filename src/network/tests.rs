@@ -96,7 +96,7 @@ fn dispatcher(
                 Some(b'T') => answer_then(&frame, FollowUp::Mute(2 * IDLE)),
                 Some(b'B') => answer_then(&frame, FollowUp::Close),
                 Some(b'L') => {
-                    let principal = Principal { kind: "User".into(), name: "alice".into() };
+                    let principal = Principal::user("alice");
                     answer_then(&frame, FollowUp::Authenticate(principal))
                 }
                 Some(b'N') => answer(session.principal.name.as_bytes()),

@@ -19,7 +19,10 @@ pub async fn handle(
     let named = request.owner_principal_name.filter(|name| !name.is_empty());
     let owner = named.map_or_else(
         || requester.clone(),
-        |name| Principal { kind: request.owner_principal_type.unwrap_or_default(), name },
+        |name| Principal {
+            kind: request.owner_principal_type.unwrap_or_default(),
+            ..Principal::user(name)
+        },
     );
     CreateDelegationTokenResponse {
         error_code: ErrorCode::DelegationTokenRequestNotAllowed.code(),

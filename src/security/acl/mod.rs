@@ -1,0 +1,1 @@
+//! Access control lists, with the rules of Kafka's StandardAuthorizer. `[P]`

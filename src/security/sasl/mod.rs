@@ -1,0 +1,1 @@
+//! SASL mechanisms for servers and clients, and their JAAS settings. `[P]`

@@ -1,0 +1,1 @@
+//! Key stores, the verification of certificates, and the principals that they name.
