@@ -21,6 +21,7 @@ use crate::protocol::apis::ListenerKind::{Broker, Controller};
 use crate::protocol::messages::requests;
 use crate::protocol::{Records, Request};
 use crate::records::batch_builder::BatchOptions;
+use crate::testing::attempts;
 use crate::testing::client::{Client, decode, encode};
 use crate::testing::node::Node;
 use crate::types::{ProducerEpoch, ProducerId, TopicId};
@@ -369,7 +370,7 @@ fn a_request_has_its_effect_only_with_the_right() {
     };
     // A coordinator that is still loading would store nothing either.
     node.grant_only(&[group(Read)]);
-    assert!((0..10_000).any(|_| errors(&node.call(8, &offset_commit())).is_empty()));
+    assert!(attempts().any(|()| errors(&node.call(8, &offset_commit())).is_empty()));
     node.grant_only(&[]);
     node.refuses(offset_commit(), &[group(Read)]);
     node.refuses(quota(), &[cluster(AlterConfigs)]);
@@ -421,7 +422,7 @@ fn a_transaction_needs_its_id_and_gains_no_denied_partition() {
     node.grant_only(&[transaction(Write)]);
     let id = || Some("x".into());
     let init = request!(InitProducerId, transactional_id: id(), transaction_timeout_ms: 600_000);
-    let producer = (0..10_000).map(|_| node.call(4, &init)).find(|it| it.error_code == 0).unwrap();
+    let producer = attempts().map(|()| node.call(4, &init)).find(|it| it.error_code == 0).unwrap();
     let mut request = node.produce(BatchOptions {
         producer_id: ProducerId(producer.producer_id),
         producer_epoch: ProducerEpoch(producer.producer_epoch),

@@ -44,6 +44,7 @@ use crate::protocol::messages::write_txn_markers_request::{
 use crate::protocol::messages::write_txn_markers_response::WriteTxnMarkersResponse;
 use crate::protocol::{ErrorCode, Records};
 use crate::records::batch_builder::{BatchBuilder, BatchOptions};
+use crate::testing::attempts;
 use crate::testing::client::Client;
 use crate::testing::node::Node;
 use crate::types::{ProducerEpoch, ProducerId, Timestamp, TopicPartition};
@@ -114,7 +115,7 @@ impl Bench {
             ..Default::default()
         };
         // The first answer may come before the coordinators' topic is there.
-        let mut tries = (0..1000).map(|_| self.client.call(4, &request));
+        let mut tries = attempts().map(|()| self.client.call(4, &request));
         assert!(tries.any(|found: FindCoordinatorResponse| found.coordinators[0].error_code == 0));
     }
 
@@ -250,7 +251,7 @@ impl Bench {
 
     /// The committed offset, as soon as no open transaction can change it.
     fn committed_offset(&mut self) -> i64 {
-        (0..1000).find_map(|_| self.fetch_offset().ok()).unwrap()
+        attempts().find_map(|()| self.fetch_offset().ok()).unwrap()
     }
 
     fn fetch_offset(&mut self) -> Result<i64, ErrorCode> {
@@ -267,16 +268,19 @@ impl Bench {
         let request =
             OffsetFetchRequest { groups: vec![group], require_stable: true, ..Default::default() };
         let fetched: OffsetFetchResponse = self.client.call(8, &request);
+        // A coordinator that is still loading lists no topics.
+        result(fetched.groups[0].error_code, ())?;
         let partition = &fetched.groups[0].topics[0].partitions[0];
         result(partition.error_code, partition.committed_offset)
     }
 }
 
-/// Asks again while the markers of the last transaction are being written, as clients do.
+/// Asks again while the coordinator loads or writes the markers of the last transaction, as clients
+/// do.
 fn retried<T>(mut ask: impl FnMut() -> Result<T, ErrorCode>) -> Result<T, ErrorCode> {
     loop {
         match ask() {
-            Err(ErrorCode::ConcurrentTransactions) => {}
+            Err(ErrorCode::ConcurrentTransactions | ErrorCode::CoordinatorLoadInProgress) => {}
             answered => return answered,
         }
     }
@@ -315,7 +319,7 @@ fn committed_records_are_read_and_aborted_ones_are_listed() {
     let second = bench.end(5, first, true).unwrap();
     assert_eq!(second, Producer { epoch: first.epoch + 1, ..first });
     // The client did not get the answer. While markers are written, it must ask again.
-    let again = (0..1000).find_map(|_| bench.end(5, first, true).ok());
+    let again = attempts().find_map(|()| bench.end(5, first, true).ok());
     assert_eq!(again, Some(second));
     assert!(bench.fetch(0, 9000).records.is_some_and(|records| !records.is_empty()));
 
@@ -351,7 +355,7 @@ fn clients_that_add_partitions_keep_their_epoch() {
     let none = Producer { id: -1, epoch: -1 };
     assert_eq!(bench.end(4, producer, true), Ok(none));
     assert!(bench.fetch(0, 9000).records.is_some_and(|records| !records.is_empty()));
-    let again = (0..1000).map(|_| bench.add_partition(producer));
+    let again = attempts().map(|()| bench.add_partition(producer));
     assert_eq!(
         again.into_iter().find(|it| *it != ErrorCode::ConcurrentTransactions),
         Some(ErrorCode::None)
@@ -395,7 +399,7 @@ fn offsets_are_committed_with_their_transaction() {
     assert_eq!(bench.commit_offset(5, first), ErrorCode::InvalidProducerEpoch);
 
     // Before version 5 the group's partition is added first.
-    let early = (0..1000).map(|_| bench.commit_offset(3, second));
+    let early = attempts().map(|()| bench.commit_offset(3, second));
     let early = early.into_iter().find(|it| *it != ErrorCode::ConcurrentTransactions);
     assert_eq!(early, Some(ErrorCode::InvalidTxnState));
     let request = AddOffsetsToTxnRequest {
@@ -405,7 +409,7 @@ fn offsets_are_committed_with_their_transaction() {
         group_id: bench.name.into(),
         ..Default::default()
     };
-    let added = (0..1000).map(|_| bench.client.call::<_, AddOffsetsToTxnResponse>(3, &request));
+    let added = attempts().map(|()| bench.client.call::<_, AddOffsetsToTxnResponse>(3, &request));
     let added = added.map(|added| code(added.error_code));
     let added = added.into_iter().find(|it| *it != ErrorCode::ConcurrentTransactions);
     assert_eq!(added, Some(ErrorCode::None));
@@ -588,7 +592,7 @@ fn markers_that_a_kill_prevented_are_written_after_the_restart() {
             let aborted = bench.fetch(0, 9000).aborted_transactions.unwrap_or_default();
             assert_eq!(aborted.is_empty(), *commit, "{name} {marked}");
             let complete = if *commit { "CompleteCommit" } else { "CompleteAbort" };
-            let mut states = (0..1000).map(|_| bench.state());
+            let mut states = attempts().map(|()| bench.state());
             assert!(states.any(|state| state == complete), "{name} {marked}");
         }
     }

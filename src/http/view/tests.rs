@@ -9,6 +9,7 @@ use crate::client::Client;
 use crate::client::producer::{NewRecord, Producer, ProducerSettings};
 use crate::records::batch_builder::{BatchBuilder, BatchOptions};
 use crate::records::compression::{Codec, Compression};
+use crate::testing::attempts;
 use crate::testing::node::Node;
 use crate::types::Timestamp;
 
@@ -270,7 +271,7 @@ fn settings_can_be_set_and_returned_to_their_default() {
     let await_value = |path: &str, name: &str, value: &str| {
         let has = |it: &Value| it["name"] == name && it["value"] == value;
         assert!(
-            (0..1000).any(|_| data(&node, path)["settings"].as_array().unwrap().iter().any(has))
+            attempts().any(|()| data(&node, path)["settings"].as_array().unwrap().iter().any(has))
         );
     };
     let set = |kind: &str, form: &str| post(&node, OWN, &format!("set-{kind}-setting"), form);
