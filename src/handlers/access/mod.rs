@@ -44,18 +44,25 @@ impl<'a> RequestContext<'a> {
     /// True if the client may do this with the resource.
     #[inline]
     pub fn is_allowed(&self, operation: Operation, kind: ResourceType, name: &str) -> bool {
-        let authorizer = self.broker.authorizer.get();
-        authorizer
-            .is_none_or(|authorizer| authorizer.allows(self.connection, operation, kind, name))
+        self.is_allowed_quietly(operation, kind, name)
     }
 
-    fn is_allowed_on_cluster(&self, operation: Operation) -> bool {
+    /// Like [`Self::is_allowed`], for a resource that the client has not named.
+    #[inline]
+    pub fn is_allowed_quietly(&self, operation: Operation, kind: ResourceType, name: &str) -> bool {
+        let client = self.connection;
+        self.broker.allows(&client.principal, client.peer.ip(), operation, kind, name)
+    }
+
+    /// True if the client may do this with the cluster.
+    pub fn is_allowed_on_cluster(&self, operation: Operation) -> bool {
         self.is_allowed(operation, ResourceType::Cluster, CLUSTER_NAME)
     }
 
     fn is_allowed_on_any(&self, operation: Operation, kind: ResourceType) -> bool {
         let authorizer = self.broker.authorizer.get();
-        authorizer.is_none_or(|authorizer| authorizer.allows_any(self.connection, operation, kind))
+        let client = (&self.connection.principal, self.connection.peer.ip());
+        authorizer.is_none_or(|authorizer| authorizer.allows_any(client, operation, kind))
     }
 
     /// Asks for a topic. Call it before looking the topic up, so that the error does not tell

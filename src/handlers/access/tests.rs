@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::fmt::Debug;
+use std::net::IpAddr;
 use std::ops::RangeInclusive;
 use std::path::Path;
 use std::sync::Arc;
@@ -15,7 +16,7 @@ use crate::handlers::data_tests::{batch_of, create};
 use crate::handlers::forwarding::write_principal;
 use crate::handlers::is_served;
 use crate::handlers::table::{Forwarding, served};
-use crate::network::{ConnectionInfo, Principal};
+use crate::network::Principal;
 use crate::protocol::apis::Api;
 use crate::protocol::apis::ListenerKind::{Broker, Controller};
 use crate::protocol::messages::requests;
@@ -59,7 +60,7 @@ struct Rights {
 impl Authorizer for Rights {
     fn allows(
         &self,
-        client: &ConnectionInfo,
+        client: (&Principal, IpAddr),
         operation: Operation,
         kind: ResourceType,
         name: &str,
@@ -67,12 +68,17 @@ impl Authorizer for Rights {
         let right = (operation, kind, name.to_owned());
         let is_granted = self.granted.lock().contains(&right);
         if !is_granted {
-            self.denied.lock().push((client.principal.name.to_string(), right));
+            self.denied.lock().push((client.0.name.to_string(), right));
         }
         is_granted
     }
 
-    fn allows_any(&self, _: &ConnectionInfo, operation: Operation, kind: ResourceType) -> bool {
+    fn allows_any(
+        &self,
+        _: (&Principal, IpAddr),
+        operation: Operation,
+        kind: ResourceType,
+    ) -> bool {
         self.granted.lock().iter().any(|right| (right.0, right.1) == (operation, kind))
     }
 }
