@@ -28,13 +28,15 @@ def free_ports(count):
 
 class Broker:
     """A cluster of one node with its data in `directory/data`. It can be stopped, killed and started again, and keeps its ports. Another
-    kind of broker can use the same directory afterwards."""
+    kind of broker can use the same directory afterwards. With `security` (rig/security.py), its listeners use SASL_SSL, and it has an authorizer."""
 
     # The Maven artifacts of Kafka; a check can choose another release before it formats the node.
     coordinates = software.KAFKA_COORDINATES
 
-    def __init__(self, directory, kafka=False, binary=None, ports=None, settings=(), prefix=(), jvm=("-Xms256m", "-Xmx1g"), host="127.0.0.1"):
-        self.prefix, self.jvm, self.host = prefix, jvm, host
+    def __init__(self, directory, kafka=False, binary=None, ports=None, settings=(), prefix=(), jvm=("-Xms256m", "-Xmx1g"), host="127.0.0.1",
+                 security=None):
+        self.prefix, self.jvm, self.host, self.security = prefix, jvm, host, security
+        self.admin = security and security.admin
         self.directory = Path(directory)
         self.kafka = kafka
         self.data = self.directory / "data"
@@ -53,12 +55,13 @@ class Broker:
 
     def _properties(self, settings):
         broker, controller = (f"{self.host}:{port}" for port in self.ports)
+        protocol = "SASL_SSL" if self.security else "PLAINTEXT"
         return "\n".join([
             "process.roles=broker,controller",
             "node.id=1",
             f"controller.quorum.bootstrap.servers={controller}",
-            f"listeners=PLAINTEXT://{broker},CONTROLLER://{controller}",
-            f"advertised.listeners=PLAINTEXT://{broker},CONTROLLER://{controller}",
+            f"listeners={protocol}://{broker},CONTROLLER://{controller}",
+            f"advertised.listeners={protocol}://{broker},CONTROLLER://{controller}",
             "controller.listener.names=CONTROLLER",
             f"log.dirs={self.data}",
             "offsets.topic.replication.factor=1",
@@ -66,6 +69,7 @@ class Broker:
             "transaction.state.log.min.isr=1",
             "share.coordinator.state.topic.replication.factor=1",
             "share.coordinator.state.topic.min.isr=1",
+            *(self.security.settings() if self.security else ()),
             *settings, ""])
 
     def kafka_command(self, main, *arguments, **options):
@@ -75,6 +79,7 @@ class Broker:
         """Formats the data directory; `features` are levels other than those of a new cluster."""
         arguments = ["format", "-t", CLUSTER_ID, "-c", self.properties, "--standalone"]
         arguments += [word for feature in features for word in ("--feature", feature)]
+        arguments += self.security.format_flags() if self.security else []
         if self.kafka:
             software.sh(self.kafka_command("kafka.tools.StorageTool", *arguments))
         else:
@@ -111,7 +116,7 @@ class Broker:
         """Waits for the first response to ApiVersions."""
         while True:
             try:
-                return wire.Connection(self.address).call(wire.api_versions())
+                return wire.Connection(self.address, login=self.admin).call(wire.api_versions())
             except OSError:
                 if self.process.poll() is not None:
                     raise RuntimeError(self.tail()) from None

@@ -64,6 +64,7 @@ class Node(Broker):
     def format(self, features=(), cluster_id=CLUSTER_ID):
         arguments = ["format", "-t", cluster_id, "-c", self.properties, *self.flags]
         arguments += [word for feature in features for word in ("--feature", feature)]
+        arguments += self.security.format_flags() if self.security else []
         if self.kafka:
             software.sh(self.kafka_command("kafka.tools.StorageTool", *arguments))
         else:
@@ -104,7 +105,7 @@ class Cluster:
         """The answer of the first node that gives one."""
         for node in self.nodes:
             with contextlib.suppress(OSError):
-                connection = wire.Connection(node.address, timeout=seconds)
+                connection = wire.Connection(node.address, timeout=seconds, login=node.admin)
                 try:
                     return connection.call(request)
                 finally:
@@ -114,7 +115,8 @@ class Cluster:
     def add_broker(self, settings=()):
         """One more node, which is only a broker, and neither formatted nor started."""
         first = self.nodes[0]
-        node = Node(first.directory.parent, len(self.nodes) + 1, free_ports(2), first.quorum, settings, binary=first.binary)
+        node = Node(first.directory.parent, len(self.nodes) + 1, free_ports(2), first.quorum, settings, kafka=first.binary is None, binary=first.binary,
+                    security=first.security)
         self.nodes.append(node.only_broker())
         return node
 

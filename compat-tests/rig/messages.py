@@ -179,9 +179,9 @@ class Messages:
 class Client:
     """A connection that calls APIs by name."""
 
-    def __init__(self, messages, address, name="client", timeout=30):
+    def __init__(self, messages, address, name="client", timeout=30, login=None):
         self.messages, self.name = messages, name
-        self.connection = wire.Connection(address, timeout=timeout)
+        self.connection = wire.Connection(address, timeout=timeout, login=login)
 
     def send(self, api, version, values):
         request = self.messages.request(api, version)

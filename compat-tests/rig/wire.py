@@ -153,18 +153,25 @@ def quorum_leader(answer):
 
 
 class Connection:
-    """`receive_buffer` and `send_buffer` are what the kernel is asked to hold at most, in bytes."""
+    """`receive_buffer` and `send_buffer` are what the kernel is asked to hold at most, in bytes. With a `login` of rig/security.py, the
+    connection uses TLS and SASL."""
 
-    def __init__(self, address, receive_buffer=None, send_buffer=None, timeout=60):
-        host, port = address.split(":")
+    def __init__(self, address, receive_buffer=None, send_buffer=None, timeout=60, login=None):
+        self.host, port = address.split(":")
         self.socket = socket.socket()
         for option, size in ((socket.SO_RCVBUF, receive_buffer), (socket.SO_SNDBUF, send_buffer)):
             if size:
                 self.socket.setsockopt(socket.SOL_SOCKET, option, size)
         self.socket.settimeout(timeout)
-        self.socket.connect((host, int(port)))
+        self.socket.connect((self.host, int(port)))
         self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         self.buffer = b""
+        if login:
+            login.establish(self)
+
+    def start_tls(self, context):
+        self.socket = context.wrap_socket(self.socket, server_hostname=self.host)
+        return self
 
     def send(self, request):
         self.socket.sendall(request)
@@ -188,9 +195,9 @@ class Connection:
         self.socket.close()
 
 
-def create_topic(address, name, partitions=1):
+def create_topic(address, name, partitions=1, login=None):
     """Creates a topic and waits until its last partition is served."""
-    connection = Connection(address)
+    connection = Connection(address, login=login)
     answer = connection.call(create_topics(name, partitions))
     if error := created(answer):
         raise RuntimeError(f"creating {name} was refused with {error}")
