@@ -1,0 +1,217 @@
+//! The fields of an X.509 certificate of any version. `[P]`
+//!
+//! Signatures and names are compared as the bytes that were sent, so the fields are slices of them.
+
+use std::time::Duration;
+
+use rustls::CertificateError;
+use rustls::pki_types::UnixTime;
+use x509_cert::der::asn1::{AnyRef, BitStringRef, ObjectIdentifier};
+use x509_cert::der::{self, Decode as _, ErrorKind, Reader as _, SliceReader};
+use x509_cert::ext::pkix::BasicConstraints;
+use x509_cert::ext::{Extension, Extensions};
+use x509_cert::time::Validity;
+
+const KEY_USAGE: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.5.29.15");
+const ALTERNATIVE_NAMES: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.5.29.17");
+const BASIC_CONSTRAINTS: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.5.29.19");
+const NAME_CONSTRAINTS: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.5.29.30");
+const EXTENDED_KEY_USAGE: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.5.29.37");
+const NETSCAPE_TYPE: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.16.840.1.113730.1.1");
+const SERVER_AUTH: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.3.6.1.5.5.7.3.1");
+const CLIENT_AUTH: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.3.6.1.5.5.7.3.2");
+const RSA: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.2.840.113549.1.1.1");
+
+/// Positions in the key usage extension.
+const DIGITAL_SIGNATURE: usize = 0;
+const KEY_CERT_SIGN: usize = 5;
+
+/// Tags of the optional fields of a certificate.
+const VERSION_TAG: u8 = 0xa0;
+const EXTENSIONS_TAG: u8 = 0xa3;
+
+/// An RSA key of 2048 bits takes more bytes than this.
+const MIN_RSA_KEY_BYTES: usize = 256;
+
+/// The side of a connection that presents a certificate.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Role {
+    Client,
+    Server,
+}
+
+/// One DER value.
+#[derive(Clone, Copy, Debug)]
+pub struct Element<'a> {
+    /// The first byte.
+    pub tag: u8,
+    /// Tag, length and content.
+    pub encoded: &'a [u8],
+    pub content: &'a [u8],
+}
+
+/// The values that follow each other in `bytes`.
+pub fn elements(bytes: &[u8]) -> der::Result<Vec<Element<'_>>> {
+    let mut reader = SliceReader::new(bytes)?;
+    let mut found = Vec::new();
+    while let Some(tag) = reader.peek_byte() {
+        let encoded = reader.tlv_bytes()?;
+        found.push(Element { tag, encoded, content: AnyRef::from_der(encoded)?.value() });
+    }
+    Ok(found)
+}
+
+/// The values in `bytes`, which must be exactly `N`.
+pub fn fields<const N: usize>(bytes: &[u8]) -> der::Result<[Element<'_>; N]> {
+    elements(bytes)?.try_into().map_err(|_| ErrorKind::Failed.into())
+}
+
+#[derive(Debug)]
+pub struct Certificate<'a> {
+    /// What the issuer has signed.
+    pub signed: &'a [u8],
+    /// The content of the algorithm's identifier.
+    pub signature_algorithm: &'a [u8],
+    pub signature: &'a [u8],
+    pub issuer: Element<'a>,
+    pub subject: Element<'a>,
+    /// The encoded SubjectPublicKeyInfo.
+    pub public_key: &'a [u8],
+    pub is_v1: bool,
+    not_before: Duration,
+    not_after: Duration,
+    extensions: Extensions,
+}
+
+impl<'a> Certificate<'a> {
+    pub fn parse(bytes: &'a [u8]) -> der::Result<Self> {
+        let malformed = || der::Error::from(ErrorKind::Failed);
+        let [whole] = fields(bytes)?;
+        let [signed, algorithm, signature] = fields(whole.content)?;
+        let all = elements(signed.content)?;
+        let is_v1 = all.first().is_some_and(|first| first.tag != VERSION_TAG);
+        let rest = all.get(usize::from(!is_v1)..).unwrap_or_default();
+        let [_serial, signed_algorithm, issuer, validity, subject, key, optional @ ..] = rest
+        else {
+            return Err(malformed());
+        };
+        let extensions = match optional.iter().find(|field| field.tag == EXTENSIONS_TAG) {
+            Some(field) => Extensions::from_der(field.content)?,
+            None => Extensions::new(),
+        };
+        let mut ids: Vec<_> = extensions.iter().map(|extension| extension.extn_id).collect();
+        ids.sort_unstable();
+        ids.dedup();
+        if ids.len() < extensions.len()
+            || (is_v1 && !optional.is_empty())
+            || signed_algorithm.encoded != algorithm.encoded
+        {
+            return Err(malformed());
+        }
+        let validity: Validity = Validity::from_der(validity.encoded)?;
+        Ok(Self {
+            signed: signed.encoded,
+            signature_algorithm: algorithm.content,
+            signature: BitStringRef::from_der(signature.encoded)?
+                .as_bytes()
+                .ok_or_else(malformed)?,
+            issuer: *issuer,
+            subject: *subject,
+            public_key: key.encoded,
+            is_v1,
+            not_before: validity.not_before.to_unix_duration(),
+            not_after: validity.not_after.to_unix_duration(),
+            extensions,
+        })
+    }
+
+    pub fn check_dates(&self, time: UnixTime) -> Result<(), CertificateError> {
+        let not_before = UnixTime::since_unix_epoch(self.not_before);
+        let not_after = UnixTime::since_unix_epoch(self.not_after);
+        if time < not_before {
+            return Err(CertificateError::NotValidYetContext { time, not_before });
+        }
+        if time > not_after {
+            return Err(CertificateError::ExpiredContext { time, not_after });
+        }
+        Ok(())
+    }
+
+    pub fn is_self_issued(&self) -> bool {
+        self.issuer.encoded == self.subject.encoded
+    }
+
+    /// It says `CA:TRUE`.
+    pub fn is_ca(&self) -> bool {
+        let constraints = self.extension(BASIC_CONSTRAINTS).map(BasicConstraints::from_der);
+        matches!(constraints, Some(Ok(constraints)) if constraints.ca)
+    }
+
+    /// Whether its key may sign certificates. Version 1 cannot say so; only its roots may.
+    pub fn may_issue(&self) -> bool {
+        if self.is_v1 {
+            return self.is_self_issued();
+        }
+        self.is_ca() && self.has_bit_or_no_extension(KEY_USAGE, KEY_CERT_SIGN)
+    }
+
+    /// Whether the stated usages, if any, let it sign handshakes in this role.
+    pub fn may_act_as(&self, role: Role) -> bool {
+        let (purpose, netscape_bit) = match role {
+            Role::Client => (CLIENT_AUTH, 0),
+            Role::Server => (SERVER_AUTH, 1),
+        };
+        let has_purpose = self.extension(EXTENDED_KEY_USAGE).is_none_or(|value| {
+            Vec::<ObjectIdentifier>::from_der(value).is_ok_and(|all| all.contains(&purpose))
+        });
+        has_purpose
+            && self.has_bit_or_no_extension(KEY_USAGE, DIGITAL_SIGNATURE)
+            && self.has_bit_or_no_extension(NETSCAPE_TYPE, netscape_bit)
+    }
+
+    pub fn has_name_constraints(&self) -> bool {
+        self.extension(NAME_CONSTRAINTS).is_some()
+    }
+
+    pub fn has_unknown_critical_extension(&self) -> bool {
+        let known = [
+            KEY_USAGE,
+            ALTERNATIVE_NAMES,
+            BASIC_CONSTRAINTS,
+            NAME_CONSTRAINTS,
+            EXTENDED_KEY_USAGE,
+            NETSCAPE_TYPE,
+        ];
+        let is_unknown = |it: &Extension| it.critical && !known.contains(&it.extn_id);
+        self.extensions.iter().any(is_unknown)
+    }
+
+    /// Its key is RSA with too few bits. Only for messages: no signature of such a key is accepted.
+    pub fn has_short_rsa_key(&self) -> bool {
+        let is_short = || -> der::Result<bool> {
+            let [info] = fields(self.public_key)?;
+            let [algorithm, key] = fields(info.content)?;
+            let [id, _parameters] = fields(algorithm.content)?;
+            Ok(id.content == RSA.as_bytes() && key.content.len() < MIN_RSA_KEY_BYTES)
+        };
+        is_short().unwrap_or(false)
+    }
+
+    /// The subject's alternative names; the tag tells the kind of each.
+    pub fn alternative_names(&self) -> der::Result<Vec<Element<'_>>> {
+        let Some(value) = self.extension(ALTERNATIVE_NAMES) else { return Ok(Vec::new()) };
+        let [names] = fields(value)?;
+        elements(names.content)
+    }
+
+    fn extension(&self, id: ObjectIdentifier) -> Option<&[u8]> {
+        let found = self.extensions.iter().find(|extension| extension.extn_id == id);
+        found.map(|extension| extension.extn_value.as_bytes())
+    }
+
+    fn has_bit_or_no_extension(&self, id: ObjectIdentifier, position: usize) -> bool {
+        self.extension(id).is_none_or(|value| {
+            BitStringRef::from_der(value).is_ok_and(|it| it.bits().nth(position) == Some(true))
+        })
+    }
+}
