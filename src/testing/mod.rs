@@ -1,6 +1,7 @@
 //! Tools for tests: brokers in this process, a client, scripts, a fuzzer, and checks of the source
 //! code.
 
+pub mod certificates;
 pub mod client;
 pub mod fuzz;
 pub mod node;
