@@ -4,6 +4,7 @@ record is read, each record is processed and copied once, and the cluster heals 
 Three nodes with three replicas of each partition. The load: idempotent producers (clients/load.py), a group whose members come and go
 (clients/group.py), Ottla's console producer and consumer (rig/tool_load.py), and, as in the check transactions, copiers and random
 transactions. At the end the logs of all replicas are the same.
+With --secure, all listeners use SASL_SSL, the clients have only the ACLs that they need, and a user without any is never served.
 Where network namespaces are not permitted, the faults that need them are left out."""
 
 import contextlib
@@ -13,11 +14,15 @@ import subprocess
 import tempfile
 import threading
 import time
+from collections import Counter
 from pathlib import Path
 
 from checks.transactions import CONFLUENT_KAFKA, RANDOM, copiers
-from rig import network, software, wire
+from rig import certificates, network, software, wire
 from rig.cluster import Cluster
+from rig.messages import Client, Messages
+from rig.security import Security, acl, count_acls, create_acls
+from rig.steps import until
 from rig.tool_load import ToolLoad
 
 # Sessions end soon, so that paused nodes are replaced within a round.
@@ -33,12 +38,20 @@ COPIED_PER_SECOND = 200
 HEAL_SECONDS = 60
 # The disk of the first node is a file system in memory, which can be made smaller.
 DISK_BYTES = 2 << 30
+# What the load may do in a secured cluster.
+ACLS = [
+    *(acl("client", operation, "topic", name) for name in ("load-*", "work", "input", "tools", "java", "librdkafka", RANDOM)
+      for operation in ("create", "read", "write")),
+    *(acl("client", "read", "group", name) for name in ("none", "workers", "tools", "console-consumer-*", "java", "copy-*", f"{RANDOM}-*")),
+    *(acl("client", "write", "transactional-id", f"{name}-*") for name in ("java", "librdkafka", RANDOM))]
+TOPIC_AUTHORIZATION_FAILED = 29
 
 
 def options(parser):
     parser.add_argument("--seconds", type=int, default=180, help="duration of the load with faults")
     parser.add_argument("--seed", type=int, default=random.randrange(10**6))
     parser.add_argument("--fault", action="append", choices=FAULTS, help="only this one")
+    parser.add_argument("--secure", action="store_true", help="SASL_SSL on all listeners, and an authorizer")
     parser.add_argument("--release", action="store_true", help="the release build")
     parser.add_argument("--binary", help="this program instead of building one")
 
@@ -65,9 +78,9 @@ def kill_controller(cluster, _):
 
 
 def wait_for_controller(cluster):
-    until = time.monotonic() + HEAL_SECONDS
+    deadline = time.monotonic() + HEAL_SECONDS
     while cluster.active_controller() < 1:
-        if time.monotonic() > until:
+        if time.monotonic() > deadline:
             raise RuntimeError(f"no active controller for {HEAL_SECONDS} s")
         time.sleep(0.01)
 
@@ -170,8 +183,7 @@ def heal(cluster):
 class Members:
     """The group with its load, until it is told to end."""
 
-    def __init__(self, cluster, seed):
-        command = software.python("group.py", CONFLUENT_KAFKA)()
+    def __init__(self, command, cluster, seed):
         self.process = subprocess.Popen([*map(str, command), cluster.address, "1000000", str(seed), "range"],
                                         stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
         self.ending, self.said = False, []
@@ -193,18 +205,56 @@ class Members:
         return code
 
 
+class Stranger:
+    """A user without rights, who keeps trying to write to each node."""
+
+    def __init__(self, cluster):
+        self.errors, self.ending = Counter(), threading.Event()
+        self.thread = threading.Thread(target=self._write, args=[cluster], daemon=True)
+        self.thread.start()
+
+    def _write(self, cluster):
+        request = wire.produce("work", {0: wire.batch([b"stranger"])})
+        while not self.ending.wait(0.1):
+            for node in cluster.nodes:
+                with contextlib.suppress(OSError), contextlib.closing(wire.Connection(node.address, timeout=1, login=node.security.stranger)) as connection:
+                    self.errors[wire.produced("work", connection.call(request))[0]] += 1
+
+    def finish(self):
+        """Returns whether all requests were denied."""
+        self.ending.set()
+        self.thread.join()
+        print(f"a user without rights got these error codes: {dict(self.errors)}", flush=True)
+        return set(self.errors) == {TOPIC_AUTHORIZATION_FAILED}
+
+
+def grant(cluster):
+    """Creates the ACLs of the load, and waits until all nodes have them."""
+    messages = Messages(software.jars(*software.KAFKA_COORDINATES))
+    with contextlib.closing(Client(messages, cluster.nodes[0].address, login=cluster.nodes[0].admin)) as client:
+        create_acls(client, ACLS)
+    for node in cluster.nodes:
+        with contextlib.closing(Client(messages, node.address, login=node.admin)) as client:
+            until(f"node {node.number} has the ACLs", lambda: count_acls(client) == len(ACLS))
+
+
 class Load:
     """All clients."""
 
     def __init__(self, cluster, directory, seconds, seed):
         self.address, self.directory, self.seconds, self.seed = cluster.address, directory, seconds, seed
-        self.program, random_program, load = (software.python(name, CONFLUENT_KAFKA)() for name in ("transactions.py", "random_transactions.py", "load.py"))
+        prefix, properties, self.stranger = [], None, None
+        if security := cluster.nodes[0].security:
+            grant(cluster)
+            prefix, properties, self.stranger = security.client.environment(), security.client.file(directory), Stranger(cluster)
+        self.program, random_program, load, group = ([*prefix, *software.python(name, CONFLUENT_KAFKA)()]
+                                                     for name in ("transactions.py", "random_transactions.py", "load.py", "group.py"))
         self.producers = self._start(*load, self.address, 3, PER_SECOND)
         self.filling = self._start(*self.program, self.address, "fill", "input", seconds, COPIED_PER_SECOND)
         self.random = self._start(*random_program, self.address, RANDOM, seconds, Path(directory) / "history")
-        self.members = Members(cluster, seed)
-        self.tools = ToolLoad(cluster.nodes[0].binary, self.address, directory, PER_SECOND)
-        self.copiers = [copiers(client, directory, self.address, self.program) for client in ("java", "librdkafka")]
+        self.members = Members(group, cluster, seed)
+        self.tools = ToolLoad(next(node.binary for node in cluster.nodes if node.binary), self.address, directory, PER_SECOND, properties)
+        self.copiers = [copiers(client, directory, self.address, self.program, properties) for client in ("java", "librdkafka")]
 
     @staticmethod
     def _start(*command):
@@ -223,9 +273,13 @@ class Load:
             each.finish()
             passed[f"copy by {each.name}"] = subprocess.run(list(map(str, [*self.program, self.address, "compare", "input", each.name])), stdin=subprocess.DEVNULL).returncode == 0
         passed["random transactions"] = self.random.wait(600) == 0
+        if self.stranger:
+            passed["denials"] = self.stranger.finish()
         return passed
 
     def kill(self):
+        if self.stranger:
+            self.stranger.ending.set()
         self.tools.kill()
         for process in [self.producers, self.filling, self.random, self.members.process, *(process for each in self.copiers for process in each.processes)]:
             process.kill()
@@ -233,8 +287,8 @@ class Load:
 
 def disturb(cluster, load, names, chance, seconds):
     """Faults in a random order, each as often as the others."""
-    until, coming, longest = time.monotonic() + seconds, [], 0
-    while time.monotonic() < until:
+    deadline, coming, longest = time.monotonic() + seconds, [], 0
+    while time.monotonic() < deadline:
         coming = coming or chance.sample(names, len(names))
         time.sleep(chance.uniform(0.5, 3))
         described = FAULTS[coming.pop()](cluster, chance)
@@ -258,7 +312,8 @@ def run(arguments):
         print(f"skipped: {', '.join(sorted(NEED_NAMESPACES))}: {missing}", flush=True)
     with contextlib.ExitStack() as stack:
         connected = None if missing else stack.enter_context(network.Network(3))
-        cluster = Cluster(directory, binary, settings=SETTINGS, network=connected)
+        hosts = tuple(map(connected.host, (1, 2, 3))) if connected else certificates.HOSTS
+        cluster = Cluster(directory, binary, settings=SETTINGS, network=connected, security=Security(hosts) if arguments.secure else None)
         if not missing:
             data = cluster.nodes[0].data
             data.mkdir()

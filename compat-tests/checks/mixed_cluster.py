@@ -1,7 +1,8 @@
 """Adds a node of Ottla to two nodes of Apache Kafka, and gives it one role after another.
 
 It becomes an observer of the metadata, a broker, a voter, a follower, a leader, a coordinator, and the active controller. From its time as
-a follower on, the clients of the check cluster run: nothing may be lost or doubled, and in the end all replicas have the same bytes."""
+a follower on, the clients of the check cluster run: nothing may be lost or doubled, and in the end all replicas have the same bytes.
+With --secure, all listeners use SASL_SSL, and the clients have only the ACLs that they need."""
 
 import contextlib
 import tempfile
@@ -13,6 +14,7 @@ from rig import software, wire
 from rig.broker import free_ports
 from rig.cluster import Cluster, Node
 from rig.messages import Client, Messages
+from rig.security import Security
 from rig.steps import expect, run_steps, until
 
 SNAPSHOTS = ["metadata.log.max.snapshot.interval.ms=5000", "auto.leader.rebalance.enable=false"]
@@ -31,10 +33,15 @@ class Roles:
 
     def tool(self, name, *words):
         """What a tool of Kafka prints that asks the first node."""
-        return software.sh(software.kafka_command(f"org.apache.kafka.tools.{name}", "--bootstrap-server", self.cluster.nodes[0].address, *words))
+        # The tool that adds a controller reads that controller's settings from the same file.
+        properties = self.ottla.properties if "add-controller" in words else None
+        if self.ottla.admin:
+            properties = self.ottla.admin.file(self.directory, properties.read_text() if properties else "")
+        return software.sh(software.kafka_command(f"org.apache.kafka.tools.{name}", "--bootstrap-server", self.cluster.nodes[0].address,
+                                                  *(["--command-config", properties] if properties else []), *words))
 
     def call(self, api, version, node=None, **values):
-        with contextlib.closing(Client(self.messages, (node or self.ottla).address)) as client:
+        with contextlib.closing(Client(self.messages, (node or self.ottla).address, login=self.ottla.admin)) as client:
             return client.call(api, version, **values)
 
     def has_equal_metadata(self):
@@ -79,7 +86,7 @@ class Roles:
         self.ottla.start()
 
     def voter(self):
-        expect("Added controller 3", self.tool("MetadataQuorumCommand", "--command-config", self.ottla.properties, "add-controller"))
+        expect("Added controller 3", self.tool("MetadataQuorumCommand", "add-controller"))
 
     def follower(self):
         self.call("DeleteTopics", 5, TopicNames=["earlier"], TimeoutMs=30_000)
@@ -134,14 +141,17 @@ class Roles:
 
 
 def options(parser):
+    parser.add_argument("--secure", action="store_true", help="SASL_SSL on all listeners, and an authorizer")
     parser.add_argument("--binary", help="this program instead of building one")
 
 
 def run(arguments):
     directory, settings = Path(tempfile.mkdtemp(prefix="ottla-mixed-")), [*SETTINGS, *SNAPSHOTS]
     print(f"files in {directory}", flush=True)
-    with Cluster(directory, nodes=2, kafka=(1, 2), settings=settings, dynamic=True, jvm=JVM) as cluster:
-        ottla = Node(directory, 3, free_ports(2), cluster.nodes[0].quorum, settings, ["--no-initial-controllers"], binary=arguments.binary)
+    security = Security() if arguments.secure else None
+    with Cluster(directory, nodes=2, kafka=(1, 2), settings=settings, dynamic=True, jvm=JVM, security=security) as cluster:
+        ottla = Node(directory, 3, free_ports(2), cluster.nodes[0].quorum, settings, ["--no-initial-controllers"], binary=arguments.binary,
+                     security=security)
         roles = Roles(cluster.start(), ottla, directory)
         try:
             return run_steps([roles.observer, roles.broker, roles.voter, roles.follower, roles.leader, roles.coordinator,

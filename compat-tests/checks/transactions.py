@@ -75,7 +75,11 @@ class Copiers:
             time.sleep(0.2)
 
 
-def copiers(client, directory, address, program):
+def copiers(client, directory, address, program, properties=None):
+    """`properties` is a file with which Kafka's copier logs in."""
+    copier = software.kafka_command("org.apache.kafka.tools.TransactionalMessageCopier")
+    if properties:
+        copier = [*software.java("SecuredCopier.java", *software.KAFKA_COORDINATES)(), properties]
     # Without group metadata, members that have lost their partitions are not fenced, and records can be copied twice.
     mode = ["--group-mode", "--use-group-metadata"] if client == "java" else []
 
@@ -83,10 +87,10 @@ def copiers(client, directory, address, program):
         transactional_id = f"{client}-{number}"
         if client == "librdkafka":
             return [*program, address, "copy", "input", client, transactional_id]
-        return software.kafka_command(
-            "org.apache.kafka.tools.TransactionalMessageCopier", "--broker-list", address, "--input-topic", "input", "--input-partition", number,
+        return [
+            *copier, "--broker-list", address, "--input-topic", "input", "--input-partition", number,
             "--output-topic", client, "--consumer-group", client, "--transactional-id", transactional_id, "--transaction-size", 200,
-            "--transaction-timeout", 10_000, "--enable-random-aborts", *mode)
+            "--transaction-timeout", 10_000, "--enable-random-aborts", *mode]
     return Copiers(client, COPIERS[client], directory, command)
 
 

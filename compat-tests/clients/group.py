@@ -15,6 +15,7 @@ from pathlib import Path
 
 from confluent_kafka import Consumer, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
+from login import LOGIN
 
 TOPIC, GROUP, PARTITIONS = "work", "workers", 12
 MEMBERS = 10
@@ -131,7 +132,7 @@ def lag(settings, ends):
 
 def main():
     address, rounds, chance, strategy = sys.argv[1], int(sys.argv[2]), random.Random(int(sys.argv[3])), sys.argv[4]
-    settings = {"bootstrap.servers": address, "broker.address.family": "v4", "log_level": 0}
+    settings = {"bootstrap.servers": address, "broker.address.family": "v4", "log_level": 0, **LOGIN}
     admin = AdminClient(settings)
     for future in admin.create_topics([NewTopic(TOPIC, PARTITIONS, -1)]).values():
         future.exception()  # It may exist already.

@@ -8,6 +8,7 @@ import time
 
 from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
+from login import LOGIN
 
 PARTITIONS = 2
 CODECS = ["none", "lz4", "zstd"]
@@ -92,7 +93,7 @@ def read(settings, topic, partition):
 
 
 def main():
-    settings = {"bootstrap.servers": sys.argv[1], "broker.address.family": "v4", "log_level": 0}
+    settings = {"bootstrap.servers": sys.argv[1], "broker.address.family": "v4", "log_level": 0, **LOGIN}
     admin = AdminClient(settings)
     replicas = int(sys.argv[2]) if len(sys.argv) > 2 else 1
     per_second = int(sys.argv[3]) if len(sys.argv) > 3 else PER_SECOND

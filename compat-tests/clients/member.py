@@ -5,6 +5,7 @@ import struct
 import sys
 
 from confluent_kafka import Consumer, KafkaException
+from login import LOGIN
 
 
 def generation(consumer):
@@ -17,7 +18,7 @@ def main():
     address, group, topic, name, strategy = sys.argv[1:]
     settings = {"bootstrap.servers": address, "broker.address.family": "v4", "log_level": 0, "group.id": group, "client.id": name,
                 "enable.auto.commit": False, "auto.offset.reset": "earliest", "partition.assignment.strategy": strategy,
-                "session.timeout.ms": 3000, "heartbeat.interval.ms": 500, "reconnect.backoff.max.ms": 200, "fetch.wait.max.ms": 100}
+                "session.timeout.ms": 3000, "heartbeat.interval.ms": 500, "reconnect.backoff.max.ms": 200, "fetch.wait.max.ms": 100, **LOGIN}
     if name.startswith("static"):
         settings["group.instance.id"] = name
     consumer, cooperative = Consumer(settings), strategy.startswith("cooperative")

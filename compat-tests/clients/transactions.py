@@ -12,6 +12,7 @@ import threading
 import time
 
 from confluent_kafka import Consumer, KafkaError, KafkaException, Producer, TopicPartition
+from login import LOGIN
 
 PARTITIONS = 3
 PER_SECOND = 1500
@@ -22,7 +23,7 @@ def settings(address, **more):
     # With its default strategy, librdkafka forgets the broker while it is down, but not that it is the group's coordinator. After the restart,
     # send_offsets_to_transaction can then wait forever.
     return {"bootstrap.servers": address, "broker.address.family": "v4", "metadata.recovery.strategy": "none", "log_level": 0, "reconnect.backoff.ms": 10,
-            "reconnect.backoff.max.ms": 100, "retry.backoff.ms": 20, "socket.timeout.ms": 5000,
+            "reconnect.backoff.max.ms": 100, "retry.backoff.ms": 20, "socket.timeout.ms": 5000, **LOGIN,
             **{name.replace("_", "."): value for name, value in more.items()}}
 
 

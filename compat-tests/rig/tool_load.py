@@ -23,9 +23,9 @@ READERS = {"alone": [], "member-1": MEMBER, "member-2": MEMBER}
 class ToolLoad:
     """A console producer writes numbers. A console consumer must print each once and in the order of its key, and a group each at least once."""
 
-    def __init__(self, binary: Path, address: str, directory: str, per_second: int) -> None:
+    def __init__(self, binary: Path, address: str, directory: str, per_second: int, properties: Path | None = None) -> None:
         self.directory, self.written, self.ending = Path(directory), 0, threading.Event()
-        common = ["--bootstrap-server", address, "--topic", TOPIC]
+        common = ["--bootstrap-server", address, "--topic", TOPIC, *(["--command-config", str(properties)] if properties else [])]
         software.sh([binary, "topics", *common, "--create", "--partitions", "6"])
         self.producer = self._start("producer", [binary, "console-producer", *common, "--reader-property", "parse.key=true"], subprocess.PIPE)
         self.readers = [self._start(name, [binary, "console-consumer", *common, "--from-beginning", *flags], subprocess.DEVNULL)
