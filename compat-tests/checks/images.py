@@ -127,6 +127,9 @@ def confluent():
               "timeout 1 true; sleep 3; ! ps -o stat | grep Z"]
     keeps_data(DATA, inside=checks, command=["/etc/confluent/docker/run"], KAFKA_BROKER_ID=2, KAFKA_CONTROLLER_QUORUM_VOTERS=f"2@{BROKER}:29093",
                KAFKA_ADVERTISED_LISTENERS=f"PLAINTEXT://{INSIDE},PLAINTEXT_HOST://localhost:29092")
+    edit = "cd /etc/confluent/docker && ./configure && echo num.partitions=2 >> /etc/kafka/kafka.properties && exec ./launch"
+    with broker(command=["sh", "-c", edit], KAFKA_NUM_PARTITIONS=3, KAFKA_CREATE_TOPICS="a"):
+        same("partitions", "a:0:0\na:1:0\n", job(f"kafka-get-offsets --bootstrap-server {INSIDE}"))
 
 
 def bitnami():

@@ -99,11 +99,14 @@ impl Source for Layer {
 pub fn gather(sources: &Sources) -> Result<Gathered, ReadError> {
     let (file, template) = file_layer(sources)?;
     let mut warnings = Vec::new();
-    let layers = [
+    let mut layers = [
         file,
         Layer(Variables(&sources.env).settings(sources.file.is_some(), &mut warnings)),
         Layer(sources.overrides.iter().map(from_override).collect()),
     ];
+    if template.is_some_and(|template| template.has_only_edits) {
+        layers.swap(0, 1);
+    }
     let mut builder = ::config::Config::builder();
     for layer in layers {
         builder = builder.add_source(layer);
@@ -135,9 +138,9 @@ pub fn read_text(path: &Path) -> Result<String, ReadError> {
 fn file_layer(sources: &Sources) -> Result<(Layer, Option<Template>), ReadError> {
     let Some(path) = &sources.file else { return Ok((Layer::default(), None)) };
     let text = read_text(path)?;
-    let template = Template::of(&text).filter(|_| Variables(&sources.env).is_in_image());
+    let template = Template::of(&text, Variables(&sources.env));
     let mut lines = properties::parse(&text);
-    lines.retain(|line| template.is_none() || !Template::is_unchanged(&line.key, &line.value));
+    lines.retain(|line| template.is_none_or(|it| !it.is_unchanged(&line.key, &line.value)));
     let assignments = lines.into_iter().map(|property| {
         let origin = format!("{}:{}", path.display(), property.line);
         (property.key, Given { text: property.value, origin })

@@ -32,6 +32,12 @@ const HTTP_LISTENER: &str = ":9404";
 /// The first line of the properties files in the image, which start scripts name and edit.
 const TEMPLATE_HEAD: &str = "# Defaults of Ottla's image.";
 
+/// Set by Confluent's `launch` when it names its edited file.
+const FILE_HAS_EDITS: &str = "OTTLA_FILE_HAS_EDITS";
+
+/// The line that Confluent's file has for the format tool.
+const TEMPLATE_VOTERS: (&str, &str) = ("controller.quorum.voters", "1@localhost:9093");
+
 /// Where the data of Kafka's own `server.properties` is.
 const TEMPLATE_LOG_DIR: &str = "/tmp/kraft-combined-logs";
 
@@ -48,19 +54,25 @@ pub struct Template {
     /// The log directory if no volume is mounted. Scripts that format it with a random cluster id
     /// on each start rely on one that ends with the container.
     log_dir: &'static str,
+    /// The node starts as without a file, and the changed lines take precedence over variables. In
+    /// Confluent's image, the file is edited after the variables were written to it.
+    pub has_only_edits: bool,
 }
 
 impl Template {
     /// The template that a file with this text is, or was copied from.
-    pub fn of(text: &str) -> Option<Self> {
+    pub fn of(text: &str, variables: Variables<'_>) -> Option<Self> {
         let log_dir =
             if text.contains(TEMPLATE_LOG_DIR) { TEMPLATE_LOG_DIR } else { data::DEFAULT };
-        text.starts_with(TEMPLATE_HEAD).then_some(Self { log_dir })
+        let has_only_edits = variables.get(FILE_HAS_EDITS).is_some();
+        let is_template = variables.is_in_image() && text.starts_with(TEMPLATE_HEAD);
+        is_template.then_some(Self { log_dir, has_only_edits })
     }
 
     /// True for a line as the image has it.
-    pub fn is_unchanged(key: &str, value: &str) -> bool {
+    pub fn is_unchanged(self, key: &str, value: &str) -> bool {
         without_file::SETTINGS.iter().chain(&TEMPLATE_LINES).any(|line| *line == (key, value))
+            || (self.has_only_edits && (key, value) == TEMPLATE_VOTERS)
     }
 }
 
@@ -94,7 +106,8 @@ pub fn complete(
         has_file && template.is_none() && settings.contains_key(keys::PROCESS_ROLES.name);
     variables.add_aliases(settings, warnings);
     if !is_complete {
-        let port = match (has_file, variables.have_fixed_port()) {
+        let has_only_edits = template.is_some_and(|template| template.has_only_edits);
+        let port = match (has_file && !has_only_edits, variables.have_fixed_port()) {
             (true, _) => Port::Default,
             (false, true) => Port::Both,
             (false, false) => Port::Advertised,

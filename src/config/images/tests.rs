@@ -336,6 +336,21 @@ fn the_files_of_the_image_are_defaults_until_they_are_edited() {
 }
 
 #[test]
+fn edits_of_confluents_file_take_precedence_over_variables_and_change_nothing_else() {
+    let variables = [
+        "OTTLA_FILE_HAS_EDITS=true",
+        "KAFKA_BROKER_ID=2",
+        "KAFKA_NUM_PARTITIONS=2",
+        "KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://a:29092",
+    ];
+    let confluent = include_str!("../../../docker/kafka/etc/kafka/kafka.properties");
+    let edited = container(&variables).file(&format!("{confluent}num.partitions=5\n"));
+    assert_eq!(edited.load().get(keys::NUM_PARTITIONS), 5);
+    assert_eq!(edited.load().node(), container(&variables).load().node());
+    assert_eq!(edited.warnings(), "");
+}
+
+#[test]
 fn a_file_for_zookeeper_starts_a_single_node() {
     let setup = container(&[]).file("broker.id=0\nzookeeper.connect=zk\nadvertised.host.name=a\n");
     assert_eq!((setup.load().node().id, setup.listeners().1.as_str()), (0, "PLAINTEXT://a:9092"));
