@@ -273,8 +273,8 @@ mod tests {
         assert!(line("num.partitions").ends_with("# default"));
         assert!(line("node.id").ends_with("# no file given"));
         assert!(line("ssl.key.password").starts_with("ssl.key.password=[hidden]"));
-        assert!(line("ssl.key.password").ends_with("# --override; has no effect yet"));
-        assert!(!out.contains("secret"));
+        assert!(line("ssl.key.password").contains("# --override"));
+        assert!(!out.contains("=secret"));
     }
 
     #[test]

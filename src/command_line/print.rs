@@ -5,7 +5,7 @@ use std::io::Write;
 use clap::Args;
 
 use super::{CommandError, Settings};
-use crate::config::{Scope, Value, table};
+use crate::config::{Scope, UpdateMode, Value, ignored, table};
 
 #[derive(Debug, Args)]
 pub struct Arguments {
@@ -21,18 +21,60 @@ pub fn run(arguments: Arguments, out: &mut dyn Write) -> Result<u8, CommandError
     for key in table().of(Scope::Broker) {
         let Some((_, value)) = config.lookup(key.name) else { continue };
         let origin = config.origin(key.name);
-        if origin.is_none() && (key.internal || *value == Value::Null) {
+        // Ottla's own keys are internal only in that DescribeConfigs lists Kafka's.
+        let is_unlisted = key.internal && !key.name.starts_with("ottla.");
+        let is_only_dynamic = key.update == UpdateMode::DynamicOnly && *value == Value::Null;
+        if origin.is_none() && (is_unlisted || is_only_dynamic) {
             continue;
         }
         let note = if key.effective || origin.is_none() { "" } else { "; has no effect yet" };
-        let assignment = format!("{}={value}", key.name);
+        let text = value.to_string();
+        let shown = if origin.is_some() { config.shown(key.name, &text) } else { &text };
+        let assignment = format!("{}={shown}", key.name);
         writeln!(out, "{assignment:<60} # {}{note}", origin.unwrap_or("default"))?;
     }
-    for (key, value, origin) in config.others() {
-        // The key is unknown, so its value may be a secret.
-        let value = if key.starts_with("listener.name.") { "[hidden]" } else { value };
-        let assignment = format!("{key}={value}");
-        writeln!(out, "{assignment:<60} # {origin}; not a key of the broker")?;
+    for (key, text, origin) in config.others() {
+        let note = match ignored::of_key(&config, key, text) {
+            None => "",
+            Some(_) if ignored::is_known(key) => "; has no effect",
+            Some(_) => "; not a key of the broker",
+        };
+        let assignment = format!("{key}={}", config.shown(key, text));
+        writeln!(out, "{assignment:<60} # {origin}{note}")?;
     }
     Ok(0)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn print(settings: &[(&str, &str)]) -> String {
+        let owned = |(key, value): &(&str, &str)| ((*key).to_owned(), (*value).to_owned());
+        let settings = Settings { file: None, overrides: settings.iter().map(owned).collect() };
+        let mut out = Vec::new();
+        assert!(run(Arguments { print: true, settings }, &mut out).is_ok());
+        String::from_utf8(out).unwrap()
+    }
+
+    #[test]
+    fn keys_that_are_not_set_are_listed() {
+        let out = print(&[]);
+        for start in ["ottla.http.listener=null ", "ottla.http.view.enable=true ", "broker.rack="] {
+            assert!(out.lines().any(|line| line.starts_with(start)), "{start}");
+        }
+    }
+
+    #[test]
+    fn only_values_that_are_known_to_be_no_secrets_are_shown() {
+        let out = print(&[
+            ("listener.name.plaintext.plain.sasl.jaas.config", "hunter2"),
+            ("listener.name.plaintext.max.connections", "4711"),
+            ("ssl.key.pasword", "hunter2"),
+            // A line of a private key that was pasted without backslashes.
+            ("hunter2", "="),
+        ]);
+        assert!(out.contains("max.connections=4711") && out.contains("pasword=[hidden]"), "{out}");
+        assert!(!out.contains("hunter2"), "{out}");
+    }
 }

@@ -4,8 +4,9 @@
 
 use super::definition::is_effective_when_dynamic;
 use super::images::zookeeper;
+use super::listener_config::{ListenerKey, definition_of};
 use super::sources::Given;
-use super::{Config, Scope, UpdateMode, keys, nearest, table, without_file};
+use super::{Config, Scope, UpdateMode, keys, nearest, providers, table, without_file};
 
 /// A key of Kafka's `StandardAuthorizer`: principals that may do everything.
 pub const SUPER_USERS: &str = "super.users";
@@ -15,7 +16,16 @@ pub const ALLOW_EVERYONE: &str = "allow.everyone.if.no.acl.found";
 pub const RACK_AWARE: &str = "org.apache.kafka.common.replica.RackAwareReplicaSelector";
 
 /// Keys of plug-ins, whose names users choose.
-const PLUG_IN_PREFIXES: [&str; 3] = ["rsm.config.", "rlmm.config.", "config.providers."];
+const PLUG_IN_PREFIXES: [&str; 2] = ["rsm.config.", "rlmm.config."];
+
+/// The keys of single listeners besides those of TLS and SASL.
+const CONNECTION_LIMITS: [&str; 2] = ["max.connections", "max.connection.creation.rate"];
+
+/// The SASL mechanisms, as they are written in keys.
+const MECHANISMS: [&str; 4] = ["plain", "scram-sha-256", "scram-sha-512", "oauthbearer"];
+
+const JAAS: &str = "sasl.jaas.config";
+const JAAS_NEEDS_PREFIX: &str = "it needs the prefix listener.name.<listener>.<mechanism>.";
 
 /// Keys for the same thing. Only the first one that is set counts.
 const ALTERNATIVES: [&[&str]; 5] = [
@@ -35,10 +45,6 @@ pub fn warnings(config: &Config) -> Vec<String> {
         Some(format!("{}: {problem}", given.origin))
     });
     let others = config.others.iter().filter_map(|(key, Given { text, origin })| {
-        // Each line of a private key that was pasted without backslashes is read as a key.
-        if !key.contains('.') && text.trim_matches('=').is_empty() {
-            return Some(format!("{origin}: a line without a value is ignored"));
-        }
         Some(format!("{origin}: {}", of_key(config, key, text)?))
     });
     let mut warnings: Vec<_> = known.chain(others).collect();
@@ -53,19 +59,47 @@ pub fn of_stored(config: &Config, scope: Scope, key: &str, text: &str) -> Option
             let is_applied = known.update != UpdateMode::ReadOnly && is_effective_when_dynamic(key);
             (!is_applied).then(|| format!("{key} has no effect; only its static value counts"))
         }
+        (Scope::Broker, None) if is_supported(key) && ListenerKey::parse(key).is_none() => {
+            Some(format!("{} has no effect; only its static value counts", key.escape_debug()))
+        }
         (Scope::Broker, _) => of_key(config, key, text),
         (_, Some(known)) => (!known.effective).then(|| not_yet(key)),
         (_, None) => Some(unknown(scope, key)),
     }
 }
 
-fn of_key(config: &Config, key: &str, text: &str) -> Option<String> {
+/// True for a key of Kafka, also with a prefix or outside of the table.
+pub fn is_known(key: &str) -> bool {
+    definition_of(key).is_some()
+        || [SUPER_USERS, ALLOW_EVERYONE].contains(&key)
+        || key.starts_with(providers::PREFIX)
+}
+
+/// True for a key that can have an effect.
+pub fn is_supported(key: &str) -> bool {
+    let key = match key {
+        SUPER_USERS | ALLOW_EVERYONE => keys::AUTHORIZER_CLASS_NAME.name,
+        _ if key.starts_with(providers::PREFIX) => keys::CONFIG_PROVIDERS.name,
+        _ => key,
+    };
+    definition_of(key).is_some_and(|known| known.effective)
+}
+
+/// Why a broker's setting has no effect; `None` if it has one.
+pub fn of_key(config: &Config, key: &str, text: &str) -> Option<String> {
     let text = text.trim();
     if key == keys::AUTHORIZER_CLASS_NAME.name && text.is_empty() {
         return None;
     }
     if [keys::AUTHORIZER_CLASS_NAME.name, SUPER_USERS, ALLOW_EVERYONE].contains(&key) {
-        return Some(format!("{}: ACLs are not enforced", not_yet(key)));
+        if !is_supported(key) {
+            return Some(format!("{}: ACLs are not enforced", not_yet(key)));
+        }
+        let is_off = config.get(keys::AUTHORIZER_CLASS_NAME).is_empty();
+        return is_off.then(|| format!("{key} has no effect without authorizer.class.name"));
+    }
+    if key == JAAS && is_supported(key) {
+        return Some(format!("{key} has no effect: {JAAS_NEEDS_PREFIX}"));
     }
     if key == keys::REPLICA_SELECTOR_CLASS.name && !["", RACK_AWARE].contains(&text) {
         return Some(format!("{key} has no effect: only {RACK_AWARE} is supported"));
@@ -81,12 +115,20 @@ fn of_key(config: &Config, key: &str, text: &str) -> Option<String> {
     if let Some(known) = table().get(Scope::Broker, key) {
         return (!known.effective).then(|| not_yet(key));
     }
+    let no_effect = |reason| format!("{} has no effect: {reason}", key.escape_debug());
     if let Some(rest) = key.strip_prefix("listener.name.") {
-        return match rest.strip_suffix(".max.connections") {
-            Some(listener) => of_connection_limit(config, listener, text)
-                .map(|reason| format!("{} has no effect: {reason}", key.escape_debug())),
-            None => Some(not_yet(key)),
+        return match ListenerKey::parse(key) {
+            Some(prefixed) if !prefixed.key.effective => Some(not_yet(key)),
+            Some(prefixed) => of_listener_key(config, prefixed, text).map(no_effect),
+            None if rest.contains(".ssl.") || rest.contains(".sasl.") => Some(no_effect(
+                "it is no listener.name.<listener>.[<mechanism>.]<key>. In the name of a variable, \
+                 write __ for an underscore and ___ for a dash",
+            )),
+            None => Some(unknown(Scope::Broker, key)),
         };
+    }
+    if let Some(rest) = key.strip_prefix(providers::PREFIX) {
+        return of_provider_key(config, rest).map(no_effect);
     }
     let is_of_plug_in = PLUG_IN_PREFIXES.iter().any(|prefix| key.starts_with(prefix));
     Some(if is_of_plug_in { not_yet(key) } else { unknown(Scope::Broker, key) })
@@ -102,14 +144,37 @@ fn successor(key: &str, text: &str) -> Option<&'static str> {
     }
 }
 
-/// `max.connections` is the only key that single listeners support.
-fn of_connection_limit(config: &Config, listener: &str, text: &str) -> Option<&'static str> {
-    let node = config.node();
-    let mut bound = node.listeners.iter().chain(&node.controller_listeners);
-    if !bound.any(|endpoint| endpoint.listener.to_lowercase() == listener) {
-        return Some("it must name a listener of this node, in lower case");
+fn of_listener_key(config: &Config, prefixed: ListenerKey<'_>, text: &str) -> Option<&'static str> {
+    let (node, ListenerKey { listener, mechanism, key }) = (config.node(), prefixed);
+    let is_limit = CONNECTION_LIMITS.contains(&key.name);
+    if !is_limit && !prefixed.is_of_security() {
+        return Some("the key is the same for all listeners");
     }
-    text.parse::<i32>().is_err().then_some("its value is not a number")
+    let is_named = |name: &String| name.to_lowercase() == listener;
+    let mut bound = node.listeners.iter().chain(&node.controller_listeners);
+    // A broker connects to the controllers with the settings of their listener.
+    let is_other = node.controller_listener_names.iter().any(is_named)
+        || (listener == "http" && config.is_set(keys::OTTLA_HTTP_LISTENER.name));
+    let is_used = bound.any(|endpoint| is_named(&endpoint.listener)) || (is_other && !is_limit);
+    match mechanism {
+        _ if !is_used => Some("it must name a listener of this node, in lower case"),
+        Some(_) if !prefixed.is_of_sasl() => Some("the key is the same for all mechanisms"),
+        Some(name) if !MECHANISMS.contains(&name) => {
+            Some("the mechanism must be plain, scram-sha-256, scram-sha-512 or oauthbearer")
+        }
+        None if key.name == JAAS => Some(JAAS_NEEDS_PREFIX),
+        _ => (is_limit && text.parse::<i32>().is_err()).then_some("its value is not a number"),
+    }
+}
+
+/// `rest` follows `config.providers.`.
+fn of_provider_key(config: &Config, rest: &str) -> Option<&'static str> {
+    let names = config.get(keys::CONFIG_PROVIDERS);
+    match names.iter().find_map(|name| rest.strip_prefix(name.as_str())?.strip_prefix('.')) {
+        None => Some("its provider is not in config.providers"),
+        Some("class" | "param.allowed.paths" | "param.allowlist.pattern") => None,
+        Some(_) => Some("a provider has class, param.allowed.paths and param.allowlist.pattern"),
+    }
 }
 
 fn overridden(config: &Config, key: &str) -> Option<String> {
@@ -145,11 +210,15 @@ mod tests {
     fn each_setting_without_effect_gets_one_warning_without_its_value() {
         for (key, value) in [
             ("num.io.threads", "4711"),
-            ("ssl.keystore.password", "secret"),
-            ("authorizer.class.name", "com.example.Authorizer"),
+            ("sasl.jaas.config", "secret"),
             ("super.users", "User:admin"),
             ("replica.selector.class", "com.example.Selector"),
-            ("listener.name.plaintext.plain.sasl.jaas.config", "secret"),
+            ("listener.name.plaintext.sasl.jaas.config", "secret"),
+            ("listener.name.plaintext.scram.sha.256.sasl.jaas.config", "secret"),
+            ("listener.name.plaintext.PLAIN.sasl.jaas.config", "secret"),
+            ("listener.name.plaintext.plain.ssl.key.password", "secret"),
+            ("listener.name.other.ssl.key.password", "secret"),
+            ("config.providers.unlisted.class", "com.example.Provider"),
             ("listener.name.plaintext.connections.max.idle.ms", "4711"),
             ("listener.name.plaintext.max.connections", "many"),
             ("listener.name.PLAINTEXT.max.connections", "4711"),
@@ -175,6 +244,18 @@ mod tests {
             ("log.retention.hours", "1"),
         ]);
         assert!(warnings.is_empty(), "{warnings:?}");
+    }
+
+    #[test]
+    fn a_key_with_a_prefix_has_an_effect_if_it_has_one_without() {
+        for (key, value) in [
+            ("listener.name.plaintext.scram-sha-256.sasl.jaas.config", "secret"),
+            ("listener.name.plaintext.oauthbearer.connections.max.reauth.ms", "1"),
+            ("listener.name.controller.sasl.enabled.mechanisms", "PLAIN"),
+            ("listener.name.controller.ssl.client.auth", "required"),
+        ] {
+            assert_eq!(warnings_for(&[(key, value)]).is_empty(), is_supported(key), "{key}");
+        }
     }
 
     #[test]

@@ -9,6 +9,9 @@
 //! Without a file, the configuration is that of a single node for development: broker and
 //! controller, node 1, port 9092 for clients and 9093 for controllers, data in `ottla-data`.
 //!
+//! Values can refer to files and variables (`providers`), and those of TLS and SASL can differ
+//! between listeners (`listener_config`).
+//!
 //! In the container image, `images` adds the variables and directories of other images.
 //!
 //! Settings can change while the broker runs (KIP-226): [`RuntimeConfig`] combines the static
@@ -20,13 +23,17 @@ mod checks;
 pub mod definition;
 pub(crate) mod ignored;
 pub(crate) mod images;
+pub(crate) mod java_options;
 pub mod keys;
+pub(crate) mod listener_config;
 pub mod listeners;
 pub mod lists;
 mod nearest;
 mod node;
+pub(crate) mod providers;
 pub(crate) mod rules;
 mod runtime;
+mod secrets;
 mod sources;
 pub mod topic;
 pub mod topics_at_start;
@@ -49,6 +56,7 @@ pub use value::{FromValue, Type, Value};
 
 use images::Container;
 use images::variables::Variables;
+use listener_config::ListenerKey;
 use sources::{Given, ReadError};
 use topics_at_start::TopicAtStart;
 
@@ -61,7 +69,7 @@ pub type Node = NodeConfig;
 pub type Rules = rules::SettingRules;
 
 /// A value and its origin.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, PartialEq)]
 pub struct Setting {
     /// The value.
     pub value: Value,
@@ -109,14 +117,18 @@ pub enum Source {
 type Settings = HashMap<&'static str, Setting>;
 
 /// All settings of a node at one time.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub struct Config {
     given: Settings,
     dynamic_default: Settings,
     dynamic_broker: Settings,
-    /// Dynamic settings of single listeners, with their full names.
-    dynamic_listeners: HashMap<Arc<str>, Arc<str>>,
+    /// Dynamic settings of single listeners with their full names: the defaults of all brokers, and
+    /// those of this one.
+    dynamic_listeners: [HashMap<Arc<str>, Arc<str>>; 2],
     others: BTreeMap<String, Given>,
+    /// The texts as they were given, of the settings that refer to config providers.
+    unresolved: BTreeMap<String, String>,
+    java_properties: BTreeMap<String, String>,
     warnings: Vec<String>,
     without_file: bool,
     container: Option<Container>,
@@ -139,6 +151,7 @@ impl Config {
     fn load_under(sources: &Sources, root: &Path) -> Result<Self, ConfigError> {
         let (variables, has_file) = (Variables(&sources.env), sources.file.is_some());
         let mut gathered = sources::gather(sources)?;
+        let unresolved = sources::resolve(&mut gathered.settings, &sources.env)?;
         let mut container = None;
         if variables.is_in_image() {
             container = Some(images::complete(&mut gathered, has_file, variables, root)?);
@@ -149,8 +162,10 @@ impl Config {
             given: HashMap::default(),
             dynamic_default: HashMap::default(),
             dynamic_broker: HashMap::default(),
-            dynamic_listeners: HashMap::default(),
+            dynamic_listeners: Default::default(),
             others: BTreeMap::new(),
+            unresolved,
+            java_properties: java_options::properties(&sources.env),
             warnings: gathered.warnings,
             without_file: !has_file,
             container,
@@ -295,9 +310,25 @@ impl Config {
 
     /// The value of a key for a single listener: `listener.name.{listener}.{key}`.
     pub fn of_listener(&self, listener: &str, key: &str) -> Option<&str> {
-        let name = format!("listener.name.{}.{key}", listener.to_lowercase());
-        let dynamic = self.dynamic_listeners.get(name.as_str()).map(AsRef::as_ref);
-        dynamic.or_else(|| self.others.get(&name).map(|given| given.text.as_str()))
+        self.other(&format!("listener.name.{}.{key}", listener.to_lowercase()))
+    }
+
+    /// The current value of a key that is not in the table, by its full name.
+    pub(crate) fn other(&self, name: &str) -> Option<&str> {
+        let dynamic = self.dynamic_listeners.iter().rev().find_map(|all| all.get(name));
+        let dynamic = dynamic.map(AsRef::as_ref);
+        dynamic.or_else(|| self.others.get(name).map(|given| given.text.as_str())).map(str::trim)
+    }
+
+    /// What is set under exactly this name, with passwords in clear text. Defaults do not count.
+    pub(crate) fn text(&self, name: &str) -> Option<String> {
+        let known = self.in_force(name).map(|(_, setting)| setting.value.to_config_text());
+        known.or_else(|| self.other(name).map(str::to_owned))
+    }
+
+    /// The value of `-Dname=value` in `KAFKA_OPTS` or a similar variable.
+    pub(crate) fn java_property(&self, name: &str) -> Option<&str> {
+        self.java_properties.get(name).map(String::as_str)
     }
 
     fn value(&self, name: &str) -> Option<&Value> {
@@ -315,8 +346,7 @@ impl Config {
 
     fn take(&mut self, key: String, given: Given) -> Result<(), ConfigError> {
         let Some(definition) = table().get(Scope::Broker, &key) else {
-            self.others.insert(key, given);
-            return Ok(());
+            return self.take_other(key, given);
         };
         if definition.update == UpdateMode::DynamicOnly {
             let text =
@@ -329,11 +359,30 @@ impl Config {
             "listeners" | "advertised.listeners" => given.text.trim().trim_end_matches(','),
             _ => &given.text,
         };
-        let value = definition
-            .parse(text)
-            .map_err(|invalid| ConfigError::Invalid { invalid, origin: given.origin.clone() })?;
+        let value = definition.parse(text).map_err(|it| self.invalid(&key, it, &given.origin))?;
         let text = text.to_owned();
         self.given.insert(definition.name, Setting { value, text, origin: given.origin });
+        Ok(())
+    }
+
+    fn take_other(&mut self, name: String, given: Given) -> Result<(), ConfigError> {
+        // Each line of a private key that was pasted without backslashes is read as a key.
+        if !name.contains('.') && given.text.trim_matches('=').is_empty() {
+            let warning = format!("{}: a line without a value is ignored", given.origin);
+            if self.warnings.last() != Some(&warning) {
+                self.warnings.push(warning);
+            }
+            return Ok(());
+        }
+        let prefixed =
+            ListenerKey::parse(&name).filter(|it| it.is_of_security() && it.key.effective);
+        if let Some(ListenerKey { key, .. }) = prefixed
+            && let Err(invalid) = key.parse(&given.text)
+        {
+            let invalid = Invalid::whole(&name, invalid.message.replacen(key.name, &name, 1));
+            return Err(self.invalid(&name, invalid, &given.origin));
+        }
+        self.others.insert(name, given);
         Ok(())
     }
 
@@ -372,8 +421,12 @@ impl Config {
     fn refuse(&self, name: &str, reason: &str) -> ConfigError {
         let value = self.value(name).map(Value::to_string).unwrap_or_default();
         let invalid = Invalid::value(name, &value, reason);
-        let origin = self.origin(name).unwrap_or("default").to_owned();
-        ConfigError::Invalid { invalid, origin }
+        self.invalid(name, invalid, self.origin(name).unwrap_or("default"))
+    }
+
+    fn invalid(&self, name: &str, invalid: Invalid, origin: &str) -> ConfigError {
+        let invalid = self.without_provided(name, invalid);
+        ConfigError::Invalid { invalid, origin: origin.to_owned() }
     }
 }
 

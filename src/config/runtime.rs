@@ -5,7 +5,9 @@ use std::sync::Arc;
 
 use arc_swap::ArcSwap;
 
-use super::{Config, ConfigError, Scope, Setting, Settings, UpdateMode, checks, table};
+use super::{Config, ConfigError, Invalid, Scope, Setting, Settings, UpdateMode};
+use super::{checks, keys, providers, table};
+use crate::sys::hash::HashMap;
 
 /// Origin of the defaults of all brokers.
 const DEFAULT: &str = "dynamic default";
@@ -39,20 +41,26 @@ impl RuntimeConfig {
     ) -> Vec<String> {
         let mut bad = Vec::new();
         let mut next = Config::clone(&self.current.load());
-        next.dynamic_default = dynamic(default, DEFAULT, &mut bad);
-        next.dynamic_broker = dynamic(broker, OWN, &mut bad);
-        next.dynamic_listeners = of_listeners(default).chain(of_listeners(broker)).collect();
+        let [default, broker] = [default, broker].map(|values| {
+            let mut values = values.clone();
+            for invalid in next.references(&values) {
+                values.remove(invalid.name.as_str());
+                bad.push(invalid.message);
+            }
+            values
+        });
+        next.dynamic_default = dynamic(&default, DEFAULT, &mut bad);
+        next.dynamic_broker = dynamic(&broker, OWN, &mut bad);
+        next.dynamic_listeners = [of_listeners(&default), of_listeners(&broker)];
         self.current.store(Arc::new(next));
         bad
     }
 }
 
 /// Settings of single listeners, which are not in the table.
-fn of_listeners(
-    values: &BTreeMap<Arc<str>, Arc<str>>,
-) -> impl Iterator<Item = (Arc<str>, Arc<str>)> {
+fn of_listeners(values: &BTreeMap<Arc<str>, Arc<str>>) -> HashMap<Arc<str>, Arc<str>> {
     let of_listener = |(name, _): &(&Arc<str>, &Arc<str>)| name.starts_with("listener.name.");
-    values.iter().filter(of_listener).map(|(name, text)| (name.clone(), text.clone()))
+    values.iter().filter(of_listener).map(|(name, text)| (name.clone(), text.clone())).collect()
 }
 
 impl Config {
@@ -63,6 +71,18 @@ impl Config {
         values: &BTreeMap<Arc<str>, Arc<str>>,
         is_default_of_all: bool,
     ) -> Result<(), ConfigError> {
+        if let Some(invalid) = self.references(values).pop() {
+            return Err(ConfigError::Invalid { invalid, origin: OWN.to_owned() });
+        }
+        checks::check(&self.with_dynamic(values, is_default_of_all)).map(|_odd_but_allowed| ())
+    }
+
+    /// The configuration with other dynamic settings of one kind.
+    pub(crate) fn with_dynamic(
+        &self,
+        values: &BTreeMap<Arc<str>, Arc<str>>,
+        is_default_of_all: bool,
+    ) -> Self {
         let mut next = self.clone();
         let mut bad = Vec::new();
         if is_default_of_all {
@@ -70,7 +90,24 @@ impl Config {
         } else {
             next.dynamic_broker = dynamic(values, OWN, &mut bad);
         }
-        checks::check(&next).map(|_odd_but_allowed| ())
+        next.dynamic_listeners[usize::from(!is_default_of_all)] = of_listeners(values);
+        next
+    }
+
+    /// An error for each dynamic value that refers to a config provider. Resolving it would let a
+    /// request read files, and taking it as it is would make the reference a password.
+    fn references(&self, values: &BTreeMap<Arc<str>, Arc<str>>) -> Vec<Invalid> {
+        let key = keys::CONFIG_PROVIDERS.name;
+        let of_node = self.given.get(key).map(|setting| setting.text.as_str());
+        let lists = [of_node, values.get(key).map(|names| &**names)];
+        let refers = |text| lists.iter().flatten().any(|names| providers::refers_to(text, names));
+        let found = values.iter().filter(|(_, text)| refers(text));
+        let invalid = |name: &str| {
+            let shown = name.escape_debug();
+            let text = format!("{shown} refers to a config provider, as only static settings can");
+            Invalid::whole(name, text)
+        };
+        found.map(|(name, _)| invalid(name)).collect()
     }
 }
 

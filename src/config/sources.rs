@@ -11,10 +11,12 @@ use ::config::{Map, Source, Value, ValueKind};
 
 use super::images::Template;
 use super::images::variables::Variables;
+use super::providers::Providers;
+use super::{ConfigError, ignored};
 use crate::properties;
 
 /// The sources of a configuration.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Default)]
 pub struct Sources {
     /// The properties file; without one, a single node for development.
     pub file: Option<PathBuf>,
@@ -114,6 +116,27 @@ pub fn gather(sources: &Sources) -> Result<Gathered, ReadError> {
     let tree = builder.build().and_then(|tree| tree.get_table(TABLE));
     let settings = tree.unwrap_or_default().into_iter().map(|(key, value)| (key, given(value)));
     Ok(Gathered { settings: settings.collect(), warnings, template })
+}
+
+/// Replaces references to config providers. Returns the former texts of the values that had some.
+pub fn resolve(
+    settings: &mut GivenSettings,
+    env: &[(String, String)],
+) -> Result<BTreeMap<String, String>, ConfigError> {
+    let providers = Providers::new(&|key| settings.get(key).map(|it| it.text.as_str()), env);
+    let mut unresolved = BTreeMap::new();
+    for (key, given) in settings {
+        match providers.resolve(key, &given.text) {
+            Ok(Some(text)) => {
+                unresolved.insert(key.clone(), std::mem::replace(&mut given.text, text));
+            }
+            Err(error) if ignored::is_supported(key) => {
+                return Err(ConfigError::Conflict(format!("{}: {error}", given.origin)));
+            }
+            Ok(None) | Err(_) => {}
+        }
+    }
+    Ok(unresolved)
 }
 
 fn given(value: Value) -> Given {

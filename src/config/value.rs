@@ -75,7 +75,7 @@ impl Type {
 }
 
 /// A value of a key.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, PartialEq)]
 pub enum Value {
     /// No value, for keys that allow it.
     Null,

@@ -5,6 +5,7 @@
 
 use super::DEFAULT_CLUSTER_ID;
 use crate::config::keys;
+use crate::config::listener_config::definition_of;
 use crate::config::sources::{Given, GivenSettings};
 use crate::properties;
 
@@ -175,7 +176,17 @@ fn from_variable((name, value): &(String, String)) -> Vec<(String, Given)> {
     if name == "KAFKA_CREATE_TOPICS" {
         return vec![(key, Given { text: value.replace("\\\n", ""), origin })];
     }
-    let properties = properties::parse(&format!("{key}={value}")).into_iter();
+    // The further lines of a private key or a login module must not be taken for keys and shown.
+    let line = match definition_of(&key).is_some_and(|known| known.is_sensitive()) {
+        true => {
+            let lines = value.trim_end().lines();
+            let join =
+                |line: &str| format!("{line}{}\n", if line.ends_with('\\') { "" } else { "\\n\\" });
+            format!("{key}={}", lines.map(join).collect::<String>())
+        }
+        false => format!("{key}={value}"),
+    };
+    let properties = properties::parse(&line).into_iter();
     properties.map(|p| (p.key, Given { text: p.value, origin: origin.clone() })).collect()
 }
 
@@ -191,6 +202,11 @@ fn key_of_variable(name: &str) -> Option<String> {
     let rest = name.strip_prefix("KAFKA_CFG_").or_else(|| name.strip_prefix("KAFKA_"))?;
     let dotted = rest.to_lowercase().replace('_', ".");
     let key = dotted.replace("...", "-").replace("..", "_");
+    // Bitnami's image knows these two names of listeners.
+    if name.starts_with("KAFKA_CFG_LISTENER_NAME_SASL_") {
+        let key = key.replacen("name.sasl.ssl.", "name.sasl_ssl.", 1);
+        return Some(key.replacen("name.sasl.plaintext.", "name.sasl_plaintext.", 1));
+    }
     (!key.is_empty()).then_some(key)
 }
 
@@ -213,6 +229,19 @@ mod tests {
             key("KAFKA_LISTENER_NAME_SECURE_SCRAM-SHA-256_SASL_JAAS_CONFIG").as_deref(),
             Some("listener.name.secure.scram-sha-256.sasl.jaas.config")
         );
+        assert_eq!(
+            key("KAFKA_CFG_LISTENER_NAME_SASL_SSL_PLAIN_SASL_JAAS_CONFIG").as_deref(),
+            Some("listener.name.sasl_ssl.plain.sasl.jaas.config")
+        );
+    }
+
+    #[test]
+    fn all_lines_of_a_secret_are_its_value() {
+        let value = "Module required\n  a=b \\\n  c=d;\n".to_owned();
+        let variable = ("KAFKA_LISTENER_NAME_A_PLAIN_SASL_JAAS_CONFIG".to_owned(), value);
+        let settings = from_variable(&variable);
+        let texts: Vec<_> = settings.iter().map(|(_, given)| given.text.trim()).collect();
+        assert_eq!(texts, ["Module required\na=b c=d;"]);
     }
 
     #[test]

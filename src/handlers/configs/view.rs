@@ -203,6 +203,10 @@ pub fn broker_entries(config: &Config, own: &Settings, all: &Settings) -> Vec<En
         }
         entry
     }));
+    for entry in entries.iter_mut().filter(|entry| config.is_provided(&entry.name)) {
+        (entry.value, entry.is_sensitive) = (None, true);
+        entry.synonyms.iter_mut().for_each(|synonym| synonym.value = None);
+    }
     entries
 }
 
@@ -305,7 +309,8 @@ fn broker_synonyms(name: &str, config: &Config) -> Vec<Synonym> {
     let mut all = Vec::new();
     for wanted in sources {
         for (name, values) in &layers {
-            let is_secret = table().get(Scope::Broker, name).is_none_or(Definition::is_sensitive);
+            let is_secret = table().get(Scope::Broker, name).is_none_or(Definition::is_sensitive)
+                || config.is_provided(name);
             let found = values.iter().filter(|(source, _)| *source == wanted);
             all.extend(found.map(|(source, text)| Synonym {
                 name: (*name).to_owned(),
@@ -378,6 +383,24 @@ mod tests {
             chain(find(&entries, "log.roll.ms")),
             ["log.roll.ms=9 StaticBroker", "log.roll.hours=168 Default"]
         );
+    }
+
+    #[test]
+    fn values_of_config_providers_are_hidden() {
+        let class = "org.apache.kafka.common.config.provider.EnvVarConfigProvider";
+        let owned = |(key, value): (&str, &str)| (key.to_owned(), value.to_owned());
+        let overrides = [
+            ("config.providers", "env"),
+            ("config.providers.env.class", class),
+            ("ssl.keystore.location", "${env:A}"),
+            ("listener.name.a.ssl.keystore.location", "/a"),
+            ("listener.name.b.ssl.keystore.location", "${env:A}"),
+        ];
+        let (env, overrides) = (vec![owned(("A", "hunter2"))], overrides.map(owned).into());
+        let config = Config::load(crate::config::Sources { file: None, env, overrides }).unwrap();
+        let entries = broker_entries(&config, &settings(&[]), &settings(&[]));
+        assert!(find(&entries, "ssl.keystore.location").is_sensitive);
+        assert!(!format!("{entries:?}").contains("hunter2"));
     }
 
     #[test]

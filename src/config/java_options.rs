@@ -1,0 +1,59 @@
+//! The `-Dname=value` options that Kafka's scripts would pass to Java, such as the path of the JAAS
+//! file. `[P]`
+
+use std::collections::BTreeMap;
+
+use super::images::variables::Variables;
+
+/// The option that names the JAAS file.
+pub const JAAS_FILE: &str = "java.security.auth.login.config";
+
+/// The variables with options; later ones take precedence.
+const VARIABLES: [&str; 9] = [
+    "JAVA_TOOL_OPTIONS",
+    "JDK_JAVA_OPTIONS",
+    "KAFKA_HEAP_OPTS",
+    "KAFKA_JVM_PERFORMANCE_OPTS",
+    "KAFKA_JMX_OPTS",
+    "KAFKA_LOG4J_OPTS",
+    "KAFKA_OPTS",
+    "EXTRA_ARGS",
+    "_JAVA_OPTIONS",
+];
+
+/// All options by name.
+pub fn properties(env: &[(String, String)]) -> BTreeMap<String, String> {
+    let words = VARIABLES.iter().filter_map(|name| Variables(env).get(name));
+    let option = |word: &str| {
+        // In a list of variables in a compose file, quotes are part of the value.
+        let option = word.trim_matches(['"', '\'']).strip_prefix("-D")?;
+        let (name, value) = option.split_once('=').unwrap_or((option, ""));
+        // A second `=` tells Java to read no other JAAS file.
+        let value = value.strip_prefix('=').filter(|_| name == JAAS_FILE).unwrap_or(value);
+        Some((name.to_owned(), value.trim_start_matches(['"', '\'']).to_owned()))
+    };
+    words.flat_map(str::split_whitespace).filter_map(option).collect()
+}
+
+/// The value of one option.
+pub fn property(env: &[(String, String)], name: &str) -> Option<String> {
+    properties(env).remove(name)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn options_are_found_among_others() {
+        let env = [
+            ("KAFKA_OPTS", "\"-Xmx1g -Da=1\n  -Db=x=y -Djava.security.auth.login.config==/j\""),
+            ("JAVA_TOOL_OPTIONS", "-Da=0 -Dc='z' -Dd"),
+            ("OTHER", "-De=1"),
+        ];
+        let env = env.map(|(name, value)| (name.to_owned(), value.to_owned()));
+        let values = ["a", "b", "c", "d", JAAS_FILE].map(|name| property(&env, name).unwrap());
+        assert_eq!(values, ["1", "x=y", "z", "", "/j"]);
+        assert_eq!(property(&env, "e"), None);
+    }
+}
