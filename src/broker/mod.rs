@@ -15,6 +15,8 @@ pub mod markers;
 pub mod metadata_answers;
 mod other_brokers;
 mod producer_ids;
+mod quotas;
+pub mod telemetry;
 
 use std::sync::{Arc, OnceLock};
 
@@ -30,6 +32,8 @@ pub use self::markers::MarkerWriter;
 pub use self::metadata_answers::MetadataAnswers;
 pub use self::other_brokers::OtherBrokers;
 pub use self::producer_ids::ProducerIds;
+pub use self::quotas::Quotas;
+use self::telemetry::Telemetry;
 use crate::cluster::ClusterImage;
 use crate::config::RuntimeConfig;
 use crate::controller::Controller;
@@ -93,6 +97,10 @@ pub struct BrokerParts {
     pub refused_first_batches: RefusedFirstBatches,
     /// Limits the memory of large requests.
     pub large_requests: LargeRequests,
+    /// The quotas of clients, and their use.
+    pub quotas: Quotas,
+    /// The metrics that clients push.
+    pub telemetry: Telemetry,
     /// Counts and durations of requests.
     pub requests: RequestMetrics,
     /// Cached responses to Metadata.

@@ -52,7 +52,7 @@ pub use self::machine::{ControllerOptions, check_count};
 pub use self::setting_rules::SettingRules;
 
 pub use self::publisher::SnapshotRules;
-pub use self::quotas::{IP, QUOTA_ENTITY_TYPES, QuotaMatch, matching_quotas};
+pub use self::quotas::{CLIENT_ID, IP, QUOTA_ENTITY_TYPES, QuotaMatch, USER, matching_quotas};
 pub use self::reassignment::is_moving;
 use self::remote::RemoteController;
 use self::serving::Active;

@@ -13,9 +13,9 @@ use crate::protocol::messages::client_quota_record::{ClientQuotaRecord, EntityDa
 /// The types of entities that can have quotas.
 pub const QUOTA_ENTITY_TYPES: [&str; 3] = [USER, CLIENT_ID, IP];
 /// A user.
-const USER: &str = "user";
+pub const USER: &str = "user";
 /// A client id.
-const CLIENT_ID: &str = "client-id";
+pub const CLIENT_ID: &str = "client-id";
 /// A client's IP address.
 pub const IP: &str = "ip";
 

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use bytes::{Bytes, BytesMut};
 use tracing::warn;
 
+use super::quotas::Meter;
 use super::table::{self, Forwarding, Row};
 use super::{Call, RequestContext};
 use crate::broker::BrokerParts;
@@ -137,7 +138,8 @@ pub async fn handle(context: &RequestContext<'_>, request: EnvelopeRequest) -> E
     parts.requests.started(header.api);
     let (connection, received) = (Arc::new(connection), context.received);
     let (turn, fetcher) = Default::default();
-    let call = Call { parts, connection, header, received, is_forwarded: true, turn, fetcher };
+    let (is_forwarded, meter) = (true, Meter::of_forwarded(&parts, &connection, &header));
+    let call = Call { parts, connection, header, received, is_forwarded, turn, fetcher, meter };
     match (row.run)(call, body).await {
         // Another controller may know the answer by now.
         _ if !context.broker.controller.is_active() => refused(ErrorCode::NotController),

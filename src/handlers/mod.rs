@@ -28,8 +28,10 @@ mod leader_hint;
 mod limits_tests;
 mod produce;
 mod quorum;
+mod quotas;
 mod security;
 mod table;
+mod telemetry;
 mod topics;
 mod transactions;
 
@@ -42,6 +44,7 @@ use tokio::sync::OwnedSemaphorePermit;
 use tracing::{error, warn};
 
 use self::access::rules::Rule;
+use self::quotas::Meter;
 use self::table::{Forwarding, Row};
 use crate::broker::BrokerParts;
 use crate::cluster::ClusterImage;
@@ -71,6 +74,8 @@ pub struct RequestContext<'a> {
     turn: &'a Turn,
     /// The handler of Fetch sets this, for the metrics.
     fetcher: &'a OnceLock<Fetcher>,
+    /// `None` if no quota can apply.
+    meter: Option<&'a Meter>,
 }
 
 impl RequestContext<'_> {
@@ -151,7 +156,8 @@ pub fn handle(
     frame: Bytes,
 ) -> PendingReply {
     let received = parts.clock.monotonic();
-    let is_large = frame.len() > UNCOUNTED_BYTES;
+    let size = frame.len();
+    let is_large = size > UNCOUNTED_BYTES;
     let mut body = Reader::new(frame);
     body.set_copies(is_large);
     let header = match RequestHeader::decode(&mut body) {
@@ -163,7 +169,18 @@ pub fn handle(
     };
     parts.requests.started(header.api);
     let (parts, turn, fetcher) = (parts.clone(), Turn::default(), OnceLock::new());
-    let call = Call { parts, connection, header, received, is_forwarded: false, turn, fetcher };
+    let (is_forwarded, meter) = (false, None);
+    let mut call = Call { parts, connection, header, received, is_forwarded, turn, fetcher, meter };
+    if call.parts.quotas.has_any() && call.connection.listener.kind == ListenerKind::Broker {
+        let meter = Meter::start(&call.parts, &call.connection, &call.header, size);
+        call.meter = Some(Arc::clone(&meter));
+        return meter.enforce(dispatch(call, body, is_large));
+    }
+    dispatch(call, body, is_large)
+}
+
+#[inline]
+fn dispatch(call: Call, mut body: Reader, is_large: bool) -> PendingReply {
     let Some(row) = call.row() else { return Box::pin(std::future::ready(call.unserved())) };
     if row.flags.negotiates_version && !call.has_served_version() {
         return Box::pin(std::future::ready(call.unknown_api_versions()));
@@ -180,9 +197,6 @@ pub fn is_served(api: Api, on: ListenerKind) -> bool {
     table::served(api, on).is_some()
 }
 
-/// The throttle time of every response, because quotas are not enforced.
-const THROTTLE_TIME_MS: i32 = 0;
-
 /// Maximum memory for the elements of a request that need no permit.
 const FREE_MEMORY: usize = 1 << 20;
 
@@ -198,6 +212,7 @@ struct Call {
     is_forwarded: bool,
     turn: Turn,
     fetcher: OnceLock<Fetcher>,
+    meter: Option<Arc<Meter>>,
 }
 
 /// A request ends with its response, or when the connection drops it.
@@ -222,6 +237,7 @@ impl Call {
             is_forwarded: self.is_forwarded,
             turn: &self.turn,
             fetcher: &self.fetcher,
+            meter: self.meter.as_deref(),
         }
     }
 
@@ -284,7 +300,9 @@ impl Call {
     }
 
     fn reply_in<R: Response>(&self, version: i16, response: &mut R) -> Reply {
-        response.set_throttle_time_ms(THROTTLE_TIME_MS);
+        if let Some(meter) = &self.meter {
+            response.set_throttle_time_ms(meter.throttle_time_ms());
+        }
         match response::encode(self.header.api, version, self.header.correlation_id, response) {
             Ok(chunks) => Reply::Answer(chunks),
             Err(error) => self.cannot_encode(version, &error),

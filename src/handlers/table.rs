@@ -15,7 +15,7 @@ use super::access::rules::{
 };
 use super::{
     Call, IntoReply, cluster, configs, fetch, forwarding, groups, produce, quorum, security,
-    topics, transactions,
+    telemetry, topics, transactions,
 };
 use crate::broker::authorizer::Operation::{
     Alter, AlterConfigs, ClusterAction, Delete, Describe, DescribeConfigs, Read, Write,
@@ -166,6 +166,8 @@ table! {
     FetchSnapshot => quorum::fetch_snapshot, Controller, Local, Cluster(ClusterAction);
     DescribeCluster => cluster::describe_cluster, Broker Controller, Local,
         ByListener { broker: Open, controller: Cluster(Alter) };
+    GetTelemetrySubscriptions => telemetry::get_telemetry_subscriptions, Broker, Local, Open;
+    PushTelemetry => telemetry::push_telemetry, Broker, Local, Open;
     ListConfigResources => configs::list_config_resources, Broker, Local, Cluster(DescribeConfigs);
     DescribeProducers => transactions::describe_producers, Broker, Local, PerResource;
     BrokerRegistration => cluster::broker_registration, Controller, Local, Cluster(ClusterAction);

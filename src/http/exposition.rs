@@ -55,6 +55,7 @@ impl prometheus_client::collector::Collector for Collector {
             topics(families, figures)?;
             partitions(families, figures)?;
         }
+        figures.clients.encode(families)?;
         exporter::encode(families, figures)
     }
 }

@@ -51,6 +51,20 @@ impl Families<'_> {
         ConstGauge::new(value).encode(metric)
     }
 
+    /// Like [`Self::counter`], for values with fractions.
+    pub fn float_counter<L: EncodeLabelSet>(
+        &mut self,
+        name: &str,
+        help: &str,
+        series: impl IntoIterator<Item = (L, f64)>,
+    ) -> fmt::Result {
+        let mut family = self.0.encode_descriptor(name, help, None, MetricType::Counter)?;
+        for (labels, value) in series {
+            ConstCounter::new(value).encode(family.encode_family(&labels)?)?;
+        }
+        Ok(())
+    }
+
     /// A metric that only increases; `_total` is appended to its name.
     pub fn counter(
         &mut self,

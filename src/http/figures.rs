@@ -7,6 +7,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 
 use super::Started;
+use super::clients::Clients;
 use super::lag::{Groups, Leaders};
 use super::rates::{Rates, Samples};
 use crate::cluster::ClusterImage;
@@ -70,6 +71,8 @@ pub struct Figures {
     pub open_descriptors: Option<usize>,
     /// The groups that this broker coordinates.
     pub groups: Groups,
+    /// Quotas and telemetry of single clients.
+    pub clients: Clients,
 }
 
 impl Figures {
@@ -129,6 +132,7 @@ impl Collector {
             disk_bytes: process::disk_bytes(),
             open_descriptors: process::open_descriptors(),
             groups,
+            clients: Clients::collect(parts),
         }
     }
 }

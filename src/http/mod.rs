@@ -8,6 +8,7 @@
 //! Requests for metrics and for data of the page can need much time and memory. They move to
 //! [`Slots`] of their own, so that they and the probes of a supervisor cannot displace each other.
 
+mod clients;
 mod exporter;
 mod exposition;
 mod families;

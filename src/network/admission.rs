@@ -10,21 +10,30 @@
 //! count their connections separately, and the last file descriptors are reserved. A broker with
 //! several listeners also admits connections to its inter-broker listener when it is full, and closes
 //! the least recently used connection of another listener for each.
+//!
+//! New connections also wait while `max.connection.creation.rate` is exceeded. Those of an address above
+//! its `connection_creation_rate` are closed, except on the controller's listeners.
 
 use crate::sys::hash::{HashMap, HashSet};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use parking_lot::Mutex;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, Semaphore};
 use tokio::task::AbortHandle;
-use tracing::{info, warn};
+use tracing::{debug, info, warn};
 
 use super::ListenerInfo;
+use super::connection_rates::{ConnectionRates, RateLimits};
 use crate::protocol::apis::ListenerKind;
-use crate::sys::clock::{Clock, SystemClock};
+use crate::security::quota::{AddressLimits, AddressQuota};
+use crate::sys::clock::{Clock, SystemClock, sleep, within};
+
+/// Maximum number of connections that are kept open for a while before they are refused.
+const MAX_THROTTLED: usize = 32;
 
 /// The configured limits.
 #[derive(Clone, Debug)]
@@ -84,13 +93,17 @@ pub struct Admissions {
     state: Mutex<ConnectionCounts>,
     /// Notified when a connection ends or a limit changes.
     room: Notify,
-    /// Only orders the requests of real sockets.
+    /// A permit for each connection that waits to be closed.
+    throttled: Arc<Semaphore>,
+    /// Only for real sockets.
     clock: Arc<dyn Clock>,
 }
 
 #[derive(Debug, Default)]
 struct ConnectionCounts {
     limits: ConnectionLimits,
+    rates: ConnectionRates,
+    addresses: AddressQuota,
     broker: RoleCounts,
     controller: RoleCounts,
     listeners: HashMap<String, usize>,
@@ -119,6 +132,10 @@ impl ConnectionCounts {
 
     fn open(&self) -> usize {
         self.broker.total + self.controller.total
+    }
+
+    fn record_rate(&mut self, listener: &ListenerInfo, count: f64, now: Duration) {
+        self.rates.record(listener, self.limits.protects(listener), count, now);
     }
 
     fn has_room(&self, listener: &ListenerInfo) -> bool {
@@ -173,7 +190,8 @@ impl Admissions {
     /// No connections.
     pub fn new(limits: ConnectionLimits) -> Arc<Self> {
         let state = Mutex::new(ConnectionCounts { limits, ..ConnectionCounts::default() });
-        Arc::new(Self { state, room: Notify::new(), clock: SystemClock::shared() })
+        let throttled = Arc::new(Semaphore::new(MAX_THROTTLED));
+        Arc::new(Self { state, room: Notify::new(), throttled, clock: SystemClock::shared() })
     }
 
     /// Changes the limits.
@@ -185,15 +203,58 @@ impl Admissions {
         self.room.notify_waiters();
     }
 
+    /// Changes the rates at which listeners accept connections.
+    pub fn set_rate_limits(&self, limits: RateLimits) {
+        self.state.lock().rates.set_limits(limits, self.clock.monotonic());
+        self.room.notify_waiters();
+    }
+
+    /// Changes the rates at which addresses may connect.
+    pub fn set_address_limits(&self, limits: AddressLimits) {
+        self.state.lock().addresses.set_limits(limits);
+    }
+
     /// Waits until broker and listener can accept another connection.
     pub async fn slot(self: &Arc<Self>, listener: &Arc<ListenerInfo>) -> Slot {
         loop {
             let room = self.room.notified();
-            if let Some(slot) = self.try_slot(listener) {
+            let delay = self.rate_delay(listener);
+            if !delay.is_zero() {
+                within(delay, room).await;
+            } else if let Some(slot) = self.try_slot(listener) {
                 return slot;
+            } else {
+                room.await;
             }
-            room.await;
         }
+    }
+
+    fn rate_delay(&self, listener: &ListenerInfo) -> Duration {
+        let mut state = self.state.lock();
+        let is_protected = state.limits.protects(listener);
+        state.rates.delay(listener, is_protected, self.clock.monotonic())
+    }
+
+    /// Counts a connection for the quota of its address. If that is exceeded, the connection must be
+    /// closed when the returned future ends: the delay keeps the client from retrying at once.
+    pub fn throttle(&self, ip: IpAddr, slot: &Slot) -> Option<impl Future<Output = ()> + use<>> {
+        let (listener, now) = (&slot.listener, self.clock.monotonic());
+        if listener.kind == ListenerKind::Controller {
+            return None;
+        }
+        let mut state = self.state.lock();
+        let burst = state.rates.burst();
+        let delay = state.addresses.admit(ip, burst, now).err()?;
+        // One address must not use up the rate of all.
+        state.record_rate(listener, -1.0, now);
+        drop(state);
+        debug!("Refusing a connection from {ip}, which exceeds its connection_creation_rate");
+        let permit = Arc::clone(&self.throttled).try_acquire_owned();
+        Some(async move {
+            if let Ok(_permit) = permit {
+                sleep(delay.min(burst)).await;
+            }
+        })
     }
 
     fn try_slot(self: &Arc<Self>, info: &Arc<ListenerInfo>) -> Option<Slot> {
@@ -210,6 +271,7 @@ impl Admissions {
             }
             return None;
         }
+        state.record_rate(info, 1.0, self.clock.monotonic());
         state.role(info.kind).total += 1;
         match state.listeners.get_mut(listener) {
             Some(count) => *count += 1,
@@ -363,6 +425,36 @@ mod tests {
         assert!(admissions.state.lock().broker.per_ip.is_empty());
         assert_eq!(admissions.open(), 0);
         assert!(admissions.admit(ONE, admissions.slot(&on("A")).await).is_some());
+    }
+
+    #[tokio::test]
+    async fn an_address_above_its_rate_is_refused_at_no_cost_to_others() {
+        let admissions = Admissions::new(ConnectionLimits::default());
+        let (total, burst) = (Some(3), Duration::from_secs(1));
+        admissions.set_rate_limits(RateLimits { total, burst, ..Default::default() });
+        admissions
+            .set_address_limits(AddressLimits { default: None, addresses: [(ONE, 1)].into() });
+        let is_refused =
+            |ip, name| admissions.throttle(ip, &admissions.try_slot(&on(name)).unwrap()).is_some();
+        assert!((0..1000).filter(|_| is_refused(ONE, "A")).count() > 900);
+        assert_eq!(admissions.rate_delay(&on("A")), Duration::ZERO);
+        assert!(!is_refused(TWO, "A") && !is_refused(ONE, "CONTROLLER"));
+    }
+
+    #[tokio::test]
+    async fn connections_wait_for_the_rate_until_it_is_raised() {
+        let admissions = Admissions::new(ConnectionLimits::default());
+        let burst = Duration::from_secs(3600);
+        admissions.set_rate_limits(RateLimits { total: Some(0), burst, ..Default::default() });
+        let _first = [admissions.slot(&on("A")).await, admissions.slot(&on("A")).await];
+        let waiting = tokio::spawn({
+            let admissions = admissions.clone();
+            async move { admissions.slot(&on("A")).await }
+        });
+        tokio::task::yield_now().await;
+        assert!(!waiting.is_finished());
+        admissions.set_rate_limits(RateLimits { total: None, burst, ..Default::default() });
+        waiting.await.unwrap();
     }
 
     #[tokio::test]

@@ -229,6 +229,13 @@ impl Accepting {
     fn admit(&mut self, stream: TcpStream, peer: SocketAddr, slot: Slot) {
         self.pause = FIRST_PAUSE;
         let peer = SocketAddr::new(peer.ip().to_canonical(), peer.port());
+        if let Some(delay) = self.shared.admissions.throttle(peer.ip(), &slot) {
+            self.connections.spawn(async move {
+                delay.await;
+                drop(stream);
+            });
+            return;
+        }
         let Some(admission) = self.shared.admissions.admit(peer.ip(), slot) else {
             let limit = self.shared.admissions.limit_for(peer.ip());
             info!("Rejected connection from {peer}: its address already has {limit} connections");

@@ -17,6 +17,7 @@ mod aliases;
 mod budget;
 pub mod client;
 mod connection;
+mod connection_rates;
 pub mod exchange;
 mod frame;
 mod frame_buffers;
@@ -45,6 +46,7 @@ pub use self::admission::{Admissions, ConnectionLimits};
 pub use self::aliases::{Aliases, Origins};
 pub use self::budget::Budget;
 pub use self::connection::ConnectionSettings;
+pub use self::connection_rates::RateLimits;
 pub use self::frame::UNCOUNTED_BYTES;
 pub use self::listener::{BindError, Listener, Serving, Shared, SocketSettings};
 pub use crate::security::Principal;
@@ -100,7 +102,6 @@ pub enum Reply {
     /// Close the connection without a response. The dispatcher has logged why.
     Close,
     /// Send this frame, if it is not empty, and then change the connection.
-    #[cfg_attr(not(test), expect(dead_code, reason = "no API throttles or authenticates yet"))]
     AnswerThen(Vec<Chunk>, Box<FollowUp>),
 }
 

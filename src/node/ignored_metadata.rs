@@ -1,4 +1,4 @@
-//! Finds what the metadata log holds and this node ignores: settings without effect, quotas, ACLs
+//! Finds what the metadata log holds and this node ignores: settings without effect, ACLs
 //! and credentials. `[P]`
 
 use std::collections::BTreeSet;
@@ -39,7 +39,6 @@ impl IgnoredMetadata {
         let security = &image.security;
         for (kind, count) in [
             ("ACLs", security.acls.len()),
-            ("client quotas", security.client_quotas.len()),
             ("SCRAM credentials", security.scram.len()),
             ("delegation tokens", security.delegation_tokens.len()),
         ] {
@@ -74,7 +73,7 @@ mod tests {
     use crate::types::BrokerId;
 
     #[test]
-    fn stored_settings_and_quotas_without_effect_get_one_warning() {
+    fn stored_settings_without_effect_get_one_warning() {
         let (empty, mut image) = (ClusterImage::empty("c"), ClusterImage::empty("c"));
         for (resource, keys) in [
             (ConfigResource::topic("a"), ["preallocate", "retention.ms"]),
@@ -86,7 +85,6 @@ mod tests {
             let settings = keys.map(|key| (key.into(), "secret".into()));
             image.configs.insert(resource, Arc::new(settings.into()));
         }
-        image.security.client_quotas.insert(([].into(), "producer_byte_rate".into()), 1.0);
         let config = Config::from_overrides(&[]).unwrap();
         let (delta, mut seen) = (ClusterDelta::between(&empty, &image), IgnoredMetadata::default());
         assert_eq!(
@@ -96,7 +94,6 @@ mod tests {
                 "Dynamic setting of all brokers: num.replica.fetchers has no effect; only its \
                  static value counts",
                 "Dynamic setting of broker 1: ssl.key.password has no effect yet",
-                "The cluster's client quotas (1) have no effect yet",
             ]
         );
         assert!(seen.warnings(&config, &delta, &image).is_empty());

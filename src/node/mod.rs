@@ -54,7 +54,7 @@ pub use self::start_error::StartError;
 use self::storage::Platform;
 use crate::broker::{
     BrokerParts, FetchSessions, LargeRequests, MarkerWriter, MetadataAnswers, OtherBrokers,
-    ProducerIds, RefusedFirstBatches,
+    ProducerIds, Quotas, RefusedFirstBatches,
 };
 use crate::cluster::{ClusterDelta, ClusterImage, features};
 use crate::config::listeners::Endpoint;
@@ -320,6 +320,8 @@ fn parts(
         refused_first_batches: RefusedFirstBatches::default(),
         large_requests: LargeRequests::default(),
         down_conversions: Default::default(),
+        quotas: Quotas::new(&config),
+        telemetry: Default::default(),
         requests: RequestMetrics::default(),
         metadata_answers: MetadataAnswers::default(),
         clock: platform.clock.clone(),
@@ -446,6 +448,8 @@ fn follow(
             admissions.set_limits(listeners::limits(&following.config.current(), descriptors));
             cordon(&following);
         }
+        following.quotas.apply(&following.config.current(), delta, image, &admissions);
+        following.telemetry.apply(delta, image);
         for warning in ignored.warnings(&following.config.current(), delta, image) {
             warn!("{warning}");
         }

@@ -44,6 +44,7 @@ pub async fn handle(
     let features = features::supported(&image);
     let mut answer =
         answer(context.connection.listener.kind, context.api_version, &features, &image);
+    answer.api_keys.retain(|offer| !context.broker.telemetry.hides(offer.api_key));
     if context.broker.config.current().get(keys::UNSTABLE_API_VERSIONS_ENABLE) {
         for offer in &mut answer.api_keys {
             let unstable = Api::from_key(offer.api_key).and_then(Api::unstable_version);

@@ -32,6 +32,9 @@ pub async fn handle(
     context: &RequestContext<'_>,
     request: ListOffsetsRequest,
 ) -> ListOffsetsResponse {
+    if request.replica_id != CONSUMER {
+        context.exempt_node();
+    }
     let named = request.topics.iter().flat_map(|topic| {
         topic.partitions.iter().map(|part| (topic.name.clone(), part.partition_index))
     });

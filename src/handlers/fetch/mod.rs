@@ -17,6 +17,7 @@ use std::time::Duration;
 use super::RequestContext;
 use super::fetch::read::{ReadResult, read_pending, settle};
 use super::quorum::fetch_metadata;
+use super::quotas::Meter;
 use crate::broker::fetch_sessions::session::NO_SESSION;
 use crate::broker::fetch_sessions::{Kind, Shared};
 use crate::config::ignored::RACK_AWARE;
@@ -57,6 +58,8 @@ pub struct Params {
     pub by_topic_id: bool,
     /// The response can contain the offset at which the logs diverge.
     pub knows_divergence: bool,
+    /// `consumer_byte_rate` may apply.
+    pub is_metered: bool,
 }
 
 /// Answers a Fetch.
@@ -105,8 +108,22 @@ pub async fn handle(context: &RequestContext<'_>, request: FetchRequest) -> Fetc
         first = false;
         out_of_time = within(wait, waiter).await.is_none() && wait == time_left;
     };
+    if params.is_metered && context.meter.is_some_and(|meter| !meter.admit_fetch(result.bytes)) {
+        return held_back(kind);
+    }
     result.throttling.sent(context);
     finish(context, &params, fetch, kind, result)
+}
+
+/// The response to a consumer above its quota. Nothing is settled, so the partitions of a session stay
+/// pending for its next request. A new session is not stored, as in Kafka.
+#[cold]
+fn held_back(kind: Kind) -> FetchResponse {
+    let session_id = match kind {
+        Kind::Incremental { id, .. } => id,
+        Kind::Full | Kind::Opening => NO_SESSION,
+    };
+    FetchResponse { session_id, ..Default::default() }
 }
 
 /// Counts the request for its sender. Its time is added when it ends.
@@ -154,7 +171,9 @@ impl Params {
         };
         let old_consumer = replica == CONSUMER && context.api_version < FROM_FOLLOWER;
         let broker_max = context.broker.config.current().get(keys::FETCH_MAX_BYTES);
-        let max_bytes = request.max_bytes.min(broker_max).max(0);
+        let meter = context.meter.filter(|_| replica == CONSUMER || !context.exempt_node());
+        let quota_max = meter.map_or(i32::MAX, Meter::max_fetch_bytes);
+        let max_bytes = request.max_bytes.min(broker_max).min(quota_max).max(0);
         let wait = Duration::from_millis(u64::try_from(request.max_wait_ms).unwrap_or(0));
         Self {
             reader: Reader { isolation, leader_only: follower.is_some() || old_consumer, follower },
@@ -164,6 +183,7 @@ impl Params {
             rack: rack(context, request).filter(|_| replica == CONSUMER),
             by_topic_id: context.api_version >= BY_TOPIC_ID,
             knows_divergence: context.api_version >= KNOWS_DIVERGENCE,
+            is_metered: meter.is_some(),
         }
     }
 

@@ -17,6 +17,9 @@ pub async fn handle(
     context: &RequestContext<'_>,
     request: OffsetForLeaderEpochRequest,
 ) -> OffsetForLeaderEpochResponse {
+    if request.replica_id >= 0 {
+        context.exempt_node();
+    }
     let topics = request
         .topics
         .iter()

@@ -5,11 +5,16 @@ use tracing::{info, warn};
 use crate::config::{Config, Key, keys};
 use crate::controller::CreateTopic;
 use crate::handlers::RequestContext;
+use crate::handlers::quotas::mutations;
 
 /// Asks the controller to create the topics, and does not wait: the client gets an error and tries
 /// again. The names must be valid.
-pub fn start(context: &RequestContext<'_>, names: Vec<String>) {
+pub fn start(context: &RequestContext<'_>, mut names: Vec<String>) {
     let config = context.broker.config.current();
+    names.retain(|_| mutations::admit_automatic(context, config.get(keys::NUM_PARTITIONS)));
+    if names.is_empty() {
+        return;
+    }
     let controller = context.broker.controller.clone();
     let topics: Vec<_> = names.iter().map(|name| topic(name, &config)).collect();
     info!("Sent auto-creation request for {names:?} to the active controller.");

@@ -4,6 +4,7 @@ use crate::controller::CreatePartitions;
 use crate::handlers::RequestContext;
 use crate::handlers::controller_call::{code_and_text, within};
 use crate::handlers::duplicates::Named;
+use crate::handlers::quotas::mutations;
 use crate::protocol::messages::create_partitions_request::{
     CreatePartitionsRequest, CreatePartitionsTopic,
 };
@@ -20,8 +21,7 @@ pub async fn handle(
 ) -> CreatePartitionsResponse {
     let (wanted, mut answers) = sort_out(&request.topics);
     let names: Vec<String> = wanted.iter().map(|topic| topic.topic.clone()).collect();
-    let controller = &context.broker.controller;
-    let growing = controller.create_partitions(wanted, request.validate_only);
+    let growing = mutations::create_partitions(context, wanted, request.validate_only);
     let results = match within(context, request.timeout_ms, growing).await {
         Ok(results) => results,
         Err(error) => names.iter().map(|_| Err(error.clone())).collect(),

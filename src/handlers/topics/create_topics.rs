@@ -6,6 +6,7 @@ use crate::handlers::RequestContext;
 use crate::handlers::configs::view::topic_entries;
 use crate::handlers::controller_call::{code_and_text, within};
 use crate::handlers::duplicates::Named;
+use crate::handlers::quotas::mutations;
 use crate::protocol::ErrorCode;
 use crate::protocol::messages::create_topics_request::{CreatableTopic, CreateTopicsRequest};
 use crate::protocol::messages::create_topics_response::{
@@ -20,11 +21,10 @@ pub async fn handle(
 ) -> CreateTopicsResponse {
     let (topics, mut refused) = sort_out(request.topics);
     let names: Vec<String> = topics.iter().map(|topic| topic.name.clone()).collect();
-    let controller = &context.broker.controller;
     let results = within(
         context,
         request.timeout_ms,
-        controller.create_topics(topics, request.validate_only),
+        mutations::create_topics(context, topics, request.validate_only),
     )
     .await;
     let config = context.broker.config.current();

@@ -8,6 +8,7 @@ use crate::controller::{ApiError, TopicRef};
 use crate::handlers::RequestContext;
 use crate::handlers::controller_call::{code_and_text, within};
 use crate::handlers::duplicates::Named;
+use crate::handlers::quotas::mutations;
 use crate::protocol::messages::delete_topics_request::DeleteTopicsRequest;
 use crate::protocol::messages::delete_topics_response::{
     DeletableTopicResult, DeleteTopicsResponse,
@@ -27,9 +28,9 @@ pub async fn handle(
         return disabled(context.api_version, &request);
     }
     let (wanted, mut answers) = sort_out(&request, &context.image());
-    let controller = &context.broker.controller;
     let results =
-        within(context, request.timeout_ms, controller.delete_topics(wanted.clone())).await;
+        within(context, request.timeout_ms, mutations::delete_topics(context, wanted.clone()))
+            .await;
     match results {
         Ok(results) => {
             for (topic, result) in wanted.iter().zip(results) {
