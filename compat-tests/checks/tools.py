@@ -30,6 +30,7 @@ CLASSES = {
     "console-producer": TOOLS + "ConsoleProducer",
     "consumer-groups": TOOLS + "consumer.group.ConsumerGroupCommand",
     "consumer-perf-test": TOOLS + "ConsumerPerformance",
+    "delegation-tokens": TOOLS + "DelegationTokenCommand",
     "delete-records": TOOLS + "DeleteRecordsCommand",
     "dump-log": TOOLS + "DumpLogSegments",
     "e2e-latency": TOOLS + "EndToEndLatency",
@@ -153,6 +154,22 @@ configs --describe --broker 9
 configs --alter --user alice --add-config producer_byte_rate=1000,consumer_byte_rate=20000000
 configs --describe --user alice
 configs --alter --user alice --delete-config producer_byte_rate,consumer_byte_rate
+configs --alter --user bob --add-config SCRAM-SHA-256=[iterations=8192,password=secret]
+pause 500
+configs --describe --entity-type users
+configs --describe --user nobody
+configs --alter --user bob --add-config SCRAM-SHA-512=[iterations=1,password=secret]
+configs --alter --user bob --add-config SCRAM-SHA-512=[password=secret],producer_byte_rate=1
+configs --alter --user-defaults --add-config SCRAM-SHA-512=[password=secret]
+configs --alter --user bob --add-config nonsense=1
+configs --alter --user bob --delete-config SCRAM-SHA-512
+configs --alter --user bob --delete-config SCRAM-SHA-256
+delegation-tokens --command-config HASTE --create --max-life-time-period -1 --renewer-principal User:bob
+delegation-tokens --command-config HASTE --renew --renew-time-period -1 --hmac YQ==
+delegation-tokens --command-config HASTE --expire --expiry-time-period -1 --hmac YQ==
+delegation-tokens --command-config HASTE --describe --owner-principal User:bob
+delegation-tokens --command-config HASTE --create
+delegation-tokens --describe
 configs --alter --client app --add-config nonsense=1
 broker-api-versions
 consumer-groups --list

@@ -188,6 +188,17 @@ fn text(code: ErrorCode) -> String {
         ErrorCode::InvalidGroupId => "The group id is invalid.",
         ErrorCode::UnknownMemberId => "The coordinator is not aware of this member.",
         ErrorCode::UnsupportedVersion => "The version of API is not supported.",
+        ErrorCode::DelegationTokenAuthDisabled => "Delegation Token feature is not enabled.",
+        ErrorCode::DelegationTokenNotFound => "Delegation Token is not found on server.",
+        ErrorCode::DelegationTokenOwnerMismatch => {
+            "Specified Principal is not valid Owner/Renewer."
+        }
+        ErrorCode::DelegationTokenRequestNotAllowed => {
+            "Delegation Token requests are not allowed on PLAINTEXT/1-way SSL channels and on \
+             delegation token authenticated channels."
+        }
+        ErrorCode::DelegationTokenAuthorizationFailed => "Delegation Token authorization failed.",
+        ErrorCode::DelegationTokenExpired => "Delegation Token is expired.",
         ErrorCode::TopicDeletionDisabled => "Topic deletion is disabled.",
         ErrorCode::NonEmptyGroup => "The group is not empty.",
         ErrorCode::GroupIdNotFound => "The group id does not exist.",

@@ -21,7 +21,7 @@ pub use self::broker::{
     BrokerRegistration, ControllerRegistration, Endpoint, SecurityProtocol, VersionRange,
 };
 pub use self::delta::{ChangedPartition, ClusterDelta};
-pub use self::map::SharedMap;
+pub use self::map::{Change, SharedMap};
 pub use self::replay::{METADATA_VERSIONS, ReplayError};
 pub use self::security::{QuotaEntity, Security};
 pub use self::snapshot::feature_level;

@@ -236,8 +236,12 @@ impl MetadataRecord {
 pub mod level {
     /// 3.4-IV0.
     pub const ZK_MIGRATION: i16 = 8;
+    /// 3.5-IV2.
+    pub const SCRAM: i16 = 11;
     /// 3.6-IV1 (KIP-868).
     pub const TRANSACTIONS: i16 = 13;
+    /// 3.6-IV2.
+    pub const DELEGATION_TOKENS: i16 = 14;
     /// 3.7-IV0 (KIP-919).
     pub const CONTROLLER_REGISTRATION: i16 = 15;
     /// 3.7-IV2 (KIP-858).

@@ -55,6 +55,7 @@ pub use sources::Sources;
 pub use value::{FromValue, Type, Value};
 
 use images::Container;
+use images::security::InitialUser;
 use images::variables::Variables;
 use listener_config::ListenerKey;
 use sources::{Given, ReadError};
@@ -134,6 +135,7 @@ pub struct Config {
     container: Option<Container>,
     cluster_id: Option<String>,
     topics_at_start: Vec<TopicAtStart>,
+    initial_users: Vec<InitialUser>,
     node: NodeConfig,
 }
 
@@ -171,6 +173,7 @@ impl Config {
             container,
             cluster_id: sources.cluster_id().map(str::to_owned),
             topics_at_start: Vec::new(),
+            initial_users: Vec::new(),
             node: NodeConfig::default(),
         };
         for (key, given) in gathered.settings {
@@ -189,6 +192,9 @@ impl Config {
             None => "localhost".to_owned(),
         };
         config.node = NodeConfig::read(&config, &host_name)?;
+        if config.container.is_some() {
+            images::security::complete(&mut config, variables, root)?;
+        }
         config.topics_at_start = config.read_topics_at_start(variables)?;
         let warnings = checks::check(&config)?;
         config.warnings.extend(ignored::warnings(&config));

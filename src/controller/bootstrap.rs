@@ -7,9 +7,10 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use crate::cluster::features::{self, FEATURES, Feature, KRAFT_VERSION};
-use crate::cluster::records::MetadataRecord;
+use crate::cluster::records::{MetadataRecord, level};
 use crate::cluster::{METADATA_VERSION, feature_level};
 use crate::protocol::EncodeError;
+use crate::protocol::messages::user_scram_credential_record::UserScramCredentialRecord;
 use crate::raft::{self, FormatRequest, SnapshotError, VoterSet};
 use crate::sys::disk::Disk;
 use crate::types::Timestamp;
@@ -43,6 +44,9 @@ pub enum FormatError {
     /// The level does not match the other arguments.
     #[error("{0}")]
     KraftVersion(&'static str),
+    /// The cluster has users, and its metadata version has none.
+    #[error("SCRAM is only supported in metadata.version 3.5-IV2 or later.")]
+    ScramUnsupported,
     /// A record cannot be written.
     #[error("invalid bootstrap record: {0}")]
     Encode(#[from] EncodeError),
@@ -114,19 +118,24 @@ pub(super) fn default_records() -> Vec<MetadataRecord> {
     records(&levels(&Levels::new(), false).unwrap_or_default())
 }
 
-/// Formats a metadata directory with `levels`, and with the voters if log and snapshots are to
-/// contain them (`--standalone`, `--initial-controllers`). The caller writes `meta.properties`
-/// afterwards; without it, a directory does not count as formatted.
+/// Formats a metadata directory with `levels` and the first users, and with the voters if log and
+/// snapshots are to contain them (`--standalone`, `--initial-controllers`). The caller writes
+/// `meta.properties` afterwards; without it, a directory does not count as formatted.
 pub fn format_metadata(
     disk: &Arc<dyn Disk>,
     directory: &Path,
     levels: &Levels,
+    users: &[UserScramCredentialRecord],
     voters: Option<&VoterSet>,
     now: Timestamp,
 ) -> Result<(), FormatError> {
     let metadata_version = levels.get(METADATA_VERSION).copied().unwrap_or(0);
+    if !users.is_empty() && metadata_version < level::SCRAM {
+        return Err(FormatError::ScramUnsupported);
+    }
     let values = records(levels)
-        .iter()
+        .into_iter()
+        .chain(users.iter().cloned().map(MetadataRecord::from))
         .map(|record| record.encode(metadata_version))
         .collect::<Result<Vec<Bytes>, _>>()?;
     let kraft_version = levels.get(KRAFT_VERSION).copied().unwrap_or(0);

@@ -5,8 +5,11 @@ use std::sync::Arc;
 
 use uuid::Uuid;
 
+use super::credentials::AlterCredential;
+use super::tokens::TokenChange;
 use crate::cluster::{ConfigResource, Endpoint, LeaderRecoveryState, QuotaEntity, VersionRange};
-use crate::protocol::ErrorCode;
+use crate::protocol::messages::delegation_token_record::DelegationTokenRecord;
+use crate::protocol::{ErrorCode, Str};
 use crate::types::{BrokerId, DirectoryId, LeaderEpoch, Offset, ProducerId, TopicId};
 
 /// Why a request, or one item of it, failed: Kafka's error code and message.
@@ -338,6 +341,10 @@ pub enum Command {
     AlterSettings(Vec<AlterSettings>, bool),
     /// Replace all settings.
     ReplaceSettings(Vec<ReplaceSettings>, bool),
+    /// Set and delete SCRAM credentials.
+    AlterCredentials(Vec<AlterCredential>),
+    /// Create, renew or expire a delegation token for this principal.
+    ChangeToken(Str, TokenChange),
     /// Allocate producer ids for a broker with this epoch.
     AllocateProducerIds(BrokerId, i64),
     /// Register a broker.
@@ -378,6 +385,8 @@ pub enum Answer {
     Each(Results<()>),
     /// To `AllocateProducerIds`.
     ProducerIds(ProducerIdBlock),
+    /// To `ChangeToken`.
+    Token(Arc<DelegationTokenRecord>),
     /// To `RegisterBroker`: the broker epoch.
     BrokerEpoch(i64),
     /// To `AlterPartitions`.

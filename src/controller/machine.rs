@@ -15,6 +15,7 @@ use super::command::{Answer, ApiError, Command, ProducerIdBlock};
 use super::configs::ConfigRules;
 use super::partitions::ELECTIONS_AT_ONCE;
 use super::sessions::Sessions;
+use super::tokens::{TokenSettings, Tokens};
 use super::topics::unify_collision_chars;
 use crate::cluster::records::{MetadataRecord, level};
 use crate::cluster::{ClusterImage, ConfigResource, ReplayError, features};
@@ -66,6 +67,8 @@ pub struct ControllerOptions {
     /// The incarnation id of the broker in this process. When it registers, its previous
     /// incarnation has certainly ended.
     pub local_broker: Option<Uuid>,
+    /// `delegation.token.*`.
+    pub tokens: TokenSettings,
 }
 
 impl Default for ControllerOptions {
@@ -81,6 +84,7 @@ impl Default for ControllerOptions {
             balance_interval: None,
             unclean_interval: Duration::from_secs(300),
             local_broker: None,
+            tokens: TokenSettings::default(),
         }
     }
 }
@@ -107,6 +111,7 @@ pub struct ControllerMachine {
     pub(super) rules: Arc<dyn ConfigRules>,
     pub(super) random: Random,
     pub(super) sessions: Sessions,
+    pub(super) tokens: Tokens,
     /// Offset of each broker's registration in the log.
     pub(super) registered_at: BTreeMap<BrokerId, Offset>,
     /// Topics whose names contain `.` or `_`, by the name with `_` for every `.`: the names of
@@ -138,6 +143,7 @@ impl ControllerMachine {
             rules,
             random,
             sessions,
+            tokens: Tokens::default(),
             registered_at,
             collisions: BTreeMap::new(),
             next_idle: None,
@@ -167,6 +173,7 @@ impl ControllerMachine {
         self.next_idle = (!idle.is_zero()).then_some(now.monotonic + idle);
         self.next_balance = self.options.balance_interval.map(|interval| now.monotonic + interval);
         self.next_unclean = Some(now.monotonic + self.options.unclean_interval);
+        self.activate_tokens(now);
         let mut records = Vec::new();
         if self.image.in_transaction() {
             let reason = Some("Controller failover".into());
@@ -265,6 +272,8 @@ impl ControllerMachine {
             Command::ReplaceSettings(settings, validate_only) => {
                 self.replace_settings(&settings, validate_only)
             }
+            Command::AlterCredentials(changes) => self.alter_credentials(&changes),
+            Command::ChangeToken(requester, change) => self.change_token(now, requester, change),
             Command::AllocateProducerIds(broker, epoch) => {
                 self.allocate_producer_ids(broker, epoch)
             }
@@ -375,7 +384,7 @@ impl Machine for ControllerMachine {
 
     fn deadline(&self) -> Option<Duration> {
         let all = [self.next_idle, self.sessions.deadline(), self.next_balance, self.next_unclean];
-        all.into_iter().flatten().min()
+        all.into_iter().flatten().chain(self.tokens_deadline()).min()
     }
 
     /// Fences one broker whose session has expired, or does what else is due. Everything else stays
@@ -390,6 +399,7 @@ impl Machine for ControllerMachine {
         }
         let mut records = self.balance(now);
         records.extend(self.elect_uncleanly(now));
+        records.extend(self.remove_expired_tokens(now));
         records.extend(self.idle(now));
         Decision { records, atomic: false, ..Decision::nothing() }
     }

@@ -9,6 +9,7 @@ pub mod bootstrap;
 mod brokers;
 mod command;
 mod configs;
+mod credentials;
 mod directories;
 mod features;
 mod in_sync;
@@ -29,6 +30,7 @@ mod start;
 mod start_tests;
 #[cfg(test)]
 mod tests;
+mod tokens;
 mod topics;
 
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -46,6 +48,7 @@ pub use self::command::{
     UpgradeType,
 };
 pub use self::configs::ConfigRules;
+pub use self::credentials::{AlterCredential, SaltedPassword};
 #[cfg(test)]
 pub use self::machine::ControllerMachine;
 pub use self::machine::{ControllerOptions, check_count};
@@ -57,12 +60,14 @@ pub use self::reassignment::is_moving;
 use self::remote::RemoteController;
 use self::serving::Active;
 pub use self::start::{ControllerCloser, ControllerStart, ControllerStartError, Serving, start};
+pub use self::tokens::{Hmac, MAX_PRINCIPAL_BYTES, TokenChange, TokenSettings};
 pub use self::topics::invalid_name;
 use crate::cluster::ClusterImage;
 use crate::cluster::features::KRAFT_VERSION;
-use crate::protocol::ErrorCode;
+use crate::protocol::messages::delegation_token_record::DelegationTokenRecord;
 use crate::protocol::messages::envelope_request::EnvelopeRequest;
 use crate::protocol::messages::envelope_response::EnvelopeResponse;
+use crate::protocol::{ErrorCode, Str};
 use crate::raft::Raft;
 pub use crate::raft::{METADATA_TOPIC, QuorumView, ReplicaProgress, Voter};
 use crate::sys::clock::sleep;
@@ -197,6 +202,26 @@ impl Controller {
         validate_only: bool,
     ) -> Result<Results<()>, ApiError> {
         self.each(Command::ReplaceSettings(settings, validate_only)).await
+    }
+
+    /// Sets and deletes SCRAM credentials: one result each.
+    pub async fn alter_credentials(
+        &self,
+        changes: Vec<AlterCredential>,
+    ) -> Result<Results<()>, ApiError> {
+        self.each(Command::AlterCredentials(changes)).await
+    }
+
+    /// Creates, renews or expires a delegation token; returns it as it is afterwards.
+    pub async fn change_token(
+        &self,
+        requester: Str,
+        change: TokenChange,
+    ) -> Result<Arc<DelegationTokenRecord>, ApiError> {
+        match self.submit(Command::ChangeToken(requester, change)).await? {
+            Answer::Token(token) => Ok(token),
+            other => Err(unexpected(other)),
+        }
     }
 
     /// Allocates producer ids for the broker that registered with `epoch`.

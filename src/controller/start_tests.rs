@@ -56,7 +56,8 @@ fn formatted() -> MemoryDisk {
     let voter = Voter { key: ME, endpoints: endpoints(), kraft_versions: (0, 1) };
     let fresh = levels(&Levels::new(), true).unwrap();
     let voters = VoterSet::new([voter]);
-    format_metadata(&disk.shared(), Path::new(DIR), &fresh, Some(&voters), Timestamp(1)).unwrap();
+    format_metadata(&disk.shared(), Path::new(DIR), &fresh, &[], Some(&voters), Timestamp(1))
+        .unwrap();
     disk
 }
 

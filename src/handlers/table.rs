@@ -139,10 +139,12 @@ table! {
     AlterReplicaLogDirs => cluster::alter_replica_log_dirs, Broker, Local, Cluster(Alter);
     DescribeLogDirs => cluster::describe_log_dirs, Broker, Local, Cluster(Describe);
     CreatePartitions => topics::create_partitions, Broker Controller, Forwarded, PerResource;
-    CreateDelegationToken => security::create_delegation_token, Broker, Local, PerResource;
-    RenewDelegationToken => security::renew_delegation_token, Broker, Local, Open;
-    ExpireDelegationToken => security::expire_delegation_token, Broker, Local, Open;
-    DescribeDelegationToken => security::describe_delegation_token, Broker, Local, PerResource;
+    CreateDelegationToken => security::create_delegation_token, Broker Controller, Partial,
+        PerResource;
+    RenewDelegationToken => security::renew_delegation_token, Broker Controller, Partial, Open;
+    ExpireDelegationToken => security::expire_delegation_token, Broker Controller, Partial, Open;
+    DescribeDelegationToken => security::describe_delegation_token, Broker Controller, Local,
+        PerResource;
     DeleteGroups => groups::delete_groups, Broker, Local, PerResource;
     ElectLeaders => cluster::elect_leaders, Broker Controller, Forwarded, Cluster(Alter);
     IncrementalAlterConfigs => configs::incremental_alter_configs, Broker Controller, Partial,
@@ -158,6 +160,8 @@ table! {
         Cluster(AlterConfigs);
     DescribeUserScramCredentials => security::describe_user_scram_credentials, Broker Controller,
         Local, Cluster(Describe);
+    AlterUserScramCredentials => security::alter_user_scram_credentials, Broker Controller,
+        Forwarded, Cluster(Alter);
     Vote => quorum::vote, Controller, Local, Cluster(ClusterAction);
     BeginQuorumEpoch => quorum::begin_quorum_epoch, Controller, Local, Cluster(ClusterAction);
     EndQuorumEpoch => quorum::end_quorum_epoch, Controller, Local, Cluster(ClusterAction);

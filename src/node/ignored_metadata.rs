@@ -1,5 +1,5 @@
-//! Finds what the metadata log holds and this node ignores: settings without effect, ACLs
-//! and credentials. `[P]`
+//! Finds what the metadata log holds and this node ignores: settings without effect, and ACLs and
+//! tokens that its settings do not enable. `[P]`
 
 use std::collections::BTreeSet;
 
@@ -37,13 +37,17 @@ impl IgnoredMetadata {
             }
         }
         let security = &image.security;
-        for (kind, count) in [
-            ("ACLs", security.acls.len()),
-            ("SCRAM credentials", security.scram.len()),
-            ("delegation tokens", security.delegation_tokens.len()),
+        for (kind, count, key) in [
+            ("ACLs", security.acls.len(), "authorizer.class.name"),
+            ("delegation tokens", security.delegation_tokens.len(), "delegation.token.secret.key"),
         ] {
-            if count > 0 && self.kinds.insert(kind) {
-                warnings.push(format!("The cluster's {kind} ({count}) have no effect yet"));
+            if count > 0
+                && config.text(key).is_none_or(|it| it.is_empty())
+                && self.kinds.insert(kind)
+            {
+                warnings.push(format!(
+                    "The cluster's {kind} ({count}) have no effect: {key} is not set"
+                ));
             }
         }
         warnings
@@ -73,18 +77,19 @@ mod tests {
     use crate::types::BrokerId;
 
     #[test]
-    fn stored_settings_without_effect_get_one_warning() {
+    fn stored_settings_and_acls_without_effect_get_one_warning() {
         let (empty, mut image) = (ClusterImage::empty("c"), ClusterImage::empty("c"));
         for (resource, keys) in [
             (ConfigResource::topic("a"), ["preallocate", "retention.ms"]),
             (ConfigResource::topic("b"), ["preallocate", "segment.ms"]),
             (ConfigResource::all_brokers(), ["num.replica.fetchers", "min.insync.replicas"]),
-            (ConfigResource::broker(BrokerId(1)), ["ssl.key.password", "max.connections"]),
+            (ConfigResource::broker(BrokerId(1)), ["num.io.threads", "max.connections"]),
             (ConfigResource::broker(BrokerId(2)), ["num.io.threads", "unknown"]),
         ] {
             let settings = keys.map(|key| (key.into(), "secret".into()));
             image.configs.insert(resource, Arc::new(settings.into()));
         }
+        image.security.acls.insert(uuid::Uuid::nil(), Arc::default());
         let config = Config::from_overrides(&[]).unwrap();
         let (delta, mut seen) = (ClusterDelta::between(&empty, &image), IgnoredMetadata::default());
         assert_eq!(
@@ -93,7 +98,8 @@ mod tests {
                 "Dynamic setting of topic a: preallocate has no effect yet",
                 "Dynamic setting of all brokers: num.replica.fetchers has no effect; only its \
                  static value counts",
-                "Dynamic setting of broker 1: ssl.key.password has no effect yet",
+                "Dynamic setting of broker 1: num.io.threads has no effect yet",
+                "The cluster's ACLs (1) have no effect: authorizer.class.name is not set",
             ]
         );
         assert!(seen.warnings(&config, &delta, &image).is_empty());

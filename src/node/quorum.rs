@@ -17,7 +17,7 @@ use crate::config::{Config, NodeConfig, RuntimeConfig, keys};
 use crate::controller::bootstrap::{Levels, format_metadata, levels};
 use crate::controller::{
     self, Controller, ControllerCloser, ControllerOptions, ControllerStart, Serving, SettingRules,
-    SnapshotRules,
+    SnapshotRules, TokenSettings,
 };
 use crate::log_manager::LogStore;
 use crate::log_manager::meta_properties::MetaProperties;
@@ -70,7 +70,14 @@ pub fn format_if_new(config: &Config, platform: &Platform) -> Result<(), StartEr
             let voters = founds.then(|| sole_voter(node, directory_id));
             let now = platform.clock.wall();
             let levels = levels(&Levels::new(), voters.is_some())?;
-            format_metadata(&platform.disk, &dir, &levels, voters.as_ref(), now)?;
+            format_metadata(
+                &platform.disk,
+                &dir,
+                &levels,
+                &config.initial_users(),
+                voters.as_ref(),
+                now,
+            )?;
         }
         let identity = MetaProperties {
             cluster_id: cluster_id.clone(),
@@ -174,6 +181,7 @@ pub fn start(
             balance_interval: replication::balance_interval(&settings),
             unclean_interval: settings.millis(keys::UNCLEAN_LEADER_ELECTION_INTERVAL_MS),
             local_broker: node.is_broker.then_some(incarnation_id),
+            tokens: TokenSettings::read(&settings),
         },
         rules: Arc::new(SettingRules::new(config.clone())),
         snapshots: SnapshotRules {

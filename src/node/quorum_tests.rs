@@ -25,7 +25,7 @@ const SECOND: ReplicaKey =
 async fn join(dir: &Path, first: &Broker) -> Broker {
     let disk = RealDisk::shared();
     let levels = levels(&Levels::new(), true).unwrap();
-    format_metadata(&disk, dir, &levels, None, Timestamp(1)).unwrap();
+    format_metadata(&disk, dir, &levels, &[], None, Timestamp(1)).unwrap();
     let identity = MetaProperties {
         cluster_id: first.core.parts.cluster_id.to_string(),
         node_id: SECOND.id,
@@ -53,7 +53,8 @@ async fn start_on(dir: &Path, first: &Broker, port: u16) -> Broker {
 /// Formats a directory with these features, for a node that its configuration names as the voter.
 fn static_voter(dir: &Path, features: &Levels) -> Config {
     let disk = RealDisk::shared();
-    format_metadata(&disk, dir, &levels(features, false).unwrap(), None, Timestamp(1)).unwrap();
+    format_metadata(&disk, dir, &levels(features, false).unwrap(), &[], None, Timestamp(1))
+        .unwrap();
     let (cluster_id, node_id) = ("cluster".to_owned(), BrokerId(1));
     let identity = MetaProperties { cluster_id, node_id, directory_id: Some(FIRST_DIRECTORY) };
     identity.write(&*disk, dir).unwrap();

@@ -5,8 +5,9 @@ use std::path::PathBuf;
 
 use clap::Parser;
 
-use super::{ConnectToAny, Console, Failure, Given, Tool, quotas, read_properties};
+use super::{ConnectToAny, Console, Failure, Given, Tool, quotas, read_properties, scram};
 use crate::client::{Client, ClientError, check};
+use crate::config::listener_config::definition_of;
 use crate::controller::invalid_name;
 use crate::protocol::messages::describe_configs_request::{
     DescribeConfigsRequest, DescribeConfigsResource,
@@ -250,7 +251,7 @@ impl Tool for Options {
         done.map_err(|failure| match failure {
             Failure::Client(error) => Failure::Told(format!(
                 "Error while executing config command with args '{}'\n{error}",
-                given.arguments
+                self.without_secrets(given.arguments)
             )),
             other => other,
         })
@@ -398,6 +399,20 @@ impl Options {
         Ok(())
     }
 
+    /// Kafka's tool repeats passwords in its errors, which end up in logs.
+    fn without_secrets(&self, arguments: &str) -> String {
+        let is_secret = |key: &String| {
+            scram::is_mechanism(key) || definition_of(key).is_some_and(|it| it.is_sensitive())
+        };
+        let has_secret = |text: &&String| {
+            settings(text).is_ok_and(|all| all.iter().any(|(key, _)| is_secret(key)))
+        };
+        match self.add_config.as_ref().filter(has_secret) {
+            Some(text) => arguments.replace(text, "[hidden]"),
+            None => arguments.to_owned(),
+        }
+    }
+
     /// The settings to add.
     fn added(&self) -> Result<BTreeMap<String, String>, Failure> {
         let mut added = BTreeMap::new();
@@ -436,6 +451,11 @@ impl Options {
                 }
                 alter(client, &resource, &added, &deleted)?;
             }
+            None if entities.kinds == ["users"]
+                && added.keys().chain(&deleted).any(|key| scram::is_mechanism(key)) =>
+            {
+                scram::alter(client, name, &added, &deleted)?;
+            }
             None => quotas::alter(client, &entities.kinds, &entities.names, &added, &deleted)?,
         }
         match name {
@@ -459,7 +479,12 @@ impl Options {
     ) -> Result<(), Failure> {
         let kind = entities.kinds.first().map_or("", String::as_str);
         if Resource::new(kind, "").is_none() {
-            return quotas::describe(client, &entities.kinds, &entities.names, console);
+            quotas::describe(client, &entities.kinds, &entities.names, console)?;
+            let user = entities.names.first().map(String::as_str);
+            if entities.kinds == ["users"] && user != Some("") {
+                scram::describe(client, user, console)?;
+            }
+            return Ok(());
         }
         let one = kind.strip_suffix('s').unwrap_or(kind);
         let names = match entities.names.first() {

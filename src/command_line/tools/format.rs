@@ -14,7 +14,9 @@ use crate::cluster::METADATA_VERSION;
 use crate::config::Config;
 use crate::controller::bootstrap::{self, Levels};
 use crate::log_manager::meta_properties::MetaProperties;
+use crate::protocol::messages::user_scram_credential_record::UserScramCredentialRecord;
 use crate::raft::{KRAFT_VERSIONS, ReplicaKey, Voter, VoterEndpoint, VoterSet};
+use crate::security::credentials;
 use crate::sys::disk::Disk;
 use crate::sys::random::Random;
 use crate::types::{BrokerId, DirectoryId, Timestamp, parse_uuid};
@@ -45,7 +47,8 @@ pub struct Arguments {
     /// The first voters, as id@host:port:directory separated by commas.
     #[arg(short = 'I', long, value_name = "VOTERS")]
     initial_controllers: Option<String>,
-    /// Not supported yet: passwords for SCRAM.
+    /// A user of the new cluster, such as SCRAM-SHA-256=[name=alice,password=secret]. Can be
+    /// repeated, and counts on controllers.
     #[arg(short = 'S', long)]
     add_scram: Vec<String>,
 }
@@ -66,8 +69,9 @@ pub fn run(
     platform: &Platform,
     out: &mut dyn Write,
 ) -> Result<(), Failure> {
-    if !arguments.add_scram.is_empty() {
-        return refuse("SCRAM is not served yet, so --add-scram cannot be used.");
+    let mut users = config.initial_users();
+    for text in &arguments.add_scram {
+        users.push(credentials::parse_argument(text).map_err(Failure::Told)?);
     }
     let voters = voters(arguments, config, &platform.random)?;
     // Without fixed voters the quorum is dynamic, wherever its first voters are given.
@@ -83,7 +87,7 @@ pub fn run(
         let kind = kind(&dir, config, voters.as_ref());
         let name = dir.display();
         writeln!(out, "Formatting {kind} {name} with {METADATA_VERSION} {release}.")?;
-        format_one(&dir, arguments, config, platform, (&levels, voters.as_ref()))?;
+        format_one(&dir, arguments, config, platform, (&levels, &users, voters.as_ref()))?;
     }
     Ok(())
 }
@@ -97,14 +101,14 @@ fn format_one(
     arguments: &Arguments,
     config: &Config,
     platform: &Platform,
-    (levels, voters): (&Levels, Option<&VoterSet>),
+    (levels, users, voters): (&Levels, &[UserScramCredentialRecord], Option<&VoterSet>),
 ) -> Result<(), Failure> {
     let (node, me) = (config.node(), BrokerId(config.node().id));
     let is_metadata = dir == node.metadata_log_dir;
     platform.disk.create_dir_all(dir)?;
     let as_voter = voters.filter(|_| is_metadata).and_then(|voters| voters.get(me)?.key.directory);
     if is_metadata && node.is_controller {
-        bootstrap::format_metadata(&platform.disk, dir, levels, voters, platform.now)
+        bootstrap::format_metadata(&platform.disk, dir, levels, users, voters, platform.now)
             .map_err(|error| Failure::Told(error.to_string()))?;
     }
     let identity = MetaProperties {
@@ -354,6 +358,21 @@ mod tests {
     }
 
     #[test]
+    fn the_first_snapshot_has_users_without_their_passwords() {
+        let dir = tempfile::tempdir().unwrap();
+        let settings = [("log.dirs", dir.path().to_str().unwrap())];
+        let flags = "-t id -s -S SCRAM-SHA-512=[name=alice,password=hunter2]";
+        let (config, disk) =
+            (Config::from_overrides(&settings).unwrap(), Arc::new(crate::sys::real_disk::RealDisk));
+        format_storage(flags, &config, disk, Random::from_seed(1), Timestamp(1000)).unwrap();
+        let snapshot = "__cluster_metadata-0/00000000000000000000-0000000000.checkpoint";
+        let bytes = std::fs::read(dir.path().join(snapshot)).unwrap();
+        assert!(!String::from_utf8_lossy(&bytes).contains("hunter2"));
+        let node = crate::testing::node::Node::start(&settings);
+        assert!(node.parts().controller.image().security.scram.contains_key(&(2, "alice".into())));
+    }
+
+    #[test]
     fn levels_come_from_the_release_or_from_options() {
         let disk = MemoryDisk::new();
         let try_with = |flags: &str| format(&disk, flags, &[("log.dirs", "/x")]);
@@ -361,7 +380,8 @@ mod tests {
         assert!(try_with("-s -f group.version").unwrap_err().contains("Can't parse"));
         assert!(try_with("-s -f no.version=1").unwrap_err().contains("Unsupported feature"));
         assert!(try_with("-s -r 4.0 -f metadata.version=25").unwrap_err().contains("ambiguity"));
-        assert!(try_with("-s -S SCRAM-SHA-256=[name=a,password=b]").unwrap_err().contains("SCRAM"));
+        let old = try_with("-s -r 3.4 -S SCRAM-SHA-256=[name=a,password=b]").unwrap_err();
+        assert!(old.starts_with("SCRAM is only supported"), "{old}");
         assert!(try_with("-s -r 4.0").unwrap().ends_with("metadata.version 4.0-IV3.\n"));
     }
 }

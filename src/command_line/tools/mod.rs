@@ -16,6 +16,7 @@ mod console_producer;
 mod consumer_groups;
 mod consumer_perf;
 mod dates;
+mod delegation_tokens;
 mod delete_records;
 mod deserializer;
 mod dump_log;
@@ -40,6 +41,7 @@ mod reassign_directories;
 mod reassign_partitions;
 mod records;
 mod release;
+mod scram;
 mod spelling;
 mod storage;
 mod syntax;
@@ -87,6 +89,7 @@ const TOOLS: &[Entry] = &[
     entry::<console_producer::Options>("console-producer"),
     entry::<consumer_groups::Options>("consumer-groups"),
     entry::<consumer_perf::Options>("consumer-perf-test"),
+    entry::<delegation_tokens::Options>("delegation-tokens"),
     entry::<delete_records::Options>("delete-records"),
     entry::<dump_log::Options>("dump-log"),
     entry::<e2e_latency::Options>("e2e-latency"),

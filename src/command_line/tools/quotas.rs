@@ -108,12 +108,10 @@ pub fn alter(
     let unknown: Vec<_> =
         added.keys().chain(deleted).filter(|key| !known.contains(&key.as_str())).collect();
     if let Some(key) = unknown.first() {
-        if !is_address && key.starts_with("SCRAM-") {
-            return Err(Failure::told("SCRAM credentials are not supported yet by this tool"));
-        }
         let (what, kind) = match is_address {
             true => ("connection quota", "ips"),
-            false => ("quota", kinds.last().map_or("clients", String::as_str)),
+            false if kinds.iter().any(|kind| kind == "clients") => ("quota", "clients"),
+            false => ("quota and SCRAM credential", "users"),
         };
         return Err(Failure::Told(format!(
             "Only {what} configs can be added for '{kind}' using --bootstrap-server. Unexpected \

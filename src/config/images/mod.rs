@@ -1,14 +1,18 @@
 //! Ottla's container image in the place of other images of Kafka.
 //!
 //! [`variables`] translates each family's variables to Kafka's keys, and [`data`] finds the volume
-//! that the family would use. The image sets `OTTLA_IMAGE`. Without it, only variables that begin
+//! that the family would use. [`security`] adds its stores, passwords and users. The image sets `OTTLA_IMAGE`. Without it, only variables that begin
 //! with `KAFKA_` count, and no volume is looked for.
 //!
 //! The image's defaults are here and not in the Dockerfile, because its variables would take
 //! precedence over a mounted file.
 
+mod bitnami;
 mod data;
 mod mounts;
+pub mod security;
+#[cfg(test)]
+mod security_tests;
 #[cfg(test)]
 mod tests;
 pub mod variables;

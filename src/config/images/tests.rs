@@ -14,13 +14,13 @@ const KRAFT_FILE: &str = "process.roles=broker,controller\nnode.id=1\n\
     listeners=PLAINTEXT://:9092,CONTROLLER://:9093\n";
 const TEMPLATE: &str = include_str!("../../../docker/kafka/opt/kafka/config/server.properties");
 
-struct Setup {
-    root: TempDir,
+pub(super) struct Setup {
+    pub root: TempDir,
     sources: Sources,
 }
 
 /// A container with variables `NAME=VALUE`, and the volume that the engine adds.
-fn container(variables: &[&str]) -> Setup {
+pub(super) fn container(variables: &[&str]) -> Setup {
     let cluster_id = format!("CLUSTER_ID={DEFAULT_CLUSTER_ID}");
     let all = ["OTTLA_IMAGE=true", &cluster_id].into_iter().chain(variables.iter().copied());
     let env = all.map(|one| one.split_once('=').unwrap()).map(|(a, b)| (a.into(), b.into()));
@@ -29,7 +29,7 @@ fn container(variables: &[&str]) -> Setup {
 }
 
 impl Setup {
-    fn append(self, path: &str, text: &str) -> Self {
+    pub fn append(self, path: &str, text: &str) -> Self {
         let path = self.root.path().join(path.trim_start_matches('/'));
         fs::create_dir_all(path.parent().unwrap()).unwrap();
         fs::write(&path, fs::read_to_string(&path).unwrap_or_default() + text).unwrap();
@@ -49,16 +49,16 @@ impl Setup {
         self.append(&format!("{dir}/meta.properties"), "version=1\nnode.id=1\ncluster.id=a\n")
     }
 
-    fn file(mut self, text: &str) -> Self {
+    pub fn file(mut self, text: &str) -> Self {
         self.sources.file = Some(self.root.path().join("server.properties"));
         self.append("server.properties", text)
     }
 
-    fn load(&self) -> Config {
+    pub fn load(&self) -> Config {
         Config::load_under(&self.sources, self.root.path()).unwrap()
     }
 
-    fn error(&self) -> String {
+    pub fn error(&self) -> String {
         Config::load_under(&self.sources, self.root.path()).unwrap_err().to_string()
     }
 
@@ -66,7 +66,7 @@ impl Setup {
         self.load().node().metadata_log_dir.display().to_string()
     }
 
-    fn warnings(&self) -> String {
+    pub fn warnings(&self) -> String {
         self.load().warnings().join("\n")
     }
 

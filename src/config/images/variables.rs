@@ -62,8 +62,12 @@ impl<'e> Variables<'e> {
 
     /// True if a variable is one that only Bitnami's image reads.
     fn is_for_bitnami(self) -> bool {
-        let has_prefix = self.0.iter().any(|(name, _)| name.starts_with("KAFKA_CFG_"));
-        has_prefix || self.get("ALLOW_PLAINTEXT_LISTENER").is_some()
+        self.have_bitnamis_prefix() || self.get("ALLOW_PLAINTEXT_LISTENER").is_some()
+    }
+
+    /// True if a variable begins with `KAFKA_CFG_`.
+    pub fn have_bitnamis_prefix(self) -> bool {
+        self.0.iter().any(|(name, _)| name.starts_with("KAFKA_CFG_"))
     }
 
     /// True for the variables of Bitnami's and Debezium's images, which listen on 9092 whatever they

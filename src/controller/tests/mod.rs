@@ -4,6 +4,7 @@ mod eligible_leaders;
 mod in_sync;
 mod moves;
 mod registrations;
+mod users;
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;

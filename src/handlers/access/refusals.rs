@@ -3,6 +3,7 @@
 //! The error is in the fields in which Kafka has it. Where Kafka's message quotes the request, ours
 //! is the standard one of the error.
 
+use std::collections::BTreeSet;
 use std::iter::repeat;
 
 use crate::handlers::fetch::BY_TOPIC_ID;
@@ -14,6 +15,7 @@ use crate::protocol::messages::alter_partition_reassignments_response::{
 use crate::protocol::messages::alter_replica_log_dirs_response::{
     AlterReplicaLogDirPartitionResult, AlterReplicaLogDirTopicResult,
 };
+use crate::protocol::messages::alter_user_scram_credentials_response::AlterUserScramCredentialsResult;
 use crate::protocol::messages::create_acls_response::AclCreationResult;
 use crate::protocol::messages::delete_acls_response::DeleteAclsFilterResult;
 use crate::protocol::messages::describe_user_scram_credentials_response::DescribeUserScramCredentialsResult;
@@ -305,6 +307,20 @@ impl Refusable for requests::AlterClientQuotas {
             }
         });
         Self::Response { entries: entries.collect(), ..Default::default() }
+    }
+}
+
+impl Refusable for requests::AlterUserScramCredentials {
+    fn refused(&self, _: i16, error: ErrorCode) -> Self::Response {
+        let deleted = self.deletions.iter().map(|it| &it.name);
+        let users: BTreeSet<_> = deleted.chain(self.upsertions.iter().map(|it| &it.name)).collect();
+        let results = users.into_iter().map(|user| AlterUserScramCredentialsResult {
+            user: user.clone(),
+            error_code: error.code(),
+            error_message: message(error),
+            ..Default::default()
+        });
+        Self::Response { results: results.collect(), ..Default::default() }
     }
 }
 

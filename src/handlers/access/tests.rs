@@ -296,6 +296,7 @@ fn refuse_administration(node: &mut Secured) {
     node.refuses(request!(DescribeAcls), describe);
     node.refuses(request!(DescribeQuorum), describe);
     node.refuses(request!(DescribeUserScramCredentials, users: None), describe);
+    node.refuses(request!(AlterUserScramCredentials, deletions: vec![Default::default()]), alter);
     node.refuses(request!(ListPartitionReassignments), describe);
     node.refuses(request!(DescribeClientQuotas), &[cluster(DescribeConfigs)]);
     node.refuses(request!(ListConfigResources), &[cluster(DescribeConfigs)]);

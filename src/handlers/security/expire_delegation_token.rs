@@ -1,19 +1,26 @@
-//! ExpireDelegationToken: always fails, because plaintext connections cannot have tokens.
+//! ExpireDelegationToken: ends a token now or at another time, for its owner or one of its renewers.
 
-use super::create_delegation_token::NO_TIME;
+use super::tokens::{code_and_expiry, forward, requester, submit};
+use crate::controller::{Hmac, TokenChange};
 use crate::handlers::RequestContext;
-use crate::protocol::ErrorCode;
 use crate::protocol::messages::expire_delegation_token_request::ExpireDelegationTokenRequest;
 use crate::protocol::messages::expire_delegation_token_response::ExpireDelegationTokenResponse;
 
-/// Returns Kafka's error.
+/// Returns the token's new expiry time.
 pub async fn handle(
-    _context: &RequestContext<'_>,
-    _request: ExpireDelegationTokenRequest,
+    context: &RequestContext<'_>,
+    request: ExpireDelegationTokenRequest,
 ) -> ExpireDelegationTokenResponse {
-    ExpireDelegationTokenResponse {
-        error_code: ErrorCode::DelegationTokenRequestNotAllowed.code(),
-        expiry_timestamp_ms: NO_TIME,
-        ..Default::default()
-    }
+    let result = match requester(context) {
+        Ok(requester) => {
+            if let Some(response) = forward(context, &request).await {
+                return response;
+            }
+            let (hmac, period_ms) = (Hmac(request.hmac), request.expiry_time_period_ms);
+            submit(context, requester, TokenChange::Expire { hmac, period_ms }).await
+        }
+        Err(error) => Err(error),
+    };
+    let (error_code, expiry_timestamp_ms) = code_and_expiry(result);
+    ExpireDelegationTokenResponse { error_code, expiry_timestamp_ms, ..Default::default() }
 }

@@ -1,5 +1,6 @@
 //! APIs for access control lists, delegation tokens and SCRAM credentials.
 
+pub mod alter_user_scram_credentials;
 pub mod create_acls;
 pub mod create_delegation_token;
 pub mod delete_acls;
@@ -8,3 +9,6 @@ pub mod describe_delegation_token;
 pub mod describe_user_scram_credentials;
 pub mod expire_delegation_token;
 pub mod renew_delegation_token;
+#[cfg(test)]
+mod token_tests;
+mod tokens;

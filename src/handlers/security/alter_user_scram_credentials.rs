@@ -1,0 +1,43 @@
+//! AlterUserScramCredentials: sets and deletes the SCRAM credentials of users (KIP-554).
+
+use indexmap::IndexMap;
+
+use crate::controller::{AlterCredential, SaltedPassword};
+use crate::handlers::RequestContext;
+use crate::handlers::controller_call::code_and_text;
+use crate::protocol::messages::alter_user_scram_credentials_request::AlterUserScramCredentialsRequest;
+use crate::protocol::messages::alter_user_scram_credentials_response::{
+    AlterUserScramCredentialsResponse, AlterUserScramCredentialsResult,
+};
+
+/// Returns one result for each user.
+pub async fn handle(
+    context: &RequestContext<'_>,
+    request: AlterUserScramCredentialsRequest,
+) -> AlterUserScramCredentialsResponse {
+    let deletions = request.deletions.into_iter().map(|it| (it.name, it.mechanism, None));
+    let upsertions = request.upsertions.into_iter().map(|it| {
+        let (iterations, salt, hashed) = (it.iterations, it.salt, it.salted_password);
+        (it.name, it.mechanism, Some(SaltedPassword { iterations, salt, hashed }))
+    });
+    let (users, changes): (Vec<_>, Vec<_>) = deletions
+        .chain(upsertions)
+        .map(|(name, mechanism, password)| {
+            let user = (&name).into();
+            (name, AlterCredential { user, mechanism, password })
+        })
+        .unzip();
+    let results = match context.broker.controller.alter_credentials(changes).await {
+        Ok(results) => {
+            context.caught_up().await;
+            results
+        }
+        Err(error) => vec![Err(error); users.len()],
+    };
+    let by_user: IndexMap<_, _> = users.into_iter().zip(results).collect();
+    let results = by_user.into_iter().map(|(user, result)| {
+        let (error_code, error_message) = code_and_text(&result);
+        AlterUserScramCredentialsResult { user, error_code, error_message, ..Default::default() }
+    });
+    AlterUserScramCredentialsResponse { results: results.collect(), ..Default::default() }
+}
