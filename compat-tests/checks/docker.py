@@ -342,6 +342,43 @@ def cluster_survives_a_kill(file, brokers, victims):
     return check
 
 
+def secured_example(secrets):
+    """docker/secured, and the commands of docs/security.md."""
+    def check():
+        port, http_port = free_ports(2)
+        variables = {"OTTLA_SECRETS": str(secrets), "OTTLA_PORT": str(port), "OTTLA_HTTP_PORT": str(http_port), "COMPOSE_PROJECT_NAME": f"{PROJECT}-secured"}
+        files = secrets / "files"
+
+        def secured(*arguments):
+            return sh([COMPOSE_FILE.with_name("secured"), *arguments], env=os.environ | variables)
+
+        def produces(password):
+            settings = {"security.protocol": "SASL_SSL", "sasl.mechanism": "SCRAM-SHA-512", "sasl.username": "alice", "sasl.password": password,
+                        "ssl.ca.location": files / "ca.pem", "message.timeout.ms": 10000}
+            command = ["kcat", "-b", f"localhost:{port}", "-P", "-t", "numbers", *(f"-X{key}={value}" for key, value in settings.items())]
+            return subprocess.run(command, input=NUMBERS, capture_output=True, text=True, timeout=READY_SECONDS, check=False).returncode == 0
+
+        try:
+            secured()
+            container = secured("ps", "--quiet", "ottla").split()[-1]
+            wait_until_healthy(container)
+            same("warnings", [], [line for line in docker("logs", container).splitlines() if " WARN " in line])
+            admin = "--bootstrap-server ottla:19092 --command-config /etc/kafka/secrets/admin.properties --topic numbers"
+            docker("exec", container, "kafka-topics", *admin.split(), "--create")
+            password = (files / "alice.password").read_text().strip()
+            same("produced without an ACL", False, produces(password))
+            docker("exec", container, "kafka-acls", *admin.split(), "--add", "--allow-principal", "User:alice", "--producer")
+            docker("restart", container)
+            wait_until_healthy(container)
+            same("produced with a wrong password", False, produces("wrong"))
+            same("produced", True, produces(password))
+            read = f"kafka-console-consumer {admin} --from-beginning --max-messages 3 2>/dev/null"
+            same("numbers", NUMBERS, docker("exec", container, "sh", "-c", read, timeout=READY_SECONDS))
+        finally:
+            secured("down", "--volumes")
+    return check
+
+
 def checks(scratch):
     unwritable, read_only, mounted = scratch / "unwritable", scratch / "read-only", scratch / "mounted"
     unwritable.mkdir()
@@ -369,6 +406,7 @@ def checks(scratch):
         "three nodes survive a kill": cluster_survives_a_kill("cluster.yaml", ["node1", "node2", "node3"], ["node3"]),
         "three controllers and three brokers survive a kill":
             cluster_survives_a_kill("cluster-separate.yaml", ["broker1", "broker2", "broker3"], ["controller1", "broker3"]),
+        "the secured example needs a password and an ACL": secured_example(scratch / "secrets"),
         "refuses a topic that is none": must_not_start("orders", "--env=KAFKA_CREATE_TOPICS=orders:many", "ottla"),
         "refuses a volume that it cannot write": must_not_start(DATA, f"--volume={unwritable}:{DATA}", "ottla"),
         "refuses a volume that is read-only": must_not_start(DATA, f"--volume={read_only}:{DATA}:ro", "ottla"),
