@@ -1,0 +1,75 @@
+//! The hosts to which an ACL applies. `[P]`
+
+use core::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+
+use super::WILDCARD;
+
+/// The host of an ACL.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Host {
+    Any,
+    Address(IpAddr),
+    /// An address, and how many of its first bits count.
+    Range(IpAddr, u32),
+    /// Such as a name, which Kafka accepts and never resolves.
+    Nobody,
+}
+
+impl Host {
+    /// Kafka compares a single address as text, so only Java's spelling of it counts.
+    pub(super) fn parse(text: &str) -> Self {
+        if text == WILDCARD {
+            return Self::Any;
+        }
+        match text.parse::<IpAddr>() {
+            Ok(address) if java_text(address) == text => Self::Address(address),
+            _ => Self::parse_range(text).unwrap_or(Self::Nobody),
+        }
+    }
+
+    /// CIDR notation; the error is the reason.
+    pub(super) fn parse_range(text: &str) -> Result<Self, &'static str> {
+        let (address, bits) = text.split_once('/').ok_or("it has no prefix length")?;
+        let (address, width) = match address.contains(':') {
+            true => (parse_v6(address).ok_or("it is not an IPv6 address")?.into(), 128),
+            false => (parse_v4(address).ok_or("it is not an IPv4 address")?.into(), 32),
+        };
+        let bits = bits.parse().ok().filter(|bits| *bits <= width);
+        Ok(Self::Range(address, bits.ok_or("the prefix length is invalid")?))
+    }
+
+    pub(super) fn contains(self, client: IpAddr) -> bool {
+        match (self, client.to_canonical()) {
+            (Self::Any, _) => true,
+            (Self::Address(address), client) => address == client,
+            (Self::Range(IpAddr::V4(network), bits), IpAddr::V4(client)) => {
+                (network.to_bits() ^ client.to_bits()).leading_zeros() >= bits
+            }
+            (Self::Range(IpAddr::V6(network), bits), IpAddr::V6(client)) => {
+                (network.to_bits() ^ client.to_bits()).leading_zeros() >= bits
+            }
+            (Self::Range(..) | Self::Nobody, _) => false,
+        }
+    }
+}
+
+/// Java leaves out no group of an IPv6 address.
+fn java_text(address: IpAddr) -> String {
+    match address.to_canonical() {
+        IpAddr::V4(address) => address.to_string(),
+        IpAddr::V6(address) => address.segments().map(|group| format!("{group:x}")).join(":"),
+    }
+}
+
+/// Unlike the standard library, Kafka accepts leading zeros.
+fn parse_v4(text: &str) -> Option<Ipv4Addr> {
+    let is_number = |part: &str| part.len() <= 3 && part.bytes().all(|byte| byte.is_ascii_digit());
+    let parts = text.split('.').map(|part| part.parse().ok().filter(|_| is_number(part)));
+    <[u8; 4]>::try_from(parts.collect::<Option<Vec<u8>>>()?).ok().map(Ipv4Addr::from)
+}
+
+fn parse_v6(text: &str) -> Option<Ipv6Addr> {
+    let text = text.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(text);
+    let without_zone = text.split_once('%').map_or(text, |(address, _)| address);
+    without_zone.parse().ok().filter(|address: &Ipv6Addr| address.to_ipv4_mapped().is_none())
+}
