@@ -250,6 +250,8 @@ pub mod level {
     pub const ELIGIBLE_LEADER_REPLICAS: i16 = 23;
     /// 4.3-IV0 (KIP-1066).
     pub const CORDONED_DIRECTORIES: i16 = 30;
+    /// 4.4-IV1: hosts of ACLs in CIDR notation.
+    pub const ACL_HOST_RANGES: i16 = 32;
     /// 4.4-IV2 (KIP-1312).
     pub const CONTROLLER_UNREGISTRATION: i16 = 33;
 }

@@ -114,11 +114,9 @@ impl ClusterImage {
         let security = &mut self.security;
         match record {
             R::ClientQuota(record) => security.replay_quota(record),
-            R::AccessControlEntry(record) => {
-                security.acls.insert(record.id, Arc::new(record.clone()));
-            }
+            R::AccessControlEntry(record) => security.add_acl(record),
             R::RemoveAccessControlEntry(record) => {
-                security.acls.remove(&record.id).ok_or(ReplayError::UnknownAcl(record.id))?;
+                security.remove_acl(record.id).ok_or(ReplayError::UnknownAcl(record.id))?;
             }
             R::UserScramCredential(record) => {
                 let key = (record.mechanism, Arc::from(&record.name));

@@ -14,6 +14,7 @@ use crate::protocol::messages::{
     delegation_token_record::DelegationTokenRecord,
     user_scram_credential_record::UserScramCredentialRecord,
 };
+use crate::security::acl::AclIndex;
 
 /// The entity of a quota: names by type of entity, `None` for the default.
 pub type QuotaEntity = BTreeMap<Arc<str>, Option<Arc<str>>>;
@@ -25,6 +26,8 @@ pub struct Security {
     pub client_quotas: SharedMap<(QuotaEntity, Arc<str>), f64>,
     /// Access control entries by id.
     pub acls: SharedMap<Uuid, Arc<AccessControlEntryRecord>>,
+    /// The same entries, by the resources to which they apply.
+    pub acl_index: AclIndex,
     /// SCRAM credentials by mechanism and user.
     pub scram: SharedMap<(i8, Arc<str>), Arc<UserScramCredentialRecord>>,
     /// Delegation tokens by id.
@@ -32,6 +35,19 @@ pub struct Security {
 }
 
 impl Security {
+    /// Adds an access control entry, or replaces the one with its id.
+    pub(super) fn add_acl(&mut self, record: &AccessControlEntryRecord) {
+        self.remove_acl(record.id);
+        let acl = Arc::new(record.clone());
+        self.acls.insert(record.id, Arc::clone(&acl));
+        self.acl_index.insert(acl);
+    }
+
+    /// Removes an access control entry; `None` if the id is unknown.
+    pub(super) fn remove_acl(&mut self, id: Uuid) -> Option<()> {
+        self.acls.remove(&id).map(|acl| self.acl_index.remove(&acl))
+    }
+
     /// Applies a quota.
     pub(super) fn replay_quota(&mut self, record: &ClientQuotaRecord) {
         let entity = record.entity.iter().map(|part| {

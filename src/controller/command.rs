@@ -10,6 +10,7 @@ use super::tokens::TokenChange;
 use crate::cluster::{ConfigResource, Endpoint, LeaderRecoveryState, QuotaEntity, VersionRange};
 use crate::protocol::messages::delegation_token_record::DelegationTokenRecord;
 use crate::protocol::{ErrorCode, Str};
+use crate::security::acl::{Acl, AclFilter};
 use crate::types::{BrokerId, DirectoryId, LeaderEpoch, Offset, ProducerId, TopicId};
 
 /// Why a request, or one item of it, failed: Kafka's error code and message.
@@ -345,6 +346,10 @@ pub enum Command {
     AlterCredentials(Vec<AlterCredential>),
     /// Create, renew or expire a delegation token for this principal.
     ChangeToken(Str, TokenChange),
+    /// Create ACLs, whose ids the controller chooses.
+    CreateAcls(Vec<Acl>),
+    /// Delete the ACLs that the filters select.
+    DeleteAcls(Vec<AclFilter>),
     /// Allocate producer ids for a broker with this epoch.
     AllocateProducerIds(BrokerId, i64),
     /// Register a broker.
@@ -381,6 +386,8 @@ pub enum Answer {
     CreatedTopics(Results<CreatedTopic>),
     /// To `DeleteTopics`.
     DeletedTopics(Results<DeletedTopic>),
+    /// To `DeleteAcls`: what each filter has selected.
+    DeletedAcls(Results<Vec<Arc<Acl>>>),
     /// One result for each item.
     Each(Results<()>),
     /// To `AllocateProducerIds`.

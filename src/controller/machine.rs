@@ -274,6 +274,8 @@ impl ControllerMachine {
             }
             Command::AlterCredentials(changes) => self.alter_credentials(&changes),
             Command::ChangeToken(requester, change) => self.change_token(now, requester, change),
+            Command::CreateAcls(acls) => self.create_acls(acls),
+            Command::DeleteAcls(filters) => self.delete_acls(&filters),
             Command::AllocateProducerIds(broker, epoch) => {
                 self.allocate_producer_ids(broker, epoch)
             }

@@ -5,6 +5,7 @@
 //! commands go to the active controller, wherever it is, and are answered when their records are
 //! committed. The image contains the committed records.
 
+mod acls;
 pub mod bootstrap;
 mod brokers;
 mod command;
@@ -70,6 +71,7 @@ use crate::protocol::messages::envelope_response::EnvelopeResponse;
 use crate::protocol::{ErrorCode, Str};
 use crate::raft::Raft;
 pub use crate::raft::{METADATA_TOPIC, QuorumView, ReplicaProgress, Voter};
+use crate::security::acl::{Acl, AclFilter};
 use crate::sys::clock::sleep;
 use crate::types::BrokerId;
 
@@ -95,6 +97,12 @@ impl Controller {
     /// The committed metadata. This is cheap; call it once per request.
     pub fn image(&self) -> Arc<ClusterImage> {
         self.image.load_full()
+    }
+
+    /// Looks at the committed metadata briefly. Unlike [`Self::image`], this writes no memory that
+    /// threads share.
+    pub fn with_image<T>(&self, read: impl FnOnce(&ClusterImage) -> T) -> T {
+        read(&self.image.load())
     }
 
     /// Observes the committed image. A slow observer skips images; `ClusterDelta::between` returns
@@ -220,6 +228,22 @@ impl Controller {
     ) -> Result<Arc<DelegationTokenRecord>, ApiError> {
         match self.submit(Command::ChangeToken(requester, change)).await? {
             Answer::Token(token) => Ok(token),
+            other => Err(unexpected(other)),
+        }
+    }
+
+    /// Creates ACLs: one result each.
+    pub async fn create_acls(&self, acls: Vec<Acl>) -> Result<Results<()>, ApiError> {
+        self.each(Command::CreateAcls(acls)).await
+    }
+
+    /// Deletes ACLs: for each filter, those that it has selected.
+    pub async fn delete_acls(
+        &self,
+        filters: Vec<AclFilter>,
+    ) -> Result<Results<Vec<Arc<Acl>>>, ApiError> {
+        match self.submit(Command::DeleteAcls(filters)).await? {
+            Answer::DeletedAcls(results) => Ok(results),
             other => Err(unexpected(other)),
         }
     }
