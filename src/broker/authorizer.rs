@@ -1,33 +1,33 @@
 //! What the handlers ask before they act for a client, in the terms of Kafka's ACLs. `[P]`
 
+use core::net::IpAddr;
 use std::fmt::Debug;
-use std::net::IpAddr;
-
-pub use ottla_security::acl::{CLUSTER_NAME, Operation, ResourceType};
 
 use super::BrokerParts;
-use crate::network::Principal;
+use crate::protocol::apis::Api;
+use crate::security::Principal;
+pub use crate::security::acl::{Action, CLUSTER_NAME, Operation, ResourceType};
+
+/// Why a decision is needed, for the audit log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Purpose {
+    /// A request tries the action.
+    Attempt(Api),
+    /// A denial is no failure of the request: it shortens a list, or another right is enough.
+    Filter(Api),
+    /// The result is only shown.
+    Inquiry,
+}
 
 /// Decides what a client may do. It runs on the network threads, so it must not block.
 ///
 /// For a forwarded request, principal and address are those of the original sender.
 pub trait Authorizer: Debug + Send + Sync {
-    /// True if the operation is allowed on the resource, which need not exist.
-    fn allows(
-        &self,
-        client: (&Principal, IpAddr),
-        operation: Operation,
-        kind: ResourceType,
-        name: &str,
-    ) -> bool;
+    /// True if the action is allowed.
+    fn allows(&self, action: &Action<'_>, purpose: Purpose) -> bool;
 
-    /// True if the operation is allowed on at least one resource of this type.
-    fn allows_any(
-        &self,
-        client: (&Principal, IpAddr),
-        operation: Operation,
-        kind: ResourceType,
-    ) -> bool;
+    /// True if the action is allowed on at least one resource of its type, whatever the name.
+    fn allows_any(&self, action: &Action<'_>, purpose: Purpose) -> bool;
 }
 
 impl BrokerParts {
@@ -41,7 +41,9 @@ impl BrokerParts {
         kind: ResourceType,
         name: &str,
     ) -> bool {
-        let authorizer = self.authorizer.get();
-        authorizer.is_none_or(|it| it.allows((principal, address), operation, kind, name))
+        self.authorizer.get().is_none_or(|authorizer| {
+            let action = Action { principal, address, operation, kind, name };
+            authorizer.allows(&action, Purpose::Inquiry)
+        })
     }
 }

@@ -35,6 +35,8 @@ pub struct Question {
     version: i16,
     listener: Arc<ListenerInfo>,
     controller: i32,
+    /// With an authorizer, a bit for each topic of the image.
+    visible: Vec<u8>,
 }
 
 impl Question {
@@ -49,7 +51,21 @@ impl Question {
         let mut writer = Writer::new();
         request.encode(&mut writer, version).ok()?;
         let request = Some(writer.into_bytes()).filter(|bytes| bytes.len() <= LONGEST)?;
-        Some(Self { request, version, listener: Arc::clone(listener), controller })
+        Some(Self {
+            request,
+            version,
+            listener: Arc::clone(listener),
+            controller,
+            visible: Vec::new(),
+        })
+    }
+
+    /// The question of a client that may see only these of the image's topics. Clients with the
+    /// same view share a response, and one whose rights have changed does not get its old one.
+    pub fn showing(self, visible: &[bool]) -> Self {
+        let bits =
+            |topics: &[bool]| topics.iter().fold(0_u8, |bits, one| (bits << 1) | u8::from(*one));
+        Self { visible: visible.chunks(8).map(bits).collect(), ..self }
     }
 
     fn is(&self, other: &Self) -> bool {
@@ -57,6 +73,7 @@ impl Question {
             && self.controller == other.controller
             && self.listener.name == other.listener.name
             && self.request == other.request
+            && self.visible == other.visible
     }
 }
 

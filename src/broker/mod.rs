@@ -62,8 +62,7 @@ pub struct BrokerParts {
     pub image: watch::Sender<Arc<ClusterImage>>,
     /// Decides about changes of metadata. Its image can be newer.
     pub controller: Controller,
-    /// Without one, everything is allowed, so it must be set before a listener serves. No setting
-    /// creates one yet; `handlers/access/mod.rs` lists the handlers that would not ask it.
+    /// Without one, everything is allowed, so it must be set before a listener serves.
     pub authorizer: OnceLock<Arc<dyn Authorizer>>,
     /// The partitions that have a replica here.
     pub partitions: Arc<PartitionTable>,

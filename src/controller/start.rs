@@ -77,7 +77,7 @@ pub enum ControllerStartError {
 pub type Serving = Pin<Box<dyn Future<Output = Result<(), String>> + Send>>;
 
 /// Closes the metadata log when the controller is no longer used.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct ControllerCloser {
     raft: Arc<Raft>,
     applied: watch::Receiver<Offset>,

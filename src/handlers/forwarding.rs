@@ -48,14 +48,25 @@ pub async fn ask<Q: Request>(
     context: &RequestContext<'_>,
     request: &Q,
 ) -> Result<Q::Response, ApiError> {
+    ask_for(context.broker, (context.connection, context.client_id), context.api_version, request)
+        .await
+}
+
+/// Like [`ask`], for another request than the one that the client with this id has sent.
+pub async fn ask_for<Q: Request>(
+    broker: &BrokerParts,
+    (client, client_id): (&ConnectionInfo, &str),
+    version: i16,
+    request: &Q,
+) -> Result<Q::Response, ApiError> {
     let failed = |error: &dyn std::fmt::Display| {
         warn!("Cannot ask the controller: {error}");
         ApiError::bare(ErrorCode::UnknownServerError)
     };
-    let (version, mut exchange) = (context.api_version, Exchange::new(context.client_id.into()));
+    let mut exchange = Exchange::new(client_id.into());
     let mut frame = exchange.request(version, request).map_err(|error| failed(&error))?;
-    let envelope = envelope(context.connection, frame.split_off(SIZE_BYTES));
-    match context.broker.controller.forward(&envelope).await {
+    let envelope = envelope(client, frame.split_off(SIZE_BYTES));
+    match broker.controller.forward(&envelope).await {
         Some(EnvelopeResponse { error_code: 0, response_data: Some(response), .. }) => {
             let body = exchange.response::<Q>(version, response);
             let mut body = body.map_err(|error| failed(&error))?;

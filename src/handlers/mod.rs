@@ -64,6 +64,8 @@ pub struct RequestContext<'a> {
     pub connection: &'a ConnectionInfo,
     /// The client id; empty if it is null.
     pub client_id: &'a str,
+    /// The API of the request.
+    pub api: Api,
     /// Version of the request, one of those in [`crate::protocol::apis`].
     pub api_version: i16,
     /// Monotonic time of arrival, from which deadlines are counted.
@@ -232,6 +234,7 @@ impl Call {
             broker: &self.parts,
             connection: &self.connection,
             client_id: self.header.client_id.as_deref().unwrap_or_default(),
+            api: self.header.api,
             api_version: self.header.api_version,
             received: self.received,
             is_forwarded: self.is_forwarded,

@@ -13,7 +13,7 @@ use tokio::runtime::Handle;
 use tokio::task::JoinHandle;
 use tracing::warn;
 
-use super::authorizer::{self, AclGuard};
+use super::authorizer::{self, StandardAuthorizer};
 use super::background::Background;
 use super::cleaner::LogCleaner;
 use super::failure::Failure;
@@ -48,7 +48,7 @@ pub struct Core {
     quorum: ControllerCloser,
     /// Where the tasks of controller, coordinators and heartbeats run.
     control: Handle,
-    acl_guard: Option<AclGuard>,
+    authorizer: Option<Arc<StandardAuthorizer>>,
 }
 
 impl Core {
@@ -60,7 +60,7 @@ impl Core {
         platform: &Platform,
         control: Handle,
     ) -> Result<Self, StartError> {
-        let acl_guard = authorizer::check_settings(&config)?;
+        let authorizer = authorizer::check_settings(&config)?;
         let settings = RuntimeConfig::new(config);
         let process = platform.random.uuid();
         let (controller, serving, quorum) =
@@ -77,22 +77,27 @@ impl Core {
         failure.watch(&store);
         let moves = moves(&settings, platform, &store, &controller, &control);
         let parts = Arc::new(parts(&settings, &store, &controller, moves, process, platform));
-        Ok(Self { parts, failure, controlling, quorum, control, acl_guard })
+        let authorizer = authorizer.map(|settings| StandardAuthorizer::install(settings, &parts));
+        Ok(Self { parts, failure, controlling, quorum, control, authorizer })
     }
 
-    /// Keeps a dispatcher from serving what the configured authorizer would deny.
+    /// Keeps a dispatcher from serving clients before the authorizer has the ACLs.
     pub fn protect(&self, dispatcher: Arc<Dispatcher>) -> Arc<Dispatcher> {
-        match &self.acl_guard {
-            Some(guard) => guard.protect(dispatcher),
+        match &self.authorizer {
+            Some(authorizer) => authorizer.protect(dispatcher),
             None => dispatcher,
         }
     }
 
-    /// Waits for the cluster's ACLs if the authorizer depends on them; fails if they deny anything.
-    async fn check_acls(&self) -> Result<(), StartError> {
-        let Some(guard) = &self.acl_guard else { return Ok(()) };
-        self.quorum.caught_up(&self.parts.controller).await?;
-        guard.start(self.parts.controller.watch(), &self.failure, &self.control)
+    /// A mere controller counts as started before there is a quorum.
+    fn load_acls_later(&self) {
+        let Some(authorizer) = self.authorizer.clone() else { return };
+        let (quorum, controller) = (self.quorum.clone(), self.parts.controller.clone());
+        self.control.spawn(async move {
+            if quorum.caught_up(&controller).await.is_ok() {
+                authorizer.complete_initial_load();
+            }
+        });
     }
 
     /// Registers the broker with its endpoints, loads the logs, follows the metadata, and waits until
@@ -114,14 +119,14 @@ impl Core {
             control.spawn(broker_watch::run(parts.clone(), platform.transport.clone()));
         }
         if !wanted.node().is_broker {
-            self.check_acls().await?;
+            self.load_acls_later();
             let follower = follow(parts, platform, admissions, failure, control)?;
             return Ok(Membership { lifecycle: None, follower, background: None, cleaner: None });
         }
         let timeout = wanted.millis(keys::INITIAL_BROKER_REGISTRATION_TIMEOUT_MS);
         self.quorum.find_leader(timeout).await.map_err(StartError::Unregistered)?;
         self.quorum.caught_up(&parts.controller).await?;
-        self.check_acls().await?;
+        self.authorizer.iter().for_each(|authorizer| authorizer.complete_initial_load());
         added_directories::confirm(
             store,
             parts.node_id,

@@ -261,9 +261,8 @@ fn the_keys_without_effect_are_those_that_no_code_reads() {
         "command_line",
         "protocol",
     ];
-    // The first two only keep a node from starting; the last is copied to a field that nothing uses.
-    const READ_IN_VAIN: [&str; 3] =
-        ["authorizer.class.name", "principal.builder.class", "preallocate"];
+    // The first only keeps a node from starting; the last is copied to a field that nothing uses.
+    const READ_IN_VAIN: [&str; 2] = ["principal.builder.class", "preallocate"];
     let mut sources = sources(false);
     sources.retain(|source| !NOT_READERS.iter().any(|path| source.path.starts_with(path)));
     let (mut constants, mut strings) = (BTreeSet::new(), BTreeSet::new());

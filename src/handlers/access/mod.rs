@@ -5,18 +5,11 @@
 //! [`AuthorizedFetch`]. Produce, Fetch, ListOffsets, OffsetForLeaderEpoch, DeleteRecords and
 //! DescribeProducers do so.
 //!
-//! **These handlers do not ask yet**, and must before a node can have an authorizer:
-//!
-//! | about | handlers |
-//! |---|---|
-//! | topics | Metadata (also for automatic creation; its cache is shared by all principals), DescribeTopicPartitions, CreateTopics, DeleteTopics, CreatePartitions |
-//! | topics, after dispatch has checked group or transactional id | OffsetCommit, OffsetDelete, TxnOffsetCommit, AddPartitionsToTxn up to version 3 |
-//! | groups, transactional ids and their topics | FindCoordinator, OffsetFetch, DescribeGroups, ListGroups, DeleteGroups, DescribeTransactions, ListTransactions |
-//! | settings | DescribeConfigs, AlterConfigs, IncrementalAlterConfigs |
-//! | users and tokens | CreateDelegationToken, DescribeDelegationToken (both always fail) |
-//!
-//! The authorized operations in responses, including DescribeCluster's, are constants.
+//! A handler asks before it looks a name up or validates anything that belongs to it, so that no
+//! error tells whether a resource exists.
 
+#[cfg(test)]
+mod acl_tests;
 mod refusals;
 pub mod rules;
 #[cfg(test)]
@@ -26,10 +19,11 @@ use std::sync::Arc;
 
 use super::RequestContext;
 use crate::broker::BrokerParts;
-use crate::broker::authorizer::{CLUSTER_NAME, Operation, ResourceType};
+use crate::broker::authorizer::{Action, CLUSTER_NAME, Operation, Purpose, ResourceType};
 use crate::broker::error_code::missing_error;
 use crate::broker::fetch_sessions::SessionPartition;
 use crate::broker::fetch_sessions::session::{PartitionKey, TopicKey};
+use crate::controller::ApiError;
 use crate::partition::Partition;
 use crate::partition::table::Missing;
 use crate::protocol::ErrorCode;
@@ -41,17 +35,20 @@ impl<'a> RequestContext<'a> {
         self.broker.authorizer.get().is_some()
     }
 
-    /// True if the client may do this with the resource.
+    /// True if the client may do this with the resource. A denial goes to the audit log.
     #[inline]
     pub fn is_allowed(&self, operation: Operation, kind: ResourceType, name: &str) -> bool {
-        self.is_allowed_quietly(operation, kind, name)
+        self.broker.authorizer.get().is_none_or(|authorizer| {
+            authorizer.allows(&self.action(operation, kind, name), Purpose::Attempt(self.api))
+        })
     }
 
-    /// Like [`Self::is_allowed`], for a resource that the client has not named.
+    /// Like [`Self::is_allowed`], where a denial is no failure of the request.
     #[inline]
     pub fn is_allowed_quietly(&self, operation: Operation, kind: ResourceType, name: &str) -> bool {
-        let client = self.connection;
-        self.broker.allows(&client.principal, client.peer.ip(), operation, kind, name)
+        self.broker.authorizer.get().is_none_or(|authorizer| {
+            authorizer.allows(&self.action(operation, kind, name), Purpose::Filter(self.api))
+        })
     }
 
     /// True if the client may do this with the cluster.
@@ -59,10 +56,37 @@ impl<'a> RequestContext<'a> {
         self.is_allowed(operation, ResourceType::Cluster, CLUSTER_NAME)
     }
 
+    /// Like [`Self::is_allowed_on_cluster`], where a right for single resources is enough, too.
+    pub fn is_allowed_cluster_wide(&self, operation: Operation) -> bool {
+        self.is_allowed_quietly(operation, ResourceType::Cluster, CLUSTER_NAME)
+    }
+
     fn is_allowed_on_any(&self, operation: Operation, kind: ResourceType) -> bool {
-        let authorizer = self.broker.authorizer.get();
-        let client = (&self.connection.principal, self.connection.peer.ip());
-        authorizer.is_none_or(|authorizer| authorizer.allows_any(client, operation, kind))
+        self.broker.authorizer.get().is_none_or(|authorizer| {
+            authorizer.allows_any(&self.action(operation, kind, "*"), Purpose::Attempt(self.api))
+        })
+    }
+
+    fn action(&self, operation: Operation, kind: ResourceType, name: &'a str) -> Action<'a> {
+        let client = self.connection;
+        Action { principal: &client.principal, address: client.peer.ip(), operation, kind, name }
+    }
+
+    /// What the client may do with the resource, with a bit for each operation (KIP-430).
+    pub fn authorized_operations(&self, kind: ResourceType, name: &str) -> i32 {
+        let (principal, address) = (&self.connection.principal, self.connection.peer.ip());
+        let operations = kind.operations().iter().copied();
+        let allowed =
+            operations.filter(|it| self.broker.allows(principal, address, *it, kind, name));
+        allowed.map(|operation| 1 << operation.code()).sum()
+    }
+
+    /// The same for the cluster; none for a client that may not describe it.
+    pub fn authorized_cluster_operations(&self) -> i32 {
+        match self.is_allowed_on_cluster(Operation::Describe) {
+            true => self.authorized_operations(ResourceType::Cluster, CLUSTER_NAME),
+            false => 0,
+        }
     }
 
     /// Asks for a topic. Call it before looking the topic up, so that the error does not tell
@@ -85,7 +109,7 @@ impl<'a> RequestContext<'a> {
         operation: Operation,
         name: &'a str,
     ) -> Result<AuthorizedTopic<'a>, ErrorCode> {
-        match self.is_allowed_on_cluster(Operation::ClusterAction) {
+        match self.is_allowed_cluster_wide(Operation::ClusterAction) {
             true => Ok(AuthorizedTopic { broker: self.broker, name }),
             false => self.authorize_topic(operation, name),
         }
@@ -127,6 +151,26 @@ impl<'a> RequestContext<'a> {
             }
         }
     }
+}
+
+/// The error for a denied resource of this type, with Kafka's message.
+pub fn denial(kind: ResourceType) -> ApiError {
+    let (code, text) = match kind {
+        ResourceType::Topic => (ErrorCode::TopicAuthorizationFailed, "Topic authorization failed."),
+        ResourceType::Group => (ErrorCode::GroupAuthorizationFailed, "Group authorization failed."),
+        ResourceType::TransactionalId => (
+            ErrorCode::TransactionalIdAuthorizationFailed,
+            "Transactional Id authorization failed.",
+        ),
+        ResourceType::DelegationToken | ResourceType::User => (
+            ErrorCode::DelegationTokenAuthorizationFailed,
+            "Delegation Token authorization failed.",
+        ),
+        ResourceType::Cluster => {
+            (ErrorCode::ClusterAuthorizationFailed, "Cluster authorization failed.")
+        }
+    };
+    ApiError::new(code, text)
 }
 
 /// A topic on which the client may do what the handler has asked for. It need not exist.

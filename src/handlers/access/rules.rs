@@ -82,9 +82,11 @@ impl<Q: Request, A: Rule<Q>, B: Rule<Q>> Rule<Q> for Both<A, B> {
 /// At least one of the rules.
 pub struct Either<A, B>(pub A, pub B);
 
-impl<Q: Request, A: Rule<Q>, B: Rule<Q>> Rule<Q> for Either<A, B> {
+impl<Q: Request, B: Rule<Q>> Rule<Q> for Either<Cluster, B> {
     fn refusal(&self, context: &RequestContext<'_>, request: &Q) -> Option<Q::Response> {
-        self.0.refusal(context, request)?;
+        if context.is_allowed_cluster_wide(self.0.0) {
+            return None;
+        }
         self.1.refusal(context, request)
     }
 }
@@ -132,7 +134,7 @@ impl Rule<requests::InitProducerId> for ByProducerKind {
     ) -> Option<InitProducerIdResponse> {
         let refused = |error| request.refused(context.api_version, error);
         let Some(id) = &request.transactional_id else {
-            let is_allowed = context.is_allowed_on_cluster(Operation::IdempotentWrite)
+            let is_allowed = context.is_allowed_cluster_wide(Operation::IdempotentWrite)
                 || context.is_allowed_on_any(Operation::Write, ResourceType::Topic);
             return (!is_allowed).then(|| refused(ErrorCode::ClusterAuthorizationFailed));
         };

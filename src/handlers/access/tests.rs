@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 use std::fmt::Debug;
-use std::net::IpAddr;
 use std::ops::RangeInclusive;
 use std::path::Path;
 use std::sync::Arc;
@@ -11,7 +10,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 
 use crate::broker::authorizer::Operation::{self, *};
-use crate::broker::authorizer::{Authorizer, ResourceType};
+use crate::broker::authorizer::{Action, Authorizer, Purpose, ResourceType};
 use crate::handlers::data_tests::{batch_of, create};
 use crate::handlers::forwarding::write_principal;
 use crate::handlers::is_served;
@@ -58,28 +57,20 @@ struct Rights {
 }
 
 impl Authorizer for Rights {
-    fn allows(
-        &self,
-        client: (&Principal, IpAddr),
-        operation: Operation,
-        kind: ResourceType,
-        name: &str,
-    ) -> bool {
-        let right = (operation, kind, name.to_owned());
+    fn allows(&self, action: &Action<'_>, _: Purpose) -> bool {
+        let right = (action.operation, action.kind, action.name.to_owned());
         let is_granted = self.granted.lock().contains(&right);
         if !is_granted {
-            self.denied.lock().push((client.0.name.to_string(), right));
+            self.denied.lock().push((action.principal.name.to_string(), right));
         }
         is_granted
     }
 
-    fn allows_any(
-        &self,
-        _: (&Principal, IpAddr),
-        operation: Operation,
-        kind: ResourceType,
-    ) -> bool {
-        self.granted.lock().iter().any(|right| (right.0, right.1) == (operation, kind))
+    fn allows_any(&self, action: &Action<'_>, _: Purpose) -> bool {
+        self.granted
+            .lock()
+            .iter()
+            .any(|right| (right.0, right.1) == (action.operation, action.kind))
     }
 }
 
@@ -90,14 +81,16 @@ macro_rules! request {
     };
 }
 
+pub(super) use request;
+
 /// Appends a default element, and returns it.
-fn add<T: Default>(list: &mut Vec<T>) -> &mut T {
+pub(super) fn add<T: Default>(list: &mut Vec<T>) -> &mut T {
     list.push(T::default());
     list.last_mut().unwrap()
 }
 
 /// The error codes of a response other than 0, at any depth.
-fn errors(response: &dyn Debug) -> Vec<i16> {
+pub(super) fn errors(response: &dyn Debug) -> Vec<i16> {
     let text = format!("{response:?}");
     let codes = text.split("error_code: ").skip(1);
     let codes = codes.map(|rest| rest.split([',', ' ']).next().unwrap().parse().unwrap());
@@ -122,6 +115,12 @@ impl Secured {
         let rights = Arc::new(Rights::default());
         node.parts().authorizer.set(rights.clone()).unwrap();
         Self { node, rights, topics, refused: BTreeSet::new() }
+    }
+
+    fn create(&self, name: &str) {
+        self.grant_only(&[cluster(Create), topic(Describe, name)]);
+        create(&mut self.node.client(), name);
+        self.rights.denied.lock().clear();
     }
 
     fn grant_only(&self, rights: &[Right]) {
@@ -178,6 +177,7 @@ impl Secured {
             ResourceType::Group => GROUP_DENIED,
             ResourceType::Cluster => CLUSTER_DENIED,
             ResourceType::TransactionalId => TRANSACTION_DENIED,
+            other => panic!("no rule for whole requests concerns a {other}"),
         };
         assert_eq!(BTreeSet::from_iter(errors(response)), [code].into(), "{response:?}");
         let missing: Vec<_> =
@@ -348,7 +348,7 @@ fn every_rule_for_whole_requests_refuses_with_the_error_of_kafka() {
         OffsetForLeaderEpoch DescribeConfigs AlterConfigs CreatePartitions CreateDelegationToken \
         RenewDelegationToken ExpireDelegationToken DescribeDelegationToken DeleteGroups \
         IncrementalAlterConfigs DescribeProducers DescribeTransactions ListTransactions \
-        DescribeTopicPartitions";
+        GetTelemetrySubscriptions PushTelemetry DescribeTopicPartitions";
     let mut node = Secured::start();
     refuse_groups_and_transactions(&mut node);
     refuse_administration(&mut node);
@@ -369,7 +369,7 @@ fn every_rule_for_whole_requests_refuses_with_the_error_of_kafka() {
 #[test]
 fn a_request_has_its_effect_only_with_the_right() {
     let mut node = Secured::start();
-    create(&mut node.node.client(), "__consumer_offsets");
+    node.create("__consumer_offsets");
     let effects = |node: &Secured| {
         let has_quota =
             format!("{:?}", node.node.parts().controller.image()).contains("limited-user");
@@ -422,10 +422,11 @@ fn produce_appends_only_to_allowed_topics() {
     assert_eq!((node.log_end("t"), node.log_end("u")), (0, 2));
 }
 
+// CVE-2018-17196
 #[test]
 fn a_transaction_needs_its_id_and_gains_no_denied_partition() {
     let node = Secured::start();
-    create(&mut node.node.client(), "__transaction_state");
+    node.create("__transaction_state");
     node.grant_only(&[transaction(Write)]);
     let id = || Some("x".into());
     let init = request!(InitProducerId, transactional_id: id(), transaction_timeout_ms: 600_000);
@@ -443,6 +444,7 @@ fn a_transaction_needs_its_id_and_gains_no_denied_partition() {
     node.grant_only(&[transaction(Write), topic(Write, "u")]);
     assert_eq!(errors(&node.call(12, &request)), [TOPIC_DENIED]);
     assert_eq!((node.log_end("t"), node.log_end("u")), (0, 1));
+    node.grant_only(&[transaction(Describe), topic(Describe, "t"), topic(Describe, "u")]);
     let described =
         node.call(0, &request!(DescribeTransactions, transactional_ids: vec!["x".into()]));
     let topics = described.transaction_states[0].topics.iter().map(|topic| &*topic.topic);
@@ -460,6 +462,7 @@ fn fetch_reads_only_allowed_topics() {
             [("t", TOPIC_DENIED, false), ("u", 0, true)]
         );
     }
+    // CVE-2018-1288
     let of_follower = requests::Fetch { replica_id: 7, ..node.fetch() };
     assert_eq!(errors(&node.call(12, &of_follower)), [TOPIC_DENIED; 2]);
     node.grant_only(&[cluster(ClusterAction)]);

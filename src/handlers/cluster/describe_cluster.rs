@@ -2,7 +2,7 @@
 
 use crate::cluster::ClusterImage;
 use crate::handlers::RequestContext;
-use crate::handlers::topics::view::{CLUSTER_OPERATIONS, NO_LEADER, View};
+use crate::handlers::topics::view::{NO_LEADER, View};
 use crate::protocol::ErrorCode;
 use crate::protocol::apis::ListenerKind;
 use crate::protocol::messages::describe_cluster_request::DescribeClusterRequest;
@@ -45,7 +45,7 @@ pub async fn handle(
         ..Default::default()
     };
     if request.include_cluster_authorized_operations {
-        response.cluster_authorized_operations = CLUSTER_OPERATIONS;
+        response.cluster_authorized_operations = context.authorized_cluster_operations();
     }
     response
 }

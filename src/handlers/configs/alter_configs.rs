@@ -5,6 +5,8 @@ use super::alteration::{
     check_broker_name, check_cordoned_at_controller, check_dynamic, check_keys, controller_resource,
 };
 use super::each_resource::{each_resource, in_order};
+use super::rights::authorize;
+use crate::broker::authorizer::Operation;
 use crate::cluster::{ConfigResource, ResourceType};
 use crate::controller::{ApiError, ReplaceSettings, Results};
 use crate::handlers::controller_call::code_and_text;
@@ -67,6 +69,7 @@ fn command(
     check_keys(resource.configs.iter().map(|c| (&*c.name, c.value.is_some())))?;
     let kind = controller_resource(resource.resource_type)?;
     let name = &*resource.resource_name;
+    authorize(context, Operation::AlterConfigs, (resource.resource_type, name))?;
     let target = ConfigResource::new(kind, name);
     let pairs = resource.configs.iter();
     let settings: Vec<(String, String)> =

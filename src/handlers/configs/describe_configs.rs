@@ -3,10 +3,12 @@
 use indexmap::IndexMap;
 use indexmap::map::Entry;
 
+use super::rights::authorize;
 use super::view::{
     ConfigSource, Entry as ConfigEntry, Settings, broker_entries, client_metrics_entries,
     default_broker_entries, group_entries, logger_entries, topic_entries,
 };
+use crate::broker::authorizer::Operation;
 use crate::broker::error_code::INVALID_REQUEST_TEXT;
 use crate::cluster::{ClusterImage, ConfigResource, ResourceType};
 use crate::config::Config;
@@ -42,7 +44,10 @@ pub async fn handle(
     let (with_synonyms, with_docs) = (request.include_synonyms, request.include_documentation);
     let mut limit = AnswerLimit::new();
     let results = each_once(request.resources).map(|resource| {
-        let result = result(&resource, here.entries(&resource), with_synonyms, with_docs);
+        let named = (resource.resource_type, &*resource.resource_name);
+        let allowed = authorize(context, Operation::DescribeConfigs, named);
+        let entries = allowed.and_then(|()| here.entries(&resource));
+        let result = result(&resource, entries, with_synonyms, with_docs);
         match limit.take(about_len(&result)) {
             Ok(()) => result,
             Err(error) => self::result(&resource, Err(error), false, false),

@@ -7,6 +7,8 @@ use super::alteration::{
     controller_resource,
 };
 use super::each_resource::{each_resource, in_order};
+use super::rights::authorize;
+use crate::broker::authorizer::Operation;
 use crate::cluster::{ConfigResource, ResourceType};
 use crate::controller::{AlterSettings, ApiError, Results, SettingChange};
 use crate::handlers::controller_call::code_and_text;
@@ -76,13 +78,19 @@ fn command(
 ) -> Result<Option<(AlterSettings, AlterConfigsResource)>, ApiError> {
     let keys = resource.configs.iter();
     check_keys(keys.map(|c| (&*c.name, c.config_operation == DELETE || c.value.is_some())))?;
+    let name = &*resource.resource_name;
     if resource.resource_type == ResourceType::BrokerLogger.code() {
+        let operation = match context.is_for_controller() {
+            true => Operation::ClusterAction,
+            false => Operation::AlterConfigs,
+        };
+        authorize(context, operation, (resource.resource_type, name))?;
         alter_loggers(loggers(), resource, context.broker.node_id, validate_only)?;
         return Ok(None);
     }
     let kind = controller_resource(resource.resource_type)?;
+    authorize(context, Operation::AlterConfigs, (resource.resource_type, name))?;
     let changes = resource.configs.iter().map(change).collect::<Result<Vec<_>, _>>()?;
-    let name = &*resource.resource_name;
     let target = ConfigResource::new(kind, name);
     if kind == ResourceType::Broker && !context.is_for_controller() {
         check_broker_name(name, context.broker.node_id)?;

@@ -9,4 +9,5 @@ pub mod describe_configs;
 pub mod each_resource;
 pub mod incremental_alter_configs;
 pub mod list_config_resources;
+mod rights;
 pub mod view;

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use crate::broker::authorizer::{Operation, ResourceType};
 use crate::coordinator::group::command::Delete;
 use crate::handlers::RequestContext;
 use crate::protocol::messages::delete_groups_request::DeleteGroupsRequest;
@@ -34,6 +35,9 @@ pub async fn handle(
 }
 
 async fn delete(context: &RequestContext<'_>, group: &Str) -> ErrorCode {
+    if !context.is_allowed(Operation::Delete, ResourceType::Group, group) {
+        return ErrorCode::GroupAuthorizationFailed;
+    }
     let id: Arc<str> = Arc::from(group);
     match context.submit_to_group(&id, Delete(id.clone())).await {
         Ok(error) | Err(error) => error,

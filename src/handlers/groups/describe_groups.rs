@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use crate::broker::authorizer::{Operation, ResourceType};
 use crate::coordinator::group::command::{Describe, Description};
 use crate::handlers::RequestContext;
 use crate::handlers::answer_limit::AnswerLimit;
@@ -15,9 +16,6 @@ use crate::protocol::{ErrorCode, Str};
 
 /// First version in which an unknown group is an error instead of a dead group (KIP-1043).
 const UNKNOWN_GROUP_FROM: i16 = 6;
-/// Operations that are allowed on a group, as bits, while there is no authorizer: read, delete,
-/// describe, and the two for configs.
-const ALL_OPERATIONS: i32 = (1 << 3) | (1 << 6) | (1 << 8) | (1 << 10) | (1 << 11);
 
 /// Answers a DescribeGroups.
 pub async fn handle(
@@ -30,7 +28,8 @@ pub async fn handle(
     for group in request.groups.into_iter().collect::<Named<_>>().distinct() {
         let mut described = describe(context, &group, &mut limit).await;
         if request.include_authorized_operations && described.error_code == 0 {
-            described.authorized_operations = ALL_OPERATIONS;
+            described.authorized_operations =
+                context.authorized_operations(ResourceType::Group, &group);
         }
         response.groups.push(described);
     }
@@ -44,6 +43,10 @@ async fn describe(
 ) -> DescribedGroup {
     let id: Arc<str> = Arc::from(group);
     let described = DescribedGroup { group_id: group.clone(), ..DescribedGroup::default() };
+    if !context.is_allowed(Operation::Describe, ResourceType::Group, group) {
+        let error_code = ErrorCode::GroupAuthorizationFailed.code();
+        return DescribedGroup { error_code, ..described };
+    }
     match context.submit_to_group(&id, Describe(id.clone())).await {
         Ok(Some(description)) => match limit.take(about_len(&description)) {
             Ok(()) => fill(described, description),

@@ -7,12 +7,14 @@ use base64::Engine as _;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD as URL_SAFE_NO_PAD;
 use tracing::warn;
 
+use crate::broker::authorizer::{CLUSTER_NAME, Operation, ResourceType};
 use crate::broker::error_code::INVALID_REQUEST_TEXT;
 use crate::cluster::ClusterImage;
 use crate::config::{Config, keys};
 use crate::controller::CreateTopic;
 use crate::coordinator::transaction::TRANSACTION_TOPIC;
 use crate::coordinator::{GROUP_TOPIC, shard_of};
+use crate::handlers::access::denial;
 use crate::handlers::{RequestContext, failover};
 use crate::protocol::messages::find_coordinator_request::FindCoordinatorRequest;
 use crate::protocol::messages::find_coordinator_response::{Coordinator, FindCoordinatorResponse};
@@ -86,6 +88,8 @@ fn explained(version: i16, kind: i8, error: ErrorCode) -> Str {
         ErrorCode::UnsupportedVersion => "Coordinators of this kind are not served yet.",
         _ if version >= BATCHED_FROM && is_known => "",
         ErrorCode::InvalidRequest => INVALID_REQUEST_TEXT,
+        ErrorCode::GroupAuthorizationFailed => "Group authorization failed.",
+        ErrorCode::TransactionalIdAuthorizationFailed => "Transactional Id authorization failed.",
         _ => "The coordinator is not available.",
     })
 }
@@ -110,11 +114,25 @@ fn topic_of(version: i16, kind: i8, key: &str) -> Result<&'static str, ErrorCode
     }
 }
 
+/// Only brokers look for the coordinators of share groups.
+fn authorize(context: &RequestContext<'_>, kind: i8, key: &str) -> Result<(), ErrorCode> {
+    let (operation, kind, name) = match kind {
+        GROUP => (Operation::Describe, ResourceType::Group, key),
+        TRANSACTION => (Operation::Describe, ResourceType::TransactionalId, key),
+        SHARE if context.api_version >= SHARE_FROM => {
+            (Operation::ClusterAction, ResourceType::Cluster, CLUSTER_NAME)
+        }
+        _ => return Ok(()),
+    };
+    if context.is_allowed(operation, kind, name) { Ok(()) } else { Err(denial(kind).code) }
+}
+
 async fn locate(
     context: &RequestContext<'_>,
     kind: i8,
     key: &str,
 ) -> Result<(i32, Str, i32), ErrorCode> {
+    authorize(context, kind, key)?;
     let topic = topic_of(context.api_version, kind, key)?;
     let image = image_with(context, topic).await?;
     let topic = image.topic(topic).ok_or(ErrorCode::CoordinatorNotAvailable)?;

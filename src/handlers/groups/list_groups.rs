@@ -1,5 +1,6 @@
 //! ListGroups (16): the groups that this broker coordinates.
 
+use crate::broker::authorizer::{Operation, ResourceType};
 use crate::coordinator::group::command::{List, Listing};
 use crate::handlers::RequestContext;
 use crate::protocol::Str;
@@ -26,7 +27,11 @@ pub async fn handle(
     let allows = |filter: &HashSet<String>, value: &str| {
         filter.is_empty() || filter.contains(&value.to_ascii_lowercase())
     };
-    let groups = shards.into_iter().flatten();
+    let sees_all = context.is_allowed_cluster_wide(Operation::Describe);
+    let groups = shards.into_iter().flatten().filter(|group| {
+        sees_all
+            || context.is_allowed_quietly(Operation::Describe, ResourceType::Group, &group.group)
+    });
     let groups =
         groups.filter(|group| allows(&states, group.state) && allows(&types, group.group_type));
     ListGroupsResponse { groups: groups.map(answer).collect(), ..ListGroupsResponse::default() }

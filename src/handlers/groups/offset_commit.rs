@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::answers::{identity, topic_name};
+use crate::broker::authorizer::Operation;
 use crate::coordinator::group::command::{Commit, PartitionCommit};
 use crate::handlers::RequestContext;
 use crate::protocol::ErrorCode;
@@ -30,7 +31,14 @@ pub async fn handle(
     let mut indexes = Vec::new();
     for topic in &request.topics {
         let name = topic_name(&image, context.api_version, &topic.name, topic.topic_id);
-        let known = name.as_ref().and_then(|name| image.topic(name));
+        let known = match &name {
+            Some(name) => context
+                .authorize_topic(Operation::Read, name)
+                .and_then(|_| image.topic(name).ok_or(ErrorCode::UnknownTopicOrPartition)),
+            None => Err(ErrorCode::UnknownTopicId),
+        };
+        let missing = known.err().unwrap_or(ErrorCode::UnknownTopicOrPartition);
+        let known = known.ok();
         if known.is_some() && topic.partitions.is_empty() {
             // As in Kafka, it is left out of the response, unlike unknown topics.
             continue;
@@ -39,11 +47,6 @@ pub async fn handle(
         for partition in &topic.partitions {
             let exists =
                 known.is_some_and(|topic| topic.partition(partition.partition_index).is_some());
-            let missing = if name.is_none() {
-                ErrorCode::UnknownTopicId
-            } else {
-                ErrorCode::UnknownTopicOrPartition
-            };
             let error = if exists { ErrorCode::None } else { missing };
             if let (Some(topic), true) = (known, exists) {
                 indexes.push((response.topics.len(), partitions.len()));

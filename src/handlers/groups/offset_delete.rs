@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use crate::broker::authorizer::Operation;
 use crate::coordinator::group::command::{DeleteOffsets, OffsetErrors};
 use crate::handlers::RequestContext;
 use crate::protocol::ErrorCode;
@@ -23,7 +24,9 @@ pub async fn handle(
     let mut partitions = Vec::new();
     let mut response = OffsetDeleteResponse::default();
     for topic in &request.topics {
-        let known = image.topic(&topic.name);
+        let denied = context.authorize_topic(Operation::Read, &topic.name).err();
+        let known = image.topic(&topic.name).filter(|_| denied.is_none());
+        let missing = denied.unwrap_or(ErrorCode::UnknownTopicOrPartition);
         if known.is_some() && topic.partitions.is_empty() {
             // As with OffsetCommit, it is left out of the response.
             continue;
@@ -33,7 +36,7 @@ pub async fn handle(
         for partition in &topic.partitions {
             let exists =
                 known.is_some_and(|topic| topic.partition(partition.partition_index).is_some());
-            let error = if exists { ErrorCode::None } else { ErrorCode::UnknownTopicOrPartition };
+            let error = if exists { ErrorCode::None } else { missing };
             if exists {
                 partitions.push((Arc::from(&topic.name), partition.partition_index));
             }

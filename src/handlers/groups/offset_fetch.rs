@@ -8,6 +8,7 @@ use uuid::Uuid;
 
 use super::answers::topic_name;
 use super::leadership::{Confirmations, Leadership};
+use crate::broker::authorizer::{Operation, ResourceType};
 use crate::cluster::ClusterImage;
 use crate::coordinator::GROUP_TOPIC;
 use crate::coordinator::group::command::{
@@ -99,6 +100,9 @@ async fn fetch(
     stable: Option<&mut Confirmations>,
     limit: &mut AnswerLimit,
 ) -> OffsetFetchResponseGroup {
+    if !context.is_allowed(Operation::Describe, ResourceType::Group, &group.group_id) {
+        return denied_group(context.api_version, group);
+    }
     let image = context.image();
     let mut response = OffsetFetchResponseGroup {
         group_id: group.group_id.clone(),
@@ -108,8 +112,8 @@ async fn fetch(
     let (mut wanted, mut known, mut unknown) = (Vec::new(), Vec::new(), Vec::new());
     let topics = group.topics.map(distinct);
     for topic in topics.iter().flatten() {
-        match topic_name(&image, context.api_version, &topic.name, topic.topic_id) {
-            Some(name) => {
+        match authorized_name(context, &image, topic) {
+            Ok(name) => {
                 wanted.extend(topic.partition_indexes.iter().map(|index| WantedOffset {
                     topic: name.clone(),
                     topic_id: topic.topic_id,
@@ -117,7 +121,7 @@ async fn fetch(
                 }));
                 known.push(topic);
             }
-            None => unknown.push(unknown_topic(topic)),
+            Err(error) => unknown.push(failed_topic(topic, error)),
         }
     }
     let partitions = topics.is_some().then(|| wanted.clone());
@@ -125,6 +129,9 @@ async fn fetch(
     match read(context, &id, partitions, stable).await {
         Ok(mut fetched) => {
             hide_deleted(&context.broker.controller.image(), &mut fetched, topics.is_some());
+            if topics.is_none() {
+                hide_denied(context, &mut fetched);
+            }
             let notes = fetched.iter().map(|offset| ABOUT_EACH + offset.metadata.len());
             if let Err(error) = limit.take(notes.sum()) {
                 response.error_code = error.code.code();
@@ -155,6 +162,37 @@ async fn fetch(
         }
     }
     response
+}
+
+/// The name of a topic that the client may describe.
+fn authorized_name(
+    context: &RequestContext<'_>,
+    image: &ClusterImage,
+    topic: &OffsetFetchRequestTopics,
+) -> Result<Arc<str>, ErrorCode> {
+    let name = topic_name(image, context.api_version, &topic.name, topic.topic_id);
+    let name = name.ok_or(ErrorCode::UnknownTopicId)?;
+    context.authorize_topic(Operation::Describe, &name)?;
+    Ok(name)
+}
+
+/// Removes the offsets of topics that the client may not describe.
+fn hide_denied(context: &RequestContext<'_>, fetched: &mut Vec<FetchedOffset>) {
+    let (operation, kind) = (Operation::Describe, ResourceType::Topic);
+    fetched.retain(|offset| context.is_allowed_quietly(operation, kind, &offset.topic));
+}
+
+/// The result for a group that the client may not describe. Old versions have errors only for
+/// partitions.
+fn denied_group(version: i16, group: OffsetFetchRequestGroup) -> OffsetFetchResponseGroup {
+    let error = ErrorCode::GroupAuthorizationFailed;
+    let topics = group.topics.iter().flatten().filter(|_| version < GROUP_ERROR_FROM);
+    OffsetFetchResponseGroup {
+        topics: topics.map(|topic| failed_topic(topic, error)).collect(),
+        group_id: group.group_id,
+        error_code: error.code(),
+        ..OffsetFetchResponseGroup::default()
+    }
 }
 
 async fn read(
@@ -221,15 +259,16 @@ fn distinct(topics: Vec<OffsetFetchRequestTopics>) -> Vec<OffsetFetchRequestTopi
     each.into_iter().map(topic).collect()
 }
 
-fn unknown_topic(topic: &OffsetFetchRequestTopics) -> OffsetFetchResponseTopics {
+fn failed_topic(topic: &OffsetFetchRequestTopics, error: ErrorCode) -> OffsetFetchResponseTopics {
     let partitions = topic.partition_indexes.iter().map(|index| OffsetFetchResponsePartitions {
         partition_index: *index,
         committed_offset: -1,
         metadata: Some(Str::default()),
-        error_code: ErrorCode::UnknownTopicId.code(),
+        error_code: error.code(),
         ..OffsetFetchResponsePartitions::default()
     });
     OffsetFetchResponseTopics {
+        name: topic.name.clone(),
         topic_id: topic.topic_id,
         partitions: partitions.collect(),
         ..OffsetFetchResponseTopics::default()

@@ -1,14 +1,17 @@
-//! CreateAcls: always fails, because there is no authorizer.
+//! CreateAcls: adds access control entries.
 
 use super::describe_acls::UNKNOWN;
+use crate::controller::ApiError;
+use crate::handlers::controller_call::code_and_text;
 use crate::handlers::{Outcome, RequestContext};
 use crate::protocol::ErrorCode;
 use crate::protocol::messages::create_acls_request::{AclCreation, CreateAclsRequest};
 use crate::protocol::messages::create_acls_response::{AclCreationResult, CreateAclsResponse};
+use crate::security::acl::Acl;
 
-/// Returns Kafka's error for each entry.
+/// Responds when the ACLs are in force on the active controller.
 pub async fn handle(
-    _context: &RequestContext<'_>,
+    context: &RequestContext<'_>,
     request: CreateAclsRequest,
 ) -> Outcome<CreateAclsResponse> {
     let is_unknown = |one: &AclCreation| {
@@ -18,11 +21,44 @@ pub async fn handle(
     if request.creations.iter().any(is_unknown) {
         return Outcome::Close("CreatableAcls contain unknown elements".into());
     }
-    let refused = AclCreationResult {
-        error_code: ErrorCode::SecurityDisabled.code(),
-        error_message: Some("No Authorizer is configured.".into()),
-        ..Default::default()
+    let created = match context.has_authorizer() {
+        true => {
+            let acls = request.creations.iter().map(acl).collect();
+            context.broker.controller.create_acls(acls).await
+        }
+        false => Err(no_authorizer()),
     };
-    let results = vec![refused; request.creations.len()];
+    let result = |result: &Result<(), ApiError>| {
+        let (error_code, error_message) = code_and_text(result);
+        // Kafka's message for success is empty, and not null.
+        let error_message = error_message.or_else(|| result.is_ok().then(Default::default));
+        AclCreationResult { error_code, error_message, ..Default::default() }
+    };
+    let results = match created {
+        Ok(results) => {
+            context.caught_up().await;
+            results.iter().map(result).collect()
+        }
+        Err(error) => vec![result(&Err(error)); request.creations.len()],
+    };
     Outcome::Answer(CreateAclsResponse { results, ..Default::default() })
+}
+
+/// The error for a change of ACLs that nothing would enforce.
+pub(super) fn no_authorizer() -> ApiError {
+    ApiError::new(ErrorCode::SecurityDisabled, "No Authorizer is configured.")
+}
+
+/// The texts are copied, because the image keeps them.
+fn acl(creation: &AclCreation) -> Acl {
+    Acl {
+        resource_type: creation.resource_type,
+        resource_name: creation.resource_name.as_str().into(),
+        pattern_type: creation.resource_pattern_type,
+        principal: creation.principal.as_str().into(),
+        host: creation.host.as_str().into(),
+        operation: creation.operation,
+        permission_type: creation.permission_type,
+        ..Default::default()
+    }
 }

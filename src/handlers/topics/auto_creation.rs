@@ -1,26 +1,47 @@
 //! Automatic creation of topics that clients request by name.
 
+use std::sync::Arc;
+
 use tracing::{info, warn};
 
+use crate::broker::BrokerParts;
 use crate::config::{Config, Key, keys};
-use crate::controller::CreateTopic;
-use crate::handlers::RequestContext;
+use crate::controller::{ApiError, CreateTopic, Results};
 use crate::handlers::quotas::mutations;
+use crate::handlers::{RequestContext, forwarding};
+use crate::network::ConnectionInfo;
+use crate::protocol::ErrorCode;
+use crate::protocol::messages::create_topics_request::{
+    CreatableTopic, CreatableTopicConfig, CreateTopicsRequest,
+};
+
+/// The version of CreateTopics that is forwarded; every controller has it.
+const VERSION: i16 = 7;
 
 /// Asks the controller to create the topics, and does not wait: the client gets an error and tries
-/// again. The names must be valid.
+/// again. The names must be valid, and the client must have the right to create them.
 pub fn start(context: &RequestContext<'_>, mut names: Vec<String>) {
     let config = context.broker.config.current();
     names.retain(|_| mutations::admit_automatic(context, config.get(keys::NUM_PARTITIONS)));
     if names.is_empty() {
         return;
     }
-    let controller = context.broker.controller.clone();
+    let broker = Arc::clone(context.broker);
+    // A broker need not have the right to create topics itself.
+    let is_forwarded = context.has_authorizer() && !broker.controller.is_active();
+    let client = is_forwarded.then(|| (context.connection.clone(), context.client_id.to_owned()));
     let topics: Vec<_> = names.iter().map(|name| topic(name, &config)).collect();
     info!("Sent auto-creation request for {names:?} to the active controller.");
     // In a task of its own, because this request is dropped when its client disconnects.
     tokio::spawn(async move {
-        match controller.create_topics(topics, false).await {
+        let results = match client {
+            Some((client, id)) => forward(&broker, (&client, &id), topics).await,
+            None => {
+                let results = broker.controller.create_topics(topics, false).await;
+                results.map(|results| results.into_iter().map(|one| one.map(drop)).collect())
+            }
+        };
+        match results {
             Ok(results) => {
                 for (name, result) in names.iter().zip(results) {
                     if let Err(error) = result {
@@ -31,6 +52,40 @@ pub fn start(context: &RequestContext<'_>, mut names: Vec<String>) {
             Err(error) => warn!("Auto topic creation failed for {names:?} with error '{error}'."),
         }
     });
+}
+
+/// Creates the topics in the name of a client, with its client id.
+async fn forward(
+    broker: &BrokerParts,
+    client: (&ConnectionInfo, &str),
+    topics: Vec<CreateTopic>,
+) -> Result<Results<()>, ApiError> {
+    let topics = topics.into_iter().map(|topic| {
+        let configs = topic.settings.into_iter().map(|(name, value)| CreatableTopicConfig {
+            name: name.into(),
+            value: value.map(Into::into),
+            ..Default::default()
+        });
+        CreatableTopic {
+            name: topic.name.into(),
+            num_partitions: topic.partitions,
+            replication_factor: topic.replication_factor,
+            configs: configs.collect(),
+            ..Default::default()
+        }
+    });
+    let request = CreateTopicsRequest { topics: topics.collect(), ..Default::default() };
+    let mut results = forwarding::ask_for(broker, client, VERSION, &request).await?.topics;
+    results.sort_by(|a, b| a.name.cmp(&b.name));
+    let result = |topic: &CreatableTopic| {
+        let at = results.binary_search_by(|result| result.name.cmp(&topic.name)).ok();
+        let code = at.and_then(|at| ErrorCode::from_code(results[at].error_code));
+        match code.unwrap_or(ErrorCode::UnknownServerError) {
+            ErrorCode::None => Ok(()),
+            code => Err(ApiError::bare(code)),
+        }
+    };
+    Ok(request.topics.iter().map(result).collect())
 }
 
 /// The settings of a topic that is created automatically. Kafka's internal topics have their own.

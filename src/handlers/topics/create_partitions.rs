@@ -1,5 +1,6 @@
 //! CreatePartitions: adds partitions to topics.
 
+use crate::broker::authorizer::Operation;
 use crate::controller::CreatePartitions;
 use crate::handlers::RequestContext;
 use crate::handlers::controller_call::{code_and_text, within};
@@ -19,7 +20,15 @@ pub async fn handle(
     context: &RequestContext<'_>,
     request: CreatePartitionsRequest,
 ) -> CreatePartitionsResponse {
-    let (wanted, mut answers) = sort_out(&request.topics);
+    let (mut wanted, mut answers) = sort_out(&request.topics);
+    let is_denied = |name: &str| context.authorize_topic(Operation::Alter, name).is_err();
+    let denied = wanted.extract_if(.., |wanted| is_denied(&wanted.topic));
+    answers.extend(denied.map(|wanted| CreatePartitionsTopicResult {
+        name: wanted.topic.into(),
+        error_code: ErrorCode::TopicAuthorizationFailed.code(),
+        error_message: None,
+        ..Default::default()
+    }));
     let names: Vec<String> = wanted.iter().map(|topic| topic.topic.clone()).collect();
     let growing = mutations::create_partitions(context, wanted, request.validate_only);
     let results = match within(context, request.timeout_ms, growing).await {

@@ -1,5 +1,6 @@
 //! CreateTopics: the controller decides; the response has the settings of the new topics.
 
+use crate::broker::authorizer::{Operation, ResourceType};
 use crate::config::Config;
 use crate::controller::{ApiError, CreateTopic, CreatedTopic, METADATA_TOPIC};
 use crate::handlers::RequestContext;
@@ -19,7 +20,8 @@ pub async fn handle(
     context: &RequestContext<'_>,
     request: CreateTopicsRequest,
 ) -> CreateTopicsResponse {
-    let (topics, mut refused) = sort_out(request.topics);
+    let (mut topics, mut refused) = sort_out(request.topics);
+    refused.append(&mut authorize(context, &mut topics));
     let names: Vec<String> = topics.iter().map(|topic| topic.name.clone()).collect();
     let results = within(
         context,
@@ -35,8 +37,42 @@ pub async fn handle(
             names.iter().map(|name| answer(name, &failed, &config)).collect()
         }
     };
+    answers.iter_mut().for_each(|answer| hide_settings(context, answer));
     answers.append(&mut refused);
     CreateTopicsResponse { topics: answers, ..Default::default() }
+}
+
+/// Removes the topics that the client may not create, and returns their errors.
+fn authorize(
+    context: &RequestContext<'_>,
+    topics: &mut Vec<CreateTopic>,
+) -> Vec<CreatableTopicResult> {
+    if context.is_allowed_cluster_wide(Operation::Create) {
+        return Vec::new();
+    }
+    let is_denied = |name: &str| context.authorize_topic(Operation::Create, name).is_err();
+    let denied = topics.extract_if(.., |topic| is_denied(&topic.name));
+    let error = |topic: CreateTopic| CreatableTopicResult {
+        name: topic.name.into(),
+        error_code: ErrorCode::TopicAuthorizationFailed.code(),
+        error_message: Some("Authorization failed.".into()),
+        ..Default::default()
+    };
+    denied.map(error).collect()
+}
+
+/// The right to create a topic does not include that to see its settings (KIP-525).
+fn hide_settings(context: &RequestContext<'_>, answer: &mut CreatableTopicResult) {
+    let (operation, kind) = (Operation::DescribeConfigs, ResourceType::Topic);
+    if answer.error_code == 0 && !context.is_allowed_quietly(operation, kind, &answer.name) {
+        *answer = CreatableTopicResult {
+            name: answer.name.clone(),
+            topic_id: answer.topic_id,
+            error_message: None,
+            topic_config_error_code: ErrorCode::TopicAuthorizationFailed.code(),
+            ..Default::default()
+        };
+    }
 }
 
 /// Topics for the controller, and errors for the others.

@@ -2,10 +2,12 @@
 
 use uuid::Uuid;
 
+use crate::broker::authorizer::{Operation, ResourceType};
 use crate::cluster::ClusterImage;
 use crate::config::keys;
 use crate::controller::{ApiError, TopicRef};
 use crate::handlers::RequestContext;
+use crate::handlers::access::denial;
 use crate::handlers::controller_call::{code_and_text, within};
 use crate::handlers::duplicates::Named;
 use crate::handlers::quotas::mutations;
@@ -27,7 +29,10 @@ pub async fn handle(
     if !context.broker.config.current().get(keys::DELETE_TOPIC_ENABLE) {
         return disabled(context.api_version, &request);
     }
-    let (wanted, mut answers) = sort_out(&request, &context.image());
+    let image = context.broker.controller.image();
+    let deletes_all = context.is_allowed_cluster_wide(Operation::Delete);
+    let denied = |topic: TopicRef| (!deletes_all).then(|| refusal(context, &image, &topic))?;
+    let (wanted, mut answers) = sort_out(&request, &image, denied);
     let results =
         within(context, request.timeout_ms, mutations::delete_topics(context, wanted.clone()))
             .await;
@@ -50,6 +55,39 @@ pub async fn handle(
     DeleteTopicsResponse { responses: answers, ..Default::default() }
 }
 
+/// The result for a topic that the client may not delete. Only a client that may describe it learns
+/// its name, or that it does not exist.
+fn refusal(
+    context: &RequestContext<'_>,
+    image: &ClusterImage,
+    topic: &TopicRef,
+) -> Option<DeletableTopicResult> {
+    let may = |operation, name: &str| context.is_allowed(operation, ResourceType::Topic, name);
+    let failed = |error| answer::<()>(topic, &Err(error));
+    let denied = || failed(denial(ResourceType::Topic));
+    match topic {
+        TopicRef::Name(name) if !may(Operation::Describe, name) => Some(denied()),
+        TopicRef::Name(name) if may(Operation::Delete, name) => None,
+        TopicRef::Name(name) if image.topic(name).is_some() => Some(denied()),
+        TopicRef::Name(_) => {
+            let text = "This server does not host this topic-partition.";
+            Some(failed(ApiError::new(ErrorCode::UnknownTopicOrPartition, text)))
+        }
+        TopicRef::Id(id) => match image.topic_names.get(id) {
+            Some(name) if may(Operation::Delete, name) => None,
+            Some(name) => {
+                let name = may(Operation::Describe, name).then(|| name.into());
+                Some(DeletableTopicResult { name, ..denied() })
+            }
+            // The controller may know the id by now, with a name that nobody has checked.
+            None => {
+                let text = "This server does not host this topic ID.";
+                Some(failed(ApiError::new(ErrorCode::UnknownTopicId, text)))
+            }
+        },
+    }
+}
+
 fn answer<T>(topic: &TopicRef, result: &Result<T, ApiError>) -> DeletableTopicResult {
     let (error_code, error_message) = code_and_text(result);
     let (name, topic_id) = match topic {
@@ -69,10 +107,11 @@ fn refuse(name: Option<Str>, topic_id: Uuid, text: &str) -> DeletableTopicResult
     }
 }
 
-/// Topics for the controller, and errors for invalid entries.
+/// Topics for the controller, and errors for invalid and denied entries.
 fn sort_out(
     request: &DeleteTopicsRequest,
     image: &ClusterImage,
+    denied: impl Fn(TopicRef) -> Option<DeletableTopicResult>,
 ) -> (Vec<TopicRef>, Vec<DeletableTopicResult>) {
     let (mut names, mut ids, mut refused) = (Named::new(), Named::new(), Vec::new());
     for name in &request.topic_names {
@@ -98,19 +137,28 @@ fn sort_out(
         refused.push(refuse(None, *id, "Duplicate topic id."));
     }
     // A name and an id of the same topic: an error for both.
-    let (mut by_name, mut twice) = (Vec::new(), HashSet::default());
+    let (mut wanted, mut twice) = (Vec::new(), HashSet::default());
     for name in names.once() {
+        if let Some(denied) = denied(TopicRef::Name(name.to_string())) {
+            refused.push(denied);
+            continue;
+        }
         match image.topic(name).map(|topic| topic.id) {
             Some(id) if ids.has(&id) => {
                 let text = "The provided topic name maps to an ID that was already supplied.";
                 refused.push(refuse(Some(name.clone()), id, text));
                 twice.insert(id);
             }
-            _ => by_name.push(TopicRef::Name(name.to_string())),
+            _ => wanted.push(TopicRef::Name(name.to_string())),
         }
     }
-    let by_id = ids.once().filter(|id| !twice.contains(*id)).map(|id| TopicRef::Id(*id));
-    (by_name.into_iter().chain(by_id).collect(), refused)
+    for id in ids.once().filter(|id| !twice.contains(*id)) {
+        match denied(TopicRef::Id(*id)) {
+            Some(denied) => refused.push(denied),
+            None => wanted.push(TopicRef::Id(*id)),
+        }
+    }
+    (wanted, refused)
 }
 
 fn disabled(version: i16, request: &DeleteTopicsRequest) -> DeleteTopicsResponse {
@@ -156,7 +204,7 @@ mod tests {
             by(None, Uuid::from_u128(5)),
         ];
         let request = DeleteTopicsRequest { topics, ..Default::default() };
-        let (wanted, refused) = sort_out(&request, &image);
+        let (wanted, refused) = sort_out(&request, &image, |_| None);
         assert_eq!(wanted, [TopicRef::Name("b".into()), TopicRef::Id(Uuid::from_u128(5))]);
         let texts: Vec<_> = refused.iter().filter_map(|r| r.error_message.as_deref()).collect();
         assert_eq!(

@@ -2,7 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use super::view::{NO_LEADER, TOPIC_OPERATIONS, View, ids, is_internal};
+use super::view::{NO_LEADER, View, ids, is_internal};
+use crate::broker::authorizer::{Operation, ResourceType};
 use crate::cluster::{PartitionRegistration, Topic};
 use crate::config::keys;
 use crate::controller::invalid_name;
@@ -22,13 +23,28 @@ pub async fn handle(
     let image = context.image();
     let view = View { image: &image, listener: &context.connection.listener.name };
     let most = context.broker.config.current().get(keys::MAX_REQUEST_PARTITION_SIZE_LIMIT);
-    page(view, &request, most)
+    let (describe, kind) = (Operation::Describe, ResourceType::Topic);
+    let may_describe = |name: &str| match request.topics.is_empty() {
+        true => context.is_allowed_quietly(describe, kind, name),
+        false => context.is_allowed(describe, kind, name),
+    };
+    let mut response = page(view, &request, most, may_describe);
+    let refusals = [ErrorCode::TopicAuthorizationFailed, ErrorCode::InvalidRequest];
+    for topic in &mut response.topics {
+        if let Some(name) = &topic.name
+            && !refusals.map(ErrorCode::code).contains(&topic.error_code)
+        {
+            topic.topic_authorized_operations = context.authorized_operations(kind, name);
+        }
+    }
+    response
 }
 
 fn page(
     view: View<'_>,
     request: &DescribeTopicPartitionsRequest,
     most: i32,
+    may_describe: impl Fn(&str) -> bool,
 ) -> DescribeTopicPartitionsResponse {
     let (first_topic, first_partition) = match &request.cursor {
         Some(cursor) => (&*cursor.topic_name, usize::try_from(cursor.partition_index)),
@@ -44,6 +60,7 @@ fn page(
     if !all && request.cursor.is_some() && !names.contains(first_topic) {
         return refusal(request);
     }
+    let (names, denied): (Vec<_>, Vec<_>) = names.into_iter().partition(|name| may_describe(name));
     let limit = request.response_partition_limit.min(most).max(1);
     let mut left = usize::try_from(limit).unwrap_or(1);
     let mut response = DescribeTopicPartitionsResponse::default();
@@ -69,6 +86,11 @@ fn page(
         left = left.saturating_sub(described.partitions.len());
         response.topics.push(described);
     }
+    let denied = denied.into_iter().filter(|_| !all);
+    response.topics.extend(denied.map(|name| DescribeTopicPartitionsResponseTopic {
+        is_internal: false,
+        ..named(Some(name.into()), ErrorCode::TopicAuthorizationFailed)
+    }));
     response
 }
 
@@ -91,7 +113,6 @@ fn describe(
         partitions: partitions
             .map(|(n, partition)| describe_partition(view, n, partition))
             .collect(),
-        topic_authorized_operations: TOPIC_OPERATIONS,
         ..Default::default()
     }
 }
@@ -128,7 +149,6 @@ fn named(name: Option<Str>, error: ErrorCode) -> DescribeTopicPartitionsResponse
         error_code: error.code(),
         is_internal: name.as_deref().is_some_and(is_internal),
         name,
-        topic_authorized_operations: TOPIC_OPERATIONS,
         ..Default::default()
     }
 }
@@ -166,7 +186,7 @@ mod tests {
         let view = View { image: &image, listener: "PLAINTEXT" };
         let mut pages = Vec::new();
         loop {
-            let answer = page(view, &request, 2000);
+            let answer = page(view, &request, 2000, |_| true);
             let topics = answer.topics.iter().map(|topic| {
                 let name = topic.name.as_deref().unwrap_or("");
                 let partitions: Vec<_> =
@@ -198,12 +218,12 @@ mod tests {
         let view = View { image: &image, listener: "PLAINTEXT" };
         let mut with = request(&["a"], 10);
         with.cursor = Some(wire::Cursor { topic_name: "b".into(), ..Default::default() });
-        assert_eq!(page(view, &with, 2000).topics[0].error_code, 42);
+        assert_eq!(page(view, &with, 2000, |_| true).topics[0].error_code, 42);
         with.cursor = Some(wire::Cursor {
             topic_name: "a".into(),
             partition_index: -1,
             ..Default::default()
         });
-        assert_eq!(page(view, &with, 2000).topics[0].error_code, 42);
+        assert_eq!(page(view, &with, 2000, |_| true).topics[0].error_code, 42);
     }
 }

@@ -5,7 +5,8 @@ use std::sync::Arc;
 use uuid::Uuid;
 
 use super::auto_creation;
-use super::view::{CLUSTER_OPERATIONS, NO_LEADER, TOPIC_OPERATIONS, View, ids, is_internal};
+use super::view::{NO_LEADER, View, ids, is_internal};
+use crate::broker::authorizer::{Operation, ResourceType};
 use crate::broker::metadata_answers::Question;
 use crate::cluster::{ClusterImage, PartitionRegistration, Topic};
 use crate::config::keys;
@@ -36,22 +37,41 @@ pub async fn handle(
     let view = View { image: &image, listener: &context.connection.listener.name };
     let (version, listener) = (context.api_version, &context.connection.listener);
     let controller = view.any_broker(&context.broker.random);
-    let question = Question::new(&request, version, listener, controller);
+    let mut question = Question::new(&request, version, listener, controller);
     let kept = &context.broker.metadata_answers;
-    if let Some(body) = question.as_ref().and_then(|question| kept.get(&image, question)) {
+    let cached = |question: Option<&Question>| kept.get(&image, question?);
+    if !context.has_authorizer()
+        && let Some(body) = cached(question.as_ref())
+    {
         return Outcome::Encoded(body);
     }
-    let requested = match requested_topics(&request, version, &image) {
+    let mut requested = match requested_topics(&request, version, &image) {
         Ok(requested) => requested,
         Err(error) => return Outcome::Answer(refusal(&request, error)),
     };
-    let (mut topics, unknown) = describe(view, version, requested);
+    let mut denied = Vec::new();
+    if context.has_authorizer() {
+        denied = authorize(context, &image, &mut requested);
+        // The cache is shared by all principals, so its key must have all that rights change.
+        let tells_rights = !denied.is_empty()
+            || request.include_topic_authorized_operations
+            || request.include_cluster_authorized_operations;
+        question = question.filter(|_| !tells_rights);
+        if let RequestedTopics::Visible(visible) = &requested {
+            question = question.map(|question| question.showing(visible));
+        }
+        if let Some(body) = cached(question.as_ref()) {
+            return Outcome::Encoded(body);
+        }
+    }
+    let (mut topics, mut unknown) = describe(view, version, requested);
     let is_of_image_alone = unknown.is_empty();
     if !is_of_image_alone {
-        create(context, &request, &unknown);
+        denied.splice(..0, create(context, &request, &mut unknown));
         topics.extend(unknown.into_iter().map(unknown_topic));
     }
     let mut response = answer(context, view, &request, topics);
+    response.topics.append(&mut denied);
     response.controller_id = controller;
     let Some(question) = question.filter(|_| is_of_image_alone) else {
         return Outcome::Answer(response);
@@ -66,20 +86,73 @@ pub async fn handle(
     Outcome::Encoded(body)
 }
 
-/// Creates the missing topics if that is allowed.
-fn create(context: &RequestContext<'_>, request: &MetadataRequest, unknown: &[Str]) {
+/// Removes the topics that the client may not describe, and returns errors for those that it has
+/// named. They tell neither the name for an id, nor whether a name exists.
+fn authorize(
+    context: &RequestContext<'_>,
+    image: &ClusterImage,
+    requested: &mut RequestedTopics,
+) -> Vec<MetadataResponseTopic> {
+    let (describe, topic) = (Operation::Describe, ResourceType::Topic);
+    let is_denied = |name: &str| !context.is_allowed(describe, topic, name);
+    match requested {
+        RequestedTopics::All | RequestedTopics::Visible(_) => {
+            let names = image.topics.keys();
+            let visible = names.map(|name| context.is_allowed_quietly(describe, topic, name));
+            *requested = RequestedTopics::Visible(visible.collect());
+            Vec::new()
+        }
+        RequestedTopics::Names(names) => {
+            let denied = names.extract_if(.., |name| is_denied(name));
+            denied.map(|name| denied_topic(Some(name))).collect()
+        }
+        RequestedTopics::Ids(names, _) => {
+            let denied = names.extract_if(.., |name| is_denied(name));
+            let ids = denied.filter_map(|name| image.topic(&name).map(|topic| topic.id));
+            ids.map(|topic_id| MetadataResponseTopic { topic_id, ..denied_topic(None) }).collect()
+        }
+    }
+}
+
+fn denied_topic(name: Option<Str>) -> MetadataResponseTopic {
+    let error_code = ErrorCode::TopicAuthorizationFailed.code();
+    MetadataResponseTopic { error_code, name, ..Default::default() }
+}
+
+/// Creates the missing topics if request and settings want that. Removes those that the client may
+/// not create, and returns their errors.
+fn create(
+    context: &RequestContext<'_>,
+    request: &MetadataRequest,
+    unknown: &mut Vec<Str>,
+) -> Vec<MetadataResponseTopic> {
     let creates = request.allow_auto_topic_creation
         && context.broker.config.current().get(keys::AUTO_CREATE_TOPICS_ENABLE);
+    if !creates {
+        return Vec::new();
+    }
+    let creates_all = context.is_allowed_cluster_wide(Operation::Create);
+    let denied = unknown.extract_if(.., |name| {
+        !creates_all && !context.is_allowed(Operation::Create, ResourceType::Topic, name)
+    });
+    let error = |name: Str| MetadataResponseTopic {
+        is_internal: is_internal(&name),
+        ..denied_topic(Some(name))
+    };
+    let denied = denied.map(error).collect();
     let legal = unknown.iter().filter(|name| invalid_name(name).is_none());
     let legal: Vec<String> = legal.map(ToString::to_string).collect();
-    if creates && !legal.is_empty() {
+    if !legal.is_empty() {
         auto_creation::start(context, legal);
     }
+    denied
 }
 
 /// The topics in the request.
 enum RequestedTopics {
     All,
+    /// For each topic of the image, whether the client may see it.
+    Visible(Vec<bool>),
     Names(Vec<Str>),
     /// Topics that were found by their ids, and unknown ids.
     Ids(Vec<Arc<str>>, Vec<Uuid>),
@@ -125,6 +198,10 @@ fn describe(
     match requested {
         RequestedTopics::All => {
             (view.image.topics.values().map(|topic| of(topic)).collect(), Vec::new())
+        }
+        RequestedTopics::Visible(visible) => {
+            let topics = view.image.topics.values().zip(visible).filter(|(_, visible)| *visible);
+            (topics.map(|(topic, _)| of(topic)).collect(), Vec::new())
         }
         RequestedTopics::Ids(names, unknown) => {
             let unknown = unknown.into_iter().map(|id| MetadataResponseTopic {
@@ -223,8 +300,10 @@ fn answer(
         ..Default::default()
     });
     if request.include_topic_authorized_operations {
-        for topic in topics.iter_mut().filter(|topic| topic.name.is_some()) {
-            topic.topic_authorized_operations = TOPIC_OPERATIONS;
+        for topic in &mut topics {
+            let Some(name) = &topic.name else { continue };
+            topic.topic_authorized_operations =
+                context.authorized_operations(ResourceType::Topic, name);
         }
     }
     let mut response = MetadataResponse {
@@ -234,7 +313,7 @@ fn answer(
         ..Default::default()
     };
     if request.include_cluster_authorized_operations {
-        response.cluster_authorized_operations = CLUSTER_OPERATIONS;
+        response.cluster_authorized_operations = context.authorized_cluster_operations();
     }
     response
 }

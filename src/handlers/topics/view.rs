@@ -7,22 +7,6 @@ use crate::types::BrokerId;
 /// "No leader" on the wire.
 pub const NO_LEADER: i32 = -1;
 
-/// Operations on a topic while there is no authorizer: all of them, as a bit field of Kafka's
-/// operation codes (KIP-430).
-pub const TOPIC_OPERATIONS: i32 = operations(&[3, 4, 5, 6, 7, 8, 10, 11]);
-
-/// The same for the cluster.
-pub const CLUSTER_OPERATIONS: i32 = operations(&[5, 7, 8, 9, 10, 11, 12]);
-
-const fn operations(codes: &[i32]) -> i32 {
-    let (mut bits, mut index) = (0, 0);
-    while index < codes.len() {
-        bits |= 1 << codes[index];
-        index += 1;
-    }
-    bits
-}
-
 /// Kafka's internal topics.
 pub fn is_internal(topic: &str) -> bool {
     matches!(topic, "__consumer_offsets" | "__transaction_state" | "__share_group_state")
@@ -161,10 +145,5 @@ pub mod tests {
         assert!(view.leader_lacks_listener(partition(1)));
         assert!(!view.leader_lacks_listener(partition(2)));
         assert_eq!(view.offline_replicas(partition(0)), [2, 3]);
-    }
-
-    #[test]
-    fn authorized_operations_are_bit_fields() {
-        assert_eq!((TOPIC_OPERATIONS, CLUSTER_OPERATIONS), (3576, 8096));
     }
 }

@@ -5,11 +5,12 @@
 
 use super::gather::gather;
 use super::producer;
-use crate::cluster::ClusterImage;
+use crate::broker::authorizer::Operation;
 use crate::coordinator::transaction::command::{
     AddPartitions, TransactionalProducer, VerifyPartitions,
 };
 use crate::handlers::RequestContext;
+use crate::handlers::topics::view::is_internal;
 use crate::protocol::ErrorCode;
 use crate::protocol::messages::add_partitions_to_txn_request::{
     AddPartitionsToTxnRequest, AddPartitionsToTxnTopic,
@@ -69,7 +70,7 @@ async fn add(
     topics: &[AddPartitionsToTxnTopic],
     verify_only: bool,
 ) -> Vec<AddPartitionsToTxnTopicResult> {
-    let partitions = match known(&context.image(), topics) {
+    let partitions = match known(context, topics) {
         Ok(partitions) => partitions,
         Err(errors) => return results(topics, errors),
     };
@@ -92,25 +93,32 @@ async fn add(
     results(topics, vec![context.fenced_error(FENCED_FROM, error); count])
 }
 
-/// The partitions of a request. If one does not exist, none is added, and each gets an error.
+/// The partitions of a request. If one is denied or does not exist, none is added, and each gets an
+/// error.
 fn known(
-    image: &ClusterImage,
+    context: &RequestContext<'_>,
     topics: &[AddPartitionsToTxnTopic],
 ) -> Result<Vec<TopicPartition>, Vec<ErrorCode>> {
+    let image = context.image();
     let named = topics.iter().flat_map(|topic| {
+        // No client may add an internal topic, with or without an authorizer.
+        let is_allowed = context.api_version >= FROM_BROKERS
+            || (!is_internal(&topic.name)
+                && context.authorize_topic(Operation::Write, &topic.name).is_ok());
         let known = image.topic(&topic.name);
         topic.partitions.iter().map(move |partition| {
-            let known = known.filter(|topic| topic.partition(*partition).is_some())?;
-            Some(TopicPartition::new(known.name.clone(), *partition))
+            if !is_allowed {
+                return Err(ErrorCode::TopicAuthorizationFailed);
+            }
+            let known = known.filter(|topic| topic.partition(*partition).is_some());
+            let known = known.ok_or(ErrorCode::UnknownTopicOrPartition)?;
+            Ok(TopicPartition::new(known.name.clone(), *partition))
         })
     });
     let named: Vec<_> = named.collect();
-    if named.iter().any(Option::is_none) {
-        let error = |partition: &Option<_>| match partition {
-            Some(_) => ErrorCode::OperationNotAttempted,
-            None => ErrorCode::UnknownTopicOrPartition,
-        };
-        return Err(named.iter().map(error).collect());
+    if named.iter().any(Result::is_err) {
+        let error = |named: Result<_, _>| named.err().unwrap_or(ErrorCode::OperationNotAttempted);
+        return Err(named.into_iter().map(error).collect());
     }
     Ok(named.into_iter().flatten().collect())
 }

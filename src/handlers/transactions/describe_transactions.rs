@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use crate::broker::authorizer::{Operation, ResourceType};
 use crate::coordinator::transaction::command::Describe;
 use crate::coordinator::transaction::state::Transaction;
 use crate::handlers::RequestContext;
@@ -28,10 +29,12 @@ pub async fn handle(
             limit.take(bytes).map_err(|error| error.code)?;
             Ok(transaction)
         });
-        let state = match described {
+        let mut state = match described {
             Ok(transaction) => state(&transaction),
             Err(error) => TransactionState { error_code: error.code(), ..Default::default() },
         };
+        let (operation, kind) = (Operation::Describe, ResourceType::Topic);
+        state.topics.retain(|topic| context.is_allowed_quietly(operation, kind, &topic.topic));
         response.transaction_states.push(TransactionState { transactional_id, ..state });
     }
     response
@@ -41,6 +44,9 @@ async fn describe(
     context: &RequestContext<'_>,
     transactional_id: &Str,
 ) -> Result<Transaction, ErrorCode> {
+    if !context.is_allowed(Operation::Describe, ResourceType::TransactionalId, transactional_id) {
+        return Err(ErrorCode::TransactionalIdAuthorizationFailed);
+    }
     if transactional_id.is_empty() {
         return Err(ErrorCode::InvalidRequest);
     }

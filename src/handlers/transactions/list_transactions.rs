@@ -3,6 +3,7 @@
 
 use regex_lite::{Regex, RegexBuilder};
 
+use crate::broker::authorizer::{Operation, ResourceType};
 use crate::coordinator::transaction::command::{Filter, List, Listing};
 use crate::coordinator::transaction::state::TransactionState as State;
 use crate::handlers::RequestContext;
@@ -47,7 +48,14 @@ pub async fn handle(
         Err(error) => return refused(error),
     };
     for listed in shards {
-        let matches = |id: &str| pattern.as_ref().is_none_or(|pattern| pattern.is_match(id));
+        let matches = |id: &str| {
+            pattern.as_ref().is_none_or(|pattern| pattern.is_match(id))
+                && context.is_allowed_quietly(
+                    Operation::Describe,
+                    ResourceType::TransactionalId,
+                    id,
+                )
+        };
         let listed = listed.into_iter().filter(|listing| matches(&listing.transactional_id));
         response.transaction_states.extend(listed.map(state));
     }

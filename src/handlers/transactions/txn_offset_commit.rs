@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use super::producer;
 use super::verification::{Client, Target, verify};
+use crate::broker::authorizer::Operation;
 use crate::coordinator::group::command::{
     Commit, CommitInTransaction, PartitionCommit, Transaction,
 };
@@ -41,11 +42,11 @@ pub async fn handle(
         let by_id = context.api_version >= TOPIC_IDS_FROM;
         let known =
             if by_id { image.topic_by_id(topic.topic_id) } else { image.topic(&topic.name) };
-        let missing = if by_id && known.is_none() {
-            ErrorCode::UnknownTopicId
-        } else {
-            ErrorCode::UnknownTopicOrPartition
-        };
+        let name = if by_id { known.map(|topic| &*topic.name) } else { Some(&*topic.name) };
+        let name = name.ok_or(ErrorCode::UnknownTopicId);
+        let refused = name.and_then(|name| context.authorize_topic(Operation::Read, name)).err();
+        let known = known.filter(|_| refused.is_none());
+        let missing = refused.unwrap_or(ErrorCode::UnknownTopicOrPartition);
         let mut partitions = Vec::with_capacity(topic.partitions.len());
         for partition in &topic.partitions {
             let index = partition.partition_index;

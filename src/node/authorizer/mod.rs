@@ -1,36 +1,33 @@
-//! Keeps a node from serving what the authorizer in its settings would deny.
+//! The authorizer of a node: Kafka's StandardAuthorizer, with the ACLs of the committed metadata.
 //!
-//! ACLs are not enforced, and every client is anonymous. So a node runs only while Kafka would allow
-//! everything to such a client. Most settings decide that by themselves. With
-//! `allow.everyone.if.no.acl.found=true` it depends on the metadata, which nodes of Kafka in the
-//! same cluster can change at any time: then requests pass through an [`AclGuard`].
+//! A node learns them from the quorum, and a quorum forms only if controllers serve each other
+//! before that. So until a node has caught up, its controller's listeners serve super users, and
+//! other requests wait. A broker's listeners are opened later.
 
-mod acls;
+mod audit;
+mod settings;
 #[cfg(test)]
 mod tests;
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
-use tokio::runtime::Handle;
+use tracing::{info, warn};
 
-use self::acls::ANONYMOUS;
-use super::StartError;
-use super::failure::Failure;
-use crate::cluster::ClusterImage;
-use crate::config::ignored::{ALLOW_EVERYONE, SUPER_USERS};
-use crate::config::{Config, keys};
-use crate::network::{ConnectionInfo, Dispatcher, Reply};
-use crate::protocol::apis::{Api, ListenerKind};
+use self::audit::{AuditLog, LOGGER, Reason};
+pub use self::settings::{AuthorizerSettings, check_settings};
+use crate::broker::BrokerParts;
+use crate::broker::authorizer::{Action, Authorizer, Purpose};
+use crate::controller::Controller;
+use crate::network::{ConnectionInfo, Dispatcher, Principal};
+use crate::protocol::apis::Api;
+use crate::sys::clock::within;
 use crate::sys::watch;
 
-const STANDARD_AUTHORIZER: &str = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
-const DEFAULT_PRINCIPAL_BUILDER: &str =
-    "org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder";
-
-/// What a controller always serves: without these, no node could learn which ACLs are committed, or
-/// hand over its partitions when it stops.
-const QUORUM_APIS: [Api; 9] = [
-    Api::ApiVersions,
+/// Without these, no node could learn which ACLs are committed, or hand over its partitions when it
+/// stops.
+const QUORUM_APIS: [Api; 8] = [
     Api::Vote,
     Api::BeginQuorumEpoch,
     Api::EndQuorumEpoch,
@@ -41,117 +38,134 @@ const QUORUM_APIS: [Api; 9] = [
     Api::BrokerHeartbeat,
 ];
 
-/// Checks the settings; returns a guard if the decision depends on the cluster's ACLs.
-///
-/// # Errors
-/// If the authorizer would deny requests, or its decisions are unknown.
-pub fn check_settings(config: &Config) -> Result<Option<AclGuard>, StartError> {
-    let refuse = |reason: String| Err(StartError::Bind(refusal(&reason)));
-    let class = config.get(keys::AUTHORIZER_CLASS_NAME);
-    if class.is_empty() {
-        return Ok(None);
+/// A request that has waited this long for the ACLs is reported. Nodes give up after two seconds.
+const WARNING_DELAY: Duration = Duration::from_secs(1);
+
+/// Decides by the settings and the cluster's ACLs.
+#[derive(Debug)]
+pub struct StandardAuthorizer {
+    settings: AuthorizerSettings,
+    controller: Controller,
+    audit: AuditLog,
+    is_loaded: AtomicBool,
+    /// The same, for requests that wait.
+    loaded: watch::Sender<bool>,
+    has_warned: AtomicBool,
+}
+
+impl StandardAuthorizer {
+    /// Makes it the authorizer of the broker. Call it before any listener serves.
+    pub fn install(settings: AuthorizerSettings, parts: &BrokerParts) -> Arc<Self> {
+        settings.warnings.iter().for_each(|warning| warn!("{warning}"));
+        let authorizer = Arc::new(Self::new(settings, parts));
+        parts.authorizer.get_or_init(|| authorizer.clone());
+        authorizer
     }
-    if class != STANDARD_AUTHORIZER {
-        return refuse(format!("{class:?} may deny any request"));
-    }
-    let key = keys::PRINCIPAL_BUILDER_CLASS;
-    let (node, of_all) = (config.node(), config.get(key));
-    for endpoint in node.listeners.iter().chain(&node.controller_listeners) {
-        let builder = config.of_listener(&endpoint.listener, key.name).unwrap_or(&of_all).trim();
-        if builder != DEFAULT_PRINCIPAL_BUILDER {
-            return refuse(format!("{} {builder:?} may give a client any name", key.name));
+
+    fn new(settings: AuthorizerSettings, parts: &BrokerParts) -> Self {
+        Self {
+            settings,
+            controller: parts.controller.clone(),
+            audit: AuditLog::new(parts.clock.clone()),
+            is_loaded: AtomicBool::new(false),
+            loaded: watch::Sender::new(false),
+            has_warned: AtomicBool::new(false),
         }
     }
-    let value = |key| config.others().find(|(name, ..)| *name == key).map_or("", |given| given.1);
-    if value(SUPER_USERS).split(';').any(|user| user.trim() == ANONYMOUS) {
-        return Ok(None);
-    }
-    if !value(ALLOW_EVERYONE).trim().eq_ignore_ascii_case("true") {
-        return refuse(format!(
-            "it would deny requests of {ANONYMOUS}, who is not in {SUPER_USERS}, because \
-             {ALLOW_EVERYONE} is not true"
-        ));
-    }
-    Ok(Some(AclGuard { verdict: watch::Sender::new(Verdict::Undecided) }))
-}
 
-fn refusal(reason: &str) -> String {
-    format!(
-        "authorizer.class.name is set, and {reason}. Ottla does not enforce ACLs yet; remove that \
-         setting only if every client may do everything"
-    )
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Verdict {
-    Undecided,
-    Allow,
-    Deny,
-}
-
-/// Lets requests through only while the cluster's ACLs are known to deny nothing.
-#[derive(Debug)]
-pub struct AclGuard {
-    verdict: watch::Sender<Verdict>,
-}
-
-impl AclGuard {
-    /// Decides by the current image, which must have caught up with the quorum. A later image that
-    /// denies anything is a failure of the node.
-    pub fn start(
-        &self,
-        mut images: watch::Receiver<Arc<ClusterImage>>,
-        failure: &Failure,
-        runtime: &Handle,
-    ) -> Result<(), StartError> {
-        let (verdict, failure) = (self.verdict.clone(), failure.clone());
-        let mut checked = Arc::clone(&images.borrow_and_update());
-        decide(&verdict, &checked).map_err(StartError::Bind)?;
-        runtime.spawn(async move {
-            while images.changed().await.is_ok() {
-                let image = Arc::clone(&images.borrow_and_update());
-                if !image.security.acls.changes_since(&checked.security.acls).is_empty()
-                    && let Err(reason) = decide(&verdict, &image)
-                {
-                    return failure.report(reason);
-                }
-                checked = image;
-            }
-        });
-        Ok(())
+    /// Lets all clients in. Call it when the committed metadata has caught up with the quorum.
+    pub fn complete_initial_load(&self) {
+        let count = self.controller.image().security.acls.len();
+        info!(target: LOGGER, "Completed initial ACL load process with {count} ACLs.");
+        self.is_loaded.store(true, Ordering::Release);
+        self.loaded.send_replace(true);
     }
 
-    /// A dispatcher whose requests wait for the decision, and close their connections if it is
-    /// against them.
-    pub fn protect(&self, inner: Arc<Dispatcher>) -> Arc<Dispatcher> {
-        let verdict = self.verdict.subscribe();
+    fn is_loaded(&self) -> bool {
+        self.is_loaded.load(Ordering::Acquire)
+    }
+
+    /// A dispatcher whose requests wait for the ACLs, unless they can be decided without.
+    pub fn protect(self: &Arc<Self>, inner: Arc<Dispatcher>) -> Arc<Dispatcher> {
+        let authorizer = Arc::clone(self);
         Arc::new(move |connection, frame| {
-            let is_allowed = *verdict.borrow() == Verdict::Allow;
-            if is_allowed || is_for_quorum(&connection, &frame) {
+            if authorizer.is_loaded() || authorizer.is_served_early(&connection, &frame) {
                 return inner(connection, frame);
             }
-            let (mut verdict, inner) = (verdict.clone(), Arc::clone(&inner));
+            let (authorizer, inner) = (Arc::clone(&authorizer), Arc::clone(&inner));
             Box::pin(async move {
-                let decided = verdict.wait_for(|verdict| *verdict != Verdict::Undecided);
-                let is_allowed = decided.await.is_ok_and(|verdict| *verdict == Verdict::Allow);
-                if is_allowed { inner(connection, frame).await } else { Reply::Close }
+                authorizer.wait_for_load(&connection).await;
+                inner(connection, frame).await
             })
         })
     }
+
+    fn is_served_early(&self, connection: &ConnectionInfo, frame: &[u8]) -> bool {
+        let key = frame.first_chunk().map(|key| i16::from_be_bytes(*key));
+        let principal = &connection.principal;
+        match key.and_then(Api::from_key) {
+            Some(Api::ApiVersions) => true,
+            Some(api) if QUORUM_APIS.contains(&api) => self.may_join_quorum(principal),
+            // The request in an Envelope has another principal.
+            Some(Api::Envelope) | None => false,
+            Some(_) => {
+                self.settings.early_listeners.contains(&connection.listener.name)
+                    && self.settings.policy.is_super_user(principal)
+            }
+        }
+    }
+
+    /// Where nodes are anonymous and resources without ACLs are open, they need not be super users.
+    /// The ACLs that this node knows so far apply to them.
+    fn may_join_quorum(&self, principal: &Principal) -> bool {
+        let policy = &self.settings.policy;
+        policy.is_super_user(principal)
+            || (policy.allows_everyone && *principal == Principal::ANONYMOUS)
+    }
+
+    async fn wait_for_load(&self, connection: &ConnectionInfo) {
+        let mut loaded = self.loaded.subscribe();
+        let is_late = within(WARNING_DELAY, loaded.wait_for(|loaded| *loaded)).await.is_none();
+        if is_late
+            && !self.settings.policy.is_super_user(&connection.principal)
+            && !self.has_warned.swap(true, Ordering::Relaxed)
+        {
+            warn!(
+                "A request of {:?} from {connection} waits until this node has loaded the ACLs. If \
+                 it comes from another controller, add that principal to super.users",
+                connection.principal.to_string()
+            );
+        }
+        // The sender lives as long as `self`.
+        let _ = loaded.wait_for(|loaded| *loaded).await;
+    }
+
+    /// False if the decision needs ACLs that this node may lack.
+    fn can_decide(&self, principal: &Principal, purpose: Purpose) -> bool {
+        self.is_loaded()
+            || match purpose {
+                Purpose::Attempt(api) if QUORUM_APIS.contains(&api) => {
+                    self.may_join_quorum(principal)
+                }
+                _ => self.settings.policy.is_super_user(principal),
+            }
+    }
 }
 
-fn decide(verdict: &watch::Sender<Verdict>, image: &ClusterImage) -> Result<(), String> {
-    let stored: Vec<_> = image.security.acls.values().map(Arc::as_ref).collect();
-    let Some(acl) = acls::first_denying(&stored) else {
-        verdict.send_replace(Verdict::Allow);
-        return Ok(());
-    };
-    verdict.send_replace(Verdict::Deny);
-    Err(refusal(&format!("it would deny requests of {ANONYMOUS} because of {acl}")))
-}
+impl Authorizer for StandardAuthorizer {
+    fn allows(&self, action: &Action<'_>, purpose: Purpose) -> bool {
+        if !self.can_decide(action.principal, purpose) {
+            return self.audit.record(action, purpose, Reason::NotLoaded);
+        }
+        self.controller.with_image(|image| {
+            let verdict = self.settings.policy.decide(&image.security.acl_index, action);
+            self.audit.record(action, purpose, Reason::Verdict(verdict))
+        })
+    }
 
-fn is_for_quorum(connection: &ConnectionInfo, frame: &[u8]) -> bool {
-    let api = frame.first_chunk().and_then(|key| Api::from_key(i16::from_be_bytes(*key)));
-    connection.listener.kind == ListenerKind::Controller
-        && api.is_some_and(|api| QUORUM_APIS.contains(&api))
+    fn allows_any(&self, action: &Action<'_>, purpose: Purpose) -> bool {
+        let is_allowed = self.can_decide(action.principal, purpose)
+            && self.settings.policy.allows_any(&self.controller.image().security.acl_index, action);
+        self.audit.record(action, purpose, Reason::AnyResource { is_allowed })
+    }
 }
