@@ -71,22 +71,31 @@ def add_settings(node, *settings):
     node.properties.write_text("\n".join([node.properties.read_text(), *settings, ""]))
 
 
-def an_authorizer_that_denies_stops_the_start(binary):
-    with formatted(binary, AUTHORIZER) as broker:
+def an_unknown_authorizer_stops_the_start(binary):
+    with formatted(binary, "authorizer.class.name=com.example.Authorizer") as broker:
         broker.spawn()
-        expect("^1 .*would deny requests of User:ANONYMOUS", f"{broker.process.wait(TIMEOUT)} {broker.tail(1)}")
+        expect("^1 .*com.example.Authorizer.*cannot run Java classes", f"{broker.process.wait(TIMEOUT)} {broker.tail(1)}")
+
+
+def acls_of_the_tool_survive_a_kill_and_denials_are_logged(binary):
+    with formatted(binary, AUTHORIZER, "allow.everyone.if.no.acl.found=true") as broker:
+        acls = [broker.binary, "acls", "--bootstrap-server", broker.start().address]
+        software.sh([*acls, "--add", "--allow-principal", "User:alice", "--operation", "All", "--cluster", "--topic", "closed", "--deny-principal", "User:eve"])
+        broker.kill()
+        with contextlib.closing(wire.Connection(broker.start().address)) as connection:
+            expect("^29 0$", " ".join(str(wire.created(connection.call(wire.create_topics(name, 1)))) for name in ("closed", "open")))
+        until("the denial is logged", lambda: "User:ANONYMOUS is Denied operation = CREATE from host = 127.0.0.1 on resource = Topic:LITERAL:closed" in broker.tail())
 
 
 def settings_without_effect_get_one_warning(binary):
-    with formatted(binary, AUTHORIZER, "allow.everyone.if.no.acl.found=true", "ssl.key.password=hunter2") as broker:
+    with formatted(binary, AUTHORIZER, "allow.everyone.if.no.acl.found=true", "rsm.config.password=hunter2") as broker:
         alter = [broker.binary, "configs", "--bootstrap-server", broker.start().address, "--alter", "--entity-default"]
-        software.sh([*alter, "--entity-type", "clients", "--add-config", "producer_byte_rate=1000"])
         software.sh([*alter, "--entity-type", "brokers", "--add-config", "log.preallocate=true"])
         broker.stop()
         broker.log.unlink()
         log = broker.start().log.read_text()
-        counts = [log.count(word) for word in ("authorizer.class.name", "ssl.key.password", "client quotas", "log.preallocate", "hunter2")]
-        if counts != [1, 1, 1, 1, 0]:
+        counts = [log.count(word) for word in ("authorizer.class.name", "rsm.config.password", "log.preallocate", "hunter2")]
+        if counts != [0, 1, 1, 0]:
             raise RuntimeError(f"{counts} in\n{log}")
 
 
@@ -215,7 +224,8 @@ def options(parser):
 
 
 def run(arguments):
-    steps = [an_authorizer_that_denies_stops_the_start, settings_without_effect_get_one_warning, the_controller_counts_its_own_connections,
+    steps = [an_unknown_authorizer_stops_the_start, acls_of_the_tool_survive_a_kill_and_denials_are_logged,
+             settings_without_effect_get_one_warning, the_controller_counts_its_own_connections,
              descriptors_are_reserved_for_other_nodes, the_controller_has_its_own_request_memory,
              a_broker_displaces_the_least_recently_used_client, full_brokers_survive_a_failover, slow_http_clients_do_not_block_others,
              a_lost_quorum_shows, an_ignored_sighup_stays_ignored]
