@@ -17,6 +17,7 @@ mod other_brokers;
 mod producer_ids;
 mod quotas;
 pub mod telemetry;
+pub mod tls;
 
 use std::sync::{Arc, OnceLock};
 
@@ -64,6 +65,8 @@ pub struct BrokerParts {
     pub controller: Controller,
     /// Without one, everything is allowed, so it must be set before a listener serves.
     pub authorizer: OnceLock<Arc<dyn Authorizer>>,
+    /// The keys of the listeners; a simulated node has none.
+    pub tls: OnceLock<Arc<tls::Tls>>,
     /// The partitions that have a replica here.
     pub partitions: Arc<PartitionTable>,
     /// Fetch the partitions that other brokers lead.

@@ -19,7 +19,8 @@ use super::admission::{Activity, Admission, Admissions, Slot};
 use super::aliases::Aliases;
 use super::budget::Budget;
 use super::connection::{Connection, ConnectionSettings};
-use super::stream::Stream;
+use super::stream::{self, Stream};
+use super::tls::TlsAcceptor;
 use super::{ConnectionInfo, Dispatcher, ListenerInfo, Principal, stopped};
 use crate::sys::clock::within;
 use crate::sys::os;
@@ -78,6 +79,7 @@ pub struct Listener {
     info: Arc<ListenerInfo>,
     settings: SocketSettings,
     aliases: Option<Aliases>,
+    tls: Option<Arc<TlsAcceptor>>,
 }
 
 impl Listener {
@@ -99,12 +101,22 @@ impl Listener {
             // Callers connect to this address, also where loopback has no IPv6.
             address.set_ip(Ipv4Addr::UNSPECIFIED.into());
         }
-        Ok(Self { socket, address, info: Arc::new(info), settings, aliases: None })
+        Ok(Self { socket, address, info: Arc::new(info), settings, aliases: None, tls: None })
     }
 
     /// Lets connections belong to an alias of this listener. Its limits still apply to all of them.
     pub fn set_aliases(&mut self, aliases: Aliases) {
         self.aliases = Some(aliases);
+    }
+
+    /// Begins each connection with a TLS handshake.
+    pub fn set_tls(&mut self, tls: TlsAcceptor) {
+        self.tls = Some(Arc::new(tls));
+    }
+
+    /// False if anybody who can connect is served.
+    pub fn authenticates(&self) -> bool {
+        self.tls.as_ref().is_some_and(|tls| tls.requires_certificate())
     }
 
     /// The bound address, with the real port.
@@ -145,6 +157,7 @@ impl Listener {
             info: self.info,
             settings: self.settings,
             aliases: self.aliases,
+            tls: self.tls,
             shared,
             stopping,
             connections: JoinSet::new(),
@@ -186,6 +199,7 @@ struct Accepting {
     info: Arc<ListenerInfo>,
     settings: SocketSettings,
     aliases: Option<Aliases>,
+    tls: Option<Arc<TlsAcceptor>>,
     shared: Arc<Shared>,
     stopping: watch::Receiver<bool>,
     connections: JoinSet<()>,
@@ -260,17 +274,22 @@ impl Accepting {
         };
         let listener = alias.unwrap_or(&self.info).clone();
         let principal = Principal::ANONYMOUS;
-        let info = ConnectionInfo { listener, principal, peer, software: OnceLock::new() };
+        let mut info = ConnectionInfo { listener, principal, peer, software: OnceLock::new() };
         // Removed from the poller of this runtime, because the runtime that serves the connection
         // has its own.
         let stream = stream.into_std()?;
         let shared = self.shared.clone();
-        let stopping = self.stopping.clone();
+        let (tls, mut stopping) = (self.tls.clone(), self.stopping.clone());
         let activity = admission.activity.clone();
         let dispatcher = noting_use(shared.dispatcher.clone(), activity.clone());
         let serve = async move {
             let _admission = admission;
-            let Ok(stream) = Stream::plaintext(stream) else { return };
+            let stream = match tls {
+                None => Stream::plaintext(stream).ok(),
+                // Boxed, so that connections without TLS do not grow.
+                Some(tls) => Box::pin(handshake(tls, stream, &mut info, &mut stopping)).await,
+            };
+            let Some(stream) = stream else { return };
             let (info, settings) = (Arc::new(info), shared.settings.clone());
             let budget = shared.budget.clone();
             Connection::new(stream, info, settings, dispatcher, budget, stopping).run().await;
@@ -312,6 +331,20 @@ impl Accepting {
         }
         within(self.pause, stopped(&mut self.stopping)).await;
         self.pause = (self.pause * 2).min(LONGEST_PAUSE);
+    }
+}
+
+async fn handshake(
+    tls: Arc<TlsAcceptor>,
+    socket: std::net::TcpStream,
+    info: &mut ConnectionInfo,
+    stopping: &mut watch::Receiver<bool>,
+) -> Option<Stream> {
+    let socket = stream::register(socket).ok()?;
+    tokio::select! {
+        biased;
+        () = stopped(stopping) => None,
+        stream = tls.accept(socket, info) => Some(Stream::Tls(Box::new(stream?))),
     }
 }
 

@@ -28,6 +28,7 @@ mod routes;
 mod stream;
 #[cfg(test)]
 mod tests;
+mod tls;
 
 use std::fmt;
 use std::future::Future;
@@ -49,6 +50,7 @@ pub use self::connection::ConnectionSettings;
 pub use self::connection_rates::RateLimits;
 pub use self::frame::UNCOUNTED_BYTES;
 pub use self::listener::{BindError, Listener, Serving, Shared, SocketSettings};
+pub use self::tls::TlsAcceptor;
 pub use crate::security::Principal;
 
 /// The listener that accepted a connection.

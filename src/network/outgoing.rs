@@ -1,15 +1,21 @@
 //! Sends responses: combines bytes into few system calls, and sends file ranges from the page
-//! cache. If the stream cannot send files, they are copied, one piece at a time.
+//! cache. If the system cannot send files, they are copied, one piece at a time. For TLS they are
+//! read into the buffer in which they are encrypted.
 
 use std::collections::VecDeque;
 use std::io::{self, IoSlice};
+use std::os::fd::AsFd as _;
 use std::time::Duration;
 
 use bytes::{Buf as _, Bytes, BytesMut};
+use tokio::io::Interest;
+use tokio::net::TcpStream;
 
 use super::stream::Stream;
+use super::tls::TlsStream;
 use crate::protocol::{Chunk, Region};
 use crate::sys::clock::within;
+use crate::sys::os;
 use crate::sys::page_cache::run_blocking;
 
 /// Maximum number of slices in one system call.
@@ -54,6 +60,12 @@ impl Outgoing {
 
     /// Sends everything. Fails if the client reads nothing for `timeout`.
     pub async fn flush(&mut self, stream: &mut Stream, timeout: Duration) -> io::Result<()> {
+        let socket = match stream {
+            Stream::Plaintext(socket) => &*socket,
+            Stream::Tls(tls) if self.chunks.is_empty() && tls.is_flushed() => return Ok(()),
+            // Boxed, so that connections without TLS do not grow.
+            Stream::Tls(tls) => return Box::pin(self.flush_encrypted(tls, timeout)).await,
+        };
         let mut unyielded = 0;
         while let Some(front) = self.chunks.front() {
             if front.is_empty() {
@@ -61,7 +73,7 @@ impl Outgoing {
                 continue;
             }
             self.gather()?;
-            if let Some(region) = self.range_to_copy(stream) {
+            if let Some(region) = self.range_to_copy() {
                 let piece = read_piece(region).await?;
                 self.replace_start(piece);
             } else if let Some((region, len)) = self.missing_range() {
@@ -70,7 +82,7 @@ impl Outgoing {
                 self.warm = len;
                 continue;
             }
-            match self.send_some(stream) {
+            match self.send_some(socket) {
                 Ok(0) => return Err(io::ErrorKind::UnexpectedEof.into()),
                 Ok(sent) => {
                     self.advance(sent);
@@ -83,7 +95,7 @@ impl Outgoing {
                 }
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
-                    within(timeout, stream.writable()).await.ok_or(io::ErrorKind::TimedOut)??;
+                    within(timeout, socket.writable()).await.ok_or(io::ErrorKind::TimedOut)??;
                 }
                 Err(error) => return Err(error),
             }
@@ -91,21 +103,60 @@ impl Outgoing {
         Ok(())
     }
 
+    async fn flush_encrypted(&mut self, tls: &mut TlsStream, timeout: Duration) -> io::Result<()> {
+        loop {
+            let sent = tls.write_with(self.len, |buffer| self.copy_start(buffer))?;
+            self.advance(sent);
+            tls.flush(timeout).await?;
+            match self.chunks.front() {
+                None => return Ok(()),
+                Some(Chunk::Region(region)) if sent == 0 => {
+                    let piece = read_piece(region).await?;
+                    self.replace_start(piece);
+                }
+                // A client that reads quickly must not keep the thread.
+                Some(_) => tokio::task::yield_now().await,
+            }
+        }
+    }
+
+    /// Copies the first bytes to send, up to the first that are not in memory; returns their number.
+    fn copy_start(&self, buffer: &mut [u8]) -> io::Result<usize> {
+        let mut copied = 0;
+        for chunk in self.chunks.iter().filter(|chunk| !chunk.is_empty()) {
+            let len = chunk.len().min(buffer.len() - copied);
+            let into = &mut buffer[copied..copied + len];
+            match chunk {
+                _ if len == 0 => break,
+                Chunk::Bytes(bytes) => into.copy_from_slice(&bytes[..len]),
+                Chunk::Region(region) => match region.file.try_read_at(into, region.position) {
+                    Ok(read) if read == len => {}
+                    Ok(_) => return Err(io::ErrorKind::UnexpectedEof.into()),
+                    Err(error) if error.kind() == io::ErrorKind::WouldBlock => break,
+                    Err(error) => return Err(error),
+                },
+            }
+            copied += len;
+        }
+        Ok(copied)
+    }
+
     /// Sends as much as one system call can.
-    fn send_some(&self, stream: &mut Stream) -> io::Result<usize> {
+    fn send_some(&self, socket: &TcpStream) -> io::Result<usize> {
         let Some(Chunk::Region(region)) = self.chunks.front() else {
-            return self.send_bytes(stream);
+            return self.send_bytes(socket);
         };
         let file = region.file.descriptor().ok_or(io::ErrorKind::Unsupported)?;
         // A slightly larger rest is sent at once.
         let len = if self.warm > 2 * STRIDE { STRIDE } else { self.warm };
-        stream.try_send_file(file, region.position, len)
+        let send = || os::send_file(socket.as_fd(), file, region.position, len);
+        socket.try_io(Interest::WRITABLE, send)
     }
 
     /// The first chunk, if it is a range that cannot be sent from the page cache.
-    fn range_to_copy(&self, stream: &Stream) -> Option<&Region> {
+    fn range_to_copy(&self) -> Option<&Region> {
         let Some(Chunk::Region(region)) = self.chunks.front() else { return None };
-        (!stream.can_send_file() || region.file.descriptor().is_none()).then_some(region)
+        (!os::can_send_file() || region.file.descriptor().is_none()).then_some(region)
     }
 
     /// Replaces the first bytes to send by their copy.
@@ -155,7 +206,7 @@ impl Outgoing {
 
     /// Sends as many of the first byte chunks as one system call can. Tells the kernel if a file
     /// follows, so that they share packets.
-    fn send_bytes(&self, stream: &mut Stream) -> io::Result<usize> {
+    fn send_bytes(&self, socket: &TcpStream) -> io::Result<usize> {
         let mut slices = [IoSlice::new(&[]); SLICES];
         let mut count = 0;
         for chunk in &self.chunks {
@@ -165,7 +216,8 @@ impl Outgoing {
             }
             count += 1;
         }
-        stream.try_write_vectored(&slices[..count], count < self.chunks.len())
+        let more = count < self.chunks.len();
+        socket.try_io(Interest::WRITABLE, || os::send(socket.as_fd(), &slices[..count], more))
     }
 
     fn advance(&mut self, mut sent: usize) {

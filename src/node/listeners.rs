@@ -9,13 +9,14 @@ use tracing::warn;
 
 use super::StartError;
 use super::storage::open_files;
+use crate::broker::tls::Tls;
 use crate::cluster;
 use crate::config::listeners::{Endpoint, SecurityProtocol, parse_address, parse_ip_overrides};
 use crate::config::{Config, Key, images, keys};
 use crate::http::{self, Http};
 use crate::network::{
     Admissions, Budget, ConnectionLimits, ConnectionSettings, Dispatcher, Listener, ListenerInfo,
-    Shared, SocketSettings,
+    Shared, SocketSettings, TlsAcceptor,
 };
 use crate::protocol::apis::ListenerKind;
 use crate::sys::hash::HashMap;
@@ -27,23 +28,28 @@ const DEFAULT_BUDGET: usize = 128 << 20;
 /// An idle time that is never reached.
 const NEVER: Duration = Duration::from_secs(100 * 365 * 86_400);
 
+const DEFAULT_PRINCIPAL_BUILDER: &str =
+    "org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder";
+
 /// Binds all listeners of one kind that the node has.
-pub fn bind(config: &Config, kind: ListenerKind) -> Result<Vec<Listener>, StartError> {
+pub fn bind(config: &Config, kind: ListenerKind, tls: &Tls) -> Result<Vec<Listener>, StartError> {
     let node = config.node();
     let endpoints = match kind {
         ListenerKind::Broker if node.is_broker => &node.listeners,
         ListenerKind::Controller if node.is_controller => &node.controller_listeners,
         _ => return Ok(Vec::new()),
     };
-    endpoints.iter().map(|endpoint| bind_one(config, endpoint, kind)).collect()
+    endpoints.iter().map(|endpoint| bind_one(config, endpoint, kind, tls)).collect()
 }
 
 fn bind_one(
     config: &Config,
     endpoint: &Endpoint,
     kind: ListenerKind,
+    tls: &Tls,
 ) -> Result<Listener, StartError> {
-    if endpoint.protocol != SecurityProtocol::Plaintext {
+    check_principal_builder(config, endpoint)?;
+    if matches!(endpoint.protocol, SecurityProtocol::SaslPlaintext | SecurityProtocol::SaslSsl) {
         let (listener, protocol) = (endpoint.listener.clone(), endpoint.protocol.name());
         return Err(StartError::UnservedProtocol { listener, protocol });
     }
@@ -57,7 +63,29 @@ fn bind_one(
         receive_buffer: given_size(config, keys::SOCKET_RECEIVE_BUFFER_BYTES),
     };
     let host = endpoint.host.as_deref().unwrap_or_default();
-    Ok(Listener::bind(info, host, endpoint.port, settings)?)
+    let mut listener = Listener::bind(info, host, endpoint.port, settings)?;
+    if matches!(endpoint.protocol, SecurityProtocol::Ssl | SecurityProtocol::SaslSsl) {
+        let keys = tls.server(config, &endpoint.listener, endpoint.protocol)?;
+        listener.set_tls(TlsAcceptor::new(keys, endpoint.protocol == SecurityProtocol::Ssl));
+    }
+    Ok(listener)
+}
+
+/// Without its class, clients would have other names than their ACLs and quotas expect. Where
+/// nobody is authenticated or authorized, the setting only gets a warning.
+fn check_principal_builder(config: &Config, endpoint: &Endpoint) -> Result<(), StartError> {
+    let (settings, key) = (config.listener(&endpoint.listener), keys::PRINCIPAL_BUILDER_CLASS);
+    let class = settings.get(key);
+    let is_open = endpoint.protocol == SecurityProtocol::Plaintext
+        && config.get(keys::AUTHORIZER_CLASS_NAME).is_empty();
+    if is_open || ["", DEFAULT_PRINCIPAL_BUILDER].contains(&class.trim()) {
+        return Ok(());
+    }
+    Err(StartError::Bind(format!(
+        "{} is {class:?}; Java classes cannot be loaded. For short names from certificates, use \
+         ssl.principal.mapping.rules",
+        settings.name_of(key.name)
+    )))
 }
 
 /// Starts the HTTP server on `ottla.http.listener`, if that is set.
@@ -80,8 +108,8 @@ pub fn serve_http(config: &Config, descriptors: usize) -> Result<Option<Http>, S
     Http::serve(listener, descriptors).map(Some).map_err(StartError::Thread)
 }
 
-/// One line about the listeners that are bound to more than loopback, with the settings that
-/// restrict them. No listener authenticates: [`bind`] accepts only PLAINTEXT.
+/// One line about the listeners that are bound to more than loopback and do not authenticate, with
+/// the settings that restrict them.
 pub fn exposure_warning<'l>(
     listeners: impl Iterator<Item = &'l Listener>,
     http: Option<SocketAddr>,
@@ -90,7 +118,7 @@ pub fn exposure_warning<'l>(
     let (mut exposed, mut restricted, mut settings) = (Vec::new(), Vec::new(), Vec::new());
     for listener in listeners {
         let (name, mut address) = (&listener.info().name, listener.local_address());
-        if is_exposed(&address) {
+        if is_exposed(&address) && !listener.authenticates() {
             exposed.push(format!("{name} ({address})"));
             address.set_ip(Ipv4Addr::LOCALHOST.into());
         }
@@ -230,6 +258,7 @@ fn unsigned(value: i32) -> usize {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::testing::certificates::Authority;
 
     #[test]
     fn connection_limit_overrides_with_unknown_hosts_are_ignored() {
@@ -249,10 +278,10 @@ mod tests {
             ("controller.quorum.bootstrap.servers", "127.0.0.1:1"),
         ];
         let config = Config::from_overrides(&overrides).unwrap();
-        let listeners = bind(&config, ListenerKind::Broker).unwrap();
+        let listeners = bind(&config, ListenerKind::Broker, &Tls::default()).unwrap();
         assert_eq!(listeners.len(), 1);
         assert_ne!(listeners[0].local_address().port(), 0);
-        assert!(bind(&config, ListenerKind::Controller).unwrap().is_empty());
+        assert!(bind(&config, ListenerKind::Controller, &Tls::default()).unwrap().is_empty());
     }
 
     #[test]
@@ -260,7 +289,7 @@ mod tests {
         let warning = |listeners: &str, http: &str| {
             let config = Config::from_overrides(&[("listeners", listeners)]).unwrap();
             let kinds = [ListenerKind::Broker, ListenerKind::Controller];
-            let bound = kinds.map(|kind| bind(&config, kind).unwrap());
+            let bound = kinds.map(|kind| bind(&config, kind, &Tls::default()).unwrap());
             exposure_warning(bound.iter().flatten(), http.parse().ok())
         };
         let local = "PLAINTEXT://localhost:0,CONTROLLER://127.0.0.1:0";
@@ -274,15 +303,34 @@ mod tests {
         assert_eq!(warning(advice, ""), None, "{advice}");
     }
 
-    #[test]
-    fn unsupported_security_protocols_stop_the_start() {
-        let overrides = [
-            ("listeners", "SSL://127.0.0.1:0,CONTROLLER://:0"),
+    fn bind_ssl(settings: &[(&str, &str)]) -> Result<Vec<Listener>, StartError> {
+        let mut all = vec![
+            ("listeners", "SSL://:0,CONTROLLER://127.0.0.1:0"),
             ("listener.security.protocol.map", "SSL:SSL,CONTROLLER:PLAINTEXT"),
             ("inter.broker.listener.name", "SSL"),
         ];
-        let config = Config::from_overrides(&overrides).unwrap();
-        let error = bind(&config, ListenerKind::Broker).unwrap_err();
-        assert!(error.to_string().contains("SSL"), "{error}");
+        all.extend(settings);
+        bind(&Config::from_overrides(&all).unwrap(), ListenerKind::Broker, &Tls::default())
+    }
+
+    #[test]
+    fn tls_counts_as_authentication_only_if_it_requires_certificates() {
+        let keys = Authority::new().settings("broker");
+        for (client_auth, is_exposed) in [("requested", true), ("required", false)] {
+            let mut settings: Vec<_> = keys.iter().map(|(key, text)| (&**key, &**text)).collect();
+            settings.push(("listener.name.ssl.ssl.client.auth", client_auth));
+            let listeners = bind_ssl(&settings).unwrap();
+            assert_eq!(exposure_warning(listeners.iter(), None).is_some(), is_exposed);
+        }
+    }
+
+    #[test]
+    fn a_listener_without_a_key_or_with_a_java_class_stops_the_start() {
+        let error = bind_ssl(&[]).unwrap_err().to_string();
+        assert!(error.starts_with("TLS of listener SSL: there is no key"), "{error}");
+        for key in ["listener.name.ssl.principal.builder.class", "ssl.engine.factory.class"] {
+            let error = bind_ssl(&[(key, "com.example.Own")]).unwrap_err().to_string();
+            assert!(error.contains(key) && error.contains("Java classes"), "{error}");
+        }
     }
 }

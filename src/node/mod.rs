@@ -34,6 +34,8 @@ mod start_error;
 pub mod storage;
 #[cfg(test)]
 mod tests;
+#[cfg(test)]
+mod tls_tests;
 mod topics_at_start;
 
 use std::net::SocketAddr;
@@ -52,11 +54,12 @@ use self::ignored_metadata::IgnoredMetadata;
 use self::lifecycle::Registered;
 pub use self::start_error::StartError;
 use self::storage::Platform;
+use crate::broker::tls::Tls;
 use crate::broker::{
     BrokerParts, FetchSessions, LargeRequests, MarkerWriter, MetadataAnswers, OtherBrokers,
     ProducerIds, Quotas, RefusedFirstBatches,
 };
-use crate::cluster::{ClusterDelta, ClusterImage, features};
+use crate::cluster::{ClusterDelta, ClusterImage, ConfigResource, features};
 use crate::config::listeners::Endpoint;
 use crate::config::{Config, RuntimeConfig, keys};
 use crate::controller::{Controller, RegisterBroker};
@@ -120,8 +123,9 @@ impl Broker {
         }
         let store = open_storage(&config, platform);
         let store = store.map_err(|error| permissions::explain(&config, error))?;
-        let mut clients = listeners::bind(&config, ListenerKind::Broker)?;
-        let controllers = listeners::bind(&config, ListenerKind::Controller)?;
+        let tls = Arc::new(Tls::default());
+        let mut clients = listeners::bind(&config, ListenerKind::Broker, &tls)?;
+        let controllers = listeners::bind(&config, ListenerKind::Controller, &tls)?;
         let http = listeners::serve_http(&config, platform.descriptors)?;
         let bound = clients.iter().chain(&controllers);
         if let Some(line) = listeners::exposure_warning(bound, http.as_ref().map(Http::address)) {
@@ -141,6 +145,7 @@ impl Broker {
         let control = Runtimes::start("control", 1).map_err(StartError::Thread)?;
         let core = Core::open(config, store, &told_controllers, platform, control.first())?;
         let parts = &core.parts;
+        parts.tls.get_or_init(|| tls);
         let (answers, handles) = (core.protect(dispatcher(parts)), runtimes.handles());
         let settings = parts.config.current();
         let admissions = Admissions::new(listeners::limits(&settings, platform.descriptors));
@@ -301,6 +306,7 @@ fn parts(
         image: applied,
         controller: controller.clone(),
         authorizer: Default::default(),
+        tls: Default::default(),
         partitions,
         replica_fetchers: replication::fetchers(&config, platform),
         incarnation_id,
@@ -450,6 +456,9 @@ fn follow(
         }
         following.quotas.apply(&following.config.current(), delta, image, &admissions);
         following.telemetry.apply(delta, image);
+        if let Some(tls) = following.tls.get() {
+            tls.follow(&following.config.current(), image.settings(&ConfigResource::broker(node)));
+        }
         for warning in ignored.warnings(&following.config.current(), delta, image) {
             warn!("{warning}");
         }

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 
 use thiserror::Error;
 
+use crate::broker::tls::ListenerTlsError;
 use crate::controller::bootstrap::FormatError;
 use crate::controller::{ApiError, ControllerStartError};
 use crate::log_manager::StoreError;
@@ -15,14 +16,14 @@ use crate::network::BindError;
 #[derive(Debug, Error)]
 pub enum StartError {
     /// A listener uses a security protocol that is not supported yet.
-    #[error("listener {listener} uses {protocol}; only PLAINTEXT is supported yet")]
+    #[error("listener {listener} uses {protocol}, which is not supported yet")]
     UnservedProtocol {
         /// The listener's name.
         listener: String,
         /// `SSL`, `SASL_PLAINTEXT` or `SASL_SSL`.
         protocol: &'static str,
     },
-    /// A listener cannot be bound, or would serve what the configured authorizer denies.
+    /// A listener cannot be bound, or its security settings cannot be used.
     #[error("{0}")]
     Bind(String),
     /// A directory cannot be formatted.
@@ -71,6 +72,7 @@ macro_rules! told {
 
 told! {
     BindError => Bind;
+    ListenerTlsError => Bind;
     StoreError => Storage;
     MetaPropertiesError => Storage;
     FormatError => Storage;

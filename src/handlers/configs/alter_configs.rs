@@ -78,7 +78,7 @@ fn command(
         check_broker_name(name, context.broker.node_id)?;
         let after =
             settings.iter().map(|(key, value)| (key.as_str().into(), value.as_str().into()));
-        check_dynamic(&after.collect(), name.is_empty(), &context.broker.config.current())?;
+        check_dynamic(&after.collect(), name.is_empty(), context.broker)?;
     } else if kind == ResourceType::Broker && !context.is_forwarded {
         let image = context.broker.controller.image();
         for (key, value) in &settings {

@@ -1,4 +1,4 @@
-//! Checks of changed settings that the broker makes before it asks the controller. `[P]`
+//! Checks of changed settings that the broker makes before it asks the controller.
 //!
 //! Only the broker knows its static configuration, so changes of its own settings are checked here.
 //! The controller checks all others.
@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use crate::broker::BrokerParts;
 use crate::cluster::{ResourceType, Settings};
 use crate::config::{Config, ConfigError, Scope, Type, UpdateMode, Value, lists, table};
 use crate::controller::{ApiError, SettingChange};
@@ -111,8 +112,25 @@ pub fn check_cordoned_at_controller(
     Err(ApiError::new(ErrorCode::InvalidConfig, text))
 }
 
-/// Checks the dynamic settings of a broker, or of all brokers (KIP-226).
+/// Checks the dynamic settings of a broker, or of all brokers (KIP-226). Opens the key stores that
+/// they change.
 pub fn check_dynamic(
+    settings: &BTreeMap<Arc<str>, Arc<str>>,
+    is_default_of_all: bool,
+    broker: &BrokerParts,
+) -> Result<(), ApiError> {
+    let config = broker.config.current();
+    check_values(settings, is_default_of_all, &config)?;
+    let Some(tls) = broker.tls.get() else { return Ok(()) };
+    let next = config.with_dynamic(settings, is_default_of_all);
+    tls.check(&config, &next).or_else(|cause| {
+        refuse_configuration(&format!(
+            "Validation of dynamic config update of SSLFactory failed: {cause}"
+        ))
+    })
+}
+
+fn check_values(
     settings: &BTreeMap<Arc<str>, Arc<str>>,
     is_default_of_all: bool,
     config: &Config,
@@ -144,13 +162,17 @@ pub fn check_dynamic(
     }
     for (name, text) in settings {
         if let Some(problem) = thread_count_problem(name, text, config) {
-            return refuse(format!(
-                "Invalid value org.apache.kafka.common.config.ConfigException: {problem} for \
-                 configuration Invalid dynamic configuration"
-            ));
+            return refuse_configuration(&problem);
         }
     }
     Ok(())
+}
+
+fn refuse_configuration(problem: &str) -> Result<(), ApiError> {
+    refuse(format!(
+        "Invalid value org.apache.kafka.common.config.ConfigException: {problem} for \
+         configuration Invalid dynamic configuration"
+    ))
 }
 
 fn refuse_names(text: &str, names: &[&str]) -> Result<(), ApiError> {
@@ -256,7 +278,7 @@ mod tests {
     fn static_broker_settings_cannot_change() {
         let config = Config::from_overrides(&[]).unwrap();
         let check =
-            |pairs: &[(&str, &str)], all| text(check_dynamic(&settings(pairs), all, &config));
+            |pairs: &[(&str, &str)], all| text(check_values(&settings(pairs), all, &config));
         assert_eq!(check(&[("log.retention.ms", "5"), ("my.own", "1")], true), "");
         assert_eq!(
             check(&[("num.partitions", "5")], false),

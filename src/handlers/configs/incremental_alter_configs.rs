@@ -97,7 +97,7 @@ fn command(
         let image = context.image();
         let before = image.settings(&target).cloned().unwrap_or_default();
         let after = after_changes(&before, &changes)?;
-        check_dynamic(&after, name.is_empty(), &context.broker.config.current())?;
+        check_dynamic(&after, name.is_empty(), context.broker)?;
     } else if kind == ResourceType::Broker && !context.is_forwarded {
         let image = context.broker.controller.image();
         for (key, change) in &changes {

@@ -1,0 +1,230 @@
+//! The keys and trusted certificates of the node's listeners, and their reload (KIP-226).
+//!
+//! Each change of the broker's own dynamic settings reads all stores again, even if it sets the
+//! same values: that is how Kafka is told that a file has changed.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use thiserror::Error;
+use tracing::{error, info, warn};
+
+use crate::cluster::Settings;
+use crate::config::Config;
+use crate::config::listeners::SecurityProtocol;
+use crate::security::tls::{ClientTls, SETTINGS, ServerTls, TlsError};
+
+/// Settings that relax the checks of a reload. Only their static values count.
+const ALLOWED_CHANGES: [&str; 2] = ["ssl.allow.dn.changes", "ssl.allow.san.changes"];
+
+/// Why a listener's settings cannot be used.
+#[derive(Debug, Error)]
+#[error("TLS of listener {listener}: {cause}")]
+pub struct ListenerTlsError {
+    listener: String,
+    cause: String,
+}
+
+/// The TLS material of a node.
+#[derive(Debug, Default)]
+pub struct Tls {
+    listeners: Mutex<BTreeMap<String, Material>>,
+    /// The dynamic settings of the last call of [`Self::follow`]; `None` before the first.
+    applied: Mutex<Option<Option<Settings>>>,
+}
+
+/// The sides of one listener that this node uses.
+#[derive(Clone, Debug)]
+struct Material {
+    listener: String,
+    server: Option<Arc<ServerTls>>,
+    client: Option<Arc<ClientTls>>,
+    has_sasl: bool,
+    allowed_changes: BTreeMap<&'static str, String>,
+}
+
+/// What replaces a [`Material`].
+struct Reloaded {
+    server: Option<ServerTls>,
+    client: Option<ClientTls>,
+}
+
+impl Tls {
+    /// For the connections that a listener accepts.
+    pub fn server(
+        &self,
+        config: &Config,
+        listener: &str,
+        protocol: SecurityProtocol,
+    ) -> Result<Arc<ServerTls>, ListenerTlsError> {
+        self.add(config, listener, |material| {
+            material.has_sasl = protocol == SecurityProtocol::SaslSsl;
+            let server = Arc::new(ServerTls::new(&|key| material.setting(config, key))?);
+            Ok(material.server.get_or_insert(server).clone())
+        })
+    }
+
+    /// For connections to that listener of other nodes.
+    pub fn client(
+        &self,
+        config: &Config,
+        listener: &str,
+    ) -> Result<Arc<ClientTls>, ListenerTlsError> {
+        self.add(config, listener, |material| {
+            let client = Arc::new(ClientTls::new(&|key| material.setting(config, key))?);
+            Ok(material.client.get_or_insert(client).clone())
+        })
+    }
+
+    fn add<T>(
+        &self,
+        config: &Config,
+        listener: &str,
+        load: impl FnOnce(&mut Material) -> Result<T, TlsError>,
+    ) -> Result<T, ListenerTlsError> {
+        let mut listeners = self.listeners.lock();
+        let material = listeners.entry(listener.to_owned());
+        let material = material.or_insert_with(|| Material::new(config, listener));
+        let known = material.warnings();
+        let loaded = load(material).map_err(|cause| material.error(&cause))?;
+        material.log_warnings(&known);
+        Ok(loaded)
+    }
+
+    /// Checks the listeners whose settings differ in `next`. Reads their files.
+    pub fn check(&self, current: &Config, next: &Config) -> Result<(), ListenerTlsError> {
+        for material in self.materials() {
+            let differs =
+                |key: &&str| material.setting(current, key) != material.setting(next, key);
+            if SETTINGS.iter().any(differs) {
+                material.check(&material.load(next)?, next)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Reloads all listeners if `own`, the broker's dynamic settings, were written since the last
+    /// call. A listener whose new material is bad keeps the old. Reads files.
+    pub fn follow(&self, config: &Config, own: Option<&Settings>) {
+        // Each record makes a new map, also one that repeats a value.
+        let before = self.applied.lock().replace(own.cloned());
+        let is_start = before.is_none();
+        if before.flatten().as_ref().map(Arc::as_ptr) != own.map(Arc::as_ptr) {
+            for material in self.materials() {
+                if let Err(cause) = material.reload(config, is_start) {
+                    error!("{cause}. The listener keeps its keys and trusted certificates");
+                }
+            }
+        }
+        if is_start {
+            for material in self.materials() {
+                if let Some((server, client)) = material.between_brokers(config)
+                    && let Err(cause) = server.check_connection(client)
+                {
+                    warn!("{}", material.unreachable(&cause));
+                }
+            }
+        }
+    }
+
+    fn materials(&self) -> Vec<Material> {
+        self.listeners.lock().values().cloned().collect()
+    }
+}
+
+impl Material {
+    fn new(config: &Config, listener: &str) -> Self {
+        let value = |key| Some((key, config.listener(listener).text(key)?));
+        let allowed_changes = ALLOWED_CHANGES.into_iter().filter_map(value).collect();
+        let listener = listener.to_owned();
+        Self { listener, server: None, client: None, has_sasl: false, allowed_changes }
+    }
+
+    fn setting(&self, config: &Config, key: &str) -> Option<String> {
+        let settings = config.listener(&self.listener);
+        // With SASL, Kafka asks for certificates only if the listener's own setting says so.
+        if self.has_sasl && key == "ssl.client.auth" {
+            return settings.own(key).map(str::to_owned);
+        }
+        settings.text(key)
+    }
+
+    fn load(&self, config: &Config) -> Result<Reloaded, ListenerTlsError> {
+        let lookup = |key: &str| self.setting(config, key);
+        let load = || -> Result<_, TlsError> {
+            let server = self.server.as_ref().map(|_| ServerTls::new(&lookup)).transpose()?;
+            let client = self.client.as_ref().map(|_| ClientTls::new(&lookup)).transpose()?;
+            Ok(Reloaded { server, client })
+        };
+        load().map_err(|cause| self.error(&cause))
+    }
+
+    /// Kafka's checks. Brokers are changed one by one, so each must accept the old and the new.
+    fn check(&self, new: &Reloaded, config: &Config) -> Result<(), ListenerTlsError> {
+        let Some((old_server, new_server)) = self.server.as_ref().zip(new.server.as_ref()) else {
+            return Ok(());
+        };
+        let allowed = |key: &str| self.allowed_changes.get(key).cloned();
+        old_server.check_replacement(new_server, &allowed).map_err(|cause| self.error(&cause))?;
+        let Some(((_, old_client), new_client)) =
+            self.between_brokers(config).zip(new.client.as_ref())
+        else {
+            return Ok(());
+        };
+        // An expired certificate must not prevent its own replacement.
+        if old_server.check_connection(old_client).is_err() {
+            return Ok(());
+        }
+        let both = old_server.check_connection(new_client);
+        let both = both.and_then(|()| new_server.check_connection(old_client));
+        both.map_err(|cause| self.unreachable(&cause))
+    }
+
+    /// At the start, the stored settings were checked when they were set, against other material.
+    fn reload(&self, config: &Config, is_start: bool) -> Result<(), ListenerTlsError> {
+        let new = self.load(config)?;
+        if !is_start {
+            self.check(&new, config)?;
+        }
+        let known = self.warnings();
+        if let Some((old, new)) = self.server.as_ref().zip(new.server) {
+            old.replace(new);
+        }
+        if let Some((old, new)) = self.client.as_ref().zip(new.client) {
+            old.replace(new);
+        }
+        info!("Reloaded the keys and trusted certificates of listener {}", self.listener);
+        self.log_warnings(&known);
+        Ok(())
+    }
+
+    /// Both sides, if this is the inter-broker listener.
+    fn between_brokers(&self, config: &Config) -> Option<(&ServerTls, &ClientTls)> {
+        let both = self.server.as_deref().zip(self.client.as_deref());
+        both.filter(|_| self.listener == config.node().inter_broker_listener)
+    }
+
+    fn warnings(&self) -> Vec<String> {
+        let mut all: Vec<_> = self.server.iter().flat_map(|server| server.warnings()).collect();
+        all.extend(self.client.iter().flat_map(|client| client.warnings()));
+        all.sort();
+        all.dedup();
+        all
+    }
+
+    fn log_warnings(&self, known: &[String]) {
+        for warning in self.warnings().iter().filter(|warning| !known.contains(warning)) {
+            warn!("TLS of listener {}: {warning}", self.listener);
+        }
+    }
+
+    fn error(&self, cause: &TlsError) -> ListenerTlsError {
+        ListenerTlsError { listener: self.listener.clone(), cause: cause.to_string() }
+    }
+
+    fn unreachable(&self, cause: &TlsError) -> ListenerTlsError {
+        let cause = format!("brokers with these stores cannot connect to each other: {cause}");
+        ListenerTlsError { listener: self.listener.clone(), cause }
+    }
+}

@@ -1,0 +1,194 @@
+//! TLS on accepted connections: the handshake, and the stream after it.
+//!
+//! Records are encrypted and decrypted in two buffers of the thread, several for each system call.
+//! A connection keeps only the bytes that are left over, so an idle one has no buffer.
+
+mod handshake;
+mod session;
+#[cfg(test)]
+mod tests;
+
+use std::cell::RefCell;
+use std::fmt;
+use std::io::{self, IoSlice};
+use std::os::fd::AsFd as _;
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+
+use bytes::{Buf as _, BufMut, BytesMut};
+use tokio::io::{AsyncRead as _, Interest, ReadBuf};
+use tokio::net::TcpStream;
+
+pub use self::handshake::TlsAcceptor;
+use self::session::Session;
+use crate::sys::clock::within;
+use crate::sys::os;
+
+/// Maximum number of plain bytes for one system call. They and their records fit in the
+/// processor's cache.
+const BATCH_BYTES: usize = 128 * 1024;
+
+/// Maximum size of a record.
+const RECORD_BYTES: usize = 16 * 1024 + 256 + 5;
+
+thread_local! {
+    static BUFFERS: RefCell<Buffers> = RefCell::new(Buffers {
+        plain: vec![0; BATCH_BYTES],
+        records: vec![0; BATCH_BYTES + RECORD_BYTES],
+    });
+}
+
+struct Buffers {
+    plain: Vec<u8>,
+    records: Vec<u8>,
+}
+
+/// A connection after its handshake. All its futures can be cancelled without losing bytes.
+pub struct TlsStream {
+    socket: TcpStream,
+    session: Session,
+}
+
+impl TlsStream {
+    pub fn socket(&self) -> &TcpStream {
+        &self.socket
+    }
+
+    /// At least the number of plain bytes that were taken from the socket and not read yet.
+    pub fn buffered(&self) -> usize {
+        self.session.plain.len() + self.session.incoming.len()
+    }
+
+    /// True after the client's `close_notify`: it sends nothing more, but may still read.
+    pub fn is_read_closed(&self) -> bool {
+        self.session.is_read_closed
+    }
+
+    /// Ready when [`Self::poll_read`] may find bytes.
+    pub fn poll_read_ready(&self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        if self.session.plain.is_empty() && !self.is_read_closed() {
+            return self.socket.poll_read_ready(cx);
+        }
+        Poll::Ready(Ok(()))
+    }
+
+    /// Reads plain bytes and returns their number; 0 at the end of the stream. An end without
+    /// `close_notify` is no error, because frames have sizes.
+    pub fn poll_read(
+        &mut self,
+        cx: &mut Context<'_>,
+        into: &mut impl BufMut,
+    ) -> Poll<io::Result<usize>> {
+        let wanted = into.remaining_mut();
+        let len = wanted.min(self.session.plain.len());
+        into.put_slice(&self.session.plain[..len]);
+        consume(&mut self.session.plain, len);
+        while wanted > 0 && into.remaining_mut() == wanted && !self.is_read_closed() {
+            ready!(self.socket.poll_read_ready(cx))?;
+            if ready!(BUFFERS.with_borrow_mut(|it| self.poll_records(cx, &mut it.records, into)))? {
+                break;
+            }
+        }
+        Poll::Ready(Ok(wanted - into.remaining_mut()))
+    }
+
+    /// Reads from the socket once and decrypts all complete records; true at its end.
+    fn poll_records(
+        &mut self,
+        cx: &mut Context<'_>,
+        buffer: &mut [u8],
+        into: &mut impl BufMut,
+    ) -> Poll<io::Result<bool>> {
+        // What does not fit into `into` stays with the connection: at most two records.
+        let kept = self.session.incoming.len();
+        let end = buffer.len().min(into.remaining_mut().saturating_add(kept + RECORD_BYTES));
+        let mut unfilled = ReadBuf::new(&mut buffer[kept..end]);
+        ready!(Pin::new(&mut self.socket).poll_read(cx, &mut unfilled))?;
+        let read = unfilled.filled().len();
+        buffer[..kept].copy_from_slice(&self.session.incoming);
+        self.session.receive(&mut buffer[..kept + read], into).map_err(invalid)?;
+        Poll::Ready(Ok(read == 0))
+    }
+
+    /// Encrypts the bytes that `fill` writes and counts, and sends what fits without waiting.
+    /// [`Self::flush`] sends the rest. `remaining` is the number of bytes that the caller has.
+    pub fn write_with(
+        &mut self,
+        remaining: usize,
+        fill: impl FnOnce(&mut [u8]) -> io::Result<usize>,
+    ) -> io::Result<usize> {
+        BUFFERS.with_borrow_mut(|Buffers { plain, records }| {
+            let len = fill(plain)?;
+            if len == 0 {
+                return Ok(0);
+            }
+            let encrypted = self.session.encrypt(&plain[..len], records)?;
+            let records = &records[..encrypted];
+            let more = len < remaining;
+            let sent = if self.is_flushed() { try_send(&self.socket, records, more)? } else { 0 };
+            self.session.unsent.extend_from_slice(&records[sent..]);
+            Ok(len)
+        })
+    }
+
+    pub fn is_flushed(&self) -> bool {
+        self.session.unsent.is_empty()
+    }
+
+    /// Sends the records that did not fit. Fails if the client reads nothing for `timeout`.
+    pub async fn flush(&mut self, timeout: Duration) -> io::Result<()> {
+        flush(&self.socket, &mut self.session.unsent, timeout).await
+    }
+}
+
+/// Sends `close_notify` if that needs no waiting: OpenSSL reports an end without it as an error.
+impl Drop for TlsStream {
+    fn drop(&mut self) {
+        let mut record = [0; 128];
+        if self.is_flushed()
+            && let Some(len) = self.session.close(&mut record)
+        {
+            let _ = os::send(self.socket.as_fd(), &[IoSlice::new(&record[..len])], false);
+        }
+    }
+}
+
+impl fmt::Debug for TlsStream {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("TlsStream").field("socket", &self.socket).finish_non_exhaustive()
+    }
+}
+
+async fn flush(socket: &TcpStream, unsent: &mut BytesMut, timeout: Duration) -> io::Result<()> {
+    while !unsent.is_empty() {
+        match try_send(socket, unsent, false)? {
+            0 => within(timeout, socket.writable()).await.ok_or(io::ErrorKind::TimedOut)??,
+            sent => consume(unsent, sent),
+        }
+    }
+    Ok(())
+}
+
+/// 0 if the socket is full.
+fn try_send(socket: &TcpStream, bytes: &[u8], more: bool) -> io::Result<usize> {
+    let send = || os::send(socket.as_fd(), &[IoSlice::new(bytes)], more);
+    match socket.try_io(Interest::WRITABLE, send) {
+        Err(error) if error.kind() == io::ErrorKind::WouldBlock => Ok(0),
+        Err(error) if error.kind() == io::ErrorKind::Interrupted => Ok(0),
+        sent => sent,
+    }
+}
+
+/// Removes the first bytes of a buffer, and frees it with the last ones.
+fn consume(buffer: &mut BytesMut, len: usize) {
+    if len < buffer.len() {
+        buffer.advance(len);
+    } else {
+        *buffer = BytesMut::new();
+    }
+}
+
+fn invalid(error: rustls::Error) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, error)
+}
