@@ -15,6 +15,8 @@ mod scram;
 mod scram_keys;
 mod server;
 mod session;
+#[cfg(test)]
+mod tests;
 mod token_source;
 mod unsecured;
 

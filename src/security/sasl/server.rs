@@ -325,7 +325,10 @@ impl Server {
                 challenge.finish(message).map(|(identity, reply)| Progress::Done(identity, reply))
             }
             (Exchange::Begun, Mechanism::OAuthBearer) => self.bearer(message, credentials, now_ms),
-            (Exchange::Rejected(rejection), _) => Err(rejection),
+            (Exchange::Rejected(rejection), _) if message == bearer::SEPARATOR.as_bytes() => {
+                Err(rejection)
+            }
+            (Exchange::Rejected(rejection), _) => Err(Rejection::because(rejection.reason)),
         }
     }
 

@@ -111,7 +111,7 @@ enum State {
 impl Session {
     /// Decides about a frame after a login. `now` returns the monotonic time.
     pub fn gate(&mut self, frame: &[u8], now: impl FnOnce() -> Duration) -> Gate {
-        if !matches!(self.state, State::Serving) {
+        if !self.is_logged_in() {
             return Gate::Expired;
         }
         let Some(expires) = self.expires else { return Gate::Open };
@@ -122,6 +122,11 @@ impl Session {
             return Gate::Reauthenticate;
         }
         if now >= expires { Gate::Expired } else { Gate::Open }
+    }
+
+    /// True between a login and the start of the next one, even if the session has expired.
+    pub fn is_logged_in(&self) -> bool {
+        matches!(self.state, State::Serving)
     }
 
     /// True if the next frame has a message of a mechanism, which can be large.
@@ -165,6 +170,8 @@ impl Session {
         credentials: &dyn Credentials,
         now: Now,
     ) -> Step {
+        // Some clients take the error of OAUTHBEARER for success, and send their first request.
+        let cause = self.pending_failure();
         let step = match std::mem::replace(&mut self.state, State::Failed) {
             State::Handshake => self.handshake(frame, server),
             State::Exchange { mechanism, exchange, is_raw } => unwrap_message(frame, is_raw)
@@ -179,7 +186,9 @@ impl Session {
                 }),
             State::Serving | State::Failed => Err("no login is in progress".to_owned().into()),
         };
-        step.unwrap_or_else(Step::Failed)
+        step.unwrap_or_else(|Failure { reason, reply }| {
+            Step::Failed(Failure { reason: cause.unwrap_or(reason), reply })
+        })
     }
 
     fn handshake(&mut self, frame: Bytes, server: &Server) -> Result<Step, Failure> {
