@@ -237,6 +237,8 @@ keys! {
     REPLICA_SOCKET_RECEIVE_BUFFER_BYTES: i32 = "replica.socket.receive.buffer.bytes",
     REPLICA_SOCKET_TIMEOUT_MS: i32 = "replica.socket.timeout.ms",
     REQUEST_TIMEOUT_MS: i32 = "request.timeout.ms",
+    SASL_ENABLED_MECHANISMS: Vec<String> = "sasl.enabled.mechanisms",
+    SASL_SERVER_MAX_RECEIVE_SIZE: i32 = "sasl.server.max.receive.size",
     SECURITY_INTER_BROKER_PROTOCOL: String = "security.inter.broker.protocol",
     SERVER_MAX_STARTUP_TIME_MS: i64 = "server.max.startup.time.ms",
     SOCKET_CONNECTION_SETUP_TIMEOUT_MAX_MS: i64 = "socket.connection.setup.timeout.max.ms",

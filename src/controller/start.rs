@@ -18,7 +18,7 @@ use super::{ApiError, Controller, RegisterController, not_controller};
 use crate::cluster::records::{MetadataRecord, RecordError, level};
 use crate::cluster::{ClusterImage, Endpoint, SecurityProtocol, features};
 use crate::raft::{
-    Bootstrap, MetadataLog, MetadataLogOptions, OpenError, PeerSettings, Raft, RaftError,
+    Bootstrap, Loaded, MetadataLog, MetadataLogOptions, OpenError, PeerSettings, Raft, RaftError,
     RaftStart, ReplicaKey, Timeouts, VoterEndpoint,
 };
 use crate::sys::clock;
@@ -81,6 +81,7 @@ pub type Serving = Pin<Box<dyn Future<Output = Result<(), String>> + Send>>;
 pub struct ControllerCloser {
     raft: Arc<Raft>,
     applied: watch::Receiver<Offset>,
+    bootstrap: Vec<MetadataRecord>,
 }
 
 /// Opens the metadata log of a formatted directory and takes part in its quorum. Blocks on file I/O.
@@ -125,7 +126,7 @@ pub fn start(
         options,
         rules,
         random,
-        bootstrap,
+        bootstrap: bootstrap.clone(),
         publisher,
         image: empty,
         next: Offset::ZERO,
@@ -154,7 +155,7 @@ pub fn start(
         };
         tokio::join!(task.run(), registering).0
     };
-    Ok((controller, Box::pin(serving), ControllerCloser { raft, applied: has_applied }))
+    Ok((controller, Box::pin(serving), ControllerCloser { raft, applied: has_applied, bootstrap }))
 }
 
 impl ControllerCloser {
@@ -200,6 +201,28 @@ impl ControllerCloser {
         let mut published = controller.watch();
         let image = published.wait_for(|image| image.metadata_version() > 0).await;
         image.map(|image| Arc::clone(&image)).map_err(|_| not_controller())
+    }
+
+    /// The metadata in this node's own files, committed or not; for a new cluster, its bootstrap
+    /// records. This needs no leader, and waits for the disk.
+    pub fn local_image(&self) -> Result<ClusterImage, String> {
+        let mut image = ClusterImage::empty("");
+        let replayed = self.raft.replay_uncommitted(&mut |loaded| {
+            let (offset, value) = match loaded {
+                Loaded::Snapshot(id, value) => (id.end_offset + -1, value),
+                Loaded::Record { offset, value, .. } => (offset, value),
+                Loaded::SnapshotEnd(..) => return Ok(()),
+            };
+            Ok(image.replay(offset, &MetadataRecord::decode(value)?)?)
+        });
+        replayed.map_err(|error| error.to_string())?;
+        let mut image = image.stable().clone();
+        if image.metadata_version() <= 0 {
+            for record in &self.bootstrap {
+                image.replay(Offset::ZERO, record).map_err(|error| error.to_string())?;
+            }
+        }
+        Ok(image)
     }
 
     /// Syncs and closes the metadata log. Call it when the future of [`start`] has ended. Waits for

@@ -11,6 +11,7 @@ use prometheus_client::registry::Registry;
 use super::exporter;
 use super::families::{Families, Metric, label, partition_labels};
 use super::figures::Figures;
+use crate::network::LoginCounts;
 use crate::partition::PartitionFigures;
 use crate::partition::traffic::Traffic;
 
@@ -45,6 +46,7 @@ impl prometheus_client::collector::Collector for Collector {
     fn encode(&self, encoder: DescriptorEncoder<'_>) -> fmt::Result {
         let (families, figures) = (&mut Families(encoder), &self.0);
         process(families, figures)?;
+        logins(families, figures)?;
         quorum(families, figures)?;
         requests(families, figures)?;
         if figures.is_controller {
@@ -85,6 +87,29 @@ fn process(families: &mut Families<'_>, figures: &Figures) -> fmt::Result {
         families.single("process_open_fds", "Open files and sockets.", open)?;
     }
     Ok(())
+}
+
+fn logins(families: &mut Families<'_>, figures: &Figures) -> fmt::Result {
+    const PREFIX: &str = "kafka_server_socket_server_metrics";
+    const COUNTERS: [Metric<LoginCounts, u64>; 4] = [
+        ("successful_authentication", "SASL logins.", |it| it.successful),
+        ("failed_authentication", "Failed SASL logins.", |it| it.failed),
+        ("successful_reauthentication", "Repeated SASL logins.", |it| it.reauthenticated),
+        ("failed_reauthentication", "Failed repeated logins.", |it| it.failed_reauthentications),
+    ];
+    if figures.logins.is_empty() {
+        return Ok(());
+    }
+    let listeners = || figures.logins.iter().map(|(name, it)| (vec![label("listener", name)], it));
+    for (name, help, count) in COUNTERS {
+        let series = listeners().map(|(labels, counts)| (labels, count(counts)));
+        families.counter(&format!("{PREFIX}_{name}"), help, series)?;
+    }
+    families.gauge(
+        &format!("{PREFIX}_expired_connections_killed_count"),
+        "Connections that were closed because their SASL session had expired.",
+        listeners().map(|(labels, counts)| (labels, counts.expired as f64)),
+    )
 }
 
 /// As in Kafka, replicas that a reassignment is adding do not count. 0 if this broker does not lead.

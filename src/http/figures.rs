@@ -12,6 +12,7 @@ use super::lag::{Groups, Leaders};
 use super::rates::{Rates, Samples};
 use crate::cluster::ClusterImage;
 use crate::metrics::{Fetcher, RequestMetrics, RequestTimes};
+use crate::network::LoginCounts;
 use crate::partition::PartitionFigures;
 use crate::partition::traffic::Traffic;
 use crate::protocol::apis::Api;
@@ -45,6 +46,8 @@ pub struct Figures {
     pub image: Arc<ClusterImage>,
     /// Open connections by listener.
     pub connections: BTreeMap<String, usize>,
+    /// Logins by SASL listener.
+    pub logins: Vec<(String, LoginCounts)>,
     /// Partitions with a usable replica on this broker.
     pub partitions: Vec<PartitionFigures>,
     /// Number of replicas here whose log cannot be used.
@@ -117,6 +120,9 @@ impl Collector {
             unclean_elections: parts.controller.unclean_elections(),
             image,
             connections: broker.admissions.by_listener(),
+            logins: (broker.authenticators.iter())
+                .map(|one| (one.listener().to_owned(), one.counts()))
+                .collect(),
             partitions,
             offline_replicas: not_opened + failed.len(),
             offline_directories: store.directories().len() - store.online().count(),

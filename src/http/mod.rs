@@ -43,7 +43,7 @@ use self::figures::Collector;
 use self::slots::{Slot, Slots};
 use self::view::View;
 use crate::broker::BrokerParts;
-use crate::network::{Admissions, Listener};
+use crate::network::{Admissions, Authenticator, Listener};
 use crate::raft::QuorumStatus;
 use crate::sys::clock::{SystemClock, sleep, within};
 use crate::sys::thread::Runtimes;
@@ -71,6 +71,8 @@ pub struct Started {
     pub address: Option<SocketAddr>,
     /// Its open connections.
     pub admissions: Arc<Admissions>,
+    /// The SASL sides of its listeners.
+    pub authenticators: Vec<Arc<Authenticator>>,
     /// Kafka's name of its state.
     pub state: Box<dyn Fn() -> &'static str + Send + Sync>,
     /// The runtimes that serve its connections, with one thread each.

@@ -9,7 +9,8 @@
 //!
 //! Responses to requests that arrived together are sent together. The connection ends after an
 //! invalid frame or request, when the client closes it, when it is idle for too long, when a large
-//! request arrives too slowly while memory is short, or when the broker stops.
+//! request arrives too slowly while memory is short, or when the broker stops. On a SASL listener,
+//! `login.rs` comes first.
 
 use std::convert::Infallible;
 use std::future::poll_fn;
@@ -26,9 +27,10 @@ use tracing::{debug, warn};
 
 use super::budget::{Budget, Lease};
 use super::frame::{FrameError, Front, SIZE_BYTES, UNCOUNTED_BYTES, room_for, take_front};
+use super::login::Login;
 use super::outgoing::Outgoing;
 use super::stream::Stream;
-use super::{ConnectionInfo, Dispatcher, FollowUp, PendingReply, Reply, stopped};
+use super::{Authenticator, ConnectionInfo, Dispatcher, FollowUp, PendingReply, Reply, stopped};
 use crate::sys::clock::{sleep, within};
 
 /// Size of the buffer for the first bytes after an idle time.
@@ -57,7 +59,7 @@ pub struct ConnectionSettings {
 
 /// Why a connection ended.
 #[derive(Debug, Error)]
-enum End {
+pub(super) enum End {
     #[error("closed by the client")]
     PeerClosed,
     #[error("no request for {0:?}")]
@@ -78,17 +80,19 @@ enum End {
 /// sent.
 pub struct Connection {
     stream: Stream,
-    info: Arc<ConnectionInfo>,
+    pub(super) info: Arc<ConnectionInfo>,
     settings: Arc<ConnectionSettings>,
     dispatcher: Arc<Dispatcher>,
-    stopping: watch::Receiver<bool>,
+    pub(super) stopping: watch::Receiver<bool>,
     budget: Arc<Budget>,
-    buffer: BytesMut,
+    pub(super) buffer: BytesMut,
     /// Approximate size of recent complete frames; see [`room_for`].
     proven: usize,
     /// Bytes of requests and large responses since other connections had their turn.
     turn_bytes: usize,
-    outgoing: Outgoing,
+    pub(super) outgoing: Outgoing,
+    /// The session on a SASL listener.
+    pub(super) login: Option<Box<Login>>,
 }
 
 impl Connection {
@@ -112,7 +116,14 @@ impl Connection {
             proven: 0,
             turn_bytes: 0,
             outgoing: Outgoing::default(),
+            login: None,
         }
+    }
+
+    /// With an authenticator, the client must log in before its requests are served.
+    pub fn with_authenticator(mut self, authenticator: Option<Arc<Authenticator>>) -> Self {
+        self.login = authenticator.map(Login::new);
+        self
     }
 
     /// Serves the connection until it ends, and logs the reason.
@@ -126,6 +137,9 @@ impl Connection {
     }
 
     async fn serve(&mut self) -> Result<Infallible, End> {
+        if self.login.is_some() {
+            Box::pin(self.log_in(None)).await?;
+        }
         loop {
             match take_front(&mut self.buffer, self.settings.max_frame) {
                 Ok(Front::Frame(frame)) => self.answer(frame).await?,
@@ -152,6 +166,11 @@ impl Connection {
         if *self.stopping.borrow() {
             self.flush().await?;
             return Err(End::Stopping);
+        }
+        if let Some(login) = &mut self.login
+            && !login.admits(&frame)
+        {
+            return Box::pin(self.log_in(Some(frame))).await;
         }
         // The next requests probably have a similar size.
         let whole = SIZE_BYTES + frame.len();
@@ -195,15 +214,10 @@ impl Connection {
                 Some(()) => Err(End::Stopping),
                 None => Ok(()),
             },
-            FollowUp::Authenticate(principal) => {
-                Arc::make_mut(&mut self.info).principal = principal;
-                Ok(())
-            }
-            FollowUp::Close => Err(End::Refused),
         }
     }
 
-    async fn dispatch(&mut self, frame: Bytes) -> Result<Reply, End> {
+    pub(super) async fn dispatch(&mut self, frame: Bytes) -> Result<Reply, End> {
         let mut pending = (self.dispatcher)(self.info.clone(), frame);
         match poll_fn(|cx| Poll::Ready(pending.as_mut().poll(cx))).await {
             Poll::Ready(reply) => Ok(reply),
@@ -226,7 +240,7 @@ impl Connection {
         }
     }
 
-    async fn flush(&mut self) -> Result<(), End> {
+    pub(super) async fn flush(&mut self) -> Result<(), End> {
         let flushed = self.outgoing.flush(&mut self.stream, self.settings.max_idle).await;
         flushed.map_err(|error| match error.kind() {
             io::ErrorKind::TimedOut => End::Idle(self.settings.max_idle),
@@ -235,7 +249,7 @@ impl Connection {
     }
 
     /// Reads until the buffer can contain the frame, which needs `needed` bytes.
-    async fn read(&mut self, needed: usize) -> Result<(), End> {
+    pub(super) async fn read(&mut self, needed: usize) -> Result<(), End> {
         if self.buffer.is_empty() {
             self.buffer = BytesMut::new();
         }

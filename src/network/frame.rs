@@ -53,10 +53,20 @@ pub enum FrameError {
 
 /// Removes the first frame from `buffer` if it is complete.
 pub fn take_front(buffer: &mut BytesMut, max: usize) -> Result<Front, FrameError> {
+    take(buffer, SHORTEST, max)
+}
+
+/// As [`take_front`], for a frame without a header: a SASL message after SaslHandshake v0.
+pub fn take_raw_front(buffer: &mut BytesMut, max: usize) -> Result<Front, FrameError> {
+    take(buffer, 0, max)
+}
+
+#[inline]
+fn take(buffer: &mut BytesMut, min: i32, max: usize) -> Result<Front, FrameError> {
     let Some(size) = buffer.first_chunk::<SIZE_BYTES>() else {
         return Ok(Front::Partial(SIZE_BYTES));
     };
-    let len = frame_len(*size, max)?;
+    let len = frame_len(*size, min, max)?;
     if buffer.len() - SIZE_BYTES < len {
         return Ok(Front::Partial(SIZE_BYTES.saturating_add(len)));
     }
@@ -72,12 +82,12 @@ pub fn take_front(buffer: &mut BytesMut, max: usize) -> Result<Front, FrameError
 /// Length of the shortest header: API key, version and correlation id.
 const SHORTEST: i32 = 8;
 
-fn frame_len(size: [u8; SIZE_BYTES], max: usize) -> Result<usize, FrameError> {
+fn frame_len(size: [u8; SIZE_BYTES], min: i32, max: usize) -> Result<usize, FrameError> {
     let announced = i32::from_be_bytes(size);
     match usize::try_from(announced) {
         Ok(len) if len > max => Err(other_protocol(size)
             .map_or(FrameError::TooLarge { size: announced, max }, FrameError::OtherProtocol)),
-        Ok(len) if announced >= SHORTEST => Ok(len),
+        Ok(len) if announced >= min => Ok(len),
         _ => Err(FrameError::TooSmall(announced)),
     }
 }

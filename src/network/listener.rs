@@ -17,6 +17,7 @@ use tracing::{debug, error, info, warn};
 
 use super::admission::{Activity, Admission, Admissions, Slot};
 use super::aliases::Aliases;
+use super::authenticator::Authenticator;
 use super::budget::Budget;
 use super::connection::{Connection, ConnectionSettings};
 use super::stream::{self, Stream};
@@ -77,6 +78,7 @@ pub struct Listener {
     socket: std::net::TcpListener,
     address: SocketAddr,
     info: Arc<ListenerInfo>,
+    authenticator: Option<Arc<Authenticator>>,
     settings: SocketSettings,
     aliases: Option<Aliases>,
     tls: Option<Arc<TlsAcceptor>>,
@@ -101,7 +103,8 @@ impl Listener {
             // Callers connect to this address, also where loopback has no IPv6.
             address.set_ip(Ipv4Addr::UNSPECIFIED.into());
         }
-        Ok(Self { socket, address, info: Arc::new(info), settings, aliases: None, tls: None })
+        let info = Arc::new(info);
+        Ok(Self { socket, address, info, authenticator: None, settings, aliases: None, tls: None })
     }
 
     /// Lets connections belong to an alias of this listener. Its limits still apply to all of them.
@@ -116,12 +119,23 @@ impl Listener {
 
     /// False if anybody who can connect is served.
     pub fn authenticates(&self) -> bool {
-        self.tls.as_ref().is_some_and(|tls| tls.requires_certificate())
+        self.authenticator.is_some()
+            || self.tls.as_ref().is_some_and(|tls| tls.requires_certificate())
     }
 
     /// The bound address, with the real port.
     pub fn local_address(&self) -> SocketAddr {
         self.address
+    }
+
+    /// Makes each connection log in with SASL.
+    pub fn set_authenticator(&mut self, authenticator: Arc<Authenticator>) {
+        self.authenticator = Some(authenticator);
+    }
+
+    /// The SASL side of this listener, if it has one.
+    pub fn authenticator(&self) -> Option<&Arc<Authenticator>> {
+        self.authenticator.as_ref()
     }
 
     /// The listener's name and role.
@@ -155,6 +169,7 @@ impl Listener {
         let accepting = Accepting {
             socket,
             info: self.info,
+            authenticator: self.authenticator,
             settings: self.settings,
             aliases: self.aliases,
             tls: self.tls,
@@ -197,6 +212,7 @@ impl Serving {
 struct Accepting {
     socket: TcpListener,
     info: Arc<ListenerInfo>,
+    authenticator: Option<Arc<Authenticator>>,
     settings: SocketSettings,
     aliases: Option<Aliases>,
     tls: Option<Arc<TlsAcceptor>>,
@@ -282,6 +298,7 @@ impl Accepting {
         let (tls, mut stopping) = (self.tls.clone(), self.stopping.clone());
         let activity = admission.activity.clone();
         let dispatcher = noting_use(shared.dispatcher.clone(), activity.clone());
+        let authenticator = self.authenticator.clone();
         let serve = async move {
             let _admission = admission;
             let stream = match tls {
@@ -292,7 +309,10 @@ impl Accepting {
             let Some(stream) = stream else { return };
             let (info, settings) = (Arc::new(info), shared.settings.clone());
             let budget = shared.budget.clone();
-            Connection::new(stream, info, settings, dispatcher, budget, stopping).run().await;
+            Connection::new(stream, info, settings, dispatcher, budget, stopping)
+                .with_authenticator(authenticator)
+                .run()
+                .await;
         };
         let runtimes = &self.shared.runtimes;
         let task = match usize::try_from(id)

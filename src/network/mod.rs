@@ -14,6 +14,7 @@
 
 mod admission;
 mod aliases;
+mod authenticator;
 mod budget;
 pub mod client;
 mod connection;
@@ -21,8 +22,11 @@ mod connection_rates;
 pub mod exchange;
 mod frame;
 mod frame_buffers;
+mod jwks;
 mod listener;
 mod local;
+mod login;
+mod oauth;
 mod outgoing;
 mod routes;
 mod stream;
@@ -45,11 +49,13 @@ use crate::protocol::apis::ListenerKind;
 
 pub use self::admission::{Admissions, ConnectionLimits};
 pub use self::aliases::{Aliases, Origins};
+pub use self::authenticator::{Authenticator, LoginCounts, LoginSettings, StoredUsers};
 pub use self::budget::Budget;
 pub use self::connection::ConnectionSettings;
 pub use self::connection_rates::RateLimits;
 pub use self::frame::UNCOUNTED_BYTES;
 pub use self::listener::{BindError, Listener, Serving, Shared, SocketSettings};
+pub use self::oauth::{refresh_token, refresh_token_blocking};
 pub use self::tls::TlsAcceptor;
 pub use crate::security::Principal;
 
@@ -74,8 +80,8 @@ pub struct ClientSoftware {
 /// The session of a client: who it is, and where it is connected. Each request refers to it.
 ///
 /// A request that another broker has forwarded has a session of its own, with the principal and
-/// address of the original client. A request sees one principal from start to end:
-/// [`FollowUp::Authenticate`] gives later requests a new session.
+/// address of the original client. A request sees one principal from start to end: a SASL login
+/// gives later requests a new session.
 #[derive(Clone, Debug)]
 pub struct ConnectionInfo {
     /// The listener that accepted the connection.
@@ -114,10 +120,6 @@ pub enum Reply {
 pub enum FollowUp {
     /// Read nothing for this time, as Kafka does with a client that exceeds its quota.
     Mute(Duration),
-    /// The session has this principal from now on.
-    Authenticate(Principal),
-    /// Close the connection. The dispatcher has logged why.
-    Close,
 }
 
 /// A request in progress. It is dropped when its client disconnects or the broker stops, so its

@@ -77,7 +77,7 @@ fn dispatcher(
     dropped: Arc<Semaphore>,
     files: Arc<Files>,
 ) -> Arc<Dispatcher> {
-    Arc::new(move |session, frame| {
+    Arc::new(move |_, frame| {
         begun.fetch_add(1, Ordering::SeqCst);
         let (gate, files) = (gate.clone(), files.clone());
         let note = NotesItsDrop(dropped.clone());
@@ -94,12 +94,6 @@ fn dispatcher(
                 Some(b'M') => answer(&[0; 1 << 20]),
                 Some(b'F') => Reply::Answer(files.answer(frame)),
                 Some(b'T') => answer_then(&frame, FollowUp::Mute(2 * IDLE)),
-                Some(b'B') => answer_then(&frame, FollowUp::Close),
-                Some(b'L') => {
-                    let principal = Principal::user("alice");
-                    answer_then(&frame, FollowUp::Authenticate(principal))
-                }
-                Some(b'N') => answer(session.principal.name.as_bytes()),
                 _ => answer(&frame),
             }
         })
@@ -319,29 +313,6 @@ async fn a_muted_connection_does_not_delay_the_shutdown() {
     tokio::time::pause();
     crate::sys::clock::within(IDLE / 2, server.serving.stop(IDLE)).await.unwrap();
     assert!(is_closed(muted).await);
-}
-
-#[tokio::test]
-async fn a_response_can_be_the_last_of_its_connection() {
-    let server = start();
-    let mut stream = connect(&server).await;
-    stream.write_all(&[framed(b"Bye, then"), framed(b"never run")].concat()).await.unwrap();
-    assert_eq!(receive(&mut stream).await, b"Bye, then");
-    assert!(is_closed(stream).await);
-    assert_eq!(server.begun.load(Ordering::SeqCst), 1);
-}
-
-#[tokio::test]
-async fn a_new_principal_applies_to_later_requests_of_its_connection() {
-    let server = start();
-    let (mut stream, mut other) = (connect(&server).await, connect(&server).await);
-    let requests = [framed(b"Name, please"), framed(b"Log me in"), framed(b"Name, please")];
-    stream.write_all(&requests.concat()).await.unwrap();
-    for expected in ["ANONYMOUS", "Log me in", "alice"] {
-        assert_eq!(receive(&mut stream).await, expected.as_bytes());
-    }
-    send(&mut other, b"Name, please").await;
-    assert_eq!(receive(&mut other).await, b"ANONYMOUS");
 }
 
 #[tokio::test]

@@ -167,6 +167,11 @@ impl Core {
         Ok(Membership { lifecycle, follower, background, cleaner })
     }
 
+    /// See [`ControllerCloser::local_image`].
+    pub fn local_image(&self) -> Result<ClusterImage, String> {
+        self.quorum.local_image()
+    }
+
     /// Waits for metadata in which this process is registered. Only they are certain to be newer than
     /// every log on the disk, so no earlier ones may decide that a log is stray.
     async fn image_with_registration(&self) -> Result<Arc<ClusterImage>, StartError> {

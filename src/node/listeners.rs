@@ -49,10 +49,6 @@ fn bind_one(
     tls: &Tls,
 ) -> Result<Listener, StartError> {
     check_principal_builder(config, endpoint)?;
-    if matches!(endpoint.protocol, SecurityProtocol::SaslPlaintext | SecurityProtocol::SaslSsl) {
-        let (listener, protocol) = (endpoint.listener.clone(), endpoint.protocol.name());
-        return Err(StartError::UnservedProtocol { listener, protocol });
-    }
     let info = ListenerInfo { name: endpoint.listener.clone(), kind };
     let mut all = config.node().listeners.iter().chain(&config.node().controller_listeners);
     let shares_port = all.any(|other| other != endpoint && other.port == endpoint.port);
@@ -64,6 +60,9 @@ fn bind_one(
     };
     let host = endpoint.host.as_deref().unwrap_or_default();
     let mut listener = Listener::bind(info, host, endpoint.port, settings)?;
+    if let Some(authenticator) = super::sasl::authenticator(config, endpoint)? {
+        listener.set_authenticator(authenticator);
+    }
     if matches!(endpoint.protocol, SecurityProtocol::Ssl | SecurityProtocol::SaslSsl) {
         let keys = tls.server(config, &endpoint.listener, endpoint.protocol)?;
         listener.set_tls(TlsAcceptor::new(keys, endpoint.protocol == SecurityProtocol::Ssl));

@@ -30,6 +30,9 @@ mod quorum_tests;
 pub mod replication;
 #[cfg(test)]
 mod replication_tests;
+mod sasl;
+#[cfg(test)]
+mod sasl_tests;
 mod start_error;
 pub mod storage;
 #[cfg(test)]
@@ -71,7 +74,7 @@ use crate::http::{Http, Started};
 use crate::log_manager::LogStore;
 use crate::metrics::RequestMetrics;
 use crate::network::client::Tcp;
-use crate::network::{Admissions, Dispatcher, Listener, Serving, Shared};
+use crate::network::{Admissions, Authenticator, Dispatcher, Listener, Serving, Shared};
 use crate::partition::moves::{MoveLimits, Moves};
 use crate::partition::replication::isr_requests::IsrRequests;
 use crate::partition::table::{PartitionTable, Surroundings};
@@ -131,6 +134,8 @@ impl Broker {
         if let Some(line) = listeners::exposure_warning(bound, http.as_ref().map(Http::address)) {
             warn!("{line}");
         }
+        let logins = sasl::authenticators(clients.iter().chain(&controllers));
+        sasl::load_keys(&logins).await?;
         if quorum::is_alone(&config) {
             // Clients cannot use another broker meanwhile.
             clients.iter().try_for_each(Listener::listen)?;
@@ -150,6 +155,7 @@ impl Broker {
         let settings = parts.config.current();
         let admissions = Admissions::new(listeners::limits(&settings, platform.descriptors));
         let shared = || listeners::shared(&settings, &admissions, answers.clone(), handles.clone());
+        sasl::start(&logins, &controllers, &core, &control.first());
         let controllers = serve(controllers, &shared())?;
         let joined = core.join(&clients, &told_clients, &admissions, platform).await;
         let membership = match joined {
@@ -159,7 +165,7 @@ impl Broker {
         let address = listeners::inter_broker_address(&settings, &clients);
         let clients = serve(clients, &shared())?;
         if let Some(http) = &http {
-            http.started(for_http(parts, address, &admissions, &membership, &runtimes));
+            http.started(for_http(parts, address, &admissions, logins, &membership, &runtimes));
         }
         info!("[KafkaServer id={}] started", parts.node_id);
         Ok(Self { core, membership, clients, controllers, http, admissions, runtimes, control })
@@ -350,6 +356,7 @@ fn for_http(
     parts: &Arc<BrokerParts>,
     address: Option<SocketAddr>,
     admissions: &Arc<Admissions>,
+    authenticators: Vec<Arc<Authenticator>>,
     membership: &Membership,
     runtimes: &Runtimes,
 ) -> Started {
@@ -358,6 +365,7 @@ fn for_http(
         parts: Arc::clone(parts),
         address,
         admissions: Arc::clone(admissions),
+        authenticators,
         state: Box::new(move || state.borrow().name()),
         request_threads: runtimes.handles(),
     }

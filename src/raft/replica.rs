@@ -488,7 +488,21 @@ impl Raft {
     /// Passes the committed records from `from` on to `sink`, and returns the offset after the last
     /// one. If the log starts later, the newest snapshot replaces the records before its end. Waits
     /// for the disk.
-    pub fn replay(&self, mut from: Offset, sink: &mut Sink<'_>) -> Result<Offset, OpenError> {
+    pub fn replay(&self, from: Offset, sink: &mut Sink<'_>) -> Result<Offset, OpenError> {
+        self.replay_until(from, || *self.committed.borrow(), sink)
+    }
+
+    /// As [`Self::replay`] from the start, but also with the records that may not be committed.
+    pub fn replay_uncommitted(&self, sink: &mut Sink<'_>) -> Result<Offset, OpenError> {
+        self.replay_until(Offset::ZERO, || self.log_end(), sink)
+    }
+
+    fn replay_until(
+        &self,
+        mut from: Offset,
+        end: impl FnOnce() -> Offset,
+        sink: &mut Sink<'_>,
+    ) -> Result<Offset, OpenError> {
         let (snapshot, log_start) = {
             let state = self.shared.state.lock();
             (newest_snapshot(&state.snapshots), state.log.log_start_offset())
@@ -497,7 +511,7 @@ impl Raft {
             self.replay_snapshot(id, sink)?;
             from = id.end_offset;
         }
-        let end = *self.committed.borrow();
+        let end = end();
         let read = |from| self.shared.state.lock().log.read(from, end, READ_BYTES, true);
         for_each_batch(from, end, &self.shared.dir, read, |batch| replay_batch(batch, sink))?;
         Ok(from.max(end))

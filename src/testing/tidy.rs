@@ -274,10 +274,13 @@ fn the_keys_without_effect_are_those_that_no_code_reads() {
     }
     let of_topics = table().of(Scope::Topic).filter(|key| key.effective);
     let defaults_of_topics: BTreeSet<_> = of_topics.flat_map(|key| &key.synonyms).collect();
+    // `security` reads most of these by name, for the tools too.
+    let is_of_sasl = |key: &str| key.starts_with("sasl.") || key == "connections.max.reauth.ms";
     let is_read = |key: &Definition| match key.scope {
         _ if READ_IN_VAIN.contains(&key.name) => false,
         // `security` reads these by name, for the tools too.
         Scope::Broker if key.name.starts_with("ssl.") => strings.contains(key.name),
+        Scope::Broker if is_of_sasl(key.name) && strings.contains(key.name) => true,
         Scope::Broker => {
             constants.contains(key.name.to_uppercase().replace('.', "_").as_str())
                 || defaults_of_topics.contains(&key.name)

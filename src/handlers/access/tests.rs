@@ -344,8 +344,9 @@ fn refuse_requests_of_nodes(node: &mut Secured) {
 #[test]
 fn every_rule_for_whole_requests_refuses_with_the_error_of_kafka() {
     const OPEN_OR_PER_RESOURCE: &str = "Produce ListOffsets Metadata OffsetFetch FindCoordinator \
-        DescribeGroups ListGroups ApiVersions CreateTopics DeleteTopics DeleteRecords \
-        OffsetForLeaderEpoch DescribeConfigs AlterConfigs CreatePartitions CreateDelegationToken \
+        DescribeGroups ListGroups SaslHandshake ApiVersions CreateTopics DeleteTopics DeleteRecords \
+        OffsetForLeaderEpoch DescribeConfigs AlterConfigs SaslAuthenticate \
+        CreatePartitions CreateDelegationToken \
         RenewDelegationToken ExpireDelegationToken DescribeDelegationToken DeleteGroups \
         IncrementalAlterConfigs DescribeProducers DescribeTransactions ListTransactions \
         GetTelemetrySubscriptions PushTelemetry DescribeTopicPartitions";

@@ -9,6 +9,8 @@ pub mod describe_delegation_token;
 pub mod describe_user_scram_credentials;
 pub mod expire_delegation_token;
 pub mod renew_delegation_token;
+pub mod sasl_authenticate;
+pub mod sasl_handshake;
 #[cfg(test)]
 mod token_tests;
 mod tokens;

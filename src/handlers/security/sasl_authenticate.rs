@@ -1,0 +1,19 @@
+//! SaslAuthenticate outside of a login. Those of a login are answered by their connection.
+
+use crate::handlers::RequestContext;
+use crate::protocol::ErrorCode;
+use crate::protocol::messages::sasl_authenticate_request::SaslAuthenticateRequest;
+use crate::protocol::messages::sasl_authenticate_response::SaslAuthenticateResponse;
+
+/// Returns Kafka's error.
+pub async fn handle(
+    _context: &RequestContext<'_>,
+    _request: SaslAuthenticateRequest,
+) -> SaslAuthenticateResponse {
+    let message = "SaslAuthenticate request received after successful authentication";
+    SaslAuthenticateResponse {
+        error_code: ErrorCode::IllegalSaslState.code(),
+        error_message: Some(message.into()),
+        ..Default::default()
+    }
+}

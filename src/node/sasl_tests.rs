@@ -1,0 +1,215 @@
+//! Logins at whole nodes, over sockets.
+
+use std::io::{BufRead as _, BufReader, Read as _, Write as _};
+use std::net::{SocketAddr, TcpListener};
+use std::sync::mpsc;
+
+use super::Broker;
+use crate::config::{Config, Sources};
+use crate::network::refresh_token_blocking;
+use crate::protocol::messages::api_versions_request::ApiVersionsRequest;
+use crate::protocol::messages::api_versions_response::ApiVersionsResponse;
+use crate::protocol::messages::metadata_request::MetadataRequest;
+use crate::protocol::messages::metadata_response::MetadataResponse;
+use crate::protocol::messages::sasl_authenticate_request::SaslAuthenticateRequest;
+use crate::protocol::messages::sasl_authenticate_response::SaslAuthenticateResponse;
+use crate::protocol::messages::sasl_handshake_request::SaslHandshakeRequest;
+use crate::protocol::messages::sasl_handshake_response::SaslHandshakeResponse;
+use crate::security::sasl::ClientLogin;
+use crate::sys::thread::{self, Priority};
+use crate::testing::attempts;
+use crate::testing::client::Client;
+use crate::testing::node::Node;
+
+const ALLOWED_URLS: &str = "org.apache.kafka.sasl.oauthbearer.allowed.urls";
+
+/// The first listener has PLAIN, with the user alice.
+const SETTINGS: [(&str, &str); 5] = [
+    ("listeners", "CLIENT://127.0.0.1:0,PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:0"),
+    (
+        "listener.security.protocol.map",
+        "CLIENT:SASL_PLAINTEXT,PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT",
+    ),
+    ("inter.broker.listener.name", "PLAINTEXT"),
+    ("sasl.enabled.mechanisms", "PLAIN"),
+    (
+        "listener.name.client.plain.sasl.jaas.config",
+        "org.apache.kafka.common.security.plain.PlainLoginModule required user_alice=secret;",
+    ),
+];
+
+fn start(more: &[(&str, &str)]) -> Node {
+    Node::start(&[&SETTINGS, more].concat())
+}
+
+fn handshake(client: &mut Client, version: i16) -> i16 {
+    let request = SaslHandshakeRequest { mechanism: "PLAIN".into(), ..Default::default() };
+    client.call::<_, SaslHandshakeResponse>(version, &request).error_code
+}
+
+fn authenticate(client: &mut Client, password: &str) -> SaslAuthenticateResponse {
+    let auth_bytes = format!("\0alice\0{password}").into();
+    client.call(2, &SaslAuthenticateRequest { auth_bytes, ..Default::default() })
+}
+
+fn is_served(client: &mut Client) -> bool {
+    client.send(12, &MetadataRequest::default());
+    client.receive::<MetadataResponse>(12).is_ok()
+}
+
+#[test]
+fn only_a_client_that_has_logged_in_is_served() {
+    let node = start(&[]);
+    let mut stranger = node.client();
+    let versions: ApiVersionsResponse = stranger.call(0, &ApiVersionsRequest::default());
+    assert!([17, 36].iter().all(|key| versions.api_keys.iter().any(|api| api.api_key == *key)));
+    assert!(!is_served(&mut stranger));
+
+    let mut mistaken = node.client();
+    assert_eq!(
+        (handshake(&mut mistaken, 1), authenticate(&mut mistaken, "wrong").error_code),
+        (0, 58)
+    );
+    assert!(mistaken.is_closed());
+
+    let mut alice = node.client();
+    assert_eq!((handshake(&mut alice, 1), authenticate(&mut alice, "secret").error_code), (0, 0));
+    assert_eq!((handshake(&mut alice, 1), authenticate(&mut alice, "secret").error_code), (34, 34));
+    assert!(is_served(&mut alice));
+}
+
+#[test]
+fn a_short_message_without_a_header_follows_handshake_v0() {
+    let entry = "org.apache.kafka.common.security.plain.PlainLoginModule required user_a=b;";
+    let node = start(&[(SETTINGS[4].0, entry)]);
+    let mut socket = std::net::TcpStream::connect(node.address()).unwrap();
+    let request = SaslHandshakeRequest { mechanism: "PLAIN".into(), ..Default::default() };
+    let handshake = crate::testing::client::encode(1, "", 0, &request, 0);
+    let metadata = crate::testing::client::encode(2, "", 1, &MetadataRequest::default(), 0);
+    socket.write_all(&[&handshake, &b"\0\0\0\x04\0a\0b"[..], &metadata].concat()).unwrap();
+    // The response to the handshake, an empty message, and the start of the next response.
+    let mut received = [0; 21 + 4 + 8];
+    socket.read_exact(&mut received).unwrap();
+    assert_eq!((&received[21..25], &received[29..]), (&[0; 4][..], &[0, 0, 0, 2][..]));
+}
+
+#[test]
+fn frames_before_a_login_are_small() {
+    let node = start(&[("sasl.server.max.receive.size", "200000")]);
+    for (has_begun, size) in [(false, 70_000_u32), (true, 200_001)] {
+        let mut client = node.client();
+        assert!(!has_begun || handshake(&mut client, 1) == 0);
+        client.send_bytes(&size.to_be_bytes());
+        assert!(client.is_ready(std::time::Duration::from_secs(25)) && client.is_closed());
+    }
+    let mut client = node.client();
+    handshake(&mut client, 1);
+    assert_eq!(authenticate(&mut client, &"x".repeat(190_000)).error_code, 58);
+}
+
+#[test]
+fn a_session_ends_unless_its_client_logs_in_again() {
+    let node = start(&[("listener.name.client.plain.connections.max.reauth.ms", "50")]);
+    let mut client = node.client();
+    for _ in 0..2 {
+        assert_eq!(handshake(&mut client, 1), 0);
+        let response = authenticate(&mut client, "secret");
+        assert_eq!((response.error_code, response.session_lifetime_ms), (0, 50));
+    }
+    assert!(attempts().any(|()| !is_served(&mut client)));
+}
+
+#[test]
+fn the_metrics_count_logins() {
+    let node = start(&[("ottla.http.listener", "127.0.0.1:0")]);
+    for password in ["secret", "secret", "wrong"] {
+        let mut client = node.client();
+        handshake(&mut client, 1);
+        authenticate(&mut client, password);
+    }
+    let mut socket = std::net::TcpStream::connect(node.http_address()).unwrap();
+    socket.write_all(b"GET /metrics HTTP/1.0\r\n\r\n").unwrap();
+    let text = std::io::read_to_string(socket).unwrap();
+    for (name, count) in [("successful", 2), ("failed", 1)] {
+        let line = format!("_{name}_authentication_total{{listener=\"CLIENT\"}} {count}\n");
+        assert!(text.contains(&line), "{line}");
+    }
+}
+
+/// Answers one request after another with these, and reports the heads of the requests.
+fn provider(responses: Vec<(u16, String)>) -> (SocketAddr, mpsc::Receiver<String>) {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let (address, (report, heads)) = (listener.local_addr().unwrap(), mpsc::channel());
+    let serve = move || {
+        for (status, body) in responses {
+            let mut socket = BufReader::new(listener.accept().unwrap().0);
+            let lines = socket.by_ref().lines().map(Result::unwrap);
+            let _ = report
+                .send(lines.take_while(|line| !line.is_empty()).collect::<Vec<_>>().join("\n"));
+            let response =
+                format!("HTTP/1.1 {status} X\r\ncontent-length: {}\r\n\r\n{body}", body.len());
+            let _ = socket.get_mut().write_all(response.as_bytes());
+            let _ = std::io::copy(&mut socket, &mut std::io::sink());
+        }
+    };
+    thread::spawn("provider", Priority::Normal, serve).unwrap();
+    (address, heads)
+}
+
+async fn start_with_jwks(responses: Vec<(u16, String)>, max_backoff: &str) -> Result<(), String> {
+    let (directory, url) =
+        (tempfile::tempdir().unwrap(), format!("http://{}/keys", provider(responses).0));
+    let own = [
+        ("log.dirs", directory.path().to_str().unwrap()),
+        ("sasl.enabled.mechanisms", "OAUTHBEARER"),
+        ("sasl.oauthbearer.jwks.endpoint.url", &url),
+        ("sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms", max_backoff),
+        ("sasl.oauthbearer.expected.issuer", "idp"),
+        ("sasl.oauthbearer.expected.audience", "kafka"),
+    ];
+    let all = SETTINGS.into_iter().chain(own);
+    let overrides = all.map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
+    let env = vec![("KAFKA_OPTS".to_owned(), format!("-D{ALLOWED_URLS}={url}"))];
+    let broker = Broker::start(Config::load(Sources { file: None, env, overrides }).unwrap()).await;
+    broker.map_err(|error| error.to_string())?.stop().await;
+    Ok(())
+}
+
+// CVE-2026-110985, CVE-2025-27817
+#[tokio::test]
+async fn a_node_does_not_start_without_the_keys_of_its_tokens() {
+    let keys = r#"{"keys": [{"kty": "RSA", "n": "AQAB", "e": "AQAB"}]}"#.to_owned();
+    assert_eq!(
+        start_with_jwks(vec![(503, String::new()), (200, keys.clone())], "1000").await,
+        Ok(())
+    );
+    for (response, reason) in [
+        ((302, keys), "status 302"),
+        ((200, "private".to_owned()), "not a JSON Web Key Set"),
+        ((200, r#"{"keys": []}"#.to_owned()), "no key"),
+        ((200, " ".repeat(5 << 20)), "above 4194304 bytes"),
+    ] {
+        let error = start_with_jwks(vec![response], "0").await.unwrap_err();
+        assert!(error.contains(reason) && !error.contains("private"), "{error}");
+    }
+}
+
+#[test]
+fn a_client_asks_the_token_endpoint_once() {
+    let (address, heads) =
+        provider(vec![(200, r#"{"access_token": "abc", "expires_in": 900}"#.into())]);
+    let url = format!("http://{address}/token?realm=a");
+    let settings = |key: &str| match key {
+        "sasl.mechanism" => Some("OAUTHBEARER".to_owned()),
+        "sasl.oauthbearer.token.endpoint.url" | ALLOWED_URLS => Some(url.clone()),
+        _ => key.strip_prefix("sasl.oauthbearer.client.credentials.client.").map(str::to_owned),
+    };
+    let login = ClientLogin::for_client(&settings, &settings).unwrap();
+    assert_eq!((refresh_token_blocking(&login), refresh_token_blocking(&login)), (Ok(()), Ok(())));
+    let head = heads.recv().unwrap();
+    assert!(
+        head.starts_with("POST /token?realm=a ") && head.contains("Basic aWQ6c2VjcmV0"),
+        "{head}"
+    );
+    assert_eq!(login.start(0).unwrap().1, b"n,,\x01auth=Bearer abc\x01\x01");
+}
