@@ -116,7 +116,6 @@ pub enum Reply {
 /// What happens to a connection between a response and the next request, even if that request has
 /// arrived already.
 #[derive(Debug)]
-#[cfg_attr(not(test), expect(dead_code, reason = "no API throttles or authenticates yet"))]
 pub enum FollowUp {
     /// Read nothing for this time, as Kafka does with a client that exceeds its quota.
     Mute(Duration),

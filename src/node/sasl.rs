@@ -130,7 +130,7 @@ pub fn start(
         }
     }
     let parts = &core.parts;
-    let secret = parts.config.current().listener("").text("delegation.token.secret.key");
+    let secret = parts.config.current().get(keys::DELEGATION_TOKEN_SECRET_KEY);
     let users = Arc::new(MetadataUsers {
         images: parts.controller.watch(),
         before_election,
