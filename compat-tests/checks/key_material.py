@@ -27,7 +27,8 @@ def node(binary: str, *settings: str) -> Iterator[tuple[Broker, int]]:
     """A formatted node with a further listener that requires certificates, and that listener's port."""
     *ports, port = free_ports(3)
     listeners = f"PLAINTEXT://{HOST}:{ports[0]},CONTROLLER://{HOST}:{ports[1]},SSL://{HOST}:{port}"
-    settings = (f"listeners={listeners}", f"advertised.listeners={listeners}", "ssl.client.auth=required", *settings)
+    settings = (f"listeners={listeners}", f"advertised.listeners={listeners}", "ssl.client.auth=required",
+                "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,SSL:SSL", *settings)
     with tempfile.TemporaryDirectory() as directory, Broker(directory, binary=binary, ports=ports, settings=settings) as broker:
         yield broker.format(), port
 
