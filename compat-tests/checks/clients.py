@@ -1,6 +1,6 @@
 """Runs clients of other projects, and compares the results with those that Apache Kafka returned to the same programs.
 
-Each row of the matrix has a new broker, or a new cluster with `--nodes 3`. See README.md."""
+Each row of the matrix has a new broker, or a new cluster with `--nodes 3`; for the security columns, all share one broker. See README.md."""
 
 import concurrent.futures
 import difflib
@@ -11,10 +11,10 @@ import threading
 import time
 from pathlib import Path
 
-from rig import matrix, software
+from rig import certificates, matrix, security_columns, software
 from rig.broker import Broker
 from rig.cluster import Cluster
-from rig.software import go, go_tests, java, kcat, node, python, python_tests, rust
+from rig.software import go, go_tests, java, kcat, node, python, python_tests, rust, with_arguments
 from rig.steps import skip, total
 
 
@@ -25,14 +25,19 @@ def clients(version):
 # The rows, with the function that prepares the program of each. The program gets the broker's address and prints a line for
 # each operation: `operation TAB ok|skip|FAIL TAB detail`.
 KAFKA_PYTHON = ("kafka-python==3.0.12", "lz4==4.4.5", "zstandard==0.25.0", "python-snappy==0.7.3")
+CONFLUENT = ("confluent-kafka==2.16.1",)
+AIOKAFKA = ("aiokafka==0.14.0", "cramjam==2.14.0")
+KAFKAJS = ("kafkajs@2.2.4", "kafkajs-snappy@1.1.0", "@platformatic/wasm-utils@0.2.1")
+PLATFORMATIC = ("@platformatic/kafka@2.12.1",)
+KAFKA_NODE = ("kafka-node@5.0.0", "snappyjs@0.7.0")
 ROWS = {
     "kcat": kcat(),
-    "confluent-kafka": python("confluent.py", "confluent-kafka==2.16.1"),
+    "confluent-kafka": python("confluent.py", *CONFLUENT),
     "kafka-python": python("kafka_python.py", *KAFKA_PYTHON),
-    "aiokafka": python("aio_kafka.py", "aiokafka==0.14.0", "cramjam==2.14.0"),
-    "kafkajs": node("kafkajs.js", "kafkajs@2.2.4", "kafkajs-snappy@1.1.0", "@platformatic/wasm-utils@0.2.1"),
-    "platformatic": node("platformatic.js", "@platformatic/kafka@2.12.1"),
-    "kafka-node": node("kafka_node.js", "kafka-node@5.0.0", "snappyjs@0.7.0"),
+    "aiokafka": python("aio_kafka.py", *AIOKAFKA),
+    "kafkajs": node("kafkajs.js", *KAFKAJS),
+    "platformatic": node("platformatic.js", *PLATFORMATIC),
+    "kafka-node": node("kafka_node.js", *KAFKA_NODE),
     "franz-go": go("franz-go"),
     "kafka-go": go("kafka-go"),
     # Sarama uses the versions of the Kafka release in its configuration.
@@ -61,11 +66,35 @@ SHIPPED = {
                                "KGO_SEEDS=BROKER", "KGO_TEST_RF=1", "KGO_TEST_RECORDS=50000", "KGO_LOG_LEVEL=none"),
 }
 ROWS |= SHIPPED
+
+
+def secured_kcat():
+    software.need("kcat")
+    return ["python3", software.CLIENTS / "secured.py", "kcat"]
+
+
+# The rows that have security columns, with their programs for these. See rig/security_columns.py.
+SECURED = {
+    "kcat": secured_kcat,
+    **{name: with_arguments(python("secured.py", *packages), name)
+       for name, packages in {"confluent-kafka": CONFLUENT, "kafka-python": KAFKA_PYTHON, "aiokafka": AIOKAFKA}.items()},
+    **{name: with_arguments(node("secured.js", *packages), name)
+       for name, packages in {"kafkajs": KAFKAJS, "platformatic": PLATFORMATIC, "kafka-node": KAFKA_NODE}.items()},
+    **{name: go("go-secured", name) for name in ("franz-go", "kafka-go")},
+    **{f"sarama-{name}": go("go-secured", "sarama", version)
+       for name, version in {"0.10": "0.10.2.0", "0.11": "0.11.0.0", "2.0": "2.0.0", "4.3": "4.3.1"}.items()},
+    **{name: with_arguments(rust("secured"), name) for name in ("rdkafka", "rskafka", "krafka")},
+    # Its SCRAM needs a class that Java 11 has removed.
+    "java-0.10.2.2": java("Secured.java", clients("0.10.2.2"), "javax.xml.bind:jaxb-api:2.3.1", built_with=[clients("4.4.0")]),
+    **{f"java-{version}": java("Secured.java", clients(version), built_with=[clients("4.4.0")])
+       for version in ("2.0.0", "3.9.2", "4.0.2", "4.3.1", "4.4.0")},
+}
 # Kafka 4 refuses the message formats of these rows, so the last release that converts them is their reference.
 OLD_FORMAT_ROWS = ("kafka-node", "sarama-0.8.2", "sarama-0.10", "java-0.10.2.2")
 KAFKA_3_9 = ("org.apache.kafka:kafka_2.13:3.9.2", *(each for each in software.KAFKA_COORDINATES if "log4j" in each))
 SETTINGS_OF = {"kafka-python-tests": ["node.id=0", "num.partitions=4", "group.min.session.timeout.ms=1000"]}
 EXPECTED = software.HERE / "expected"
+EXPECTED_SECURITY = EXPECTED / "security"
 KNOWN = software.HERE / "known-differences.tsv"
 ROW_SECONDS = 600
 # With eligible leader replicas, a new cluster has a value of min.insync.replicas for all brokers, which is in every listing of
@@ -130,6 +159,37 @@ def run_row(name, command, arguments, binary):
     return seen
 
 
+def needs_kafka_3_9(name, operation):
+    # librdkafka before 2.6.1 sends its SCRAM nonce twice. Kafka 4 refuses that; Kafka 3.9 and Ottla accept it.
+    return name in OLD_FORMAT_ROWS or (name == "kcat" and operation.startswith("scram"))
+
+
+def run_security(commands, arguments, binary):
+    """Runs the security columns of these rows; returns {row: {operation: (status, detail)}}."""
+    plans = {}
+    for name in commands:
+        for operation in security_columns.OPERATIONS:
+            plans.setdefault(arguments.kafka and needs_kafka_3_9(name, operation), {}).setdefault(name, []).append(operation)
+    seen = {name: dict.fromkeys(security_columns.OPERATIONS, ("FAIL", "not run")) for name in commands}
+    for old, plan in plans.items():
+        directory, begun = Path(tempfile.mkdtemp(prefix="ottla-security-")), time.monotonic()
+        with security_columns.SecuredBroker(directory, arguments.kafka, binary, list(plan), SETTINGS) as broker:
+            if old:
+                broker.coordinates = KAFKA_3_9
+            try:
+                broker.format().start().set_up()
+            except (OSError, RuntimeError) as error:
+                say(f"the secured broker in {directory} is not ready: {error}")
+                continue
+            # Much of their time is spent waiting for quotas and retries.
+            with concurrent.futures.ThreadPoolExecutor(2 * arguments.jobs) as pool:
+                futures = {name: pool.submit(security_columns.run_row, name, commands[name], broker, plan[name]) for name in plan}
+            for name, future in futures.items():
+                seen[name] |= future.result()
+        say(f"security: {time.monotonic() - begun:.0f} s, files in {directory}")
+    return seen
+
+
 def dump_log(data):
     """Reads every file of a stopped broker with Kafka's tool: segments, indexes, snapshots, the metadata log."""
     done = subprocess.run([*map(str, software.java("DumpLog.java", *software.KAFKA_COORDINATES)()), str(data)],
@@ -150,8 +210,10 @@ def read_known():
 
 
 def recorded():
-    """The results with Kafka, and the known differences of Ottla."""
-    return {name: read_table(EXPECTED / f"{name}.tsv") for name in ROWS if name not in SHIPPED}, read_known()
+    """The results with Kafka in the general columns and in the security columns, and the known differences of Ottla."""
+    general, security = ({name: read_table(directory / f"{name}.tsv") for name in ROWS if name not in SHIPPED}
+                         for directory in (EXPECTED, EXPECTED_SECURITY))
+    return general, security, read_known()
 
 
 def difference(expected, seen):
@@ -160,10 +222,10 @@ def difference(expected, seen):
     return "\n".join(f"      {line}" for line in list(lines)[2:40])
 
 
-def judge(name, seen, nodes):
+def judge(name, seen, nodes, directory):
     """Compares a row with its expectation; returns how many cells passed, failed and were skipped. The expectation is that of one node: of
     several, only what works and what does not is compared, because details name replicas and leaders."""
-    expected, known = read_table(EXPECTED / f"{name}.tsv"), read_known()
+    expected, known = read_table(directory / f"{name}.tsv"), read_known()
     passed = failed = skipped = 0
     for operation in dict.fromkeys([*expected, *seen]):
         cell, wanted = seen.get(operation, ("FAIL", "not run")), expected.get(operation, ("FAIL", "nothing recorded"))
@@ -173,7 +235,8 @@ def judge(name, seen, nodes):
             passed += cell[0] != "skip"
             if reason and nodes == 1:
                 say(f"  {name} {operation}: equals Kafka's now; take it out of {KNOWN.name}")
-        elif reason:
+        # A client may be refused with another error than Kafka's, but it must be refused.
+        elif reason and (directory == EXPECTED or cell[0] == wanted[0]):
             skipped += 1
             say(f"  {name} {operation}: known to differ: {reason}")
         else:
@@ -194,6 +257,7 @@ def table(rows):
 
 def options(parser):
     parser.add_argument("--row", action="append", choices=ROWS, help="only this row (may be given again)")
+    parser.add_argument("--columns", choices=("general", "security"), help="only these columns; those of security need one node")
     parser.add_argument("--kafka", action="store_true", help="run the rows against Apache Kafka instead of Ottla")
     parser.add_argument("--record", action="store_true", help="write the expectation (only with --kafka)")
     parser.add_argument("--release", action="store_true", help="test the release build")
@@ -208,6 +272,9 @@ def prepare(arguments):
     software.java("DumpLog.java", *software.KAFKA_COORDINATES)()
     for name in arguments.row or []:
         ROWS[name]()
+        if name in SECURED:
+            SECURED[name]()
+    certificates.directory()
 
 
 def run(arguments):
@@ -218,44 +285,54 @@ def run(arguments):
         raise SystemExit("--record needs --kafka and one node: the expectation is what Kafka gives there")
     # The tests that come with clients are set up for one node.
     names = arguments.row or [name for name in ROWS if arguments.nodes == 1 or name not in SHIPPED]
+    general = [] if arguments.columns == "security" else names
+    security = [] if arguments.columns == "general" or arguments.nodes > 1 else [name for name in names if name in SECURED]
+    if not general and not security:
+        raise SystemExit("these rows have no security columns, or there are several nodes")
 
     with concurrent.futures.ThreadPoolExecutor() as pool:
         build = None if arguments.kafka or arguments.setup or arguments.binary else pool.submit(software.ottla, arguments.release)
-        preparing = {name: pool.submit(ROWS[name]) for name in names}
+        commands, security_commands, unavailable = {}, {}, []
+        preparing = [(commands, name, pool.submit(ROWS[name])) for name in general]
+        preparing += [(security_commands, name, pool.submit(SECURED[name])) for name in security]
         reader = pool.submit(software.java("DumpLog.java", *software.KAFKA_COORDINATES))
         reader.result()
-        commands, unavailable = {}, []
-        for name, future in preparing.items():
+        for prepared, name, future in preparing:
             try:
-                commands[name] = future.result()
+                prepared[name] = future.result()
             except software.Missing as missing:
                 unavailable.append(skip(name, missing))
         binary = build.result() if build else arguments.binary
-    if arguments.setup or not commands:
+    if arguments.setup or not (commands or security_commands):
         return total(unavailable)
 
-    with concurrent.futures.ThreadPoolExecutor(arguments.jobs) as pool:
+    with concurrent.futures.ThreadPoolExecutor(arguments.jobs) as pool, concurrent.futures.ThreadPoolExecutor() as beside:
+        security_future = beside.submit(run_security, security_commands, arguments, binary)
         futures = {name: pool.submit(run_row, name, commands[name], arguments, binary) for name in commands}
         rows = {name: future.result() for name, future in futures.items()}
-    table(rows)
 
-    if arguments.record:
-        record(rows)
-    passed, failed, skipped = total(unavailable + [judge(name, seen, arguments.nodes) for name, seen in rows.items()])
+    counts = unavailable
+    for directory, results in ((EXPECTED, rows), (EXPECTED_SECURITY, security_future.result())):
+        if results:
+            table(results)
+            if arguments.record:
+                record(results, directory)
+            counts += [judge(name, seen, arguments.nodes, directory) for name, seen in results.items()]
+    passed, failed, skipped = total(counts)
     if not (arguments.row or arguments.kafka or arguments.binary or arguments.nodes > 1 or matrix.is_current(*recorded())):
         say("The table in docs/compatibility.md is outdated: run compat-tests/run --table")
         failed += 1
     return passed, failed, skipped
 
 
-def record(rows):
+def record(rows, directory):
     """Writes the expectations, and the table in docs/compatibility.md."""
-    EXPECTED.mkdir(exist_ok=True)
+    directory.mkdir(exist_ok=True)
     for name, seen in rows.items():
         failed = [operation for operation, cell in seen.items() if cell[0] == "FAIL"]
         if failed:
             say(f"{name} not recorded, for Kafka fails it: {' '.join(failed)}")
             continue
         lines = ("\t".join((operation, *cell)) + "\n" for operation, cell in seen.items())
-        (EXPECTED / f"{name}.tsv").write_text("".join(lines))
+        (directory / f"{name}.tsv").write_text("".join(lines))
     matrix.write(*recorded())

@@ -1,10 +1,11 @@
-"""The table in docs/compatibility.md: which operations of each client succeed with Apache Kafka, and in how many Ottla gives the same result.
-It is generated from the recorded expectations and the known differences, so it is correct as long as `run` passes."""
+"""The tables in docs/compatibility.md: which operations of each client succeed with Apache Kafka, and in how many Ottla gives the same result.
+They are generated from the recorded expectations and the known differences, so they are correct as long as `run` passes."""
 
 from rig import software
 
 PAGE = software.REPOSITORY / "docs/compatibility.md"
 BEGIN, END = "<!-- matrix: written by compat-tests/run --table -->\n", "<!-- /matrix -->\n"
+SECURITY_BEGIN, SECURITY_END = "<!-- security matrix: written by compat-tests/run --table -->\n", "<!-- /security matrix -->\n"
 
 # The columns: the title, and prefixes of the operations that belong to it. The first match counts; the last column has no prefix and takes all others.
 COLUMNS = {
@@ -15,14 +16,23 @@ COLUMNS = {
     "transactions": ("transactions",),
     "administration": ("",),
 }
+SECURITY_COLUMNS = {
+    "TLS": ("tls",),
+    "mutual TLS": ("mutual-tls",),
+    "PLAIN": ("plain",),
+    "SCRAM": ("scram",),
+    "OAUTHBEARER": ("oauthbearer",),
+    "ACLs": ("acl",),
+    "quotas": ("quota",),
+}
 # Cells that do not show a result of the client.
 OWN = ("program", "stop", "dump-log")
 
 
-def column_of(operation):
+def column_of(operation, titles):
     if operation == "records-delete":
         return "offsets"
-    return next(title for title, beginnings in COLUMNS.items() if operation.startswith(beginnings))
+    return next(title for title, beginnings in titles.items() if operation.startswith(beginnings))
 
 
 def cell(operations, different):
@@ -36,30 +46,37 @@ def cell(operations, different):
     return f"{good} · {same}" if good == same == of else f"{good}/{of} · {same}/{of}"
 
 
-def table(rows, known):
+def table(rows, known, titles):
     """`rows`: {name: {operation: (status, detail)}}; `known`: {(row, operation): reason}. Lines of Markdown."""
-    lines = ["| Kafka · Ottla | " + " | ".join(COLUMNS) + " |", "|---|" + "---|" * len(COLUMNS)]
+    lines = ["| Kafka · Ottla | " + " | ".join(titles) + " |", "|---|" + "---|" * len(titles)]
+    untried = [name for name, seen in rows.items() if not seen]
+    rows = {name: seen for name, seen in rows.items() if seen}
     for name, seen in rows.items():
-        columns = {title: {} for title in COLUMNS}
+        columns = {title: {} for title in titles}
         for operation, (status, _) in seen.items():
             if operation not in OWN:
-                columns[column_of(operation)][operation] = status
+                columns[column_of(operation, titles)][operation] = status
         different = {operation for row, operation in known if row == name}
         lines.append(f"| {name} | " + " | ".join(cell(operations, different) for operations in columns.values()) + " |")
-    notes = [f"- {row} {operation}: {reason}" for (row, operation), reason in known.items() if row in rows]
+    if untried:
+        lines += ["", f"Not tried: {', '.join(untried)}."]
+    notes = [f"- {row} {operation}: {reason}" for (row, operation), reason in known.items() if operation in rows.get(row, ())]
     return lines + (["", "Known differences:", "", *notes] if notes else [])
 
 
-def current(rows, known):
+def current(general, security, known):
     """docs/compatibility.md as it should be."""
-    before, _, rest = PAGE.read_text().partition(BEGIN)
-    _, _, after = rest.partition(END)
-    return before + BEGIN + "\n" + "\n".join(table(rows, known)) + "\n\n" + END + after
+    page = PAGE.read_text()
+    for begin, end, rows, titles in ((BEGIN, END, general, COLUMNS), (SECURITY_BEGIN, SECURITY_END, security, SECURITY_COLUMNS)):
+        before, _, rest = page.partition(begin)
+        _, _, after = rest.partition(end)
+        page = before + begin + "\n" + "\n".join(table(rows, known, titles)) + "\n\n" + end + after
+    return page
 
 
-def write(rows, known):
-    PAGE.write_text(current(rows, known))
+def write(general, security, known):
+    PAGE.write_text(current(general, security, known))
 
 
-def is_current(rows, known):
-    return PAGE.read_text() == current(rows, known)
+def is_current(general, security, known):
+    return PAGE.read_text() == current(general, security, known)

@@ -37,6 +37,8 @@ DEBIAN = {
     "prometheus": "prometheus",
     "make": "make",
     "openssl": "openssl",
+    "openssl headers": "libssl-dev",
+    "pkg-config": "pkg-config",
     "strace": "strace",
     "valgrind": "valgrind",
     "qemu-aarch64": "qemu-user",
@@ -286,6 +288,8 @@ def rust(program, package="rust"):
     """A program of a package in `clients/`, which is not in Ottla's workspace."""
     def ready():
         need("make")  # of librdkafka
+        if package == "rust" and sys.platform == "linux":
+            need("pkg-config", *([] if Path("/usr/include/openssl/ssl.h").exists() else ["openssl headers"]))
         with _locks["cargo"]:
             sh(["cargo", "build", "--locked"], cwd=CLIENTS / package, env={**os.environ, "CARGO_TARGET_DIR": str(WORK / package)})
         return [WORK / package / "debug" / program]
@@ -316,6 +320,10 @@ def java(program, *coordinates, built_with=None):
         settings = CLIENTS / "java" / "log4j2.xml"
         return [*JVM, "-cp", f"{classes}:{libraries}/*", f"-Dlog4j2.configurationFile={settings}", "-Dlevel=OFF", source.stem]
     return ready
+
+
+def with_arguments(step, *arguments):
+    return lambda: [*step(), *arguments]
 
 
 def ottla(release=False, profile=None):
