@@ -235,6 +235,32 @@ def pictures(visit, directory):
                 visit.browser.picture(directory / f"{name}-{size}-{scheme}.png")
 
 
+def login(browser, directory, binary):
+    """A second broker, with SASL: a wrong password, the right one, and logging out."""
+    http, *ports = free_ports(3)
+    listeners = f"SASL_PLAINTEXT://127.0.0.1:{ports[0]},CONTROLLER://127.0.0.1:{ports[1]}"
+    users = 'org.apache.kafka.common.security.plain.PlainLoginModule required user_alice="a:secret";'
+    settings = [f"ottla.http.listener=127.0.0.1:{http}", f"listeners={listeners}", f"advertised.listeners={listeners}",
+                "listener.security.protocol.map=SASL_PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT", "inter.broker.listener.name=SASL_PLAINTEXT",
+                "sasl.enabled.mechanisms=PLAIN", "sasl.mechanism.inter.broker.protocol=PLAIN",
+                f"listener.name.sasl_plaintext.plain.sasl.jaas.config={users}"]
+    with Broker(Path(directory) / "secured", binary=binary, ports=ports, settings=settings).format().start():
+        visit = Visit(browser, f"http://localhost:{http}")
+        for password, text in (("wrong", "The credentials are not valid."), ("a:secret", "No topics.")):
+            visit.go("topics", "Log in with")
+            visit.tab_to("document.activeElement.name === 'user'")
+            browser.press(f"alice{TAB}{password}{ENTER}")
+            visit.see(text)
+        visit.see("User:alice")
+        if browser.run("document.cookie + localStorage.length + sessionStorage.length") != "00":
+            raise RuntimeError("the page stores something in the browser")
+        visit.click("#logout")
+        visit.see("Log in with")
+        browser.open("about:blank")
+    if errors := [error for error in browser.errors() if "status of 401" not in error]:
+        raise RuntimeError("\n".join(errors))
+
+
 def options(parser):
     parser.add_argument("--pictures", type=Path, help="save screenshots of all pages in this directory")
     parser.add_argument("--binary", type=Path, help="this program instead of building one")
@@ -256,7 +282,11 @@ def run(arguments):
             steps = [(size, scheme, step) for size, scheme in (("desktop", "light"), ("phone", "dark"))
                      for step in (visit.all_pages, visit.by_keyboard, visit.markup_stays_text, visit.records_in_each_form, visit.fits, visit.changes,
                                   visit.transactions_and_offsets)]
-            for size, scheme, step in steps:
+
+            def login_and_logout():
+                login(browser, directory, arguments.binary)
+
+            for size, scheme, step in [*steps, ("desktop", "light", login_and_logout)]:
                 try:
                     browser.show_as(size, scheme)
                     step()

@@ -20,6 +20,7 @@ use crate::types::BrokerId;
 pub struct OtherBrokers {
     local: BrokerId,
     listener: String,
+    transport: Arc<dyn Transport>,
     clients: NodeClients,
     pub markers: Arc<Batcher<MarkerEntry>>,
     pub verifications: Arc<Batcher<VerificationEntry>>,
@@ -36,7 +37,13 @@ impl OtherBrokers {
         let pool = || NodeClients::new(Arc::clone(&transport), format!("broker-{local}"), timeout);
         let (markers, verifications) =
             (Batcher::new(pool(), timeout), Batcher::new(pool(), timeout));
-        Self { local, listener, clients: pool(), markers, verifications }
+        let clients = pool();
+        Self { local, listener, transport, clients, markers, verifications }
+    }
+
+    /// Opens connections to other brokers, with this node's credentials.
+    pub fn transport(&self) -> &Arc<dyn Transport> {
+        &self.transport
     }
 
     /// The address of a broker for other brokers.

@@ -2,7 +2,8 @@
 
 use std::io;
 
-use crate::network::exchange::ResponseError;
+use super::Address;
+use crate::network::exchange::{HandshakeError, ResponseError};
 use crate::protocol::{DecodeError, EncodeError, ErrorCode, Str};
 
 /// Why a call failed.
@@ -21,6 +22,9 @@ pub enum ClientError {
         /// The operating system's error.
         source: io::Error,
     },
+    /// TLS or the login has failed, and would again. The text has the address and the cause.
+    #[error("{0}")]
+    Authentication(String),
     /// The connection was lost.
     #[error("The connection to the broker failed: {0}")]
     Io(#[from] io::Error),
@@ -59,6 +63,7 @@ impl Clone for ClientError {
             Self::Unreachable { host, port, source } => {
                 Self::Unreachable { host: host.clone(), port: *port, source: copy(source) }
             }
+            Self::Authentication(text) => Self::Authentication(text.clone()),
             Self::Io(error) => Self::Io(copy(error)),
             Self::NotKafka => Self::NotKafka,
             Self::NoServers => Self::NoServers,
@@ -112,6 +117,24 @@ impl ClientError {
     /// An error with a message.
     pub fn refused(code: ErrorCode, message: impl Into<String>) -> Self {
         Self::Refused(Refusal { code, message: message.into() })
+    }
+
+    pub(super) fn authentication((host, port): &Address, cause: impl std::fmt::Display) -> Self {
+        Self::Authentication(format!("Connection to {host}:{port} failed authentication: {cause}"))
+    }
+
+    pub(super) fn of_handshake(address: &Address, error: HandshakeError) -> Self {
+        match error {
+            HandshakeError::Request(error) => Self::Request(error),
+            HandshakeError::Response(error) => error.into(),
+            HandshakeError::Login(cause) => Self::authentication(address, cause),
+        }
+    }
+
+    /// True if the broker has closed the connection.
+    pub(super) fn is_disconnect(&self) -> bool {
+        use io::ErrorKind::{BrokenPipe, ConnectionReset, UnexpectedEof};
+        matches!(self, Self::Io(it) if matches!(it.kind(), BrokenPipe | ConnectionReset | UnexpectedEof))
     }
 
     /// The broker's error code, if it sent one.
@@ -209,6 +232,8 @@ fn text(code: ErrorCode) -> String {
         ErrorCode::TopicAuthorizationFailed => "Topic authorization failed.",
         ErrorCode::GroupAuthorizationFailed => "Group authorization failed.",
         ErrorCode::ClusterAuthorizationFailed => "Cluster authorization failed.",
+        ErrorCode::TransactionalIdAuthorizationFailed => "Transactional Id authorization failed.",
+        ErrorCode::ThrottlingQuotaExceeded => "The throttling quota has been exceeded.",
         ErrorCode::SecurityDisabled => "Security features are disabled.",
         _ => return format!("The broker answered with error {}.", code.name()),
     };

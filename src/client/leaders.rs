@@ -85,15 +85,20 @@ fn leaders(client: &mut Client, names: &BTreeSet<TopicPartition>) -> Result<Vec<
     if topics.is_empty() {
         return Ok(Vec::new());
     }
-    let mut known = BTreeMap::new();
+    let (mut known, mut denied) = (BTreeMap::new(), BTreeSet::new());
     for topic in &client.metadata(Some(&topics))?.topics {
         let name = topic.name.as_deref().unwrap_or_default();
+        if topic.error_code == ErrorCode::TopicAuthorizationFailed.code() {
+            denied.insert(name.to_owned());
+        }
         for partition in &topic.partitions {
             known.insert(TopicPartition::new(name, partition.partition_index), partition.leader_id);
         }
     }
     let mut leaders = BTreeMap::<Option<i32>, Vec<TopicPartition>>::new();
-    for name in names {
+    let (denied, names): (Vec<_>, Vec<_>) =
+        names.iter().cloned().partition(|name| denied.contains(&*name.topic));
+    for name in &names {
         leaders.entry(known.get(name).copied()).or_default().push(name.clone());
     }
     let leader = |leader: Option<i32>| match leader {
@@ -101,5 +106,6 @@ fn leaders(client: &mut Client, names: &BTreeSet<TopicPartition>) -> Result<Vec<
         Some(_) => Err(ErrorCode::LeaderNotAvailable),
         None => Err(ErrorCode::UnknownTopicOrPartition),
     };
-    Ok(leaders.into_iter().map(|(id, names)| (leader(id), names)).collect())
+    let denied = (!denied.is_empty()).then_some((Err(ErrorCode::TopicAuthorizationFailed), denied));
+    Ok(leaders.into_iter().map(|(id, names)| (leader(id), names)).chain(denied).collect())
 }

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::Address;
+use super::{Address, ClientError};
 use crate::protocol::ErrorCode;
 use crate::protocol::messages::metadata_response::{MetadataResponse, MetadataResponseTopic};
 use crate::types::TopicId;
@@ -79,10 +79,15 @@ impl Metadata {
     }
 
     /// The error of a topic, if waiting for the topic is of no use.
-    pub fn permanent_error(&self, topic: &str) -> Option<ErrorCode> {
-        self.errors.get(topic).copied().filter(|code| {
-            matches!(code, ErrorCode::InvalidTopicException | ErrorCode::TopicAuthorizationFailed)
-        })
+    pub fn permanent_error(&self, topic: &str) -> Option<ClientError> {
+        match *self.errors.get(topic)? {
+            code @ ErrorCode::InvalidTopicException => Some(code.into()),
+            code @ ErrorCode::TopicAuthorizationFailed => {
+                let text = format!("Not authorized to access topics: [{topic}]");
+                Some(ClientError::refused(code, text))
+            }
+            _ => None,
+        }
     }
 }
 

@@ -18,17 +18,21 @@ pub mod offsets;
 mod partitioner;
 pub mod producer;
 mod session;
+mod socket;
 pub mod transactions;
 mod transport;
 
 use std::collections::BTreeMap;
+use std::os::unix::net::UnixStream;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
+use std::{fmt, io};
 
 pub use self::connection::Connection;
 pub use self::error::{ClientError, check};
 pub use self::transport::Waker;
+use crate::network::client::Security;
 use crate::protocol::messages::describe_cluster_request::DescribeClusterRequest;
 use crate::protocol::messages::describe_cluster_response::{
     DescribeClusterBroker, DescribeClusterResponse,
@@ -55,7 +59,7 @@ const CONTROLLERS: i8 = 2;
 const GROUP: i8 = 0;
 const TRANSACTION: i8 = 1;
 
-/// Servers, client id and timeouts.
+/// Servers, credentials, client id and timeouts.
 #[derive(Clone, Debug)]
 pub struct ClientSettings {
     /// Hosts and ports of some brokers.
@@ -68,6 +72,26 @@ pub struct ClientSettings {
     pub request_timeout: Duration,
     /// Timeout of a call with all its retries.
     pub api_timeout: Duration,
+    /// TLS and SASL.
+    pub security: Security,
+    /// The broker of this process, if the client runs in one.
+    pub local: Option<LocalBroker>,
+}
+
+/// A broker that is reached without the network and without [`ClientSettings::security`]. It gets
+/// all requests that any broker can serve.
+#[derive(Clone)]
+pub struct LocalBroker {
+    /// What stands for it among the bootstrap servers and in [`Client::set_address`].
+    pub address: Address,
+    /// Opens a connection.
+    pub connect: Arc<dyn Fn() -> io::Result<UnixStream> + Send + Sync>,
+}
+
+impl fmt::Debug for LocalBroker {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("LocalBroker").finish_non_exhaustive()
+    }
 }
 
 /// A broker's host and port.
@@ -123,6 +147,8 @@ impl Client {
             client_id: "test".to_owned(),
             request_timeout: Duration::from_secs(60),
             api_timeout: Duration::from_secs(60),
+            security: Security::default(),
+            local: None,
         };
         Self::new(settings, crate::sys::clock::SystemClock::shared(), Box::new(|_| {}))
     }
@@ -208,6 +234,7 @@ impl Client {
         for (host, port) in servers.iter().cycle().skip(self.first_server).take(servers.len()) {
             match Connection::open(host, *port, &self.settings) {
                 Ok(connection) => return Ok(connection),
+                Err(error @ ClientError::Authentication(_)) => return Err(error),
                 Err(error) => failure = error,
             }
         }

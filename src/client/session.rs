@@ -36,6 +36,8 @@ pub struct Session<K> {
     changes_any: bool,
     /// Since when addresses are unreachable; `None` after the report.
     unreachable: BTreeMap<Address, Option<Duration>>,
+    /// A failed authentication, which ends the session.
+    failure: Option<ClientError>,
 }
 
 #[derive(Default)]
@@ -69,6 +71,7 @@ impl<K> Session<K> {
             any: 0,
             changes_any: false,
             unreachable: BTreeMap::new(),
+            failure: None,
         })
     }
 
@@ -121,6 +124,9 @@ impl<K> Session<K> {
     /// The bootstrap servers, then the other brokers.
     fn addresses(&self) -> Vec<Address> {
         let bootstrap = &self.client.settings.bootstrap_servers;
+        if self.client.settings.local.is_some() {
+            return bootstrap.clone();
+        }
         let brokers = self.metadata.brokers.keys().map(|id| self.address(*id));
         let others = brokers.filter(|address| !bootstrap.contains(address));
         bootstrap.iter().cloned().chain(others).collect()
@@ -145,6 +151,13 @@ impl<K> Session<K> {
         self.transport.send(lane, &address, call, build);
     }
 
+    /// Holds back the requests of a lane for the throttle time of its last response (KIP-219).
+    pub fn throttle(&mut self, lane: Lane, throttle_time_ms: i32) {
+        if let Ok(millis @ 1..) = u64::try_from(throttle_time_ms) {
+            self.transport.throttle(lane, Duration::from_millis(millis));
+        }
+    }
+
     /// Closes a connection. Its requests fail.
     pub fn disconnect(&mut self, lane: Lane) {
         self.transport.disconnect(lane);
@@ -153,6 +166,7 @@ impl<K> Session<K> {
     /// Returns the replies to the caller's requests, for which it waits at most that long. It may
     /// return earlier without any.
     pub fn poll(&mut self, wait: Duration) -> Result<Vec<(K, Reply)>, ClientError> {
+        self.failure.clone().map_or(Ok(()), Err)?;
         self.request_metadata();
         let mut replies = Vec::new();
         for (key, reply) in self.transport.poll(wait.min(TICK)) {
@@ -194,6 +208,9 @@ impl<K> Session<K> {
     }
 
     fn report(&mut self, error: &ClientError) {
+        if let ClientError::Authentication(_) = error {
+            self.failure = Some(error.clone());
+        }
         let ClientError::Unreachable { host, port, .. } = error else { return };
         let now = self.now();
         let since = self.unreachable.entry((host.clone(), *port)).or_insert(Some(now));

@@ -1,11 +1,10 @@
 //! Requests to several brokers at once, on one thread. A broker that hangs delays only its own.
 //!
 //! Sockets do not block. Name resolution and the handshake do, so each connection is opened by a
-//! short-lived thread.
+//! short-lived thread. Before its session expires, it goes to such a thread for another login.
 
-use std::collections::{BTreeMap, VecDeque};
-use std::io::{self, BufReader, Read as _, Write as _};
-use std::net::TcpStream;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::io::{self, BufReader, Read, Write as _};
 use std::os::unix::net::UnixStream;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, TryRecvError, channel};
@@ -102,6 +101,9 @@ struct Link<K> {
     pending: VecDeque<Pending<K>>,
     /// When bytes last moved, or the link got work.
     last_progress: Duration,
+    /// Until then, no request is begun and none times out.
+    throttled_until: Duration,
+    has_responded: bool,
 }
 
 enum LinkState {
@@ -110,8 +112,9 @@ enum LinkState {
 }
 
 struct Stream {
-    socket: BufReader<TcpStream>,
-    exchange: Exchange,
+    connection: BufReader<Connection>,
+    /// No request was sent since the login.
+    is_new: bool,
     /// The size of the response that is being read, once its four bytes have arrived.
     size: Option<usize>,
     frame: Vec<u8>,
@@ -123,6 +126,8 @@ pub struct Transport<K> {
     clock: Arc<dyn Clock>,
     links: BTreeMap<Lane, Link<K>>,
     complete: Vec<(K, Reply)>,
+    /// Addresses that have closed a connection before its first response.
+    silent: BTreeSet<Address>,
     wake_ups: UnixStream,
     waker: Waker,
 }
@@ -134,7 +139,8 @@ impl<K> Transport<K> {
         wake_ups.set_nonblocking(true)?;
         waker.set_nonblocking(true)?;
         let waker = Waker(Arc::new(waker));
-        Ok(Self { settings, clock, links: BTreeMap::new(), complete: Vec::new(), wake_ups, waker })
+        let (links, complete, silent) = (BTreeMap::new(), Vec::new(), BTreeSet::new());
+        Ok(Self { settings, clock, links, complete, silent, wake_ups, waker })
     }
 
     /// A handle for other threads.
@@ -184,6 +190,13 @@ impl<K> Transport<K> {
         }
     }
 
+    /// Holds back the requests of a lane for that time, for which the broker does not read them.
+    pub fn throttle(&mut self, lane: Lane, time: Duration) {
+        if let Some(link) = self.links.get_mut(&lane) {
+            link.throttled_until = self.clock.monotonic().saturating_add(time);
+        }
+    }
+
     /// Closes a connection. Its requests fail.
     pub fn disconnect(&mut self, lane: Lane) {
         if let Some(mut link) = self.links.remove(&lane) {
@@ -192,20 +205,22 @@ impl<K> Transport<K> {
         }
     }
 
-    fn open(&self, address: &Address, request_timeout: Duration) -> Link<K> {
-        let (sender, opened) = channel();
+    fn open(&mut self, address: &Address, request_timeout: Duration) -> Link<K> {
         let settings = ClientSettings { request_timeout, ..self.settings.clone() };
-        let ((host, port), waker) = (address.clone(), self.waker());
-        // If the thread cannot start, the channel closes, which fails the link.
-        let _ = spawn("connect", Priority::Normal, move || {
-            let _ = sender.send(Connection::open(&host, port, &settings));
-            waker.wake();
+        let (target, was_silent) = (address.clone(), self.silent.remove(address));
+        let state = opening(self.waker(), move || {
+            if was_silent {
+                Connection::check_sasl(&target, &settings)?;
+            }
+            Connection::open(&target.0, target.1, &settings)
         });
         Link {
             address: address.clone(),
-            state: LinkState::Opening(opened),
+            state,
             pending: VecDeque::new(),
             last_progress: Duration::ZERO,
+            throttled_until: Duration::ZERO,
+            has_responded: false,
         }
     }
 
@@ -214,23 +229,34 @@ impl<K> Transport<K> {
     pub fn poll(&mut self, wait: Duration) -> Vec<(K, Reply)> {
         let readable = self.wait(if self.complete.is_empty() { wait } else { Duration::ZERO });
         let now = self.clock.monotonic();
-        let Self { links, complete, .. } = self;
-        links.retain(|lane, link| {
-            let advanced = link.advance(readable.contains(lane), now, complete);
-            advanced.inspect_err(|error| link.fail(error, complete)).is_ok()
-        });
+        let Self { links, complete, silent, waker, .. } = self;
+        for (lane, mut link) in std::mem::take(links) {
+            if let Err(error) = link.advance(readable.contains(&lane), now, complete) {
+                link.fail(&error, complete);
+                if !link.has_responded && error.is_disconnect() {
+                    silent.insert(link.address);
+                }
+                continue;
+            }
+            links.insert(lane, link.renewed(now, waker));
+        }
         std::mem::take(complete)
     }
 
     /// Returns the lanes that have something to read.
-    fn wait(&self, wait: Duration) -> Vec<Lane> {
-        let mut lanes = Vec::new();
+    fn wait(&self, mut wait: Duration) -> Vec<Lane> {
+        let (mut lanes, now) = (Vec::new(), self.clock.monotonic());
         let mut sockets = vec![PollFd::new(&self.wake_ups, PollFlags::IN)];
         for (lane, link) in &self.links {
             let LinkState::Open(stream) = &link.state else { continue };
             let mut events = PollFlags::IN;
-            events.set(PollFlags::OUT, link.pending.iter().any(|one| !one.unwritten.is_empty()));
-            sockets.push(PollFd::new(stream.socket.get_ref(), events));
+            let socket = &stream.connection.get_ref().socket;
+            let has_unwritten = link.pending.iter().any(|one| !one.unwritten.is_empty());
+            events.set(PollFlags::OUT, has_unwritten || socket.needs_flush());
+            sockets.push(PollFd::new(socket, events));
+            if link.throttled_until > now {
+                wait = wait.min(link.throttled_until - now);
+            }
             lanes.push(*lane);
         }
         // After a signal, the caller decides whether to go on.
@@ -243,7 +269,39 @@ impl<K> Transport<K> {
     }
 }
 
+/// Makes a connection on another thread.
+fn opening(
+    waker: Waker,
+    open: impl FnOnce() -> Result<Connection, ClientError> + Send + 'static,
+) -> LinkState {
+    let (sender, opened) = channel();
+    // If the thread cannot start, the channel closes, which fails the link.
+    let _ = spawn("connect", Priority::Normal, move || {
+        let _ = sender.send(open());
+        waker.wake();
+    });
+    LinkState::Opening(opened)
+}
+
 impl<K> Link<K> {
+    /// Begins another login if a request waits for one, and those before it have their responses.
+    fn renewed(self, now: Duration, waker: &Waker) -> Self {
+        let waits = self.pending.front().is_some_and(|first| first.encode.is_some());
+        match self.state {
+            LinkState::Open(stream)
+                if waits && now >= self.throttled_until && stream.needs_login() =>
+            {
+                let mut connection = stream.connection.into_inner();
+                let state = opening(waker.clone(), move || {
+                    connection.socket.set_nonblocking(false)?;
+                    connection.renew().map(|()| connection)
+                });
+                Self { state, ..self }
+            }
+            _ => self,
+        }
+    }
+
     fn advance(
         &mut self,
         is_readable: bool,
@@ -266,7 +324,7 @@ impl<K> Link<K> {
             self.read(complete)?;
         }
         self.write(now, complete)?;
-        let still = now.saturating_sub(self.last_progress);
+        let still = now.saturating_sub(self.last_progress.max(self.throttled_until));
         if self.pending.front().is_none_or(|first| still < first.call.timeout) {
             return Ok(());
         }
@@ -279,19 +337,26 @@ impl<K> Link<K> {
 
     fn write(&mut self, now: Duration, complete: &mut Vec<(K, Reply)>) -> Result<(), ClientError> {
         let LinkState::Open(stream) = &mut self.state else { return Ok(()) };
+        let may_begin = now >= self.throttled_until && !stream.needs_login();
+        let Connection { socket, exchange, .. } = stream.connection.get_mut();
         'requests: for pending in &mut self.pending {
-            if let Some(encode) = pending.encode.take() {
-                (pending.version, pending.unwritten) = encode(&mut stream.exchange)?;
-                pending.correlation_id = stream.exchange.correlation_id();
+            if let Some(encode) = pending.encode.take_if(|_| may_begin) {
+                (pending.version, pending.unwritten) = encode(exchange)?;
+                pending.correlation_id = exchange.correlation_id();
+                stream.is_new = false;
             }
             while !pending.unwritten.is_empty() {
-                match stream.socket.get_mut().write(&pending.unwritten) {
+                match socket.write(&pending.unwritten) {
                     Ok(count) => pending.unwritten.advance(count),
                     Err(error) if error.kind() == io::ErrorKind::WouldBlock => break 'requests,
                     Err(error) => return Err(error.into()),
                 }
                 self.last_progress = now;
             }
+        }
+        match socket.flush() {
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Ok(()),
+            flushed => flushed?,
         }
         let is_done = |one: &mut Pending<K>| {
             !one.call.has_response && one.encode.is_none() && one.unwritten.is_empty()
@@ -310,7 +375,9 @@ impl<K> Link<K> {
             let reader = (first.read_header)(first.correlation_id, first.version, frame)?;
             let body = Body { reader, version: first.version };
             complete.extend(self.pending.pop_front().map(|first| (first.call.key, Ok(body))));
-            if stream.socket.buffer().is_empty() {
+            self.has_responded = true;
+            let connection = &stream.connection;
+            if connection.buffer().is_empty() && !connection.get_ref().socket.buffers_reads() {
                 break;
             }
         }
@@ -322,11 +389,22 @@ impl<K> Link<K> {
     }
 }
 
+impl Read for Connection {
+    fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
+        self.socket.read(into)
+    }
+}
+
 impl Stream {
     fn new(connection: Connection) -> io::Result<Self> {
-        let (socket, exchange) = connection.into_parts();
-        socket.set_nonblocking(true)?;
-        Ok(Self { socket: BufReader::new(socket), exchange, size: None, frame: Vec::new() })
+        connection.socket.set_nonblocking(true)?;
+        let connection = BufReader::new(connection);
+        Ok(Self { connection, is_new: true, size: None, frame: Vec::new() })
+    }
+
+    /// Each login is used for a request, however short its session is.
+    fn needs_login(&self) -> bool {
+        !self.is_new && self.connection.get_ref().needs_login()
     }
 
     /// The next response, if all of it has arrived.
@@ -334,7 +412,7 @@ impl Stream {
         loop {
             let missing = self.size.unwrap_or(4) - self.frame.len();
             self.frame.reserve_exact(missing.min(MAX_RESERVED_BYTES));
-            match (&mut self.socket).take(missing as u64).read_to_end(&mut self.frame) {
+            match (&mut self.connection).take(missing as u64).read_to_end(&mut self.frame) {
                 Ok(count) if count == missing => {}
                 Ok(_) => return Err(io::Error::from(io::ErrorKind::UnexpectedEof).into()),
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Ok(None),

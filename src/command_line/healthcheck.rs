@@ -1,38 +1,35 @@
 //! `ottla healthcheck`: checks whether the broker on this computer serves requests.
 //!
 //! For containers and supervisors. It needs neither a shell nor another program, and sees what a
-//! client sees: the broker is healthy when it answers on its first client listener and is a member
-//! of the cluster that it describes.
+//! client sees: the broker is healthy when it answers on a client listener and is a member of the
+//! cluster that it describes. If all listeners are secured and no client settings are given, it asks
+//! `/ready`; without an HTTP listener, it logs in as the node does at other brokers.
 
-use std::io::Write;
+use std::io::{self, Write};
+use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use clap::Args;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
+use super::tools::client_security;
 use super::{CommandError, Settings};
-use crate::config::listeners::parse_address;
-use crate::config::{Config, NodeConfig};
-use crate::protocol::apis::Api;
-use crate::protocol::messages::api_versions_request::ApiVersionsRequest;
-use crate::protocol::messages::api_versions_response::ApiVersionsResponse;
+use crate::config::listeners::{Endpoint, SecurityProtocol, parse_address};
+use crate::config::{Config, keys};
+use crate::network::client::{CallError, NodeClient, SecureTransport, Security, Tcp, Transport};
+use crate::network::exchange::ResponseError;
+use crate::node::transports::own_security;
 use crate::protocol::messages::metadata_request::MetadataRequest;
 use crate::protocol::messages::metadata_response::MetadataResponse;
-use crate::protocol::{DecodeError, EncodeError, Message, Reader, Writer};
-use crate::sys::clock::within;
-
-/// Versions that every broker since Kafka 2.8 supports.
-const API_VERSIONS: i16 = 0;
-const METADATA: i16 = 11;
+use crate::sys::clock::{SystemClock, within};
 
 /// The client id, for the broker's log.
-const CLIENT_ID: &[u8; 17] = b"ottla-healthcheck";
-const CLIENT_ID_LENGTH: i16 = 17;
+const CLIENT_ID: &str = "ottla-healthcheck";
 
-/// Maximum size of the responses.
-const LONGEST_ANSWER: usize = 1 << 20;
+/// So much of the response to `/ready` is read.
+const MAX_HTTP_RESPONSE: u64 = 4096;
 
 #[derive(Debug, Args)]
 pub struct Arguments {
@@ -42,6 +39,12 @@ pub struct Arguments {
     /// Seconds after which a broker that has not answered counts as unhealthy.
     #[arg(long, value_name = "SECONDS", default_value_t = 3)]
     timeout: u16,
+    /// Property file with a client's settings for TLS and SASL.
+    #[arg(long, value_name = "FILE")]
+    command_config: Option<PathBuf>,
+    /// Such a setting, which takes precedence over the file. Can be repeated.
+    #[arg(long, value_name = "KEY=VALUE")]
+    command_property: Vec<String>,
     #[command(flatten)]
     settings: Settings,
 }
@@ -56,138 +59,164 @@ fn host_and_port(text: &str) -> Result<Address, String> {
     }
 }
 
+/// How the broker is asked.
+enum Probe {
+    /// Metadata, which must have the node with this id, or any.
+    Metadata(Security, Option<i32>),
+    /// `/ready` of the HTTP server.
+    Ready,
+}
+
 /// Returns 0 and writes a line to `out` when the broker serves requests; otherwise an error that
 /// says why it does not.
 pub fn run(arguments: Arguments, out: &mut dyn Write) -> Result<u8, CommandError> {
-    let (address, node) = match arguments.bootstrap_server {
-        Some(address) => (address, None),
-        None => {
-            let config: Config = arguments.settings.load()?;
-            (first_listener(config.node())?, Some(config.node().id))
+    let seconds = arguments.timeout;
+    let (address, probe) = target(arguments)?;
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let check = async {
+        match probe {
+            Probe::Metadata(security, node) => check_metadata(&address, security, node).await,
+            Probe::Ready => check_ready(&address).await,
         }
     };
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let timeout = Duration::from_secs(arguments.timeout.into());
-    let answer = runtime.block_on(within(timeout, check(&address, node)));
+    let answer =
+        runtime.block_on(async { within(Duration::from_secs(seconds.into()), check).await });
     // Resolving the host name may still block; do not wait for it.
     runtime.shutdown_background();
     let failure = match answer {
-        Some(Ok(served)) => {
-            writeln!(out, "{served}")?;
+        Some(Ok(details)) => {
+            writeln!(out, "serving at {}:{} {details}", address.0, address.1)?;
             return Ok(0);
         }
         Some(Err(failure)) => failure.to_string(),
-        None => format!("no answer within {} s", arguments.timeout),
+        None => format!("no answer within {seconds} s"),
     };
     Err(CommandError::Refused(format!("not serving at {}:{}: {failure}", address.0, address.1)))
 }
 
-/// The address at which a client on this computer reaches the first listener.
-fn first_listener(node: &NodeConfig) -> Result<Address, CommandError> {
-    let refused = |reason: &str| CommandError::Refused(reason.to_owned());
-    let Some(listener) = node.listeners.first() else {
-        return Err(refused("the settings have no listener for clients"));
-    };
-    if listener.port == 0 {
-        return Err(refused("the system chose the port: say where with --bootstrap-server"));
+fn target(arguments: Arguments) -> Result<(Address, Probe), CommandError> {
+    let Arguments { bootstrap_server, command_config, command_property, settings, .. } = arguments;
+    // No certificate is made for the local address of a listener.
+    let local = ("ssl.endpoint.identification.algorithm".to_owned(), String::new());
+    let defaults = Vec::from_iter(bootstrap_server.is_none().then_some(local));
+    let (protocol, security) =
+        client_security(defaults, command_config.as_deref(), &command_property)
+            .map_err(CommandError::Refused)?;
+    if let Some(address) = bootstrap_server {
+        return Ok((address, Probe::Metadata(security, None)));
     }
-    let host = match listener.host.as_deref() {
-        None | Some("0.0.0.0") => "127.0.0.1",
-        Some("::") => "::1",
-        Some(host) => host,
+    let config: Config = settings.load()?;
+    let node = config.node();
+    if let Some(listener) = node.listeners.iter().find(|it| it.protocol == protocol) {
+        return Ok((address_of(listener)?, Probe::Metadata(security, Some(node.id))));
+    }
+    let between_brokers =
+        node.listeners.iter().find(|it| it.listener == node.inter_broker_listener);
+    let Some(listener) = between_brokers.filter(|_| protocol == SecurityProtocol::Plaintext) else {
+        let kind = if node.listeners.is_empty() { "clients" } else { protocol.name() };
+        return Err(CommandError::Refused(format!("the settings have no listener for {kind}")));
     };
-    Ok((host.to_owned(), listener.port))
+    let http = config.get(keys::OTTLA_HTTP_LISTENER).unwrap_or_default();
+    if let Some((host, port @ 1..)) = parse_address(&http) {
+        return Ok(((local_host(host), port), Probe::Ready));
+    }
+    let security = own_security(&config).map_err(|cause| {
+        let advice = "use --command-config, or set ottla.http.listener";
+        CommandError::Refused(format!("cannot log in as the broker ({advice}): {cause}"))
+    })?;
+    Ok((address_of(listener)?, Probe::Metadata(security, Some(node.id))))
 }
 
-/// Why a broker that accepted the connection is not healthy.
+/// The address at which a client on this computer reaches a listener.
+fn address_of(listener: &Endpoint) -> Result<Address, CommandError> {
+    if listener.port == 0 {
+        let reason = "the system chose the port: say where with --bootstrap-server";
+        return Err(CommandError::Refused(reason.to_owned()));
+    }
+    Ok((local_host(listener.host.as_deref().unwrap_or_default()), listener.port))
+}
+
+fn local_host(bound: &str) -> String {
+    let host = match bound {
+        "" | "0.0.0.0" => "127.0.0.1",
+        "::" => "::1",
+        host => host,
+    };
+    host.to_owned()
+}
+
+/// Why a broker is not healthy.
 #[derive(Debug, thiserror::Error)]
 enum Failure {
     #[error(transparent)]
-    Io(#[from] std::io::Error),
-    #[error("the request cannot be encoded: {0}")]
-    Request(#[from] EncodeError),
-    #[error("the response cannot be decoded: {0}")]
-    Answer(#[from] DecodeError),
-    #[error("the server is not a Kafka broker: unexpected response of {0} bytes")]
-    NotKafka(usize),
-    #[error("ApiVersions failed with error {0}")]
-    Refused(i16),
-    #[error("the broker does not support version {METADATA} of Metadata")]
-    NoMetadata,
+    Io(#[from] io::Error),
+    #[error(transparent)]
+    Call(CallError),
+    #[error("the server is not a Kafka broker, or has another security protocol: {0}")]
+    NotKafka(String),
+    #[error("{0}; if the listener uses SASL, use --command-config")]
+    Dropped(CallError),
     #[error("node {0} is not in the cluster (yet)")]
     Absent(i32),
     #[error("there is no broker in the cluster (yet)")]
     Empty,
+    #[error("/ready answers {0:?}")]
+    NotReady(String),
+}
+
+impl From<CallError> for Failure {
+    fn from(error: CallError) -> Self {
+        match error {
+            CallError::Unreachable(error) => Self::Io(error),
+            CallError::Lost(error) if error.kind() == io::ErrorKind::InvalidData => {
+                Self::NotKafka(error.to_string())
+            }
+            CallError::Response(error @ ResponseError::Foreign) => {
+                Self::NotKafka(error.to_string())
+            }
+            error => Self::Call(error),
+        }
+    }
 }
 
 /// Returns a description of the broker if it is healthy.
-async fn check(address: &Address, node: Option<i32>) -> Result<String, Failure> {
-    let mut stream = TcpStream::connect((address.0.as_str(), address.1)).await?;
-    let versions: ApiVersionsResponse =
-        call(&mut stream, API_VERSIONS, &ApiVersionsRequest::default()).await?;
-    if versions.error_code != 0 {
-        return Err(Failure::Refused(versions.error_code));
-    }
-    let serves = versions.api_keys.iter().any(|api| {
-        api.api_key == Api::Metadata.key()
-            && (api.min_version..=api.max_version).contains(&METADATA)
-    });
-    if !serves {
-        return Err(Failure::NoMetadata);
-    }
+async fn check_metadata(
+    (host, port): &Address,
+    security: Security,
+    node: Option<i32>,
+) -> Result<String, Failure> {
+    let has_login = security.login.is_some();
+    let transport: Arc<dyn Transport> = match security {
+        Security { tls: None, login: None } => Arc::new(Tcp),
+        security => Arc::new(SecureTransport::new("", Ok(security), SystemClock::shared())),
+    };
+    let mut client =
+        NodeClient::new(transport, CLIENT_ID.into(), host.clone(), *port, Duration::MAX);
     let no_topics = MetadataRequest { topics: Some(Vec::new()), ..Default::default() };
-    let metadata: MetadataResponse = call(&mut stream, METADATA, &no_topics).await?;
+    let metadata: MetadataResponse = match client.call(None, &no_topics).await {
+        // It has answered ApiVersions, which needs no login.
+        Err(error @ CallError::Lost(_)) if client.connections() > 0 && !has_login => {
+            return Err(Failure::Dropped(error));
+        }
+        called => called?,
+    };
     let known = |id| metadata.brokers.iter().any(|broker| broker.node_id == id);
     match node {
-        Some(id) if !known(id) => return Err(Failure::Absent(id)),
-        None if metadata.brokers.is_empty() => return Err(Failure::Empty),
-        _ => {}
+        Some(id) if !known(id) => Err(Failure::Absent(id)),
+        None if metadata.brokers.is_empty() => Err(Failure::Empty),
+        _ => Ok(format!("in cluster {}", metadata.cluster_id.as_deref().unwrap_or("unknown"))),
     }
-    let cluster = metadata.cluster_id.as_deref().unwrap_or("unknown");
-    Ok(format!("serving at {}:{} in cluster {cluster}", address.0, address.1))
 }
 
-/// Sends a request and reads the response.
-async fn call<Q: Message, R: Message>(
-    stream: &mut TcpStream,
-    version: i16,
-    request: &Q,
-) -> Result<R, Failure> {
-    let key = Q::KEY.unwrap_or_default();
-    stream.write_all(&framed(key, version, request)?).await?;
-    let mut size = [0; 4];
-    stream.read_exact(&mut size).await?;
-    let size = usize::try_from(i32::from_be_bytes(size)).unwrap_or(usize::MAX);
-    if size > LONGEST_ANSWER {
-        return Err(Failure::NotKafka(size));
+async fn check_ready((host, port): &Address) -> Result<String, Failure> {
+    let mut stream = TcpStream::connect((host.as_str(), *port)).await?;
+    stream.write_all(b"GET /ready HTTP/1.0\r\n\r\n").await?;
+    let mut response = String::new();
+    stream.take(MAX_HTTP_RESPONSE).read_to_string(&mut response).await?;
+    match response.split(' ').nth(1) {
+        Some("200") => Ok("according to /ready".to_owned()),
+        _ => Err(Failure::NotReady(response.lines().next_back().unwrap_or_default().to_owned())),
     }
-    let mut frame = vec![0; size];
-    stream.read_exact(&mut frame).await?;
-    let mut reader = Reader::new(Bytes::from(frame));
-    if reader.i32()? != i32::from(key) {
-        return Err(Failure::NotKafka(size));
-    }
-    // The header of ApiVersions has no tagged fields, for clients that do not know the versions
-    // yet.
-    if R::is_flexible(version) && key != Api::ApiVersions.key() {
-        reader.tagged_fields(&mut |_, _| Ok(()))?;
-    }
-    Ok(R::decode(&mut reader, version)?)
-}
-
-/// A request with its header. The API key is also the correlation id.
-fn framed<Q: Message>(key: i16, version: i16, request: &Q) -> Result<Bytes, EncodeError> {
-    let mut writer = Writer::framed();
-    writer.put(&key.to_be_bytes());
-    writer.put(&version.to_be_bytes());
-    writer.put(&i32::from(key).to_be_bytes());
-    writer.put(&CLIENT_ID_LENGTH.to_be_bytes());
-    writer.put(CLIENT_ID);
-    if Q::is_flexible(version) {
-        writer.put_u8(0);
-    }
-    request.encode(&mut writer, version)?;
-    Ok(writer.into_bytes())
 }
 
 #[cfg(test)]

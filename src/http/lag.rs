@@ -4,7 +4,7 @@
 //! are asked, all at the same time and with a short timeout.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use tokio::task::JoinSet;
@@ -13,7 +13,7 @@ use crate::broker::BrokerParts;
 use crate::cluster::ClusterImage;
 use crate::coordinator::GROUP_TOPIC;
 use crate::coordinator::group::command::{FetchOffsets, FetchedOffset, List};
-use crate::network::client::{NodeClients, Tcp};
+use crate::network::client::NodeClients;
 use crate::protocol::messages::list_offsets_request::{
     ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic,
 };
@@ -57,14 +57,8 @@ pub struct Groups {
 }
 
 /// Connections for scrapes only, so that these never delay other requests between brokers.
-#[derive(Debug)]
-pub struct Leaders(Arc<NodeClients>);
-
-impl Default for Leaders {
-    fn default() -> Self {
-        Self(Arc::new(NodeClients::new(Arc::new(Tcp), "ottla-metrics".to_owned(), LEADER_TIMEOUT)))
-    }
-}
+#[derive(Debug, Default)]
+pub struct Leaders(OnceLock<Arc<NodeClients>>);
 
 impl Groups {
     /// Reads the offsets, and then the ends: in the other order, a lag could come out too small.
@@ -129,6 +123,13 @@ fn is_valid(offset: &FetchedOffset, image: &ClusterImage) -> bool {
 }
 
 impl Leaders {
+    fn clients(&self, parts: &BrokerParts) -> &Arc<NodeClients> {
+        self.0.get_or_init(|| {
+            let transport = Arc::clone(parts.other_brokers.transport());
+            Arc::new(NodeClients::new(transport, "ottla-metrics".to_owned(), LEADER_TIMEOUT))
+        })
+    }
+
     /// The ends of those partitions whose leaders tell them in time.
     async fn ends(
         &self,
@@ -165,7 +166,7 @@ impl Leaders {
         let mut calls = JoinSet::new();
         for (leader, topics) in questions {
             let Some(endpoint) = parts.other_brokers.endpoint(image, leader) else { continue };
-            let (clients, endpoint) = (Arc::clone(&self.0), endpoint.clone());
+            let (clients, endpoint) = (Arc::clone(self.clients(parts)), endpoint.clone());
             let request = ListOffsetsRequest { replica_id: CONSUMER, topics, ..Default::default() };
             calls.spawn(
                 async move { clients.call((&endpoint.host, endpoint.port), &request).await },

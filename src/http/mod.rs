@@ -5,6 +5,9 @@
 //! `/` is the page of [`view`]. The server has a thread of its own, so a scrape of thousands of
 //! partitions delays no clients.
 //!
+//! On a secured broker the page needs a [`login`], and so can the metrics. With TLS, the port still
+//! answers `/health` and `/ready` in plain text, so that probes need no certificates.
+//!
 //! Requests for metrics and for data of the page can need much time and memory. They move to
 //! [`Slots`] of their own, so that they and the probes of a supervisor cannot displace each other.
 
@@ -14,6 +17,7 @@ mod exposition;
 mod families;
 mod figures;
 mod lag;
+mod login;
 mod rates;
 mod slots;
 #[cfg(test)]
@@ -28,23 +32,30 @@ use std::time::Duration;
 
 use http_body_util::{BodyExt as _, Full, Limited};
 use hyper::body::{Bytes, Incoming};
-use hyper::header::{ALLOW, CONTENT_TYPE, HeaderValue};
+use hyper::header::{ALLOW, CONTENT_TYPE, HeaderMap, HeaderValue, WWW_AUTHENTICATE};
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper::{Method, Request, Response, StatusCode};
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime::Handle;
 use tokio::sync::Notify;
-use tracing::info;
+use tokio_rustls::TlsAcceptor;
+use tracing::{debug, info};
 
 use self::figures::Collector;
+pub use self::login::HttpSecurity;
+use self::login::{LoginFailure, Logins, Peer};
 use self::slots::{Slot, Slots};
 use self::view::View;
 use crate::broker::BrokerParts;
+use crate::broker::authorizer::{CLUSTER_NAME, Operation, ResourceType};
+use crate::config::keys;
 use crate::network::{Admissions, Authenticator, Listener};
 use crate::raft::QuorumStatus;
+use crate::security::tls::{ServerTls, explain_io};
 use crate::sys::clock::{SystemClock, sleep, within};
 use crate::sys::thread::Runtimes;
 use crate::types::BrokerId;
@@ -62,6 +73,9 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 /// Pause before accepting connections again when no descriptors are left.
 const PAUSE: Duration = Duration::from_millis(200);
 
+/// The first byte of a TLS handshake, with which no HTTP request begins.
+const TLS_HANDSHAKE: u8 = 0x16;
+
 /// A broker that has started.
 pub struct Started {
     /// Its parts.
@@ -69,6 +83,8 @@ pub struct Started {
     /// Where this process reaches the listener that brokers have for each other; `None` for a node
     /// that is only a controller.
     pub address: Option<SocketAddr>,
+    /// How users log in, and how the page does at other brokers.
+    pub security: HttpSecurity,
     /// Its open connections.
     pub admissions: Arc<Admissions>,
     /// The SASL sides of its listeners.
@@ -103,6 +119,8 @@ pub struct Http {
 #[derive(Default)]
 struct HttpState {
     started: OnceLock<Arc<Started>>,
+    tls: OnceLock<Arc<ServerTls>>,
+    logins: Logins,
     collector: Collector,
     view: View,
 }
@@ -138,6 +156,17 @@ impl Http {
         Ok(Self { node, address, thread })
     }
 
+    /// Serves everything but the probes only with TLS. Call it before [`Self::started`].
+    pub fn set_tls(&self, tls: Arc<ServerTls>) {
+        let _ = self.node.tls.set(tls);
+        info!("Metrics and the web UI require TLS: https://{}", self.address);
+    }
+
+    /// Ends the page's requests to this broker, before its logs are closed.
+    pub async fn disconnect_page(&self) {
+        self.node.view.disconnect().await;
+    }
+
     /// Sets the broker, which serves clients now.
     pub fn started(&self, broker: Started) {
         let (node, broker) = (Arc::clone(&self.node), Arc::new(broker));
@@ -167,7 +196,7 @@ async fn accept(listener: TcpListener, node: Arc<HttpState>, max_connections: us
     let others = Slots::new(max_connections - MAX_DATA_REQUESTS, CONNECTION_GRACE, clock.clone());
     let for_data = Slots::new(MAX_DATA_REQUESTS, DATA_GRACE, clock);
     loop {
-        let Ok((stream, _)) = listener.accept().await else {
+        let Ok((stream, address)) = listener.accept().await else {
             sleep(PAUSE).await;
             continue;
         };
@@ -175,18 +204,29 @@ async fn accept(listener: TcpListener, node: Arc<HttpState>, max_connections: us
         let slot = others.acquire(&close).await;
         let (node, for_data) = (Arc::clone(&node), Arc::clone(&for_data));
         tokio::spawn(async move {
+            let serving = async {
+                let (stream, peer) = node.open(stream, address).await?;
+                serve(stream, peer.as_ref(), &node, slot, &for_data, &close).await;
+                Some(())
+            };
             tokio::select! {
                 biased;
-                _ = within(TIMEOUT, serve(stream, &node, slot, &for_data, &close)) => {}
+                _ = within(TIMEOUT, serving) => {}
                 () = close.notified() => {}
             }
         });
     }
 }
 
-/// Serves one connection. Errors only concern the client.
+/// A connection with or without TLS.
+trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
+
+impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
+
+/// Serves one connection; without a `peer`, only the probes. Errors only concern the client.
 async fn serve(
-    stream: TcpStream,
+    stream: Box<dyn Stream>,
+    peer: Option<&Peer>,
     node: &HttpState,
     slot: Slot,
     for_data: &Arc<Slots>,
@@ -200,7 +240,7 @@ async fn serve(
             let moved = for_data.acquire(close).await;
             *slot.lock() = moved;
         }
-        Ok::<_, Infallible>(node.answer(request).await)
+        Ok::<_, Infallible>(node.answer(request, peer).await)
     });
     let mut server = http1::Builder::new();
     server.keep_alive(false).max_buf_size(HEAD);
@@ -208,7 +248,32 @@ async fn serve(
 }
 
 impl HttpState {
-    async fn answer(&self, request: Request<Incoming>) -> Answer {
+    /// Makes the TLS handshake, if there is one. Plain text on a port with TLS has no [`Peer`].
+    async fn open(
+        &self,
+        stream: TcpStream,
+        address: SocketAddr,
+    ) -> Option<(Box<dyn Stream>, Option<Peer>)> {
+        let address = SocketAddr::new(address.ip().to_canonical(), address.port());
+        let mut first = [0];
+        stream.peek(&mut first).await.ok()?;
+        let Some(tls) = self.tls.get() else {
+            return Some((Box::new(stream), Some(Peer { address, certificate: None })));
+        };
+        if first != [TLS_HANDSHAKE] {
+            return Some((Box::new(stream), None));
+        }
+        // Browsers fail handshakes as a matter of course, until a certificate is accepted.
+        let failed = |cause: String| debug!("HTTPS handshake with {address} failed: {cause}");
+        let stream = TlsAcceptor::from(tls.config()).accept(stream).await;
+        let stream = stream.map_err(|error| failed(explain_io(&error))).ok()?;
+        let chain = stream.get_ref().1.peer_certificates();
+        let certificate = chain.map(|chain| tls.principal(Some(chain))).transpose();
+        let certificate = certificate.map_err(|error| failed(error.to_string())).ok()?;
+        Some((Box::new(stream), Some(Peer { address, certificate })))
+    }
+
+    async fn answer(&self, request: Request<Incoming>, peer: Option<&Peer>) -> Answer {
         let (request, body) = request.into_parts();
         let mut form = None;
         if request.method == Method::POST && request.uri.path().starts_with("/api/") {
@@ -222,14 +287,15 @@ impl HttpState {
             answer.headers_mut().insert(ALLOW, HeaderValue::from_static("GET, HEAD"));
             return answer;
         }
-        match request.uri.path() {
-            "/health" => text(StatusCode::OK, format!("{}\n", self.state())),
-            "/ready" => match self.ready().await {
+        match (request.uri.path(), peer) {
+            ("/health", _) => text(StatusCode::OK, format!("{}\n", self.state())),
+            ("/ready", _) => match self.ready().await {
                 Ok(()) => text(StatusCode::OK, "ready\n"),
                 Err(reason) => text(StatusCode::SERVICE_UNAVAILABLE, format!("{reason}\n")),
             },
-            "/metrics" => self.metrics().await,
-            _ => match self.view.answer(self.started.get(), &request, form).await {
+            (_, None) => text(StatusCode::FORBIDDEN, "use https; only /health and /ready do not\n"),
+            ("/metrics", Some(peer)) => self.metrics(peer, &request.headers).await,
+            (_, Some(peer)) => match self.view.answer(self, peer, &request, form).await {
                 Some(answer) => answer,
                 None => text(StatusCode::NOT_FOUND, "there are /, /health, /ready and /metrics\n"),
             },
@@ -255,16 +321,36 @@ impl HttpState {
         }
     }
 
-    async fn metrics(&self) -> Answer {
+    async fn metrics(&self, peer: &Peer, headers: &HeaderMap) -> Answer {
         let Some(broker) = self.started.get() else {
             return text(StatusCode::SERVICE_UNAVAILABLE, "the broker is starting\n");
         };
+        if broker.parts.config.current().get(keys::OTTLA_HTTP_METRICS_LOGIN_ENABLE) {
+            let principal = match self.logins.authenticate(broker, peer, headers).await {
+                Ok(principal) => principal,
+                Err(failure) => return challenge(failure),
+            };
+            // In Kafka's protocol, too, this right lists all groups and partitions.
+            let (describe, cluster) = (Operation::Describe, ResourceType::Cluster);
+            if !broker.parts.allows(&principal, peer.address.ip(), describe, cluster, CLUSTER_NAME)
+            {
+                return text(StatusCode::FORBIDDEN, "metrics need Describe on the cluster\n");
+            }
+        }
         let figures = self.collector.collect(broker).await;
         match exposition::text(figures) {
             Ok(metrics) => text(StatusCode::OK, metrics),
             Err(error) => text(StatusCode::INTERNAL_SERVER_ERROR, format!("{error}\n")),
         }
     }
+}
+
+/// Asks a scraper or a browser for a password.
+fn challenge(failure: LoginFailure) -> Answer {
+    let mut answer = text(failure.status(), format!("{failure}\n"));
+    let basic = HeaderValue::from_static("Basic realm=\"ottla\", charset=\"UTF-8\"");
+    answer.headers_mut().insert(WWW_AUTHENTICATE, basic);
+    answer
 }
 
 /// A plain text response, with the content type that Prometheus expects.

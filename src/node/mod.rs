@@ -15,6 +15,7 @@ pub mod core;
 mod directories;
 mod failure;
 mod follower;
+mod http_security;
 mod ignored_metadata;
 mod lifecycle;
 mod listeners;
@@ -33,6 +34,8 @@ mod replication_tests;
 mod sasl;
 #[cfg(test)]
 mod sasl_tests;
+#[cfg(test)]
+mod secured_tests;
 mod start_error;
 pub mod storage;
 #[cfg(test)]
@@ -40,6 +43,7 @@ mod tests;
 #[cfg(test)]
 mod tls_tests;
 mod topics_at_start;
+pub mod transports;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -57,6 +61,7 @@ use self::ignored_metadata::IgnoredMetadata;
 use self::lifecycle::Registered;
 pub use self::start_error::StartError;
 use self::storage::Platform;
+use self::transports::SecureTransports;
 use crate::broker::tls::Tls;
 use crate::broker::{
     BrokerParts, FetchSessions, LargeRequests, MarkerWriter, MetadataAnswers, OtherBrokers,
@@ -70,7 +75,7 @@ use crate::coordinator::group::GroupConfig;
 use crate::coordinator::transaction::{TransactionConfig, TransactionMachine};
 use crate::coordinator::{GroupCoordinator, TransactionCoordinator};
 use crate::handlers;
-use crate::http::{Http, Started};
+use crate::http::{Http, HttpSecurity, Started};
 use crate::log_manager::LogStore;
 use crate::metrics::RequestMetrics;
 use crate::network::client::Tcp;
@@ -116,6 +121,7 @@ impl Broker {
             random: Random::from_system(),
             descriptors: descriptors::raise_limit_if_low(),
             transport: Arc::new(Tcp),
+            secure: SecureTransports::default(),
         };
         Self::start_on(config, &platform).await
     }
@@ -129,7 +135,11 @@ impl Broker {
         let tls = Arc::new(Tls::default());
         let mut clients = listeners::bind(&config, ListenerKind::Broker, &tls)?;
         let controllers = listeners::bind(&config, ListenerKind::Controller, &tls)?;
+        let secure = SecureTransports::new(&config, &tls, platform)?;
+        let platform = &Platform { secure, ..platform.clone() };
         let http = listeners::serve_http(&config, platform.descriptors)?;
+        let of_users = if config.node().is_broker { &clients } else { &controllers };
+        let security = http_security::configure(http.as_ref(), &config, &tls, of_users, platform)?;
         let bound = clients.iter().chain(&controllers);
         if let Some(line) = listeners::exposure_warning(bound, http.as_ref().map(Http::address)) {
             warn!("{line}");
@@ -165,7 +175,15 @@ impl Broker {
         let address = listeners::inter_broker_address(&settings, &clients);
         let clients = serve(clients, &shared())?;
         if let Some(http) = &http {
-            http.started(for_http(parts, address, &admissions, logins, &membership, &runtimes));
+            http.started(for_http(
+                parts,
+                address,
+                security,
+                &admissions,
+                logins,
+                &membership,
+                &runtimes,
+            ));
         }
         info!("[KafkaServer id={}] started", parts.node_id);
         Ok(Self { core, membership, clients, controllers, http, admissions, runtimes, control })
@@ -224,6 +242,9 @@ impl Broker {
         self.membership.leave(&self.core.parts).await;
         for listener in self.clients {
             listener.stop(DRAIN_TIMEOUT).await;
+        }
+        if let Some(http) = &self.http {
+            http.disconnect_page().await;
         }
         self.core.close_logs(self.membership);
         for listener in self.controllers {
@@ -294,7 +315,7 @@ fn parts(
     let other_brokers = Arc::new(OtherBrokers::new(
         node_id,
         config.node().inter_broker_listener.clone(),
-        platform.transport.clone(),
+        platform.to_brokers(),
         timeout,
     ));
     let markers = Arc::new(MarkerWriter {
@@ -355,6 +376,7 @@ fn groups(
 fn for_http(
     parts: &Arc<BrokerParts>,
     address: Option<SocketAddr>,
+    security: HttpSecurity,
     admissions: &Arc<Admissions>,
     authenticators: Vec<Arc<Authenticator>>,
     membership: &Membership,
@@ -364,6 +386,7 @@ fn for_http(
     Started {
         parts: Arc::clone(parts),
         address,
+        security,
         admissions: Arc::clone(admissions),
         authenticators,
         state: Box::new(move || state.borrow().name()),
@@ -451,7 +474,7 @@ fn follow(
     cordon(parts);
     let mut ignored = IgnoredMetadata::default();
     let descriptors = platform.descriptors;
-    let ready = is_broker.then(|| lost_replicas::start(parts, &platform.transport, control));
+    let ready = is_broker.then(|| lost_replicas::start(parts, &platform.to_brokers(), control));
     let apply = move |delta: &ClusterDelta, image: &ClusterImage| {
         if image.broker(node).is_some() && !is_registered(image) {
             // This process would lead and acknowledge records in the name of the other one.

@@ -158,7 +158,7 @@ pub fn start(
             ..Timeouts::DEFAULT
         },
         peers: PeerSettings {
-            transport: Arc::clone(&platform.transport),
+            transport: platform.to_controllers(),
             runtime,
             cluster_id: store.cluster_id().into(),
             endpoints: voter_endpoints(endpoints),
@@ -271,6 +271,7 @@ mod tests {
             random: Random::from_seed(1),
             descriptors: 100,
             transport: Arc::new(Tcp),
+            secure: Default::default(),
         }
     }
 

@@ -29,7 +29,7 @@ pub fn fetchers(config: &Config, platform: &Platform) -> ReplicaFetchers {
     };
     let node = config.node();
     let listener = node.inter_broker_listener.clone();
-    let (transport, clock) = (Arc::clone(&platform.transport), Arc::clone(&platform.clock));
+    let (transport, clock) = (platform.to_brokers(), Arc::clone(&platform.clock));
     ReplicaFetchers::new(BrokerId(node.id), listener, settings, transport, clock)
 }
 

@@ -43,6 +43,7 @@ fn platform() -> Platform {
         random: Random::from_seed(2),
         descriptors: 1000,
         transport: Arc::new(Tcp),
+        secure: Default::default(),
     }
 }
 

@@ -6,6 +6,7 @@ use std::time::Duration;
 use tracing::{info, warn};
 
 use super::background::Job;
+use super::transports::SecureTransports;
 use crate::cluster::{ClusterImage, ConfigResource};
 use crate::config::{Config, RuntimeConfig, keys, topic};
 use crate::log::LogConfig;
@@ -28,6 +29,7 @@ pub fn open_files(descriptors: usize) -> usize {
 const CLEANUP_INTERVAL: Duration = Duration::from_secs(3);
 
 /// What the node uses of the computer that it runs on. Tests replace each part.
+#[derive(Clone)]
 pub struct Platform {
     /// The file system.
     pub disk: Arc<dyn Disk>,
@@ -37,8 +39,10 @@ pub struct Platform {
     pub random: Random,
     /// Maximum number of open files and connections.
     pub descriptors: usize,
-    /// Connections to other nodes.
+    /// Connections to other nodes, without TLS and SASL.
     pub transport: Arc<dyn Transport>,
+    /// What requests use instead where the listener is secured.
+    pub secure: SecureTransports,
 }
 
 /// Locks the directories and checks which node and cluster they belong to.

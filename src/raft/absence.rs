@@ -3,6 +3,7 @@
 //! A refused connection does. A failed name lookup may be an outage of DNS, so it counts only right
 //! after the leader has dropped the connection that this node was fetching on, which is never idle:
 //! that is how a container ends. Pre-votes then keep a leader from which a majority still fetches.
+//! A failed handshake or login never counts: something has accepted that connection.
 
 use std::io::ErrorKind;
 
@@ -42,6 +43,7 @@ impl Absence {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::network::client::HandshakeFailure;
 
     /// How many of 100 failures to connect count after a fetch in epoch 1, and a failed request.
     fn counted(fetch: Option<i32>, error: &CallError, then: ErrorKind) -> usize {
@@ -61,5 +63,11 @@ mod tests {
         assert_eq!(counted(Some(3), &lost, ErrorKind::NotFound), 0);
         assert_eq!(counted(None, &lost, ErrorKind::NotFound), 0);
         assert_eq!(counted(None, &lost, ErrorKind::ConnectionRefused), 100);
+    }
+
+    #[test]
+    fn a_failed_login_is_no_sign_of_an_end() {
+        let refused = CallError::Handshake(HandshakeFailure("wrong password".to_owned()));
+        assert_eq!(counted(Some(1), &refused, ErrorKind::NotFound), 0);
     }
 }

@@ -49,6 +49,8 @@ pub enum Input {
     Response(BrokerId, CallId, Answer),
     /// There will be no response. `true` if the error suggests that the node's process has ended.
     Lost(BrokerId, CallId, bool),
+    /// There will be no response, because TLS or the login has failed for this reason.
+    Unauthenticated(BrokerId, CallId, String),
     /// The response does not count, because its sender leads another quorum.
     Rival(BrokerId, CallId),
 }
@@ -192,6 +194,16 @@ impl Driver {
                 self.report_problem(from, problem);
                 self.step(Event::Lost(from, call), &Bytes::new())?;
                 self.step(Event::Ended(from), &Bytes::new())
+            }
+            Input::Unauthenticated(from, call, cause) => {
+                {
+                    // The transport has logged it.
+                    let mut state = self.shared.state.lock();
+                    let (host, port) = state.address(from).unwrap_or_default();
+                    let problem = format!("authentication with {host}:{port} failed: {cause}");
+                    state.problems.insert(from, problem);
+                }
+                self.handle(Input::Lost(from, call, false))
             }
             Input::Lost(from, call, is_refused) => {
                 let before = self.refused.filter(|_| is_refused);

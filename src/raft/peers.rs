@@ -125,6 +125,7 @@ async fn carry_requests(
         let is_absent = absence.record(fetch, result.as_ref().err());
         let input = match result {
             Ok(input) => input,
+            Err(CallError::Handshake(cause)) => Input::Unauthenticated(to, call.id, cause.0),
             Err(error) => {
                 debug!(node = to.0, %error, "no response of a node of the metadata quorum");
                 Input::Lost(to, call.id, is_absent)

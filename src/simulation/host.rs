@@ -28,6 +28,7 @@ pub fn platform(disk: &MemoryDisk, clock: Arc<dyn Clock>, random: &Random) -> Pl
         random: Random::from_seed(random.next_u64()),
         descriptors: 1000,
         transport: Arc::new(Tcp),
+        secure: Default::default(),
     }
 }
 

@@ -6,6 +6,7 @@ pub mod client;
 pub mod fuzz;
 pub mod node;
 pub mod script;
+pub mod secured;
 mod tidy;
 
 use std::time::{Duration, Instant};

@@ -23,6 +23,7 @@ use super::session::Session;
 use super::transport::{Call, Lane, Reply, decode};
 use super::{Client, ClientError, GROUP, coordinator_request, found_coordinator};
 use crate::protocol::messages::fetch_request::FetchRequest;
+use crate::protocol::messages::fetch_response::FetchResponse;
 use crate::protocol::messages::leave_group_request::{LeaveGroupRequest, MemberIdentity};
 use crate::protocol::{ErrorCode, Message, Str};
 use crate::types::TopicPartition;
@@ -322,7 +323,10 @@ impl Consumer {
                     continue;
                 }
                 Key::Fetch(leader) => {
-                    fetched.extend(self.fetcher.handle_fetch(leader, decode(reply), time)?);
+                    let response = decode::<FetchResponse>(reply);
+                    let throttle = response.as_ref().map_or(0, |it| it.throttle_time_ms);
+                    self.session.throttle(Lane::Leader(leader), throttle);
+                    fetched.extend(self.fetcher.handle_fetch(leader, response, time)?);
                     continue;
                 }
                 Key::Coordinator => self.note_coordinator(reply),

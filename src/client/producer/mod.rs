@@ -22,6 +22,7 @@ use super::{BACKOFF, Client, ClientError, check};
 use crate::protocol::ErrorCode;
 use crate::protocol::messages::init_producer_id_request::InitProducerIdRequest;
 use crate::protocol::messages::init_producer_id_response::InitProducerIdResponse;
+use crate::protocol::messages::produce_response::ProduceResponse;
 use crate::records::compression::Compression;
 use crate::sys::random::Random;
 use crate::types::{ProducerEpoch, ProducerId, Timestamp};
@@ -320,7 +321,10 @@ impl<T> Producer<T> {
                     self.sender.complete(&request, &reply.map(|_| None), now);
                 }
                 Key::Produce(request) => {
-                    self.sender.complete(&request, &decode(reply).map(Some), now);
+                    let response = decode::<ProduceResponse>(reply);
+                    let throttle = response.as_ref().map_or(0, |it| it.throttle_time_ms);
+                    self.session.throttle(Lane::Leader(request.leader), throttle);
+                    self.sender.complete(&request, &response.map(Some), now);
                 }
             }
         }

@@ -3,18 +3,26 @@
 //! Each key that is read has an effect. Those that are left over when the client is made get a
 //! warning, so none is ignored silently.
 
-use std::collections::BTreeSet;
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Write as _};
 use std::str::FromStr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use super::dates::duration_millis;
-use super::{Failure, Properties, Servers, lookup};
+use super::{Failure, Properties, Servers};
 use crate::client::consumer::{Assignor, FetchSettings, GroupSettings, Reset};
 use crate::client::producer::{MAX_IDEMPOTENT_IN_FLIGHT, Partitioner, ProducerSettings};
 use crate::client::{Address, Client, ClientSettings};
+use crate::config::listeners::SecurityProtocol::{self, Plaintext, SaslPlaintext, SaslSsl, Ssl};
 use crate::config::listeners::parse_address;
+use crate::config::providers::resolve_properties;
+use crate::config::{Sources, java_options};
+use crate::network::client::Security;
 use crate::records::compression::{Codec, Compression};
+use crate::security::sasl::ClientLogin;
+use crate::security::tls::ClientTls;
 use crate::sys::clock::SystemClock;
 
 /// The value of `--bootstrap-server` if `ottla TOOL` is called without it. An empty value does not
@@ -23,9 +31,12 @@ pub const UNNAMED_SERVERS: &str = "(default)";
 const DEFAULT_SERVERS: &str = "localhost:9092";
 
 /// Settings, and which of them were read.
-pub struct ClientConfig<'p> {
-    properties: &'p Properties,
-    read: BTreeSet<&'static str>,
+pub struct ClientConfig {
+    /// With the values of config providers.
+    properties: BTreeMap<String, String>,
+    /// Why a config provider has failed.
+    unresolved: Option<String>,
+    read: RefCell<BTreeSet<String>>,
     warnings: Vec<String>,
 }
 
@@ -38,18 +49,21 @@ pub fn simple_name(class: &str) -> &str {
     class.rsplit('.').next().unwrap_or_default().trim()
 }
 
-impl<'p> ClientConfig<'p> {
-    pub fn new(properties: &'p Properties) -> Self {
-        Self { properties, read: BTreeSet::new(), warnings: Vec::new() }
+impl ClientConfig {
+    pub fn new(properties: &Properties) -> Self {
+        let mut properties = properties.iter().cloned().collect();
+        let env = Sources::from_process(None, Vec::new()).env;
+        let unresolved = resolve_properties(&mut properties, &env).err().map(|it| it.to_string());
+        Self { properties, unresolved, read: RefCell::default(), warnings: Vec::new() }
     }
 
-    fn text(&mut self, key: &'static str) -> Option<&'p str> {
-        self.read.insert(key);
-        lookup(self.properties, key)
+    fn text(&self, key: &str) -> Option<&str> {
+        self.read.borrow_mut().insert(key.to_owned());
+        self.properties.get(key).map(|value| value.trim())
     }
 
     fn number<N: FromStr + PartialOrd + std::fmt::Display>(
-        &mut self,
+        &self,
         key: &'static str,
         min: N,
         default: N,
@@ -59,13 +73,13 @@ impl<'p> ClientConfig<'p> {
         number.ok_or_else(|| invalid(key, text, &format!("Not a number of at least {min}")))
     }
 
-    fn millis(&mut self, key: &'static str, default: Duration) -> Result<Duration, Failure> {
+    fn millis(&self, key: &'static str, default: Duration) -> Result<Duration, Failure> {
         let millis = self.number(key, 0, i64::try_from(default.as_millis()).unwrap_or(i64::MAX))?;
         Ok(Duration::from_millis(millis.unsigned_abs()))
     }
 
     fn choice<T: Copy>(
-        &mut self,
+        &self,
         key: &'static str,
         choices: &[(&str, T)],
     ) -> Result<Option<T>, Failure> {
@@ -77,7 +91,7 @@ impl<'p> ClientConfig<'p> {
         })
     }
 
-    pub fn flag(&mut self, key: &'static str) -> Result<Option<bool>, Failure> {
+    pub fn flag(&self, key: &'static str) -> Result<Option<bool>, Failure> {
         self.choice(key, &[("true", true), ("false", false)])
     }
 
@@ -118,7 +132,7 @@ impl<'p> ClientConfig<'p> {
     }
 
     /// Adds the settings of transactions, for tools that commit them.
-    pub fn transactions(&mut self, settings: &mut ProducerSettings) -> Result<(), Failure> {
+    pub fn transactions(&self, settings: &mut ProducerSettings) -> Result<(), Failure> {
         let Some(id) = self.text("transactional.id") else { return Ok(()) };
         if !settings.is_idempotent {
             return Err(Failure::told("transactional.id needs acks=all and enable.idempotence."));
@@ -129,7 +143,7 @@ impl<'p> ClientConfig<'p> {
         Ok(())
     }
 
-    fn partitioner(&mut self) -> Result<Partitioner, Failure> {
+    fn partitioner(&self) -> Result<Partitioner, Failure> {
         let class = self.text("partitioner.class").unwrap_or_default();
         // The last two were removed in Kafka 4.0; older files name them.
         match simple_name(class) {
@@ -143,7 +157,7 @@ impl<'p> ClientConfig<'p> {
         }
     }
 
-    fn compression(&mut self) -> Result<Compression, Failure> {
+    fn compression(&self) -> Result<Compression, Failure> {
         let codecs = Codec::ALL.map(|codec| (codec.name(), codec));
         let codec = self.choice("compression.type", &codecs)?.unwrap_or_default();
         let (key, levels) = match codec {
@@ -159,7 +173,7 @@ impl<'p> ClientConfig<'p> {
     }
 
     /// How a consumer reads; `usual` has the settings that are not given.
-    pub fn fetching(&mut self, usual: &FetchSettings) -> Result<FetchSettings, Failure> {
+    pub fn fetching(&self, usual: &FetchSettings) -> Result<FetchSettings, Failure> {
         let levels = [("read_committed", true), ("read_uncommitted", false)];
         let partition_max = "max.partition.fetch.bytes";
         let creates_topics = self.flag("allow.auto.create.topics")?;
@@ -205,7 +219,7 @@ impl<'p> ClientConfig<'p> {
     }
 
     fn assignors(&mut self) -> Vec<Assignor> {
-        let classes = self.text("partition.assignment.strategy").unwrap_or_default();
+        let classes = self.text("partition.assignment.strategy").unwrap_or_default().to_owned();
         let mut assignors = Vec::new();
         for class in classes.split(',').map(simple_name).filter(|class| !class.is_empty()) {
             match class {
@@ -218,13 +232,33 @@ impl<'p> ClientConfig<'p> {
         assignors
     }
 
-    fn connection(&mut self, servers: Servers<'_>, id: &str) -> Result<ClientSettings, Failure> {
-        let protocol = self.text("security.protocol").unwrap_or("PLAINTEXT");
-        if !protocol.eq_ignore_ascii_case("PLAINTEXT") {
-            return Err(Failure::Told(format!(
-                "security.protocol={protocol} is not supported yet; only PLAINTEXT is"
-            )));
+    /// Reads the key stores and credentials that `security.protocol` calls for.
+    pub fn security(&self) -> Result<(SecurityProtocol, Security), Failure> {
+        if let Some(error) = &self.unresolved {
+            return Err(Failure::told(error));
         }
+        let protocols = [Plaintext, Ssl, SaslPlaintext, SaslSsl].map(|it| (it.name(), it));
+        let protocol = self.choice("security.protocol", &protocols)?.unwrap_or(Plaintext);
+        let lookup = |key: &str| self.text(key).map(str::to_owned);
+        let mut security = Security::default();
+        if matches!(protocol, Ssl | SaslSsl) {
+            let tls = ClientTls::new(&lookup).map_err(|error| Failure::Told(error.to_string()))?;
+            security.tls = Some(Arc::new(tls));
+            // Stores are recognised by their contents, but Kafka's tools need these.
+            let types = ["ssl.keystore.type", "ssl.truststore.type"];
+            self.read.borrow_mut().extend(types.map(str::to_owned));
+        }
+        if matches!(protocol, SaslPlaintext | SaslSsl) {
+            let env = Sources::from_process(None, Vec::new()).env;
+            let login =
+                ClientLogin::for_client(&lookup, &|name| java_options::property(&env, name));
+            security.login = Some(login.map_err(|error| Failure::Told(error.to_string()))?);
+        }
+        Ok((protocol, security))
+    }
+
+    fn connection(&self, servers: Servers<'_>, id: &str) -> Result<ClientSettings, Failure> {
+        let (_, security) = self.security()?;
         // As in Kafka, the option replaces the setting.
         let configured = self.text("bootstrap.servers");
         let (servers, controllers) = match servers {
@@ -239,12 +273,14 @@ impl<'p> ClientConfig<'p> {
             client_id: self.text("client.id").unwrap_or(id).to_owned(),
             request_timeout: request_timeout.max(Duration::from_millis(1)),
             api_timeout: self.millis("default.api.timeout.ms", Duration::from_secs(60))?,
+            security,
+            local: None,
         })
     }
 
     fn into_warnings(mut self) -> Vec<String> {
-        let keys: BTreeSet<&str> = self.properties.iter().map(|(key, _)| key.as_str()).collect();
-        let unread = keys.into_iter().filter(|key| !self.read.contains(key));
+        let read = self.read.into_inner();
+        let unread = self.properties.keys().filter(|key| !read.contains(*key));
         // Values are left out, since they may be passwords.
         self.warnings.extend(unread.map(|key| format!("the setting {key} has no effect.")));
         self.warnings
@@ -253,6 +289,7 @@ impl<'p> ClientConfig<'p> {
     /// A client, which connects with its first call. Prints the warnings.
     pub fn client(mut self, servers: Servers<'_>, client_id: &str) -> Result<Client, Failure> {
         let settings = self.connection(servers, client_id)?;
+        self.warnings.extend(settings.security.tls.iter().flat_map(|tls| tls.warnings()));
         let report = |line: &str| drop(writeln!(io::stderr(), "{line}"));
         self.into_warnings().iter().for_each(|warning| report(&format!("Warning: {warning}")));
         Ok(Client::new(settings, SystemClock::shared(), Box::new(report)))

@@ -153,7 +153,7 @@ impl Tool for Options {
 pub fn topics(
     topic: Option<&str>,
     pattern: Option<&str>,
-    config: &mut ClientConfig<'_>,
+    config: &mut ClientConfig,
 ) -> Result<Source, Failure> {
     let Some(pattern) = pattern else { return Ok(Source::Topic(topic.unwrap_or_default().into())) };
     let pattern = Pattern::new(pattern).map_err(Failure::Told)?;
@@ -283,7 +283,7 @@ impl Options {
         }
     }
 
-    fn source(&self, config: &mut ClientConfig<'_>) -> Result<Source, Failure> {
+    fn source(&self, config: &mut ClientConfig) -> Result<Source, Failure> {
         match (self.topic.as_deref(), self.partition.zip(self.position())) {
             (Some(topic), Some((partition, start))) => {
                 Ok(Source::Partition(TopicPartition::new(topic, partition), start))

@@ -64,6 +64,8 @@ use self::client_config::ClientConfig;
 pub use self::format::format_storage;
 use self::syntax::{Given, Syntax, run};
 use crate::client::{Client, ClientError};
+use crate::config::listeners::SecurityProtocol;
+use crate::network::client::Security;
 use crate::properties;
 
 /// The release of Kafka whose tools are reimplemented.
@@ -283,6 +285,17 @@ fn client(
     properties: &Properties,
 ) -> Result<Client, Failure> {
     ClientConfig::new(properties).client(servers, client_id)
+}
+
+/// TLS and SASL from client settings, in increasing precedence: `defaults`, a file, and options.
+pub(super) fn client_security(
+    defaults: Properties,
+    file: Option<&Path>,
+    options: &[String],
+) -> Result<(SecurityProtocol, Security), String> {
+    let file = file.map(read_properties).transpose().map_err(|error| error.to_string())?;
+    let properties = [defaults, file.unwrap_or_default(), pairs(options)].concat();
+    ClientConfig::new(&properties).security().map_err(|error| error.to_string())
 }
 
 /// The numbers in a list with commas.

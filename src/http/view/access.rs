@@ -1,22 +1,26 @@
 //! Who may see the data.
 //!
-//! The page has no password, so it must not show more than a client without one can read anyway.
+//! The page must not show more than its user can read as a client. So it needs a login if the broker
+//! has an authorizer or a client listener other than PLAINTEXT.
+//!
 //! Besides, other sites must not read the data through the browser of a person who can reach the
 //! broker. A browser lets them neither read responses nor add a header to requests, unless the name of
 //! the site leads to the broker (DNS rebinding). So requests need a header, and a host name that nobody
 //! else can own.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 
 use hyper::StatusCode;
 use hyper::header::{HOST, HeaderMap, ORIGIN};
 use hyper::http::uri::Authority;
 
 use super::super::Started;
+use super::super::login::{Logins, Peer};
 use super::Refusal;
 use crate::cluster::ClusterImage;
 use crate::config::listeners::SecurityProtocol;
 use crate::config::{Config, keys};
+use crate::network::Principal;
 
 /// Endings that do not exist in the public DNS.
 const PRIVATE_ENDINGS: [&str; 5] = [".localhost", ".local", ".internal", ".home.arpa", ".test"];
@@ -24,17 +28,44 @@ const PRIVATE_ENDINGS: [&str; 5] = [".localhost", ".local", ".internal", ".home.
 /// The header that the page adds to its requests.
 const HEADER: &str = "ottla-view";
 
-/// Succeeds if the sender of a request may see topics and records.
-pub fn check(broker: &Started, headers: &HeaderMap) -> Result<(), Refusal> {
+static ANONYMOUS: Principal = Principal::ANONYMOUS;
+
+/// The sender of a request.
+pub struct User {
+    /// `None` on a broker without security.
+    pub login: Option<Principal>,
+    pub address: SocketAddr,
+}
+
+impl User {
+    pub fn principal(&self) -> &Principal {
+        self.login.as_ref().unwrap_or(&ANONYMOUS)
+    }
+}
+
+/// The sender of a request, if it may use the page.
+pub async fn check(
+    broker: &Started,
+    logins: &Logins,
+    peer: &Peer,
+    headers: &HeaderMap,
+) -> Result<User, Refusal> {
+    // First, so that other sites cannot make a browser guess passwords.
+    check_site(broker, headers)?;
+    if !needs_credentials(&broker.parts.config.current()) && !broker.security.certificates {
+        return Ok(User { login: None, address: peer.address });
+    }
+    match logins.authenticate(broker, peer, headers).await {
+        Ok(principal) => Ok(User { login: Some(principal), address: peer.address }),
+        Err(failure) => Err(Refusal::new(failure.status(), failure.to_string())),
+    }
+}
+
+fn check_site(broker: &Started, headers: &HeaderMap) -> Result<(), Refusal> {
     let forbidden = |reason: &str| Err(Refusal::new(StatusCode::FORBIDDEN, reason));
     let config = broker.parts.config.current();
     if !config.get(keys::OTTLA_HTTP_VIEW_ENABLE) {
         return forbidden("This page is switched off: ottla.http.view.enable is false.");
-    }
-    if needs_credentials(&config) {
-        return forbidden(
-            "This page has no password, but clients of this broker need credentials.",
-        );
     }
     let text = |name| headers.get(name).and_then(|value| value.to_str().ok());
     let host = text(HOST).unwrap_or_default();
@@ -110,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn clients_with_credentials_have_no_page() {
+    fn an_authorizer_or_any_secured_listener_calls_for_a_login() {
         let needs = |settings: &[(&str, &str)]| {
             needs_credentials(&Config::from_overrides(settings).unwrap())
         };

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::{Refusal, Source};
+use crate::broker::authorizer::{self, CLUSTER_NAME, Operation};
 use crate::client::{Client, ClientError, check};
 use crate::cluster::{ResourceType, Topic};
 use crate::protocol::messages::describe_configs_request::{
@@ -53,7 +54,15 @@ pub struct Setting {
 
 /// The settings and log directories of a broker.
 pub fn describe(source: &mut Source<'_>, query: &Query) -> Result<Broker, Refusal> {
-    let settings = settings(&mut source.client, ResourceType::Broker, &query.id.to_string())?;
+    let cluster = authorizer::ResourceType::Cluster;
+    let mut settings = Vec::new();
+    if source.allows(Operation::DescribeConfigs, cluster, CLUSTER_NAME) {
+        settings = self::settings(&mut source.client, ResourceType::Broker, &query.id.to_string())?;
+        if !source.may_describe_cluster() {
+            return Ok(Broker { directories: Vec::new(), settings });
+        }
+    }
+    source.require(Operation::Describe, cluster, CLUSTER_NAME)?;
     let request = DescribeLogDirsRequest { topics: None, ..Default::default() };
     let described: DescribeLogDirsResponse = source.client.call_broker(query.id, &request)?;
     let directories = described.results.iter().map(|directory| Directory {
@@ -118,8 +127,12 @@ fn origin(source: i8) -> &'static str {
     }
 }
 
-/// The sizes of partitions in bytes at their leaders, of those that answer.
+/// The sizes of partitions in bytes at their leaders, of those that answer. None without the right to
+/// describe the cluster.
 pub fn sizes(source: &mut Source<'_>, topics: &[&Topic]) -> BTreeMap<TopicPartition, i64> {
+    if !source.may_describe_cluster() {
+        return BTreeMap::new();
+    }
     let topics = topics.iter().map(|topic| DescribableLogDirTopic {
         topic: (&topic.name).into(),
         partitions: (0..).take(topic.partitions.len()).collect(),

@@ -6,8 +6,11 @@ use std::collections::BTreeMap;
 use hyper::StatusCode;
 use serde::Deserialize;
 
+use super::groups::committed;
 use super::topics::offsets;
 use super::{Refusal, Source, TIMEOUT, parsed};
+use crate::broker::authorizer::ResourceType::{Cluster, Group, Topic};
+use crate::broker::authorizer::{CLUSTER_NAME, Operation};
 use crate::client::offsets::{EARLIEST, LATEST, list_offsets};
 use crate::client::producer::{NewRecord, Producer, ProducerSettings};
 use crate::client::{Client, ClientError, check, groups};
@@ -67,10 +70,17 @@ pub fn apply(source: &mut Source<'_>, change: &str, form: &str) -> Result<(), Re
     }
     let form: Form = parsed(form)?;
     match change {
-        "delete-group" => groups::delete(&mut source.client, &form.name)?,
+        "delete-group" => {
+            source.require(Operation::Delete, Group, &form.name)?;
+            groups::delete(&mut source.client, &form.name)?;
+        }
         "reset-offsets" => reset_offsets(source, &form)?,
-        "set-broker-setting" => set(&mut source.client, ResourceType::Broker, form)?,
+        "set-broker-setting" => {
+            source.require(Operation::AlterConfigs, Cluster, CLUSTER_NAME)?;
+            set(&mut source.client, ResourceType::Broker, form)?;
+        }
         _ if form.name.starts_with("__") => return forbidden("Internal topics cannot be changed."),
+        // These three go to this broker, which checks them.
         "create-topic" => create_topic(&mut source.client, form)?,
         "delete-topic" => delete_topic(&mut source.client, form)?,
         "set-topic-setting" => set(&mut source.client, ResourceType::Topic, form)?,
@@ -126,17 +136,19 @@ fn set(client: &mut Client, kind: ResourceType, form: Form) -> Result<(), Refusa
 /// Moves the offsets of a group without members: all of them, or none.
 fn reset_offsets(source: &mut Source<'_>, form: &Form) -> Result<(), Refusal> {
     let conflict = |reason: String| Refusal::new(StatusCode::CONFLICT, reason);
+    source.require(Operation::Read, Group, &form.name)?;
     let target = form.to.ok_or_else(|| missing("to"))?;
     if !groups::describe(&mut source.client, &form.name)?.members.is_empty() {
         return Err(conflict("Offsets can only be reset while the group has no members.".into()));
     }
     let names: Vec<TopicPartition> = match &form.topic {
         Some(topic) => {
-            let indexes = (0..).take(source.topic(topic)?.partitions.len());
+            let indexes = (0..).take(source.topic(Operation::Read, topic)?.partitions.len());
             indexes.map(|index| TopicPartition::new(topic.as_str(), index)).collect()
         }
-        None => groups::committed(&mut source.client, &form.name)?.into_keys().collect(),
+        None => committed(source, &form.name)?.into_keys().collect(),
     };
+    names.iter().try_for_each(|name| source.require(Operation::Read, Topic, &name.topic))?;
     let (starts, ends) = (offsets(source, &names, EARLIEST)?, offsets(source, &names, LATEST)?);
     let at = || form.at.ok_or_else(|| missing("at"));
     let from_time = match target {
@@ -163,7 +175,7 @@ fn reset_offsets(source: &mut Source<'_>, form: &Form) -> Result<(), Refusal> {
 }
 
 fn produce(source: &Source<'_>, form: &Form) -> Result<(), Refusal> {
-    let topic = source.topic(&form.name)?;
+    let topic = source.topic(Operation::Write, &form.name)?;
     let settings = ProducerSettings {
         request_timeout: TIMEOUT,
         delivery_timeout: TIMEOUT,

@@ -7,7 +7,9 @@ use serde::{Deserialize, Serialize};
 
 use super::topics::offsets;
 use super::{Refusal, Source};
-use crate::client::groups::{Committed, Group, committed, describe as describe_group};
+use crate::broker::authorizer::{Operation, ResourceType};
+use crate::client::ClientError;
+use crate::client::groups::{self, Committed, Group};
 use crate::client::offsets::LATEST;
 use crate::protocol::ErrorCode;
 use crate::protocol::messages::list_groups_response::ListedGroup;
@@ -50,10 +52,36 @@ struct Row {
 /// A group with its offsets.
 type Found = (ListedGroup, Group, BTreeMap<TopicPartition, Committed>);
 
+/// The groups that the user may describe.
+fn visible(source: &mut Source<'_>) -> Result<Vec<ListedGroup>, ClientError> {
+    let mut listed = source.client.groups(&[], &[])?;
+    listed.retain(|it| source.allows(Operation::Describe, ResourceType::Group, &it.group_id));
+    Ok(listed)
+}
+
+/// A group with those of its members' partitions that the user may describe.
+fn describe_group(source: &mut Source<'_>, name: &str) -> Result<Group, ClientError> {
+    let mut group = groups::describe(&mut source.client, name)?;
+    for member in &mut group.members {
+        member.assigned.retain(|name| source.may_describe_topic(&name.topic));
+    }
+    Ok(group)
+}
+
+/// The offsets of a group in the topics that the user may describe.
+pub fn committed(
+    source: &mut Source<'_>,
+    group: &str,
+) -> Result<BTreeMap<TopicPartition, Committed>, ClientError> {
+    let mut committed = groups::committed(&mut source.client, group)?;
+    committed.retain(|name, _| source.may_describe_topic(&name.topic));
+    Ok(committed)
+}
+
 /// Groups by name, a page at a time.
 pub fn list(source: &mut Source<'_>, query: &ListQuery) -> Result<List, Refusal> {
     let filter = query.filter.to_lowercase();
-    let mut listed = source.client.groups(&[], &[])?;
+    let mut listed = visible(source)?;
     listed.retain(|group| group.group_id.to_lowercase().contains(&filter));
     let total = listed.len();
     let shown = listed.into_iter().skip(query.skip).take(GROUPS);
@@ -63,9 +91,9 @@ pub fn list(source: &mut Source<'_>, query: &ListQuery) -> Result<List, Refusal>
 
 fn look_up(source: &mut Source<'_>, group: ListedGroup) -> Result<Found, Refusal> {
     // The group may have been deleted meanwhile, or may not be one of consumers.
-    let described = describe_group(&mut source.client, &group.group_id).unwrap_or_default();
+    let described = describe_group(source, &group.group_id).unwrap_or_default();
     // An error here must not look like a group without lag.
-    let committed = match committed(&mut source.client, &group.group_id) {
+    let committed = match committed(source, &group.group_id) {
         Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) => BTreeMap::new(),
         committed => committed?,
     };
@@ -82,9 +110,9 @@ pub struct Consumers {
 
 /// The groups that have offsets of a topic, or members that read it.
 pub fn of_topic(source: &mut Source<'_>, query: &Query) -> Result<Consumers, Refusal> {
-    let topic = source.topic(&query.name)?;
+    let topic = source.topic(Operation::Describe, &query.name)?;
     let deadline = source.client.clock().monotonic() + SEARCH_TIME;
-    let (mut listed, mut found) = (source.client.groups(&[], &[])?.into_iter(), Vec::new());
+    let (mut listed, mut found) = (visible(source)?.into_iter(), Vec::new());
     for group in listed.by_ref() {
         let (group, mut described, mut committed) = look_up(source, group)?;
         committed.retain(|name, _| name.topic == topic.name);
@@ -160,9 +188,9 @@ struct Partition {
 
 /// The members of a group and the partitions that it reads.
 pub fn describe(source: &mut Source<'_>, query: &Query) -> Result<Description, Refusal> {
-    let Group { state, assignor, coordinator, members, .. } =
-        describe_group(&mut source.client, &query.name)?;
-    let committed = committed(&mut source.client, &query.name)?;
+    source.require(Operation::Describe, ResourceType::Group, &query.name)?;
+    let Group { state, assignor, coordinator, members, .. } = describe_group(source, &query.name)?;
+    let committed = committed(source, &query.name)?;
     let assigned = members.iter().flat_map(|one| one.assigned.iter().map(move |name| (name, one)));
     let assigned: BTreeMap<_, _> = assigned.collect();
     let names: BTreeSet<_> = committed.keys().chain(assigned.keys().copied()).cloned().collect();

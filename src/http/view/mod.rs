@@ -1,17 +1,23 @@
 //! A page at `/` that shows topics, groups and records, and its data as JSON below `/api/`.
 //!
-//! The page can only read, unless [`changes`] are switched on. It can do what any client can do without a
-//! password, and is not served if clients need one: see [`access`].
+//! The page can only read, unless [`changes`] are switched on. On a secured broker it needs a login
+//! ([`access`]) and has the rights of that user; otherwise those of any client.
 //!
 //! Metadata and counters are those of this broker. For everything else the view is a client of the
-//! cluster, which costs the broker nothing while nobody looks.
+//! cluster, which costs the broker nothing while nobody looks. It calls its own broker as the user
+//! ([`local`]), but other brokers as this node. **So each route must check the user's rights** with
+//! [`Source::require`] or [`Source::allows`], for what it reads here and for what it asks a leader or
+//! coordinator.
 
 mod access;
 mod brokers;
 mod changes;
 mod groups;
+mod local;
 mod overview;
 mod records;
+#[cfg(test)]
+mod secured_tests;
 #[cfg(test)]
 mod tests;
 mod topics;
@@ -20,17 +26,24 @@ mod transactions;
 use std::sync::Arc;
 use std::time::Duration;
 
-use hyper::header::{CACHE_CONTROL, CONTENT_TYPE, HeaderName, HeaderValue};
+use hyper::header::{CACHE_CONTROL, CONTENT_TYPE, HeaderName, HeaderValue, WWW_AUTHENTICATE};
 use hyper::http::request;
 use hyper::{Response, StatusCode};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 
-use super::{Answer, Started};
-use crate::client::{Client, ClientError, ClientSettings};
+use self::access::User;
+use self::local::LocalConnections;
+use super::login::{Logins, Peer};
+use super::{Answer, HttpState, Started};
+use crate::broker::authorizer::{CLUSTER_NAME, Operation, ResourceType};
+use crate::client::{Client, ClientError, ClientSettings, LocalBroker};
 use crate::cluster::{ClusterImage, Topic};
+use crate::network::{ConnectionInfo, ListenerInfo};
 use crate::protocol::ErrorCode;
+use crate::protocol::apis::ListenerKind;
 use crate::sys::tasks;
 
 /// The files of the page with their paths and types. It loads nothing else.
@@ -64,25 +77,50 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 /// The state that requests share.
 pub struct View {
     turns: Arc<Semaphore>,
+    local: Arc<LocalConnections>,
 }
 
 impl Default for View {
     fn default() -> Self {
-        Self { turns: Arc::new(Semaphore::new(TURNS)) }
+        Self { turns: Arc::new(Semaphore::new(TURNS)), local: Arc::default() }
     }
 }
 
 /// What a response is made from.
 struct Source<'a> {
     broker: &'a Started,
-    /// The metadata of the cluster.
+    user: User,
+    /// The metadata of the cluster, including what the user must not see.
     image: Arc<ClusterImage>,
     /// For what only leaders and coordinators know.
     client: Client,
 }
 
 impl Source<'_> {
-    fn topic(&self, name: &str) -> Result<Arc<Topic>, Refusal> {
+    fn allows(&self, operation: Operation, kind: ResourceType, name: &str) -> bool {
+        let (principal, address) = (self.user.principal(), self.user.address.ip());
+        self.broker.parts.allows(principal, address, operation, kind, name)
+    }
+
+    fn require(&self, operation: Operation, kind: ResourceType, name: &str) -> Result<(), Refusal> {
+        self.allows(operation, kind, name).then_some(()).ok_or_else(|| {
+            let user = self.user.principal();
+            let reason = format!("{user} lacks the right {operation:?} on {kind:?} {name}.");
+            Refusal::new(StatusCode::FORBIDDEN, reason)
+        })
+    }
+
+    fn may_describe_topic(&self, name: &str) -> bool {
+        self.allows(Operation::Describe, ResourceType::Topic, name)
+    }
+
+    fn may_describe_cluster(&self) -> bool {
+        self.allows(Operation::Describe, ResourceType::Cluster, CLUSTER_NAME)
+    }
+
+    /// A topic on which the user has this right. Without it, the error does not tell if it exists.
+    fn topic(&self, operation: Operation, name: &str) -> Result<Arc<Topic>, Refusal> {
+        self.require(operation, ResourceType::Topic, name)?;
         let topic = self.image.topic(name).map(Arc::clone);
         topic.ok_or_else(|| Refusal::not_found(format!("There is no topic {name}.")))
     }
@@ -109,6 +147,11 @@ impl From<ClientError> for Refusal {
     fn from(error: ClientError) -> Self {
         match error.code() {
             Some(ErrorCode::GroupIdNotFound) => Self::not_found(error.to_string()),
+            Some(
+                ErrorCode::TopicAuthorizationFailed
+                | ErrorCode::GroupAuthorizationFailed
+                | ErrorCode::ClusterAuthorizationFailed,
+            ) => Self::new(StatusCode::FORBIDDEN, error.to_string()),
             _ => Self::new(StatusCode::BAD_GATEWAY, error.to_string()),
         }
     }
@@ -118,7 +161,8 @@ impl View {
     /// Answers a request if its path belongs to the page. A POST has a `form`.
     pub async fn answer(
         &self,
-        broker: Option<&Arc<Started>>,
+        node: &HttpState,
+        peer: &Peer,
         request: &request::Parts,
         form: Option<String>,
     ) -> Option<Answer> {
@@ -127,8 +171,8 @@ impl View {
             return Some(answer(StatusCode::OK, kind, *text));
         }
         let name = path.strip_prefix("/api/")?;
-        let data = match broker {
-            Some(broker) => self.data(broker, name, request, form).await,
+        let data = match node.started.get() {
+            Some(broker) => self.data(broker, &node.logins, peer, name, request, form).await,
             None => Err(Refusal::new(StatusCode::SERVICE_UNAVAILABLE, "The broker is starting.")),
         };
         let (status, json) = match data {
@@ -137,26 +181,39 @@ impl View {
                 (status, serde_json::json!({ "error": reason }).to_string().into())
             }
         };
-        Some(answer(status, "application/json", json))
+        let mut answer = answer(status, "application/json", json);
+        if status == StatusCode::UNAUTHORIZED {
+            // With Basic, browsers would show a dialog of their own, and keep the password.
+            answer.headers_mut().insert(WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"));
+        }
+        Some(answer)
+    }
+
+    /// Ends the requests to this broker.
+    pub async fn disconnect(&self) {
+        self.local.close().await;
     }
 
     async fn data(
         &self,
         broker: &Arc<Started>,
+        logins: &Logins,
+        peer: &Peer,
         name: &str,
         request: &request::Parts,
         form: Option<String>,
     ) -> Result<Vec<u8>, Refusal> {
-        access::check(broker, &request.headers)?;
+        let user = access::check(broker, logins, peer, &request.headers).await?;
         let stopping = || Refusal::new(StatusCode::SERVICE_UNAVAILABLE, "The broker is stopping.");
         let turns = Arc::clone(&self.turns);
         let turn = turns.acquire_owned().await.map_err(|_| stopping())?;
         let (broker, name) = (Arc::clone(broker), name.to_owned());
         let query = request.uri.query().unwrap_or_default().to_owned();
+        let (local, runtime) = (Arc::clone(&self.local), Handle::current());
         // The client waits for its responses in a thread. It keeps its turn if the browser leaves.
         let work = tasks::blocking(move || {
             let _turn = turn;
-            let mut source = source(&broker)?;
+            let mut source = source(&broker, user, local, runtime)?;
             match form {
                 Some(form) => changes::apply(&mut source, &name, &form).map(|()| b"{}".to_vec()),
                 None => respond(&mut source, &name, &query),
@@ -191,24 +248,39 @@ fn json(data: &impl Serialize) -> Result<Vec<u8>, Refusal> {
         .map_err(|error| Refusal::new(StatusCode::INTERNAL_SERVER_ERROR, error.to_string()))
 }
 
-/// A client of the cluster that reaches this broker without the address that it advertises, which may
-/// be unknown here. Others are reached as brokers reach each other.
-fn source(broker: &Started) -> Result<Source<'_>, Refusal> {
+/// A client of the cluster that calls this broker in the process. Others are reached as brokers reach
+/// each other.
+fn source(
+    broker: &Started,
+    user: User,
+    local: Arc<LocalConnections>,
+    runtime: Handle,
+) -> Result<Source<'_>, Refusal> {
     let Some(address) = broker.address else {
         let reason = "This node is only a controller. Open the page of a broker.";
         return Err(Refusal::not_found(reason));
     };
-    let own = (address.ip().to_string(), address.port());
+    let (own, parts) = ((address.ip().to_string(), address.port()), Arc::clone(&broker.parts));
+    let name = parts.config.current().node().inter_broker_listener.clone();
+    let session = ConnectionInfo {
+        listener: Arc::new(ListenerInfo { name, kind: ListenerKind::Broker }),
+        principal: user.principal().clone(),
+        peer: user.address,
+        software: Default::default(),
+    };
+    let connect = Arc::new(move || local.open(&parts, &session, &runtime));
     let settings = ClientSettings {
         bootstrap_servers: vec![own.clone()],
         controllers: false,
         client_id: "ottla-view".to_owned(),
         request_timeout: TIMEOUT,
         api_timeout: TIMEOUT,
+        security: broker.security.node.clone(),
+        local: Some(LocalBroker { address: own.clone(), connect }),
     };
     let mut client = Client::new(settings, Arc::clone(&broker.parts.clock), Box::new(|_| {}));
     client.set_address(broker.parts.node_id.0, own);
-    Ok(Source { broker, image: Arc::clone(&broker.parts.image.borrow()), client })
+    Ok(Source { broker, user, image: Arc::clone(&broker.parts.image.borrow()), client })
 }
 
 fn answer(status: StatusCode, kind: &'static str, body: impl Into<hyper::body::Bytes>) -> Answer {

@@ -26,7 +26,10 @@ pub struct Overview {
     under_replicated: usize,
     /// Partitions without leader.
     offline: usize,
-    counters: Counters,
+    /// Only for those who may describe the cluster.
+    counters: Option<Counters>,
+    /// The principal, if the page has a login.
+    user: Option<String>,
     /// The page may change topics and groups.
     writable: bool,
 }
@@ -34,7 +37,8 @@ pub struct Overview {
 #[derive(Serialize)]
 struct Broker {
     id: i32,
-    /// Its advertised listeners, such as `PLAINTEXT://localhost:9092`.
+    /// Its advertised listeners, such as `PLAINTEXT://localhost:9092`, for those who may describe the
+    /// cluster.
     listeners: Vec<String>,
     rack: Option<String>,
     fenced: bool,
@@ -58,24 +62,29 @@ struct Counters {
 pub fn overview(source: &Source<'_>) -> Overview {
     let (parts, image) = (&source.broker.parts, &source.image);
     let (mut partitions, mut under_replicated, mut leads) = (0, 0, BTreeMap::new());
-    for partition in image.topics.values().flat_map(|topic| &topic.partitions) {
+    let topics =
+        Vec::from_iter(image.topics.values().filter(|it| source.may_describe_topic(&it.name)));
+    for partition in topics.iter().flat_map(|topic| &topic.partitions) {
         partitions += 1;
         under_replicated += usize::from(is_under_replicated(partition));
         *leads.entry(partition.leader).or_insert(0) += 1;
     }
     let count = |leader| leads.get(&leader).copied().unwrap_or(0);
+    let sees_cluster = source.may_describe_cluster();
+    let brokers = image.brokers.values().filter(|broker| sees_cluster || !broker.fenced);
     Overview {
         cluster_id: parts.cluster_id.to_string(),
         version: env!("CARGO_PKG_VERSION"),
         node_id: parts.node_id.0,
         state: (source.broker.state)(),
         controller_id: source.broker.active_controller().map(|id| id.0),
-        brokers: image.brokers.values().map(|one| describe(one, count(Some(one.id)))).collect(),
-        topics: image.topics.len(),
+        brokers: brokers.map(|one| describe(one, count(Some(one.id)), sees_cluster)).collect(),
+        topics: topics.len(),
         partitions,
         under_replicated,
         offline: count(None),
-        counters: counters(source),
+        counters: sees_cluster.then(|| counters(source)),
+        user: source.user.login.as_ref().map(ToString::to_string),
         writable: parts.config.current().get(keys::OTTLA_HTTP_VIEW_WRITE_ENABLE),
     }
 }
@@ -85,8 +94,8 @@ pub fn is_under_replicated(partition: &PartitionRegistration) -> bool {
     partition.isr.len() < partition.replicas.len()
 }
 
-fn describe(broker: &BrokerRegistration, leads: usize) -> Broker {
-    let listeners = broker.endpoints.iter();
+fn describe(broker: &BrokerRegistration, leads: usize, with_listeners: bool) -> Broker {
+    let listeners = broker.endpoints.iter().filter(|_| with_listeners);
     Broker {
         id: broker.id.0,
         listeners: listeners

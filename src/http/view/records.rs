@@ -17,6 +17,7 @@ use serde::{Deserialize, Serialize};
 use super::topics::{Ends, offsets, partitions};
 use super::transactions::{Status, statuses};
 use super::{Refusal, Source, StatusCode};
+use crate::broker::authorizer::Operation;
 use crate::client::ClientError;
 use crate::client::consumer::{self, Consumer, FetchSettings, Reset};
 use crate::protocol::ErrorCode;
@@ -114,7 +115,7 @@ struct Field {
 
 /// One page of records, ordered by time as far as the order in each partition allows.
 pub fn search(source: &mut Source<'_>, query: &Query) -> Result<Page, Refusal> {
-    let topic = source.topic(&query.topic)?;
+    let topic = source.topic(Operation::Read, &query.topic)?;
     let is_wanted = |name: &TopicPartition| query.partition.is_none_or(|one| one == name.partition);
     let names: Vec<_> = partitions(&topic).filter(is_wanted).take(PARTITIONS).collect();
     let ends = Ends::of(source, names.iter().cloned())?;
@@ -150,7 +151,8 @@ pub fn search(source: &mut Source<'_>, query: &Query) -> Result<Page, Refusal> {
 
 /// A single record with more of its key and value.
 pub fn whole(source: &mut Source<'_>, query: &RecordQuery) -> Result<Row, Refusal> {
-    let name = TopicPartition::new(&*source.topic(&query.topic)?.name, query.partition);
+    let name =
+        TopicPartition::new(&*source.topic(Operation::Read, &query.topic)?.name, query.partition);
     let mut reader = Reader::new(source, &name.topic, "", WHOLE)?;
     let (rows, _) = reader.read(&name, query.offset, query.offset.saturating_add(1), 1)?;
     rows.into_iter().next().ok_or_else(|| Refusal::not_found("The record does not exist any more."))

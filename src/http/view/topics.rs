@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::brokers::{Setting, settings, sizes};
 use super::overview::is_under_replicated;
 use super::{Refusal, Source};
+use crate::broker::authorizer::{self, Operation};
 use crate::client::ClientError;
 use crate::client::offsets::{EARLIEST, LATEST, list_offsets};
 use crate::cluster::{PartitionRegistration, ResourceType, Topic};
@@ -48,7 +49,8 @@ struct Row {
     offline: usize,
     /// Offsets from the start to the end of all partitions.
     records: i64,
-    size: i64,
+    /// Only for those who may describe the cluster.
+    size: Option<i64>,
 }
 
 /// Topics by name, a page at a time.
@@ -57,7 +59,9 @@ pub fn list(source: &mut Source<'_>, query: &ListQuery) -> Result<List, Refusal>
     let image = Arc::clone(&source.image);
     let is_wanted = |topic: &&Arc<Topic>| {
         let is_internal = topic.name.starts_with("__");
-        (query.internal || !is_internal) && topic.name.to_lowercase().contains(&filter)
+        (query.internal || !is_internal)
+            && topic.name.to_lowercase().contains(&filter)
+            && source.may_describe_topic(&topic.name)
     };
     let wanted: Vec<_> = image.topics.values().filter(is_wanted).collect();
     let mut room = PARTITIONS;
@@ -68,7 +72,7 @@ pub fn list(source: &mut Source<'_>, query: &ListQuery) -> Result<List, Refusal>
         fits
     });
     let shown: Vec<&Topic> = shown.map(|topic| &***topic).collect();
-    let sizes = sizes(source, &shown);
+    let (sizes, has_sizes) = (sizes(source, &shown), source.may_describe_cluster());
     let ends = Ends::of(source, shown.iter().flat_map(|topic| partitions(topic)))?;
     let topics = shown.iter().map(|topic| {
         let count = |is: fn(&PartitionRegistration) -> bool| {
@@ -81,7 +85,7 @@ pub fn list(source: &mut Source<'_>, query: &ListQuery) -> Result<List, Refusal>
             under_replicated: count(is_under_replicated),
             offline: count(|partition| partition.leader.is_none()),
             records: partitions(topic).map(|name| ends.count(&name)).sum(),
-            size: partitions(topic).filter_map(|name| sizes.get(&name)).sum(),
+            size: has_sizes.then(|| partitions(topic).filter_map(|name| sizes.get(&name)).sum()),
         }
     });
     Ok(List { total: wanted.len(), topics: topics.collect() })
@@ -131,7 +135,7 @@ impl Ends {
 }
 
 /// The first offset at or after a time, or what [`EARLIEST`] and [`LATEST`] stand for. Partitions
-/// without a leader, or without such an offset, are missing.
+/// without a leader, without such an offset, or that the user may not describe, are missing.
 pub fn offsets(
     source: &mut Source<'_>,
     partitions: &[TopicPartition],
@@ -140,6 +144,7 @@ pub fn offsets(
     let has_leader = |name: &&TopicPartition| {
         let partition = source.image.partition(&name.topic, name.partition);
         partition.is_some_and(|partition| partition.leader.is_some())
+            && source.may_describe_topic(&name.topic)
     };
     let wanted = partitions.iter().filter(has_leader).map(|name| (name.clone(), time)).collect();
     let found = list_offsets(&mut source.client, &wanted)?.into_iter();
@@ -172,8 +177,12 @@ struct Partition {
 
 /// The partitions of a topic, at most the first [`PARTITIONS`], and its settings.
 pub fn describe(source: &mut Source<'_>, query: &Query) -> Result<Description, Refusal> {
-    let topic = source.topic(&query.name)?;
-    let settings = settings(&mut source.client, ResourceType::Topic, &topic.name)?;
+    let topic = source.topic(Operation::Describe, &query.name)?;
+    let kind = authorizer::ResourceType::Topic;
+    let settings = match source.allows(Operation::DescribeConfigs, kind, &topic.name) {
+        true => settings(&mut source.client, ResourceType::Topic, &topic.name)?,
+        false => Vec::new(),
+    };
     let sizes = sizes(source, &[&topic]);
     let ends = Ends::of(source, partitions(&topic))?;
     let ids = |brokers: &[BrokerId]| brokers.iter().map(|id| id.0).collect();

@@ -2,7 +2,7 @@
 //!
 //! [`NodeClient`] sends one request at a time over one connection, which it opens when it is needed,
 //! and again after an error. Sockets are behind [`Transport`], so that a simulation can connect
-//! nodes without a network.
+//! nodes without a network. TLS and SASL are part of it: see [`SecureTransport`].
 //!
 //! The other node closes a connection that is idle for long, and loses all when it restarts. A
 //! connection that is known to be closed is replaced before a request is sent. For one whose end has
@@ -11,35 +11,31 @@
 #[cfg(test)]
 pub mod mock;
 mod pool;
+mod secure;
+mod tcp;
 #[cfg(test)]
 mod tests;
 
 use std::fmt::Debug;
 use std::future::Future;
 use std::io;
-use std::mem::MaybeUninit;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Waker};
 use std::time::Duration;
 
 use bytes::Bytes;
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::TcpStream;
 
 pub use self::pool::NodeClients;
-use crate::network::exchange::{Exchange, ResponseError};
+pub use self::secure::{HandshakeFailure, SecureTransport, Security};
+pub use self::tcp::Tcp;
+use crate::network::exchange::{Exchange, Handshake, HandshakeError, ResponseError};
 use crate::protocol::apis::Api;
 use crate::protocol::messages::api_versions_request::ApiVersionsRequest;
 use crate::protocol::messages::api_versions_response::ApiVersionsResponse;
 use crate::protocol::{DecodeError, EncodeError, Message};
 use crate::sys::clock::within;
-
-/// Maximum size of a response.
-const LONGEST_RESPONSE: u32 = 1 << 30;
-
-/// Memory reserved for a response before it arrives.
-const FIRST_ROOM: usize = 64 << 10;
+use crate::types::Timestamp;
 
 /// An input or output of a connection in progress.
 pub type Pending<'a, T> = Pin<Box<dyn Future<Output = io::Result<T>> + Send + 'a>>;
@@ -70,63 +66,15 @@ pub trait Channel: Send + Sync {
     }
 }
 
-/// Connections over TCP.
-#[derive(Clone, Copy, Debug)]
-pub struct Tcp;
-
-impl Transport for Tcp {
-    fn local_addresses(&self, host: &str) -> Option<Vec<std::net::IpAddr>> {
-        super::local::addresses(host)
-    }
-
-    fn connect(&self, host: String, port: u16) -> Pending<'static, Box<dyn Channel>> {
-        Box::pin(async move {
-            let found = tokio::net::lookup_host((host, port)).await;
-            let found = found.map_err(|error| io::Error::new(io::ErrorKind::NotFound, error));
-            let addresses: Vec<_> = found?.collect();
-            let stream = TcpStream::connect(&*addresses).await?;
-            stream.set_nodelay(true)?;
-            Ok(Box::new(stream) as Box<dyn Channel>)
-        })
-    }
-}
-
-impl Channel for TcpStream {
-    fn exchange(&mut self, frame: Bytes) -> Pending<'_, Bytes> {
-        Box::pin(async move {
-            self.write_all(&frame).await?;
-            let size = self.read_u32().await?;
-            if size > LONGEST_RESPONSE {
-                let text = format!("a response of {size} bytes is too long");
-                return Err(io::Error::new(io::ErrorKind::InvalidData, text));
-            }
-            // The buffer grows as bytes arrive, independent of the announced size.
-            let mut response = Vec::with_capacity(FIRST_ROOM.min(size as usize));
-            self.take(size.into()).read_to_end(&mut response).await?;
-            if response.len() < size as usize {
-                return Err(io::ErrorKind::UnexpectedEof.into());
-            }
-            Ok(response.into())
-        })
-    }
-
-    fn closed(&mut self) -> Pending<'_, ()> {
-        Box::pin(async move { self.read_u8().await.map(|_| ()) })
-    }
-
-    fn is_closed(&mut self) -> bool {
-        // Ask the system: the runtime that owns the socket may not have seen the event yet.
-        let peeked = socket2::SockRef::from(&*self).peek(&mut [MaybeUninit::uninit()]);
-        !peeked.is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock)
-    }
-}
-
 /// Why there is no response.
 #[derive(Debug, thiserror::Error)]
 pub enum CallError {
     /// The node cannot be reached.
     #[error("cannot connect: {0}")]
     Unreachable(io::Error),
+    /// TLS or the login has failed. That says nothing about the node's process.
+    #[error("authentication failed: {0}")]
+    Handshake(HandshakeFailure),
     /// The connection was lost. The node may have processed the request.
     #[error("the connection was lost: {0}")]
     Lost(io::Error),
@@ -147,6 +95,16 @@ pub enum CallError {
 impl From<DecodeError> for CallError {
     fn from(error: DecodeError) -> Self {
         Self::Response(error.into())
+    }
+}
+
+impl From<HandshakeError> for CallError {
+    fn from(error: HandshakeError) -> Self {
+        match error {
+            HandshakeError::Request(error) => Self::Request(error),
+            HandshakeError::Response(error) => Self::Response(error),
+            HandshakeError::Login(cause) => Self::Handshake(HandshakeFailure(cause)),
+        }
     }
 }
 
@@ -292,13 +250,16 @@ impl NodeClient {
 
     async fn connect(&mut self) -> Result<Open, CallError> {
         let connecting = self.transport.connect(self.host.clone(), self.port);
-        let mut channel = connecting.await.map_err(CallError::Unreachable)?;
+        let mut channel = connecting.await.map_err(|error| {
+            error.downcast().map_or_else(CallError::Unreachable, CallError::Handshake)
+        })?;
         let mut exchange = Exchange::new(self.client_id.clone());
-        let mut version = Some(*Api::ApiVersions.versions().end());
-        while let Some(asked) = version {
-            let request = exchange.ask_versions(asked)?;
+        // The transport has logged in, so the time does not matter.
+        let (mut handshake, first) = Handshake::start(&mut exchange, None)?;
+        let mut next = Some(first);
+        while let Some(request) = next {
             let response = channel.exchange(request).await.map_err(CallError::Lost)?;
-            version = exchange.learn_versions(asked, response)?;
+            next = handshake.advance(&mut exchange, response, Timestamp::NONE)?;
         }
         self.connections += 1;
         Ok(Open { channel, exchange })

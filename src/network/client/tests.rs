@@ -1,6 +1,7 @@
 //! Requests to a node that closes connections, restarts or hangs.
 
 use parking_lot::Mutex;
+use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 
 use super::mock::MockNode;

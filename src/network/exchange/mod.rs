@@ -4,12 +4,23 @@
 //! request has the newest version. A node that does not support it responds in version 0 with those
 //! that it supports.
 
+mod handshake;
+
 use bytes::Bytes;
 
+pub use self::handshake::{Handshake, HandshakeError};
 use crate::protocol::apis::Api;
 use crate::protocol::messages::api_versions_request::ApiVersionsRequest;
 use crate::protocol::messages::api_versions_response::{ApiVersion, ApiVersionsResponse};
 use crate::protocol::{DecodeError, EncodeError, ErrorCode, Message, Reader, Writer};
+
+/// What [`is_tls_alert`] means for a client.
+pub const USES_TLS: &str = "the listener uses TLS; the security protocol must be SSL or SASL_SSL";
+
+/// True if the size field of a response is the start of an alert, which is how TLS refuses plain text.
+pub fn is_tls_alert(size: u32) -> bool {
+    size >> 16 == 0x1503
+}
 
 /// The state of a connection to another node, apart from its socket.
 #[derive(Clone, Debug)]
@@ -17,6 +28,8 @@ pub struct Exchange {
     client_id: String,
     correlation_id: i32,
     versions: ApiVersionsResponse,
+    /// Of the last login; 0 if it does not expire.
+    session_lifetime_ms: i64,
 }
 
 /// Why a response is invalid.
@@ -36,7 +49,8 @@ pub enum ResponseError {
 impl Exchange {
     /// A connection whose other side is unknown.
     pub fn new(client_id: String) -> Self {
-        Self { client_id, correlation_id: 0, versions: ApiVersionsResponse::default() }
+        let versions = ApiVersionsResponse::default();
+        Self { client_id, correlation_id: 0, versions, session_lifetime_ms: 0 }
     }
 
     /// The first request of a connection, in this version.
@@ -51,11 +65,7 @@ impl Exchange {
 
     /// Reads the response to [`Self::ask_versions`]. Returns the version in which to ask again, if
     /// the node does not support this one.
-    pub fn learn_versions(
-        &mut self,
-        version: i16,
-        frame: Bytes,
-    ) -> Result<Option<i16>, ResponseError> {
+    fn learn_versions(&mut self, version: i16, frame: Bytes) -> Result<Option<i16>, ResponseError> {
         let mut body = self.response::<ApiVersionsRequest>(version, frame)?;
         let refused = |code| ResponseError::Refused(code);
         let code = ErrorCode::from_code(body.clone().i16()?);

@@ -4,6 +4,10 @@
 //! The active controller has idle connections to each broker; [`detector`] says what counts as its
 //! end. Fencing is always safe, because a broker that is alive is unfenced by its next heartbeat. But
 //! it moves leaders, so after a false alarm only the session timeout applies for a while.
+//!
+//! Nothing is sent on these connections, not even a handshake: a controller has no credentials for
+//! the listeners of brokers, and a failed login must not look like the end of a process. A secured
+//! listener closes them after a while, like any idle connection.
 
 mod detector;
 #[cfg(test)]

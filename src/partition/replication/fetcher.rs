@@ -356,7 +356,10 @@ impl Fetcher {
                 self.pause().await;
             }
             Err(error) => {
-                tracing::warn!(leader = %self.leader, %error, "cannot fetch from the leader");
+                // The transport logs a failed handshake once.
+                if !matches!(error, CallError::Handshake(_)) {
+                    tracing::warn!(leader = %self.leader, %error, "cannot fetch from the leader");
+                }
                 if let CallError::Lost(_) = error {
                     *self.surroundings.lost.lock() = Some((self.leader, self.now()));
                 }

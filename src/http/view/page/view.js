@@ -12,6 +12,7 @@ const DUMP = 65536; // bytes that are shown in hex
 
 const main = document.getElementById('main');
 const state = document.getElementById('state');
+const logout = document.getElementById('logout');
 
 // --- Elements
 
@@ -90,9 +91,15 @@ const encoded = values => new URLSearchParams(Object.entries(values).filter(([, 
 const get = (name, query = {}, signal = leaving.signal) => ask(`${name}?${encoded(query)}`, { signal });
 
 async function ask(path, options) {
-  const response = await fetch(`api/${path}`, { headers: { 'ottla-view': '1' }, ...options });
+  const sent = authorization;
+  const response = await fetch(`api/${path}`, { headers: { 'ottla-view': '1', ...(sent && { authorization: sent }) }, ...options });
   const data = await response.json();
-  if (!response.ok) throw new Error(data.error);
+  const needsLogin = response.status === 401;
+  if (needsLogin && sent && sent === authorization) {
+    setAuthorization(undefined);
+    loginProblem = data.error;
+  }
+  if (!response.ok) throw Object.assign(new Error(data.error), { needsLogin });
   return data;
 }
 
@@ -189,6 +196,44 @@ function resetForm(name, partitions) {
   });
 }
 
+// --- Login, if the broker is secured
+
+// Sent with each request. It is stored nowhere, so a reload logs out.
+let authorization;
+let loginProblem;
+
+function setAuthorization(value) {
+  authorization = value;
+  loginProblem = overview = undefined;
+  samples = [];
+  logout.hidden = !value;
+}
+
+function loginForms() {
+  const form = (fields, header) => element('form', {
+    class: 'bar',
+    onsubmit: async event => {
+      event.preventDefault();
+      setAuthorization(header(Object.fromEntries(new FormData(event.target))));
+      await watch();
+      show(true);
+    },
+  }, fields, element('button', {}, 'Log in'));
+  const base64 = text => btoa(String.fromCharCode(...new TextEncoder().encode(text)));
+  return [
+    element('h1', {}, 'Log in with your Kafka user'),
+    form([
+      input('user', 'User', { required: true, autocomplete: 'username' }),
+      input('password', 'Password', { type: 'password', required: true, autocomplete: 'current-password' }),
+    ], ({ user, password }) => `Basic ${base64(`${user}:${password}`)}`),
+    form([input('token', 'Or an OAuth token', { type: 'password', required: true, autocomplete: 'off', pattern: '[!-~]+' })], ({ token }) => `Bearer ${token}`),
+    !isSecureContext && element('p', { class: 'alert' }, 'This connection is not encrypted: others on the network can read your password.'),
+    loginProblem && element('p', { class: 'alert', role: 'alert' }, loginProblem),
+  ];
+}
+
+logout.onclick = () => location.reload();
+
 // --- State and charts
 
 let overview;
@@ -197,17 +242,19 @@ let samples = [];
 async function watch() {
   try {
     overview = await get('overview', {}, AbortSignal.timeout(10000));
-    const { counters, nodeId } = overview;
+    const { counters, nodeId, user } = overview;
     // Counters begin again when the broker starts.
-    if (samples.length && counters.at < samples.at(-1).at) samples = [];
-    samples = [...samples, counters].slice(-SAMPLES - 1);
-    state.textContent = `broker ${nodeId}, ${overview.state.toLowerCase().replaceAll('_', ' ')}, ${count(counters.connections, 'connection')}`;
+    if (!counters || counters.at < samples.at(-1)?.at) samples = [];
+    if (counters) samples = [...samples, counters].slice(-SAMPLES - 1);
+    state.textContent = [
+      user, `broker ${nodeId}`, overview.state.toLowerCase().replaceAll('_', ' '), counters && count(counters.connections, 'connection'),
+    ].filter(Boolean).join(', ');
     const quorumLost = overview.controllerId === null;
     if (quorumLost) state.textContent += '. No active controller: this page may be out of date.';
     state.className = quorumLost ? 'alert' : '';
   } catch (error) {
     state.textContent = error instanceof TypeError || error.name === 'TimeoutError' ? 'The broker does not answer.' : error.message;
-    state.className = 'alert';
+    state.className = error.needsLogin ? '' : 'alert';
   }
 }
 
@@ -243,7 +290,7 @@ async function topics(_, query) {
     underReplicated > 0 && count(underReplicated, 'partition has replicas out of sync', 'partitions have replicas out of sync'),
   ].filter(Boolean).join(', ');
   return [
-    charts(),
+    overview?.counters !== null && charts(),
     change('create-topic', 'Create', { fields: [input('name', 'New topic', { required: true }), input('partitions', 'Partitions', { type: 'number', min: 1 })] }),
     offline + underReplicated > 0 && element('p', { class: 'alert' }, problems({ offline, underReplicated })),
     element('div', { class: 'bar' },
@@ -354,8 +401,7 @@ async function group([name]) {
 }
 
 async function brokers() {
-  if (!overview) await watch();
-  if (!overview) return [];
+  overview ??= await get('overview');
   return [
     facts(`Cluster ${overview.clusterId}`, `Ottla ${overview.version}`, count(overview.topics, 'topic'), count(overview.partitions, 'partition')),
     table([
@@ -595,7 +641,7 @@ async function show(isNew = false) {
       one.hash === link(section) ? one.setAttribute('aria-current', 'page') : one.removeAttribute('aria-current'));
     nodes = await page(rest, query);
   } catch (error) {
-    nodes = [element('p', { class: 'alert' }, error instanceof TypeError ? 'The broker does not answer.' : error.message)];
+    nodes = error.needsLogin ? loginForms() : [element('p', { class: 'alert' }, error instanceof TypeError ? 'The broker does not answer.' : error.message)];
   }
   if (signal.aborted) return;
   nodes = nodes.filter(Boolean);

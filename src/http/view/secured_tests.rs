@@ -1,0 +1,149 @@
+//! The page and the metrics of secured brokers.
+
+use std::io::{Read, Write};
+use std::net::{SocketAddr, TcpStream};
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use rustls::{ClientConnection, StreamOwned};
+use serde_json::Value;
+
+use crate::security::tls::{ClientTls, server_name};
+use crate::testing::attempts;
+use crate::testing::certificates::{Authority, lookup};
+use crate::testing::node::Node;
+use crate::testing::secured::SecuredCluster;
+
+/// The status and body of the response. `request` is a path, and a form after a blank.
+fn send(mut stream: impl Read + Write, login: &str, request: &str) -> (u16, String) {
+    let (method, (path, form)) = match request.split_once(' ') {
+        Some(parts) => ("POST", parts),
+        None => ("GET", (request, "")),
+    };
+    let mut headers = format!("Host: localhost\r\nottla-view: 1\r\nContent-Length: {}", form.len());
+    if !login.is_empty() {
+        headers += &format!("\r\nAuthorization: Basic {}", STANDARD.encode(login));
+    }
+    let request = format!("{method} {path} HTTP/1.1\r\n{headers}\r\n\r\n{form}");
+    stream.write_all(request.as_bytes()).unwrap();
+    let mut response = String::new();
+    stream.read_to_string(&mut response).unwrap();
+    (response[9..12].parse().unwrap(), response.split_once("\r\n\r\n").unwrap().1.to_owned())
+}
+
+fn plain(address: SocketAddr, login: &str, request: &str) -> (u16, String) {
+    send(TcpStream::connect(address).unwrap(), login, request)
+}
+
+fn encrypted(address: SocketAddr, tls: &[(String, String)], login: &str, request: &str) -> u16 {
+    let config = ClientTls::new(&lookup(tls)).unwrap().config();
+    let session = ClientConnection::new(config, server_name("localhost").unwrap()).unwrap();
+    send(StreamOwned::new(session, TcpStream::connect(address).unwrap()), login, request).0
+}
+
+#[test]
+fn a_user_has_only_their_own_rights_also_on_other_brokers() {
+    let cluster = SecuredCluster::start(&[]);
+    let page = cluster.node(2).http_address().unwrap();
+    let ask = |user: &str, request: &str| {
+        plain(page, &format!("{user}:{user}-secret"), &format!("/api/{request}"))
+    };
+    // Coordinators and leaders may still be loading.
+    let data = |user: &str, request: &str| -> Value {
+        let found = attempts().map(|()| ask(user, request)).find(|(status, _)| *status != 502);
+        let (status, body) = found.unwrap();
+        assert_eq!(status, 200, "{request}: {body}");
+        serde_json::from_str(&body).unwrap()
+    };
+    for topic in ["open", "listed", "hidden"] {
+        cluster.administer(&format!("topics --create --topic {topic} --replica-assignment 1"));
+        data("admin", &format!("produce name={topic}&value=text"));
+        // One on each broker.
+        for group in ["a", "b"] {
+            let reset = "--reset-offsets --to-earliest --execute";
+            cluster.administer(&format!("consumer-groups --group {group} --topic {topic} {reset}"));
+        }
+    }
+    assert_eq!(data("admin", "groups")["total"], 2);
+    assert_eq!(["topics", "groups"].map(|all| data("alice", all)["total"].clone()), [0, 0]);
+    let allow = |right: &str| {
+        cluster.administer(&format!("acls --add --allow-principal User:alice --operation {right}"));
+    };
+    allow("Read --topic open");
+    allow("Describe --topic listed");
+    for request in ["group?name=a", "group?name=b", "topic?name=hidden", "topic?name=absent"] {
+        assert_eq!(ask("alice", request).0, 403, "{request}");
+    }
+    allow("Describe --group a --group b");
+    let records = data("alice", "records?topic=open&from=oldest");
+    assert_eq!(records["records"][0]["value"]["size"], 4);
+    for request in ["overview", "topics?internal=true", "groups", "group?name=a", "group?name=b"] {
+        assert!(!data("alice", request).to_string().contains("hidden"), "{request}");
+    }
+    let (overview, topic) = (data("alice", "overview"), data("alice", "topic?name=listed"));
+    assert_eq!((&overview["topics"], &overview["counters"]), (&2.into(), &Value::Null));
+    assert_eq!(
+        (&topic["settings"][0], &topic["partitions"][0]["size"]),
+        (&Value::Null, &Value::Null)
+    );
+    for request in [
+        "records?topic=listed&from=oldest",
+        "record?topic=listed&partition=0&offset=0",
+        "consumers?name=hidden",
+        "broker?id=1",
+        "produce name=open&value=text",
+        "create-topic name=new",
+        "delete-topic name=open",
+        "set-topic-setting name=open&key=retention.ms&value=1",
+        "set-broker-setting name=1&key=message.max.bytes&value=5000",
+        "delete-group name=a",
+        "delete-group name=b",
+        "reset-offsets name=a&topic=open&to=latest",
+        "reset-offsets name=b&topic=open&to=latest",
+    ] {
+        assert_eq!(ask("alice", request).0, 403, "{request}");
+    }
+    allow("Read --group a --group b");
+    for group in ["a", "b"] {
+        assert_eq!(ask("alice", &format!("reset-offsets name={group}&to=latest")).0, 403);
+        data("alice", &format!("reset-offsets name={group}&topic=open&to=latest"));
+    }
+}
+
+#[test]
+fn with_tls_only_probes_are_open_and_guesses_are_limited() {
+    let mut cluster = SecuredCluster::new();
+    let settings = [
+        ("ottla.http.ssl.enable", "true"),
+        ("ottla.http.metrics.login.enable", "true"),
+        ("listener.name.http.ssl.client.auth", "requested"),
+    ];
+    cluster.add(&settings).unwrap();
+    let (page, trust) = (cluster.node(1).http_address().unwrap(), cluster.authority.trust());
+    assert_eq!(plain(page, "", "/health").0, 200);
+    for path in ["/metrics", "/api/overview"] {
+        assert_eq!(plain(page, "admin:admin-secret", path).0, 403);
+        assert_eq!(encrypted(page, &trust, "", path), 401);
+        assert_eq!(encrypted(page, &trust, "admin:admin-secret", path), 200);
+    }
+    assert_eq!(encrypted(page, &trust, "alice:alice-secret", "/metrics"), 403);
+    let certificate = cluster.authority.settings("carol");
+    assert_eq!(encrypted(page, &certificate, "", "/api/overview"), 200);
+    assert_eq!(encrypted(page, &certificate, "", "/metrics"), 403);
+    let mut guesses = attempts().map(|()| encrypted(page, &trust, "admin:guess", "/api/overview"));
+    assert_eq!(guesses.find(|status| *status != 401), Some(429));
+}
+
+#[test]
+fn a_secured_broker_without_users_shows_nothing() {
+    let stores = Authority::new().settings("node");
+    let mut settings = Vec::from_iter(stores.iter().map(|(a, b)| (a.as_str(), b.as_str())));
+    settings.extend([
+        ("ottla.http.listener", "127.0.0.1:0"),
+        ("listener.security.protocol.map", "PLAINTEXT:PLAINTEXT,SSL:SSL,CONTROLLER:PLAINTEXT"),
+        ("listeners", "PLAINTEXT://127.0.0.1:0,SSL://127.0.0.1:0,CONTROLLER://127.0.0.1:0"),
+    ]);
+    let node = Node::start(&settings);
+    assert_eq!(plain(node.http_address(), "a:b", "/api/overview").0, 403);
+    assert_eq!(plain(node.http_address(), "", "/metrics").0, 200);
+}
