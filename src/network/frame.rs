@@ -47,7 +47,7 @@ pub enum FrameError {
         max: usize,
     },
     /// The bytes belong to another protocol.
-    #[error("the client uses {0} instead of the Kafka protocol")]
+    #[error("the client uses {0}")]
     OtherProtocol(&'static str),
 }
 
