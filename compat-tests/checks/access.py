@@ -19,10 +19,13 @@ from rig.steps import total, until
 
 BROKER, CONTROLLER = "broker", "controller"
 RESOURCES = {"Topic": 2, "Group": 3, "Cluster": 4, "TransactionalId": 5, "User": 7}
-OPERATIONS = dict(zip("Read Write Create Delete Alter Describe ClusterAction DescribeConfigs AlterConfigs IdempotentWrite CreateTokens DescribeTokens".split(), range(3, 15)))
+OPERATIONS = {"Read": 3, "Write": 4, "Create": 5, "Delete": 6, "Alter": 7, "Describe": 8, "ClusterAction": 9, "DescribeConfigs": 10, "AlterConfigs": 11,
+              "IdempotentWrite": 12, "CreateTokens": 13, "DescribeTokens": 14}
 DENIALS = {29, 30, 31, 53, 65}
 UNKNOWN_SERVER_ERROR = -1
 USERS = 100
+# Kafka runs too briefly to gain from its second compiler.
+JVM = ("-Xmx512m", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC")
 # What a broker chooses by itself.
 CHOSEN = re.compile(r"(Hmac|SubscriptionId|ProducerIdStart)$")
 # Kafka's message quotes the whole request.
@@ -234,7 +237,8 @@ class Side:
 
     def __init__(self, directory: Path, kafka: bool, binary: Path, messages: Messages) -> None:
         ports = free_ports(2)
-        self.broker, self.messages, self.given, self.users = Broker(directory, kafka, binary, ports, self.settings()), messages, {}, {}
+        self.broker, self.messages, self.given, self.users = Broker(directory, kafka, binary, ports, self.settings(), jvm=JVM), messages, {}, {}
+        self.clients = {}
         self.base_time = int(time.time() * 1000) - 5 * RECENT_MS
 
     def settings(self) -> list[str]:
@@ -254,11 +258,17 @@ class Side:
         return client
 
     def call(self, user: str, listener: str, api: str, version: int, values: dict) -> dict:
-        with contextlib.closing(self.connect(user, listener)) as client:
-            try:
-                return client.call(api, version, **values)
-            except (ConnectionError, struct.error):
-                return {"Connection": "closed"}
+        if (user, listener) not in self.clients:
+            self.clients[user, listener] = self.connect(user, listener)
+        try:
+            return self.clients[user, listener].call(api, version, **values)
+        except (ConnectionError, struct.error):
+            self.clients.pop((user, listener)).close()
+            return {"Connection": "closed"}
+        finally:
+            # A handshake begins another login.
+            if api.startswith("Sasl") and (client := self.clients.pop((user, listener), None)):
+                client.close()
 
     def administer(self, api: str, version: int, **values) -> dict:
         """Repeats a request until it succeeds, because coordinators load and metadata spread."""
