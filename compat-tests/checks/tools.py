@@ -1,8 +1,9 @@
 """Compares Ottla's command line tools with Kafka's: the same session against the same kind of broker, on Ottla and on Kafka. A shorter
-session runs against three nodes of Ottla of which one is down.
+session runs against three nodes of Ottla of which one is down, and one about delegation tokens against a secured broker and its controller.
 
 What must differ from run to run is taken out as for the row kafka-tools; beyond that, only what `normalised` names."""
 
+import dataclasses
 import difflib
 import re
 import socketserver
@@ -15,7 +16,8 @@ from pathlib import Path
 from rig import software
 from rig.broker import Broker
 from rig.cluster import Cluster
-from rig.steps import total, until
+from rig.security import Security
+from rig.steps import expect, total, until
 
 TOOLS = "org.apache.kafka.tools."
 # The class of each tool. Those with a + end their process in a way that a session cannot catch.
@@ -413,6 +415,18 @@ producer-perf-test --topic spread --num-records 2000 --record-size 100 --through
 consumer-perf-test --topic spread --num-records 2012
 leader-election --election-type preferred --topic safe --partition 2
 """
+# The user, a line of the session, and what must be printed. HMAC is that of a token which `client` has created.
+TOKENS = [
+    ("stranger", "--describe --owner-principal User:client", "tokens : 0"),
+    ("admin", "--describe --owner-principal User:client", r"(?s)tokens : 1.*User:client +User:client +\[User:node\]"),
+    ("stranger", "--renew --renew-time-period -1 --hmac HMAC", "not valid Owner/Renewer"),
+    ("client", "--renew --renew-time-period 3600000 --hmac HMAC", "Completed renew"),
+    ("stranger", "--create --max-life-time-period -1 --owner-principal User:client", "authorization failed"),
+    ("admin", "--create --max-life-time-period -1 --owner-principal User:stranger", "User:stranger +User:admin"),
+    ("token", "--create --max-life-time-period -1", "not allowed"),
+    ("client", "--expire --expiry-time-period -1 --hmac HMAC", "Completed expire"),
+    ("client", "--expire --expiry-time-period -1 --hmac HMAC", "not found"),
+]
 DEAD = [line for line in SESSION.splitlines() if "localhost:1" in line or "FOREIGN" in line]
 # Lines of the session whose output is known not to equal Kafka's, each with its reason.
 KNOWN = {
@@ -431,7 +445,7 @@ KNOWN = {
 # Tools that wait for records or measure.
 SLOW = {"console-consumer", "consumer-perf-test", "e2e-latency", "producer-perf-test", "verifiable-consumer", "verifiable-producer"}
 # What the tools are compared against.
-KINDS = ["ottla", "kafka", "degraded"]
+KINDS = ["ottla", "kafka", "degraded", "tokens"]
 # Tools that need no broker.
 OFFLINE = {"dump-log", "storage"}
 
@@ -548,6 +562,7 @@ def normalised(text, tool):
 
 # Besides, what the tools that measure print; of the others, sizes and times.
 MEASURED = {
+    "delegation-tokens": [(r"\S{86}==", "HMAC"), (r"(?m)(^|: )[\w-]{22}(?= |$)", "ID"), (r"\d{4}-\d\d-\d\dT\d\d:\d\d", "DATE")],
     "producer-perf-test": [(r"(?m)^(\d+( steady state)? records sent).*", r"\1")],
     "consumer-perf-test": [(r"(?m)^\d{4}-\d\d-\d\d [^,]+, [^,]+, [^,]+, [^,]+, (\d+),.*", r"\1 records")],
     "e2e-latency": [(r"\d+\.\d+(E-?\d+)?|= \d+", "N")],
@@ -606,6 +621,35 @@ def compare_degraded(binary):
     return compare(steps, *outputs)
 
 
+def token_steps(broker, security, binary):
+    """Creates a token; returns the steps of TOKENS."""
+    def steps(user, line):
+        return session(broker, f"delegation-tokens --command-config {logins[user].file(broker.directory)} {line}")
+
+    def printed(user, line):
+        return native(steps(user, line), binary)[0][0]
+
+    logins = {"admin": security.admin, "client": security.client, "stranger": security.stranger}
+    token, hmac = printed("client", "--create --max-life-time-period -1 --renewer-principal User:node").splitlines()[-1].split()[:2]
+    until("the broker knows the token", lambda: "tokens : 1" in printed("client", "--describe"))
+    logins["token"] = dataclasses.replace(security.client, user=token, password=hmac, is_token=True)
+    return [step for user, line, _ in TOKENS for step in steps(user, line.replace("HMAC", hmac))]
+
+
+def compare_tokens(binary):
+    """The broker is no controller, so it forwards the requests."""
+    outputs, security = [], Security()
+    for tools in ("java", "native"):
+        with tempfile.TemporaryDirectory() as directory, Cluster(directory, binary, nodes=1, security=security) as cluster:
+            broker = cluster.add_broker()
+            cluster.start()
+            steps = token_steps(broker, security, binary)
+            outputs.append(java(steps, Path(directory)) if tools == "java" else native(steps, binary)[0])
+    for (*_, pattern), text in zip(TOKENS, outputs[1]):
+        expect(pattern, text)
+    return compare(steps, *outputs)
+
+
 def options(parser):
     parser.add_argument("--broker", action="append", choices=KINDS, help="only against this broker")
     parser.add_argument("--binary", type=Path, help="this program instead of building one")
@@ -616,8 +660,8 @@ def run(arguments):
     totals = (0, 0, 0)
     for kind in arguments.broker or KINDS:
         print(f"against {kind}", flush=True)
-        if kind == "degraded":
-            totals = total([totals, compare_degraded(binary)])
+        if kind in ("degraded", "tokens"):
+            totals = total([totals, (compare_degraded if kind == "degraded" else compare_tokens)(binary)])
             continue
         outputs = []
         # Kafka has an authorizer, and the tools the right to do everything.
