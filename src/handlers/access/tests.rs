@@ -377,7 +377,7 @@ fn a_request_has_its_effect_only_with_the_right() {
         (has_quota, node.log_end("t"), node.log_end("__consumer_offsets"))
     };
     // A coordinator that is still loading would store nothing either.
-    node.grant_only(&[group(Read)]);
+    node.grant_only(&[group(Read), topic(Read, "t")]);
     assert!(attempts().any(|()| errors(&node.call(8, &offset_commit())).is_empty()));
     node.grant_only(&[]);
     node.refuses(offset_commit(), &[group(Read)]);
