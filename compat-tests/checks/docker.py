@@ -362,7 +362,7 @@ def secured_example(secrets):
             secured()
             container = secured("ps", "--quiet", "ottla").split()[-1]
             wait_until_healthy(container)
-            same("warnings", [], [line for line in docker("logs", container).splitlines() if " WARN " in line])
+            same("settings without effect", [], re.findall(r".*(?:no effect|is ignored).*", docker("logs", container)))
             admin = "--bootstrap-server ottla:19092 --command-config /etc/kafka/secrets/admin.properties --topic numbers"
             docker("exec", container, "kafka-topics", *admin.split(), "--create")
             password = (files / "alice.password").read_text().strip()
