@@ -17,9 +17,11 @@ use crate::Principal;
 pub(super) struct Entry {
     pub acl: Arc<Acl>,
     pub host: Host,
+    principal_hash: u64,
 }
 
-/// The ACLs of one pattern, sorted by principal.
+/// The ACLs of one pattern, sorted by the hash of their principal, so that a check compares few
+/// names.
 #[derive(Clone, Default)]
 pub(super) struct Entries(Option<Arc<Vec<Entry>>>);
 
@@ -47,7 +49,20 @@ fn principal_of(acl: &Acl) -> (&[u8], &[u8]) {
     colon.map_or((text, &[]), |colon| (&text[..colon], &text[colon + 1..]))
 }
 
-/// The order of the ACLs of a pattern. The id does not count.
+/// FNV-1a. Principals that collide only cost comparisons.
+const fn hash_of((kind, name): (&[u8], &[u8])) -> u64 {
+    const fn add(mut hash: u64, mut bytes: &[u8]) -> u64 {
+        while let [first, rest @ ..] = bytes {
+            (hash, bytes) = ((hash ^ *first as u64).wrapping_mul(0x100_0000_01b3), rest);
+        }
+        hash
+    }
+    add(add(0xcbf2_9ce4_8422_2325, kind), name)
+}
+
+const ALL_USERS: (&[u8], &[u8]) = (b"User", WILDCARD.as_bytes());
+
+/// The order of ACLs whose principals have the same hash. The id does not count.
 fn compare(a: &Acl, b: &Acl) -> Ordering {
     let rest = |acl: &Acl| (acl.operation, acl.permission_type, acl.pattern_type);
     (principal_of(a), a.host.as_bytes(), rest(a)).cmp(&(
@@ -69,22 +84,27 @@ impl Entries {
     /// Those for this principal and for all users.
     pub(super) fn of<'a>(&'a self, principal: &Principal) -> impl Iterator<Item = &'a Entry> {
         let own = (principal.kind.as_bytes(), principal.name.as_bytes());
-        self.of_name(own).chain(self.of_name((b"User", WILDCARD.as_bytes())))
+        self.of_name(own, hash_of(own)).chain(self.of_name(ALL_USERS, const { hash_of(ALL_USERS) }))
     }
 
-    fn of_name<'a>(&'a self, name: (&[u8], &[u8])) -> impl Iterator<Item = &'a Entry> {
-        let first = self.all().partition_point(|entry| principal_of(&entry.acl) < name);
-        self.all()[first..].iter().take_while(move |entry| principal_of(&entry.acl) == name)
+    fn of_name<'a>(&'a self, name: (&[u8], &[u8]), hash: u64) -> impl Iterator<Item = &'a Entry> {
+        let first = self.all().partition_point(|entry| entry.principal_hash < hash);
+        let same = self.all()[first..].iter().take_while(move |entry| entry.principal_hash == hash);
+        same.filter(move |entry| principal_of(&entry.acl) == name)
     }
 
     /// The position of the first ACL that is not less than this one.
     fn position(&self, acl: &Acl) -> usize {
-        self.all().partition_point(|entry| compare(&entry.acl, acl).is_lt())
+        let hash = hash_of(principal_of(acl));
+        self.all().partition_point(|entry| {
+            entry.principal_hash.cmp(&hash).then_with(|| compare(&entry.acl, acl)).is_lt()
+        })
     }
 
     fn insert(&mut self, acl: Arc<Acl>) {
         let (at, host) = (self.position(&acl), Host::parse(&acl.host));
-        Arc::make_mut(self.0.get_or_insert_default()).insert(at, Entry { acl, host });
+        let entry = Entry { principal_hash: hash_of(principal_of(&acl)), acl, host };
+        Arc::make_mut(self.0.get_or_insert_default()).insert(at, entry);
     }
 
     fn remove(&mut self, acl: &Acl) {
