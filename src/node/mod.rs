@@ -141,7 +141,9 @@ impl Broker {
         let of_users = if config.node().is_broker { &clients } else { &controllers };
         let security = http_security::configure(http.as_ref(), &config, &tls, of_users, platform)?;
         let bound = clients.iter().chain(&controllers);
-        if let Some(line) = listeners::exposure_warning(bound, http.as_ref().map(Http::address)) {
+        let open_http =
+            http.as_ref().filter(|_| !config.get(keys::OTTLA_HTTP_METRICS_LOGIN_ENABLE));
+        if let Some(line) = listeners::exposure_warning(bound, open_http.map(Http::address)) {
             warn!("{line}");
         }
         let logins = sasl::authenticators(clients.iter().chain(&controllers));
