@@ -107,6 +107,7 @@ topics --list --bootstrap-server LISTENER
 topics --list --topic (?!a).*(?<!d)
 topics --list --topic \\Qa.b\\E|\\p{{Lower}}+
 console-producer --topic a.b --reader-property parse.key=true --reader-property key.separator=: << k1:one\\nk2:two\\nk3:three\\n
+pause 2000
 console-producer --topic a.b --compression-codec lz4 << plain\\n\\nlast
 console-producer --topic a.b --reader-property parse.headers=true --reader-property null.marker=NULL << h:1,i:2\\twith headers\\nNULL\\tNULL\\n
 console-producer --topic a.b --compression-codec nothing << x\\n
@@ -154,6 +155,7 @@ pause 1000
 configs --describe --broker 1
 configs --describe --broker 9
 configs --alter --user alice --add-config producer_byte_rate=1000,consumer_byte_rate=20000000
+pause 1000
 configs --describe --user alice
 configs --alter --user alice --delete-config producer_byte_rate,consumer_byte_rate
 configs --alter --user bob --add-config SCRAM-SHA-256=[iterations=8192,password=secret]
@@ -319,6 +321,7 @@ producer-perf-test --topic perf --num-records 200 --payload-monotonic --throughp
 producer-perf-test --topic perf --num-records 20 --payload-file OFFSETS --throughput -1 --warmup-records 10 --producer-props acks=1
 producer-perf-test --topic perf --num-records 0 --record-size 1 --throughput -1
 producer-perf-test --topic perf --num-records 5 --throughput -1
+pause 1000
 get-offsets --topic perf
 transactions list
 transactions describe --transactional-id perf
