@@ -43,7 +43,7 @@ fn start(more: &[(&str, &str)]) -> Node {
 }
 
 fn handshake(client: &mut Client, version: i16) -> i16 {
-    let request = SaslHandshakeRequest { mechanism: "PLAIN".into(), ..Default::default() };
+    let request = SaslHandshakeRequest { mechanism: "PLAIN".into() };
     client.call::<_, SaslHandshakeResponse>(version, &request).error_code
 }
 
@@ -83,7 +83,7 @@ fn a_short_message_without_a_header_follows_handshake_v0() {
     let entry = "org.apache.kafka.common.security.plain.PlainLoginModule required user_a=b;";
     let node = start(&[(SETTINGS[4].0, entry)]);
     let mut socket = std::net::TcpStream::connect(node.address()).unwrap();
-    let request = SaslHandshakeRequest { mechanism: "PLAIN".into(), ..Default::default() };
+    let request = SaslHandshakeRequest { mechanism: "PLAIN".into() };
     let handshake = crate::testing::client::encode(1, "", 0, &request, 0);
     let metadata = crate::testing::client::encode(2, "", 1, &MetadataRequest::default(), 0);
     socket.write_all(&[&handshake, &b"\0\0\0\x04\0a\0b"[..], &metadata].concat()).unwrap();

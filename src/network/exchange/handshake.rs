@@ -146,7 +146,7 @@ fn ask_mechanism(
     if exchange.version::<SaslHandshakeRequest>() < Some(SASL_HANDSHAKE) {
         return Err(without_sasl());
     }
-    let request = SaslHandshakeRequest { mechanism: mechanism.into(), ..Default::default() };
+    let request = SaslHandshakeRequest { mechanism: mechanism.into() };
     Ok(exchange.request(SASL_HANDSHAKE, &request)?)
 }
 
@@ -213,7 +213,6 @@ mod tests {
         let mechanisms = SaslHandshakeResponse {
             error_code: handshake_error,
             mechanisms: vec!["SCRAM-SHA-256".into()],
-            ..Default::default()
         };
         let mut exchange = Exchange::new(String::new());
         let (mut handshake, _) = Handshake::start(&mut exchange, Some(login)).unwrap();

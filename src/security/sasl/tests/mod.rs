@@ -108,7 +108,7 @@ fn frame<Q: Message>(version: i16, request: &Q) -> Bytes {
 }
 
 fn handshake(version: i16, mechanism: &str) -> Bytes {
-    frame(version, &SaslHandshakeRequest { mechanism: mechanism.into(), ..Default::default() })
+    frame(version, &SaslHandshakeRequest { mechanism: mechanism.into() })
 }
 
 fn authenticate(message: &[u8]) -> Bytes {
