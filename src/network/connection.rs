@@ -209,12 +209,27 @@ impl Connection {
 
     async fn follow_up(&mut self, follow_up: FollowUp) -> Result<(), End> {
         match follow_up {
-            // A disconnect does not end it: requests with acks=0 may still be unread.
-            FollowUp::Mute(time) => match within(time, stopped(&mut self.stopping)).await {
-                Some(()) => Err(End::Stopping),
-                None => Ok(()),
-            },
+            FollowUp::Mute(time) => {
+                // Boxed, so that connections without quotas do not grow.
+                Box::pin(within(time, self.until_ended())).await.map_or(Ok(()), Err)
+            }
         }
+    }
+
+    /// Ends when the broker stops, or the client disconnects without another request. One with acks=0
+    /// must still be processed after a disconnect.
+    async fn until_ended(&mut self) -> End {
+        if self.buffer.is_empty() {
+            self.buffer = BytesMut::new();
+            let read = self.stream.read_buf(&mut self.buffer, |buffer| reserve(buffer, READ_ROOM));
+            tokio::select! {
+                biased;
+                () = stopped(&mut self.stopping) => return End::Stopping,
+                read = read => if let Err(end) = received(read) { return end },
+            }
+        }
+        stopped(&mut self.stopping).await;
+        End::Stopping
     }
 
     pub(super) async fn dispatch(&mut self, frame: Bytes) -> Result<Reply, End> {

@@ -306,6 +306,22 @@ async fn a_muted_connection_gets_its_response_and_then_waits() {
 }
 
 #[tokio::test]
+async fn a_muted_connection_ends_with_its_client_unless_a_request_is_left() {
+    let server = start();
+    let (mut done, mut sending) = (connect(&server).await, connect(&server).await);
+    is_answered(&mut done, b"Throttle").await;
+    done.shutdown().await.unwrap();
+    assert!(crate::sys::clock::within(IDLE / 10, is_closed(done)).await.unwrap());
+    is_answered(&mut sending, b"Throttle").await;
+    sending.write_all(&framed(b"last one")).await.unwrap();
+    sending.shutdown().await.unwrap();
+    is_answered(&mut connect(&server).await, b"still here").await;
+    assert_eq!(server.begun.load(Ordering::SeqCst), 3);
+    tokio::time::pause();
+    assert_eq!(receive(&mut sending).await, b"last one");
+}
+
+#[tokio::test]
 async fn a_muted_connection_does_not_delay_the_shutdown() {
     let server = start();
     let mut muted = connect(&server).await;
