@@ -121,10 +121,11 @@ def connections_per_second(address, threads):
         while time.monotonic() < end:
             with contextlib.suppress(ConnectionError), contextlib.closing(wire.Connection(address)) as connection:
                 connection.call(wire.api_versions())
-                served += time.monotonic() < end
+                served += end - SECONDS < time.monotonic() < end
         return served
 
-    end = time.monotonic() + SECONDS
+    # An address first uses up its burst.
+    end = time.monotonic() + 5 + SECONDS
     with ThreadPoolExecutor(threads) as pool:
         return sum(pool.map(connect, range(threads))) / SECONDS
 

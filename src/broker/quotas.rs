@@ -140,9 +140,11 @@ fn rate_limits(config: &Config) -> RateLimits {
             let text = config.of_listener(&endpoint.listener, key.name)?;
             Some((endpoint.listener.clone(), limit(text.trim().parse().ok()?)?))
         });
+    let window = window(config, QuotaKind::Request);
     RateLimits {
         total: limit(config.get(key)),
         listeners: listeners.collect(),
-        burst: window(config, QuotaKind::Request).sample,
+        burst: window.sample,
+        address_burst: window.complete(),
     }
 }

@@ -243,8 +243,8 @@ impl Admissions {
             return None;
         }
         let mut state = self.state.lock();
-        let burst = state.rates.burst();
-        let delay = state.addresses.admit(ip, burst, now).err()?;
+        let (burst, address_burst) = (state.rates.burst(), state.rates.address_burst());
+        let delay = state.addresses.admit(ip, address_burst, now).err()?;
         // One address must not use up the rate of all.
         state.record_rate(listener, -1.0, now);
         drop(state);

@@ -17,6 +17,8 @@ pub struct RateLimits {
     pub listeners: BTreeMap<String, u32>,
     /// The connections of this time can arrive at once.
     pub burst: Duration,
+    /// The same for `connection_creation_rate`. It is longer, because those above it fail.
+    pub address_burst: Duration,
 }
 
 /// The recent connections of all listeners that have a limit.
@@ -45,6 +47,11 @@ impl ConnectionRates {
     /// See [`RateLimits::burst`].
     pub fn burst(&self) -> Duration {
         self.limits.burst
+    }
+
+    /// See [`RateLimits::address_burst`].
+    pub fn address_burst(&self) -> Duration {
+        self.limits.address_burst
     }
 
     /// The time until the listener may accept a connection. A protected one has only its own limit.
@@ -93,10 +100,9 @@ mod tests {
     fn clients_use_up_neither_the_rate_of_brokers_nor_that_of_the_controller() {
         let (mut rates, now) = (ConnectionRates::default(), Duration::ZERO);
         let listeners = [("SLOW".to_owned(), 0), ("BROKERS".to_owned(), 20)].into();
-        rates.set_limits(
-            RateLimits { total: Some(5), listeners, burst: Duration::from_secs(1) },
-            now,
-        );
+        let burst = Duration::from_secs(1);
+        rates
+            .set_limits(RateLimits { total: Some(5), listeners, burst, address_burst: burst }, now);
         let mut accepted = |name: &str, kind| {
             let (listener, is_protected) =
                 (ListenerInfo { name: name.to_owned(), kind }, name == "BROKERS");

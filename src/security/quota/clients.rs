@@ -18,6 +18,9 @@ const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
 /// Maximum debt in bytes. A client that gives up on its muted connection and sends its request
 /// again must not be locked out for ever.
 const MAX_BYTE_DEBT: Duration = Duration::from_secs(300);
+/// Producers that disconnect instead of waiting leave their debt to those that stay. Beyond this time,
+/// which is below the default timeouts of clients, they owe only the bytes of the window, as in Kafka.
+const MAX_OLD_DEBT: Duration = Duration::from_secs(20);
 
 /// What a quota limits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -251,8 +254,13 @@ impl ClientQuota {
 impl Sensor {
     fn take(&mut self, kind: QuotaKind, window: Window, amount: f64, now: Duration) {
         self.bucket.take(amount, now);
-        self.bucket.limit_debt(kind.max_debt(window));
         self.samples.update(window, now, |sample| sample.amount += amount);
+        self.bucket.limit_debt(kind.max_debt(window));
+        if kind == QuotaKind::Produce && self.bucket.delay(now) > MAX_OLD_DEBT {
+            let recent = self.samples.amount(window, now) / self.bucket.rate();
+            let recent = Duration::try_from_secs_f64(recent).unwrap_or(Duration::MAX);
+            self.bucket.limit_debt(recent.max(MAX_OLD_DEBT));
+        }
     }
 
     fn throttle(&mut self, kind: QuotaKind, window: Window, now: Duration) -> Duration {

@@ -1,4 +1,4 @@
-//! Recent use and throttle times, for the metrics. `[P]`
+//! Recent use and throttle times. `[P]`
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -16,6 +16,11 @@ impl Window {
     /// The length of all samples.
     pub fn total(self) -> Duration {
         self.sample.saturating_mul(self.samples)
+    }
+
+    /// The shortest time over which Kafka averages: all samples but the current one.
+    pub fn complete(self) -> Duration {
+        self.total().saturating_sub(self.sample).max(self.sample)
     }
 }
 
@@ -58,9 +63,12 @@ impl Samples {
     /// The amount per second. As in Kafka, all samples but the current one count as complete.
     pub fn rate(&self, window: Window, now: Duration) -> f64 {
         let oldest = self.recent(window, now).next().map_or(now, |sample| sample.start);
-        let complete = window.total().saturating_sub(window.sample).max(window.sample);
-        let amount = self.recent(window, now).fold(0.0, |sum, sample| sum + sample.amount);
-        amount / now.saturating_sub(oldest).max(complete).as_secs_f64()
+        self.amount(window, now) / now.saturating_sub(oldest).max(window.complete()).as_secs_f64()
+    }
+
+    /// The amount of the whole window.
+    pub fn amount(&self, window: Window, now: Duration) -> f64 {
+        self.recent(window, now).fold(0.0, |sum, sample| sum + sample.amount)
     }
 
     /// The average of the throttle times that were not zero.

@@ -140,6 +140,14 @@ fn throttle_times_and_debts_are_limited() {
 }
 
 #[test]
+fn producers_that_do_not_wait_leave_no_lasting_debt() {
+    let mut quota = quota(QuotaKind::Produce, &[(Each, Absent, 100.0)]);
+    let waits = (0..600).map(|second| quota.record(ALICE, 500.0, START + second * SECOND));
+    assert_eq!(waits.max(), Some(55 * SECOND), "five times the quota for a window");
+    assert_eq!(quota.record(ALICE, 1.0, START + 611 * SECOND), 20 * SECOND);
+}
+
+#[test]
 fn mutations_can_burst_for_the_whole_window_and_exceed_it_once() {
     let mut quota = quota(QuotaKind::ControllerMutation, &[(Each, Absent, 2.0)]);
     assert_eq!(quota.try_record(ALICE, 22.0, START), Ok(()));
@@ -172,7 +180,7 @@ fn many_client_ids_neither_erase_a_debt_nor_get_unlimited_sensors() {
     assert_eq!(record("named", START), Duration::ZERO);
     let later = START + 20 * SECOND;
     assert_eq!(record("new", later), Duration::ZERO, "idle sensors make room");
-    assert_eq!(record("app", later), 81 * SECOND);
+    assert_eq!(record("app", later), 20 * SECOND);
     assert_eq!(quota.usage(usize::MAX, 100, later).len(), 2);
 }
 
