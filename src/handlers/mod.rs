@@ -173,7 +173,9 @@ pub fn handle(
     let (parts, turn, fetcher) = (parts.clone(), Turn::default(), OnceLock::new());
     let (is_forwarded, meter) = (false, None);
     let mut call = Call { parts, connection, header, received, is_forwarded, turn, fetcher, meter };
-    if call.parts.quotas.has_any() && call.connection.listener.kind == ListenerKind::Broker {
+    if call.parts.quotas.has_any()
+        && quotas::is_metered(&call.parts, &call.connection, call.header.api)
+    {
         let meter = Meter::start(&call.parts, &call.connection, &call.header, size);
         call.meter = Some(Arc::clone(&meter));
         return meter.enforce(dispatch(call, body, is_large));

@@ -18,7 +18,7 @@ use super::RequestContext;
 use super::fetch::read::{ReadResult, read_pending, settle};
 use super::quorum::fetch_metadata;
 use super::quotas::Meter;
-use crate::broker::fetch_sessions::session::NO_SESSION;
+use crate::broker::fetch_sessions::session::{FINAL_EPOCH, NO_SESSION};
 use crate::broker::fetch_sessions::{Kind, Shared};
 use crate::config::ignored::RACK_AWARE;
 use crate::config::keys;
@@ -171,7 +171,11 @@ impl Params {
         };
         let old_consumer = replica == CONSUMER && context.api_version < FROM_FOLLOWER;
         let broker_max = context.broker.config.current().get(keys::FETCH_MAX_BYTES);
-        let meter = context.meter.filter(|_| replica == CONSUMER || !context.exempt_node());
+        let meter = context.meter.filter(|_| {
+            let is_of_nodes =
+                follower.is_some() || (replica != CONSUMER && recovers(context, request));
+            !(is_of_nodes && context.exempt_node())
+        });
         let quota_max = meter.map_or(i32::MAX, Meter::max_fetch_bytes);
         let max_bytes = request.max_bytes.min(broker_max).min(quota_max).max(0);
         let wait = Duration::from_millis(u64::try_from(request.max_wait_ms).unwrap_or(0));
@@ -190,6 +194,17 @@ impl Params {
     fn time_left(&self, context: &RequestContext<'_>) -> Duration {
         self.deadline.saturating_sub(context.broker.clock.monotonic())
     }
+}
+
+/// True if only partitions without a leader are read, as by a node that compares their replicas.
+fn recovers(context: &RequestContext<'_>, request: &FetchRequest) -> bool {
+    let image = context.image();
+    request.session_epoch == FINAL_EPOCH
+        && request.topics.iter().all(|topic| {
+            let mut named =
+                topic.partitions.iter().map(|it| image.partition(&topic.topic, it.partition));
+            named.all(|partition| partition.is_some_and(|partition| partition.leader.is_none()))
+        })
 }
 
 /// The rack in the request, if it matters (KIP-392).

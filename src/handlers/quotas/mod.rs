@@ -3,8 +3,8 @@
 //! While any quota exists, each request has a [`Meter`]. A client above its quota gets its response
 //! at once, with the throttle time in it, and its connection is muted for that time.
 //!
-//! Nodes never throttle each other. Nothing that is sent to a controller's listener counts, except
-//! for the mutations in an Envelope, whose throttle time the forwarding broker applies.
+//! What only nodes send is exempt. On a controller's listener only mutations count: those of clients,
+//! and those in an Envelope, whose throttle time the forwarding broker applies.
 
 mod encoded;
 pub mod mutations;
@@ -23,14 +23,28 @@ use crate::broker::BrokerParts;
 use crate::broker::authorizer::{CLUSTER_NAME, Operation, ResourceType};
 use crate::network::{ConnectionInfo, FollowUp, PendingReply, Reply};
 use crate::protocol::Str;
-use crate::protocol::apis::Api;
+use crate::protocol::apis::{Api, ListenerKind};
 use crate::protocol::request::RequestHeader;
 use crate::security::quota::{Client, QuotaKind};
 
 /// First version of ApiVersions that names the software, by which a repeated one is recognized.
 const NAMES_SOFTWARE: i16 = 3;
+/// The software of nodes in ApiVersions.
+const OWN_SOFTWARE: &str = "ottla";
 /// Maximum random addition to the throttle time of a fetch. The quota accrues meanwhile.
 const MAX_SPREAD: Duration = Duration::from_millis(200);
+
+/// False for requests that no quota applies to.
+pub fn is_metered(parts: &BrokerParts, connection: &ConnectionInfo, api: Api) -> bool {
+    connection.listener.kind == ListenerKind::Broker
+        || (matches!(api, Api::CreateTopics | Api::CreatePartitions | Api::DeleteTopics)
+            && !can_be_node(parts, connection))
+}
+
+fn can_be_node(parts: &BrokerParts, connection: &ConnectionInfo) -> bool {
+    let (operation, cluster) = (Operation::ClusterAction, ResourceType::Cluster);
+    parts.allows(&connection.principal, connection.peer.ip(), operation, cluster, CLUSTER_NAME)
+}
 
 /// What one request has used, and how long its client must wait for that.
 #[derive(Debug)]
@@ -84,7 +98,11 @@ impl Meter {
             && header.api_version >= NAMES_SOFTWARE
             && connection.software.get().is_none();
         meter.state.lock().is_timed = !is_handshake;
+        // A node asks again after its login.
+        let is_own_software =
+            || connection.software.get().is_some_and(|it| it.name == OWN_SOFTWARE);
         let is_of_nodes = header.api == Api::WriteTxnMarkers
+            || (header.api == Api::ApiVersions && is_own_software())
             || (header.api == Api::AddPartitionsToTxn && header.api_version >= FROM_BROKERS);
         if is_of_nodes {
             meter.exempt_node();
@@ -129,9 +147,7 @@ impl Meter {
 
     /// Does not count the time if the principal can be a node's, and returns whether it can.
     fn exempt_node(&self) -> bool {
-        let ConnectionInfo { principal, peer, .. } = &*self.connection;
-        let (operation, cluster) = (Operation::ClusterAction, ResourceType::Cluster);
-        let is_node = self.parts.allows(principal, peer.ip(), operation, cluster, CLUSTER_NAME);
+        let is_node = can_be_node(&self.parts, &self.connection);
         self.state.lock().is_timed &= !is_node;
         is_node
     }

@@ -6,10 +6,12 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::encoded::raise_throttle_time;
+use crate::broker::authorizer::{CLUSTER_NAME, Operation, ResourceType};
 use crate::handlers::forwarding::write_principal;
 use crate::network::Principal;
 use crate::protocol::apis::Api;
 use crate::protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
+use crate::protocol::messages::create_acls_request::AclCreation;
 use crate::protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use crate::protocol::messages::create_topics_request::CreatableTopic;
 use crate::protocol::messages::fetch_request::{FetchPartition, FetchTopic};
@@ -130,8 +132,8 @@ fn a_throttled_fetch_is_empty_and_its_session_skips_nothing() {
         let full = call(&mut limited(&node), version, &fetch(0));
         assert!(full.responses.is_empty() && full.throttle_time_ms > 100_000);
     }
-    let of_node = call(&mut limited(&node), 12, &requests::Fetch { replica_id: -2, ..fetch(0) });
-    assert_eq!((record_bytes(&of_node) / 100_000, of_node.throttle_time_ms), (3, 0));
+    let debugging = call(&mut limited(&node), 12, &requests::Fetch { replica_id: -2, ..fetch(0) });
+    assert!(debugging.responses.is_empty() && debugging.throttle_time_ms > 100_000);
 
     set_quota(&node, QuotaKind::Fetch, None);
     let unchanged = requests::Fetch { session_id, session_epoch: 2, ..Default::default() };
@@ -164,6 +166,75 @@ fn request_time_throttles_clients_and_never_nodes() {
     let mut of_node = Client::connect(node.controller_address());
     of_node.client_id = LIMITED;
     assert_eq!(call(&mut of_node, 7, &creation(&[("u", 1)])).throttle_time_ms, 0);
+}
+
+#[test]
+fn a_node_is_not_throttled_when_it_asks_for_versions_again() {
+    let node = Node::start(&[("quota.window.size.seconds", "100")]);
+    set_quota(&node, QuotaKind::Request, Some(1e-12));
+    let ask_twice = |software: &str| {
+        let (client_software_name, client_software_version) = (software.into(), "1".into());
+        let request = requests::ApiVersions {
+            client_software_name,
+            client_software_version,
+            ..Default::default()
+        };
+        let mut client = limited(&node);
+        [(); 2].map(|()| call(&mut client, 3, &request).throttle_time_ms)
+    };
+    assert_eq!([ask_twice("other"), ask_twice("ottla")], [[0, 100_000], [0, 0]]);
+}
+
+#[test]
+fn an_address_can_open_the_connections_of_a_window_at_once() {
+    let node = Node::start(&[("quota.window.num", "1001")]);
+    let entry = EntryData {
+        entity: vec![EntityData {
+            entity_type: "ip".into(),
+            entity_name: None,
+            ..Default::default()
+        }],
+        ops: vec![OpData {
+            key: "connection_creation_rate".into(),
+            value: 1.0,
+            ..Default::default()
+        }],
+        ..Default::default()
+    };
+    let request = requests::AlterClientQuotas { entries: vec![entry], ..Default::default() };
+    assert_eq!(call(&mut node.client(), 1, &request).entries[0].error_code, 0);
+    // The quota of the address is in force when a later one is.
+    set_quota(&node, QuotaKind::Produce, Some(1.0));
+    for _ in 0..50 {
+        assert_eq!(call(&mut node.client(), 0, &requests::ApiVersions::default()).error_code, 0);
+    }
+}
+
+#[test]
+fn a_client_of_the_controller_has_its_quota_of_mutations() {
+    let node = Node::start(&[
+        ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
+        ("allow.everyone.if.no.acl.found", "true"),
+    ]);
+    set_quota(&node, QuotaKind::ControllerMutation, Some(0.01));
+    let create = |names: [&str; 2]| {
+        let mut client = Client::connect(node.controller_address());
+        client.client_id = LIMITED;
+        call(&mut client, 7, &creation(&names.map(|name| (name, 3)))).topics[1].error_code
+    };
+    assert_eq!(create(["a", "b"]), 0, "with ClusterAction");
+    let of_other = AclCreation {
+        resource_type: ResourceType::Cluster.code(),
+        resource_name: CLUSTER_NAME.into(),
+        principal: "User:node".into(),
+        host: "*".into(),
+        operation: Operation::All.code(),
+        permission_type: 3,
+        ..Default::default()
+    };
+    let request = requests::CreateAcls { creations: vec![of_other], ..Default::default() };
+    assert_eq!(call(&mut node.client(), 3, &request).results[0].error_code, 0);
+    assert_eq!(create(["c", "d"]), THROTTLED);
 }
 
 #[test]
