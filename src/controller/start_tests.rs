@@ -86,6 +86,7 @@ fn start_with(disk: &MemoryDisk, snapshots: SnapshotRules) -> Result<Node, Strin
             transport: Arc::new(Tcp),
             runtime: tokio::runtime::Handle::current(),
             cluster_id: "cluster".into(),
+            listener: "CONTROLLER".to_owned(),
             endpoints: endpoints(),
             timeout: Duration::from_secs(1),
             fetch_bytes: 1000,

@@ -161,6 +161,7 @@ pub fn start(
             transport: platform.to_controllers(),
             runtime,
             cluster_id: store.cluster_id().into(),
+            listener: node.controller_listener_names.first().cloned().unwrap_or_default(),
             endpoints: voter_endpoints(endpoints),
             timeout: settings.millis(keys::CONTROLLER_QUORUM_REQUEST_TIMEOUT_MS),
             fetch_bytes: settings.get(keys::CONTROLLER_QUORUM_FETCH_MAX_BYTES),

@@ -143,6 +143,41 @@ async fn voters_of_the_configuration_can_be_written_to_the_log() {
     }
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_is_told_the_leaders_address_on_the_listener_that_it_uses() {
+    let (one, two) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let overrides = [
+        ("log.dirs", one.path().to_str().unwrap()),
+        ("listeners", &format!("{LISTENERS},OLD://127.0.0.1:0")),
+        ("controller.listener.names", "OLD,CONTROLLER"),
+        (
+            "listener.security.protocol.map",
+            "PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,OLD:PLAINTEXT",
+        ),
+    ];
+    let first = Broker::start(Config::from_overrides(&overrides).unwrap()).await.unwrap();
+    let address = first.controller_addresses()[0];
+    let overrides = [
+        ("log.dirs", two.path().to_str().unwrap()),
+        ("node.id", "2"),
+        ("process.roles", "broker"),
+        ("listeners", "PLAINTEXT://127.0.0.1:0"),
+        ("controller.quorum.bootstrap.servers", &address.to_string()),
+    ];
+    let (cluster_id, node_id) = (first.core.parts.cluster_id.to_string(), SECOND.id);
+    let identity = MetaProperties { cluster_id, node_id, directory_id: SECOND.directory };
+    identity.write(&*RealDisk::shared(), two.path()).unwrap();
+    let second = Broker::start(Config::from_overrides(&overrides).unwrap()).await.unwrap();
+    let leaders_port = |node: &Broker| {
+        let raft = node.core.parts.controller.raft().unwrap();
+        crate::testing::attempts().find_map(|()| raft.leader_address()).unwrap().1
+    };
+    assert_ne!(leaders_port(&first), address.port());
+    assert_eq!(leaders_port(&second), address.port());
+    second.stop().await;
+    first.stop().await;
+}
+
 async fn create(broker: &Broker, name: &str) -> Result<(), ApiError> {
     let topic = CreateTopic {
         name: name.to_owned(),

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::voters::VoterSet;
+use super::voters::{Voter, VoterSet};
 use super::wire::Address;
 use crate::types::{BrokerId, Offset};
 
@@ -14,13 +14,20 @@ pub struct Membership {
     sets: BTreeMap<Offset, (i16, VoterSet)>,
     /// Their ids are unknown, so they have negative ones, as in Kafka.
     bootstrap_servers: BTreeMap<BrokerId, Address>,
+    /// The listener of the voters to which this node connects.
+    listener: String,
 }
 
 impl Membership {
     /// The voters of `controller.quorum.voters`; empty if log and snapshots contain them.
     pub fn new(configured: VoterSet) -> Self {
         let sets = BTreeMap::from([(Offset::NONE, (0, configured))]);
-        Self { sets, bootstrap_servers: BTreeMap::new() }
+        Self { sets, bootstrap_servers: BTreeMap::new(), listener: String::new() }
+    }
+
+    /// Chooses among the listeners of a voter, which can have different security protocols.
+    pub fn with_listener(self, listener: &str) -> Self {
+        Self { listener: listener.to_owned(), ..self }
     }
 
     /// Adds the controllers of the settings, which still lead to the quorum when the voters in the
@@ -37,9 +44,8 @@ impl Membership {
 
     /// The bootstrap servers that are not at the address of a voter.
     pub fn bootstrap_ids(&self) -> impl Iterator<Item = BrokerId> {
-        let is_voter = |(host, port): &Address| {
-            let mut known = self.voters().iter().filter_map(|voter| voter.endpoints.first());
-            known.any(|known| known.host == *host && known.port == *port)
+        let is_voter = |address: &Address| {
+            self.voters().iter().any(|voter| self.address_of(voter).as_ref() == Some(address))
         };
         self.bootstrap_servers.iter().rev().filter(move |(_, it)| !is_voter(it)).map(|(id, _)| *id)
     }
@@ -47,9 +53,14 @@ impl Membership {
     /// The address of a voter or a bootstrap server.
     pub fn address(&self, node: BrokerId) -> Option<Address> {
         match self.voters().get(node) {
-            Some(voter) => voter.endpoints.first().map(|first| (first.host.clone(), first.port)),
+            Some(voter) => self.address_of(voter),
             None => self.bootstrap_servers.get(&node).cloned(),
         }
+    }
+
+    /// A voter whose listeners have other names is tried at its first one.
+    fn address_of(&self, voter: &Voter) -> Option<Address> {
+        voter.address(&self.listener).or_else(|| voter.address(&voter.endpoints.first()?.name))
     }
 
     /// The newest level of `kraft.version`, committed or not: 1 if log and snapshots contain the
@@ -106,7 +117,7 @@ impl Membership {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::raft::{ReplicaKey, Voter};
+    use crate::raft::{ReplicaKey, VoterEndpoint};
 
     fn voters(ids: &[i32]) -> VoterSet {
         VoterSet::new(ids.iter().map(|id| Voter {
@@ -114,6 +125,21 @@ mod tests {
             endpoints: Vec::new(),
             kraft_versions: (0, 1),
         }))
+    }
+
+    #[test]
+    fn a_voter_is_reached_at_the_listener_that_this_node_uses() {
+        let endpoint =
+            |(name, port): (&str, u16)| VoterEndpoint { name: name.into(), host: "h".into(), port };
+        let voter = Voter {
+            key: ReplicaKey { id: BrokerId(1), directory: None },
+            endpoints: [("OLD", 1), ("NEW", 2)].map(endpoint).into(),
+            kraft_versions: (0, 1),
+        };
+        let membership = Membership::new(VoterSet::new([voter]));
+        let port =
+            |listener| membership.clone().with_listener(listener).address(BrokerId(1)).unwrap().1;
+        assert_eq!(["OLD", "NEW", "OTHER"].map(port), [1, 2, 1]);
     }
 
     #[test]

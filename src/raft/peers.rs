@@ -31,6 +31,8 @@ pub struct PeerSettings {
     pub runtime: Handle,
     /// The cluster id, which all nodes have in common.
     pub cluster_id: Arc<str>,
+    /// The listener to which this node connects: the first of `controller.listener.names`.
+    pub listener: String,
     /// The controller listeners of this node.
     pub endpoints: Vec<VoterEndpoint>,
     /// `controller.quorum.request.timeout.ms`

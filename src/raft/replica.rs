@@ -268,6 +268,18 @@ impl Shared {
         self.state.lock().address(node)
     }
 
+    /// The address of a node for those that connect to `listener`. Another one's may have a security
+    /// protocol that they do not use.
+    pub(super) fn address_on(&self, node: BrokerId, listener: &str) -> Option<Address> {
+        if listener == self.peers.listener {
+            self.address(node)
+        } else if node == self.me.id {
+            self.myself().address(listener)
+        } else {
+            self.state.lock().membership.voters().get(node)?.address(listener)
+        }
+    }
+
     /// This node as a voter.
     pub(super) fn myself(&self) -> Voter {
         let (key, endpoints) = (self.me, self.peers.endpoints.clone());
@@ -291,6 +303,7 @@ impl Raft {
         let MetadataLog { options, dir, log, snapshots, membership, stored, loaded_bytes } =
             metadata_log;
         let RaftStart { me, timeouts, peers, random, auto_join } = start;
+        let membership = membership.with_listener(&peers.listener);
         let channel_traffic = Arc::default();
         let counted = Counted { inner: peers.transport, totals: Arc::clone(&channel_traffic) };
         let peers = Arc::new(PeerSettings { transport: Arc::new(counted), ..peers });
@@ -602,18 +615,20 @@ impl Raft {
 
     // ── requests of other nodes ─────────────────────────────────────────────
 
-    /// Answers Vote.
-    pub async fn vote(&self, request: &VoteRequest) -> VoteResponse {
+    /// Answers Vote. Here and below, `listener` has received the request.
+    pub async fn vote(&self, request: &VoteRequest, listener: &str) -> VoteResponse {
         let read = wire::read_vote_request(request, &self.shared.peers.cluster_id, self.shared.me);
-        wire::vote_response(&self.answer(read, 0).await)
+        wire::vote_response(&self.answer(read, 0, listener).await)
     }
 
     /// Answers BeginQuorumEpoch.
     pub async fn begin_quorum_epoch(
         &self,
         request: &BeginQuorumEpochRequest,
+        listener: &str,
     ) -> BeginQuorumEpochResponse {
-        let read = wire::read_begin_request(request, &self.shared.peers.cluster_id, self.shared.me);
+        let Shared { peers, me, .. } = &*self.shared;
+        let read = wire::read_begin_request(request, &peers.cluster_id, *me, &peers.listener);
         let read = match read {
             Ok((request @ Request::BeginEpoch { epoch, .. }, Some(address))) => {
                 let _ = self.inputs.send(Input::LeaderAddress(epoch, address)).await;
@@ -621,33 +636,43 @@ impl Raft {
             }
             read => read.map(|(request, _)| request),
         };
-        wire::begin_response(&self.answer(read, 0).await)
+        wire::begin_response(&self.answer(read, 0, listener).await)
     }
 
     /// Answers EndQuorumEpoch.
     pub async fn end_quorum_epoch(
         &self,
         request: &EndQuorumEpochRequest,
+        listener: &str,
     ) -> EndQuorumEpochResponse {
         let read = wire::read_end_request(request, &self.shared.peers.cluster_id);
-        wire::end_response(&self.answer(read, 0).await)
+        wire::end_response(&self.answer(read, 0, listener).await)
     }
 
     /// Answers a Fetch of the metadata log.
-    pub async fn fetch(&self, request: &FetchRequest) -> FetchResponse {
+    pub async fn fetch(&self, request: &FetchRequest, listener: &str) -> FetchResponse {
         let read = wire::read_fetch_request(request, &self.shared.peers.cluster_id, LONGEST_WAIT);
         let max_bytes = limit(request.max_bytes, super::MAX_BATCH_BYTES);
-        wire::fetch_response(&self.answer(read, max_bytes).await, self.log_start())
+        wire::fetch_response(&self.answer(read, max_bytes, listener).await, self.log_start())
     }
 
     /// Answers FetchSnapshot.
-    pub async fn fetch_snapshot(&self, request: &FetchSnapshotRequest) -> FetchSnapshotResponse {
+    pub async fn fetch_snapshot(
+        &self,
+        request: &FetchSnapshotRequest,
+        listener: &str,
+    ) -> FetchSnapshotResponse {
         let read = wire::read_snapshot_request(request, &self.shared.peers.cluster_id);
         let max_bytes = limit(request.max_bytes, super::MAX_BATCH_BYTES);
-        wire::snapshot_response(&self.answer(read, max_bytes).await)
+        wire::snapshot_response(&self.answer(read, max_bytes, listener).await)
     }
 
-    async fn answer(&self, request: Result<Request, ErrorCode>, max_bytes: usize) -> Answer {
+    async fn answer(
+        &self,
+        request: Result<Request, ErrorCode>,
+        max_bytes: usize,
+        listener: &str,
+    ) -> Answer {
         let request = match request {
             Ok(request) => request,
             Err(error) => return Answer::refused(error),
@@ -655,7 +680,14 @@ impl Raft {
         let (reply, answer) = oneshot::channel();
         // Without a driver this node is stopping.
         let _ = self.inputs.send(Input::Request(request, max_bytes, reply)).await;
-        answer.await.unwrap_or_else(|_| Answer::refused(ErrorCode::BrokerNotAvailable))
+        let mut answer =
+            answer.await.unwrap_or_else(|_| Answer::refused(ErrorCode::BrokerNotAvailable));
+        if listener != self.shared.peers.listener {
+            let leader = answer.response.leader;
+            answer.leader_address =
+                leader.and_then(|leader| self.shared.address_on(leader, listener));
+        }
+        answer
     }
 
     // ── end ─────────────────────────────────────────────────────────────────

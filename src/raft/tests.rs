@@ -139,6 +139,7 @@ fn start(log: MetadataLog, me: ReplicaKey, endpoints: Vec<VoterEndpoint>) -> Opt
         transport: Arc::new(Tcp),
         runtime: tokio::runtime::Handle::current(),
         cluster_id: "cluster".into(),
+        listener: "CONTROLLER".to_owned(),
         endpoints,
         timeout: Duration::from_secs(1),
         fetch_bytes: 1000,
@@ -407,7 +408,7 @@ async fn a_late_request_of_a_leader_does_not_redirect_fetches() {
     let begin = async |epoch, port| {
         let leader = (second.id, LeaderEpoch(epoch));
         let request = wire::begin_request("cluster", leader, ME, &endpoints(port));
-        let response = raft.begin_quorum_epoch(&request).await;
+        let response = raft.begin_quorum_epoch(&request, "CONTROLLER").await;
         ErrorCode::from_code(response.topics[0].partitions[0].error_code)
     };
     assert_eq!(begin(5, 1).await, Some(ErrorCode::None));
@@ -463,7 +464,7 @@ async fn an_interrupted_copy_of_a_snapshot_begins_again() {
     for (epoch, parts) in [(5, 1), (6, 2)] {
         let epoch = LeaderEpoch(epoch);
         let begins = wire::begin_request("cluster", (leader, epoch), ME, &endpoints_of_leader);
-        raft.begin_quorum_epoch(&begins).await;
+        raft.begin_quorum_epoch(&begins, "CONTROLLER").await;
         let found = Body::Fetch { high_watermark: Offset(5), found: Found::Snapshot(id) };
         let parts = [0..50, 50..whole.len()].into_iter().take(parts).map(|part| {
             let (position, len) = (part.start as u64, part.len() as u64);

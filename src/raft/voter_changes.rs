@@ -80,11 +80,15 @@ impl Raft {
     }
 
     /// Answers UpdateRaftVoter: a voter has other listeners, or supports other versions.
-    pub fn update_raft_voter(&self, request: &UpdateRaftVoterRequest) -> UpdateRaftVoterResponse {
+    pub fn update_raft_voter(
+        &self,
+        request: &UpdateRaftVoterRequest,
+        listener: &str,
+    ) -> UpdateRaftVoterResponse {
         let updated = self.update_voter(request);
         let error = updated.err().map_or(ErrorCode::None, |refusal| refusal.error);
         let Standing { epoch, leader, .. } = *self.standing().borrow();
-        let address = leader.and_then(|leader| self.shared.address(leader));
+        let address = leader.and_then(|leader| self.shared.address_on(leader, listener));
         wire::update_voter_response(error, (epoch, leader), address)
     }
 

@@ -37,6 +37,14 @@ pub struct Voter {
     pub kraft_versions: (i16, i16),
 }
 
+impl Voter {
+    /// The host and port of its listener with this name.
+    pub(super) fn address(&self, listener: &str) -> Option<(String, u16)> {
+        let endpoint = self.endpoints.iter().find(|endpoint| endpoint.name == listener)?;
+        Some((endpoint.host.clone(), endpoint.port))
+    }
+}
+
 /// The voters, by id.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct VoterSet {

@@ -11,7 +11,7 @@ pub async fn handle(
     request: BeginQuorumEpochRequest,
 ) -> BeginQuorumEpochResponse {
     match context.broker.controller.raft() {
-        Some(raft) => raft.begin_quorum_epoch(&request).await,
+        Some(raft) => raft.begin_quorum_epoch(&request, &context.connection.listener.name).await,
         None => BeginQuorumEpochResponse { error_code: STOPPING.code(), ..Default::default() },
     }
 }

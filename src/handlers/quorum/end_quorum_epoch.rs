@@ -11,7 +11,7 @@ pub async fn handle(
     request: EndQuorumEpochRequest,
 ) -> EndQuorumEpochResponse {
     match context.broker.controller.raft() {
-        Some(raft) => raft.end_quorum_epoch(&request).await,
+        Some(raft) => raft.end_quorum_epoch(&request, &context.connection.listener.name).await,
         None => EndQuorumEpochResponse { error_code: STOPPING.code(), ..Default::default() },
     }
 }

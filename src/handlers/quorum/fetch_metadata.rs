@@ -8,7 +8,7 @@ use crate::protocol::messages::fetch_response::FetchResponse;
 /// Passes the request to the replica of the metadata log.
 pub async fn handle(context: &RequestContext<'_>, request: FetchRequest) -> FetchResponse {
     match context.broker.controller.raft() {
-        Some(raft) => raft.fetch(&request).await,
+        Some(raft) => raft.fetch(&request, &context.connection.listener.name).await,
         None => FetchResponse { error_code: STOPPING.code(), ..Default::default() },
     }
 }

@@ -11,7 +11,7 @@ pub async fn handle(
     request: FetchSnapshotRequest,
 ) -> FetchSnapshotResponse {
     match context.broker.controller.raft() {
-        Some(raft) => raft.fetch_snapshot(&request).await,
+        Some(raft) => raft.fetch_snapshot(&request, &context.connection.listener.name).await,
         None => FetchSnapshotResponse { error_code: STOPPING.code(), ..Default::default() },
     }
 }

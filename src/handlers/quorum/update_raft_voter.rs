@@ -11,7 +11,7 @@ pub async fn handle(
     request: UpdateRaftVoterRequest,
 ) -> UpdateRaftVoterResponse {
     match context.broker.controller.raft() {
-        Some(raft) => raft.update_raft_voter(&request),
+        Some(raft) => raft.update_raft_voter(&request, &context.connection.listener.name),
         None => UpdateRaftVoterResponse { error_code: STOPPING.code(), ..Default::default() },
     }
 }

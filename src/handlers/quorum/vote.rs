@@ -8,7 +8,7 @@ use crate::protocol::messages::vote_response::VoteResponse;
 /// Passes the request to the replica of the metadata log.
 pub async fn handle(context: &RequestContext<'_>, request: VoteRequest) -> VoteResponse {
     match context.broker.controller.raft() {
-        Some(raft) => raft.vote(&request).await,
+        Some(raft) => raft.vote(&request, &context.connection.listener.name).await,
         None => VoteResponse { error_code: STOPPING.code(), ..Default::default() },
     }
 }

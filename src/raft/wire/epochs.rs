@@ -40,11 +40,13 @@ pub fn begin_request(
     }
 }
 
-/// Reads the beginning of a leadership, and the leader's address if it is there.
+/// Reads the beginning of a leadership, and the leader's address if it is there: that of `listener`,
+/// or else the first.
 pub fn read_begin_request(
     request: &begin::BeginQuorumEpochRequest,
     cluster_id: &str,
     me: ReplicaKey,
+    listener: &str,
 ) -> Result<(Request, Option<Address>), ErrorCode> {
     check_cluster(request.cluster_id.as_ref(), cluster_id)?;
     let partition = only(
@@ -53,7 +55,7 @@ pub fn read_begin_request(
         |partition| partition.partition_index,
     )?;
     let voter = BrokerId(if request.voter_id < 0 { me.id.0 } else { request.voter_id });
-    let address = request.leader_endpoints.first();
+    let address = request.leader_endpoints.iter().min_by_key(|it| it.name.as_str() != listener);
     let request = Request::BeginEpoch {
         leader: node(partition.leader_id).ok_or(ErrorCode::InvalidRequest)?,
         epoch: LeaderEpoch(partition.leader_epoch),

@@ -34,10 +34,14 @@ fn requests_round_trip() {
     let endpoint =
         VoterEndpoint { name: "CONTROLLER".to_owned(), host: "host".to_owned(), port: 9093 };
     let leader = (BrokerId(1), LeaderEpoch(6));
-    let request = begin_request(CLUSTER, leader, key(2), &[endpoint]);
+    let other = VoterEndpoint { name: "OTHER".to_owned(), port: 1, ..endpoint.clone() };
+    let request = begin_request(CLUSTER, leader, key(2), &[other, endpoint]);
     let expected = Request::BeginEpoch { leader: leader.0, epoch: leader.1, voter: key(2) };
     let address = Some(("host".to_owned(), 9093));
-    assert_eq!(read_begin_request(&request, CLUSTER, key(2)), Ok((expected, address)));
+    assert_eq!(
+        read_begin_request(&request, CLUSTER, key(2), "CONTROLLER"),
+        Ok((expected, address))
+    );
 
     let successors = vec![key(3), key(2)];
     let request = end_request(CLUSTER, leader, &successors);
