@@ -47,8 +47,9 @@ pub struct HttpSecurity {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum LoginFailure {
     #[error(
-        "This broker is secured, and nobody can log in here: that needs a SASL listener, or \
-         ottla.http.ssl.enable and listener.name.http.ssl.client.auth."
+        "This broker is secured, and nobody can log in here: that needs a SASL listener (named in \
+         ottla.http.login.listener if it requires certificates), or ottla.http.ssl.enable and \
+         listener.name.http.ssl.client.auth."
     )]
     Impossible,
     #[error("Log in with a user and password, a token, or a client certificate.")]

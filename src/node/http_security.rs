@@ -13,6 +13,10 @@ use crate::network::Listener;
 /// The name in `listener.name.http.ssl.*`.
 const LISTENER: &str = "HTTP";
 
+/// Values of `ssl.client.auth`.
+const NONE: &str = "none";
+const REQUIRED: &str = "required";
+
 /// Turns TLS on if it is set, and returns how users can log in. `listeners` are those for clients, or
 /// those of a node that is only a controller.
 pub fn configure(
@@ -28,9 +32,8 @@ pub fn configure(
         // As with SASL_SSL, the general `ssl.client.auth` does not apply.
         http.set_tls(tls.server(config, LISTENER, SecurityProtocol::SaslSsl)?);
     }
-    let settings = config.listener(LISTENER);
-    let client_auth = settings.own("ssl.client.auth").map(str::trim);
-    let certificates = has_tls && client_auth.is_some_and(|it| !it.eq_ignore_ascii_case("none"));
+    let own_auth = if has_tls { client_auth(config, LISTENER) } else { NONE.to_owned() };
+    let certificates = own_auth != NONE;
     let mut all = listeners.iter().filter_map(Listener::authenticator);
     let users = match config.get(keys::OTTLA_HTTP_LOGIN_LISTENER) {
         Some(name) => {
@@ -40,11 +43,20 @@ pub fn configure(
             Some(named.ok_or_else(|| StartError::Bind(missing()))?)
         }
         // The users of the inter-broker listener are often only the brokers.
-        None => all.min_by_key(|it| it.listener() == config.node().inter_broker_listener),
+        None => {
+            all.min_by_key(|it| it.listener() == config.node().inter_broker_listener).filter(|it| {
+                // A password alone must not open the page if it does not open the listener.
+                let needs_certificate = config.node().protocols.get(it.listener())
+                    == Some(&SecurityProtocol::SaslSsl)
+                    && client_auth(config, it.listener()) == REQUIRED;
+                !needs_certificate || own_auth == REQUIRED
+            })
+        }
     };
     if config.get(keys::OTTLA_HTTP_METRICS_LOGIN_ENABLE) && users.is_none() && !certificates {
         return Err(StartError::Bind(
-            "ottla.http.metrics.login.enable needs a SASL listener, or ottla.http.ssl.enable and \
+            "ottla.http.metrics.login.enable needs a SASL listener (named in \
+             ottla.http.login.listener if it requires certificates), or ottla.http.ssl.enable and \
              listener.name.http.ssl.client.auth"
                 .to_owned(),
         ));
@@ -54,4 +66,9 @@ pub fn configure(
         users: users.map(Arc::clone),
         certificates,
     })
+}
+
+/// The `ssl.client.auth` that is set for this very listener.
+fn client_auth(config: &Config, listener: &str) -> String {
+    config.listener(listener).own("ssl.client.auth").unwrap_or(NONE).trim().to_ascii_lowercase()
 }

@@ -147,3 +147,15 @@ fn a_secured_broker_without_users_shows_nothing() {
     assert_eq!(plain(node.http_address(), "a:b", "/api/overview").0, 403);
     assert_eq!(plain(node.http_address(), "", "/metrics").0, 200);
 }
+
+#[test]
+fn a_password_is_not_enough_where_the_listener_also_requires_a_certificate() {
+    let required = ("listener.name.client.ssl.client.auth", "required");
+    let named = ("ottla.http.login.listener", "client");
+    for (settings, status) in [(&[required][..], 403), (&[required, named], 200)] {
+        let mut cluster = SecuredCluster::new();
+        cluster.add(settings).unwrap();
+        let page = cluster.node(1).http_address().unwrap();
+        assert_eq!(plain(page, "admin:admin-secret", "/api/overview").0, status);
+    }
+}
