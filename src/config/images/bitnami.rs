@@ -30,6 +30,13 @@ const CONTROLLER: AccountVariables =
     ("KAFKA_CONTROLLER_USER", "KAFKA_CONTROLLER_PASSWORD", "controller_user");
 const DEFAULT_PASSWORD: &str = "bitnami";
 
+/// Names for [`CLIENTS`] in older manuals of that image. Files for other images have them for their
+/// own scripts, so they only replace the default user.
+const FORMER_CLIENTS: [[&str; 2]; 2] = [
+    ["KAFKA_CLIENT_USER", "KAFKA_CLIENT_PASSWORD"],
+    ["KAFKA_BROKER_USER", "KAFKA_BROKER_PASSWORD"],
+];
+
 const MECHANISMS: &str = "sasl.enabled.mechanisms";
 const DEFAULT_MECHANISMS: &str = "PLAIN,SCRAM-SHA-256,SCRAM-SHA-512";
 const BROKER_MECHANISM: &str = "sasl.mechanism.inter.broker.protocol";
@@ -173,6 +180,14 @@ impl Accounts {
     }
 
     fn clients(&self, image: &mut Translation<'_>) -> Result<Vec<Account>, ConfigError> {
+        if self.has_defaults && !self.values.contains_key(CLIENTS.1) {
+            for former in FORMER_CLIENTS {
+                let mut values = values(image, &former)?;
+                let Some(password) = values.remove(former[1]) else { continue };
+                let name = values.get(former[0]).or_else(|| self.values.get(CLIENTS.0));
+                return Ok(vec![(name.map_or(CLIENTS.2, String::as_str).to_owned(), password)]);
+            }
+        }
         let Some((names, passwords)) = self.get(image, CLIENTS) else { return Ok(Vec::new()) };
         let [names, passwords] = [names, passwords].map(|list| {
             let items = list.split([',', ';', ' ', '\n']).filter(|item| !item.is_empty());

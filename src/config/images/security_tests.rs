@@ -138,3 +138,14 @@ fn bitnamis_default_password_counts_only_without_others_and_with_a_warning() {
         assert!(config.others().all(|(_, text, _)| !text.contains("bitnami")));
     }
 }
+
+#[test]
+fn a_password_under_a_former_name_replaces_bitnamis_default() {
+    let users = |more: &[&str]| {
+        let config = bitnami(["SASL_PLAINTEXT", "PLAINTEXT", "PLAINTEXT"], more).load();
+        options(&config, "client.plain").unwrap()
+    };
+    assert_eq!(users(&["KAFKA_CLIENT_USER=ann", "KAFKA_CLIENT_PASSWORD=a"]), "user_ann=a");
+    assert_eq!(users(&["KAFKA_BROKER_PASSWORD=b"]), "user_user=b");
+    assert_eq!(users(&["KAFKA_CLIENT_PASSWORD=a", "KAFKA_CLIENT_PASSWORDS=c"]), "user_user=c");
+}
