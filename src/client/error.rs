@@ -109,6 +109,8 @@ pub fn check(code: i16, message: Option<&Str>) -> Result<(), ClientError> {
     if code == ErrorCode::None {
         return Ok(());
     }
+    // Where the field has no default, it is empty and not null.
+    let message = message.filter(|message| !message.is_empty());
     let message = message.map_or_else(|| text(code), ToString::to_string);
     Err(ClientError::Refused(Refusal { code, message }))
 }
@@ -238,4 +240,15 @@ fn text(code: ErrorCode) -> String {
         _ => return format!("The broker answered with error {}.", code.name()),
     };
     text.to_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_empty_message_is_replaced_by_that_of_the_code() {
+        let error = check(ErrorCode::GroupAuthorizationFailed.code(), Some(&"".into()));
+        assert_eq!(error.unwrap_err().to_string(), "Group authorization failed.");
+    }
 }

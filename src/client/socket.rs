@@ -82,6 +82,8 @@ impl Read for Socket {
             Self::Tls(socket, session) => loop {
                 match session.reader().read(into) {
                     Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
+                    // Without rustls's text, which is for programmers.
+                    Err(error) => return Err(error.kind().into()),
                     read => return read,
                 }
                 session.read_tls(socket)?;

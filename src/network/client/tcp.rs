@@ -47,7 +47,7 @@ pub(super) async fn exchange(
 ) -> io::Result<Bytes> {
     stream.write_all(&frame).await?;
     stream.flush().await?;
-    let size = stream.read_u32().await?;
+    let size = stream.read_u32().await.map_err(plain_end)?;
     if size > LONGEST_RESPONSE {
         let text = format!("a response of {size} bytes is too long");
         return Err(io::Error::new(io::ErrorKind::InvalidData, text));
@@ -61,7 +61,12 @@ pub(super) async fn exchange(
     if is_tls_alert(size) {
         return Err(io::Error::new(io::ErrorKind::InvalidData, USES_TLS));
     }
-    Err(read.err().unwrap_or_else(|| io::ErrorKind::UnexpectedEof.into()))
+    Err(read.err().map_or_else(|| io::ErrorKind::UnexpectedEof.into(), plain_end))
+}
+
+/// A process that ends sends no TLS alert. rustls describes that as an error of the programmer.
+fn plain_end(error: io::Error) -> io::Error {
+    if error.kind() == io::ErrorKind::UnexpectedEof { error.kind().into() } else { error }
 }
 
 impl Channel for TcpStream {
