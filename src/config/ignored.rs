@@ -59,13 +59,19 @@ pub fn of_stored(config: &Config, scope: Scope, key: &str, text: &str) -> Option
             let is_applied = known.update != UpdateMode::ReadOnly && is_effective_when_dynamic(key);
             (!is_applied).then(|| format!("{key} has no effect; only its static value counts"))
         }
-        (Scope::Broker, None) if is_supported(key) && ListenerKey::parse(key).is_none() => {
+        (Scope::Broker, None) if is_supported(key) && is_read_once(key) => {
             Some(format!("{} has no effect; only its static value counts", key.escape_debug()))
         }
         (Scope::Broker, _) => of_key(config, key, text),
         (_, Some(known)) => (!known.effective).then(|| not_yet(key)),
         (_, None) => Some(unknown(scope, key)),
     }
+}
+
+/// True if a key outside of the table is read only at the start.
+fn is_read_once(key: &str) -> bool {
+    ListenerKey::parse(key)
+        .is_none_or(|it| it.is_of_sasl() || it.key.name.starts_with("ssl.allow."))
 }
 
 /// True for a key of Kafka, also with a prefix or outside of the table.
@@ -255,6 +261,22 @@ mod tests {
             ("listener.name.controller.ssl.client.auth", "required"),
         ] {
             assert_eq!(warnings_for(&[(key, value)]).is_empty(), is_supported(key), "{key}");
+        }
+    }
+
+    #[test]
+    fn a_listeners_dynamic_settings_of_sasl_get_a_warning() {
+        let config = Config::from_overrides(&[]).unwrap();
+        for (key, is_ignored) in [
+            ("plain.sasl.jaas.config", true),
+            ("sasl.enabled.mechanisms", true),
+            ("plain.connections.max.reauth.ms", true),
+            ("ssl.allow.dn.changes", true),
+            ("ssl.keystore.location", false),
+            ("max.connections", false),
+        ] {
+            let key = format!("listener.name.plaintext.{key}");
+            assert_eq!(of_stored(&config, Scope::Broker, &key, "1").is_some(), is_ignored, "{key}");
         }
     }
 
