@@ -4,6 +4,8 @@
 
 use std::time::Duration;
 
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use jsonwebtoken::jwk::Jwk;
 use jsonwebtoken::{Algorithm, AlgorithmFamily, DecodingKey, crypto};
 use serde_json::Value;
@@ -51,7 +53,7 @@ impl Jwks {
 
 impl Key {
     fn parse(json: &Value) -> Option<Self> {
-        let jwk: Jwk = serde_json::from_value(json.clone()).ok()?;
+        let jwk: Jwk = serde_json::from_value(normalized(json)).ok()?;
         let key = DecodingKey::from_jwk(&jwk).ok()?;
         let field = |name: &str| json[name].as_str().map(str::to_owned);
         let verifies = |list: &Vec<Value>| list.iter().any(|operation| operation == "verify");
@@ -64,6 +66,24 @@ impl Key {
             key,
         })
     }
+}
+
+/// A key with its numbers as RFC 7518 spells them. Some issuers use padding or the other alphabet of
+/// base64, or keep the zero that Java puts before a modulus; the library refuses all three.
+fn normalized(key: &Value) -> Value {
+    let mut key = key.clone();
+    for name in ["n", "e", "x", "y"] {
+        let Some(Value::String(text)) = key.get_mut(name) else { continue };
+        *text = text.trim_end_matches('=').replace('+', "-").replace('/', "_");
+        // Coordinates have a fixed length.
+        if matches!(name, "n" | "e")
+            && let Ok(bytes) = URL_SAFE_NO_PAD.decode(text.as_bytes())
+        {
+            let zeros = bytes.iter().take_while(|byte| **byte == 0).count();
+            *text = URL_SAFE_NO_PAD.encode(&bytes[zeros..]);
+        }
+    }
+    key
 }
 
 /// Where the keys of a listener are, and how often they are read.
@@ -176,4 +196,19 @@ fn check_signature(token: &Jws<'_>, credentials: &dyn Credentials) -> Result<(),
                 .unwrap_or(false)
     };
     if keys.any(has_signed) { Ok(()) } else { Err("its signature is wrong") }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn numbers_may_have_padding_either_alphabet_and_a_leading_zero() {
+        let key = json!({"kty": "RSA", "kid": "a+=", "n": "AP/+/w==", "e": "AQAB"});
+        assert_eq!(normalized(&key), json!({"kty": "RSA", "kid": "a+=", "n": "__7_", "e": "AQAB"}));
+        assert!(Key::parse(&key).is_some());
+        assert_eq!(normalized(&json!({"x": "AP8="})), json!({"x": "AP8"}));
+    }
 }
