@@ -1,6 +1,6 @@
 //! CreateDelegationToken: a token for the client, or for another user (KIP-373).
 
-use super::tokens::{NO_TIME, forward, requester, submit};
+use super::tokens::{NO_TIME, REQUESTER_FROM, forward, requester, submit};
 use crate::broker::authorizer::{Operation, ResourceType};
 use crate::controller::{MAX_PRINCIPAL_BYTES, TokenChange, TokenSettings};
 use crate::handlers::RequestContext;
@@ -22,13 +22,15 @@ pub async fn handle(
         }
         None => client.clone(),
     };
-    let empty = CreateDelegationTokenResponse {
+    let mut empty = CreateDelegationTokenResponse {
         principal_type: owner.kind.clone(),
         principal_name: owner.name.clone(),
-        token_requester_principal_type: client.kind.clone(),
-        token_requester_principal_name: client.name.clone(),
         ..Default::default()
     };
+    if context.api_version >= REQUESTER_FROM {
+        empty.token_requester_principal_type = client.kind.clone();
+        empty.token_requester_principal_name = client.name.clone();
+    }
     let (requester, change) = match check(context, &request, &owner) {
         Ok(checked) => checked,
         Err(error) => {

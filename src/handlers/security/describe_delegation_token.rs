@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::tokens::requester;
+use super::tokens::{REQUESTER_FROM, requester};
 use crate::broker::authorizer::{Operation, ResourceType};
 use crate::controller::TokenSettings;
 use crate::handlers::RequestContext;
@@ -46,7 +46,7 @@ pub async fn handle(
                 || may(Operation::Describe, ResourceType::DelegationToken, &token.token_id)
                 || may(Operation::DescribeTokens, ResourceType::User, &token.owner))
         {
-            tokens.push(describe(token, &settings));
+            tokens.push(describe(token, &settings, context.api_version));
         }
         if (index + 1).is_multiple_of(TOKENS_PER_TURN) {
             tokio::task::yield_now().await;
@@ -55,12 +55,17 @@ pub async fn handle(
     DescribeDelegationTokenResponse { tokens, ..Default::default() }
 }
 
-fn describe(token: &DelegationTokenRecord, settings: &TokenSettings) -> DescribedDelegationToken {
+fn describe(
+    token: &DelegationTokenRecord,
+    settings: &TokenSettings,
+    version: i16,
+) -> DescribedDelegationToken {
     let renewer = |text: &Str| {
         let (principal_type, principal_name) = kind_and_name(text);
         DescribedDelegationTokenRenewer { principal_type, principal_name, ..Default::default() }
     };
-    let (owner, requester) = (kind_and_name(&token.owner), kind_and_name(&token.requester));
+    let requester = if version >= REQUESTER_FROM { &*token.requester } else { "" };
+    let (owner, requester) = (kind_and_name(&token.owner), kind_and_name(requester));
     DescribedDelegationToken {
         principal_type: owner.0,
         principal_name: owner.1,

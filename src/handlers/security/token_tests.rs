@@ -78,3 +78,12 @@ fn anonymous_clients_and_those_of_tokens_get_no_tokens() {
         assert_eq!(forward(&node, &ann, 3, &request).error_code, error.code());
     }
 }
+
+#[test]
+fn old_versions_get_tokens_without_their_requester() {
+    let node = Node::start(&[SECRET]);
+    for (version, requester) in [(1, ""), (2, ""), (3, "ann")] {
+        let token = forward(&node, &Principal::user("ann"), version, &with_renewers("User", 0));
+        assert_eq!((token.error_code, &*token.token_requester_principal_name), (0, requester));
+    }
+}

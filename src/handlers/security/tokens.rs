@@ -13,6 +13,9 @@ use crate::protocol::{ErrorCode, Request, Str};
 /// The time in a response without a token.
 pub const NO_TIME: i64 = -1;
 
+/// First version in which the responses about tokens name the requester.
+pub const REQUESTER_FROM: i16 = 3;
+
 /// The client's principal as records have it. An anonymous client has proved nothing, and one that
 /// has logged in with a token must not outlive that token by another.
 pub fn requester(context: &RequestContext<'_>) -> Result<Str, ErrorCode> {
