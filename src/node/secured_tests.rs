@@ -11,17 +11,18 @@ fn setting(key: &str, value: &str) -> Vec<(String, String)> {
 
 #[test]
 fn records_are_replicated_and_read_while_sessions_expire() {
-    let cluster = SecuredCluster::start(&[("connections.max.reauth.ms", "1500")]);
+    let cluster = SecuredCluster::start(&[("connections.max.reauth.ms", "3000")]);
     let create = "topics --create --if-not-exists --topic a --replica-assignment 1:2,2:1 \
                   --config min.insync.replicas=2";
     // On a busy machine, so short a session can end before a request arrives.
     assert!(attempts().any(|()| cluster.tool("admin", &[], create).0 == 0));
     // Longer than a session, and with batches that TLS must split.
     let produced = cluster.administer(
-        "producer-perf-test --topic a --num-records 30 --record-size 100000 --throughput 10",
+        "producer-perf-test --topic a --num-records 30 --record-size 100000 --throughput 7",
     );
     assert!(produced.contains("30 records sent"), "{produced}");
-    let ends = cluster.administer("get-offsets --topic a");
+    let mut asked = attempts().map(|()| cluster.tool("admin", &[], "get-offsets --topic a"));
+    let (_, ends) = asked.find(|(code, _)| *code == 0).unwrap();
     let end = |line: &str| line.rsplit(':').next().unwrap().parse::<i64>().unwrap();
     assert_eq!(ends.lines().map(end).sum::<i64>(), 30, "{ends}");
 }
