@@ -56,7 +56,8 @@ class Copiers:
 
     def written_bytes(self):
         """The size of the copy."""
-        return sum(file.stat().st_size for file in self.directory.glob(f"**/data/{self.name}-[0-9]*/*.log"))
+        # One broker, or the nodes of a cluster. A recursive search fails when a broker removes a directory meanwhile.
+        return sum(file.stat().st_size for data in ("data", "*/data") for file in self.directory.glob(f"{data}/{self.name}-[0-9]*/*.log"))
 
     def finish(self):
         """Waits until the copiers have copied the remaining records and exited."""
