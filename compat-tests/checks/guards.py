@@ -25,22 +25,25 @@ LIMITS = {
     "system calls, fetch in a long log": 10.6,
     "system calls, fetch at the end": 3.6,
     "system calls, metadata": 3.6,
-    "instructions, produce": 125_000,
-    "instructions, produce of 100 records": 420_000,
-    "instructions, fetch of 16 KiB": 173_000,
+    "instructions, produce": 115_000,
+    "instructions, produce of 100 records": 405_000,
+    "instructions, fetch of 16 KiB": 171_000,
     "instructions, fetch of 256 KiB": 150_000,
-    "instructions, fetch in a long log": 190_000,
+    "instructions, fetch in a long log": 185_000,
     "instructions, fetch at the end": 114_000,
-    "instructions, metadata": 135_000,
-    "memory after the start, MiB": 40,
+    "instructions, metadata": 132_000,
+    # Most of it are pages of the program, whose code is 60 MB in a debug build.
+    "memory after the start, MiB": 52,
     "allocated after the start, MiB": 4,
-    "memory at most, MiB": 50,
+    "memory at most, MiB": 58,
     "1000 partitions, KiB each": 2.7,
     "1000 partitions, descriptors each": 0.05,
 }
 STARTS = 9
 TOPIC, LONG = "guard", "guard-long"
 WARM, COUNTED = 50, 300
+# Periodic work would count towards the requests, and the more, the slower the machine is.
+NO_TIMERS = ["metadata.max.idle.interval.ms=0", "broker.heartbeat.interval.ms=600000", "broker.session.timeout.ms=3600000"]
 
 
 def requests():
@@ -88,7 +91,7 @@ class Guards:
         self.directory = Path(tempfile.mkdtemp(prefix="ottla-guards-"))
 
     def broker(self, name, *prefix):
-        return Broker(self.directory / name, binary=self.binary, prefix=prefix).format()
+        return Broker(self.directory / name, binary=self.binary, prefix=prefix, settings=NO_TIMERS if prefix else []).format()
 
     def start(self):
         """The time from the start of the process to the first response and to the first acknowledged record, with an empty directory."""
