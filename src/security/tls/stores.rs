@@ -189,8 +189,15 @@ pub fn load_trusted(
 }
 
 /// The CAs that the operating system trusts.
+#[cfg(not(target_os = "macos"))]
 pub fn system_roots() -> Vec<CertificateDer<'static>> {
     rustls_native_certs::load_native_certs().certs
+}
+
+/// The CAs that come with macOS, without those of the keychain.
+#[cfg(target_os = "macos")]
+pub fn system_roots() -> Vec<CertificateDer<'static>> {
+    trusted_in_file("/etc/ssl/cert.pem", None).unwrap_or_default()
 }
 
 /// The certificate of a key counts as trusted, but not the rest of its chain.
