@@ -22,7 +22,8 @@ MACOS = "aarch64-apple-darwin"
 LINUX = "aarch64-unknown-linux-gnu"
 TARGET_DIR = (software.WORK / "cross").resolve()
 SYSROOT = Path("/usr/aarch64-linux-gnu")
-ZIG = ("ziglang==0.15.2", "cargo-zigbuild==0.24.1")
+# The linker of Zig 0.15 crashes on the objects of aws-lc for macOS.
+ZIG = ("ziglang==0.16.0", "cargo-zigbuild==0.24.1")
 CONDA_RUST = "1.96.0"
 # The magic number of 64-bit Mach-O, and CPU_TYPE_ARM64.
 MACH_O_ARM64 = struct.pack("<II", 0xFEEDFACF, 0x0100000C)
