@@ -132,7 +132,9 @@ def connections_per_second(address, threads):
 
 def connection_rates_hold(site):
     def measure(kind, name, setting, threads):
-        with tempfile.TemporaryDirectory() as directory, Broker(directory, binary=site.broker.binary) as broker:
+        # A client that finds the backlog full tries again after ever longer pauses, and can time out.
+        settings = ["socket.listen.backlog.size=200"]
+        with tempfile.TemporaryDirectory() as directory, Broker(directory, binary=site.broker.binary, settings=settings) as broker:
             site.configure(kind, name, f"{setting}=10", address=broker.format().start().address)
             return connections_per_second(broker.address, threads)
 
