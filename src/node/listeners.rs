@@ -8,6 +8,7 @@ use tokio::runtime::Handle;
 use tracing::warn;
 
 use super::StartError;
+use super::authorizer::check_principal_builder;
 use super::storage::open_files;
 use crate::broker::tls::Tls;
 use crate::cluster;
@@ -27,9 +28,6 @@ const DEFAULT_BUDGET: usize = 128 << 20;
 
 /// An idle time that is never reached.
 const NEVER: Duration = Duration::from_secs(100 * 365 * 86_400);
-
-const DEFAULT_PRINCIPAL_BUILDER: &str =
-    "org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder";
 
 /// Binds all listeners of one kind that the node has.
 pub fn bind(config: &Config, kind: ListenerKind, tls: &Tls) -> Result<Vec<Listener>, StartError> {
@@ -68,23 +66,6 @@ fn bind_one(
         listener.set_tls(TlsAcceptor::new(keys, endpoint.protocol == SecurityProtocol::Ssl));
     }
     Ok(listener)
-}
-
-/// Without its class, clients would have other names than their ACLs and quotas expect. Where
-/// nobody is authenticated or authorized, the setting only gets a warning.
-fn check_principal_builder(config: &Config, endpoint: &Endpoint) -> Result<(), StartError> {
-    let (settings, key) = (config.listener(&endpoint.listener), keys::PRINCIPAL_BUILDER_CLASS);
-    let class = settings.get(key);
-    let is_open = endpoint.protocol == SecurityProtocol::Plaintext
-        && config.get(keys::AUTHORIZER_CLASS_NAME).is_empty();
-    if is_open || ["", DEFAULT_PRINCIPAL_BUILDER].contains(&class.trim()) {
-        return Ok(());
-    }
-    Err(StartError::Bind(format!(
-        "{} is {class:?}; Java classes cannot be loaded. For short names from certificates, use \
-         ssl.principal.mapping.rules",
-        settings.name_of(key.name)
-    )))
 }
 
 /// Starts the HTTP server on `ottla.http.listener`, if that is set.

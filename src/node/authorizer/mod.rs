@@ -16,7 +16,7 @@ use std::time::Duration;
 use tracing::{info, warn};
 
 use self::audit::{AuditLog, LOGGER, Reason};
-pub use self::settings::{AuthorizerSettings, check_settings};
+pub use self::settings::{AuthorizerSettings, check_principal_builder, check_settings};
 use crate::broker::BrokerParts;
 use crate::broker::authorizer::{Action, Authorizer, Purpose};
 use crate::controller::Controller;

@@ -1,6 +1,7 @@
 //! Reads the settings of the authorizer. `[P]`
 
 use crate::config::ignored::{ALLOW_EVERYONE, SUPER_USERS};
+use crate::config::listeners::{Endpoint, SecurityProtocol};
 use crate::config::{Config, keys};
 use crate::node::StartError;
 use crate::security::Principal;
@@ -45,6 +46,9 @@ pub fn check_settings(config: &Config) -> Result<Option<AuthorizerSettings>, Sta
     let mut warnings = Vec::new();
     let policy = policy(config, &mut warnings);
     let node = config.node();
+    for endpoint in node.listeners.iter().chain(&node.controller_listeners) {
+        check_principal_builder(config, endpoint)?;
+    }
     let early_listeners: Vec<_> = match config.get(keys::EARLY_START_LISTENERS) {
         Some(names) => names.iter().map(|name| name.to_uppercase()).collect(),
         None => node.controller_listeners.iter().map(|it| it.listener.to_string()).collect(),
@@ -77,19 +81,24 @@ fn check_classes(config: &Config, class: &str) -> Result<(), String> {
     {
         return Err(format!("{RULE_PROVIDERS} has {provider:?}, and Ottla enforces only ACLs"));
     }
-    let key = keys::PRINCIPAL_BUILDER_CLASS;
-    let (node, of_all) = (config.node(), config.get(key));
-    for endpoint in node.listeners.iter().chain(&node.controller_listeners) {
-        let builder = config.of_listener(&endpoint.listener, key.name).unwrap_or(&of_all).trim();
-        if builder != DEFAULT_PRINCIPAL_BUILDER {
-            return Err(format!(
-                "{} is {builder:?}, and Ottla cannot run Java classes: the ACLs would apply to \
-                 other names",
-                key.name
-            ));
-        }
-    }
     Ok(())
+}
+
+/// Without its class, clients would have other names than their ACLs and quotas expect. Where
+/// nobody is authenticated or authorized, the setting only gets a warning.
+pub fn check_principal_builder(config: &Config, endpoint: &Endpoint) -> Result<(), StartError> {
+    let (settings, key) = (config.listener(&endpoint.listener), keys::PRINCIPAL_BUILDER_CLASS);
+    let class = settings.get(key);
+    let is_open = endpoint.protocol == SecurityProtocol::Plaintext
+        && config.get(keys::AUTHORIZER_CLASS_NAME).is_empty();
+    if is_open || ["", DEFAULT_PRINCIPAL_BUILDER].contains(&class.trim()) {
+        return Ok(());
+    }
+    Err(StartError::Bind(format!(
+        "{} is {class:?}; Java classes cannot be loaded. For short names from certificates, use \
+         ssl.principal.mapping.rules",
+        settings.name_of(key.name)
+    )))
 }
 
 /// What is invalid grants nothing.
