@@ -16,7 +16,7 @@ use super::server::{Credentials, Identity};
 use super::{Endpoint, Settings, SettingsError, class, entries, is_true, number, text};
 
 /// Maximum number of keys in a set. A token without a key id is tried with each.
-const MOST_KEYS: usize = 256;
+const MAX_KEYS: usize = 256;
 
 /// The setting with the URL of the keys.
 pub const JWKS_URL: &str = "sasl.oauthbearer.jwks.endpoint.url";
@@ -38,9 +38,7 @@ impl Jwks {
         let document: Value = serde_json::from_slice(document).unwrap_or_default();
         match document["keys"].as_array() {
             None => Err("it is not a JSON Web Key Set".to_owned()),
-            Some(keys) if keys.len() > MOST_KEYS => {
-                Err(format!("it has more than {MOST_KEYS} keys"))
-            }
+            Some(keys) if keys.len() > MAX_KEYS => Err(format!("it has more than {MAX_KEYS} keys")),
             Some(keys) => Ok(Self(keys.iter().filter_map(Key::parse).collect())),
         }
     }

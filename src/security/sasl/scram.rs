@@ -14,7 +14,7 @@ use super::server::{Credentials, Identity, Rejection};
 use super::{LoginError, ScramCredential, ScramHash, quoted, secrets_equal};
 
 /// Maximum size of a client's message. The first one is kept until the login ends.
-const LONGEST_MESSAGE: usize = 16 * 1024;
+const MAX_MESSAGE_BYTES: usize = 16 * 1024;
 
 /// The extension with which a client presents a delegation token.
 pub const TOKEN_EXTENSION: &str = "tokenauth";
@@ -160,7 +160,7 @@ pub fn split_header(message: &str) -> Option<(Option<String>, &str)> {
 }
 
 fn text(message: &[u8]) -> Option<&str> {
-    str::from_utf8(message).ok().filter(|text| text.len() <= LONGEST_MESSAGE)
+    str::from_utf8(message).ok().filter(|text| text.len() <= MAX_MESSAGE_BYTES)
 }
 
 fn nonce(field: &str) -> Option<&str> {

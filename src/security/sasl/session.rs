@@ -28,7 +28,7 @@ use super::{Mechanism, quoted};
 use crate::Principal;
 
 /// Maximum number of ApiVersions before a login. A client repeats it in a version that we know.
-const MOST_API_VERSIONS: u8 = 3;
+const MAX_API_VERSIONS: u8 = 3;
 
 /// Maximum memory for the tagged fields of a request, of which Kafka defines none.
 const TAGGED_FIELDS_MEMORY: usize = 4096;
@@ -194,7 +194,7 @@ impl Session {
     fn handshake(&mut self, frame: Bytes, server: &Server) -> Result<Step, Failure> {
         match api(&frame) {
             Some(Api::SaslHandshake) => {}
-            Some(Api::ApiVersions) if self.api_versions < MOST_API_VERSIONS => {
+            Some(Api::ApiVersions) if self.api_versions < MAX_API_VERSIONS => {
                 (self.state, self.api_versions) = (State::Handshake, self.api_versions + 1);
                 return Ok(Step::Dispatch);
             }
