@@ -1,0 +1,1 @@
+//! The rules of consumer, share and streams groups. `[P]`
