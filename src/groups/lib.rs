@@ -1,1 +1,3 @@
 //! The rules of consumer, share and streams groups. `[P]`
+
+pub mod assignor;
