@@ -1,3 +1,25 @@
 //! The rules of consumer, share and streams groups. `[P]`
+//!
+//! Read first: `group.rs`, the interface of each kind; then `context.rs` and `records.rs`.
 
 pub mod assignor;
+mod context;
+mod group;
+mod migration;
+mod quoted;
+mod records;
+mod settings;
+mod timers;
+mod topics;
+
+pub use self::context::{Client, Context, Error, Job, JobResult, Outcome};
+pub use self::group::{CommittedPartition, Committer, Kind, ModernGroup};
+pub use self::migration::{ClassicMember, ClassicState, Downgrade};
+pub use self::quoted::Quoted;
+pub use self::records::{Entry, Key, Part};
+pub use self::settings::{
+    ConsumerSettings, DeliverySettings, MembershipSettings, OffsetReset, Settings, ShareSettings,
+    StreamsSettings,
+};
+pub use self::timers::Timers;
+pub use self::topics::{Topic, Topics};

@@ -1,0 +1,101 @@
+//! What a shard needs from a consumer, share or streams group. `[P]`
+
+use std::any::Any;
+use std::fmt;
+use std::time::Duration;
+
+use ottla_protocol::ErrorCode;
+use ottla_types::TopicId;
+
+use crate::{Context, Entry, JobResult, Outcome};
+
+/// The kinds of group. They share one namespace of ids.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum Kind {
+    /// Members join and sync, and one of them assigns.
+    Classic,
+    /// KIP-848.
+    Consumer,
+    /// KIP-932.
+    Share,
+    /// KIP-1071.
+    Streams,
+}
+
+impl Kind {
+    /// Kafka's name, as in ListGroups.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Classic => "classic",
+            Self::Consumer => "consumer",
+            Self::Share => "share",
+            Self::Streams => "streams",
+        }
+    }
+}
+
+/// The sender of an OffsetCommit or TxnOffsetCommit.
+#[derive(Clone, Copy, Debug)]
+pub struct Committer<'a> {
+    /// Empty for a client that is not a member.
+    pub member: &'a str,
+    /// Its static identity.
+    pub instance: Option<&'a str>,
+    /// Its member epoch or generation; -1 for none.
+    pub epoch: i32,
+    /// The request is a TxnOffsetCommit.
+    pub is_transactional: bool,
+    /// The version of the request.
+    pub version: i16,
+}
+
+/// A partition whose offset is committed: topic, topic id and index.
+pub type CommittedPartition<'a> = (&'a str, TopicId, i32);
+
+/// A group whose coordinator assigns. Kafka calls these groups modern.
+///
+/// Replicated state changes only in [`Self::replay`]. All other methods change nothing but timers
+/// and caches, because their records may never be appended.
+pub trait ModernGroup: Any + fmt::Debug + Send {
+    /// Applies a record of this group and kind. After loading, these are the last values of all
+    /// keys, in any order, and any of them can be missing.
+    fn replay(&mut self, entry: &Entry);
+
+    /// Starts the timers of a group that was loaded.
+    fn activate(&mut self, context: &Context<'_>);
+
+    /// When [`Self::expire`] must be called next. Called after each decision.
+    fn deadline(&self) -> Option<Duration>;
+
+    /// Handles the timeouts that are due.
+    fn expire(&mut self, context: &Context<'_>, out: &mut Outcome);
+
+    /// A job of this group has finished. The group may have changed since it began.
+    fn job_done(&mut self, _context: &Context<'_>, _result: &JobResult, _out: &mut Outcome) {}
+
+    /// The records of the last decision were not appended and its jobs will not run, or a job has
+    /// failed. Forgets that jobs are running and that topics were checked.
+    fn interrupted(&mut self) {}
+
+    /// Topics were deleted. Other changes show in [`Topics::offset`](crate::Topics::offset).
+    fn topics_deleted(&mut self, _context: &Context<'_>, _ids: &[TopicId], _out: &mut Outcome) {}
+
+    /// Kafka's name for the state, such as `Stable`. Called for each record, so it must be cheap.
+    fn state_name(&self) -> &'static str;
+
+    /// True without members.
+    fn is_empty(&self) -> bool;
+
+    /// Whether the client may commit offsets for all of these partitions.
+    fn validate_commit(
+        &self,
+        committer: &Committer<'_>,
+        partitions: &mut dyn Iterator<Item = CommittedPartition<'_>>,
+    ) -> Result<(), ErrorCode>;
+
+    /// Whether the client may fetch offsets. One that is not a member sends `None` and -1.
+    fn validate_fetch(&self, member: Option<&str>, epoch: i32) -> Result<(), ErrorCode>;
+
+    /// Offsets of subscribed topics neither expire nor can be deleted.
+    fn is_subscribed_to(&self, topic: &str) -> bool;
+}
