@@ -14,6 +14,12 @@ pub const KRAFT_VERSION: &str = "kraft.version";
 pub const ELR_VERSION: &str = "eligible.leader.replicas.version";
 /// Name of the feature for the transaction protocol (KIP-890).
 pub const TRANSACTION_VERSION: &str = "transaction.version";
+/// The feature for consumer groups (KIP-848).
+pub const GROUP_VERSION: &str = "group.version";
+/// The feature for share groups (KIP-932); level 2 adds dead letters.
+pub const SHARE_VERSION: &str = "share.version";
+/// The feature for streams groups (KIP-1071).
+pub const STREAMS_VERSION: &str = "streams.version";
 
 /// A feature with levels.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
