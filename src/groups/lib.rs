@@ -6,6 +6,7 @@ pub mod assignor;
 mod context;
 mod group;
 mod migration;
+pub mod pattern;
 mod quoted;
 mod records;
 mod settings;
