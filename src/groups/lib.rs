@@ -10,6 +10,7 @@ pub mod pattern;
 mod quoted;
 mod records;
 mod settings;
+pub mod share;
 mod timers;
 mod topics;
 
