@@ -34,15 +34,20 @@ const PAUSE: Duration = Duration::from_secs(1);
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Sends commands to one shard.
-pub struct ShardHandle<M: Machine>(Handle<M::Command, M::Answer>);
+pub struct ShardHandle<M: Machine>(Handle<M::Command, M::Answer>, Arc<Partition>);
 
 impl<M: Machine> Clone for ShardHandle<M> {
     fn clone(&self) -> Self {
-        Self(self.0.clone())
+        Self(self.0.clone(), self.1.clone())
     }
 }
 
 impl<M: Machine> ShardHandle<M> {
+    /// The partition with the shard's records.
+    pub(super) fn partition(&self) -> &Arc<Partition> {
+        &self.1
+    }
+
     /// Submits a command and returns its answer when what it depends on is committed.
     ///
     /// # Errors
@@ -362,11 +367,11 @@ impl<M: ShardMachine> Shared<M> {
         let (wall, monotonic) = (self.clock.wall(), self.clock.monotonic());
         let unfinished = machine.activate(Now { wall, monotonic, next_offset: end });
         let end = LeaderOffset { epoch, offset: end };
-        let journal = ShardJournal::new(partition, end, self.clock.clone());
+        let journal = ShardJournal::new(partition.clone(), end, self.clock.clone());
         let (outbox, mut effects) = mpsc::unbounded_channel();
         let outbox = Outbox::<M>(outbox);
         let (mut runtime, handle) = Runtime::new(machine, journal, outbox, self.clock.clone());
-        let handle = ShardHandle(handle);
+        let handle = ShardHandle(handle, partition);
         runtime.start_once_committed(unfinished);
         state.send_replace(ShardState::Active(handle.clone()));
         let running = runtime.run();

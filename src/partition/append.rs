@@ -165,7 +165,7 @@ impl Partition {
     /// Starts a sync of all that the leader of `epoch` has appended, on a thread that may block,
     /// and advances the high watermark afterwards. The result is an error when the sync fails or the
     /// leader epoch ends.
-    fn sync_on_thread(self: &Arc<Self>, epoch: LeaderEpoch) -> Syncing {
+    pub fn sync_on_thread(self: &Arc<Self>, epoch: LeaderEpoch) -> Syncing {
         let partition = Arc::clone(self);
         tasks::blocking(move || partition.sync(epoch))
     }
