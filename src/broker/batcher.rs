@@ -1,4 +1,5 @@
-//! Combines markers, or verifications, for another broker into few requests.
+//! Combines markers, verifications or operations on share partitions for another broker into few
+//! requests.
 //!
 //! An entry is sent at once if a connection is free, and otherwise with all that have arrived until
 //! one is. A response waits for the replication of every partition in the request, and occupies its
@@ -19,8 +20,7 @@ use tokio::sync::oneshot;
 use tracing::debug;
 
 use crate::cluster::Endpoint;
-use crate::network::client::NodeClients;
-use crate::protocol::Request;
+use crate::network::client::{CallError, NodeClients};
 use crate::sys::clock::within;
 use crate::types::TopicPartition;
 
@@ -32,8 +32,7 @@ const MAX_REQUEST_BYTES: usize = 32 * 1024;
 const MAX_QUEUED: usize = 10_000;
 
 /// A part of a request, with a result of its own.
-pub trait Entry: Debug + Send + Sized + 'static {
-    type Request: Request<Response: Send> + Send + Sync;
+pub trait Entry: Debug + Send + Sync + Sized + 'static {
     type Outcome: Debug + Send;
     type Key: Ord;
 
@@ -43,13 +42,16 @@ pub trait Entry: Debug + Send + Sized + 'static {
     fn key(&self) -> Self::Key;
     /// Its bytes in a request.
     fn estimated_size(&self) -> usize;
-    /// The request with these entries.
-    fn request(entries: &[Self]) -> Self::Request;
-    /// The result of each entry, in order.
-    fn outcomes(
+    /// Whether one request can have both entries.
+    fn fits(&self, _other: &Self) -> bool {
+        true
+    }
+    /// Sends the request with these entries, and returns the result of each, in order.
+    fn exchange(
+        clients: &NodeClients,
+        to: (&str, u16),
         entries: &[Self],
-        response: &<Self::Request as Request>::Response,
-    ) -> Vec<Self::Outcome>;
+    ) -> impl Future<Output = Result<Vec<Self::Outcome>, CallError>> + Send;
     /// True if the broker has stopped waiting for the partition.
     fn has_stalled(outcome: &Self::Outcome) -> bool;
 }
@@ -107,9 +109,8 @@ impl<E: Entry> Batcher<E> {
     }
 
     async fn exchange(self: Arc<Self>, to: Address, batch: Batch<E>) {
-        let request = E::request(&batch.entries);
-        let outcomes = match self.clients.call((&to.0, to.1), &request).await {
-            Ok(response) => E::outcomes(&batch.entries, &response),
+        let outcomes = match E::exchange(&self.clients, (&to.0, to.1), &batch.entries).await {
+            Ok(outcomes) => outcomes,
             Err(error) => {
                 debug!(address = ?to, %error, "no response of a broker");
                 Vec::new()
@@ -158,7 +159,8 @@ impl<E: Entry> Batch<E> {
             if next.sender.is_closed() {
                 continue;
             }
-            if !keys.insert(next.entry.key()) {
+            let fits = self.entries.first().is_none_or(|first| first.fits(&next.entry));
+            if !fits || !keys.insert(next.entry.key()) {
                 waiting.push_front(next);
                 break;
             }

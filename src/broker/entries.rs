@@ -6,6 +6,7 @@ use std::sync::Arc;
 use super::batcher::Entry;
 use super::markers::Marker;
 use crate::coordinator::transaction::command::TransactionalProducer;
+use crate::network::client::{CallError, NodeClients};
 use crate::protocol::ErrorCode;
 use crate::protocol::messages::add_partitions_to_txn_request::{
     AddPartitionsToTxnRequest, AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction,
@@ -29,7 +30,6 @@ pub struct MarkerEntry {
 }
 
 impl Entry for MarkerEntry {
-    type Request = WriteTxnMarkersRequest;
     type Outcome = ErrorCode;
     type Key = ProducerId;
 
@@ -45,6 +45,20 @@ impl Entry for MarkerEntry {
         ENTRY_BYTES + estimated_size(&self.partition)
     }
 
+    async fn exchange(
+        clients: &NodeClients,
+        to: (&str, u16),
+        entries: &[Self],
+    ) -> Result<Vec<ErrorCode>, CallError> {
+        Ok(Self::outcomes(entries, &clients.call(to, &Self::request(entries)).await?))
+    }
+
+    fn has_stalled(outcome: &ErrorCode) -> bool {
+        *outcome == ErrorCode::RequestTimedOut
+    }
+}
+
+impl MarkerEntry {
     fn request(entries: &[Self]) -> WriteTxnMarkersRequest {
         let mut entries: Vec<_> = entries.iter().collect();
         entries.sort_by_key(|entry| entry.key());
@@ -84,10 +98,6 @@ impl Entry for MarkerEntry {
         });
         outcomes.collect()
     }
-
-    fn has_stalled(outcome: &ErrorCode) -> bool {
-        *outcome == ErrorCode::RequestTimedOut
-    }
 }
 
 /// Partitions to verify with a coordinator on another broker, or to add to the transaction there.
@@ -101,7 +111,6 @@ pub struct VerificationEntry {
 }
 
 impl Entry for VerificationEntry {
-    type Request = AddPartitionsToTxnRequest;
     /// An error for each partition, in order.
     type Outcome = Vec<ErrorCode>;
     type Key = Arc<str>;
@@ -119,6 +128,20 @@ impl Entry for VerificationEntry {
         ENTRY_BYTES + self.who.transactional_id.len() + partitions
     }
 
+    async fn exchange(
+        clients: &NodeClients,
+        to: (&str, u16),
+        entries: &[Self],
+    ) -> Result<Vec<Vec<ErrorCode>>, CallError> {
+        Ok(Self::outcomes(entries, &clients.call(to, &Self::request(entries)).await?))
+    }
+
+    fn has_stalled(outcome: &Vec<ErrorCode>) -> bool {
+        outcome.contains(&ErrorCode::CoordinatorNotAvailable)
+    }
+}
+
+impl VerificationEntry {
     fn request(entries: &[Self]) -> AddPartitionsToTxnRequest {
         let transactions = entries.iter().map(|Self { who, verify_only, partitions, .. }| {
             let topics = by_topic(partitions.iter()).into_iter().map(|(name, partitions)| {
@@ -154,10 +177,6 @@ impl Entry for VerificationEntry {
             keys.map(|key| error(of_request.or_else(|| codes.get(&key)))).collect()
         });
         outcomes.collect()
-    }
-
-    fn has_stalled(outcome: &Vec<ErrorCode>) -> bool {
-        outcome.contains(&ErrorCode::CoordinatorNotAvailable)
     }
 }
 

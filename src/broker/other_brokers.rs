@@ -1,7 +1,7 @@
 //! Requests to other brokers of the cluster.
 //!
-//! Markers and verifications wait for replication, so each kind has connections of its own, and other
-//! requests never wait behind them.
+//! Markers, verifications and the state of share partitions wait for replication, so each kind has
+//! connections of its own, and other requests never wait behind them.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,6 +10,7 @@ use tracing::debug;
 
 use super::batcher::Batcher;
 use super::entries::{MarkerEntry, VerificationEntry};
+use super::share_state::StateEntry;
 use crate::cluster::{ClusterImage, Endpoint};
 use crate::network::client::{NodeClients, Transport};
 use crate::protocol::Request;
@@ -24,6 +25,7 @@ pub struct OtherBrokers {
     clients: NodeClients,
     pub markers: Arc<Batcher<MarkerEntry>>,
     pub verifications: Arc<Batcher<VerificationEntry>>,
+    pub share_state: Arc<Batcher<StateEntry>>,
 }
 
 impl OtherBrokers {
@@ -37,8 +39,8 @@ impl OtherBrokers {
         let pool = || NodeClients::new(Arc::clone(&transport), format!("broker-{local}"), timeout);
         let (markers, verifications) =
             (Batcher::new(pool(), timeout), Batcher::new(pool(), timeout));
-        let clients = pool();
-        Self { local, listener, transport, clients, markers, verifications }
+        let (share_state, clients) = (Batcher::new(pool(), timeout), pool());
+        Self { local, listener, transport, clients, markers, verifications, share_state }
     }
 
     /// Opens connections to other brokers, with this node's credentials.

@@ -1,25 +1,24 @@
-//! FindCoordinator (10): the broker that coordinates a group.
+//! FindCoordinator (10): the broker that coordinates a group, a transaction or a share partition.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use base64::Engine as _;
-use base64::prelude::BASE64_URL_SAFE_NO_PAD as URL_SAFE_NO_PAD;
 use tracing::warn;
 
 use crate::broker::authorizer::{CLUSTER_NAME, Operation, ResourceType};
 use crate::broker::error_code::INVALID_REQUEST_TEXT;
 use crate::cluster::ClusterImage;
-use crate::config::{Config, keys};
-use crate::controller::CreateTopic;
+use crate::coordinator::share::SHARE_STATE_TOPIC;
 use crate::coordinator::transaction::TRANSACTION_TOPIC;
 use crate::coordinator::{GROUP_TOPIC, shard_of};
 use crate::handlers::access::denial;
+use crate::handlers::topics::auto_creation;
 use crate::handlers::{RequestContext, failover};
 use crate::protocol::messages::find_coordinator_request::FindCoordinatorRequest;
 use crate::protocol::messages::find_coordinator_response::{Coordinator, FindCoordinatorResponse};
 use crate::protocol::{ErrorCode, Str};
 use crate::sys::clock;
+use crate::types::parse_uuid;
 
 /// First version with several keys in one request (KIP-699).
 const BATCHED_FROM: i16 = 4;
@@ -85,7 +84,6 @@ async fn find(context: &RequestContext<'_>, kind: i8, key: Str) -> Coordinator {
 fn explained(version: i16, kind: i8, error: ErrorCode) -> Str {
     let is_known = [GROUP, TRANSACTION, SHARE].contains(&kind);
     Str::from_static(match error {
-        ErrorCode::UnsupportedVersion => "Coordinators of this kind are not served yet.",
         _ if version >= BATCHED_FROM && is_known => "",
         ErrorCode::InvalidRequest => INVALID_REQUEST_TEXT,
         ErrorCode::GroupAuthorizationFailed => "Group authorization failed.",
@@ -98,18 +96,17 @@ fn explained(version: i16, kind: i8, error: ErrorCode) -> Str {
 fn is_share_key(key: &str) -> bool {
     let mut parts = key.rsplitn(3, ':');
     let partition = parts.next().is_some_and(|partition| partition.parse::<i32>().is_ok());
-    let topic = parts.next().and_then(|id| URL_SAFE_NO_PAD.decode(id).ok());
+    let topic = parts.next().and_then(parse_uuid);
     let group = parts.next().is_some_and(|group| !group.trim().is_empty());
-    partition && topic.is_some_and(|id| id.len() == 16) && group
+    partition && topic.is_some() && group
 }
 
-/// The topic of a type of coordinator. For unsupported types the error is fatal, since clients
-/// would otherwise retry until their timeout.
+/// The topic of a type of coordinator.
 fn topic_of(version: i16, kind: i8, key: &str) -> Result<&'static str, ErrorCode> {
     match kind {
         GROUP => Ok(GROUP_TOPIC),
         TRANSACTION => Ok(TRANSACTION_TOPIC),
-        SHARE if version >= SHARE_FROM && is_share_key(key) => Err(ErrorCode::UnsupportedVersion),
+        SHARE if version >= SHARE_FROM && is_share_key(key) => Ok(SHARE_STATE_TOPIC),
         _ => Err(ErrorCode::InvalidRequest),
     }
 }
@@ -147,6 +144,7 @@ async fn locate(
     let _ = clock::within(LOADING_TIMEOUT, async {
         match kind {
             TRANSACTION => context.broker.transactions.loaded(&image, key).await,
+            SHARE => context.broker.share_state.coordinator.loaded(&image, key).await,
             _ => context.broker.groups.loaded(&image, key).await,
         }
     })
@@ -163,9 +161,7 @@ pub async fn image_with(
     if image.topic(topic).is_some() {
         return Ok(image);
     }
-    let config = context.broker.config.current();
-    let new =
-        if topic == TRANSACTION_TOPIC { transaction_topic(&config) } else { group_topic(&config) };
+    let new = auto_creation::topic(topic, &context.broker.config.current());
     match context.broker.controller.create_topics(vec![new], false).await {
         Ok(mut results) => match results.pop() {
             Some(Err(error)) if error.code != ErrorCode::TopicAlreadyExists => {
@@ -181,51 +177,17 @@ pub async fn image_with(
     }
 }
 
-fn group_topic(config: &Config) -> CreateTopic {
-    CreateTopic {
-        name: GROUP_TOPIC.to_owned(),
-        partitions: config.get(keys::OFFSETS_TOPIC_NUM_PARTITIONS),
-        replication_factor: config.get(keys::OFFSETS_TOPIC_REPLICATION_FACTOR),
-        settings: settings([
-            ("cleanup.policy", "compact"),
-            ("compression.type", "producer"),
-            ("segment.bytes", &config.get(keys::OFFSETS_TOPIC_SEGMENT_BYTES).to_string()),
-        ]),
-        ..CreateTopic::default()
-    }
-}
-
-fn transaction_topic(config: &Config) -> CreateTopic {
-    CreateTopic {
-        name: TRANSACTION_TOPIC.to_owned(),
-        partitions: config.get(keys::TRANSACTION_STATE_LOG_NUM_PARTITIONS),
-        replication_factor: config.get(keys::TRANSACTION_STATE_LOG_REPLICATION_FACTOR),
-        settings: settings([
-            ("cleanup.policy", "compact"),
-            ("compression.type", "uncompressed"),
-            ("min.insync.replicas", &config.get(keys::TRANSACTION_STATE_LOG_MIN_ISR).to_string()),
-            ("segment.bytes", &config.get(keys::TRANSACTION_STATE_LOG_SEGMENT_BYTES).to_string()),
-            ("unclean.leader.election.enable", "false"),
-        ]),
-        ..CreateTopic::default()
-    }
-}
-
-fn settings<const N: usize>(settings: [(&str, &str); N]) -> Vec<(String, Option<String>)> {
-    settings.map(|(key, value)| (key.to_owned(), Some(value.to_owned()))).into()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
-    fn unsupported_coordinator_types_return_a_fatal_error() {
+    fn each_type_of_key_has_its_topic() {
         let share = "group:AAAAAAAAAAAAAAAAAAAAAA:0";
         for (version, kind, key, judged) in [
             (6, GROUP, "a", Ok(GROUP_TOPIC)),
             (1, TRANSACTION, "a", Ok(TRANSACTION_TOPIC)),
-            (6, SHARE, share, Err(ErrorCode::UnsupportedVersion)),
+            (6, SHARE, share, Ok(SHARE_STATE_TOPIC)),
             (6, SHARE, "a", Err(ErrorCode::InvalidRequest)),
             (5, SHARE, share, Err(ErrorCode::InvalidRequest)),
             (6, 3, "a", Err(ErrorCode::InvalidRequest)),

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use tracing::{info, warn};
 
-use crate::broker::BrokerParts;
+use crate::broker::{BrokerParts, share_state};
 use crate::config::{Config, Key, keys};
 use crate::controller::{ApiError, CreateTopic, Results};
 use crate::handlers::quotas::mutations;
@@ -119,6 +119,7 @@ pub fn topic(name: &str, config: &Config) -> CreateTopic {
                 ),
             ],
         ),
+        "__share_group_state" => share_state::state_topic(config),
         _ => CreateTopic {
             name: name.to_owned(),
             partitions: set(config, keys::NUM_PARTITIONS).unwrap_or(-1),

@@ -1,0 +1,99 @@
+//! The share coordinator: stores which records share groups have been given and have acknowledged.
+//!
+//! Its clients are brokers; see `broker/share_state/`. Each share partition belongs to one partition
+//! of `__share_group_state`. The rules are in [`ottla_groups::share::state`].
+
+mod machine;
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use ottla_groups::share::state::{Operation, Outcome, SharePartitionKey};
+use tracing::warn;
+
+use self::machine::{Execute, Prune, TopicsDeleted};
+pub use self::machine::{ShareMachine, ShareStateConfig};
+use super::shards::CarryOut;
+use super::{Coordinator, ShardHandle, shard_of};
+use crate::cluster::ClusterImage;
+use crate::partition::PartitionError;
+use crate::protocol::ErrorCode;
+use crate::sys::clock::Clock;
+use crate::sys::watch;
+use crate::types::{BrokerId, LeaderEpoch, Offset, TopicId};
+
+/// The topic with the state of share partitions.
+pub const SHARE_STATE_TOPIC: &str = "__share_group_state";
+
+/// Coordinates the share partitions of this broker's shards.
+pub type ShareCoordinator = Coordinator<ShareMachine>;
+
+/// The partition of [`SHARE_STATE_TOPIC`] for a share partition; `None` if the topic is missing.
+pub fn shard_of_share_partition(image: &ClusterImage, key: &SharePartitionKey) -> Option<i32> {
+    shard_of(&key.to_string(), image.topic(SHARE_STATE_TOPIC)?.partitions.len())
+}
+
+impl ShareCoordinator {
+    /// `newest` has the newest metadata of this node: the state of topics that they lack is deleted.
+    pub fn of_share_partitions(
+        local: BrokerId,
+        config: ShareStateConfig,
+        newest: watch::Receiver<Arc<ClusterImage>>,
+        clock: Arc<dyn Clock>,
+    ) -> Self {
+        let carry_out: Box<CarryOut<ShareMachine>> =
+            Box::new(move |Prune { before, mut topics }, epoch, shard| {
+                // State is only accepted for topics that exist, so these are not just too new.
+                let image = newest.borrow().clone();
+                topics.retain(|id| image.topic_by_id(*id).is_none());
+                Box::pin(async move {
+                    if !topics.is_empty() {
+                        // After a failure, the next pruning finds them again.
+                        let _ = shard.submit(TopicsDeleted(topics)).await;
+                    }
+                    if let Err(error) = prune(&shard, epoch, before).await {
+                        warn!("Cannot prune {}: {error}", shard.partition().name());
+                    }
+                })
+            });
+        Self::new(local, Box::new(move || ShareMachine::new(config)), carry_out, clock)
+    }
+
+    /// Executes an operation in a shard of this broker, and waits until it is committed.
+    pub async fn execute(
+        &self,
+        image: &ClusterImage,
+        shard: Option<i32>,
+        key: SharePartitionKey,
+        operation: Operation,
+    ) -> Outcome {
+        let shard = shard.ok_or(ErrorCode::NotCoordinator)?;
+        let topic = image.topic_by_id(key.topic_id);
+        let exists = topic.is_some_and(|topic| topic.partition(key.partition).is_some());
+        self.submit_to(image, shard, Execute { key, exists, operation }).await?
+    }
+
+    /// Removes the state of deleted topics.
+    pub async fn topics_deleted(&self, topics: BTreeSet<TopicId>) {
+        for shard in self.once_loaded().await {
+            // After a failure, the next pruning of this shard or its successor removes it.
+            let _ = shard.submit(TopicsDeleted(topics.clone())).await;
+        }
+    }
+}
+
+/// Deletes the records that committed snapshots and tombstones have superseded.
+async fn prune(
+    shard: &ShardHandle<ShareMachine>,
+    epoch: LeaderEpoch,
+    before: Offset,
+) -> Result<(), PartitionError> {
+    let partition = shard.partition();
+    if before <= partition.offsets().log_start {
+        return Ok(());
+    }
+    // Otherwise a power failure could take the snapshots too, and with them all state.
+    let Ok(synced) = partition.sync_on_thread(epoch).await else { return Ok(()) };
+    synced?;
+    partition.delete_records(Some(before)).map(drop)
+}
