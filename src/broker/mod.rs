@@ -16,6 +16,7 @@ pub mod metadata_answers;
 mod other_brokers;
 mod producer_ids;
 mod quotas;
+pub mod share_state;
 pub mod telemetry;
 pub mod tls;
 
@@ -34,6 +35,7 @@ pub use self::metadata_answers::MetadataAnswers;
 pub use self::other_brokers::OtherBrokers;
 pub use self::producer_ids::ProducerIds;
 pub use self::quotas::Quotas;
+use self::share_state::Persister;
 use self::telemetry::Telemetry;
 use crate::cluster::ClusterImage;
 use crate::config::RuntimeConfig;
@@ -87,6 +89,8 @@ pub struct BrokerParts {
     pub groups: GroupCoordinator,
     /// Transactions of the shards that this broker leads.
     pub transactions: TransactionCoordinator,
+    /// The share coordinator of this broker, and calls to all share coordinators.
+    pub share_state: Arc<Persister>,
     /// Writes transaction markers to the partitions that this broker leads.
     pub markers: Arc<MarkerWriter>,
     /// Sends requests to other brokers.

@@ -14,6 +14,7 @@ mod load;
 mod machine;
 mod quoted;
 mod shards;
+pub mod share;
 #[cfg(test)]
 pub mod tests;
 pub mod transaction;

@@ -30,6 +30,7 @@ mod produce;
 mod quorum;
 mod quotas;
 mod security;
+mod share;
 mod table;
 mod telemetry;
 mod topics;

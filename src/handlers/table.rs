@@ -14,7 +14,7 @@ use super::access::rules::{
     TransactionalId,
 };
 use super::{
-    Call, IntoReply, cluster, configs, fetch, forwarding, groups, produce, quorum, security,
+    Call, IntoReply, cluster, configs, fetch, forwarding, groups, produce, quorum, security, share,
     telemetry, topics, transactions,
 };
 use crate::broker::authorizer::Operation::{
@@ -193,6 +193,13 @@ table! {
     AddRaftVoter => quorum::add_raft_voter, Broker Controller, Forwarded, Cluster(Alter);
     RemoveRaftVoter => quorum::remove_raft_voter, Broker Controller, Forwarded, Cluster(Alter);
     UpdateRaftVoter => quorum::update_raft_voter, Controller, Local, Cluster(ClusterAction);
+    InitializeShareGroupState => share::share_group_state, Broker, Local,
+        Cluster(ClusterAction);
+    ReadShareGroupState => share::share_group_state, Broker, Local, Cluster(ClusterAction);
+    WriteShareGroupState => share::share_group_state, Broker, Local, Cluster(ClusterAction);
+    DeleteShareGroupState => share::share_group_state, Broker, Local, Cluster(ClusterAction);
+    ReadShareGroupStateSummary => share::share_group_state, Broker, Local,
+        Cluster(ClusterAction);
     UnregisterController => cluster::unregister_controller, Broker Controller, Forwarded,
         Cluster(Alter);
 }

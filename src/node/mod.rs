@@ -62,6 +62,7 @@ use self::lifecycle::Registered;
 pub use self::start_error::StartError;
 use self::storage::Platform;
 use self::transports::SecureTransports;
+use crate::broker::share_state::Persister;
 use crate::broker::tls::Tls;
 use crate::broker::{
     BrokerParts, FetchSessions, LargeRequests, MarkerWriter, MetadataAnswers, OtherBrokers,
@@ -328,6 +329,13 @@ fn parts(
         timeout,
         clock: platform.clock.clone(),
     });
+    let share_state = Arc::new(Persister::new(
+        settings.clone(),
+        controller.clone(),
+        applied.subscribe(),
+        other_brokers.clone(),
+        platform.clock.clone(),
+    ));
     BrokerParts {
         node_id,
         cluster_id: store.cluster_id().into(),
@@ -348,6 +356,7 @@ fn parts(
         ),
         groups,
         transactions: transactions(node_id, &config, &producer_ids, &markers, platform),
+        share_state,
         markers,
         other_brokers,
         last_heartbeats: Arc::default(),
@@ -512,7 +521,11 @@ fn follow(
         }
         following.groups.apply(image, &following.partitions);
         following.transactions.apply(image, &following.partitions);
+        following.share_state.coordinator.apply(image, &following.partitions);
         if !delta.deleted_topics.is_empty() {
+            let ids = delta.deleted_topics.iter().map(|topic| topic.id).collect();
+            let share_state = following.share_state.coordinator.clone();
+            runtime.spawn(async move { share_state.topics_deleted(ids).await });
             let deleted = delta.deleted_topics.iter();
             let deleted = deleted.map(|topic| (topic.name.clone(), topic.id)).collect();
             let groups = following.groups.clone();

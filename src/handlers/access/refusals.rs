@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use std::iter::repeat;
 
 use crate::handlers::fetch::BY_TOPIC_ID;
+use crate::handlers::share::share_group_state;
 use crate::handlers::transactions::{add_partitions_to_txn, write_txn_markers};
 use crate::protocol::messages::alter_client_quotas_response::{EntityData, EntryData};
 use crate::protocol::messages::alter_partition_reassignments_response::{
@@ -74,6 +75,21 @@ macro_rules! with_error_code_and_message {
 with_error_code_and_message! {
     DescribeAcls DescribeQuorum DescribeCluster ControllerRegistration UpdateFeatures
     UnregisterBroker UnregisterController AddRaftVoter RemoveRaftVoter
+}
+
+macro_rules! with_error_for_each_share_partition {
+    ($($api:ident)+) => {
+        $(impl Refusable for requests::$api {
+            fn refused(&self, _: i16, error: ErrorCode) -> Self::Response {
+                share_group_state::refused(self, error)
+            }
+        })+
+    };
+}
+
+with_error_for_each_share_partition! {
+    InitializeShareGroupState ReadShareGroupState WriteShareGroupState DeleteShareGroupState
+    ReadShareGroupStateSummary
 }
 
 impl Refusable for requests::Fetch {

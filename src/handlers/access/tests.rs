@@ -339,6 +339,17 @@ fn refuse_requests_of_nodes(node: &mut Secured) {
     node.refuses(request!(AllocateProducerIds), action);
     node.refuses(request!(AlterPartition), action);
     node.refuses(request!(AssignReplicasToDirs), action);
+    macro_rules! refuses_share_state {
+        ($($api:ident)+) => {$(
+            let mut request = request!($api, group_id: "g".into());
+            add(&mut add(&mut request.topics).partitions);
+            node.refuses(request, action);
+        )+};
+    }
+    refuses_share_state! {
+        InitializeShareGroupState ReadShareGroupState WriteShareGroupState DeleteShareGroupState
+        ReadShareGroupStateSummary
+    }
 }
 
 #[test]

@@ -8,7 +8,7 @@ mod batcher_tests;
 pub mod describe_producers;
 pub mod describe_transactions;
 pub mod end_txn;
-mod gather;
+pub(super) mod gather;
 pub mod init_producer_id;
 pub mod list_transactions;
 #[cfg(test)]

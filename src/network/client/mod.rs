@@ -131,7 +131,10 @@ impl Recovery {
                 | Api::EndQuorumEpoch
                 | Api::FetchSnapshot
                 | Api::ListOffsets
-                | Api::Vote,
+                | Api::ReadShareGroupState
+                | Api::ReadShareGroupStateSummary
+                | Api::Vote
+                | Api::WriteShareGroupState,
             ) => Self::Resend,
             Some(Api::Fetch | Api::WriteTxnMarkers) => Self::ByCaller,
             _ => Self::Probe,
