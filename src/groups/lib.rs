@@ -3,6 +3,7 @@
 //! Read first: `group.rs`, the interface of each kind; then `context.rs` and `records.rs`.
 
 pub mod assignor;
+pub mod consumer;
 mod context;
 mod group;
 mod migration;

@@ -1,0 +1,302 @@
+//! ConsumerGroupHeartbeat: joins, reports and leaves. `[P]`
+
+use std::cmp::Ordering;
+use std::sync::Arc;
+
+use indexmap::IndexSet;
+use ottla_protocol::messages::consumer_group_heartbeat_request::ConsumerGroupHeartbeatRequest;
+use ottla_protocol::messages::consumer_group_heartbeat_response::{
+    self as response, ConsumerGroupHeartbeatResponse,
+};
+use ottla_protocol::{ErrorCode, Str};
+
+use super::member::{AWAY, Current, Held, JOINING, LEFT, Metadata, State, millis};
+use super::subscriptions::{TopicNames, topic_names};
+use super::update::Change;
+use super::{ConsumerGroup, TopicFilter, regex};
+use crate::assignor::Assignment;
+use crate::{Client, Context, Error, Outcome, Quoted};
+
+/// First version in which clients choose their member ids (KIP-1082).
+const CLIENT_CHOOSES_ID_FROM: i16 = 1;
+
+/// Maximum number of topic names in a subscription.
+pub const MAX_TOPICS: usize = 100_000;
+
+/// Maximum number of partitions that a member can report.
+const MAX_OWNED_PARTITIONS: usize = 1_000_000;
+
+/// A valid request. What is `None` has not changed since the member's last heartbeat.
+#[derive(Clone, Debug)]
+pub struct Heartbeat {
+    /// Empty if the caller must choose one for a new member.
+    pub member: Arc<str>,
+    /// The sender.
+    pub client: Client,
+    /// The topics that the sender may describe; `None` for all.
+    pub filter: Option<Arc<dyn TopicFilter>>,
+    epoch: i32,
+    instance_id: Option<Arc<str>>,
+    rack_id: Option<Arc<str>>,
+    rebalance_timeout_ms: Option<i32>,
+    topics: Option<TopicNames>,
+    regex: Option<Arc<str>>,
+    assignor: Option<Arc<str>>,
+    owned: Option<Assignment>,
+}
+
+/// The answer to a [`Heartbeat`].
+#[derive(Clone, Debug, PartialEq)]
+pub struct HeartbeatAnswer {
+    /// The response.
+    pub response: ConsumerGroupHeartbeatResponse,
+    /// The member has joined while a job assigns. The same heartbeat gets a better response when
+    /// that has finished.
+    pub is_provisional: bool,
+}
+
+impl Heartbeat {
+    /// Checks and copies a request. Its cost depends on the request, so the caller bears it and not
+    /// the shard.
+    pub fn new(
+        request: &ConsumerGroupHeartbeatRequest,
+        version: i16,
+        client: Client,
+    ) -> Result<Self, Error> {
+        if let Some(text) = fault(request, version) {
+            return Err(Error::new(ErrorCode::InvalidRequest, text));
+        }
+        if let Some(regex) = &request.subscribed_topic_regex
+            && request.member_epoch >= JOINING
+            && !regex.is_empty()
+        {
+            regex::validate(regex)?;
+        }
+        let owned = request.topic_partitions.as_ref().map(|topics| {
+            let topics = topics.iter();
+            topics.flat_map(|it| it.partitions.iter().map(|index| (it.topic_id, *index))).collect()
+        });
+        Ok(Self {
+            member: Arc::from(&request.member_id),
+            client,
+            filter: None,
+            epoch: request.member_epoch,
+            instance_id: request.instance_id.as_ref().map(Arc::from),
+            rack_id: request.rack_id.as_ref().map(Arc::from),
+            rebalance_timeout_ms: Some(request.rebalance_timeout_ms).filter(|it| *it != -1),
+            topics: request.subscribed_topic_names.as_deref().map(topic_names),
+            regex: request.subscribed_topic_regex.as_ref().map(Arc::from),
+            assignor: request.server_assignor.as_ref().map(Arc::from),
+            owned,
+        })
+    }
+
+    /// True if it can create its group.
+    pub fn is_join(&self) -> bool {
+        self.epoch == JOINING
+    }
+
+    /// Clients send all fields after an error, and then need their assignment again.
+    fn is_full(&self) -> bool {
+        self.rebalance_timeout_ms.is_some()
+            && (self.topics.is_some() || self.regex.is_some())
+            && self.owned.is_some()
+    }
+}
+
+/// Why a request is invalid.
+fn fault(request: &ConsumerGroupHeartbeatRequest, version: i16) -> Option<&'static str> {
+    let is_blank = |text: &Str| text.as_bytes().iter().all(|byte| *byte <= b' ');
+    let (epoch, names) = (request.member_epoch, &request.subscribed_topic_names);
+    let needs_id = version >= CLIENT_CHOOSES_ID_FROM || epoch > JOINING || epoch == LEFT;
+    let owned = request.topic_partitions.iter().flatten().map(|topic| topic.partitions.len());
+    Some(if needs_id && is_blank(&request.member_id) {
+        "MemberId can't be empty."
+    } else if is_blank(&request.group_id) {
+        "GroupId can't be empty."
+    } else if request.instance_id.as_ref().is_some_and(is_blank) {
+        "InstanceId can't be empty."
+    } else if request.rack_id.as_ref().is_some_and(is_blank) {
+        "RackId can't be empty."
+    } else if epoch == JOINING && request.rebalance_timeout_ms == -1 {
+        "RebalanceTimeoutMs must be provided in first request."
+    } else if epoch == JOINING && request.topic_partitions.as_ref().is_none_or(|it| !it.is_empty())
+    {
+        "TopicPartitions must be empty when (re-)joining."
+    } else if epoch == JOINING && names.is_none() && request.subscribed_topic_regex.is_none() {
+        "Either SubscribedTopicNames or SubscribedTopicRegex must be non-null when (re-)joining."
+    } else if epoch == AWAY && request.instance_id.is_none() {
+        "InstanceId can't be null."
+    } else if epoch < AWAY {
+        "MemberEpoch is invalid."
+    } else if names.as_ref().is_some_and(|names| names.len() > MAX_TOPICS) {
+        "SubscribedTopicNames can't have more than 100000 names."
+    } else if owned.sum::<usize>() > MAX_OWNED_PARTITIONS {
+        "TopicPartitions can't have more than 1000000 partitions."
+    } else {
+        return None;
+    })
+}
+
+impl ConsumerGroup {
+    /// Answers a heartbeat.
+    pub fn heartbeat(
+        &mut self,
+        context: &Context<'_>,
+        request: &Heartbeat,
+        out: &mut Outcome,
+    ) -> Result<HeartbeatAnswer, Error> {
+        check_assignor(context, request)?;
+        let mut response = ConsumerGroupHeartbeatResponse {
+            member_id: Some(Str::from(&request.member)),
+            member_epoch: request.epoch,
+            ..Default::default()
+        };
+        if request.epoch < JOINING {
+            self.leave(context, request, out)?;
+            return Ok(HeartbeatAnswer { response, is_provisional: false });
+        }
+        let mut change = self.identify(context, request)?;
+        self.apply_fields(request, &mut change.metadata);
+        self.check_memory(&change)?;
+        let current = self.update(context, &change, request.owned.as_ref(), out);
+        self.refresh_regex(context, &change.metadata.regex, request.filter.as_ref(), out);
+        response.member_epoch = current.epoch;
+        response.heartbeat_interval_ms =
+            millis(context.settings.consumer.membership.heartbeat_interval);
+        if request.is_full() || !current.assigned.is_same(&change.old.current.assigned) {
+            response.assignment = Some(visible(context, request, &change.metadata, &current));
+        }
+        let is_provisional = request.is_join() && self.assigning.is_some();
+        Ok(HeartbeatAnswer { response, is_provisional })
+    }
+
+    fn identify(&self, context: &Context<'_>, request: &Heartbeat) -> Result<Change, Error> {
+        let (id, instance) = (&request.member, request.instance_id.as_deref());
+        self.check_room(context, id, instance)?;
+        if !request.is_join() {
+            let (id, member) = self.find(id, instance)?;
+            check_epoch(request, &member.current)?;
+            return Ok(Change::of(id, member));
+        }
+        let change = self.admit(id, instance)?;
+        if let (Some(holder), Some(instance)) = (change.replaced(), instance)
+            && change.old.metadata.classic.is_none()
+            && self.members.get(holder).is_some_and(|it| it.current.epoch != AWAY)
+        {
+            let text = format!(
+                "Static member {id} with instance id {instance} cannot join the group because the \
+                 instance id is owned by {holder} member."
+            );
+            return Err(Error::new(ErrorCode::UnreleasedInstanceId, text));
+        }
+        Ok(change)
+    }
+
+    fn apply_fields(&self, request: &Heartbeat, metadata: &mut Metadata) {
+        for (field, sent) in [
+            (&mut metadata.instance_id, &request.instance_id),
+            (&mut metadata.rack_id, &request.rack_id),
+            (&mut metadata.assignor, &request.assignor),
+        ] {
+            if sent.is_some() {
+                field.clone_from(sent);
+            }
+        }
+        if let Some(timeout) = request.rebalance_timeout_ms {
+            metadata.rebalance_timeout_ms = timeout;
+        }
+        if let Some(topics) = &request.topics {
+            metadata.topics = self.subscriptions.shared(topics);
+        }
+        if let Some(regex) = &request.regex {
+            metadata.regex = regex.clone();
+        }
+        metadata.client = request.client.clone();
+        metadata.classic = None;
+    }
+
+    fn leave(
+        &self,
+        context: &Context<'_>,
+        request: &Heartbeat,
+        out: &mut Outcome,
+    ) -> Result<(), Error> {
+        let (id, member) = self.find(&request.member, request.instance_id.as_deref())?;
+        let (group, name) = (Quoted(&self.id), Quoted(id));
+        if request.epoch == LEFT {
+            out.notices.push(format!("Group {group}: member {name} has left"));
+            self.remove(context, &IndexSet::from([id.clone()]), out);
+            return Ok(());
+        }
+        out.notices.push(format!("Group {group}: static member {name} has left for a restart"));
+        // Its successor has had the partitions in all of its epochs.
+        let assigned = Held::since(JOINING, member.current.assigned.partitions());
+        let away =
+            Current { epoch: AWAY, assigned, revoking: Held::default(), ..member.current.clone() };
+        out.records.push(away.record(id));
+        Ok(())
+    }
+}
+
+fn check_assignor(context: &Context<'_>, request: &Heartbeat) -> Result<(), Error> {
+    let supported = &context.settings.consumer.assignors;
+    match &request.assignor {
+        Some(name) if !supported.iter().any(|it| **it == **name) => {
+            let text = format!(
+                "ServerAssignor {name} is not supported. Supported assignors: {}.",
+                supported.join(", ")
+            );
+            Err(Error::new(ErrorCode::UnsupportedAssignor, text))
+        }
+        _ => Ok(()),
+    }
+}
+
+fn check_epoch(request: &Heartbeat, current: &Current) -> Result<(), Error> {
+    let has_missed_a_response = || {
+        let is_assigned = |owned: &Assignment| owned.iter().all(|it| current.assigned.contains(it));
+        request.epoch == current.previous_epoch && request.owned.as_ref().is_some_and(is_assigned)
+    };
+    let differs = |how: &str| {
+        format!(
+            "has a {how} member epoch ({}) than the one known by the group coordinator ({})",
+            request.epoch, current.epoch
+        )
+    };
+    let fault = match request.epoch.cmp(&current.epoch) {
+        Ordering::Greater => differs("greater"),
+        Ordering::Less if !has_missed_a_response() => differs("smaller"),
+        _ if current.state == State::Unknown => "is in a unknown state".to_owned(),
+        _ => return Ok(()),
+    };
+    let text = format!(
+        "The consumer group member {fault}. The member must abandon all its partitions and rejoin."
+    );
+    Err(Error::new(ErrorCode::FencedMemberEpoch, text))
+}
+
+/// The assignment in a response. Members with the same expression share its matches, which another
+/// member's rights may have found, so each is told only what its own rights allow.
+fn visible(
+    context: &Context<'_>,
+    request: &Heartbeat,
+    metadata: &Metadata,
+    current: &Current,
+) -> response::Assignment {
+    let filter = request.filter.as_ref().filter(|_| !metadata.regex.is_empty());
+    let is_visible = |id| {
+        filter.is_none_or(|filter| {
+            let topic = context.topics.by_id(id);
+            topic.is_some_and(|it| metadata.topics.contains(&it.name) || filter.allows(&it.name))
+        })
+    };
+    let assignment = current.assigned.assignment();
+    let topics = assignment.by_topic().filter(|(id, _)| is_visible(*id));
+    let topics = topics.map(|(topic_id, partitions)| response::TopicPartitions {
+        topic_id,
+        partitions,
+        ..Default::default()
+    });
+    response::Assignment { topic_partitions: topics.collect(), ..Default::default() }
+}

@@ -1,0 +1,234 @@
+//! Turns a classic group with members into a consumer group, and back. `[P]`
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use indexmap::IndexSet;
+use ottla_protocol::messages::consumer_protocol_assignment::{
+    ConsumerProtocolAssignment, TopicPartition,
+};
+use ottla_protocol::messages::consumer_protocol_subscription::ConsumerProtocolSubscription;
+use ottla_protocol::{ErrorCode, Message, Reader, Str, Writer};
+use ottla_types::Timestamp;
+
+use super::heartbeat::MAX_TOPICS;
+use super::member::{Classic, Current, Held, Metadata, millis};
+use super::subscriptions::{TopicNames, topic_names};
+use super::target::{target_epoch_record, target_record};
+use super::update::{Change, epoch_record};
+use super::{ConsumerGroup, INITIAL_EPOCH};
+use crate::assignor::Assignment;
+use crate::{
+    ClassicMember, ClassicState, Context, Downgrade, Error, ModernGroup as _, Outcome, Quoted,
+    Topics,
+};
+
+/// The protocol type of classic groups whose subscriptions and assignments the broker can read.
+pub const CONSUMER: &str = "consumer";
+
+const MALFORMED: &str = "the embedded consumer protocol is malformed.";
+const CUSTOM_ASSIGNOR: &str = "an unsupported custom assignor is in use. Please refer to the \
+    documentation or switch to a default assignor before re-attempting the upgrade.";
+
+/// The version that precedes a message. Later versions only add fields.
+fn read_version<M: Message>(reader: &mut Reader) -> Option<i16> {
+    Some(reader.i16().ok().filter(|version| *version >= 0)?.min(*M::VERSIONS.end()))
+}
+
+fn decode<M: Message>(bytes: &Bytes) -> Option<M> {
+    let mut reader = Reader::new(bytes.clone());
+    let version = read_version::<M>(&mut reader)?;
+    M::decode(&mut reader, version).ok()
+}
+
+/// The partitions of those topics that exist.
+fn by_id<'a>(topics: &Topics, named: impl Iterator<Item = (&'a Str, &'a Vec<i32>)>) -> Assignment {
+    let known = named.filter_map(|(name, indices)| Some((topics.get(name)?.id, indices)));
+    known.flat_map(|(id, indices)| indices.iter().map(move |index| (id, *index))).collect()
+}
+
+/// What a classic member sends with each of its protocols.
+pub struct Subscription(ConsumerProtocolSubscription);
+
+impl Subscription {
+    pub fn decode(bytes: &Bytes) -> Option<Self> {
+        decode(bytes).map(Self).filter(|it| it.0.topics.len() <= MAX_TOPICS)
+    }
+
+    pub fn topics(&self) -> TopicNames {
+        topic_names(&self.0.topics)
+    }
+
+    pub fn rack_id(&self) -> Option<Arc<str>> {
+        self.0.rack_id.as_ref().filter(|rack| !rack.is_empty()).map(Arc::from)
+    }
+
+    pub fn owned(&self, topics: &Topics) -> Assignment {
+        by_id(topics, self.0.owned_partitions.iter().map(|it| (&it.topic, &it.partitions)))
+    }
+}
+
+/// An assignment for a classic member, in the version of its subscription.
+pub fn encode_assignment(topics: &Topics, assignment: &Assignment, subscription: &Bytes) -> Bytes {
+    let version =
+        read_version::<ConsumerProtocolAssignment>(&mut Reader::new(subscription.clone()));
+    let version = version.unwrap_or_default();
+    let named = assignment.by_topic().filter_map(|(id, partitions)| {
+        Some(TopicPartition { topic: Str::from(&topics.by_id(id)?.name), partitions })
+    });
+    let message =
+        ConsumerProtocolAssignment { assigned_partitions: named.collect(), user_data: None };
+    let mut writer = Writer::new();
+    writer.put(&version.to_be_bytes());
+    // The version is valid, and the names of topics are short.
+    message.encode(&mut writer, version).map(|()| writer.into_bytes()).unwrap_or_default()
+}
+
+/// A classic member's metadata and partitions, or why it cannot be converted.
+fn convert(
+    topics: &Topics,
+    protocol: Option<&Arc<str>>,
+    member: &ClassicMember,
+) -> Result<(Metadata, Assignment), &'static str> {
+    let mut assignment = Assignment::default();
+    if !member.assignment.is_empty() {
+        let message: ConsumerProtocolAssignment = decode(&member.assignment).ok_or(MALFORMED)?;
+        if message.user_data.is_some_and(|data| !data.is_empty()) {
+            return Err(CUSTOM_ASSIGNOR);
+        }
+        let named = message.assigned_partitions.iter().map(|it| (&it.topic, &it.partitions));
+        assignment = by_id(topics, named);
+    }
+    // A group has no protocol before its first generation.
+    let elected = member.protocols.iter().find(|(name, _)| Some(name) == protocol);
+    let (_, subscription) = elected.or_else(|| member.protocols.first()).ok_or(MALFORMED)?;
+    let subscription = Subscription::decode(subscription).ok_or(MALFORMED)?;
+    let metadata = Metadata {
+        instance_id: member.instance_id.clone(),
+        rack_id: subscription.rack_id(),
+        client: member.client.clone(),
+        topics: subscription.topics(),
+        rebalance_timeout_ms: millis(member.rebalance_timeout),
+        classic: Some(Classic::new(member.session_timeout, member.protocols.iter().cloned())),
+        ..Metadata::default()
+    };
+    Ok((metadata, assignment))
+}
+
+fn convert_all(
+    context: &Context<'_>,
+    classic: &ClassicState,
+) -> Result<Vec<(Metadata, Assignment)>, &'static str> {
+    let settings = &context.settings.consumer;
+    if !settings.allows_upgrade {
+        return Err("online upgrade is disabled.");
+    } else if classic.protocol_type.as_deref() != Some(CONSUMER) {
+        return Err("the group does not use the consumer embedded protocol.");
+    } else if classic.members.len() > settings.membership.max_size {
+        return Err("the group size exceeds the consumer group maximum size.");
+    }
+    let convert = |member| convert(context.topics, classic.protocol.as_ref(), member);
+    let members = classic.members.iter().map(convert).collect::<Result<Vec<_>, _>>()?;
+    // Kafka could not load a group in which two members have one partition.
+    let mut seen = IndexSet::new();
+    let is_exclusive = members.iter().flat_map(|(_, it)| it.iter()).all(|it| seen.insert(it));
+    if is_exclusive { Ok(members) } else { Err(CUSTOM_ASSIGNOR) }
+}
+
+impl ConsumerGroup {
+    /// The consumer group that replaces a classic one. Its records are added to `out` and are
+    /// replayed already. Each member is stable with what it was last assigned.
+    pub fn from_classic(
+        id: Arc<str>,
+        classic: &ClassicState,
+        context: &Context<'_>,
+        out: &mut Outcome,
+    ) -> Result<Self, Error> {
+        let converted = convert_all(context, classic).map_err(|reason| {
+            let text =
+                format!("Cannot upgrade classic group {id} to consumer group because {reason}");
+            Error::new(ErrorCode::GroupIdNotFound, text)
+        })?;
+        let members = || classic.members.iter().map(|member| &member.id).zip(&converted);
+        let names = converted.iter().flat_map(|(metadata, _)| metadata.topics.iter());
+        let hash = context.topics.group_hash(names.map(|name| &**name));
+        let (generation, epoch) = (classic.generation, classic.generation.max(INITIAL_EPOCH));
+        let mut records: Vec<_> =
+            members().map(|(id, (metadata, _))| metadata.record(id)).collect();
+        records.push(epoch_record(epoch, hash));
+        records.extend(members().map(|(id, (_, assignment))| target_record(id, assignment)));
+        records.push(target_epoch_record(epoch, Timestamp(0)));
+        for (id, (_, assignment)) in members() {
+            let assigned = Held::since(generation, assignment.iter());
+            let (epoch, previous_epoch) = (generation, generation);
+            records
+                .push(Current { epoch, previous_epoch, assigned, ..Current::default() }.record(id));
+        }
+        out.notices.push(format!(
+            "Group {}: changes from the classic to the consumer protocol",
+            Quoted(&id)
+        ));
+        let mut group = Self::new(id);
+        records.iter().for_each(|record| group.replay(record));
+        group.activate(context);
+        out.records.append(&mut records);
+        Ok(group)
+    }
+
+    /// Whether the group can become a classic one without these members and with `added` more.
+    pub(super) fn may_downgrade(
+        &self,
+        context: &Context<'_>,
+        without: &IndexSet<Arc<str>>,
+        added: usize,
+    ) -> bool {
+        let settings = &context.settings.consumer;
+        let leaving = without.iter().filter_map(|id| self.members.get(id));
+        let leaving_consumers = leaving.filter(|member| member.metadata.classic.is_none()).count();
+        settings.allows_downgrade
+            && self.classic_members + leaving_consumers == self.members.len()
+            && self.members.len() - without.len() + added <= settings.classic_max_size
+    }
+
+    pub(super) fn downgrade(
+        &self,
+        context: &Context<'_>,
+        without: &IndexSet<Arc<str>>,
+        added: Option<&Change>,
+        rebalance: bool,
+        out: &mut Outcome,
+    ) {
+        let others = self.members.iter().filter(|(id, _)| !without.contains(*id));
+        let others = others.map(|(id, member)| {
+            (id, &member.metadata, self.targets.get(id).cloned().unwrap_or_default())
+        });
+        let added = added.map(|change| (&change.id, &change.metadata, self.stored_target(change)));
+        let members = others.chain(added).filter_map(|(id, metadata, target)| {
+            let classic = metadata.classic.as_ref()?;
+            Some(ClassicMember {
+                id: id.clone(),
+                instance_id: metadata.instance_id.clone(),
+                client: metadata.client.clone(),
+                rebalance_timeout: metadata.rebalance_timeout(),
+                session_timeout: classic.session_timeout,
+                protocols: classic.protocols.clone(),
+                assignment: encode_assignment(
+                    context.topics,
+                    &target,
+                    &classic.protocols.first()?.1,
+                ),
+            })
+        });
+        let state = ClassicState {
+            generation: self.epoch,
+            protocol_type: Some(CONSUMER.into()),
+            protocol: None,
+            members: members.collect(),
+        };
+        out.downgrade = Some(Downgrade { state, rebalance });
+        out.notices.push(format!(
+            "Group {}: changes from the consumer to the classic protocol",
+            Quoted(&self.id)
+        ));
+    }
+}

@@ -1,0 +1,259 @@
+//! What both protocols do when a member joins or reports: admit it, store what it has sent, begin a
+//! new epoch if needed, and reconcile it. `[P]`
+
+use std::sync::Arc;
+
+use ottla_protocol::ErrorCode;
+use ottla_protocol::messages::consumer_group_metadata_value::ConsumerGroupMetadataValue;
+
+use super::ConsumerGroup;
+use super::member::{Current, JOINING, Member, Metadata};
+use super::reconcile::Step;
+use super::removal::tombstones;
+use super::target::target_record;
+use crate::assignor::Assignment;
+use crate::{Context, Entry, Error, Outcome, Quoted};
+
+/// Approximate maximum memory of the members and subscriptions of a group. Kafka has no such limit.
+const MAX_GROUP_BYTES: usize = 128 << 20;
+
+/// A member with what its request changes. The group itself changes only when the records are
+/// replayed.
+pub struct Change {
+    pub id: Arc<str>,
+    /// Its id in the group; `None` for a new member. It differs if a static member is replaced.
+    pub stored_id: Option<Arc<str>>,
+    pub old: Member,
+    pub metadata: Metadata,
+}
+
+impl Change {
+    pub fn of(id: &Arc<str>, member: &Member) -> Self {
+        let (old, metadata) = (member.clone(), member.metadata.clone());
+        Self { id: id.clone(), stored_id: Some(id.clone()), old, metadata }
+    }
+
+    /// The static member that this one replaces.
+    pub fn replaced(&self) -> Option<&Arc<str>> {
+        self.stored_id.as_ref().filter(|stored| **stored != self.id)
+    }
+
+    fn has_new_topics(&self) -> bool {
+        self.old.metadata.topics != self.metadata.topics
+    }
+
+    pub fn has_new_regex(&self) -> bool {
+        self.old.metadata.regex != self.metadata.regex
+    }
+}
+
+pub fn epoch_record(epoch: i32, metadata_hash: i64) -> Entry {
+    let value = ConsumerGroupMetadataValue { epoch, metadata_hash, ..Default::default() };
+    Entry::ConsumerGroup(Some(value))
+}
+
+impl ConsumerGroup {
+    /// The member that a request names. A static one must not have been replaced.
+    pub(super) fn find(
+        &self,
+        id: &str,
+        instance: Option<&str>,
+    ) -> Result<(&Arc<str>, &Member), Error> {
+        if let Some(instance) = instance {
+            let holder = self.holder_of(instance)?;
+            if **holder != *id {
+                let text = format!(
+                    "Static member {id} with instance id {instance} was fenced by member {holder}."
+                );
+                return Err(Error::new(ErrorCode::FencedInstanceId, text));
+            }
+        }
+        self.members.get_key_value(id).ok_or_else(|| {
+            let text = format!("Member {id} is not a member of group {}.", self.id);
+            Error::new(ErrorCode::UnknownMemberId, text)
+        })
+    }
+
+    pub(super) fn holder_of(&self, instance: &str) -> Result<&Arc<str>, Error> {
+        self.static_members.get(instance).ok_or_else(|| {
+            Error::new(ErrorCode::UnknownMemberId, format!("Instance id {instance} is unknown."))
+        })
+    }
+
+    pub(super) fn check_room(
+        &self,
+        context: &Context<'_>,
+        id: &str,
+        instance: Option<&str>,
+    ) -> Result<(), Error> {
+        let max_size = context.settings.consumer.membership.max_size;
+        if self.members.len() < max_size
+            || self.members.contains_key(id)
+            || instance.is_some_and(|instance| self.static_members.contains_key(instance))
+        {
+            return Ok(());
+        }
+        let text =
+            format!("The consumer group has reached its maximum capacity of {max_size} members.");
+        Err(Error::new(ErrorCode::GroupMaxSizeReached, text))
+    }
+
+    /// A member that joins: a new one, a known one, or the successor of a static one.
+    pub(super) fn admit(&self, id: &Arc<str>, instance: Option<&str>) -> Result<Change, Error> {
+        let holder = instance.and_then(|instance| self.static_members.get(instance));
+        match (self.members.get(id), holder.filter(|holder| *holder != id)) {
+            (Some(member), None) => Ok(Change::of(id, member)),
+            (None, None) => {
+                let (old, metadata) = Default::default();
+                Ok(Change { id: id.clone(), stored_id: None, old, metadata })
+            }
+            (None, Some(holder)) => {
+                let mut change = Change::of(holder, self.find(holder, None)?.1);
+                change.id = id.clone();
+                (change.old.current.epoch, change.old.current.previous_epoch) = (JOINING, JOINING);
+                Ok(change)
+            }
+            (Some(_), Some(_)) => {
+                let text = format!("MemberId {id} belongs to another member.");
+                Err(Error::new(ErrorCode::InvalidRequest, text))
+            }
+        }
+    }
+
+    pub(super) fn check_memory(&self, change: &Change) -> Result<(), Error> {
+        let (old, new) = (change.old.metadata.estimated_size(), change.metadata.estimated_size());
+        if change.stored_id.is_some() && new <= old && !change.has_new_topics() {
+            return Ok(());
+        }
+        let subscriptions = self.subscriptions.estimated_size_with(&change.metadata.topics);
+        if self.member_bytes + change.id.len() + new + subscriptions <= MAX_GROUP_BYTES {
+            return Ok(());
+        }
+        let text = format!(
+            "The members and subscriptions of the consumer group would exceed {} MiB.",
+            MAX_GROUP_BYTES >> 20
+        );
+        Err(Error::new(ErrorCode::GroupMaxSizeReached, text))
+    }
+
+    /// Writes what has changed, and returns the member's new epoch and partitions.
+    pub(super) fn update(
+        &mut self,
+        context: &Context<'_>,
+        change: &Change,
+        owned: Option<&Assignment>,
+        out: &mut Outcome,
+    ) -> Current {
+        let Change { id, old, metadata, .. } = change;
+        let epoch = self.store(context, change, out);
+        let new_target = self.assign(context, epoch, Some(change), out);
+        let target_epoch = if new_target.is_some() { epoch } else { self.target_epoch };
+        let has_new_subscription = change.has_new_topics() || change.has_new_regex();
+        self.timeouts.extend_session(context, id, metadata);
+        if !has_new_subscription && old.current.is_reconciled_to(target_epoch) {
+            return old.current.clone();
+        }
+        let target = &new_target.unwrap_or_else(|| self.stored_target(change));
+        let (topics, current) = (&**context.topics, &old.current);
+        let step = Step { group: self, topics, metadata, current, target_epoch, target, owned };
+        let Some(next) = step.next(has_new_subscription) else { return current.clone() };
+        self.timeouts.start_revocation(context, id, metadata, &next);
+        out.records.push(next.record(id));
+        next
+    }
+
+    pub(super) fn stored_target(&self, change: &Change) -> Assignment {
+        change.stored_id.as_ref().and_then(|id| self.targets.get(id)).cloned().unwrap_or_default()
+    }
+
+    /// Writes the member's metadata, and returns the group epoch after that.
+    pub(super) fn store(
+        &mut self,
+        context: &Context<'_>,
+        change: &Change,
+        out: &mut Outcome,
+    ) -> i32 {
+        let Change { id, old, metadata, .. } = change;
+        if let Some(replaced) = change.replaced() {
+            out.records.extend(tombstones(replaced));
+            out.records.push(old.metadata.record(id));
+            out.records.push(target_record(id, &self.stored_target(change)));
+            out.records.push(old.current.record(id));
+        }
+        if change.stored_id.is_none() || *metadata != old.metadata {
+            out.records.push(metadata.record(id));
+        }
+        self.notice_join(change, out);
+        let mut removed = Vec::new();
+        if change.has_new_regex() && self.subscriptions.subscribers(&old.metadata.regex) == 1 {
+            out.records.push(Entry::ConsumerRegex(old.metadata.regex.clone(), None));
+            removed.extend(self.subscriptions.matches(&old.metadata.regex));
+        }
+        let added = change.has_new_topics().then_some(&metadata.topics);
+        if added.is_some() && change.stored_id.is_some() {
+            removed.push(&old.metadata.topics);
+        }
+        let is_needed = self.needs_new_epoch(context, change);
+        let is_checked = self.topics_checked == Some(context.topics.offset());
+        if is_checked && !is_needed && removed.is_empty() {
+            return self.epoch;
+        }
+        let has_same_topics =
+            removed.is_empty() && added.is_none_or(|set| self.subscriptions.has_set(set));
+        let hash = match is_checked && has_same_topics {
+            true => self.metadata_hash,
+            false => self.subscriptions.hash(context.topics, &removed, added),
+        };
+        self.topics_checked = Some(context.topics.offset());
+        let mut epoch = self.epoch;
+        if is_needed || hash != self.metadata_hash {
+            epoch = self.next_epoch();
+            out.records.push(epoch_record(epoch, hash));
+        }
+        if self.has_topics_record {
+            out.records.push(Entry::ConsumerPartitions(None));
+        }
+        epoch
+    }
+
+    /// Whether the change outdates the target assignment, even if the group's topics stay the same.
+    fn needs_new_epoch(&self, context: &Context<'_>, change: &Change) -> bool {
+        let Change { old, metadata, .. } = change;
+        // The resolution of a new expression begins an epoch itself.
+        let has_known_regex =
+            || metadata.regex.is_empty() || self.subscriptions.matches(&metadata.regex).is_some();
+        let changes_assignor = || {
+            self.preferred_assignor(context, None) != self.preferred_assignor(context, Some(change))
+        };
+        // Only a part of the records of its join was written.
+        let was_forgotten = self.target_epoch >= self.epoch
+            && !metadata.topics.is_empty()
+            && change.stored_id.as_ref().is_some_and(|id| !self.targets.contains_key(id));
+        change.has_new_topics()
+            || change.has_new_regex() && has_known_regex()
+            || old.metadata.assignor != metadata.assignor && changes_assignor()
+            || was_forgotten
+    }
+
+    /// A damaged log can have a target assignment without the record of its group.
+    pub(super) fn next_epoch(&self) -> i32 {
+        self.epoch.max(self.target_epoch).saturating_add(1)
+    }
+
+    fn notice_join(&self, change: &Change, out: &mut Outcome) {
+        let (group, member) = (Quoted(&self.id), Quoted(&change.id));
+        let protocol = if change.metadata.classic.is_some() { "classic" } else { "consumer" };
+        if let Some(replaced) = change.replaced() {
+            out.notices.push(format!(
+                "Group {group}: static member {member} replaces {} with the {protocol} protocol",
+                Quoted(replaced)
+            ));
+        } else if change.stored_id.is_none() {
+            out.notices.push(format!(
+                "Group {group}: member {member} of client {} at {} joins with the {protocol} protocol",
+                Quoted(&change.metadata.client.id),
+                change.metadata.client.host
+            ));
+        }
+    }
+}
