@@ -160,6 +160,8 @@ fn properties(arguments: &Arguments, id: u16) -> String {
         ("offsets.topic.replication.factor", replicas),
         ("transaction.state.log.replication.factor", replicas),
         ("transaction.state.log.min.isr", in_sync),
+        ("share.coordinator.state.topic.replication.factor", replicas),
+        ("share.coordinator.state.topic.min.isr", in_sync),
     ] {
         // Writing to a string cannot fail.
         let _ = writeln!(text, "{key}={value}");
