@@ -212,6 +212,7 @@ fn text(code: ErrorCode) -> String {
         }
         ErrorCode::InvalidGroupId => "The group id is invalid.",
         ErrorCode::UnknownMemberId => "The coordinator is not aware of this member.",
+        ErrorCode::InvalidRecordState => "The records are no longer acquired by this member.",
         ErrorCode::UnsupportedVersion => "The version of API is not supported.",
         ErrorCode::DelegationTokenAuthDisabled => "Delegation Token feature is not enabled.",
         ErrorCode::DelegationTokenNotFound => "Delegation Token is not found on server.",

@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::consumer::decode_assignment;
 use super::leaders::by_topic;
-use super::{Client, ClientError, check};
+use super::streams_groups::Tasks;
+use super::{Client, ClientError, check, share_groups, streams_groups};
 use crate::protocol::messages::consumer_group_describe_request::ConsumerGroupDescribeRequest;
 use crate::protocol::messages::consumer_group_describe_response::{
     Assignment, ConsumerGroupDescribeResponse,
@@ -119,9 +120,43 @@ pub(super) fn check_commit(
     codes.filter(|code| !ignores_deleted || *code != deleted).try_for_each(|code| check(code, None))
 }
 
+/// The protocol of a group.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum GroupType {
+    /// JoinGroup and SyncGroup, or no members at all.
+    #[default]
+    Classic,
+    /// KIP-848.
+    Consumer,
+    /// KIP-932.
+    Share,
+    /// KIP-1071.
+    Streams,
+}
+
+impl GroupType {
+    /// The type with that name, in any case.
+    pub fn parse(text: &str) -> Option<Self> {
+        let all = [Self::Classic, Self::Consumer, Self::Share, Self::Streams];
+        all.into_iter().find(|kind| kind.name().eq_ignore_ascii_case(text))
+    }
+
+    /// The name that tools print. Brokers write it in small letters.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Classic => "Classic",
+            Self::Consumer => "Consumer",
+            Self::Share => "Share",
+            Self::Streams => "Streams",
+        }
+    }
+}
+
 /// The description of a group.
 #[derive(Clone, Debug, Default)]
 pub struct Group {
+    /// Its protocol.
+    pub kind: GroupType,
     /// Kafka's name of its state: `Stable`, `Empty`, …
     pub state: String,
     /// The assignor of the group.
@@ -145,31 +180,75 @@ pub struct GroupMember {
     pub client_id: String,
     /// The address that it connects from.
     pub host: String,
-    /// Its partitions.
+    /// Its partitions. In a streams group, those that its active tasks read.
     pub assigned: BTreeSet<TopicPartition>,
-    /// The partitions that it will have; empty with the classic protocol.
+    /// The partitions that it will have; empty in classic and share groups.
     pub target: BTreeSet<TopicPartition>,
     /// Its epoch; `None` with the classic protocol.
     pub epoch: Option<i32>,
-    /// Whether it uses the protocol of KIP-848, if the group does.
+    /// Whether it uses the protocol of its consumer or streams group, and not the classic one.
     pub is_upgraded: Option<bool>,
+    /// The process that it runs in, in a streams group.
+    pub process: Option<String>,
+    /// Its tasks, in a streams group.
+    pub tasks: Vec<Tasks>,
+    /// The tasks that it will have.
+    pub target_tasks: Vec<Tasks>,
 }
 
-/// Describes a group with either protocol.
+/// Describes a classic or consumer group.
 ///
 /// # Errors
-/// `GroupIdNotFound` if it does not exist.
+/// `GroupIdNotFound` if it does not exist, or is of another type.
 pub fn describe(client: &mut Client, group: &str) -> Result<Group, ClientError> {
     client.retry(|client| {
         let coordinator = client.coordinator(group)?;
-        match describe_consumer(client, coordinator, group) {
-            Err(ClientError::Unserved(_)) => describe_classic(client, coordinator, group),
-            Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) => {
-                describe_classic(client, coordinator, group)
-            }
-            described => described,
-        }
+        let first = match describe_consumer(client, coordinator, group) {
+            Err(error) if may_be_of_another_type(&error) => error,
+            described => return described,
+        };
+        // The newer API has the better message.
+        let not_found = Some(ErrorCode::GroupIdNotFound);
+        describe_classic(client, coordinator, group).map_err(|second| {
+            if first.code() == not_found && second.code() == not_found { first } else { second }
+        })
     })
+}
+
+/// Describes a group of any type.
+///
+/// # Errors
+/// `GroupIdNotFound` if it does not exist.
+pub fn describe_any(client: &mut Client, group: &str) -> Result<Group, ClientError> {
+    let mut described = describe(client, group);
+    for kind in [GroupType::Share, GroupType::Streams] {
+        if described.as_ref().is_err_and(may_be_of_another_type) {
+            match describe_as(client, group, kind) {
+                Err(error) if may_be_of_another_type(&error) => {}
+                other => described = other,
+            }
+        }
+    }
+    described
+}
+
+/// Describes a group whose type is known.
+pub fn describe_as(
+    client: &mut Client,
+    group: &str,
+    kind: GroupType,
+) -> Result<Group, ClientError> {
+    match kind {
+        GroupType::Classic | GroupType::Consumer => describe(client, group),
+        GroupType::Share => share_groups::describe(client, group),
+        GroupType::Streams => streams_groups::describe(client, group, false).map(|it| it.group),
+    }
+}
+
+/// A broker advertises the API of a type also while the cluster has not enabled its feature.
+fn may_be_of_another_type(error: &ClientError) -> bool {
+    matches!(error, ClientError::Unserved(_))
+        || matches!(error.code(), Some(ErrorCode::GroupIdNotFound | ErrorCode::UnsupportedVersion))
 }
 
 fn describe_consumer(
@@ -198,8 +277,10 @@ fn describe_consumer(
         target: partitions(&member.target_assignment),
         epoch: Some(member.member_epoch),
         is_upgraded: (member.member_type >= 0).then_some(member.member_type == 1),
+        ..Default::default()
     });
     Ok(Group {
+        kind: GroupType::Consumer,
         state: group.group_state.to_string(),
         assignor: group.assignor_name.to_string(),
         coordinator,
@@ -233,6 +314,7 @@ fn describe_classic(
         })
     };
     Ok(Group {
+        kind: GroupType::Classic,
         state: described.group_state.to_string(),
         assignor: described.protocol_data.to_string(),
         coordinator,

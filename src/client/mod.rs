@@ -4,8 +4,8 @@
 //! the brokers of a cluster, finds coordinators, and retries after temporary errors. [`Connection`]
 //! communicates with one broker, with the newest version of each API that both sides support.
 //!
-//! [`producer`] and [`consumer`] move records. They have requests to several brokers in flight, so
-//! that no broker and no partition holds up the others.
+//! [`producer`], [`consumer`] and [`share_consumer`] move records. They have requests to several
+//! brokers in flight, so that no broker and no partition holds up the others.
 
 mod connection;
 pub mod consumer;
@@ -18,7 +18,11 @@ pub mod offsets;
 mod partitioner;
 pub mod producer;
 mod session;
+pub mod share_consumer;
+pub mod share_groups;
 mod socket;
+pub mod streams_groups;
+mod target;
 pub mod transactions;
 mod transport;
 
@@ -47,6 +51,7 @@ use crate::protocol::messages::metadata_response::{
 };
 use crate::protocol::{ErrorCode, Message, Str};
 use crate::sys::clock::Clock;
+use crate::types::uuid_text;
 
 /// Pause between retries; Kafka's `retry.backoff.ms`.
 const BACKOFF: Duration = Duration::from_millis(100);
@@ -429,6 +434,11 @@ fn metadata_request(topics: Option<&[&str]>, creates_topics: bool) -> MetadataRe
         allow_auto_topic_creation: creates_topics,
         ..Default::default()
     }
+}
+
+/// Members of consumer and share groups choose their own ids.
+fn new_member_id() -> String {
+    uuid_text(uuid::Uuid::new_v4())
 }
 
 fn coordinator_request(key: &str, key_type: i8, version: i16) -> FindCoordinatorRequest {

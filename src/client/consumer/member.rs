@@ -1,18 +1,23 @@
-//! A member of a group with the classic protocol: joins, sends heartbeats, and commits. `[P]`
+//! A member of a classic or consumer group: joins, sends heartbeats, and commits. `[P]`
 //!
 //! It has one request in flight. Nothing is read during a rebalance, and offsets are committed
-//! before it, which suits eager and cooperative groups alike.
+//! before it, which suits eager, cooperative and consumer groups alike.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use super::GroupSettings;
 use super::assignor::{Assignor, Partitions, Subscription, decode_assignment, encode_assignment};
 use super::fetcher::Fetcher;
+use super::{GroupProtocol, GroupSettings};
 use crate::client::groups::{check_commit, commit_request, committed_offsets};
 use crate::client::leaders::by_topic;
 use crate::client::metadata::Metadata;
+use crate::client::target::{JOIN_EPOCH, LEAVE_EPOCH, STATIC_LEAVE_EPOCH, Target};
 use crate::client::{BACKOFF, ClientError, check, metadata_request};
+use crate::protocol::messages::consumer_group_heartbeat_request::{
+    ConsumerGroupHeartbeatRequest, TopicPartitions,
+};
+use crate::protocol::messages::consumer_group_heartbeat_response::ConsumerGroupHeartbeatResponse;
 use crate::protocol::messages::heartbeat_request::HeartbeatRequest;
 use crate::protocol::messages::heartbeat_response::HeartbeatResponse;
 use crate::protocol::messages::join_group_request::{JoinGroupRequest, JoinGroupRequestProtocol};
@@ -41,6 +46,8 @@ pub enum Request {
     Sync(SyncGroupRequest),
     Offsets(OffsetFetchRequest),
     Heartbeat(HeartbeatRequest),
+    /// In a consumer group, this one also joins and leaves.
+    GroupHeartbeat(ConsumerGroupHeartbeatRequest),
     Commit(OffsetCommitRequest),
     /// With the member's id.
     Leave(Str),
@@ -55,6 +62,7 @@ pub enum Response {
     Sync(SyncGroupResponse),
     Offsets(OffsetFetchResponse),
     Heartbeat(HeartbeatResponse),
+    GroupHeartbeat(ConsumerGroupHeartbeatResponse),
     Commit(OffsetCommitResponse),
     Leave,
 }
@@ -74,6 +82,8 @@ enum State {
     /// It leads, and needs the partitions of the topics of these members.
     Assigning(Vec<(Str, Subscription)>),
     Syncing(Vec<SyncGroupRequestAssignment>),
+    /// In a consumer group: it commits before it changes to the partitions of its target.
+    Reconciling,
     FetchingOffsets,
     Stable,
     Leaving,
@@ -86,7 +96,10 @@ pub struct Member {
     state: State,
     pub coordinator: Option<i32>,
     id: Str,
+    /// In a consumer group, the member's epoch.
     generation: i32,
+    /// `None` in a classic group.
+    target: Option<Target>,
     assignor: Option<Assignor>,
     subscription: Subscription,
     /// The topics that it last joined with.
@@ -111,13 +124,16 @@ pub struct Member {
 }
 
 impl Member {
-    pub fn new(settings: GroupSettings) -> Self {
+    /// A member that has not joined. In a classic group, the coordinator chooses the id instead.
+    pub fn new(settings: GroupSettings, id: &str) -> Self {
+        let is_classic = settings.protocol == GroupProtocol::Classic;
         Self {
             settings,
             state: State::Joining,
             coordinator: None,
-            id: Str::default(),
+            id: if is_classic { Str::default() } else { id.into() },
             generation: -1,
+            target: (!is_classic).then(Target::default),
             assignor: None,
             subscription: Subscription { generation: -1, ..Subscription::default() },
             joined_topics: BTreeSet::new(),
@@ -141,10 +157,17 @@ impl Member {
         matches!(self.state, State::Stable)
     }
 
-    /// True if it waits for a coordinator to end a rebalance.
+    /// True if it waits for a coordinator to give it partitions.
     pub fn is_joining(&self) -> bool {
+        self.waits_for_rebalance()
+            || self.coordinator.is_some() && self.target.as_ref().is_some_and(Target::is_empty)
+    }
+
+    /// True if it waits for a coordinator to end a rebalance of a classic group.
+    pub fn waits_for_rebalance(&self) -> bool {
         matches!(self.state, State::Joining | State::Assigning(_) | State::Syncing(_))
             && self.coordinator.is_some()
+            && self.target.is_none()
     }
 
     pub fn is_committing(&self) -> bool {
@@ -161,12 +184,28 @@ impl Member {
 
     /// Joins again if the subscribed topics have changed, or partitions that it has assigned.
     pub fn update(&mut self, topics: BTreeSet<String>, metadata: &Metadata) {
+        if let Some(target) = &mut self.target {
+            target.update_names(metadata);
+            if topics != self.subscription.topics {
+                (self.subscription.topics, self.next_heartbeat) = (topics, Duration::ZERO);
+            }
+            return self.follow_target();
+        }
         self.subscription.topics = topics;
         // Fewer partitions are only a sign of a broker with old metadata, or of no consequence.
         let has_grown = |(topic, count): (&String, &i32)| metadata.partition_count(topic) > *count;
         let has_changed = self.subscription.topics != self.joined_topics;
         if self.is_stable() && (has_changed || self.assigned_counts.iter().any(has_grown)) {
             self.rejoin();
+        }
+    }
+
+    /// Begins to reconcile if the coordinator wants it to read other partitions.
+    fn follow_target(&mut self) {
+        let differs = |target: &Target| target.named() != self.subscription.owned;
+        if self.is_stable() && self.target.as_ref().is_some_and(differs) {
+            self.wants_commit |= self.settings.auto_commit.is_some();
+            self.state = State::Reconciling;
         }
     }
 
@@ -193,10 +232,13 @@ impl Member {
     }
 
     /// Leaves the group, so that others get its partitions before the session timeout. A static
-    /// member stays in it.
+    /// member keeps them.
     pub fn leave(&mut self) {
         self.revoke_all();
-        let stays = self.id.is_empty() || self.settings.instance_id.is_some();
+        let stays = match self.target {
+            Some(_) => self.generation < 0 && !self.is_in_flight,
+            None => self.id.is_empty() || self.settings.instance_id.is_some(),
+        };
         self.state = if stays { State::Left } else { State::Leaving };
         self.wants_commit = false;
     }
@@ -225,9 +267,12 @@ impl Member {
         self.wants_commit = offsets.is_some();
         let request = match offsets {
             _ if self.coordinator.is_none() => Some(Request::FindCoordinator),
-            _ if self.is_stable() && now >= self.next_heartbeat => {
+            _ if self.sends_heartbeats() && now >= self.next_heartbeat => {
                 self.next_heartbeat = now.saturating_add(self.settings.heartbeat_interval);
-                Some(Request::Heartbeat(self.heartbeat_request()))
+                Some(match self.target {
+                    Some(_) => self.group_heartbeat(self.generation),
+                    None => Request::Heartbeat(self.heartbeat_request()),
+                })
             }
             Some(offsets) => {
                 let request = self.commit_request(&offsets);
@@ -240,8 +285,22 @@ impl Member {
         Ok(request)
     }
 
+    /// A stale epoch in a commit is mended by a heartbeat, so reconciling does not stop them.
+    fn sends_heartbeats(&self) -> bool {
+        matches!(self.state, State::Stable | State::Reconciling)
+    }
+
     fn request_of_state(&mut self) -> Result<Option<Request>, ClientError> {
         Ok(Some(match &self.state {
+            State::Joining if self.target.is_some() => self.group_heartbeat(JOIN_EPOCH),
+            State::Leaving if self.target.is_some() => {
+                let is_static = self.settings.instance_id.is_some();
+                self.group_heartbeat(if is_static { STATIC_LEAVE_EPOCH } else { LEAVE_EPOCH })
+            }
+            State::Reconciling => {
+                self.take_over(self.target.as_ref().map(Target::named).unwrap_or_default());
+                Request::Offsets(self.offsets_request())
+            }
             State::Joining => {
                 self.joined_topics = self.subscription.topics.clone();
                 Request::Join(self.join_request()?)
@@ -269,7 +328,6 @@ impl Member {
             metadata: metadata.clone(),
             ..Default::default()
         });
-        let millis = |time: Duration| i32::try_from(time.as_millis()).unwrap_or(i32::MAX);
         Ok(JoinGroupRequest {
             group_id: self.settings.id.as_str().into(),
             session_timeout_ms: millis(self.settings.session_timeout),
@@ -316,6 +374,31 @@ impl Member {
         }
     }
 
+    /// Each one has all fields, so a response that is lost needs no special care.
+    fn group_heartbeat(&self, member_epoch: i32) -> Request {
+        let owned = self.target.iter().flat_map(|target| target.by_id(&self.subscription.owned));
+        let owned = owned.map(|(topic_id, partitions)| TopicPartitions {
+            topic_id,
+            partitions,
+            ..Default::default()
+        });
+        let topics = self.subscription.topics.iter().map(|topic| topic.as_str().into());
+        Request::GroupHeartbeat(ConsumerGroupHeartbeatRequest {
+            group_id: self.settings.id.as_str().into(),
+            member_id: self.id.clone(),
+            member_epoch,
+            instance_id: self.instance_id(),
+            rebalance_timeout_ms: millis(self.settings.rebalance_timeout),
+            subscribed_topic_names: Some(topics.collect()),
+            server_assignor: match &self.settings.protocol {
+                GroupProtocol::Consumer(assignor) => assignor.as_deref().map(Into::into),
+                GroupProtocol::Classic => None,
+            },
+            topic_partitions: Some(owned.collect()),
+            ..Default::default()
+        })
+    }
+
     fn commit_request(&self, offsets: &BTreeMap<TopicPartition, i64>) -> OffsetCommitRequest {
         OffsetCommitRequest {
             generation_id_or_member_epoch: self.generation,
@@ -349,6 +432,7 @@ impl Member {
                 self.begin_reading(&offsets, fetcher, (now, wall))
             }
             (Response::Heartbeat(beat), _) => check(beat.error_code, None),
+            (Response::GroupHeartbeat(beat), _) => self.group_heartbeat_done(beat, fetcher, now),
             (Response::Commit(response), _) => check_commit(&response, true),
             (Response::Leave, _) => {
                 self.state = State::Left;
@@ -374,6 +458,22 @@ impl Member {
         match error.code() {
             Some(ErrorCode::MemberIdRequired) => return Ok(()),
             Some(ErrorCode::RebalanceInProgress) => self.rejoin(),
+            Some(ErrorCode::StaleMemberEpoch) if !matches!(self.state, State::Leaving) => {
+                (self.retry_at, self.next_heartbeat) = (now + BACKOFF, now);
+                self.wants_commit |= was_commit;
+                return Ok(());
+            }
+            Some(
+                ErrorCode::UnknownMemberId
+                | ErrorCode::IllegalGeneration
+                | ErrorCode::FencedMemberEpoch
+                | ErrorCode::StaleMemberEpoch,
+            ) if self.target.is_some() => {
+                self.rejoin();
+                self.revoke_all();
+                self.target.iter_mut().for_each(Target::clear);
+                (self.was_expelled, self.generation) = (true, -1);
+            }
             Some(code @ (ErrorCode::UnknownMemberId | ErrorCode::IllegalGeneration)) => {
                 self.rejoin();
                 self.revoke_all();
@@ -396,6 +496,38 @@ impl Member {
         if was_commit {
             (self.wants_commit, self.commit_error) = (false, Some(error));
         }
+        Ok(())
+    }
+
+    fn group_heartbeat_done(
+        &mut self,
+        beat: ConsumerGroupHeartbeatResponse,
+        fetcher: &mut Fetcher,
+        now: Duration,
+    ) -> Result<(), ClientError> {
+        let checked = check(beat.error_code, beat.error_message.as_ref());
+        if matches!(self.state, State::Leaving | State::Left) {
+            // A positive epoch is the response to a heartbeat from before it began to leave.
+            match checked {
+                Err(error) if error.may_pass() => return Err(error),
+                Ok(()) if beat.member_epoch > 0 => {}
+                _ => self.state = State::Left,
+            }
+            return Ok(());
+        }
+        checked?;
+        let Some(target) = &mut self.target else { return Ok(()) };
+        if let Some(assignment) = beat.assignment {
+            let topics = assignment.topic_partitions.into_iter();
+            target.set(topics.map(|topic| (topic.topic_id, topic.partitions)).collect());
+        }
+        fetcher.needs_metadata |= target.lacks_names();
+        self.generation = beat.member_epoch;
+        self.next_heartbeat = now.saturating_add(target.next_pause(beat.heartbeat_interval_ms));
+        if matches!(self.state, State::Joining) {
+            self.state = State::Reconciling;
+        }
+        self.follow_target();
         Ok(())
     }
 
@@ -449,15 +581,19 @@ impl Member {
     ) -> Result<(), ClientError> {
         check(synced.error_code, None)?;
         let assigned = decode_assignment(synced.assignment)?;
+        self.must_rejoin = !self.subscription.owned.is_subset(&assigned);
+        fetcher.retain(&assigned);
+        self.take_over(assigned);
+        Ok(())
+    }
+
+    fn take_over(&mut self, assigned: Partitions) {
         let owned = &self.subscription.owned;
         let (revoked, added) = (owned - &assigned, &assigned - owned);
-        self.must_rejoin = !revoked.is_empty();
-        self.events.extend(self.must_rejoin.then_some(Event::Revoked(revoked)));
+        self.events.extend((!revoked.is_empty()).then_some(Event::Revoked(revoked)));
         self.events.push(Event::Assigned(added));
-        fetcher.retain(&assigned);
         (self.subscription.owned, self.subscription.generation) = (assigned, self.generation);
         self.state = State::FetchingOffsets;
-        Ok(())
     }
 
     fn begin_reading(
@@ -468,6 +604,7 @@ impl Member {
     ) -> Result<(), ClientError> {
         let committed = committed_offsets(response)?.into_iter();
         self.committed = committed.map(|(name, committed)| (name, committed.offset)).collect();
+        fetcher.retain(&self.subscription.owned);
         let positions = fetcher.positions();
         for name in &self.subscription.owned {
             let own = positions.get(name).filter(|_| !self.was_expelled);
@@ -481,11 +618,19 @@ impl Member {
             }
         }
         (self.state, self.was_expelled) = (State::Stable, false);
-        self.next_heartbeat = now.saturating_add(self.settings.heartbeat_interval);
+        self.next_heartbeat = match self.target {
+            // The heartbeat tells the coordinator that others can have the revoked partitions.
+            Some(_) => now,
+            None => now.saturating_add(self.settings.heartbeat_interval),
+        };
         self.next_commit = now.saturating_add(self.settings.auto_commit.unwrap_or_default());
         if self.must_rejoin {
             self.rejoin();
         }
         Ok(())
     }
+}
+
+fn millis(time: Duration) -> i32 {
+    i32::try_from(time.as_millis()).unwrap_or(i32::MAX)
 }

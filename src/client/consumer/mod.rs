@@ -21,7 +21,7 @@ use super::fetch::Fetched;
 use super::groups::{OFFSET_COMMIT, OFFSET_FETCH};
 use super::session::Session;
 use super::transport::{Call, Lane, Reply, decode};
-use super::{Client, ClientError, GROUP, coordinator_request, found_coordinator};
+use super::{Client, ClientError, GROUP, coordinator_request, found_coordinator, new_member_id};
 use crate::protocol::messages::fetch_request::FetchRequest;
 use crate::protocol::messages::fetch_response::FetchResponse;
 use crate::protocol::messages::leave_group_request::{LeaveGroupRequest, MemberIdentity};
@@ -83,11 +83,23 @@ impl Default for FetchSettings {
     }
 }
 
+/// `group.protocol`
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum GroupProtocol {
+    /// The members assign the partitions.
+    Classic,
+    /// The coordinator does (KIP-848), with the assignor `group.remote.assignor` if one is named.
+    /// It also sets the session timeout and the interval of heartbeats.
+    Consumer(Option<String>),
+}
+
 /// How a consumer takes part in a group.
 #[derive(Clone, Debug)]
 pub struct GroupSettings {
     /// `group.id`
     pub id: String,
+    /// `group.protocol`
+    pub protocol: GroupProtocol,
     /// `group.instance.id`: a static member keeps its partitions while it is away.
     pub instance_id: Option<String>,
     /// `partition.assignment.strategy`, in the order of preference.
@@ -107,6 +119,7 @@ impl GroupSettings {
     pub fn new(id: &str) -> Self {
         Self {
             id: id.to_owned(),
+            protocol: GroupProtocol::Classic,
             instance_id: None,
             assignors: vec![Assignor::Range, Assignor::CooperativeSticky],
             session_timeout: Duration::from_secs(45),
@@ -175,7 +188,7 @@ impl Consumer {
             session,
             source,
             fetcher: Fetcher::new(settings),
-            member: group.map(Member::new),
+            member: group.map(|group| Member::new(group, &new_member_id())),
             metadata_version: 0,
         })
     }
@@ -190,7 +203,7 @@ impl Consumer {
         self.fetcher.is_positioned()
     }
 
-    /// True if it waits for the coordinator to end a rebalance.
+    /// True if it waits for the coordinator to give it partitions.
     pub fn is_joining(&self) -> bool {
         self.member.as_ref().is_some_and(Member::is_joining)
     }
@@ -276,7 +289,7 @@ impl Consumer {
             let line = format!("Offsets were not committed, so records may be read again: {error}");
             self.session.client.report(&line);
         }
-        if self.is_joining() {
+        if self.member.as_ref().is_some_and(Member::waits_for_rebalance) {
             // The coordinator holds back the response to a join, and would all behind it.
             self.session.disconnect(Lane::Coordinator);
         }
@@ -456,6 +469,9 @@ impl Consumer {
             }
             Request::Heartbeat(it) => {
                 to.send(it, i16::MAX, quick, |it| decode(it).map(Response::Heartbeat));
+            }
+            Request::GroupHeartbeat(it) => {
+                to.send(it, i16::MAX, quick, |it| decode(it).map(Response::GroupHeartbeat));
             }
             Request::Commit(it) => {
                 to.send(it, OFFSET_COMMIT, quick, |it| decode(it).map(Response::Commit));

@@ -12,8 +12,9 @@ use std::time::Duration;
 
 use super::dates::duration_millis;
 use super::{Failure, Properties, Servers};
-use crate::client::consumer::{Assignor, FetchSettings, GroupSettings, Reset};
+use crate::client::consumer::{Assignor, FetchSettings, GroupProtocol, GroupSettings, Reset};
 use crate::client::producer::{MAX_IDEMPOTENT_IN_FLIGHT, Partitioner, ProducerSettings};
+use crate::client::share_consumer::ShareSettings;
 use crate::client::{Address, Client, ClientSettings};
 use crate::config::listeners::SecurityProtocol::{self, Plaintext, SaslPlaintext, SaslSsl, Ssl};
 use crate::config::listeners::parse_address;
@@ -29,6 +30,20 @@ use crate::sys::clock::SystemClock;
 /// stand for the default, because a script with an unset variable must not reach another cluster.
 pub const UNNAMED_SERVERS: &str = "(default)";
 const DEFAULT_SERVERS: &str = "localhost:9092";
+
+/// Settings of consumers that Kafka refuses in a share group, where the group's own settings apply.
+const NOT_FOR_SHARE_GROUPS: [&str; 10] = [
+    "auto.offset.reset",
+    "enable.auto.commit",
+    "group.instance.id",
+    "isolation.level",
+    "partition.assignment.strategy",
+    "interceptor.classes",
+    "session.timeout.ms",
+    "heartbeat.interval.ms",
+    "group.protocol",
+    "group.remote.assignor",
+];
 
 /// Settings, and which of them were read.
 pub struct ClientConfig {
@@ -194,28 +209,56 @@ impl ClientConfig {
         let Some(id) = self.text("group.id") else { return Ok(None) };
         let usual = GroupSettings::new(id);
         let protocols = [("classic", false), ("consumer", true)];
-        if self.choice("group.protocol", &protocols)? == Some(true) {
-            self.warnings.push("group.protocol has no effect; the classic one is used.".into());
-        }
+        let is_classic = self.choice("group.protocol", &protocols)? != Some(true);
         let auto_commit = match self.flag("enable.auto.commit")? {
             Some(false) => None,
             _ => {
                 Some(self.millis("auto.commit.interval.ms", usual.auto_commit.unwrap_or_default())?)
             }
         };
-        let session_timeout = self.millis("session.timeout.ms", usual.session_timeout)?;
-        let heartbeat = usual.heartbeat_interval.min(session_timeout / 3);
-        Ok(Some(GroupSettings {
+        let mut settings = GroupSettings {
             instance_id: self.text("group.instance.id").map(str::to_owned),
-            assignors: Some(self.assignors())
-                .filter(|it| !it.is_empty())
-                .unwrap_or(usual.assignors),
-            session_timeout,
             rebalance_timeout: self.millis("max.poll.interval.ms", usual.rebalance_timeout)?,
-            heartbeat_interval: self.millis("heartbeat.interval.ms", heartbeat)?,
             auto_commit,
-            id: usual.id,
-        }))
+            ..usual
+        };
+        if is_classic {
+            settings.session_timeout = self.millis("session.timeout.ms", usual.session_timeout)?;
+            let heartbeat = usual.heartbeat_interval.min(settings.session_timeout / 3);
+            settings.heartbeat_interval = self.millis("heartbeat.interval.ms", heartbeat)?;
+            let assignors = self.assignors();
+            if !assignors.is_empty() {
+                settings.assignors = assignors;
+            }
+        } else {
+            let assignor = self.text("group.remote.assignor").map(str::to_owned);
+            settings.protocol = GroupProtocol::Consumer(assignor);
+        }
+        Ok(Some(settings))
+    }
+
+    /// How a member of the share group `group.id` reads.
+    pub fn sharing(&self) -> Result<ShareSettings, Failure> {
+        let refused = NOT_FOR_SHARE_GROUPS.into_iter().filter(|key| self.text(key).is_some());
+        let refused = Vec::from_iter(refused).join(", ");
+        if !refused.is_empty() {
+            return Err(Failure::Told(format!(
+                "{refused} cannot be set when using a share group."
+            )));
+        }
+        let usual = ShareSettings::new(self.text("group.id").unwrap_or_default());
+        let modes = [("batch_optimized", false), ("record_limit", true)];
+        let creates_topics = self.flag("allow.auto.create.topics")?;
+        Ok(ShareSettings {
+            max_records: self.number("max.poll.records", 1, usual.max_records)?,
+            limits_records: self.choice("share.acquire.mode", &modes)?.unwrap_or(false),
+            min_bytes: self.number("fetch.min.bytes", 0, usual.min_bytes)?,
+            max_bytes: self.number("fetch.max.bytes", 0, usual.max_bytes)?,
+            max_wait: self.millis("fetch.max.wait.ms", usual.max_wait)?,
+            metadata_max_age: self.millis("metadata.max.age.ms", usual.metadata_max_age)?,
+            creates_topics: creates_topics.unwrap_or(usual.creates_topics),
+            group: usual.group,
+        })
     }
 
     fn assignors(&mut self) -> Vec<Assignor> {

@@ -559,6 +559,8 @@ pub fn existing(client: &mut Client, kind: &str) -> Result<Vec<String>, ClientEr
                 client.groups(&[], &[])?.iter().map(|group| group.group_id.to_string()).collect();
             match resources(client, 32) {
                 Ok(more) => names.extend(more),
+                // The groups that the user may describe are listed without that right.
+                Err(error) if error.code() == Some(ErrorCode::ClusterAuthorizationFailed) => {}
                 Err(ClientError::Unserved(_)) => {}
                 Err(error) => return Err(error),
             }

@@ -7,29 +7,15 @@ use std::time::Duration;
 
 use clap::Parser;
 
-use super::client_config::{ClientConfig, simple_name};
-use super::console_producer::replaced;
-use super::internal_records::Decoder;
-use super::pattern::Pattern;
-use super::records::RecordFormat;
-use super::{
-    Console, Failure, Given, Properties, Servers, Tool, lookup, pairs, read_properties, set,
-    stop_on_signals, warn_of_others,
+use super::client_config::ClientConfig;
+use super::console_format::{
+    Format, FormatOptions, JOIN_GRACE, OUTPUT_CHUNK_BYTES, PRINT_TURN, SettingOptions, group_id,
 };
+use super::pattern::Pattern;
+use super::{Console, Failure, Given, Properties, Servers, Tool, lookup, set, stop_on_signals};
 use crate::client::consumer::{Consumer, FetchSettings, Reset, Source};
 use crate::client::fetch::Fetched;
-use crate::records::batch::BatchView;
-use crate::records::record::Record;
 use crate::types::TopicPartition;
-
-/// Output is written when it has reached this size, and after the records of each response. Nothing
-/// else happens until the reader of the output has taken that much.
-const OUTPUT_CHUNK_BYTES: usize = 8 << 10;
-/// If the output is slow, printing pauses after this time for heartbeats and commits.
-const PRINT_TURN: Duration = Duration::from_millis(500);
-/// So long after the start, joining a group does not count towards `--timeout-ms`. Brokers delay
-/// the first rebalance by 3 seconds.
-const JOIN_GRACE: Duration = Duration::from_secs(5);
 
 /// This tool helps to read data from Kafka topics and outputs it to standard output.
 #[derive(Debug, Parser)]
@@ -46,33 +32,13 @@ pub struct Options {
     /// An offset, earliest or latest.
     #[arg(long, default_value = "latest", allow_hyphen_values = true)]
     offset: String,
-    /// A setting of the consumer.
-    #[arg(long, value_name = "KEY=VALUE")]
-    command_property: Vec<String>,
-    /// Old name of --command-property.
-    #[arg(long, value_name = "KEY=VALUE")]
-    consumer_property: Vec<String>,
-    /// Property file with settings of the consumer.
-    #[arg(long, value_name = "FILE")]
-    command_config: Option<PathBuf>,
+    #[command(flatten)]
+    settings: SettingOptions,
     /// Old name of --command-config.
     #[arg(long = "consumer.config", value_name = "FILE")]
     consumer_config: Option<PathBuf>,
-    /// The class that prints records: DefaultMessageFormatter or NoOpMessageFormatter.
-    #[arg(long, default_value = "org.apache.kafka.tools.consumer.DefaultMessageFormatter")]
-    formatter: String,
-    /// What is printed: print.timestamp, print.key, print.offset, print.epoch,
-    /// print.partition, print.headers and print.value (true or false), key.separator,
-    /// line.separator, headers.separator, null.literal, key.deserializer, value.deserializer,
-    /// headers.deserializer.
-    #[arg(long, value_name = "KEY=VALUE")]
-    formatter_property: Vec<String>,
-    /// Old name of --formatter-property.
-    #[arg(long, value_name = "KEY=VALUE")]
-    property: Vec<String>,
-    /// Property file with the same.
-    #[arg(long, value_name = "FILE")]
-    formatter_config: Option<PathBuf>,
+    #[command(flatten)]
+    format: FormatOptions,
     /// Begins with the first record where the group has no offset.
     #[arg(long)]
     from_beginning: bool,
@@ -88,12 +54,6 @@ pub struct Options {
     /// The Kafka servers to connect to.
     #[arg(long, value_name = "HOST:PORT,...")]
     bootstrap_server: Option<String>,
-    /// The class that reads keys.
-    #[arg(long)]
-    key_deserializer: Option<String>,
-    /// The class that reads values.
-    #[arg(long)]
-    value_deserializer: Option<String>,
     /// Accepted, without effect.
     #[arg(long)]
     enable_systest_events: bool,
@@ -108,18 +68,13 @@ pub struct Options {
 impl Tool for Options {
     fn run(self, given: &Given<'_>, console: &mut Console<'_>) -> Result<(), Failure> {
         self.check(given)?;
-        self.check_old_names(console)?;
-        let mut properties = Properties::new();
-        for file in [&self.command_config, &self.consumer_config].into_iter().flatten() {
-            properties.extend(read_properties(file)?);
-        }
-        properties.extend(pairs(&self.command_property));
-        properties.extend(pairs(&self.consumer_property));
+        let old_file = ("consumer.config", self.consumer_config.as_deref());
+        let mut properties = self.settings.read(old_file, &self.format, console)?;
         let group = self.group(&properties)?;
         set(&mut properties, "group.id", group);
         let isolation = given.has("isolation-level").then_some(&self.isolation_level);
         set(&mut properties, "isolation.level", isolation);
-        let format = self.format(console)?;
+        let format = self.format.format(console)?;
         let usual = FetchSettings { reset: self.reset(&properties)?, ..FetchSettings::default() };
         let mut config = ClientConfig::new(&properties);
         let (settings, group) = (config.fetching(&usual)?, config.group()?);
@@ -172,15 +127,6 @@ struct Printer {
     buffer: Vec<u8>,
 }
 
-/// How records are printed.
-enum Format {
-    /// Not at all.
-    Nothing,
-    Plain(RecordFormat),
-    /// As JSON: records of an internal topic, if they have one of these types; all without a type.
-    Internal(Decoder, &'static [i16]),
-}
-
 impl Options {
     fn check(&self, given: &Given<'_>) -> Result<(), Failure> {
         let usage = |text: &str| Err(Failure::Usage(text.to_owned()));
@@ -210,48 +156,8 @@ impl Options {
         Ok(())
     }
 
-    fn check_old_names(&self, console: &mut Console<'_>) -> Result<(), Failure> {
-        let names = [
-            (
-                "consumer-property",
-                !self.consumer_property.is_empty(),
-                "command-property",
-                !self.command_property.is_empty(),
-            ),
-            (
-                "consumer.config",
-                self.consumer_config.is_some(),
-                "command-config",
-                self.command_config.is_some(),
-            ),
-            (
-                "property",
-                !self.property.is_empty(),
-                "formatter-property",
-                !self.formatter_property.is_empty(),
-            ),
-        ];
-        let note = |old: &str, new: &str| {
-            format!(
-                "Option --{old} is deprecated and will be removed in a future version. Use --{new} \
-                 instead."
-            )
-        };
-        replaced(&names, note, console)
-    }
-
     fn group(&self, properties: &Properties) -> Result<Option<String>, Failure> {
-        let in_properties = lookup(properties, "group.id").map(str::to_owned);
-        if let (Some(one), Some(other)) = (&self.group, &in_properties)
-            && one != other
-        {
-            return Err(Failure::Usage(format!(
-                "The group ids provided in different places (directly using '--group', via \
-                 '--consumer-property', or via '--consumer.config') do not match. Detected group \
-                 ids: '{one}', '{other}'"
-            )));
-        }
-        let group = self.group.clone().or(in_properties);
+        let group = group_id(self.group.as_deref(), properties, "consumer.config")?;
         if group.is_some() && self.partition.is_some() {
             return Err(Failure::Usage(
                 "Options group and partition cannot be specified together.".into(),
@@ -290,35 +196,6 @@ impl Options {
             }
             (topic, _) => topics(topic, self.include.as_deref(), config),
         }
-    }
-
-    fn format(&self, console: &mut Console<'_>) -> Result<Format, Failure> {
-        match simple_name(&self.formatter) {
-            "DefaultMessageFormatter" | "LoggingMessageFormatter" => {}
-            "NoOpMessageFormatter" => return Ok(Format::Nothing),
-            "OffsetsMessageFormatter" => return Ok(Format::Internal(Decoder::Groups, &[0, 1])),
-            "GroupMetadataMessageFormatter" => return Ok(Format::Internal(Decoder::Groups, &[2])),
-            "TransactionLogMessageFormatter" => {
-                return Ok(Format::Internal(Decoder::Transactions, &[]));
-            }
-            "ShareGroupStateMessageFormatter" => {
-                return Ok(Format::Internal(Decoder::ShareState, &[]));
-            }
-            _ => return Err(Failure::Usage(format!("{} is not supported", self.formatter))),
-        }
-        let mut properties =
-            self.formatter_config.as_deref().map_or(Ok(Vec::new()), read_properties)?;
-        let classes = [
-            ("key.deserializer", &self.key_deserializer),
-            ("value.deserializer", &self.value_deserializer),
-        ];
-        for (key, class) in classes {
-            properties.extend(class.iter().map(|class| (key.to_owned(), class.clone())));
-        }
-        properties.extend(pairs(&self.formatter_property));
-        properties.extend(pairs(&self.property));
-        warn_of_others(&properties, &RecordFormat::PROPERTIES, console.err)?;
-        RecordFormat::new(&properties).map(Format::Plain).map_err(Failure::Usage)
     }
 
     fn consume(
@@ -398,11 +275,7 @@ impl Printer {
                 return Ok(false);
             }
             self.count += 1;
-            let len = self.buffer.len();
-            if let Err(reason) = self.append(&name, record, batch) {
-                self.buffer.truncate(len);
-                let offset = record.offset;
-                let line = format!("Could not read record at offset {offset} of {name}: {reason}");
+            if let Err(line) = self.format.append(&name, record, batch, None, &mut self.buffer) {
                 if !self.skips_errors {
                     return Err(Failure::Told(line));
                 }
@@ -414,24 +287,6 @@ impl Printer {
             }
             Ok(true)
         })
-    }
-
-    fn append(
-        &mut self,
-        name: &TopicPartition,
-        record: &Record<'_>,
-        batch: &BatchView<'_>,
-    ) -> Result<(), String> {
-        match &self.format {
-            Format::Nothing => {}
-            Format::Plain(format) => format.print(name, record, batch, &mut self.buffer)?,
-            Format::Internal(decoder, types) => {
-                let text = decoder.formatted(record, types).map_err(|error| error.to_string())?;
-                // As in Kafka, no line ends between them.
-                self.buffer.extend_from_slice(text.unwrap_or_default().as_bytes());
-            }
-        }
-        Ok(())
     }
 
     fn flush(&mut self, out: &mut dyn Write) -> io::Result<()> {

@@ -3,6 +3,7 @@
 use clap::Parser;
 
 use super::{Connect, Console, Failure, Given, Tool};
+use crate::client::groups::GroupType;
 
 /// This tool helps to list groups of all types.
 #[derive(Debug, Parser)]
@@ -29,11 +30,9 @@ pub struct Options {
     streams: bool,
 }
 
-const TYPES: [&str; 4] = ["Classic", "Consumer", "Share", "Streams"];
-
 /// The name of a type as the tools print it; brokers write it in small letters, too.
 fn type_name(text: &str) -> Option<&'static str> {
-    TYPES.into_iter().find(|name| name.eq_ignore_ascii_case(text))
+    GroupType::parse(text).map(GroupType::name)
 }
 
 impl Tool for Options {

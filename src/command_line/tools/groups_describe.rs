@@ -2,16 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::consumer_groups::print_error;
+use super::group_options::{MISSING, print_error};
 use super::{Console, Failure};
 use crate::client::groups::{Committed, Group, GroupMember, committed, describe};
 use crate::client::leaders::without_leader;
 use crate::client::offsets::{LATEST, list_offsets};
 use crate::client::{Client, ClientError};
 use crate::types::TopicPartition;
-
-/// The text of columns without a value.
-const MISSING: &str = "-";
 
 /// The groups by name. The first error ends the command.
 fn described(
@@ -246,14 +243,20 @@ impl Columns {
 }
 
 /// `orders:0,1;refunds:2`
-fn partitions(assigned: &BTreeSet<TopicPartition>) -> String {
+pub fn partitions(assigned: &BTreeSet<TopicPartition>) -> String {
     let mut topics = BTreeMap::<&str, Vec<i32>>::new();
     for name in assigned {
         topics.entry(&name.topic).or_default().push(name.partition);
     }
     let topics = topics.iter().map(|(topic, all)| format!("{topic}:{}", super::joined(all)));
-    let text = topics.collect::<Vec<_>>().join(";");
+    let text = Vec::from_iter(topics.collect::<BTreeSet<_>>()).join(";");
     if text.is_empty() { MISSING.to_owned() } else { text }
+}
+
+/// The address of a group's coordinator and its id.
+pub fn coordinator(client: &Client, group: &Group, separator: &str) -> String {
+    let (host, port) = client.brokers().get(&group.coordinator).cloned().unwrap_or_default();
+    format!("{host}:{port}{separator}({})", group.coordinator)
 }
 
 /// States and coordinators.
@@ -267,8 +270,7 @@ pub fn states(
         if !comment(&name, &group, 1, console)? {
             continue;
         }
-        let (host, port) = client.brokers().get(&group.coordinator).cloned().unwrap_or_default();
-        let coordinator = format!("{host}:{port}  ({})", group.coordinator);
+        let coordinator = coordinator(client, &group, "  ");
         let (group_width, width) = (name.len().max(15), coordinator.len().max(25));
         let epoch = |pick: fn((i32, i32)) -> i32| {
             group.epochs.map_or_else(|| MISSING.to_owned(), |epochs| pick(epochs).to_string())

@@ -1,84 +1,161 @@
-//! `kafka-consumer-groups --reset-offsets`: changes the offsets of groups without members.
+//! `--reset-offsets` of the tools for groups: finds the new offsets, and prints them.
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 
-use super::consumer_groups::{Options, print_error};
+use clap::Args;
+
 use super::dates::{duration_millis, timestamp_millis};
+use super::group_options::print_error;
+use super::table::{self, Column};
 use super::text_file::read_text;
 use super::{Console, Failure};
-use crate::client::groups::{commit, committed, describe};
+use crate::client::groups::{Group, GroupType, committed};
 use crate::client::leaders::without_leader;
 use crate::client::offsets::{EARLIEST, LATEST, list_offsets};
 use crate::client::{Client, ClientError};
 use crate::protocol::ErrorCode;
 use crate::types::TopicPartition;
 
-/// New offsets.
-type Offsets = BTreeMap<TopicPartition, i64>;
+/// Offsets of partitions.
+pub type Offsets = BTreeMap<TopicPartition, i64>;
+/// The new offsets of each group.
+pub type Plans<'g> = BTreeMap<&'g str, Offsets>;
 
-/// Resets the offsets of each group, or prints the result without changing them.
-pub fn run(
-    options: &Options,
-    client: &mut Client,
-    groups: &[String],
-    console: &mut Console<'_>,
-) -> Result<(), Failure> {
-    let mut plans = BTreeMap::new();
-    for group in groups {
-        let state = match describe(client, group) {
-            Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) => "Dead".to_owned(),
-            described => described?.state,
+/// The options that say where offsets are moved to.
+pub const SCENARIOS: [&str; 8] = [
+    "to-offset",
+    "to-datetime",
+    "by-duration",
+    "to-earliest",
+    "to-latest",
+    "to-current",
+    "shift-by",
+    "from-file",
+];
+
+/// The options of a reset.
+#[derive(Debug, Args)]
+pub struct ResetOptions {
+    /// Only shows what a reset would do.
+    #[arg(long)]
+    pub dry_run: bool,
+    /// Does the reset.
+    #[arg(long)]
+    pub execute: bool,
+    /// Prints the new offsets in lines of TOPIC,PARTITION,OFFSET.
+    #[arg(long)]
+    export: bool,
+    /// To this offset.
+    #[arg(long, allow_hyphen_values = true)]
+    to_offset: Option<i64>,
+    /// To the offsets in a file that --export made.
+    #[arg(long, value_name = "FILE")]
+    pub from_file: Option<PathBuf>,
+    /// To the first record from that time on: YYYY-MM-DDThh:mm:ss.sss.
+    #[arg(long)]
+    to_datetime: Option<String>,
+    /// To the first record.
+    #[arg(long)]
+    to_earliest: bool,
+    /// To the end.
+    #[arg(long)]
+    to_latest: bool,
+    /// To where the group is.
+    #[arg(long)]
+    to_current: bool,
+}
+
+/// Those that `kafka-share-groups` does not have.
+#[derive(Debug, Default, Args)]
+pub struct RelativeOptions {
+    /// To the first record of the last PnDTnHnMnS.
+    #[arg(long)]
+    by_duration: Option<String>,
+    /// So many records forwards, or backwards.
+    #[arg(long, allow_hyphen_values = true)]
+    shift_by: Option<i64>,
+}
+
+impl ResetOptions {
+    /// Returns an error unless exactly one of `--dry-run` and `--execute` is given.
+    pub fn check_mode(&self) -> Result<(), Failure> {
+        let text = match (self.dry_run, self.execute) {
+            (true, true) => "Option [reset-offsets] only accepts one of [execute] and [dry-run]",
+            (false, false) => "Option [reset-offsets] takes the option: [execute] or [dry-run]",
+            _ => return Ok(()),
         };
-        if !matches!(state.as_str(), "Empty" | "Dead") {
-            print_error(
-                console,
-                &format!(
-                    "Assignments can only be reset if the group '{group}' is inactive, but the \
-                     current state is {state}."
-                ),
-            )?;
-            plans.insert(group, Offsets::new());
-            continue;
-        }
-        let offsets = plan(options, client, group, console)?;
-        if options.execute && !options.dry_run && !offsets.is_empty() {
-            commit(client, group, &offsets)?;
-        }
-        plans.insert(group, offsets);
+        Err(Failure::Usage(text.to_owned()))
     }
-    if options.export {
-        for (group, offsets) in &plans {
-            for (name, offset) in offsets {
-                if options.group.len() != 1 {
-                    write!(console.out, "{group},")?;
-                }
-                writeln!(console.out, "{},{},{offset}", name.topic, name.partition)?;
+
+    /// Prints the new offsets. An export names the groups unless the options name only one.
+    pub fn print(
+        &self,
+        plans: &Plans<'_>,
+        is_only: bool,
+        kind: GroupType,
+        console: &mut Console<'_>,
+    ) -> Result<(), Failure> {
+        let rows = plans.iter().flat_map(|(group, offsets)| {
+            offsets.iter().map(|(name, offset)| {
+                let (topic, partition) = (name.topic.to_string(), name.partition.to_string());
+                [(*group).to_owned(), topic, partition, offset.to_string()]
+            })
+        });
+        if self.export {
+            for [group, rest @ ..] in rows {
+                let group = if is_only { String::new() } else { group + "," };
+                writeln!(console.out, "{group}{}", rest.join(","))?;
             }
+        } else if !plans.is_empty() {
+            let (names, last) = match kind {
+                GroupType::Streams => (["GROUP", "TOPIC"].map(|name| Column::fixed(name, 30)), 15),
+                _ => (["GROUP", "TOPIC"].map(Column::growing), 0),
+            };
+            let [group, topic] = names;
+            let columns =
+                [group, topic, Column::fixed("PARTITION", 10), Column::fixed("NEW-OFFSET", last)];
+            write!(console.out, "\n{}", table::lines(columns, rows.collect()).join("\n"))?;
         }
-        return Ok(writeln!(console.out)?);
+        Ok(writeln!(console.out)?)
     }
-    let widest = |lengths: &mut dyn Iterator<Item = usize>| lengths.max().unwrap_or(0).max(15);
-    let width = widest(&mut plans.keys().map(|group| group.len()));
-    let names = plans.values().flat_map(BTreeMap::keys);
-    let topic = widest(&mut names.map(|name| name.topic.len()));
-    if !plans.is_empty() {
-        write!(
-            console.out,
-            "\n{:<width$} {:<topic$} {:<10} NEW-OFFSET",
-            "GROUP", "TOPIC", "PARTITION"
-        )?;
+}
+
+/// True if the group has no members, or does not exist. Otherwise prints why it cannot be reset.
+pub fn is_inactive(
+    name: &str,
+    described: Result<Group, ClientError>,
+    console: &mut Console<'_>,
+) -> Result<bool, Failure> {
+    let state = match described {
+        Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) => return Ok(true),
+        described => described?.state,
+    };
+    if matches!(state.as_str(), "Empty" | "Dead") {
+        return Ok(true);
     }
-    for (group, offsets) in &plans {
-        for (name, offset) in offsets {
-            let partition = name.partition;
-            write!(
-                console.out,
-                "\n{group:<width$} {:<topic$} {partition:<10} {offset}",
-                name.topic
-            )?;
-        }
+    let text = format!(
+        "Assignments can only be reset if the group '{name}' is inactive, but the current state is \
+         {state}."
+    );
+    print_error(console, &text).map(|()| false)
+}
+
+/// The offsets that a consumer or streams group has committed.
+pub fn committed_offsets(client: &mut Client, group: &str) -> Result<Offsets, ClientError> {
+    Ok(committed(client, group)?.into_iter().map(|(name, it)| (name, it.offset)).collect())
+}
+
+/// The partitions of these arguments of [`partitions`].
+pub fn all_partitions(
+    client: &mut Client,
+    topics: &[String],
+) -> Result<Vec<TopicPartition>, Failure> {
+    let mut names = Vec::new();
+    for topic in topics {
+        names.extend(partitions(client, topic)?);
     }
-    Ok(writeln!(console.out)?)
+    Ok(names)
 }
 
 /// The partitions of `TOPIC`, or those of `TOPIC:0,1,2`.
@@ -103,48 +180,59 @@ pub fn partitions(client: &mut Client, text: &str) -> Result<Vec<TopicPartition>
     Ok(found)
 }
 
-fn plan(
-    options: &Options,
-    client: &mut Client,
-    group: &str,
-    console: &mut Console<'_>,
-) -> Result<Offsets, Failure> {
-    if let Some(file) = &options.from_file {
-        let text = read_text(file).map_err(|error| Failure::Usage(error.to_string()))?;
-        let offsets = from_file(&text, group, options.group.len() == 1)?;
+/// How the new offsets of a group are found.
+pub struct Plan<'o> {
+    pub options: &'o ResetOptions,
+    pub relative: &'o RelativeOptions,
+    pub group: &'o str,
+    /// Gets the offsets that the group has now.
+    pub current: fn(&mut Client, &str) -> Result<Offsets, ClientError>,
+}
+
+impl Plan<'_> {
+    /// The offsets of `--from-file`. With `is_only`, its lines need not name the group.
+    pub fn of_file(
+        &self,
+        client: &mut Client,
+        is_only: bool,
+        console: &mut Console<'_>,
+    ) -> Result<Offsets, Failure> {
+        let text = self.options.from_file.as_deref().map(read_text).transpose();
+        let text = text.map_err(|error| Failure::Usage(error.to_string()))?.unwrap_or_default();
+        let offsets = from_file(&text, self.group, is_only)?;
         if offsets.is_empty() {
-            print_error(console, &format!("No reset plan for group {group} found."))?;
+            print_error(console, &format!("No reset plan for group {} found.", self.group))?;
             return Ok(offsets);
         }
         check_leaders(client, offsets.keys())?;
-        return within_log(client, offsets);
+        within_log(client, offsets)
     }
-    let names = if options.all_topics {
-        committed(client, group)?.into_keys().collect()
-    } else if options.topic.is_empty() {
-        return Err(Failure::Usage(
-            "One of the reset scopes should be defined: --all-topics, --topic.".into(),
-        ));
-    } else {
-        let mut names = Vec::new();
-        for topic in &options.topic {
-            names.extend(partitions(client, topic)?);
-        }
-        names
-    };
-    check_existence(client, &names)?;
-    check_leaders(client, &names)?;
-    new_offsets(options, client, group, &names, console)
+
+    /// The new offsets of these partitions.
+    pub fn of_partitions(
+        &self,
+        client: &mut Client,
+        names: &[TopicPartition],
+        console: &mut Console<'_>,
+    ) -> Result<Offsets, Failure> {
+        check_partitions(client, names)?;
+        new_offsets(self, client, names, console)
+    }
 }
 
-/// The new offsets of these partitions.
+/// Returns an error if one of these does not exist, or has no leader.
+pub fn check_partitions(client: &mut Client, names: &[TopicPartition]) -> Result<(), Failure> {
+    check_existence(client, names)?;
+    Ok(check_leaders(client, names)?)
+}
+
 fn new_offsets(
-    options: &Options,
+    plan: &Plan<'_>,
     client: &mut Client,
-    group: &str,
     names: &[TopicPartition],
     console: &mut Console<'_>,
 ) -> Result<Offsets, Failure> {
+    let Plan { options, relative, group, current } = *plan;
     let all = |time: i64| names.iter().map(|name| (name.clone(), time)).collect::<Offsets>();
     match () {
         () if options.to_earliest => at(client, &all(EARLIEST)),
@@ -152,11 +240,11 @@ fn new_offsets(
         () if options.to_offset.is_some() => {
             within_log(client, all(options.to_offset.unwrap_or_default()))
         }
-        () if options.shift_by.is_some() => {
-            let by = options.shift_by.unwrap_or_default();
-            let now = committed(client, group)?;
+        () if relative.shift_by.is_some() => {
+            let by = relative.shift_by.unwrap_or_default();
+            let now = current(client, group)?;
             let shifted = names.iter().map(|name| match now.get(name) {
-                Some(committed) => Ok((name.clone(), committed.offset.saturating_add(by))),
+                Some(offset) => Ok((name.clone(), offset.saturating_add(by))),
                 None => Err(Failure::Usage(format!(
                     "Cannot shift offset for partition {name} since there is no current committed \
                      offset"
@@ -165,11 +253,11 @@ fn new_offsets(
             within_log(client, shifted.collect::<Result<_, _>>()?)
         }
         () if options.to_current => {
-            let now = committed(client, group)?;
+            let now = current(client, group)?;
             let (known, new): (Vec<_>, Vec<_>) =
                 names.iter().cloned().partition(|name| now.contains_key(name));
             let mut offsets = at(client, &new.into_iter().map(|name| (name, LATEST)).collect())?;
-            let known = known.into_iter().filter_map(|name| Some((now.get(&name)?.offset, name)));
+            let known = known.into_iter().filter_map(|name| Some((*now.get(&name)?, name)));
             offsets.extend(known.map(|(offset, name)| (name, offset)));
             Ok(offsets)
         }
@@ -183,8 +271,8 @@ fn new_offsets(
             })?;
             from_time(client, &all(time.max(0)), console)
         }
-        () if options.by_duration.is_some() => {
-            let text = options.by_duration.as_deref().unwrap_or_default();
+        () if relative.by_duration.is_some() => {
+            let text = relative.by_duration.as_deref().unwrap_or_default();
             let length = duration_millis(text).ok_or_else(|| {
                 Failure::Client(unparseable("Text cannot be parsed to a Duration".into()))
             })?;

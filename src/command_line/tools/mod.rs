@@ -12,7 +12,9 @@ mod client_metrics;
 mod cluster;
 mod configs;
 mod console_consumer;
+mod console_format;
 mod console_producer;
+mod console_share_consumer;
 mod consumer_groups;
 mod consumer_perf;
 mod dates;
@@ -24,7 +26,9 @@ mod e2e_latency;
 mod features;
 mod format;
 mod get_offsets;
+mod group_options;
 mod groups;
+mod groups_delete_offsets;
 mod groups_describe;
 mod groups_reset;
 mod internal_records;
@@ -42,8 +46,11 @@ mod reassign_partitions;
 mod records;
 mod release;
 mod scram;
+mod share_groups;
 mod spelling;
 mod storage;
+mod streams_describe;
+mod streams_groups;
 mod syntax;
 mod table;
 mod text_file;
@@ -89,6 +96,7 @@ const TOOLS: &[Entry] = &[
     entry::<configs::Options>("configs"),
     entry::<console_consumer::Options>("console-consumer"),
     entry::<console_producer::Options>("console-producer"),
+    entry::<console_share_consumer::Options>("console-share-consumer"),
     entry::<consumer_groups::Options>("consumer-groups"),
     entry::<consumer_perf::Options>("consumer-perf-test"),
     entry::<delegation_tokens::Options>("delegation-tokens"),
@@ -103,7 +111,9 @@ const TOOLS: &[Entry] = &[
     entry::<metadata_quorum::Options>("metadata-quorum"),
     entry::<producer_perf::Options>("producer-perf-test"),
     entry::<reassign_partitions::Options>("reassign-partitions"),
+    entry::<share_groups::Options>("share-groups"),
     entry::<storage::Options>("storage"),
+    entry::<streams_groups::Options>("streams-groups"),
     entry::<topics::Options>("topics"),
     entry::<transactions::Options>("transactions"),
     entry::<verifiable_consumer::Options>("verifiable-consumer"),

@@ -77,12 +77,14 @@ impl RecordFormat {
         })
     }
 
-    /// Appends the line of a record, given its partition and batch. Fails if a deserializer does.
+    /// Appends the line of a record, given its partition, batch and delivery count. Fails if a
+    /// deserializer does.
     pub fn print(
         &self,
         name: &TopicPartition,
         record: &Record<'_>,
         batch: &BatchView<'_>,
+        deliveries: Option<i16>,
         out: &mut Vec<u8>,
     ) -> Result<(), String> {
         let columns = [
@@ -106,6 +108,7 @@ impl RecordFormat {
                 }
                 1 => drop(write!(out, "Partition:{}", name.partition)),
                 2 => drop(write!(out, "Offset:{}", record.offset.0)),
+                3 if let Some(count) = deliveries => drop(write!(out, "Delivery:{count}")),
                 3 => out.extend_from_slice(b"Delivery:NOT_PRESENT"),
                 // Kafka's tool does not pass the epoch to the formatter.
                 4 => out.extend_from_slice(b"Epoch:NOT_PRESENT"),
@@ -165,7 +168,7 @@ mod tests {
         let batch = BatchView::parse(&batch).unwrap();
         let record = batch.records().unwrap().next().unwrap().unwrap();
         let mut out = Vec::new();
-        format.print(&TopicPartition::new("t", 3), &record, &batch, &mut out).unwrap();
+        format.print(&TopicPartition::new("t", 3), &record, &batch, None, &mut out).unwrap();
         String::from_utf8(out).unwrap()
     }
 

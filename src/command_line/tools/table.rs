@@ -1,8 +1,8 @@
-//! Tables as Kafka's tools print them: columns as wide as their longest cell, with tabs between. `[P]`
+//! Tables as Kafka's tools print them: padded columns, with tabs or spaces between. `[P]`
 
 use std::io::{self, Write};
 
-/// Prints a line of names and a line for each row.
+/// Prints a line of names and a line for each row, with tabs.
 pub fn print<const N: usize>(
     names: [&str; N],
     rows: &[[String; N]],
@@ -24,6 +24,53 @@ pub fn print<const N: usize>(
     Ok(())
 }
 
+/// A column of [`lines`].
+#[derive(Clone, Copy, Debug)]
+pub struct Column {
+    name: &'static str,
+    width: usize,
+    grows: bool,
+    is_shown: bool,
+}
+
+impl Column {
+    /// A column whose longer cells shift the rest of their line.
+    pub fn fixed(name: &'static str, width: usize) -> Self {
+        Self { name, width, grows: false, is_shown: true }
+    }
+
+    /// A column as wide as its longest cell, and at least 15 characters.
+    pub fn growing(name: &'static str) -> Self {
+        Self { name, width: 15, grows: true, is_shown: true }
+    }
+
+    pub fn at_least(self, width: usize) -> Self {
+        Self { width, ..self }
+    }
+
+    pub fn only_if(self, is_shown: bool) -> Self {
+        Self { is_shown, ..self }
+    }
+}
+
+/// A line of names and a line for each row, with spaces.
+pub fn lines<const N: usize>(mut columns: [Column; N], mut rows: Vec<[String; N]>) -> Vec<String> {
+    for row in &rows {
+        for (column, cell) in columns.iter_mut().zip(row).filter(|(column, _)| column.grows) {
+            column.width = cell.chars().count().max(column.width);
+        }
+    }
+    rows.insert(0, columns.map(|column| column.name.to_owned()));
+    rows.iter().map(|row| line(&columns, row)).collect()
+}
+
+fn line(columns: &[Column], cells: &[String]) -> String {
+    let shown = columns.iter().zip(cells).filter(|(column, _)| column.is_shown);
+    let padding = |column: &Column, cell: &str| column.width.saturating_sub(cell.chars().count());
+    let padded = shown.map(|(column, cell)| cell.clone() + &" ".repeat(padding(column, cell)));
+    Vec::from_iter(padded).join(" ")
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -35,5 +82,13 @@ mod tests {
         print(["Id", "State"], &rows, &mut out).unwrap();
         let text = String::from_utf8(out).unwrap();
         assert_eq!(text, "Id  \tState \t\n1   \tstable\t\n1000\t      \t\n");
+    }
+
+    #[test]
+    fn only_growing_columns_fit_their_cells() {
+        let hidden = Column::fixed("H", 9).only_if(false);
+        let columns = [Column::growing("A").at_least(2), hidden, Column::fixed("B", 2)];
+        let rows = vec![["long", "x", "long"].map(str::to_owned)];
+        assert_eq!(lines(columns, rows), ["A    B ", "long long"]);
     }
 }

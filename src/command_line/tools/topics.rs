@@ -332,22 +332,7 @@ impl Options {
     fn delete_topics(&self, client: &mut Client) -> Result<(), Failure> {
         let names: Vec<_> =
             self.existing(client)?.into_iter().filter_map(|topic| topic.name).collect();
-        if names.is_empty() {
-            return Ok(());
-        }
-        let version = client.retry(|client| client.any()?.version::<DeleteTopicsRequest>())?;
-        let mut request = DeleteTopicsRequest { timeout_ms: TIMEOUT_MS, ..Default::default() };
-        if version >= 6 {
-            let named = |name| DeleteTopicState { name: Some(name), ..Default::default() };
-            request.topics = names.into_iter().map(named).collect();
-        } else {
-            request.topic_names = names;
-        }
-        Ok(client.retry(|client| {
-            let answer: DeleteTopicsResponse = client.call_controller(&request)?;
-            let results = answer.responses.iter();
-            first_error(results.map(|topic| (topic.error_code, topic.error_message.as_ref())))
-        })?)
+        Ok(delete(client, names)?)
     }
 
     fn describe_topics(
@@ -386,6 +371,26 @@ impl Options {
         let limit = (!by_id).then_some(self.partition_size_limit_per_response);
         topics_describe::print(client, topics, filter, limit, console)
     }
+}
+
+/// Deletes topics; returns the first error.
+pub fn delete(client: &mut Client, names: Vec<Str>) -> Result<(), ClientError> {
+    if names.is_empty() {
+        return Ok(());
+    }
+    let version = client.retry(|client| client.any()?.version::<DeleteTopicsRequest>())?;
+    let mut request = DeleteTopicsRequest { timeout_ms: TIMEOUT_MS, ..Default::default() };
+    if version >= 6 {
+        let named = |name| DeleteTopicState { name: Some(name), ..Default::default() };
+        request.topics = names.into_iter().map(named).collect();
+    } else {
+        request.topic_names = names;
+    }
+    client.retry(|client| {
+        let answer: DeleteTopicsResponse = client.call_controller(&request)?;
+        let results = answer.responses.iter();
+        first_error(results.map(|topic| (topic.error_code, topic.error_message.as_ref())))
+    })
 }
 
 /// The first error among the results of a request.

@@ -28,10 +28,10 @@ pub struct Options {
     /// Consumes messages from this topic.
     #[arg(long)]
     topic: String,
-    /// The protocol of the group. Only classic is supported.
+    /// The protocol of the group: classic or consumer.
     #[arg(long, default_value = "classic")]
     group_protocol: String,
-    /// Accepted, without effect: only for the other protocol.
+    /// The assignor of the broker, with the protocol consumer: uniform or range.
     #[arg(long)]
     group_remote_assignor: Option<String>,
     /// The group.
@@ -170,9 +170,6 @@ fn print_partitions(
 
 impl Options {
     fn check(&self, console: &mut Console<'_>) -> Result<(), Failure> {
-        if !self.group_protocol.eq_ignore_ascii_case("classic") {
-            return Err(Failure::told("--group-protocol: only classic is supported yet"));
-        }
         if self.consumer_config.is_some() {
             if self.command_config.is_some() {
                 return Err(Failure::Usage(
@@ -196,7 +193,11 @@ impl Options {
         set(&mut all, "session.timeout.ms", self.session_timeout);
         set(&mut all, "enable.auto.commit", Some(self.enable_autocommit));
         set(&mut all, "auto.offset.reset", Some(&self.reset_policy));
-        set(&mut all, "partition.assignment.strategy", Some(&self.assignment_strategy));
+        set(&mut all, "group.protocol", Some(&self.group_protocol));
+        set(&mut all, "group.remote.assignor", self.group_remote_assignor.as_ref());
+        let is_classic = self.group_protocol.eq_ignore_ascii_case("classic");
+        let strategy = is_classic.then_some(&self.assignment_strategy);
+        set(&mut all, "partition.assignment.strategy", strategy);
         let mut config = ClientConfig::new(&all);
         let (settings, group) = (config.fetching(&FetchSettings::default())?, config.group()?);
         let client =
