@@ -6,14 +6,15 @@ use std::collections::BTreeMap;
 use hyper::StatusCode;
 use serde::Deserialize;
 
-use super::groups::committed;
+use super::groups::progress;
 use super::topics::offsets;
 use super::{Refusal, Source, TIMEOUT, parsed};
 use crate::broker::authorizer::ResourceType::{Cluster, Group, Topic};
 use crate::broker::authorizer::{CLUSTER_NAME, Operation};
+use crate::client::groups::GroupType;
 use crate::client::offsets::{EARLIEST, LATEST, list_offsets};
 use crate::client::producer::{NewRecord, Producer, ProducerSettings};
-use crate::client::{Client, ClientError, check, groups};
+use crate::client::{Client, ClientError, check, groups, share_groups};
 use crate::cluster::ResourceType;
 use crate::config::keys;
 use crate::protocol::messages::create_topics_request::{CreatableTopic, CreateTopicsRequest};
@@ -138,7 +139,8 @@ fn reset_offsets(source: &mut Source<'_>, form: &Form) -> Result<(), Refusal> {
     let conflict = |reason: String| Refusal::new(StatusCode::CONFLICT, reason);
     source.require(Operation::Read, Group, &form.name)?;
     let target = form.to.ok_or_else(|| missing("to"))?;
-    if !groups::describe(&mut source.client, &form.name)?.members.is_empty() {
+    let group = groups::describe_any(&mut source.client, &form.name)?;
+    if !group.members.is_empty() {
         return Err(conflict("Offsets can only be reset while the group has no members.".into()));
     }
     let names: Vec<TopicPartition> = match &form.topic {
@@ -146,7 +148,7 @@ fn reset_offsets(source: &mut Source<'_>, form: &Form) -> Result<(), Refusal> {
             let indexes = (0..).take(source.topic(Operation::Read, topic)?.partitions.len());
             indexes.map(|index| TopicPartition::new(topic.as_str(), index)).collect()
         }
-        None => committed(source, &form.name)?.into_keys().collect(),
+        None => progress(source, &form.name, group.kind)?.into_keys().collect(),
     };
     names.iter().try_for_each(|name| source.require(Operation::Read, Topic, &name.topic))?;
     let (starts, ends) = (offsets(source, &names, EARLIEST)?, offsets(source, &names, LATEST)?);
@@ -171,7 +173,11 @@ fn reset_offsets(source: &mut Source<'_>, form: &Form) -> Result<(), Refusal> {
         };
         new.insert(name, offset);
     }
-    Ok(groups::commit(&mut source.client, &form.name, &new)?)
+    let store = match group.kind {
+        GroupType::Share => share_groups::alter_offsets,
+        _ => groups::commit,
+    };
+    Ok(store(&mut source.client, &form.name, &new)?)
 }
 
 fn produce(source: &Source<'_>, form: &Form) -> Result<(), Refusal> {

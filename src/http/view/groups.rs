@@ -9,8 +9,11 @@ use super::topics::offsets;
 use super::{Refusal, Source};
 use crate::broker::authorizer::{Operation, ResourceType};
 use crate::client::ClientError;
-use crate::client::groups::{self, Committed, Group};
+use crate::client::groups::{self, Group, GroupMember, GroupType};
+use crate::client::leaders::by_topic;
 use crate::client::offsets::LATEST;
+use crate::client::share_groups::{StartOffset, start_offsets};
+use crate::client::streams_groups::Tasks;
 use crate::protocol::ErrorCode;
 use crate::protocol::messages::list_groups_response::ListedGroup;
 use crate::types::TopicPartition;
@@ -40,17 +43,52 @@ pub struct List {
 #[derive(Serialize)]
 struct Row {
     name: String,
+    #[serde(rename = "type")]
+    kind: &'static str,
     state: String,
     members: usize,
     topics: usize,
-    /// Records that the group has not committed yet.
+    /// Records that the group has not committed yet, or a share group is not done with.
     lag: i64,
-    /// Partitions whose end is unknown. `lag` leaves them out.
+    /// Partitions whose lag is unknown. `lag` leaves them out.
     unknown: usize,
 }
 
+/// How far a group has come in a partition.
+#[derive(Clone, Copy)]
+pub enum Progress {
+    Committed(i64),
+    /// In a share group; `None` until a member has fetched.
+    Shared(Option<StartOffset>),
+    /// The state of a share group cannot be read.
+    Unknown,
+}
+
+impl Progress {
+    fn offset(self) -> Option<i64> {
+        match self {
+            Self::Committed(offset) => Some(offset),
+            Self::Shared(start) => start.map(|start| start.offset),
+            Self::Unknown => None,
+        }
+    }
+
+    fn lag(self, end: Option<&i64>) -> Option<i64> {
+        match self {
+            Self::Committed(offset) => Some(end?.saturating_sub(offset).max(0)),
+            Self::Shared(start) => start?.lag,
+            Self::Unknown => None,
+        }
+    }
+
+    /// True if there is a lag, but nobody tells it.
+    fn is_unknown(self, end: Option<&i64>) -> bool {
+        !matches!(self, Self::Shared(None)) && self.lag(end).is_none()
+    }
+}
+
 /// A group with its offsets.
-type Found = (ListedGroup, Group, BTreeMap<TopicPartition, Committed>);
+type Found = (ListedGroup, Group, BTreeMap<TopicPartition, Progress>);
 
 /// The groups that the user may describe.
 fn visible(source: &mut Source<'_>) -> Result<Vec<ListedGroup>, ClientError> {
@@ -59,23 +97,34 @@ fn visible(source: &mut Source<'_>) -> Result<Vec<ListedGroup>, ClientError> {
     Ok(listed)
 }
 
-/// A group with those of its members' partitions that the user may describe.
-fn describe_group(source: &mut Source<'_>, name: &str) -> Result<Group, ClientError> {
-    let mut group = groups::describe(&mut source.client, name)?;
+/// Takes the partitions that the user may not describe from the members.
+fn hide_topics(source: &Source<'_>, mut group: Group) -> Group {
     for member in &mut group.members {
         member.assigned.retain(|name| source.may_describe_topic(&name.topic));
+        member.target.retain(|name| source.may_describe_topic(&name.topic));
     }
-    Ok(group)
+    group
 }
 
 /// The offsets of a group in the topics that the user may describe.
-pub fn committed(
+pub fn progress(
     source: &mut Source<'_>,
     group: &str,
-) -> Result<BTreeMap<TopicPartition, Committed>, ClientError> {
-    let mut committed = groups::committed(&mut source.client, group)?;
-    committed.retain(|name, _| source.may_describe_topic(&name.topic));
-    Ok(committed)
+    kind: GroupType,
+) -> Result<BTreeMap<TopicPartition, Progress>, ClientError> {
+    let mut all: BTreeMap<_, _> = if kind == GroupType::Share {
+        let starts = start_offsets(&mut source.client, group)?.into_iter();
+        starts.map(|(name, it)| (name, it.map_or(Progress::Unknown, Progress::Shared))).collect()
+    } else {
+        let committed = groups::committed(&mut source.client, group)?.into_iter();
+        committed.map(|(name, it)| (name, Progress::Committed(it.offset))).collect()
+    };
+    all.retain(|name, _| source.may_describe_topic(&name.topic));
+    Ok(all)
+}
+
+fn type_of(group: &ListedGroup) -> GroupType {
+    GroupType::parse(&group.group_type).unwrap_or_default()
 }
 
 /// Groups by name, a page at a time.
@@ -90,14 +139,15 @@ pub fn list(source: &mut Source<'_>, query: &ListQuery) -> Result<List, Refusal>
 }
 
 fn look_up(source: &mut Source<'_>, group: ListedGroup) -> Result<Found, Refusal> {
+    let (name, kind) = (&group.group_id, type_of(&group));
     // The group may have been deleted meanwhile, or may not be one of consumers.
-    let described = describe_group(source, &group.group_id).unwrap_or_default();
+    let described = groups::describe_as(&mut source.client, name, kind).unwrap_or_default();
     // An error here must not look like a group without lag.
-    let committed = match committed(source, &group.group_id) {
+    let progress = match progress(source, name, kind) {
         Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) => BTreeMap::new(),
-        committed => committed?,
+        progress => progress?,
     };
-    Ok((group, described, committed))
+    Ok((group, hide_topics(source, described), progress))
 }
 
 #[derive(Serialize)]
@@ -114,11 +164,11 @@ pub fn of_topic(source: &mut Source<'_>, query: &Query) -> Result<Consumers, Ref
     let deadline = source.client.clock().monotonic() + SEARCH_TIME;
     let (mut listed, mut found) = (visible(source)?.into_iter(), Vec::new());
     for group in listed.by_ref() {
-        let (group, mut described, mut committed) = look_up(source, group)?;
-        committed.retain(|name, _| name.topic == topic.name);
+        let (group, mut described, mut progress) = look_up(source, group)?;
+        progress.retain(|name, _| name.topic == topic.name);
         described.members.retain(|it| it.assigned.iter().any(|name| name.topic == topic.name));
-        if !committed.is_empty() || !described.members.is_empty() {
-            found.push((group, described, committed));
+        if !progress.is_empty() || !described.members.is_empty() {
+            found.push((group, described, progress));
         }
         if found.len() == GROUPS || source.client.clock().monotonic() >= deadline {
             break;
@@ -128,25 +178,18 @@ pub fn of_topic(source: &mut Source<'_>, query: &Query) -> Result<Consumers, Ref
 }
 
 fn rows(source: &mut Source<'_>, found: &[Found]) -> Result<Vec<Row>, Refusal> {
-    let names: BTreeSet<_> = found.iter().flat_map(|(.., committed)| committed.keys()).collect();
+    let names: BTreeSet<_> = found.iter().flat_map(|(.., progress)| progress.keys()).collect();
     let ends = offsets(source, &names.into_iter().cloned().collect::<Vec<_>>(), LATEST)?;
-    let groups = found.iter().map(|(group, described, committed)| Row {
+    let groups = found.iter().map(|(group, described, progress)| Row {
         name: group.group_id.to_string(),
+        kind: type_of(group).name(),
         state: group.group_state.to_string(),
         members: described.members.len(),
-        topics: committed.keys().map(|name| &name.topic).collect::<BTreeSet<_>>().len(),
-        lag: committed.iter().filter_map(|(name, offset)| lag(&ends, name, Some(offset))).sum(),
-        unknown: committed.keys().filter(|name| !ends.contains_key(name)).count(),
+        topics: progress.keys().map(|name| &name.topic).collect::<BTreeSet<_>>().len(),
+        lag: progress.iter().filter_map(|(name, it)| it.lag(ends.get(name))).sum(),
+        unknown: progress.iter().filter(|(name, it)| it.is_unknown(ends.get(name))).count(),
     });
     Ok(groups.collect())
-}
-
-fn lag(
-    ends: &BTreeMap<TopicPartition, i64>,
-    name: &TopicPartition,
-    committed: Option<&Committed>,
-) -> Option<i64> {
-    Some(ends.get(name)?.saturating_sub(committed?.offset).max(0))
 }
 
 #[derive(Deserialize)]
@@ -156,9 +199,13 @@ pub struct Query {
 
 #[derive(Serialize)]
 pub struct Description {
+    #[serde(rename = "type")]
+    kind: &'static str,
     state: String,
     assignor: String,
     coordinator: i32,
+    /// Of the group and of its target assignment. Classic groups have none.
+    epochs: Option<(i32, i32)>,
     members: Vec<Member>,
     partitions: Vec<Partition>,
 }
@@ -170,46 +217,106 @@ struct Member {
     instance: Option<String>,
     client: String,
     host: String,
+    epoch: Option<i32>,
+    /// It speaks the classic protocol in a group of another type.
+    classic: bool,
+    /// Its process in a streams group.
+    process: Option<String>,
     /// Number of its partitions.
     partitions: usize,
+    /// Its partitions, or in a streams group its tasks: a line for each topic or role.
+    assignment: Vec<String>,
+    /// The assignment that it is changing to, if that differs.
+    target: Option<Vec<String>>,
 }
 
-/// A partition that a member reads, or whose offset was committed.
+/// A partition that a member reads, or in which the group has an offset.
 #[derive(Serialize)]
 struct Partition {
     topic: String,
     index: i32,
+    /// In a share group, the start offset.
     committed: Option<i64>,
     end: Option<i64>,
     lag: Option<i64>,
-    /// The id of the member that reads it.
+    /// There is a lag, but nobody tells it.
+    unknown: bool,
+    /// The id of the member that reads it; in a share group, of the first one.
     member: Option<String>,
+    /// Number of members that read it.
+    readers: usize,
 }
 
 /// The members of a group and the partitions that it reads.
 pub fn describe(source: &mut Source<'_>, query: &Query) -> Result<Description, Refusal> {
     source.require(Operation::Describe, ResourceType::Group, &query.name)?;
-    let Group { state, assignor, coordinator, members, .. } = describe_group(source, &query.name)?;
-    let committed = committed(source, &query.name)?;
-    let assigned = members.iter().flat_map(|one| one.assigned.iter().map(move |name| (name, one)));
-    let assigned: BTreeMap<_, _> = assigned.collect();
-    let names: BTreeSet<_> = committed.keys().chain(assigned.keys().copied()).cloned().collect();
+    let group = groups::describe_any(&mut source.client, &query.name)?;
+    let Group { kind, state, assignor, coordinator, members, epochs } = hide_topics(source, group);
+    let progress = progress(source, &query.name, kind)?;
+    let mut readers = BTreeMap::<_, Vec<_>>::new();
+    for member in &members {
+        member.assigned.iter().for_each(|name| readers.entry(name).or_default().push(&member.id));
+    }
+    let names: BTreeSet<_> = progress.keys().chain(readers.keys().copied()).cloned().collect();
     let ends = offsets(source, &names.iter().cloned().collect::<Vec<_>>(), LATEST)?;
-    let partitions = names.iter().map(|name| Partition {
-        topic: name.topic.to_string(),
-        index: name.partition,
-        committed: committed.get(name).map(|one| one.offset),
-        end: ends.get(name).copied(),
-        lag: lag(&ends, name, committed.get(name)),
-        member: assigned.get(name).map(|member| member.id.clone()),
+    let partitions = names.iter().map(|name| {
+        let (progress, end) = (progress.get(name), ends.get(name));
+        let readers = readers.get(name).map(Vec::as_slice).unwrap_or_default();
+        Partition {
+            topic: name.topic.to_string(),
+            index: name.partition,
+            committed: progress.and_then(|it| it.offset()),
+            end: end.copied(),
+            lag: progress.and_then(|it| it.lag(end)),
+            unknown: progress.is_some_and(|it| it.is_unknown(end)),
+            member: readers.first().map(|id| (*id).clone()),
+            readers: readers.len(),
+        }
     });
     let partitions = partitions.collect();
-    let members = members.iter().map(|member| Member {
+    let members = members.iter().map(|it| member(it, kind)).collect();
+    Ok(Description { kind: kind.name(), state, assignor, coordinator, epochs, members, partitions })
+}
+
+fn member(member: &GroupMember, kind: GroupType) -> Member {
+    let (assignment, target) = match kind {
+        GroupType::Streams => (task_lines(&member.tasks), Some(task_lines(&member.target_tasks))),
+        GroupType::Consumer => (topic_lines(&member.assigned), Some(topic_lines(&member.target))),
+        GroupType::Classic | GroupType::Share => (topic_lines(&member.assigned), None),
+    };
+    Member {
         id: member.id.clone(),
         instance: member.instance_id.clone(),
         client: member.client_id.clone(),
         host: member.host.clone(),
+        epoch: member.epoch,
+        classic: member.is_upgraded == Some(false),
+        process: member.process.clone(),
         partitions: member.assigned.len(),
+        target: target.filter(|target| *target != assignment),
+        assignment,
+    }
+}
+
+/// `orders: 0, 1`
+fn topic_lines(partitions: &BTreeSet<TopicPartition>) -> Vec<String> {
+    let lines = by_topic(partitions).into_iter().map(|(topic, indexes)| {
+        format!("{topic}: {}", Vec::from_iter(indexes.iter().map(i32::to_string)).join(", "))
     });
-    Ok(Description { state, assignor, coordinator, members: members.collect(), partitions })
+    lines.collect()
+}
+
+/// `active: 0_1, 1_1`, with the ids that Kafka Streams gives its tasks.
+fn task_lines(all: &[Tasks]) -> Vec<String> {
+    let mut by_role = BTreeMap::<_, BTreeSet<_>>::new();
+    for tasks in all {
+        for index in &tasks.partitions {
+            by_role.entry(tasks.role).or_default().insert((&tasks.subtopology, index));
+        }
+    }
+    let lines = by_role.into_iter().map(|(role, ids)| {
+        let ids = ids.iter().map(|(subtopology, index)| format!("{subtopology}_{index}"));
+        format!("{role}: {}", Vec::from_iter(ids).join(", "))
+    });
+    lines.collect()
 }

@@ -336,6 +336,7 @@ async function consumers(name) {
   return [
     table([
       ['Group', group => element('a', { href: link('groups', group.name) }, group.name)],
+      ['Type', group => group.type, 'wide'],
       ['State', group => group.state],
       ['Members', group => number(group.members), 'number'],
       ['Lag', lagOf, 'number'],
@@ -362,6 +363,7 @@ async function groups(_, query) {
     element('div', { class: 'bar' }, filter('filter', query, 'Find groups')),
     table([
       ['Group', group => element('a', { href: link('groups', group.name) }, group.name)],
+      ['Type', group => group.type, 'wide'],
       ['State', group => group.state],
       ['Members', group => number(group.members), 'number'],
       ['Topics', group => number(group.topics), 'number wide'],
@@ -372,30 +374,41 @@ async function groups(_, query) {
 }
 
 async function group([name]) {
-  const { state, assignor, coordinator, members, partitions } = await get('group', { name });
+  const { type, state, assignor, coordinator, epochs, members, partitions } = await get('group', { name });
   const lag = partitions.reduce((sum, one) => sum + (one.lag ?? 0), 0);
-  const isUnknown = one => one.committed != null && one.end == null;
   const clients = new Map(members.map(one => [one.id, one.instance ?? one.client]));
+  const isShare = type === 'Share';
+  const lines = all => all.map(line => element('div', {}, line));
   return [
     element('h1', {}, name),
-    facts(state, ['Lag ', lagOf({ lag, unknown: partitions.filter(isUnknown).length })], assignor && `Assignor ${assignor}`, `Coordinator ${coordinator}`),
+    facts(`${type} group`, state, ['Lag ', lagOf({ lag, unknown: partitions.filter(one => one.unknown).length })],
+      epochs && `Epoch ${epochs[0]}`, epochs && `Assignment epoch ${epochs[1]}`, assignor && `Assignor ${assignor}`, `Coordinator ${coordinator}`),
     element('h2', {}, 'Partitions'),
     table([
       ['Topic', one => element('a', { href: `${link('topics', one.topic)}?partition=${one.index}` }, one.topic)],
       ['Partition', one => one.index, 'number'],
-      ['Committed', one => number(one.committed), 'number'],
+      [isShare ? 'Start offset' : 'Committed', one => number(one.committed), 'number'],
       ['End', one => number(one.end), 'number wide'],
-      ['Lag', one => isUnknown(one) ? element('span', { class: 'alert' }, 'offline') : number(one.lag), 'number'],
-      ['Read by', one => clients.get(one.member) ?? '', 'wide'],
-    ], partitions, 'No committed offsets.'),
+      ['Lag', one => one.unknown ? element('span', { class: 'alert' }, 'offline') : number(one.lag), 'number'],
+      ['Read by', one => one.readers > 1 ? count(one.readers, 'member') : clients.get(one.member) ?? '', 'wide'],
+    ], partitions, isShare ? 'No start offsets.' : 'No committed offsets.'),
     !members.length && partitions.length > 0 && resetForm(name, partitions),
     element('h2', {}, 'Members'),
     table([
-      ['Client', one => [one.client, element('small', {}, one.id)]],
-      ['Static id', one => one.instance ?? '', 'wide'],
-      ['Host', one => one.host.replace('/', '')],
-      ['Partitions', one => number(one.partitions), 'number'],
-    ], members, 'No members.'),
+      ['Client', one => [
+        one.client,
+        element('small', {}, one.id),
+        one.process && element('small', {}, `process ${one.process}`),
+        one.classic && element('small', {}, 'classic protocol'),
+      ]],
+      !isShare && ['Static id', one => one.instance ?? '', 'wide'],
+      ['Host', one => one.host.replace('/', ''), 'wide'],
+      epochs && ['Epoch', one => number(one.epoch), 'number'],
+      [type === 'Streams' ? 'Tasks' : 'Partitions', one => [
+        lines(one.assignment),
+        one.target && element('small', {}, `changing to ${one.target.join('; ') || 'none'}`),
+      ]],
+    ].filter(Boolean), members, 'No members.'),
     !members.length && change('delete-group', 'Delete group', { given: { name }, back: 'groups' }),
   ];
 }
