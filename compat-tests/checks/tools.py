@@ -1,5 +1,6 @@
 """Compares Ottla's command line tools with Kafka's: the same session against the same kind of broker, on Ottla and on Kafka. A shorter
 session runs against three nodes of Ottla of which one is down, and one about delegation tokens against a secured broker and its controller.
+Consumer, share and streams groups have a session of their own, also on Ottla and on Kafka.
 
 What must differ from run to run is taken out as for the row kafka-tools; beyond that, only what `normalised` names."""
 
@@ -13,7 +14,7 @@ import threading
 import time
 from pathlib import Path
 
-from rig import software
+from rig import live_groups, software
 from rig.broker import Broker
 from rig.cluster import Cluster
 from rig.security import Security
@@ -30,6 +31,7 @@ CLASSES = {
     "configs": TOOLS + "ConfigCommand",
     "console-consumer": TOOLS + "consumer.ConsoleConsumer",
     "console-producer": TOOLS + "ConsoleProducer",
+    "console-share-consumer": TOOLS + "consumer.ConsoleShareConsumer",
     "consumer-groups": TOOLS + "consumer.group.ConsumerGroupCommand",
     "consumer-perf-test": TOOLS + "ConsumerPerformance",
     "delegation-tokens": TOOLS + "DelegationTokenCommand",
@@ -44,7 +46,9 @@ CLASSES = {
     "metadata-quorum": TOOLS + "MetadataQuorumCommand",
     "producer-perf-test": TOOLS + "ProducerPerformance",
     "reassign-partitions": TOOLS + "reassign.ReassignPartitionsCommand",
+    "share-groups": TOOLS + "consumer.group.ShareGroupCommand",
     "storage": "kafka.tools.StorageTool",
+    "streams-groups": TOOLS + "streams.StreamsGroupCommand",
     "topics": TOOLS + "TopicCommand",
     "transactions": TOOLS + "TransactionsCommand",
     "verifiable-consumer": "+" + TOOLS + "VerifiableConsumer",
@@ -56,6 +60,7 @@ READ = "console-consumer --timeout-ms 8000 --topic"
 # Files of the session, by the words that stand for them. DATA is the broker's log directory.
 FILES = {
     "PLAN": "orders,0,1\norders,2,2\n",
+    "JOBS-PLAN": "jobs,0,1\n",
     "OFFSETS": '{"partitions":[{"topic":"a.b","partition":0,"offset":2}],"version":1}',
     "NO-OFFSETS": '{"version":1}',
     "TOO-FAR": '{"partitions":[{"topic":"a.b","partition":0,"offset":2000}]}',
@@ -418,6 +423,130 @@ producer-perf-test --topic spread --num-records 2000 --record-size 100 --through
 consumer-perf-test --topic spread --num-records 2012
 leader-election --election-type preferred --topic safe --partition 2
 """
+SHARE = "console-share-consumer --timeout-ms 20000 --topic"
+DELIVERY = "--formatter-property print.offset=true --formatter-property print.delivery=true"
+NEWER = "--command-property group.protocol=consumer"
+# The topic `jobs` has one partition with 6 records, and `words` two with 3 each. See `fill` for the groups.
+GROUPS = f"""
+groups --list
+groups --list --consumer
+groups --list --share
+groups --list --group-type streams
+consumer-groups --list --type --state
+consumer-groups --list --type consumer --state reconciling
+consumer-groups --describe --group steady --verbose
+consumer-groups --describe --all-groups --members --verbose
+consumer-groups --describe --all-groups --state --verbose
+consumer-groups --describe --group busy
+consumer-groups --describe --group counter
+consumer-groups --describe --group nowhere
+consumer-groups --reset-offsets --group steady --all-topics --to-earliest --execute
+consumer-groups --delete-offsets --group steady --topic words
+consumer-groups --delete --group steady
+consumer-groups --validate-regex \\Qa.\\E\\pL+
+consumer-groups --validate-regex [a
+consumer-groups --validate-regex (?!a)
+{READ} jobs --group newer --from-beginning --max-messages 2 {NEWER}
+{READ} jobs --group newer --max-messages 1 {NEWER} --command-property group.remote.assignor=range
+consumer-groups --describe --group newer
+consumer-groups --describe --group newer --state
+consumer-groups --reset-offsets --group newer --all-topics --shift-by 1 --execute
+consumer-groups --delete --group newer
+configs --alter --group workers --add-config share.auto.offset.reset=earliest,share.record.lock.duration.ms=45000
+configs --alter --group workers --add-config share.auto.offset.reset=never
+configs --alter --entity-type groups --entity-name workers --delete-config share.record.lock.duration.ms
+pause 1000
+configs --describe --group workers
+configs --describe --entity-type groups
+configs --describe --group nowhere
+{SHARE} jobs --group workers --max-messages 2 {DELIVERY}
+pause 500
+share-groups --describe --group workers
+{SHARE} jobs --group workers --max-messages 1 --reject {DELIVERY}
+{SHARE} jobs --group workers --max-messages 1 --release {DELIVERY}
+{SHARE} jobs --group workers --max-messages 3 --property print.delivery=true
+pause 500
+share-groups --describe --group workers --offsets --verbose
+{SHARE} jobs --reject --release
+{SHARE} jobs --group a --command-property group.id=b
+console-share-consumer --group workers
+share-groups --list
+share-groups --list --state
+share-groups --list --state stable,dead
+share-groups --list --state assigning
+share-groups --list --members
+share-groups --describe --group busy
+share-groups --describe --all-groups --members
+share-groups --describe --group busy --members --verbose
+share-groups --describe --all-groups --state
+share-groups --describe --group busy --state --verbose
+share-groups --describe --group steady
+share-groups --describe --group nowhere
+share-groups --describe
+share-groups --describe --group busy --members --state
+share-groups --reset-offsets --group workers --topic jobs --to-earliest --dry-run
+share-groups --reset-offsets --group workers --all-topics --to-offset 4 --execute
+share-groups --reset-offsets --group workers --topic jobs --to-current --export --dry-run
+share-groups --reset-offsets --group workers --from-file JOBS-PLAN --execute
+share-groups --reset-offsets --group workers --topic words:1 --to-datetime 2020-01-01T00:00:00.000 --execute
+share-groups --describe --group workers
+{SHARE} jobs --group workers --max-messages 5 {DELIVERY}
+share-groups --reset-offsets --group fresh --topic words --to-latest --execute
+share-groups --reset-offsets --group busy --topic words --to-latest --execute
+share-groups --reset-offsets --group steady --topic jobs --to-latest --execute
+share-groups --reset-offsets --group workers --topic jobs:7 --to-latest --execute
+share-groups --reset-offsets --group workers --topic jobs --to-latest
+share-groups --reset-offsets --group workers --to-latest --execute
+share-groups --reset-offsets --group workers --topic jobs --execute
+share-groups --reset-offsets --all-groups --topic jobs --to-latest --execute
+share-groups --delete-offsets --group workers --topic words --topic nowhere
+share-groups --delete-offsets --group busy --topic words
+share-groups --delete-offsets --group nowhere --topic words
+share-groups --delete-offsets --group fresh --topic words
+share-groups --describe --group fresh
+share-groups --delete --group fresh
+share-groups --delete --group busy --group steady --group workers
+share-groups --delete --group busy --topic jobs
+share-groups --delete
+share-groups --group busy
+streams-groups --list
+streams-groups --list --state
+streams-groups --list --state empty
+streams-groups --list --topology
+streams-groups --describe --group counter
+streams-groups --describe --group counter --offsets --verbose
+streams-groups --describe --all-groups --members
+streams-groups --describe --group counter --members --verbose
+streams-groups --describe --all-groups --state
+streams-groups --describe --group counter --state --verbose
+streams-groups --describe --group counter --topology
+streams-groups --describe --group idle
+streams-groups --describe --group steady
+streams-groups --describe --group nowhere
+streams-groups --describe --group counter --state --topology
+streams-groups --reset-offsets --group counter --all-input-topics --to-earliest --execute
+streams-groups --reset-offsets --group idle --all-input-topics --to-latest --dry-run
+streams-groups --reset-offsets --group idle --input-topic words:0 --shift-by 1 --execute
+streams-groups --reset-offsets --group idle --input-topic words --to-current --export --dry-run
+streams-groups --reset-offsets --group idle --input-topic jobs --to-earliest --execute
+streams-groups --reset-offsets --group idle --all-input-topics --to-earliest --execute --delete-internal-topic nowhere
+streams-groups --reset-offsets --group idle --all-input-topics --to-earliest --execute --delete-all-internal-topics
+streams-groups --reset-offsets --group idle --all-input-topics --to-earliest --dry-run --delete-all-internal-topics
+streams-groups --reset-offsets --group idle --to-earliest --execute
+streams-groups --reset-offsets --group idle --all-input-topics --to-earliest
+streams-groups --delete-offsets --group counter --input-topic words
+streams-groups --delete-offsets --group idle --input-topic words:0 --input-topic nowhere
+streams-groups --delete-offsets --group idle --all-input-topics
+streams-groups --delete-offsets --group idle
+streams-groups --delete --group old --delete-all-internal-topics
+streams-groups --delete --group odd --delete-all-internal-topics
+streams-groups --delete --group counter --group steady --group idle
+streams-groups --delete --group idle --execute
+streams-groups --group idle
+pause 500
+topics --list --exclude-internal
+groups --list
+"""
 # The user, a line of the session, and what must be printed. HMAC is that of a token which `client` has created.
 TOKENS = [
     ("stranger", "--describe --owner-principal User:client", "tokens : 0"),
@@ -435,6 +564,7 @@ DEAD = [line for line in SESSION.splitlines() if "localhost:1" in line or "FOREI
 KNOWN = {
     "consumer-groups --list --state nonsense": "Kafka names the states in an order that changes",
     "consumer-groups --describe": "Kafka names the flags in an order that changes",
+    "share-groups --list --state assigning": "Kafka names the states in an order that changes",
     "cluster unregister -b BROKER --id seven": "Kafka names the Java type of the number",
     "metadata-quorum remove-controller --controller-id 9 --controller-directory-id short": "Kafka has the text of a Java exception",
     "storage format -c NODE -t 4L6g3nShT-eMCtK--X86sw --standalone -r 4.0": "Kafka also prints a Java object with the levels",
@@ -448,7 +578,7 @@ KNOWN = {
 # Tools that wait for records or measure.
 SLOW = {"console-consumer", "consumer-perf-test", "e2e-latency", "producer-perf-test", "verifiable-consumer", "verifiable-producer"}
 # What the tools are compared against.
-KINDS = ["ottla", "kafka", "degraded", "tokens"]
+KINDS = ["ottla", "kafka", "degraded", "tokens", "groups", "kafka-groups"]
 # Tools that need no broker.
 OFFLINE = {"dump-log", "storage"}
 
@@ -624,6 +754,55 @@ def compare_degraded(binary):
     return compare(steps, *outputs)
 
 
+def fill(broker, binary):
+    """Creates the topics and groups of the session GROUPS."""
+    native(session(broker, f"""
+topics --create --topic jobs
+topics --create --topic words --partitions 2
+console-producer --topic jobs --command-property linger.ms=500 << 0\\n1\\n2\\n3\\n4\\n5\\n
+console-producer --topic words {ROUND_ROBIN} << a\\nb\\nc\\nd\\ne\\nf\\n
+"""), binary)
+    groups = live_groups.LiveGroups(broker.address)
+    for group in ("steady", "moving"):
+        groups.join_consumer_group(group, "first", "words", InstanceId="static")
+        groups.commit(group, "first", "words", {0: 1})
+    groups.join_consumer_group("moving", "second", "words", waits=False)
+    until("the second member has a target", lambda: "words:1" in native(session(broker, "consumer-groups --describe --group moving --members --verbose"), binary)[0][0])
+    groups.join_share_group("busy", "worker", "words")
+    # The internal topics of `odd` do not have its name.
+    for group, prefix in (("counter", None), ("idle", None), ("old", None), ("odd", "other")):
+        groups.join_streams_group(group, "thread", "words", prefix)
+        groups.commit(group, "thread", "words", {0: 1} if group == "counter" else {0: 1, 1: 2})
+        if group != "counter":
+            groups.leave("StreamsGroupHeartbeat", group, "thread")
+
+
+def internal_records(broker):
+    """Steps that print what the groups have written, from the topics and from their files."""
+    read = "console-consumer --partition 0 --offset earliest --timeout-ms 3000 --topic"
+    lines = [f"{read} __consumer_offsets --formatter {TOOLS}consumer.ShareGroupMessageFormatter",
+             f"{read} __share_group_state --formatter {TOOLS}consumer.group.share.ShareGroupStateMessageFormatter"]
+    for topic, decoder in (("__consumer_offsets", "offsets"), ("__share_group_state", "share-group-state")):
+        lines.append(f"dump-log --files {broker.data}/{topic}-0/{0:020}.log --{decoder}-decoder")
+    return session(broker, "\n".join(lines))
+
+
+def compare_groups(binary, kafka):
+    outputs = []
+    settings = ["offsets.topic.num.partitions=1", *live_groups.SETTINGS]
+    for tools in ("java", "native"):
+        with tempfile.TemporaryDirectory() as directory, Broker(directory, kafka, binary, settings=settings) as broker:
+            fill(broker.format().start(), binary)
+            steps = session(broker, GROUPS)
+            outputs.append(java(steps, Path(directory)) if tools == "java" else native(steps, binary)[0])
+            if tools == "native":
+                records = internal_records(broker)
+                steps += records
+                outputs[0] += java(records, Path(directory))
+                outputs[1] += native(records, binary)[0]
+    return compare(steps, *outputs)
+
+
 def token_steps(broker, security, binary):
     """Creates a token; returns the steps of TOKENS."""
     def steps(user, line):
@@ -665,6 +844,9 @@ def run(arguments):
         print(f"against {kind}", flush=True)
         if kind in ("degraded", "tokens"):
             totals = total([totals, (compare_degraded if kind == "degraded" else compare_tokens)(binary)])
+            continue
+        if kind.endswith("groups"):
+            totals = total([totals, compare_groups(binary, kind == "kafka-groups")])
             continue
         outputs = []
         # Kafka has an authorizer, and the tools the right to do everything.
