@@ -1,0 +1,92 @@
+//! ConsumerGroupDescribe (69): epochs, members and assignments of consumer groups.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use ottla_groups::{Error, Kind};
+
+use super::require_kind;
+use crate::broker::authorizer::{Operation, ResourceType};
+use crate::coordinator::group::consumer::DescribeConsumerGroup;
+use crate::handlers::RequestContext;
+use crate::handlers::answer_limit::AnswerLimit;
+use crate::handlers::duplicates::Named;
+use crate::protocol::messages::consumer_group_describe_request::ConsumerGroupDescribeRequest;
+use crate::protocol::messages::consumer_group_describe_response::{
+    ConsumerGroupDescribeResponse, DescribedGroup, Member, TopicPartitions,
+};
+use crate::protocol::{ErrorCode, Str};
+
+/// Answers a ConsumerGroupDescribe.
+pub async fn handle(
+    context: &RequestContext<'_>,
+    request: ConsumerGroupDescribeRequest,
+) -> ConsumerGroupDescribeResponse {
+    let enabled = require_kind(&context.broker.config.current(), &context.image(), Kind::Consumer);
+    let mut response = ConsumerGroupDescribeResponse::default();
+    let mut limit = AnswerLimit::new();
+    // Each group once, because a description can be long.
+    for group_id in request.group_ids.into_iter().collect::<Named<_>>().distinct() {
+        let described = match enabled.clone() {
+            Ok(()) => describe(context, &group_id, &mut limit).await,
+            Err(error) => Err(error),
+        };
+        response.groups.push(match described {
+            Ok(group) if request.include_authorized_operations => DescribedGroup {
+                authorized_operations: context
+                    .authorized_operations(ResourceType::Group, &group_id),
+                ..group
+            },
+            Ok(group) => group,
+            Err(Error { code, message }) => {
+                let (error_code, error_message) = (code.code(), message.map(Str::from));
+                DescribedGroup { error_code, error_message, group_id, ..Default::default() }
+            }
+        });
+    }
+    response
+}
+
+async fn describe(
+    context: &RequestContext<'_>,
+    id: &Str,
+    limit: &mut AnswerLimit,
+) -> Result<DescribedGroup, Error> {
+    if !context.is_allowed(Operation::Describe, ResourceType::Group, id) {
+        return Err(ErrorCode::GroupAuthorizationFailed.into());
+    }
+    if id.is_empty() {
+        return Err(ErrorCode::InvalidGroupId.into());
+    }
+    let id: Arc<str> = Arc::from(id);
+    let group = context.submit_to_group(&id, DescribeConsumerGroup { group: id.clone() }).await??;
+    if context.has_authorizer() && !may_describe_topics(context, &group) {
+        let text =
+            "The group has described topic(s) that the client is not authorized to describe.";
+        return Err(Error::new(ErrorCode::TopicAuthorizationFailed, text));
+    }
+    if limit.take(group.members.iter().map(estimated_size).sum()).is_err() {
+        let text = "The response would be too large. Request less at a time.";
+        return Err(Error::new(ErrorCode::InvalidRequest, text));
+    }
+    Ok(group)
+}
+
+/// The topics of a member's current and target assignment.
+fn topics(member: &Member) -> impl Iterator<Item = &TopicPartitions> {
+    member.assignment.topic_partitions.iter().chain(&member.target_assignment.topic_partitions)
+}
+
+fn may_describe_topics(context: &RequestContext<'_>, group: &DescribedGroup) -> bool {
+    let names: BTreeSet<&Str> =
+        group.members.iter().flat_map(topics).map(|it| &it.topic_name).collect();
+    names.into_iter().all(|name| context.is_allowed(Operation::Describe, ResourceType::Topic, name))
+}
+
+fn estimated_size(member: &Member) -> usize {
+    let optional = [&member.instance_id, &member.rack_id, &member.subscribed_topic_regex];
+    let texts = optional.into_iter().flatten().chain([&member.member_id, &member.client_id]);
+    let texts = texts.chain(&member.subscribed_topic_names).map(|text| 2 + text.as_bytes().len());
+    let topics = topics(member).map(|it| 24 + it.topic_name.len() + 4 * it.partitions.len());
+    100 + texts.chain(topics).sum::<usize>()
+}
