@@ -23,6 +23,8 @@ mod regex;
 mod removal;
 mod subscriptions;
 mod target;
+#[cfg(test)]
+mod tests;
 mod update;
 
 use std::sync::Arc;

@@ -18,7 +18,8 @@ use crate::assignor::{Assignment, Assignor, GroupSpec, MemberSpec, TopicSpec};
 use crate::{Context, Entry, Job, Outcome, Quoted, Topics};
 
 /// An assignment with more members, subscribed topics and partitions than this is left to a job.
-const MAX_INLINE_SIZE: usize = 2000;
+/// Tests reach the jobs with small groups.
+const MAX_INLINE_SIZE: usize = if cfg!(test) { 10 } else { 2000 };
 
 pub fn read_target(value: &ConsumerGroupTargetAssignmentMemberValue) -> Assignment {
     let topics = value.topic_partitions.iter();

@@ -1,0 +1,78 @@
+//! Compaction, and what a coordinator requires of a log. `[P]`
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Debug;
+
+use crate::consumer::ConsumerGroup;
+use crate::consumer::counts::Counts;
+use crate::consumer::member::{Current, LEFT};
+use crate::{Entry, ModernGroup as _};
+
+/// The log with only the last record of each key before `end`.
+pub fn compacted(log: &[Entry], end: usize, keeps_tombstones: bool) -> Vec<Entry> {
+    let last: BTreeMap<_, _> = log[..end].iter().map(Entry::key).zip(0_usize..).collect();
+    let stays = |(at, entry): &(usize, &Entry)| {
+        *at >= end || last[&entry.key()] == *at && (keeps_tombstones || !entry.is_tombstone())
+    };
+    log.iter().enumerate().filter(stays).map(|(_, entry)| entry.clone()).collect()
+}
+
+pub fn replayed(log: &[Entry]) -> ConsumerGroup {
+    let mut group = ConsumerGroup::new("g".into());
+    log.iter().for_each(|entry| group.replay(entry));
+    group
+}
+
+/// All that replay determines, in an order that does not depend on that of the records.
+pub fn state(group: &ConsumerGroup) -> String {
+    fn sorted<K: Debug + Eq + std::hash::Hash + Ord>(counts: &Counts<K>) -> String {
+        format!("{:?}", BTreeMap::from_iter(counts.iter()))
+    }
+    let matches = group.members.values().map(|it| group.subscriptions.matches(&it.metadata.regex));
+    let subscribed = ["a", "b", "c", "d"].map(|topic| group.is_subscribed_to(topic));
+    let parts: [&dyn Debug; 8] = [
+        &(group.epoch, group.metadata_hash, group.target_epoch, group.assigned_at),
+        &(group.state_name(), group.classic_members, group.member_bytes, subscribed),
+        &BTreeMap::from_iter(&group.members),
+        &BTreeMap::from_iter(&group.targets),
+        &BTreeMap::from_iter(&group.static_members),
+        &BTreeSet::from_iter(matches),
+        &(sorted(&group.owned), sorted(&group.stable_epochs)),
+        &(sorted(&group.assignor_votes), sorted(&group.classic_protocols)),
+    ];
+    format!("{parts:?}")
+}
+
+/// Kafka stops loading a partition if a member is removed before its assignments, or if a member
+/// gets a partition that another one has. It accepts the latter from a later epoch; we do not.
+pub fn assert_kafka_can_load(log: &[Entry]) {
+    let mut members = BTreeMap::new();
+    let mut targets = BTreeSet::new();
+    for entry in log {
+        match entry {
+            Entry::ConsumerMember(id, Some(_)) => {
+                _ = members.entry(id).or_insert_with(Current::default)
+            }
+            Entry::ConsumerMember(id, None) => {
+                assert!(
+                    members.remove(id).is_none_or(|it| it.epoch == LEFT && !targets.contains(id))
+                );
+            }
+            Entry::ConsumerTarget(id, Some(_)) => _ = targets.insert(id),
+            Entry::ConsumerTarget(id, None) => _ = targets.remove(id),
+            Entry::ConsumerCurrent(id, Some(value)) => {
+                members.insert(id, Current::read(value));
+                let mut seen = BTreeSet::new();
+                assert!(members.values().flat_map(Current::partitions).all(|it| seen.insert(it)));
+            }
+            Entry::ConsumerCurrent(id, None) => {
+                members
+                    .entry(id)
+                    .and_modify(|it| *it = Current { epoch: LEFT, ..Current::default() });
+            }
+            _ => {}
+        }
+    }
+    // Or else the tombstones of the group would not remove them.
+    assert!(targets.iter().all(|id| members.contains_key(id)));
+}
