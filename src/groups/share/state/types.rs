@@ -110,6 +110,19 @@ pub struct StateSummary {
     pub delivery_complete_count: i32,
 }
 
+impl StateSummary {
+    /// False until a leader has chosen the start offset.
+    pub fn has_lag(&self) -> bool {
+        self.start_offset != Offset::NONE && self.delivery_complete_count != -1
+    }
+
+    /// The number of records before `end` that the group is not done with.
+    pub fn lag(&self, end: Offset) -> Option<i64> {
+        let done = self.start_offset.0.saturating_add(self.delivery_complete_count.into());
+        self.has_lag().then(|| end.0.saturating_sub(done))
+    }
+}
+
 /// That of a share partition without state.
 impl Default for StateSummary {
     fn default() -> Self {
