@@ -1,6 +1,7 @@
 //! Validation of single values, with Kafka's messages. `[P]`
 
 use super::definition::Invalid;
+use super::group::parse_duration;
 use super::value::{Type, Value};
 
 /// The values that a key accepts, besides its type.
@@ -185,34 +186,7 @@ fn check_throttled(name: &str, entries: &[String]) -> Result<(), Invalid> {
 
 fn is_reset(text: &str) -> bool {
     let duration = text.strip_prefix("by_duration:");
-    matches!(text, "latest" | "earliest") || duration.is_some_and(is_duration)
-}
-
-/// A positive ISO-8601 duration of days, hours, minutes, seconds: `P1DT2H3M4.5S`.
-fn is_duration(text: &str) -> bool {
-    let Some(rest) = text.strip_prefix('P') else { return false };
-    let (days, time) = rest.split_once('T').map_or((rest, None), |(d, t)| (d, Some(t)));
-    let (Some(day_parts), Some(time_parts)) =
-        (duration_parts(days, "D"), duration_parts(time.unwrap_or(""), "HMS"))
-    else {
-        return false;
-    };
-    day_parts + time_parts > 0 && time.is_none_or(|_| time_parts > 0)
-}
-
-/// Number of `number unit` parts in the text, with the units in this order.
-fn duration_parts(text: &str, units: &str) -> Option<usize> {
-    let (mut units, mut digits, mut parts) = (units.chars(), 0, 0);
-    for c in text.chars() {
-        if c.is_ascii_digit() || (c == '.' && digits > 0) {
-            digits += 1;
-        } else if digits > 0 && units.any(|unit| unit == c) {
-            (digits, parts) = (0, parts + 1);
-        } else {
-            return None;
-        }
-    }
-    (digits == 0).then_some(parts)
+    matches!(text, "latest" | "earliest") || duration.and_then(parse_duration).is_some()
 }
 
 #[cfg(test)]

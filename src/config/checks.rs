@@ -10,6 +10,7 @@ pub fn check(config: &Config) -> Result<Vec<String>, ConfigError> {
     check_replication(config)?;
     check_connections(config)?;
     check_cordoned(config)?;
+    super::group::check(config)?;
     Ok(warnings(config))
 }
 
@@ -111,7 +112,7 @@ fn check_cordoned(config: &Config) -> Result<(), ConfigError> {
 }
 
 fn warnings(config: &Config) -> Vec<String> {
-    let mut odd = Vec::new();
+    let mut odd = super::group::warnings(config);
     let heartbeat = config.get(keys::BROKER_HEARTBEAT_INTERVAL_MS);
     let session = config.get(keys::BROKER_SESSION_TIMEOUT_MS);
     if heartbeat.saturating_mul(2) > session {

@@ -21,6 +21,7 @@
 pub mod accepted;
 mod checks;
 pub mod definition;
+pub(crate) mod group;
 pub(crate) mod ignored;
 pub(crate) mod images;
 pub(crate) mod java_options;

@@ -18,11 +18,11 @@ pub const SETTINGS: [(&str, &str); 12] = [
     ("controller.listener.names", "CONTROLLER"),
     (SERVERS, "localhost:9093"),
     ("log.dirs", "ottla-data"),
-    ("offsets.topic.replication.factor", "1"),
+    (OFFSETS_REPLICAS, "1"),
     ("transaction.state.log.replication.factor", "1"),
     ("transaction.state.log.min.isr", "1"),
-    ("share.coordinator.state.topic.replication.factor", "1"),
-    ("share.coordinator.state.topic.min.isr", "1"),
+    (SHARE_REPLICAS, "1"),
+    (SHARE_MIN_ISR, "1"),
     ("group.initial.rebalance.delay.ms", "0"),
 ];
 
@@ -35,6 +35,9 @@ const ROLES: &str = "process.roles";
 const NAMES: &str = "controller.listener.names";
 const VOTERS: &str = "controller.quorum.voters";
 const SERVERS: &str = "controller.quorum.bootstrap.servers";
+const OFFSETS_REPLICAS: &str = "offsets.topic.replication.factor";
+const SHARE_REPLICAS: &str = "share.coordinator.state.topic.replication.factor";
+const SHARE_MIN_ISR: &str = "share.coordinator.state.topic.min.isr";
 /// With one of these, the configuration is about controllers.
 const OF_CONTROLLERS: [&str; 4] = [ROLES, NAMES, VOTERS, SERVERS];
 
@@ -74,8 +77,20 @@ pub fn complete(settings: &mut GivenSettings, port: Option<Port>) {
     };
     add_protocols(settings, is_added, &controller);
     add_inter_broker_listener(settings, &controller);
+    add_share_state_replicas(settings);
     for (key, value) in SETTINGS {
         settings.entry(key.to_owned()).or_insert_with(|| implied(value));
+    }
+}
+
+/// Variables that are older than share groups only say how many replicas committed offsets need.
+/// The state of share groups needs as many.
+fn add_share_state_replicas(settings: &mut GivenSettings) {
+    let replicas = text(settings, SHARE_REPLICAS).or_else(|| text(settings, OFFSETS_REPLICAS));
+    let Some(replicas @ 1..) = replicas.and_then(|text| text.parse::<i16>().ok()) else { return };
+    let min_isr = if replicas >= 3 { 2 } else { 1 };
+    for (key, value) in [(SHARE_REPLICAS, replicas), (SHARE_MIN_ISR, min_isr)] {
+        settings.entry(key.to_owned()).or_insert_with(|| implied(value.to_string()));
     }
 }
 
@@ -338,6 +353,19 @@ mod tests {
 
     fn pair(brokers: &str, controllers: &str) -> (String, String) {
         (brokers.to_owned(), controllers.to_owned())
+    }
+
+    #[test]
+    fn the_state_of_share_groups_has_as_many_replicas_as_committed_offsets() {
+        use crate::config::{Config, keys};
+        for (offsets, expected) in [("1", (1, 1)), ("2", (2, 1)), ("3", (3, 2))] {
+            let config = Config::from_overrides(&[(super::OFFSETS_REPLICAS, offsets)]).unwrap();
+            let replicas = config.get(keys::SHARE_COORDINATOR_STATE_TOPIC_REPLICATION_FACTOR);
+            assert_eq!(
+                (replicas, config.get(keys::SHARE_COORDINATOR_STATE_TOPIC_MIN_ISR)),
+                expected
+            );
+        }
     }
 
     #[test]

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use super::{ApiError, ConfigRules};
 use crate::cluster::{ConfigResource, ResourceType};
 pub use crate::config::rules::SettingRules;
-use crate::config::{Definition, FromValue, Scope, Type, Value, table, topic};
+use crate::config::{Definition, FromValue, Scope, Type, Value, group, table, topic};
 use crate::protocol::ErrorCode;
 
 type Settings = BTreeMap<Arc<str>, Arc<str>>;
@@ -102,11 +102,9 @@ impl SettingRules {
     fn group(&self, settings: &Settings) -> Result<(), ApiError> {
         parse(Scope::Group, "group", settings)?;
         let broker = self.config.current();
-        for (name, low, high) in GROUP_BOUNDS {
+        for name in settings.keys() {
             let Some(value) = own::<i32>(Scope::Group, name, settings) else { continue };
-            let bound =
-                |key: &str| broker.lookup(key).and_then(|(_, value)| i32::from_value(value));
-            match (bound(low), bound(high)) {
+            match group::bounds(&broker, name) {
                 (Some(low), Some(high)) if !(low..=high).contains(&value) => {
                     return config(format!(
                         "{name} must be in the range {low} to {high} inclusive."
@@ -158,73 +156,6 @@ impl SettingRules {
 fn own<T: FromValue>(scope: Scope, name: &str, settings: &Settings) -> Option<T> {
     T::from_value(&table().get(scope, name)?.parse(settings.get(name)?).ok()?)
 }
-
-/// A key of a group, and the keys of the broker with its lowest and highest value.
-const GROUP_BOUNDS: [(&str, &str, &str); 15] = [
-    (
-        "consumer.heartbeat.interval.ms",
-        "group.consumer.min.heartbeat.interval.ms",
-        "group.consumer.max.heartbeat.interval.ms",
-    ),
-    (
-        "consumer.session.timeout.ms",
-        "group.consumer.min.session.timeout.ms",
-        "group.consumer.max.session.timeout.ms",
-    ),
-    (
-        "consumer.assignment.interval.ms",
-        "group.consumer.min.assignment.interval.ms",
-        "group.consumer.max.assignment.interval.ms",
-    ),
-    (
-        "share.heartbeat.interval.ms",
-        "group.share.min.heartbeat.interval.ms",
-        "group.share.max.heartbeat.interval.ms",
-    ),
-    (
-        "share.session.timeout.ms",
-        "group.share.min.session.timeout.ms",
-        "group.share.max.session.timeout.ms",
-    ),
-    (
-        "share.record.lock.duration.ms",
-        "group.share.min.record.lock.duration.ms",
-        "group.share.max.record.lock.duration.ms",
-    ),
-    (
-        "share.delivery.count.limit",
-        "group.share.min.delivery.count.limit",
-        "group.share.max.delivery.count.limit",
-    ),
-    (
-        "share.partition.max.record.locks",
-        "group.share.min.partition.max.record.locks",
-        "group.share.max.partition.max.record.locks",
-    ),
-    (
-        "share.assignment.interval.ms",
-        "group.share.min.assignment.interval.ms",
-        "group.share.max.assignment.interval.ms",
-    ),
-    (
-        "streams.heartbeat.interval.ms",
-        "group.streams.min.heartbeat.interval.ms",
-        "group.streams.max.heartbeat.interval.ms",
-    ),
-    (
-        "streams.session.timeout.ms",
-        "group.streams.min.session.timeout.ms",
-        "group.streams.max.session.timeout.ms",
-    ),
-    (
-        "streams.assignment.interval.ms",
-        "group.streams.min.assignment.interval.ms",
-        "group.streams.max.assignment.interval.ms",
-    ),
-    ("streams.num.standby.replicas", "", "group.streams.max.standby.replicas"),
-    ("streams.num.warmup.replicas", "", "group.streams.max.warmup.replicas"),
-    ("streams.task.offset.interval.ms", "group.streams.min.task.offset.interval.ms", ""),
-];
 
 /// A group's session timeout and heartbeat interval, and the broker's keys for both.
 const SESSIONS: [(&str, &str, &str, &str); 3] = [
