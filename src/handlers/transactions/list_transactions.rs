@@ -1,7 +1,7 @@
 //! ListTransactions (66): the transactional ids that this broker coordinates (KIP-664), filtered by
 //! producer, state, duration (KIP-994) and name (KIP-1152).
 
-use regex_lite::{Regex, RegexBuilder};
+use ottla_groups::pattern::{Pattern, PatternError};
 
 use crate::broker::authorizer::{Operation, ResourceType};
 use crate::coordinator::transaction::command::{Filter, List, Listing};
@@ -16,8 +16,6 @@ use crate::types::ProducerId;
 
 /// States that Kafka defines, but never returns.
 const HIDDEN_STATES: [&str; 2] = ["Dead", "PrepareEpochFence"];
-/// Maximum size in bytes of a compiled pattern, which the client sends.
-const PATTERN_LIMIT: usize = 1 << 20;
 
 /// Handles ListTransactions.
 pub async fn handle(
@@ -63,11 +61,8 @@ pub async fn handle(
 }
 
 /// A pattern for complete transactional ids; `None` if it is empty.
-fn pattern(text: Option<&Str>) -> Result<Option<Regex>, regex_lite::Error> {
-    let pattern = |text: &Str| {
-        RegexBuilder::new(&format!("^(?:{})$", &**text)).size_limit(PATTERN_LIMIT).build()
-    };
-    text.filter(|text| !text.is_empty()).map(pattern).transpose()
+fn pattern(text: Option<&Str>) -> Result<Option<Pattern>, PatternError> {
+    text.filter(|text| !text.is_empty()).map(|text| Pattern::new(text)).transpose()
 }
 
 fn state(listing: Listing) -> TransactionState {
@@ -91,6 +86,7 @@ mod tests {
         assert_eq!(matches("a|b", "a"), Ok(true));
         assert_eq!(matches("a|b", "ab"), Ok(false));
         assert_eq!(matches("", "anything"), Ok(true));
+        assert_eq!(matches(r"\Qa.\E\pL", "a.é"), Ok(true));
         assert!(matches("(", "a").is_err());
         assert!(matches("(a{1000}){1000}", "a").is_err());
     }
