@@ -14,14 +14,19 @@ pub trait ShardCommand<M: Machine>: Into<M::Command> {
 }
 
 /// Defines a machine's `enum Command`. Each row has the struct of a command, and the variant of the
-/// `Answer` in scope that it gets.
+/// `Answer` in scope that it gets. The rows after `nested` are variants with commands of their own.
 macro_rules! commands {
-    (for $machine:ty; $($command:ident => $variant:ident($answer:ty),)*) => {
+    (
+        for $machine:ty;
+        $($command:ident => $variant:ident($answer:ty),)*
+        $(; nested $($kind:ident($nested:ty),)*)?
+    ) => {
         /// Any command to one shard. Strings and bytes are copied, so that the request's frame can
         /// be freed.
         #[derive(Clone, Debug)]
         pub enum Command {
             $($command($command),)*
+            $($($kind($nested),)*)?
         }
 
         $(
@@ -45,6 +50,7 @@ macro_rules! commands {
             /// Whether the answer is of the type that the command names.
             pub fn accepts(&self, answer: &Answer) -> bool {
                 matches!((self, answer), $((Self::$command(_), Answer::$variant(_)))|*)
+                    $($(|| matches!((self, answer), (Self::$kind(_), Answer::$kind(_) | Answer::Failed(_))))*)?
             }
         }
     };

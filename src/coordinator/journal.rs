@@ -23,6 +23,9 @@ use crate::types::{LeaderEpoch, Offset};
 /// accepts less.
 const BYTES_PER_BATCH: usize = 256 * 1024;
 
+/// The size of a batch without records.
+const BATCH_HEADER_BYTES: usize = 61;
+
 /// Appends are refused while about so many bytes wait for followers, because the machine keeps what
 /// these records replace.
 const MAX_UNCOMMITTED_BYTES: usize = 32 * 1024 * 1024;
@@ -193,6 +196,10 @@ impl<R: ShardRecord> Journal for ShardJournal<R> {
             bytes <= limit
         };
         records.iter().take(RECORDS_PER_BATCH).take_while(fits).count().max(1)
+    }
+
+    fn fits(&self, record: &R) -> bool {
+        record.about_len() + BATCH_HEADER_BYTES <= self.partition.largest_batch()
     }
 
     fn next_offset(&self) -> Offset {

@@ -1,8 +1,8 @@
 //! Loads a shard: reads its partition and replays every record.
 //!
-//! The partition can have been written by any version of Kafka since 0.9. Records that the machine
-//! does not use, such as those of the share and streams protocols, and unreadable ones are ignored
-//! and stay in the log. Their number is logged.
+//! The partition can have been written by any version of Kafka since 0.9. Records of types that the
+//! machine does not know, and unreadable ones, are ignored and stay in the log. Their number is
+//! logged.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;

@@ -9,6 +9,7 @@ use crate::coordinator::group::command::{
     Answer, Command, Describe, FetchOffsets, List, WantedOffset,
 };
 use crate::coordinator::group::{ClassicConfig, GroupConfig, GroupMachine};
+use crate::coordinator::tests::environment;
 use crate::protocol::messages::group_metadata_key::GroupMetadataKey;
 use crate::protocol::messages::group_metadata_value::{GroupMetadataValue, MemberMetadata};
 use crate::protocol::messages::legacy_offset_commit_value::LegacyOffsetCommitValue;
@@ -25,7 +26,7 @@ use crate::types::{ProducerEpoch, ProducerId, Timestamp};
 const KAFKA_4_4_0: &[u8] = include_bytes!("fixtures/kafka-4.4.0.log");
 
 fn machine() -> GroupMachine {
-    GroupMachine::new(GroupConfig {
+    let config = GroupConfig {
         classic: ClassicConfig {
             initial_rebalance_delay: Duration::ZERO,
             max_size: 10,
@@ -36,7 +37,8 @@ fn machine() -> GroupMachine {
         offset_metadata_max_bytes: 4096,
         offsets_retention: Duration::MAX,
         offsets_retention_check_interval: Duration::from_secs(600),
-    })
+    };
+    GroupMachine::new(config, environment())
 }
 
 /// A key or a value after its type or version.
@@ -197,15 +199,15 @@ fn unreadable_records_are_ignored() {
         (offset_key(1, "cut")[..7].to_vec(), Some(offset_value(4, 5))),
         (group_key("cut"), Some(group_value(3)[..40].to_vec())),
     ];
-    // Those of the consumer, share and streams protocols.
+    // Those of the consumer, share and streams protocols, without their fields. Two types are unused.
     records.extend((3..=23).map(|kind: i16| {
         let key = [&kind.to_be_bytes()[..], b"\0\x01g"].concat();
         (key, Some(b"\0\0".to_vec()))
     }));
     records.push(good("last"));
     let (mut machine, foreign, unreadable) = load(&[batch(BatchOptions::default(), &records)]);
-    assert_eq!(foreign.len(), 2 + 21);
-    assert_eq!(unreadable, 7);
+    assert_eq!(foreign.len(), 2 + 2);
+    assert_eq!(unreadable, 7 + 19);
     assert_eq!(groups(&mut machine), [("first".to_owned(), "Empty"), ("last".to_owned(), "Empty")]);
 }
 
@@ -242,9 +244,13 @@ fn offsets_of_a_transaction_are_visible_after_its_commit() {
 #[test]
 fn records_of_kafka_are_loaded() {
     let (mut machine, foreign, unreadable) = load(&[Bytes::from_static(KAFKA_4_4_0)]);
-    assert_eq!(unreadable, 0);
-    // Groups of the consumer, share and streams protocols stay in the log.
-    assert!([3, 5, 10, 11, 17, 19].iter().all(|kind| foreign.contains(kind)), "{foreign:?}");
+    assert_eq!((foreign, unreadable), (vec![], 0));
+    let Answer::Listed(listed) = ask(&mut machine, Command::from(List)) else {
+        panic!("not listed")
+    };
+    for kind in ["consumer", "share", "streams"] {
+        assert!(listed.iter().any(|group| group.group_type == kind), "{listed:?}");
+    }
     let found = groups(&mut machine);
     for group in [("classic", "Stable"), ("static", "Stable"), ("committed", "Empty")] {
         assert!(found.contains(&(group.0.to_owned(), group.1)), "{found:?}");

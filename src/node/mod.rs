@@ -74,7 +74,7 @@ use crate::config::{Config, RuntimeConfig, keys};
 use crate::controller::{Controller, RegisterBroker};
 use crate::coordinator::group::GroupConfig;
 use crate::coordinator::transaction::{TransactionConfig, TransactionMachine};
-use crate::coordinator::{GroupCoordinator, TransactionCoordinator};
+use crate::coordinator::{GroupCoordinator, GroupEnvironment, TransactionCoordinator};
 use crate::handlers;
 use crate::http::{Http, HttpSecurity, Started};
 use crate::log_manager::LogStore;
@@ -312,7 +312,7 @@ fn parts(
     let sessions = config.get(keys::MAX_INCREMENTAL_FETCH_SESSION_CACHE_SLOTS);
     let applied = watch::Sender::new(Arc::new(ClusterImage::empty(store.cluster_id())));
     let partitions = Arc::new(PartitionTable::new(surroundings));
-    let groups = groups(node_id, &config, controller.watch(), platform);
+    let groups = groups(node_id, settings, controller.watch(), platform);
     let producer_ids = Arc::new(ProducerIds::new(node_id, controller.clone(), applied.subscribe()));
     let timeout = config.millis(keys::REQUEST_TIMEOUT_MS);
     let other_brokers = Arc::new(OtherBrokers::new(
@@ -375,12 +375,14 @@ fn parts(
 
 fn groups(
     node_id: BrokerId,
-    config: &Config,
+    settings: &RuntimeConfig,
     images: watch::Receiver<Arc<ClusterImage>>,
     platform: &Platform,
 ) -> GroupCoordinator {
+    let (config, newest) = (GroupConfig::of(&settings.current()), images.clone());
+    let environment = GroupEnvironment::new(move || newest.borrow().clone(), settings.clone());
     let topic_id = move |name: &str| images.borrow().topic(name).map(|topic| topic.id);
-    GroupCoordinator::of_groups(node_id, GroupConfig::of(config), topic_id, platform.clock.clone())
+    GroupCoordinator::of_groups(node_id, config, environment, topic_id, platform.clock.clone())
 }
 
 /// What health and metrics are made of.

@@ -26,6 +26,11 @@ pub trait Journal: Send {
         records.len().clamp(1, RECORDS_PER_BATCH)
     }
 
+    /// Whether the record is small enough for a batch of its own.
+    fn fits(&self, _record: &Self::Record) -> bool {
+        true
+    }
+
     /// The offset of the next record.
     fn next_offset(&self) -> Offset;
 

@@ -24,6 +24,12 @@ pub trait Machine {
     /// is [`Refusal::Unwritable`] by itself.
     const SKIPS_UNWRITABLE: bool = false;
 
+    /// Whether the records of an atomic decision that are too large for one batch are written in
+    /// several. A failure can then leave any prefix of them in the log.
+    fn may_split(_records: &[Self::Record]) -> bool {
+        false
+    }
+
     /// Decides about a command. It may change data that is not replicated, such as waiting tickets
     /// and deadlines, but nothing that `replay` changes.
     fn decide(&mut self, now: Now, ticket: Ticket, command: Self::Command) -> DecisionOf<Self>;

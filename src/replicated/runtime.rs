@@ -223,14 +223,23 @@ where
         let mut rest = decision.records.as_slice();
         let mut max_records = rest.len();
         let mut skipped = None;
+        let mut atomic = decision.atomic;
         while !rest.is_empty() {
-            let at_once = if decision.atomic { rest.len() } else { self.journal.at_once(rest) };
+            let at_once = if atomic { rest.len() } else { self.journal.at_once(rest) };
             let (records, later) = rest.split_at(at_once.min(max_records).clamp(1, rest.len()));
             let appended = match self.journal.append(records) {
                 Ok(appended) => appended,
                 Err(error) => match self.journal.refusal(&error) {
+                    Some(Refusal::Unwritable)
+                        if atomic
+                            && M::may_split(records)
+                            && records.iter().all(|record| self.journal.fits(record)) =>
+                    {
+                        atomic = false;
+                        continue;
+                    }
                     // Sizes are estimates, and the limit can change at any time.
-                    Some(Refusal::Unwritable) if !decision.atomic && records.len() > 1 => {
+                    Some(Refusal::Unwritable) if !atomic && records.len() > 1 => {
                         max_records = records.len() / 2;
                         continue;
                     }

@@ -2,9 +2,11 @@
 
 use std::sync::Arc;
 
-use super::GroupMachine;
+use ottla_groups::{Error, Job, JobResult, Kind};
+
 pub use super::classic::command::*;
 pub use super::offsets::command::*;
+use super::{GroupMachine, consumer, share, streams};
 use crate::coordinator::command::commands;
 use crate::protocol::ErrorCode;
 
@@ -12,12 +14,14 @@ commands! {
     for GroupMachine;
 
     List => Listed(Vec<Listing>),
+    KindOf => Kind(Option<Kind>),
     Delete => Done(ErrorCode),
 
     // Offsets
     Commit => Offsets(OffsetErrors),
     CommitInTransaction => Offsets(OffsetErrors),
     EndTransaction => Done(ErrorCode),
+    ValidateFetch => Done(ErrorCode),
     FetchOffsets => Fetched(Result<Vec<FetchedOffset>, ErrorCode>),
     FetchStableOffsets => Fetched(Result<Vec<FetchedOffset>, ErrorCode>),
     DeleteOffsets => Offsets(OffsetErrors),
@@ -30,7 +34,74 @@ commands! {
     Heartbeat => Done(ErrorCode),
     Leave => Left(Vec<ErrorCode>),
     Describe => Described(Option<Description>),
+
+    // The other kinds
+    JobDone => Done(ErrorCode),
+    AwaitJobs => Done(ErrorCode),
+    ; nested
+    Consumer(consumer::Command),
+    Share(share::Command),
+    Streams(streams::Command),
 }
+
+/// Defines `Command` and `Answer` of one kind of group. Each row has the struct of a command, with a
+/// field `group`, and the type of its response. Callers get that response or an [`Error`].
+macro_rules! kind_commands {
+    (for $kind:ident; $($command:ident => $response:ty,)*) => {
+        /// Any command to a group of this kind.
+        #[derive(Clone, Debug)]
+        pub enum Command {
+            $($command(Box<$command>),)*
+        }
+
+        /// The response to each.
+        #[derive(Clone, Debug, PartialEq)]
+        pub enum Answer {
+            $($command(Box<$response>),)*
+        }
+
+        impl Command {
+            pub fn group(&self) -> &std::sync::Arc<str> {
+                match self {
+                    $(Self::$command(command) => &command.group,)*
+                }
+            }
+        }
+
+        $(
+            impl $command {
+                /// The answer of the shard with this response.
+                pub fn respond(response: $response) -> $crate::coordinator::group::command::Answer {
+                    let answer = Answer::$command(Box::new(response));
+                    $crate::coordinator::group::command::Answer::$kind(answer)
+                }
+            }
+
+            impl From<$command> for $crate::coordinator::group::command::Command {
+                fn from(command: $command) -> Self {
+                    Self::$kind(Command::$command(Box::new(command)))
+                }
+            }
+
+            impl $crate::coordinator::ShardCommand<$crate::coordinator::group::GroupMachine>
+                for $command
+            {
+                type Answer = Result<$response, ottla_groups::Error>;
+
+                fn answer(answer: $crate::coordinator::group::command::Answer) -> Option<Self::Answer> {
+                    use $crate::coordinator::group::command::Answer as Any;
+                    match answer {
+                        Any::$kind(Answer::$command(response)) => Some(Ok(*response)),
+                        Any::Failed(error) => Some(Err(error)),
+                        _ => None,
+                    }
+                }
+            }
+        )*
+    };
+}
+
+pub(super) use kind_commands;
 
 impl Command {
     /// The group of the command; `None` if it concerns all groups.
@@ -46,8 +117,15 @@ impl Command {
             | Self::FetchOffsets(FetchOffsets { group, .. })
             | Self::FetchStableOffsets(FetchStableOffsets { group, .. })
             | Self::Describe(Describe(group))
+            | Self::ValidateFetch(ValidateFetch { group, .. })
+            | Self::JobDone(JobDone { group, .. })
+            | Self::AwaitJobs(AwaitJobs(group))
+            | Self::KindOf(KindOf(group))
             | Self::Delete(Delete(group))
             | Self::DeleteOffsets(DeleteOffsets { group, .. }) => Some(group),
+            Self::Consumer(command) => Some(command.group()),
+            Self::Share(command) => Some(command.group()),
+            Self::Streams(command) => Some(command.group()),
             Self::List(_)
             | Self::TopicsDeleted(_)
             | Self::TopicsMissing(_)
@@ -59,6 +137,39 @@ impl Command {
 /// ListGroups.
 #[derive(Clone, Debug)]
 pub struct List;
+
+/// The kind of a group at the high watermark.
+#[derive(Clone, Debug)]
+pub struct KindOf(pub Arc<str>);
+
+/// Waits briefly until a group has no running job, so that its next response has their results.
+#[derive(Clone, Debug)]
+pub struct AwaitJobs(pub Arc<str>);
+
+/// The result of a [`RunJob`].
+#[derive(Clone, Debug)]
+pub struct JobDone {
+    pub group: Arc<str>,
+    pub incarnation: i64,
+    /// `None` if the job has panicked.
+    pub result: Option<JobResult>,
+}
+
+/// Work outside of the shard.
+#[derive(Debug)]
+pub enum Effect {
+    CheckTopics(CheckTopics),
+    RunJob(RunJob),
+}
+
+/// The effect that runs a job on another thread.
+#[derive(Debug)]
+pub struct RunJob {
+    pub group: Arc<str>,
+    /// Tells the group from a later one with the same id.
+    pub incarnation: i64,
+    pub job: Job,
+}
 
 /// DeleteGroups, one group.
 #[derive(Clone, Debug)]
@@ -84,7 +195,7 @@ pub enum Answer {
     Join(Joined),
     /// To Sync.
     Sync(Synced),
-    /// To Heartbeat, Delete, TopicsDeleted, TopicsMissing, EndTransaction.
+    /// To the commands that succeed or fail, such as Heartbeat and Delete.
     Done(ErrorCode),
     /// To Leave: an error code for each member, in order.
     Left(Vec<ErrorCode>),
@@ -96,6 +207,16 @@ pub enum Answer {
     Described(Option<Description>),
     /// To List.
     Listed(Vec<Listing>),
+    /// To KindOf.
+    Kind(Option<Kind>),
+    /// To a command of a consumer group.
+    Consumer(consumer::Answer),
+    /// To a command of a share group.
+    Share(share::Answer),
+    /// To a command of a streams group.
+    Streams(streams::Answer),
+    /// To a command of one of these three kinds that fails.
+    Failed(Error),
 }
 
 /// A group in ListGroups.
@@ -103,10 +224,14 @@ pub enum Answer {
 pub struct Listing {
     /// Its id.
     pub group: Arc<str>,
+    /// Its kind.
+    pub kind: Kind,
     /// Kafka's name for its kind, such as `classic`.
     pub group_type: &'static str,
     /// `consumer`, …; empty for a group that only commits.
     pub protocol_type: Arc<str>,
     /// `Stable`, `Empty`, …
     pub state: &'static str,
+    /// The number of its members.
+    pub members: usize,
 }

@@ -185,7 +185,7 @@ impl World {
                 metadata: "".into(),
             }],
             retention: None,
-            unknown_group: ErrorCode::GroupIdNotFound,
+            version: 9,
         };
         self.commits.insert(self.rig.last_ticket + 1, (partition, offset));
         self.send(who, Command::Commit(commit));

@@ -2,34 +2,45 @@
 //!
 //! This file has what all kinds of group share: their ids, timers, listing and deletion, and the
 //! dispatch of commands and records. `kind.rs` is the interface to each kind, `classic/` has the
-//! classic protocol, and `offsets/` the committed offsets.
+//! classic protocol, `modern/` what the other kinds share, and `offsets/` the committed offsets.
 
 mod classic;
 pub mod command;
+pub mod consumer;
 #[cfg(test)]
 mod histories;
 mod kind;
+mod metadata;
+mod modern;
 mod offsets;
 pub mod records;
+mod settings;
+pub mod share;
+pub mod streams;
 #[cfg(test)]
 mod tests;
 
 use crate::sys::hash::HashMap;
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, VecDeque};
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_groups::Kind;
+
 pub use self::classic::ClassicConfig;
 use self::classic::{LoadingGroups, refuse_join, refuse_sync};
 use self::command::{
-    Answer, CheckTopics, Command, CommitInTransaction, Delete, DeleteOffsets, Describe,
-    EndTransaction, FetchOffsets, FetchStableOffsets, Heartbeat, Leave, List, Listing,
-    OffsetErrors, TopicsDeleted, TopicsMissing,
+    Answer, AwaitJobs, CheckTopics, Command, CommitInTransaction, Delete, DeleteOffsets, Describe,
+    Effect, EndTransaction, FetchOffsets, FetchStableOffsets, Heartbeat, KindOf, Leave, List,
+    Listing, OffsetErrors, TopicsDeleted, TopicsMissing,
 };
-use self::kind::{Group, GroupType};
+use self::kind::Group;
+pub use self::metadata::{Environment, Metadata};
+use self::modern::{Access, Histories};
 use self::offsets::{Offsets, View};
 use self::records::{CommittedOffset, GroupRecord};
+pub use self::settings::{delivery_settings, group_settings};
 use crate::config::{Config, keys};
 use crate::coordinator::undo_log::UndoLog;
 use crate::coordinator::{GROUP_TOPIC, ShardMachine};
@@ -38,7 +49,7 @@ use crate::replicated::{Decision, Machine, Now, Refusal, Ticket};
 use crate::types::Offset;
 
 /// Records to append and answers to send.
-type Out = Decision<GroupRecord, Answer, CheckTopics>;
+type Out = Decision<GroupRecord, Answer, Effect>;
 
 /// The settings of groups.
 #[derive(Clone, Debug)]
@@ -84,7 +95,7 @@ impl GroupConfig {
 }
 
 /// A group, and its next timeout.
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 struct Slot {
     group: Group,
     armed: Option<Duration>,
@@ -102,15 +113,22 @@ impl Slot {
 }
 
 /// The groups of one shard.
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 pub struct GroupMachine {
     config: GroupConfig,
+    environment: Arc<dyn Environment>,
     groups: HashMap<Arc<str>, Slot>,
+    /// The group that the last decision has made for an id, until its first record is replayed.
+    staged: Option<(Arc<str>, Group)>,
     offsets: Offsets,
-    /// Uncommitted creations and deletions of groups.
-    existence: UndoLog<Arc<str>, GroupType>,
-    /// Group records during loading; `None` when loading is complete.
+    /// Groups as they were before uncommitted records created, deleted or changed them.
+    listings: UndoLog<Arc<str>, Listing>,
+    /// The records of classic groups during loading; `None` when loading is complete.
     loading: Option<LoadingGroups>,
+    /// Those of the other kinds.
+    histories: Histories,
+    /// Each [`AwaitJobs`] without an answer, by its deadline.
+    job_waiters: VecDeque<(Duration, Arc<str>, Ticket)>,
     /// The next timeout of each group.
     timers: BTreeSet<(Duration, Arc<str>)>,
     next_retention_check: Duration,
@@ -120,13 +138,17 @@ pub struct GroupMachine {
 
 impl GroupMachine {
     /// A machine for an empty log.
-    pub fn new(config: GroupConfig) -> Self {
+    pub fn new(config: GroupConfig, environment: Arc<dyn Environment>) -> Self {
         Self {
             config,
+            environment,
             groups: HashMap::default(),
+            staged: None,
             offsets: Offsets::default(),
-            existence: UndoLog::default(),
+            listings: UndoLog::default(),
             loading: Some(LoadingGroups::default()),
+            histories: Histories::default(),
+            job_waiters: VecDeque::new(),
             timers: BTreeSet::new(),
             next_retention_check: Duration::ZERO,
             topics_checked_at: Offset::NONE,
@@ -136,6 +158,7 @@ impl GroupMachine {
     /// Completes loading. Groups that have nothing but offsets exist, too.
     fn load_groups(&mut self, now: Now) {
         self.load_classic_groups(now);
+        self.load_modern_groups(now);
         let simple: Vec<Arc<str>> = self.offsets.groups().cloned().collect();
         for id in simple {
             self.group_or_new(&id, now);
@@ -172,16 +195,35 @@ impl GroupMachine {
         }
     }
 
-    /// The type of a group, if the records that were replayed so far make it exist.
-    fn logged_type(&self, id: &str) -> Option<GroupType> {
-        let Some(loading) = &self.loading else {
-            let slot = self.groups.get(id).filter(|slot| slot.is_logged)?;
-            return Some(slot.group.group_type());
-        };
-        loading.group_type(id, self.offsets.has_group(id))
+    /// Puts the staged group in the place of any other, if it has this id and kind.
+    fn install_staged(&mut self, id: &Arc<str>, kind: Kind, offset: Offset) {
+        let is_meant =
+            |(staged, group): &mut (Arc<str>, Group)| staged == id && group.kind() == kind;
+        if let Some((id, group)) = self.staged.take_if(is_meant) {
+            self.forget(&id);
+            self.groups.insert(id.clone(), Slot::new(group, offset));
+            self.arm(&id);
+        }
+    }
+
+    /// The group, if the records that were replayed so far make it exist.
+    fn logged_listing(&mut self, id: &Arc<str>) -> Option<Listing> {
+        let Some(loading) = &self.loading else { return self.latest_listing(id) };
+        self.histories.listing(id).or_else(|| loading.listing(id, self.offsets.has_group(id)))
+    }
+
+    fn latest_listing(&self, id: &Arc<str>) -> Option<Listing> {
+        let slot = self.groups.get(id).filter(|slot| slot.is_logged)?;
+        Some(slot.group.listing(id, self.listings.high_watermark()))
+    }
+
+    /// The group, if it exists at the high watermark.
+    fn committed_listing(&self, id: &Arc<str>) -> Option<Listing> {
+        self.listings.committed(id, self.latest_listing(id).as_ref()).cloned()
     }
 
     fn apply(&mut self, offset: Offset, record: &GroupRecord) {
+        self.histories.replay(offset, record, self.loading.is_some());
         match record {
             GroupRecord::Offset { group, topic, partition, value: Some(value) } => {
                 self.offsets.commit(group, topic, *partition, offset, value.clone());
@@ -205,7 +247,9 @@ impl GroupMachine {
                 self.offsets.end_transaction(producer.0, marker.committed, offset);
             }
             GroupRecord::Group { group, value } => {
-                if value.is_none() {
+                if value.is_some() {
+                    self.install_staged(group, Kind::Classic, offset);
+                } else {
                     self.offsets.remove_group(group);
                     // It keeps offsets whose tombstones could not be written.
                     if !self.offsets.has_group(group) {
@@ -216,6 +260,9 @@ impl GroupMachine {
                     loading.replay(offset, group, value.as_ref());
                 }
             }
+            GroupRecord::Entry(record) => self.replay_entry(offset, record),
+            GroupRecord::Repair(record) if self.loading.is_some() => self.apply(offset, record),
+            GroupRecord::Repair(record) => return self.histories.replay(offset, record, false),
             GroupRecord::Other(_) => {}
         }
         if let Some(slot) = record.group().and_then(|group| self.groups.get_mut(group)) {
@@ -226,25 +273,11 @@ impl GroupMachine {
 
     /// The groups that exist at the high watermark.
     fn list(&self) -> Vec<Listing> {
-        let listing = |id: &Arc<str>, GroupType { name, protocol_type }, state| Listing {
-            group: id.clone(),
-            group_type: name,
-            protocol_type,
-            state,
-        };
-        let high_watermark = self.existence.high_watermark();
-        let unchanged = self
-            .groups
-            .iter()
-            .filter(|(id, slot)| slot.is_logged && !self.existence.is_changed(id))
-            .map(|(id, Slot { group, .. })| {
-                listing(id, group.group_type(), group.state_name(high_watermark))
-            });
-        let changed = self.existence.changed_from(Arc::default());
-        // Only empty groups are deleted.
-        let being_deleted =
-            changed.filter_map(|(id, group_type)| Some(listing(id, group_type?.clone(), "Empty")));
-        let mut groups: Vec<Listing> = unchanged.chain(being_deleted).collect();
+        let unchanged = self.groups.keys().filter(|id| !self.listings.is_changed(id));
+        let unchanged = unchanged.filter_map(|id| self.latest_listing(id));
+        let changed = self.listings.changed_from(Arc::default());
+        let mut groups: Vec<Listing> =
+            unchanged.chain(changed.filter_map(|(_, it)| it.cloned())).collect();
         groups.sort_by(|a, b| a.group.cmp(&b.group));
         groups
     }
@@ -256,7 +289,7 @@ impl GroupMachine {
             return refuse(error);
         }
         let mut records = self.offsets.forget_group(id);
-        records.extend(slot.group.tombstones());
+        records.extend(slot.group.tombstones(id));
         // The tombstones may need several batches. Those of the group come last.
         deletion(ticket, records)
     }
@@ -265,9 +298,7 @@ impl GroupMachine {
         match command {
             Command::Join(join) => self.join(now, ticket, join),
             Command::Sync(sync) => self.sync(now, ticket, sync),
-            Command::Heartbeat(Heartbeat(who)) => {
-                Decision::answer(ticket, Answer::Done(self.heartbeat(now, &who)))
-            }
+            Command::Heartbeat(Heartbeat(who)) => self.heartbeat(now, ticket, &who),
             Command::Leave(Leave { group, members }) => self.leave(now, ticket, &group, &members),
             Command::Commit(commit) => self.commit(now, ticket, commit, None),
             Command::CommitInTransaction(CommitInTransaction(transaction, commit)) => {
@@ -277,6 +308,7 @@ impl GroupMachine {
                 let record = GroupRecord::TransactionEnd { producer, marker, transaction_version };
                 Decision::atomic(vec![record], ticket, Answer::Done(ErrorCode::None))
             }
+            Command::ValidateFetch(fetch) => self.validate_fetch(ticket, &fetch),
             Command::FetchOffsets(FetchOffsets { group, partitions }) => {
                 Decision::read(ticket, self.fetch_offsets(&group, partitions, View::Committed))
             }
@@ -286,33 +318,44 @@ impl GroupMachine {
                 }
                 Decision::answer(ticket, self.fetch_offsets(&group, partitions, View::Latest))
             }
-            Command::Describe(Describe(group)) => {
-                Decision::read(ticket, Answer::Described(self.describe_classic(&group)))
-            }
+            Command::Describe(Describe(group)) => self.describe_classic(ticket, &group),
+            Command::KindOf(KindOf(group)) => Decision::read(
+                ticket,
+                Answer::Kind(self.committed_listing(&group).map(|it| it.kind)),
+            ),
             Command::List(List) => Decision::read(ticket, Answer::Listed(self.list())),
             Command::Delete(Delete(group)) => self.delete(ticket, &group),
             Command::DeleteOffsets(DeleteOffsets { group, partitions }) => {
                 self.delete_offsets(ticket, &group, partitions)
             }
             Command::TopicsDeleted(TopicsDeleted(topics)) => {
-                deletion(ticket, self.offsets.delete_topics(&topics, CommittedOffset::is_of))
+                let mut out =
+                    deletion(ticket, self.offsets.delete_topics(&topics, CommittedOffset::is_of));
+                let ids: Vec<_> = topics.iter().map(|(_, id)| *id).collect();
+                self.forget_topics(now, &ids, &mut out);
+                out
             }
             Command::TopicsMissing(TopicsMissing(topics)) => {
                 deletion(ticket, self.offsets.delete_topics(&topics, |it, id| it.topic_id == id))
             }
+            Command::JobDone(done) => self.job_done(now, ticket, &done),
+            Command::AwaitJobs(AwaitJobs(group)) => self.await_jobs(now, ticket, group),
+            Command::Consumer(command) => self.consumer_command(now, ticket, command),
+            Command::Share(command) => self.share_command(now, ticket, command),
+            Command::Streams(command) => self.streams_command(now, ticket, command),
         }
     }
 
-    fn check_topics(&self) -> Option<CheckTopics> {
+    fn check_topics(&self) -> Option<Effect> {
         let topics = self.offsets.topics();
-        (!topics.is_empty()).then_some(CheckTopics(topics))
+        (!topics.is_empty()).then_some(Effect::CheckTopics(CheckTopics(topics)))
     }
 }
 
 impl ShardMachine for GroupMachine {
     const TOPIC: &'static str = GROUP_TOPIC;
 
-    fn activate(&mut self, now: Now) -> Vec<CheckTopics> {
+    fn activate(&mut self, now: Now) -> Vec<Effect> {
         self.load_groups(now);
         self.check_topics().into_iter().collect()
     }
@@ -322,12 +365,18 @@ impl Machine for GroupMachine {
     type Command = Command;
     type Record = GroupRecord;
     type Answer = Answer;
-    type Effect = CheckTopics;
+    type Effect = Effect;
     type Error = Infallible;
 
     const SKIPS_UNWRITABLE: bool = true;
 
+    fn may_split(records: &[GroupRecord]) -> bool {
+        // The assignment of a large group does not fit into a batch.
+        records.iter().any(|it| matches!(it, GroupRecord::Entry(_) | GroupRecord::Repair(_)))
+    }
+
     fn decide(&mut self, now: Now, ticket: Ticket, command: Command) -> Out {
+        self.staged = None;
         let group = command.group().cloned();
         let mut out = self.carry_out(now, ticket, command);
         if out.records.is_empty() && out.rests_on.is_none() {
@@ -338,20 +387,26 @@ impl Machine for GroupMachine {
     }
 
     fn replay(&mut self, offset: Offset, record: &GroupRecord) -> Result<(), Infallible> {
-        let uncommitted = record.group().filter(|_| !self.existence.is_committed(offset));
-        let before = uncommitted.map(|group| (group, self.logged_type(group)));
+        let uncommitted = record.group().filter(|_| !self.listings.is_committed(offset));
+        let Some(group) = uncommitted else {
+            self.apply(offset, record);
+            return Ok(());
+        };
+        let before = self.logged_listing(group);
         self.apply(offset, record);
-        if let Some((group, before)) = before
-            && before.is_some() != self.logged_type(group).is_some()
-        {
-            self.existence.record(offset, || group.clone(), before);
+        let after = self.logged_listing(group);
+        let kinds = [&before, &after].map(|it| it.as_ref().map(|listing| listing.kind));
+        // The state of a classic group is not replicated, and is shown as it is now.
+        let is_entry = matches!(record, GroupRecord::Entry(_));
+        if kinds[0] != kinds[1] || is_entry && (before != after || self.loading.is_some()) {
+            self.listings.record(offset, || group.clone(), before);
         }
         Ok(())
     }
 
     fn committed(&mut self, high_watermark: Offset) {
         self.offsets.set_high_watermark(high_watermark);
-        self.existence.commit(high_watermark);
+        self.listings.commit(high_watermark);
     }
 
     fn commit_timeout(&self) -> Option<Duration> {
@@ -366,13 +421,23 @@ impl Machine for GroupMachine {
             Refusal::CoordinatorFenced => ErrorCode::TransactionCoordinatorFenced,
             Refusal::InvalidTransaction => ErrorCode::InvalidTxnState,
         };
-        // They are about membership, which has changed in memory all the same.
-        let mut out = Decision { notices: decision.notices, ..Decision::nothing() };
+        let mut out = Decision::nothing();
+        self.modern_not_written(&decision);
+        if let Some((_, Group::Classic(mut group))) = self.staged.take() {
+            group.refuse_waiting(error, &mut out);
+        }
+        let is_classic = !(decision.atomic && Self::may_split(&decision.records));
+        if is_classic {
+            // They are about membership, which has changed in memory all the same.
+            out.notices = decision.notices;
+        }
         for (ticket, answer) in decision.answers {
             out.answers.push((ticket, failed(answer, error)));
         }
         for record in decision.records {
-            if let GroupRecord::Group { group, value: Some(_) } = record {
+            if let GroupRecord::Group { group, value: Some(_) } = record
+                && is_classic
+            {
                 self.classic_not_written(now, &group, error, &mut out);
             }
         }
@@ -381,28 +446,48 @@ impl Machine for GroupMachine {
 
     fn deadline(&self) -> Option<Duration> {
         let first = self.timers.first().map(|(deadline, _)| *deadline);
-        Some(first.map_or(self.next_retention_check, |first| first.min(self.next_retention_check)))
+        let waiter = self.job_waiters.front().map(|(deadline, ..)| *deadline);
+        [first, waiter, self.histories.deadline(), Some(self.next_retention_check)]
+            .into_iter()
+            .flatten()
+            .min()
     }
 
     fn expire(&mut self, now: Now) -> Out {
+        self.staged = None;
+        if self.histories.deadline().is_some_and(|deadline| deadline <= now.monotonic) {
+            return self.repair(now);
+        }
         let mut out = Decision { atomic: false, ..Decision::nothing() };
-        // Each group once, although its next timeout may be due immediately.
-        let due = self.timers.iter().take_while(|(deadline, _)| *deadline <= now.monotonic);
-        for timer in due.cloned().collect::<Vec<_>>() {
-            self.timers.remove(&timer);
-            let (_, id) = timer;
-            if let Some(slot) = self.groups.get_mut(&id) {
-                slot.armed = None;
-                slot.group.expire(now, &self.config, &mut out);
+        // Each classic group once, although its next timeout may be due immediately.
+        let mut expired = Vec::new();
+        while let Some((deadline, id)) = self.timers.first().cloned()
+            && deadline <= now.monotonic
+        {
+            // The other kinds decide alone, so that their records are one batch.
+            let is_modern = self.modern(&id).is_some();
+            if is_modern && !expired.is_empty() {
+                break;
             }
-            self.arm(&id);
+            self.timers.pop_first();
+            let Some(slot) = self.groups.get_mut(&id) else { continue };
+            slot.armed = None;
+            match &mut slot.group {
+                Group::Classic(group) => group.expire(now, &self.config.classic, &mut out),
+                Group::Modern(_) => return self.expire_modern(now, &id),
+            }
+            expired.push(id);
+        }
+        expired.iter().for_each(|id| self.arm(id));
+        while let Some((.., ticket)) = self.job_waiters.pop_front_if(|it| it.0 <= now.monotonic) {
+            out.answers.push((ticket, Answer::Done(ErrorCode::None)));
         }
         if self.next_retention_check <= now.monotonic {
             self.next_retention_check =
                 now.monotonic + self.config.offsets_retention_check_interval;
             self.expire_offsets(now, &mut out);
             // Checks wait for a commit, and would pile up while followers do not fetch.
-            if self.existence.is_committed(self.topics_checked_at) {
+            if self.listings.is_committed(self.topics_checked_at) {
                 self.topics_checked_at = now.next_offset + -1;
                 out.effects.extend(self.check_topics());
             }
@@ -429,6 +514,11 @@ fn failed(answer: Answer, error: ErrorCode) -> Answer {
         Answer::Offsets(OffsetErrors { partitions, .. }) => {
             Answer::Offsets(OffsetErrors { error, partitions: vec![error; partitions.len()] })
         }
-        other @ (Answer::Fetched(_) | Answer::Described(_) | Answer::Listed(_)) => other,
+        Answer::Consumer(_) | Answer::Share(_) | Answer::Streams(_) => Answer::Failed(error.into()),
+        Answer::Fetched(_)
+        | Answer::Described(_)
+        | Answer::Listed(_)
+        | Answer::Kind(_)
+        | Answer::Failed(_) => answer,
     }
 }

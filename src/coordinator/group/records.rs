@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use ottla_groups::Entry;
 use uuid::Uuid;
 
 use super::command::Transaction;
@@ -74,8 +75,22 @@ pub enum GroupRecord {
         /// The state.
         value: Option<GroupMetadataValue>,
     },
+    /// A record of a consumer, share or streams group.
+    Entry(Box<EntryRecord>),
+    /// A record that changes the log and no group, because it deletes an orphan or repeats a value.
+    /// In the log it is like any other.
+    Repair(Box<Self>),
     /// A record of another type, which is ignored and never written.
     Other(i16),
+}
+
+/// A record of a consumer, share or streams group.
+#[derive(Clone, Debug, PartialEq)]
+pub struct EntryRecord {
+    pub group: Arc<str>,
+    pub entry: Entry,
+    /// It is encoded at once, because its size decides about its batch.
+    encoded: Result<KeyValue, EncodeError>,
 }
 
 /// A committed offset.
@@ -103,6 +118,11 @@ impl CommittedOffset {
 }
 
 impl GroupRecord {
+    pub fn entry(group: &Arc<str>, entry: Entry) -> Self {
+        let encoded = entry.encode(group);
+        Self::Entry(Box::new(EntryRecord { group: group.clone(), entry, encoded }))
+    }
+
     /// The record for a commit, which may be part of a transaction.
     pub fn within(self, transaction: Option<Transaction>) -> Self {
         match (self, transaction) {
@@ -120,6 +140,8 @@ impl GroupRecord {
             Self::Offset { group, .. }
             | Self::TransactionalOffset { group, .. }
             | Self::Group { group, .. } => Some(group),
+            Self::Entry(record) => Some(&record.group),
+            Self::Repair(record) => record.group(),
             Self::TransactionEnd { .. } | Self::Other(_) => None,
         }
     }
@@ -131,6 +153,8 @@ impl ShardRecord for GroupRecord {
     fn encode(&self) -> Result<Option<KeyValue>, EncodeError> {
         match self {
             Self::Other(_) => Ok(None),
+            Self::Entry(record) => record.encoded.clone().map(Some),
+            Self::Repair(record) => record.encode(),
             Self::Offset { group, topic, partition, value } => {
                 let key = offset_key(group, topic, *partition)?;
                 Ok(Some((key, value.as_ref().map(encode_offset).transpose()?)))
@@ -186,6 +210,12 @@ impl ShardRecord for GroupRecord {
         const FRAME: usize = 64;
         match self {
             Self::Other(_) => 0,
+            Self::Entry(record) => match &record.encoded {
+                Ok((key, value)) => FRAME / 4 + key.len() + value.as_ref().map_or(0, Bytes::len),
+                // It fits into no batch.
+                Err(_) => i32::MAX as usize,
+            },
+            Self::Repair(record) => record.about_len(),
             Self::TransactionEnd { .. } => FRAME,
             Self::TransactionalOffset { group, topic, value, .. } => {
                 FRAME + group.len() + topic.len() + value.metadata.len()
@@ -223,7 +253,8 @@ impl ShardRecord for GroupRecord {
         value: Option<&[u8]>,
         transaction: Option<Producer>,
     ) -> Result<Self, DecodeError> {
-        let mut key = Reader::new(Bytes::copy_from_slice(key));
+        let whole_key = Bytes::copy_from_slice(key);
+        let mut key = Reader::new(whole_key.clone());
         let value = value.map(Bytes::copy_from_slice);
         match key.i16()? {
             kind @ (LEGACY_OFFSET_COMMIT | OFFSET_COMMIT) => {
@@ -239,7 +270,14 @@ impl ShardRecord for GroupRecord {
                 let value = value.map(decode_group).transpose()?;
                 Ok(Self::Group { group: Arc::from(&key.group), value })
             }
-            kind => Ok(Self::Other(kind)),
+            kind => Ok(match Entry::decode(whole_key.clone(), value.clone())? {
+                Some((group, entry)) => Self::Entry(Box::new(EntryRecord {
+                    group,
+                    entry,
+                    encoded: Ok((whole_key, value)),
+                })),
+                None => Self::Other(kind),
+            }),
         }
     }
 }
@@ -351,8 +389,8 @@ mod tests {
     }
 
     #[test]
-    fn records_of_other_group_protocols_are_ignored() {
-        let key = b"\0\x05\0\x01g\0\x01m";
-        assert_eq!(GroupRecord::decode(key, None, None), Ok(GroupRecord::Other(5)));
+    fn records_of_unknown_types_are_ignored() {
+        let key = b"\0\x63\0\x01g\0\x01m";
+        assert_eq!(GroupRecord::decode(key, None, None), Ok(GroupRecord::Other(99)));
     }
 }

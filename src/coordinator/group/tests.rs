@@ -15,10 +15,11 @@ use super::command::{
 };
 use super::records::GroupRecord;
 use super::{ClassicConfig, GroupConfig, GroupMachine, Out};
+use crate::coordinator::tests::environment;
 use crate::coordinator::{Producer, ShardMachine as _};
 use crate::log::VerificationGuard;
 use crate::protocol::messages::consumer_protocol_subscription::ConsumerProtocolSubscription;
-use crate::protocol::{ErrorCode, Message as _, Writer};
+use crate::protocol::{Message as _, Writer};
 use crate::records::control::EndTransactionMarker;
 use crate::replicated::{Decision, Machine as _, Now, Ticket};
 use crate::testing::script;
@@ -91,7 +92,7 @@ pub fn config() -> GroupConfig {
 
 impl Rig {
     pub fn new(config: GroupConfig) -> Self {
-        let mut machine = GroupMachine::new(config.clone());
+        let mut machine = GroupMachine::new(config.clone(), environment());
         let now = Duration::ZERO;
         machine.activate(at(now));
         let high_watermark = Offset(i64::MAX);
@@ -109,7 +110,7 @@ impl Rig {
 
     /// Keeps only the log.
     pub fn restart(&mut self) {
-        self.machine = GroupMachine::new(self.config.clone());
+        self.machine = GroupMachine::new(self.config.clone(), environment());
         self.machine.committed(self.high_watermark);
         for (offset, record) in (0..).zip(&self.log) {
             self.machine.replay(Offset(offset), record).unwrap();
@@ -247,7 +248,7 @@ impl Rig {
                 metadata: words.text("note"),
             }],
             retention: None,
-            unknown_group: ErrorCode::GroupIdNotFound,
+            version: 9,
         }
     }
 
@@ -337,7 +338,7 @@ fn print(decision: &Out) -> String {
                 let end = if marker.committed { "commits" } else { "aborts" };
                 writeln!(text, "  log: {} {end}", producer.0)
             }
-            GroupRecord::Other(_) => writeln!(text, "  log: other"),
+            other => writeln!(text, "  log: {other:?}"),
         };
     }
     for (ticket, answer) in &decision.answers {
@@ -392,6 +393,7 @@ fn describe(answer: &Answer) -> String {
                 groups.iter().map(|group| format!("{} {}", group.group, group.state)).collect();
             groups.join(", ")
         }
+        other => format!("{other:?}"),
     }
 }
 

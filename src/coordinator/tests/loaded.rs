@@ -51,7 +51,8 @@ impl Loaded {
     ) -> Option<Self> {
         let partition = table.get(GROUP_TOPIC, 0).ok()?;
         let epoch = image.partition(GROUP_TOPIC, 0)?.leader_epoch;
-        let loading = load::replay(partition, epoch, GroupMachine::new(config));
+        let loading =
+            load::replay(partition, epoch, GroupMachine::new(config, super::environment()));
         let (mut machine, next_offset) = loading.await.ok()?;
         let now = Now { wall: clock.wall(), monotonic: clock.monotonic(), next_offset };
         machine.committed(next_offset);

@@ -6,30 +6,34 @@ mod replay;
 mod uncommitted;
 
 use std::path::{Path, PathBuf};
-use std::sync::LazyLock;
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
+use uuid::Uuid;
+
 use super::group::command::{
-    Commit, FetchOffsets, FetchStableOffsets, Heartbeat, Identity, Join, PartitionCommit, Sync,
-    WantedOffset,
+    Commit, FetchOffsets, FetchStableOffsets, Heartbeat, Identity, Join, List, PartitionCommit,
+    Sync, TopicsDeleted, WantedOffset,
 };
 use super::group::records::GroupRecord;
+use super::group::{GroupConfig, GroupMachine};
 use super::journal::ShardJournal;
 use super::shards::{ShardState, handle_of};
 use super::*;
 use crate::cluster::{ClusterDelta, ClusterImage, PartitionRegistration, Topic};
-use crate::config::Config;
+use crate::config::{Config, RuntimeConfig};
 use crate::log::LogConfig;
 use crate::log_manager::meta_properties::MetaProperties;
 use crate::log_manager::{LogStore, StoreOptions};
 use crate::partition::table::{PartitionTable, Surroundings};
 use crate::partition::{FetchingReplica, LeaderOffset, Position};
+use crate::protocol::ErrorCode;
 use crate::replicated::Journal as _;
 use crate::sys::clock::{ManualClock, sleep, within};
 use crate::sys::disk::Disk as _;
 use crate::sys::memory_disk::MemoryDisk;
 use crate::sys::random::Random;
-use crate::types::{DirectoryId, LeaderEpoch, Offset, Timestamp, TopicId};
+use crate::types::{BrokerId, DirectoryId, LeaderEpoch, Offset, Timestamp, TopicId};
 
 /// This broker.
 pub const ME: BrokerId = BrokerId(1);
@@ -93,6 +97,14 @@ fn config() -> GroupConfig {
     CONFIG.clone()
 }
 
+/// A node with the default settings in a cluster without topics.
+pub fn environment() -> Arc<GroupEnvironment> {
+    static CONFIG: LazyLock<RuntimeConfig> =
+        LazyLock::new(|| RuntimeConfig::new(Config::from_overrides(&[]).unwrap()));
+    let image = Arc::new(ClusterImage::empty("cluster"));
+    GroupEnvironment::new(move || image.clone(), CONFIG.clone())
+}
+
 /// A client that commits for a group without being its member.
 fn outsider(group: &str) -> Identity {
     Identity { group: group.into(), member: "".into(), instance: None, generation: -1 }
@@ -108,12 +120,7 @@ fn commit_of(identity: &Identity, topic_id: Uuid, offset: i64) -> Commit {
         leader_epoch: LeaderEpoch::NONE,
         metadata: "".into(),
     };
-    Commit {
-        identity: identity.clone(),
-        offsets: vec![offset],
-        retention: None,
-        unknown_group: ErrorCode::IllegalGeneration,
-    }
+    Commit { identity: identity.clone(), offsets: vec![offset], retention: None, version: 8 }
 }
 
 impl Site {
@@ -159,8 +166,13 @@ impl Site {
             max_lag: Duration::from_secs(30),
             clock: clock.clone(),
         });
-        let coordinator =
-            GroupCoordinator::of_groups(ME, config(), |_| Some(TOPIC_ID), clock.clone());
+        let coordinator = GroupCoordinator::of_groups(
+            ME,
+            config(),
+            environment(),
+            |_| Some(TOPIC_ID),
+            clock.clone(),
+        );
         (table, coordinator)
     }
 

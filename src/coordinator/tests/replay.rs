@@ -350,7 +350,7 @@ fn commit_of(identity: &Identity, partition: i32, offset: i64) -> Commit {
             metadata: "note".into(),
         }],
         retention: None,
-        unknown_group: ErrorCode::IllegalGeneration,
+        version: 8,
     }
 }
 

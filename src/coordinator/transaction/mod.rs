@@ -20,6 +20,8 @@ use std::fmt::Debug;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_groups::Quoted;
+
 use self::command::{
     AddPartitions, Answer, Command, Describe, End, Filter, InitProducerId, List, Listing, Markers,
     MarkersWritten, TransactionalProducer, VerifyPartitions,
@@ -30,7 +32,6 @@ use self::state::{
 };
 use crate::config::{Config, keys};
 use crate::coordinator::ShardMachine;
-use crate::coordinator::quoted::Quoted;
 use crate::coordinator::undo_log::UndoLog;
 use crate::protocol::ErrorCode;
 use crate::replicated::{Decision, DecisionOf, Machine, Now, Refusal, Ticket};

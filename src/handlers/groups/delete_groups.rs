@@ -1,4 +1,4 @@
-//! DeleteGroups (42): deletes groups without members, and their offsets.
+//! DeleteGroups (42): deletes groups without members, and their offsets or share state.
 
 use std::sync::Arc;
 

@@ -2,8 +2,10 @@
 
 use std::sync::Arc;
 
+use ottla_groups::Kind;
+
 use crate::broker::authorizer::{Operation, ResourceType};
-use crate::coordinator::group::command::{Describe, Description};
+use crate::coordinator::group::command::{Describe, Description, KindOf};
 use crate::handlers::RequestContext;
 use crate::handlers::answer_limit::AnswerLimit;
 use crate::handlers::controller_call::code_and_text;
@@ -57,12 +59,19 @@ async fn describe(
         },
         Ok(None) if context.api_version >= UNKNOWN_GROUP_FROM => DescribedGroup {
             error_code: ErrorCode::GroupIdNotFound.code(),
-            error_message: Some(Str::from(format!("Group {group} not found."))),
+            error_message: Some(Str::from(why_not_found(context, &id).await)),
             group_state: Str::from_static("Dead"),
             ..described
         },
         Ok(None) => DescribedGroup { group_state: Str::from_static("Dead"), ..described },
         Err(error) => DescribedGroup { error_code: error.code(), ..described },
+    }
+}
+
+async fn why_not_found(context: &RequestContext<'_>, id: &Arc<str>) -> String {
+    match context.submit_to_group(id, KindOf(id.clone())).await {
+        Ok(Some(kind)) if kind != Kind::Classic => format!("Group {id} is not a classic group."),
+        _ => format!("Group {id} not found."),
     }
 }
 

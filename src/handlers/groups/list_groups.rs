@@ -22,8 +22,8 @@ pub async fn handle(
             };
         }
     };
-    let states = lowercase(&request.states_filter);
-    let types = lowercase(&request.types_filter);
+    let states = lowercase(request.states_filter.iter().map(|state| state.trim()));
+    let types = lowercase(request.types_filter.iter().map(Str::as_str));
     let allows = |filter: &HashSet<String>, value: &str| {
         filter.is_empty() || filter.contains(&value.to_ascii_lowercase())
     };
@@ -38,8 +38,8 @@ pub async fn handle(
 }
 
 /// As a set, because the filter can be long and there can be many groups.
-fn lowercase(filter: &[Str]) -> HashSet<String> {
-    filter.iter().map(|allowed| allowed.to_ascii_lowercase()).collect()
+fn lowercase<'a>(filter: impl Iterator<Item = &'a str>) -> HashSet<String> {
+    filter.map(str::to_ascii_lowercase).collect()
 }
 
 fn answer(group: Listing) -> ListedGroup {

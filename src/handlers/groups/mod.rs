@@ -3,6 +3,7 @@
 pub mod answers;
 pub mod delete_groups;
 pub mod describe_groups;
+mod enabled;
 pub mod find_coordinator;
 pub mod heartbeat;
 pub mod join_group;
@@ -13,3 +14,6 @@ pub mod offset_commit;
 pub mod offset_delete;
 pub mod offset_fetch;
 pub mod sync_group;
+
+pub use self::answers::client_host;
+pub use self::enabled::require_kind;

@@ -16,9 +16,6 @@ use crate::protocol::messages::offset_commit_response::{
 };
 use crate::types::{LeaderEpoch, Offset};
 
-/// First version with separate errors for an unknown group and an old generation.
-const UNKNOWN_GROUP_FROM: i16 = 9;
-
 /// Answers an OffsetCommit.
 pub async fn handle(
     context: &RequestContext<'_>,
@@ -107,12 +104,7 @@ async fn commit(
     let identity = identity(&request.group_id, &request.member_id, instance, generation);
     let group = identity.group.clone();
     let retention = u64::try_from(request.retention_time_ms).ok().map(Duration::from_millis);
-    let unknown_group = if context.api_version >= UNKNOWN_GROUP_FROM {
-        ErrorCode::GroupIdNotFound
-    } else {
-        ErrorCode::IllegalGeneration
-    };
-    let command = Commit { identity, offsets, retention, unknown_group };
+    let command = Commit { identity, offsets, retention, version: context.api_version };
     match context.submit_to_group(&group, command).await {
         Ok(errors) => errors.partitions,
         Err(error) => vec![error; count],

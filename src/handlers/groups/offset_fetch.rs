@@ -12,7 +12,7 @@ use crate::broker::authorizer::{Operation, ResourceType};
 use crate::cluster::ClusterImage;
 use crate::coordinator::GROUP_TOPIC;
 use crate::coordinator::group::command::{
-    FetchOffsets, FetchStableOffsets, FetchedOffset, WantedOffset,
+    FetchOffsets, FetchStableOffsets, FetchedOffset, ValidateFetch, WantedOffset,
 };
 use crate::handlers::RequestContext;
 use crate::handlers::answer_limit::AnswerLimit;
@@ -126,7 +126,9 @@ async fn fetch(
     }
     let partitions = topics.is_some().then(|| wanted.clone());
     let require_stable = stable.is_some();
-    match read(context, &id, partitions, stable).await {
+    let member = group.member_id.as_ref().map(Arc::from);
+    let who = ValidateFetch { group: id, member, epoch: group.member_epoch };
+    match read(context, who, partitions, stable).await {
         Ok(mut fetched) => {
             hide_deleted(&context.broker.controller.image(), &mut fetched, topics.is_some());
             if topics.is_none() {
@@ -197,10 +199,17 @@ fn denied_group(version: i16, group: OffsetFetchRequestGroup) -> OffsetFetchResp
 
 async fn read(
     context: &RequestContext<'_>,
-    group: &Arc<str>,
+    who: ValidateFetch,
     partitions: Option<Vec<WantedOffset>>,
     stable: Option<&mut Confirmations>,
 ) -> Result<Vec<FetchedOffset>, ErrorCode> {
+    let group = &who.group.clone();
+    if who.member.is_some() || who.epoch >= 0 {
+        match context.submit_to_group(group, who).await {
+            Ok(ErrorCode::None) => {}
+            Ok(error) | Err(error) => return Err(retriable(error)),
+        }
+    }
     let answer = match stable {
         None => {
             let command = FetchOffsets { group: group.clone(), partitions };
@@ -216,12 +225,12 @@ async fn read(
             context.submit_to_group(group, command).await
         }
     };
-    match answer {
-        Ok(fetched) => fetched,
-        // As in Kafka, whose consumers before 3.9 do not retry after the former.
-        Err(ErrorCode::CoordinatorNotAvailable) => Err(ErrorCode::NotCoordinator),
-        Err(error) => Err(error),
-    }
+    answer.map_err(retriable)?
+}
+
+/// As in Kafka, whose consumers before 3.9 do not retry after COORDINATOR_NOT_AVAILABLE.
+fn retriable(error: ErrorCode) -> ErrorCode {
+    if error == ErrorCode::CoordinatorNotAvailable { ErrorCode::NotCoordinator } else { error }
 }
 
 /// After NOT_COORDINATOR, librdkafka looks for the coordinator, but only repeats the request if a

@@ -23,8 +23,6 @@ use crate::types::{LeaderEpoch, Offset};
 
 /// First version whose clients expect a coordinator that is loading.
 const LOADING_FROM: i16 = 2;
-/// First version that distinguishes unknown groups from old generations.
-const UNKNOWN_GROUP_FROM: i16 = 6;
 /// First version that identifies topics by id.
 const TOPIC_IDS_FROM: i16 = 6;
 
@@ -121,12 +119,7 @@ async fn commit(
         (request.group_instance_id.as_ref(), request.generation_id_or_member_epoch);
     let identity = identity(&request.group_id, &request.member_id, instance, generation);
     let group = identity.group.clone();
-    let unknown_group = if context.api_version >= UNKNOWN_GROUP_FROM {
-        ErrorCode::GroupIdNotFound
-    } else {
-        ErrorCode::IllegalGeneration
-    };
-    let commit = Commit { identity, offsets, retention: None, unknown_group };
+    let commit = Commit { identity, offsets, retention: None, version: context.api_version };
     match context.submit_to_group(&group, CommitInTransaction(transaction, commit)).await {
         Ok(errors) => errors.partitions,
         Err(error) => vec![error; count],

@@ -2,8 +2,9 @@
 
 use std::fmt;
 
+use ottla_groups::Quoted;
+
 use super::{ClassicGroup, Out};
-use crate::coordinator::quoted::Quoted;
 use crate::protocol::ErrorCode;
 
 /// What a member did that starts a rebalance or removes it.
@@ -51,6 +52,7 @@ impl Cause {
 pub enum Reason<'a> {
     Member { cause: Cause, member: &'a str, client_reason: Option<&'a str> },
     NotWritten(ErrorCode),
+    Downgraded,
 }
 
 impl fmt::Display for Reason<'_> {
@@ -63,6 +65,7 @@ impl fmt::Display for Reason<'_> {
                     Some(text) => write!(f, "; client reason: {}", Quoted(text)),
                 }
             }
+            Self::Downgraded => f.write_str("the last member of the consumer protocol has gone"),
             Self::NotWritten(error) => write!(f, "the group could not be stored: {error}"),
         }
     }

@@ -52,7 +52,7 @@ impl ClassicGroup {
         if self.state == ClassicGroupState::Empty { Ok(()) } else { Err(ErrorCode::NonEmptyGroup) }
     }
 
-    pub fn subscribed_topics(&self) -> SubscribedTopics {
+    pub fn subscribed_topics(&self) -> SubscribedTopics<'static> {
         match self.subscriptions.as_deref().and_then(parse_topics) {
             Some(topics) => SubscribedTopics::Known(topics),
             None if self.is_consumer() => SubscribedTopics::Unknown,

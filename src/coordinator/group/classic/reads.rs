@@ -6,31 +6,37 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use ottla_groups::Kind;
 
 use super::command::{DescribedMember, Description};
 use super::{ClassicGroup, ClassicGroupState};
-use crate::coordinator::group::GroupMachine;
-use crate::coordinator::group::kind::{Group, GroupType};
+use crate::coordinator::group::command::Answer;
+use crate::coordinator::group::kind::Group;
+use crate::coordinator::group::{GroupMachine, Out};
+use crate::replicated::{Decision, Ticket};
 use crate::types::Offset;
 
-/// The type of a classic group with this protocol type.
-pub fn group_type(protocol_type: Arc<str>) -> GroupType {
-    GroupType { name: "classic", protocol_type }
-}
-
 impl GroupMachine {
-    pub fn describe_classic(&self, id: &Arc<str>) -> Option<Description> {
-        if self.existence.is_changed(id) {
+    pub fn describe_classic(&self, ticket: Ticket, id: &Arc<str>) -> Out {
+        let committed = self.committed_listing(id).filter(|listing| listing.kind == Kind::Classic);
+        let Some(listing) = committed else {
+            return Decision::read(ticket, Answer::Described(None));
+        };
+        let description = match self.groups.get(id).map(|slot| &slot.group) {
+            // The members are no longer known as they were, so this waits for the upgrade.
+            Some(Group::Modern(_)) => return Decision::answer(ticket, Answer::Described(None)),
+            Some(Group::Classic(group)) if !self.listings.is_changed(id) => {
+                group.describe(self.listings.high_watermark())
+            }
             // Only empty groups are deleted.
-            return self.existence.committed(id, None).map(|group_type| Description {
+            _ => Description {
                 state: ClassicGroupState::Empty.name(),
-                protocol_type: group_type.protocol_type.clone(),
+                protocol_type: listing.protocol_type,
                 protocol: Arc::default(),
                 members: Vec::new(),
-            });
-        }
-        let Group::Classic(group) = &self.groups.get(id).filter(|slot| slot.is_logged)?.group;
-        Some(group.describe(self.existence.high_watermark()))
+            },
+        };
+        Decision::read(ticket, Answer::Described(Some(description)))
     }
 }
 
@@ -54,6 +60,10 @@ impl ClassicGroup {
             members: members.collect(),
             protocol,
         }
+    }
+
+    pub fn member_count(&self) -> usize {
+        self.members.len()
     }
 
     /// Empty for a group that never had a member.

@@ -2,9 +2,11 @@
 
 use std::sync::Arc;
 
-use super::{ClassicGroup, answers, group_type};
-use crate::coordinator::group::command::{Answer, Identity, Join, Leaver, Sync};
-use crate::coordinator::group::kind::{Group, GroupType};
+use ottla_groups::Kind;
+
+use super::{ClassicGroup, ClassicGroupState, answers};
+use crate::coordinator::group::command::{Answer, Identity, Join, Leaver, Listing, Sync};
+use crate::coordinator::group::kind::Group;
 use crate::coordinator::group::records::GroupRecord;
 use crate::coordinator::group::{GroupMachine, Out, Slot};
 use crate::protocol::ErrorCode;
@@ -28,10 +30,19 @@ impl LoadingGroups {
         }
     }
 
-    /// The type of a group, if it exists. Offsets alone make a classic group, too.
-    pub fn group_type(&self, id: &str, has_offsets: bool) -> Option<GroupType> {
-        let recorded = self.0.get(id).map(|(_, value)| Arc::from(&value.protocol_type));
-        recorded.or_else(|| has_offsets.then(Arc::default)).map(group_type)
+    /// The group, if it exists. Offsets alone make a classic group, too.
+    pub fn listing(&self, id: &Arc<str>, has_offsets: bool) -> Option<Listing> {
+        let value = self.0.get(id).map(|(_, value)| value);
+        let members = value.map_or(0, |value| value.members.len());
+        let state = if members == 0 { ClassicGroupState::Empty } else { ClassicGroupState::Stable };
+        (value.is_some() || has_offsets).then(|| Listing {
+            group: id.clone(),
+            kind: Kind::Classic,
+            group_type: Kind::Classic.name(),
+            protocol_type: value.map(|value| Arc::from(&value.protocol_type)).unwrap_or_default(),
+            state: state.name(),
+            members,
+        })
     }
 }
 
@@ -45,9 +56,16 @@ impl GroupMachine {
         }
     }
 
-    fn classic(&mut self, id: &str) -> Option<&mut ClassicGroup> {
-        let Group::Classic(group) = self.group(id)?;
-        Some(group)
+    pub fn classic(&mut self, id: &str) -> Option<&mut ClassicGroup> {
+        match self.group(id)? {
+            Group::Classic(group) => Some(group),
+            Group::Modern(_) => None,
+        }
+    }
+
+    /// Whether the id is that of a consumer group with members, which serves classic requests, too.
+    fn is_served_by_consumer_group(&mut self, id: &str) -> bool {
+        self.modern(id).is_some_and(|group| group.kind == Kind::Consumer && !group.rules.is_empty())
     }
 
     pub fn join(&mut self, now: Now, ticket: Ticket, join: Join) -> Out {
@@ -64,10 +82,15 @@ impl GroupMachine {
             out.answers.push(answers::refuse_join(ticket, &join.member, error));
             return out;
         }
+        if self.is_served_by_consumer_group(&join.group) {
+            return self.join_consumer_group(now, ticket, join);
+        }
         let is_new = !self.groups.contains_key(&join.group);
         let id = join.group.clone();
         let config = self.config.classic.clone();
-        let Group::Classic(group) = self.group_or_new(&id, now);
+        let Group::Classic(group) = self.group_or_new(&id, now) else {
+            return self.take_over(now, ticket, join);
+        };
         group.join(now, ticket, join, &config, &mut out);
         if is_new {
             // A join that fails creates an empty group, too.
@@ -77,24 +100,62 @@ impl GroupMachine {
         out
     }
 
+    /// A join to a group of another kind, which it replaces if that is empty and no share group.
+    fn take_over(&mut self, now: Now, ticket: Ticket, join: Join) -> Out {
+        let id = join.group.clone();
+        let refuse = |member, error| {
+            let (ticket, answer) = answers::refuse_join(ticket, member, error);
+            Decision::answer(ticket, answer)
+        };
+        let Some(old) = self.modern(&id).filter(|it| it.kind != Kind::Share && it.rules.is_empty())
+        else {
+            return refuse("", ErrorCode::InconsistentGroupProtocol);
+        };
+        if !join.member.is_empty() {
+            return refuse(&join.member, ErrorCode::UnknownMemberId);
+        }
+        let mut out = old.yield_to_classic(&id);
+        out.records.push(empty_record(&id, now.wall));
+        let mut group = ClassicGroup::new(id.clone(), now.wall);
+        group.join(now, ticket, join, &self.config.classic, &mut out);
+        self.staged = Some((id, Group::Classic(group)));
+        out
+    }
+
     pub fn sync(&mut self, now: Now, ticket: Ticket, sync: Sync) -> Out {
+        if self.is_served_by_consumer_group(&sync.identity.group) {
+            return self.sync_consumer_group(now, ticket, sync);
+        }
         let mut out = Decision::nothing();
         let id = sync.identity.group.clone();
         match self.classic(&id) {
             None => out.answers.push((ticket, answers::refuse_sync(ErrorCode::UnknownMemberId))),
             Some(group) => group.sync(now, ticket, sync, &mut out),
         }
+        if !out.records.is_empty() {
+            self.environment.count_rebalance(Kind::Classic);
+        }
         self.arm(&id);
         out
     }
 
-    pub fn heartbeat(&mut self, now: Now, who: &Identity) -> ErrorCode {
-        self.classic(&who.group).map_or(ErrorCode::UnknownMemberId, |group| {
-            group.heartbeat(now, &who.member, who.instance.as_ref(), who.generation)
-        })
+    pub fn heartbeat(&mut self, now: Now, ticket: Ticket, who: &Identity) -> Out {
+        let error = match self.group(&who.group) {
+            Some(Group::Classic(group)) => {
+                group.heartbeat(now, &who.member, who.instance.as_ref(), who.generation)
+            }
+            Some(Group::Modern(group)) if group.kind == Kind::Consumer => {
+                return self.heartbeat_consumer_group(now, ticket, who);
+            }
+            _ => ErrorCode::UnknownMemberId,
+        };
+        Decision::answer(ticket, Answer::Done(error))
     }
 
     pub fn leave(&mut self, now: Now, ticket: Ticket, id: &Arc<str>, leavers: &[Leaver]) -> Out {
+        if self.is_served_by_consumer_group(id) {
+            return self.leave_consumer_group(now, ticket, id, leavers);
+        }
         let mut out = Decision::nothing();
         let config = self.config.classic.clone();
         let members = match self.classic(id) {
@@ -126,7 +187,7 @@ impl GroupMachine {
 }
 
 /// The record of a group before its first generation.
-fn empty_record(id: &Arc<str>, now: Timestamp) -> GroupRecord {
+pub fn empty_record(id: &Arc<str>, now: Timestamp) -> GroupRecord {
     let value = GroupMetadataValue {
         protocol: None,
         leader: None,

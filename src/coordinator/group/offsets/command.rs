@@ -27,6 +27,17 @@ pub struct EndTransaction {
     pub transaction_version: i16,
 }
 
+/// Whether this member may fetch offsets (KIP-848).
+#[derive(Clone, Debug)]
+pub struct ValidateFetch {
+    /// The group.
+    pub group: Arc<str>,
+    /// The member.
+    pub member: Option<Arc<str>>,
+    /// Its epoch.
+    pub epoch: i32,
+}
+
 /// OffsetFetch of one group: the offsets at the high watermark, at once.
 #[derive(Clone, Debug)]
 pub struct FetchOffsets {
@@ -101,8 +112,8 @@ pub struct Commit {
     pub offsets: Vec<PartitionCommit>,
     /// How long to keep them, if an old client sends it.
     pub retention: Option<Duration>,
-    /// The error for a group that does not exist, which depends on the request's version.
-    pub unknown_group: ErrorCode,
+    /// The version of the request, on which some errors depend.
+    pub version: i16,
 }
 
 /// The offset of one partition to commit.

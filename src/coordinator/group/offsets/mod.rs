@@ -8,16 +8,22 @@ mod store;
 use std::sync::Arc;
 
 use self::command::{
-    Commit, FetchedOffset, OffsetErrors, PartitionCommit, Transaction, WantedOffset,
+    Commit, FetchedOffset, OffsetErrors, PartitionCommit, Transaction, ValidateFetch, WantedOffset,
 };
 pub use self::store::Offsets;
 use self::store::tombstone;
 use super::command::Answer;
+use super::kind::Group;
 use super::records::{CommittedOffset, GroupRecord};
 use super::{GroupMachine, Out, Slot};
 use crate::protocol::ErrorCode;
 use crate::replicated::{Decision, Now, Ticket};
 use crate::types::{LeaderEpoch, Offset, Timestamp};
+
+/// First version of OffsetCommit whose clients expect the errors of KIP-848.
+const COMMIT_ERRORS_FROM: i16 = 9;
+/// The same for TxnOffsetCommit (KIP-1319).
+const TRANSACTIONAL_COMMIT_ERRORS_FROM: i16 = 6;
 
 /// Which records a read sees.
 #[derive(Clone, Copy, Debug)]
@@ -73,11 +79,23 @@ impl GroupMachine {
         is_transactional: bool,
     ) -> Result<(), ErrorCode> {
         let who = &commit.identity;
+        let since =
+            if is_transactional { TRANSACTIONAL_COMMIT_ERRORS_FROM } else { COMMIT_ERRORS_FROM };
+        let is_old = commit.version < since;
         if let Some(group) = self.group(&who.group) {
-            return group.validate_commit(now, who, is_transactional);
+            return group.validate_commit(now, commit, is_transactional).map_err(
+                |error| match error {
+                    ErrorCode::StaleMemberEpoch if is_old => ErrorCode::IllegalGeneration,
+                    error => error,
+                },
+            );
         }
         if who.generation >= 0 {
-            return Err(commit.unknown_group);
+            return Err(if is_old {
+                ErrorCode::IllegalGeneration
+            } else {
+                ErrorCode::GroupIdNotFound
+            });
         }
         // A commit without group membership creates the group: in a transaction at once, otherwise
         // only if one of its offsets is accepted.
@@ -85,6 +103,17 @@ impl GroupMachine {
             self.group_or_new(&who.group, now);
         }
         Ok(())
+    }
+
+    /// An error waits for the records that it comes from. A share group has no offsets to hide.
+    pub(super) fn validate_fetch(&mut self, ticket: Ticket, fetch: &ValidateFetch) -> Out {
+        let group = self.group(&fetch.group).and_then(Group::as_modern);
+        match group.map(|group| group.rules.validate_fetch(fetch.member.as_deref(), fetch.epoch)) {
+            None | Some(Ok(()) | Err(ErrorCode::GroupIdNotFound)) => {
+                Decision::read(ticket, Answer::Done(ErrorCode::None))
+            }
+            Some(Err(error)) => Decision::answer(ticket, Answer::Done(error)),
+        }
     }
 
     pub(super) fn delete_offsets(
@@ -99,7 +128,9 @@ impl GroupMachine {
                 Answer::Offsets(OffsetErrors { error, partitions: Vec::new() }),
             )
         };
-        let Some(group) = self.group(id) else { return refuse(ErrorCode::GroupIdNotFound) };
+        let Some(Slot { group, .. }) = self.groups.get(id) else {
+            return refuse(ErrorCode::GroupIdNotFound);
+        };
         if let Err(error) = group.validate_offset_delete() {
             return refuse(error);
         }
@@ -134,8 +165,8 @@ impl GroupMachine {
                 start.filter(|_| !subscribed.may_contain(topic))
             });
             out.records.extend(records);
-            if all && group.is_empty() && group.validate_delete().is_ok() {
-                out.records.extend(group.tombstones());
+            if all && group.expires() {
+                out.records.extend(group.tombstones(id));
             }
         }
     }

@@ -177,6 +177,21 @@ impl Offsets {
         self.groups.contains_key(group)
     }
 
+    /// Whether the group has an offset now, also in an open transaction.
+    pub fn has_any(&self, group: &str) -> bool {
+        self.of_group(group).next().is_some() || self.has_pending(group)
+    }
+
+    /// Records that commit the offsets of a group again.
+    pub fn records(&self, group: &Arc<str>) -> impl Iterator<Item = GroupRecord> {
+        self.of_group(group).map(|(topic, partition, value)| GroupRecord::Offset {
+            group: group.clone(),
+            topic: topic.clone(),
+            partition,
+            value: Some(value.clone()),
+        })
+    }
+
     /// Groups that have committed offsets.
     pub fn groups(&self) -> impl Iterator<Item = &Arc<str>> {
         self.groups.keys()
