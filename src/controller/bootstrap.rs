@@ -8,7 +8,7 @@ use bytes::Bytes;
 
 use crate::cluster::features::{self, FEATURES, Feature, KRAFT_VERSION};
 use crate::cluster::records::{MetadataRecord, level};
-use crate::cluster::{METADATA_VERSION, feature_level};
+use crate::cluster::{METADATA_VERSION, METADATA_VERSIONS, feature_level};
 use crate::protocol::EncodeError;
 use crate::protocol::messages::user_scram_credential_record::UserScramCredentialRecord;
 use crate::raft::{self, FormatRequest, SnapshotError, VoterSet};
@@ -65,8 +65,8 @@ pub fn levels(asked: &Levels, dynamic: bool) -> Result<Levels, FormatError> {
             known.sort_unstable();
             FormatError::UnknownFeature { name: name.clone(), known: known.join(", ") }
         })?;
-        if !feature.served.contains(*level) {
-            let (min, max) = (feature.served.min, feature.served.max);
+        if !feature.levels.contains(*level) {
+            let (min, max) = (feature.levels.min, feature.levels.max);
             let name = name.clone();
             return Err(FormatError::UnsupportedLevel { name, level: *level, min, max });
         }
@@ -87,14 +87,11 @@ pub fn levels(asked: &Levels, dynamic: bool) -> Result<Levels, FormatError> {
         }
         _ => {}
     }
-    let metadata_version = asked.get(METADATA_VERSION).copied().unwrap_or(i16::MAX);
+    let metadata_version = asked.get(METADATA_VERSION).copied().unwrap_or(METADATA_VERSIONS.max);
     let level = |feature: &Feature| match feature.name {
         KRAFT_VERSION => i16::from(dynamic),
-        name => asked.get(name).copied().unwrap_or(if metadata_version >= feature.fresh_since {
-            feature.fresh
-        } else {
-            0
-        }),
+        METADATA_VERSION => metadata_version,
+        name => asked.get(name).copied().unwrap_or_else(|| feature.default_level(metadata_version)),
     };
     Ok(FEATURES.iter().map(|feature| (feature.name.to_owned(), level(feature))).collect())
 }
@@ -152,7 +149,14 @@ mod tests {
     fn a_new_cluster_has_the_newest_supported_features() {
         let fresh = levels(&Levels::new(), true).unwrap();
         assert_eq!((fresh.get(METADATA_VERSION), fresh.get(KRAFT_VERSION)), (Some(&33), Some(&1)));
-        let all = [(METADATA_VERSION, 33), (features::ELR_VERSION, 1), (TRANSACTION_VERSION, 2)];
+        let all = [
+            (METADATA_VERSION, 33),
+            (features::ELR_VERSION, 1),
+            (features::GROUP_VERSION, 1),
+            (features::SHARE_VERSION, 2),
+            (features::STREAMS_VERSION, 1),
+            (TRANSACTION_VERSION, 2),
+        ];
         let all = all.map(|(name, level)| MetadataRecord::from(feature_level(name, level)));
         assert_eq!(records(&fresh), all);
         let of = |metadata_version| {
@@ -170,7 +174,7 @@ mod tests {
         };
         assert!(ask("no.version", 1, true).starts_with("Unsupported feature: no.version. Supp"));
         assert!(ask(METADATA_VERSION, 34, true).contains("the levels are 7 to 33"));
-        assert!(ask("streams.version", 1, true).contains("the levels are 0 to 0"));
+        assert!(ask("streams.version", 2, true).contains("the levels are 0 to 1"));
         assert!(ask(KRAFT_VERSION, 0, true).starts_with("Cannot set kraft.version to 0"));
         assert!(ask(KRAFT_VERSION, 1, false).starts_with("Cannot set kraft.version to 1"));
     }

@@ -135,7 +135,7 @@ impl ControllerMachine {
     /// Why a level cannot be set: this controller, a broker or another controller does not support
     /// it.
     fn reason_not_supported(&self, name: &str, level: i16) -> Option<String> {
-        let supported = features::supported(&self.image);
+        let supported = features::supported();
         let local = (format!("Local controller {}", self.options.node_id), supported.get(name));
         let brokers = self
             .image

@@ -242,12 +242,11 @@ async fn register(
     let mut published = controller.watch();
     let fits =
         |image: &Arc<ClusterImage>| image.metadata_version() >= level::CONTROLLER_REGISTRATION;
-    let image = match published.wait_for(fits).await {
-        Ok(image) => Arc::clone(&image),
-        Err(_gone) => return,
-    };
+    if published.wait_for(fits).await.is_err() {
+        return;
+    }
     drop(published);
-    let features = features::supported(&image);
+    let features = features::supported();
     let request = RegisterController { id, incarnation_id, endpoints, features };
     while let Err(error) = controller.register_controller(request.clone()).await {
         tracing::info!("[ControllerRegistrationManager id={id}] registration failed: {error}");

@@ -109,7 +109,7 @@ fn start(disk: &MemoryDisk) -> Result<Node, String> {
 impl Node {
     /// Registers and unfences this node's broker, and returns its epoch.
     async fn broker(&self) -> Result<i64, ApiError> {
-        let image = self.closer.caught_up(&self.controller).await?;
+        self.closer.caught_up(&self.controller).await?;
         let epoch = self
             .controller
             .register_broker(RegisterBroker {
@@ -117,7 +117,7 @@ impl Node {
                 cluster_id: "cluster".into(),
                 incarnation_id: self.incarnation_id,
                 endpoints: Vec::new(),
-                features: features::supported(&image),
+                features: features::supported(),
                 rack: None,
                 directories: vec![Uuid::from_u128(0xd1_0000)],
                 previous_epoch: -1,

@@ -547,7 +547,7 @@ async fn register(parts: &BrokerParts, endpoints: &[Endpoint]) -> Result<Registe
         cluster_id: parts.cluster_id.clone(),
         incarnation_id: parts.incarnation_id,
         endpoints: endpoints.iter().map(listeners::registered).collect(),
-        features: features::supported(&parts.controller.image()),
+        features: features::supported(),
         rack: config.node().rack.as_deref().map(Into::into),
         directories: parts.log_store.online().map(|directory| directory.id()).collect(),
         previous_epoch: parts.log_store.previous_broker_epoch(),

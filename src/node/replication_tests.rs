@@ -74,7 +74,7 @@ impl Second {
             cluster_id: parts.cluster_id.clone(),
             incarnation_id: platform.random.uuid(),
             endpoints: vec![endpoint],
-            features: features::supported(&parts.controller.image()),
+            features: features::supported(),
             rack: None,
             directories: store.online().map(|directory| directory.id()).collect(),
             previous_epoch: -1,

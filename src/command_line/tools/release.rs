@@ -1,6 +1,9 @@
 //! Names of the levels of `metadata.version`, and the levels of other features that belong to them.
 //! `[P]`
 
+use crate::cluster::METADATA_VERSION;
+use crate::cluster::features::FEATURES;
+
 /// Levels by name, from the lowest that Kafka 4 supports. The name of a release stands for the last
 /// level in it.
 const LEVELS: [(i16, &str); 28] = [
@@ -38,16 +41,6 @@ const LEVELS: [(i16, &str); 28] = [
 /// The latest level that is stable.
 pub const LATEST: &str = "4.4-IV2";
 
-/// For each other feature the `metadata.version` from which on new clusters have level 1, 2 and so on.
-const FEATURES: [(&str, &[i16]); 6] = [
-    ("kraft.version", &[21]),
-    ("transaction.version", &[24, 24]),
-    ("group.version", &[22]),
-    ("eligible.leader.replicas.version", &[26]),
-    ("share.version", &[28, 31]),
-    ("streams.version", &[29]),
-];
-
 /// The level of `4.1-IV0`, or the last stable one of `4.1` or `4.1.2`.
 pub fn level_of_release(name: &str, allow_unstable: bool) -> Result<i16, String> {
     let stable = LEVELS.iter().position(|(_, name)| *name == LATEST).map_or(0, |last| last + 1);
@@ -75,10 +68,8 @@ pub fn name_of_level(level: i16) -> Option<&'static str> {
 
 /// The levels of all other features in a new cluster with this `metadata.version`.
 pub fn levels_of_features(metadata_version: i16) -> impl Iterator<Item = (&'static str, i16)> {
-    FEATURES.iter().map(move |(name, since)| {
-        let levels = since.iter().take_while(|since| **since <= metadata_version).count();
-        (*name, i16::try_from(levels).unwrap_or(0))
-    })
+    let others = FEATURES.iter().filter(|feature| feature.name != METADATA_VERSION);
+    others.map(move |feature| (feature.name, feature.default_level(metadata_version)))
 }
 
 /// The highest level of another feature.

@@ -129,7 +129,7 @@ fn only_active_brokers_join_with_the_epoch_in_which_they_fetched() {
 fn a_replica_in_a_failed_directory_does_not_join() {
     let mut rig = cluster();
     let failed = Uuid::from_u128(0xd002);
-    let mut broker = registration(2, 9, rig.machine.image());
+    let mut broker = registration(2, 9);
     broker.directories = vec![failed, Uuid::from_u128(0xd102)];
     rig.ask(Command::RegisterBroker(broker));
     let epoch = rig.epoch(2);

@@ -173,7 +173,7 @@ impl Rig {
     }
 
     fn register(&mut self, id: i32, incarnation: u128) -> Answer {
-        self.ask(Command::RegisterBroker(registration(id, incarnation, self.machine.image())))
+        self.ask(Command::RegisterBroker(registration(id, incarnation)))
     }
 
     /// Registers a broker and sends heartbeats until it is unfenced.
@@ -210,13 +210,13 @@ impl Rig {
     }
 }
 
-fn registration(id: i32, incarnation: u128, image: &ClusterImage) -> RegisterBroker {
+fn registration(id: i32, incarnation: u128) -> RegisterBroker {
     RegisterBroker {
         id: BrokerId(id),
         cluster_id: "cluster".into(),
         incarnation_id: Uuid::from_u128(incarnation),
         endpoints: Vec::new(),
-        features: features::supported(image),
+        features: features::supported(),
         rack: None,
         directories: vec![Uuid::from_u128(0xd000 + u128::from(id.unsigned_abs()))],
         previous_epoch: -1,
@@ -280,7 +280,7 @@ fn invalid_registrations_are_refused() {
     let mut rig = Rig::new();
     rig.start(1, 7);
     let refused = |rig: &mut Rig, change: &dyn Fn(&mut RegisterBroker)| {
-        let mut request = registration(2, 8, rig.machine.image());
+        let mut request = registration(2, 8);
         change(&mut request);
         match rig.ask(Command::RegisterBroker(request)) {
             Answer::Refused(error) => error.to_string(),
@@ -649,7 +649,7 @@ fn partitions_in_a_failed_directory_lose_their_leader() {
 fn a_broker_does_not_lead_in_a_directory_that_failed_while_it_was_fenced() {
     let mut rig = Rig::new();
     let directories = [0xd001, 0xd002].map(Uuid::from_u128);
-    let mut broker = registration(1, 7, rig.machine.image());
+    let mut broker = registration(1, 7);
     broker.directories = directories.to_vec();
     let Answer::BrokerEpoch(epoch) = rig.ask(Command::RegisterBroker(broker)) else { panic!() };
     let beat = |rig: &mut Rig, failed: &[Uuid]| {
@@ -677,7 +677,7 @@ fn a_broker_does_not_lead_in_a_directory_that_failed_while_it_was_fenced() {
 fn brokers_report_the_directories_of_their_replicas() {
     let mut rig = Rig::new();
     let (first, second) = (Uuid::from_u128(0xd001), Uuid::from_u128(0xd002));
-    let mut broker = registration(1, 7, rig.machine.image());
+    let mut broker = registration(1, 7);
     broker.directories = vec![first, second];
     let Answer::BrokerEpoch(epoch) = rig.ask(Command::RegisterBroker(broker)) else { panic!() };
     let offset = rig.machine.image().offset;
@@ -778,13 +778,16 @@ fn feature_levels_change_only_if_all_brokers_support_them_and_nothing_is_lost() 
     assert!(update(&mut rig, version, 31, UnsafeDowngrade).contains("Unsafe metadata downgrade"));
     assert!(update(&mut rig, version, 31, Upgrade).contains("Can't downgrade the version"));
     let streams = "streams.version";
-    assert!(
-        update(&mut rig, "group.version", 1, Upgrade).contains("does not support this feature")
-    );
+    // A broker of an earlier version of Ottla.
+    let mut old = registration(2, 8);
+    old.features.insert("group.version".into(), crate::cluster::VersionRange { min: 0, max: 0 });
+    rig.ask(Command::RegisterBroker(old));
+    let unsupported = update(&mut rig, "group.version", 1, Upgrade);
+    assert!(unsupported.ends_with("Broker 2 does not support this feature."), "{unsupported}");
     assert_eq!(update(&mut rig, streams, 0, SafeDowngrade), "streams.version 0\n");
     let unknown = update(&mut rig, "no.such.version", 0, SafeDowngrade);
     assert!(unknown.ends_with("Feature no.such.version not found."), "{unknown}");
     assert_eq!(rig.machine.image().features.get("no.such.version"), None);
     assert_eq!(rig.machine.image().feature_level(streams), 0);
-    assert!(update(&mut rig, streams, 1, SafeDowngrade).contains("Local controller 1 does not"));
+    assert!(update(&mut rig, streams, 1, SafeDowngrade).contains("downgrade to a newer version"));
 }

@@ -169,7 +169,7 @@ fn the_last_reassignment_of_a_partition_takes_effect() {
     let mut rig = Rig::new();
     for id in 1..=2 {
         // Of two directories, the broker chooses the replica's.
-        let mut broker = registration(id, 7, rig.machine.image());
+        let mut broker = registration(id, 7);
         broker.directories.push(Uuid::from_u128(0xe000 + u128::from(id.unsigned_abs())));
         rig.ask(Command::RegisterBroker(broker));
         rig.bounce(id);

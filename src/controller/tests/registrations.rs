@@ -74,7 +74,7 @@ fn a_late_heartbeat_does_not_elect_a_broker_that_has_stopped() {
 #[test]
 fn a_registration_is_checked_against_the_newest_feature_levels() {
     let mut rig = Rig::new();
-    let mut old = registration(1, 7, rig.machine.image());
+    let mut old = registration(1, 7);
     old.features.remove(features::TRANSACTION_VERSION);
     let name = features::TRANSACTION_VERSION.to_owned();
     let update = FeatureUpdate { name, level: 1, upgrade: UpgradeType::Upgrade };

@@ -41,7 +41,7 @@ pub async fn handle(
         return refusal(error);
     }
     let image = context.image();
-    let features = features::supported(&image);
+    let features = features::supported();
     let mut answer =
         answer(context.connection.listener.kind, context.api_version, &features, &image);
     answer.api_keys.retain(|offer| !context.broker.telemetry.hides(offer.api_key));

@@ -287,7 +287,7 @@ impl World {
     }
 
     fn beat(&mut self, life: Life) {
-        let levels = features::supported(self.controller.image());
+        let levels = features::supported();
         let Some(process) = self.process(life) else { return };
         let command = match process.epoch {
             None => {
