@@ -1,0 +1,283 @@
+//! Random histories of a group with model clients, and random inputs of the assignor. `[P]`
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use ottla_protocol::ErrorCode;
+use ottla_protocol::messages::streams_group_heartbeat_request::CopartitionGroup;
+use proptest::collection::vec;
+use proptest::prelude::*;
+use proptest::test_runner::RngSeed;
+
+use super::assignor::{Candidate, assign};
+use super::configuration::TaskCount;
+use super::member::Member;
+use super::tasks::{Role, Tasks};
+use super::testing::*;
+use crate::ModernGroup;
+
+const THREADS: usize = 6;
+const PROCESSES: usize = 3;
+
+fn topology() -> [Subtopology; 2] {
+    [part("0", &["in"], &["r"], &[]), part("1", &["r"], &[], &["log"])]
+}
+
+/// A stream thread that behaves as Java's. The last one is static.
+#[derive(Default)]
+struct Thread {
+    /// `None` while it is stopped.
+    id: Option<String>,
+    epoch: i32,
+    owned: Owned,
+    /// What it was told and has not carried out yet.
+    pending: Option<Owned>,
+    reported: Option<Owned>,
+}
+
+#[derive(Clone, Debug)]
+enum Step {
+    Beat { thread: usize, is_lost: bool },
+    Stop { thread: usize, leaves: bool },
+    Wait(u64),
+    Reload(bool),
+    Refuse,
+    Grow,
+    Standbys(i32),
+}
+
+fn step() -> impl Strategy<Value = Step> {
+    prop_oneof![
+        24 => (0..THREADS, 0..6).prop_map(|(thread, n)| Step::Beat { thread, is_lost: n == 0 }),
+        3 => (0..THREADS, any::<bool>()).prop_map(|(thread, leaves)| Step::Stop { thread, leaves }),
+        6 => (0..8000u64).prop_map(Step::Wait),
+        1 => any::<bool>().prop_map(Step::Reload),
+        1 => Just(Step::Refuse),
+        1 => Just(Step::Grow),
+        1 => (0..3).prop_map(Step::Standbys),
+    ]
+}
+
+struct World {
+    shard: Shard,
+    threads: [Thread; THREADS],
+    incarnations: usize,
+    partitions: i32,
+}
+
+impl World {
+    fn new(has_delays: bool) -> Self {
+        let mut shard = Shard::new(&[("in", 3), ("r", 3), ("log", 3)]);
+        if has_delays {
+            shard.settings = Default::default();
+        }
+        Self { shard, threads: Default::default(), incarnations: 0, partitions: 3 }
+    }
+
+    fn send(&mut self, at: usize, mut request: Request) -> Result<Response, ErrorCode> {
+        request.instance_id = (at == THREADS - 1).then(|| "static".into());
+        self.shard.send(&request).map(|it| it.response).map_err(|error| error.code)
+    }
+
+    fn beat(&mut self, at: usize, is_lost: bool) {
+        self.incarnations += 1;
+        let thread = &mut self.threads[at];
+        let id = thread.id.get_or_insert_with(|| format!("m{}", self.incarnations)).clone();
+        if let Some(tasks) = thread.pending.take() {
+            thread.owned = tasks;
+        }
+        let request = match thread.epoch {
+            0 => join(&id, &format!("p{}", at % PROCESSES), &topology()),
+            epoch if thread.reported.as_ref() == Some(&thread.owned) => beat(&id, epoch),
+            epoch => report(&id, epoch, &thread.owned),
+        };
+        let result = self.send(at, request);
+        let thread = &mut self.threads[at];
+        thread.reported = None;
+        match result {
+            _ if is_lost => {}
+            Ok(response) => {
+                thread.reported = Some(thread.owned.clone());
+                (thread.epoch, thread.pending) = (response.member_epoch, assigned(&response));
+            }
+            Err(ErrorCode::CoordinatorNotAvailable) => {}
+            Err(
+                ErrorCode::FencedMemberEpoch
+                | ErrorCode::UnknownMemberId
+                | ErrorCode::UnreleasedInstanceId,
+            ) => *thread = Thread { id: Some(id), ..Thread::default() },
+            Err(other) => panic!("{other}"),
+        }
+    }
+
+    fn carry_out(&mut self, step: &Step) {
+        match *step {
+            Step::Beat { thread, is_lost } => self.beat(thread, is_lost),
+            Step::Stop { thread, leaves } => {
+                let stopped = std::mem::take(&mut self.threads[thread]);
+                if let Some(id) = stopped.id.filter(|_| leaves) {
+                    let _ =
+                        self.send(thread, beat(&id, if thread == THREADS - 1 { -2 } else { -1 }));
+                }
+            }
+            Step::Wait(millis) => self.shard.wait(millis),
+            Step::Reload(is_reversed) => {
+                let state = |shard: &mut Shard| {
+                    let members: BTreeMap<_, _> = shard.group.members.clone().into_iter().collect();
+                    (shard.describe(), members, shard.group.metadata.clone())
+                };
+                let before = state(&mut self.shard);
+                self.shard.reload(is_reversed);
+                assert_eq!(state(&mut self.shard), before);
+            }
+            Step::Refuse => self.shard.refuses = true,
+            Step::Grow => {
+                self.partitions += 1;
+                for topic in ["in", "r", "log"] {
+                    self.shard.set_topic(topic, self.partitions);
+                }
+            }
+            Step::Standbys(count) => self.shard.settings.streams.num_standby_replicas = count,
+        }
+        self.check_owners();
+    }
+
+    /// Threads that the group has removed do not count: their commits are refused.
+    fn check_owners(&self) {
+        let (mut active, mut in_process) = (BTreeSet::new(), BTreeSet::new());
+        for (at, thread) in self.threads.iter().enumerate() {
+            if !thread.id.as_ref().is_some_and(|id| self.shard.group.members.contains_key(&**id)) {
+                continue;
+            }
+            // It may have begun with what it was told.
+            let both = || [Some(&thread.owned), thread.pending.as_ref()].into_iter().flatten();
+            for task in both().flat_map(|owned| &owned[0]).collect::<BTreeSet<_>>() {
+                assert!(active.insert(task), "{task:?} is active twice");
+            }
+            for task in both().flatten().flatten().collect::<BTreeSet<_>>() {
+                assert!(in_process.insert((at % PROCESSES, task)), "a process has {task:?} twice");
+            }
+        }
+    }
+
+    fn settle(&mut self) {
+        self.shard.refuses = false;
+        for _ in 0..20 {
+            for thread in 0..THREADS {
+                self.carry_out(&Step::Beat { thread, is_lost: false });
+            }
+            self.shard.wait(5000);
+        }
+        assert_eq!(self.shard.group.state_name(), "Stable");
+        let count = |role: usize| self.threads.iter().map(|it| it.owned[role].len()).sum::<usize>();
+        let standbys = self.partitions * self.shard.settings.streams.num_standby_replicas;
+        assert_eq!([count(0), count(1)], [2 * self.partitions as usize, standbys as usize]);
+
+        self.shard.wait(60_000);
+        let group = &self.shard.group;
+        assert!(group.is_empty() && group.targets.is_empty() && group.reports.is_empty());
+        assert!(group.static_members.is_empty() && group.stable_members.is_empty());
+    }
+}
+
+fn candidates(processes: &[u8], tasks: &[Tasks]) -> Vec<Candidate> {
+    let members = processes.iter().enumerate().map(|(at, process)| {
+        let mut member = Member::new(at.to_string().into());
+        Arc::make_mut(&mut member.profile).process = process.to_string().into();
+        member.progress.assigned = Arc::new(tasks.get(at).cloned().unwrap_or_default());
+        (member, None)
+    });
+    members.collect()
+}
+
+fn active(tasks: &Tasks) -> BTreeSet<(&str, i32)> {
+    let active = tasks.0.iter().filter(|(_, grant)| grant.role == Role::Active);
+    active.map(|(task, _)| (&*task.subtopology, task.partition)).collect()
+}
+
+fn any_subtopology() -> impl Strategy<Value = Subtopology> {
+    let names = |names: &'static [&'static str]| vec(prop::sample::select(names), 0..3);
+    let inputs = names(&["x", "y", "r1", "r2", "r3"]);
+    let fixed = prop::sample::select(&[0, 0, 0, 3, i32::MAX][..]);
+    let indexes = || vec(0..2i16, 0..2);
+    (inputs, names(&["r1", "r2", "r3"]), names(&["x", "log", "r1"]), fixed, indexes(), indexes())
+        .prop_map(|(inputs, sinks, logs, fixed, source_topics, repartition_source_topics)| {
+            let mut part = part("", &inputs, &sinks, &logs);
+            part.repartition_source_topics.iter_mut().take(1).for_each(|it| it.partitions = fixed);
+            let group =
+                CopartitionGroup { source_topics, repartition_source_topics, ..Default::default() };
+            Subtopology { copartition_groups: vec![group], ..part }
+        })
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig {
+        rng_seed: RngSeed::Fixed(1071),
+        failure_persistence: None,
+        cases: 64,
+        ..ProptestConfig::default()
+    })]
+
+    #[test]
+    fn no_task_has_two_owners_and_all_are_owned_in_the_end(
+        has_delays: bool,
+        steps in vec(step(), 0..150),
+    ) {
+        let mut world = World::new(has_delays);
+        steps.iter().for_each(|step| world.carry_out(step));
+        world.settle();
+    }
+
+    #[test]
+    fn assignments_are_complete_balanced_and_sticky(
+        processes in vec(0..5u8, 2..12),
+        counts in vec((1..12, any::<bool>()), 1..4),
+        standbys in 0..3usize,
+    ) {
+        let counts = counts.into_iter().map(|(count, is_stateful)| TaskCount { count, is_stateful });
+        let parts: BTreeMap<Arc<str>, _> = (0..).map(|id| format!("{id}").into()).zip(counts).collect();
+        let old = assign(&candidates(&processes[..processes.len() - 1], &[]), &parts, standbys);
+        let new = assign(&candidates(&processes, &old), &parts, standbys);
+
+        let replicas = (standbys + 1).min(BTreeSet::from_iter(&processes).len());
+        let mut holders: BTreeMap<_, Vec<_>> = BTreeMap::new();
+        for (tasks, process) in new.iter().zip(&processes) {
+            tasks.0.keys().for_each(|task| holders.entry(task).or_default().push(process));
+        }
+        for (task, holders) in &holders {
+            let expected = if parts[&task.subtopology].is_stateful { replicas } else { 1 };
+            prop_assert_eq!((holders.len(), BTreeSet::from_iter(holders).len()), (expected, expected));
+        }
+        let total = parts.values().map(|it| it.count as usize).sum::<usize>();
+        prop_assert_eq!(new.iter().flat_map(active).collect::<BTreeSet<_>>().len(), total);
+        prop_assert_eq!(new.iter().flat_map(active).count(), total);
+        let each = total / processes.len();
+        prop_assert!(new.iter().all(|tasks| [each, each + 1].contains(&active(tasks).len())));
+        // Only what the new member must get has moved.
+        let moved = old.iter().zip(&new).map(|(old, new)| active(old).difference(&active(new)).count());
+        prop_assert_eq!(moved.sum::<usize>(), each);
+        let again = assign(&candidates(&processes, &new), &parts, standbys);
+        prop_assert!(again.iter().map(active).eq(new.iter().map(active)));
+    }
+
+    #[test]
+    fn any_topology_gets_an_error_a_status_or_tasks(mut parts in vec(any_subtopology(), 1..4)) {
+        parts.iter_mut().zip(0..).for_each(|(part, id)| part.subtopology_id = format!("{id}").into());
+        let mut shard = Shard::new(&[("x", 2), ("y", 3)]);
+        let request = join("a", "p", &parts);
+        if let Some(missing) = shard.send(&request).ok().and_then(|it| it.missing_topics) {
+            for topic in missing.iter() {
+                prop_assert!(topic.num_partitions > 0);
+                shard.set_topic(&topic.name, topic.num_partitions.min(10));
+            }
+        }
+        match shard.send(&request) {
+            Ok(beat) => {
+                let has_tasks = !assigned(&beat.response).unwrap()[0].is_empty();
+                prop_assert_eq!(beat.missing_topics, None);
+                prop_assert_eq!(has_tasks, beat.response.status.unwrap().is_empty());
+            }
+            Err(error) => prop_assert_eq!(error.code, ErrorCode::StreamsInvalidTopology),
+        }
+    }
+}

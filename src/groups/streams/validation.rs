@@ -1,0 +1,181 @@
+//! The checks of a heartbeat that need no group, and the limits of a topology. `[P]`
+
+use indexmap::IndexSet;
+use ottla_protocol::messages::streams_group_heartbeat_request::{
+    StreamsGroupHeartbeatRequest, Subtopology, Topology,
+};
+use ottla_protocol::{ErrorCode, Str};
+
+use super::member::{JOIN_EPOCH, STATIC_LEAVE_EPOCH};
+use crate::Error;
+
+pub(super) const MAX_SUBTOPOLOGIES: usize = 2000;
+/// Of topics, their settings, copartition groups and their elements together.
+const MAX_TOPOLOGY_ENTRIES: usize = 50_000;
+/// Of active tasks. The record of a member that has all of them fits into a batch.
+pub(super) const MAX_TASKS: usize = 100_000;
+const MAX_CLIENT_TAGS: usize = 100;
+
+pub(super) fn invalid_request(text: impl Into<String>) -> Error {
+    Error::new(ErrorCode::InvalidRequest, text)
+}
+
+pub(super) fn invalid_topology(text: impl Into<String>) -> Error {
+    Error::new(ErrorCode::StreamsInvalidTopology, text)
+}
+
+fn require(condition: bool, text: &str) -> Result<(), Error> {
+    if condition { Ok(()) } else { Err(invalid_request(text)) }
+}
+
+/// Checks a heartbeat before it is sent to its group, with Kafka's errors in Kafka's order.
+pub fn validate(request: &StreamsGroupHeartbeatRequest) -> Result<(), Error> {
+    let mut parts = request.topology.iter().flat_map(|topology| &topology.subtopologies);
+    require(
+        parts.all(|part| part.source_topic_regex.is_empty()),
+        "Regular expressions for source topics are not supported yet.",
+    )?;
+    let has_text = |text: &Str| text.as_bytes().iter().any(|byte| *byte > b' ');
+    require(has_text(&request.member_id), "MemberId can't be empty.")?;
+    require(has_text(&request.group_id), "GroupId can't be empty.")?;
+    require(request.instance_id.as_ref().is_none_or(has_text), "InstanceId can't be empty.")?;
+    require(request.rack_id.as_ref().is_none_or(has_text), "RackId can't be empty.")?;
+    match request.member_epoch {
+        JOIN_EPOCH => validate_join(request)?,
+        STATIC_LEAVE_EPOCH => require(request.instance_id.is_some(), "InstanceId can't be null.")?,
+        epoch if epoch < STATIC_LEAVE_EPOCH => {
+            let text = format!("MemberEpoch is {epoch}, but must be greater than or equal to -2.");
+            return Err(invalid_request(text));
+        }
+        _ => {}
+    }
+    let lists = [&request.active_tasks, &request.standby_tasks, &request.warmup_tasks];
+    require(
+        lists.iter().all(|list| list.is_some() == request.active_tasks.is_some()),
+        "If one task-type is non-null, all must be non-null.",
+    )?;
+    require(
+        request.member_epoch == JOIN_EPOCH || request.topology.is_none(),
+        "Topology can only be provided when (re-)joining.",
+    )?;
+    validate_tags_and_offsets(request)
+}
+
+fn validate_join(request: &StreamsGroupHeartbeatRequest) -> Result<(), Error> {
+    require(
+        request.rebalance_timeout_ms != -1,
+        "RebalanceTimeoutMs must be provided in first request.",
+    )?;
+    for (tasks, text) in [
+        (&request.active_tasks, "ActiveTasks must be empty when (re-)joining."),
+        (&request.standby_tasks, "StandbyTasks must be empty when (re-)joining."),
+        (&request.warmup_tasks, "WarmupTasks must be empty when (re-)joining."),
+    ] {
+        require(tasks.as_ref().is_some_and(Vec::is_empty), text)?;
+    }
+    match &request.topology {
+        Some(topology) => validate_topology(topology),
+        None => Err(invalid_request("Topology must be non-null when (re-)joining.")),
+    }
+}
+
+fn validate_tags_and_offsets(request: &StreamsGroupHeartbeatRequest) -> Result<(), Error> {
+    let tags = request.client_tags.as_deref().unwrap_or_default();
+    if tags.len() > MAX_CLIENT_TAGS {
+        return Err(invalid_request(format!("There are more than {MAX_CLIENT_TAGS} client tags.")));
+    }
+    if let Some(key) = repeated(tags.iter().map(|tag| &tag.key)) {
+        return Err(invalid_request(format!("Client tag {key} is given twice.")));
+    }
+    for offsets in [&request.task_offsets, &request.task_end_offsets].into_iter().flatten() {
+        if offsets.len() > MAX_TASKS {
+            return Err(invalid_request(format!("There are more than {MAX_TASKS} task offsets.")));
+        }
+        let mut seen = IndexSet::new();
+        if let Some(it) = offsets.iter().find(|it| !seen.insert((&it.subtopology_id, it.partition)))
+        {
+            return Err(invalid_request(format!(
+                "Task offsets contain a duplicate entry for subtopology {} and partition {}.",
+                it.subtopology_id, it.partition
+            )));
+        }
+    }
+    Ok(())
+}
+
+/// Refuses what is too large, and what Kafka could not load or configure.
+fn validate_topology(topology: &Topology) -> Result<(), Error> {
+    let parts = &topology.subtopologies;
+    let mut changelogs = parts.iter().flat_map(|part| &part.state_changelog_topics);
+    if let Some(topic) = changelogs.find(|topic| topic.partitions != 0) {
+        return Err(invalid_topology(format!(
+            "Changelog topic {} must have an undefined partition count, but it is set to {}.",
+            topic.name, topic.partitions
+        )));
+    }
+    if topology.epoch < 0 {
+        let text = "Topology epoch must be non-negative.";
+        return Err(Error::new(ErrorCode::StreamsInvalidTopologyEpoch, text));
+    }
+    if parts.len() > MAX_SUBTOPOLOGIES {
+        let text = format!("The topology has more than {MAX_SUBTOPOLOGIES} subtopologies.");
+        return Err(invalid_topology(text));
+    }
+    if parts.iter().map(count_entries).sum::<usize>() > MAX_TOPOLOGY_ENTRIES {
+        return Err(invalid_topology(format!(
+            "The topology has more than {MAX_TOPOLOGY_ENTRIES} topics, settings and copartition \
+             entries."
+        )));
+    }
+    if let Some(id) = repeated(parts.iter().map(|part| &part.subtopology_id)) {
+        return Err(invalid_topology(format!("Subtopology {id} is given twice.")));
+    }
+    parts.iter().try_for_each(validate_subtopology)
+}
+
+fn count_entries(part: &Subtopology) -> usize {
+    let internal = part.repartition_source_topics.iter().chain(&part.state_changelog_topics);
+    let groups = part.copartition_groups.iter().map(|it| {
+        1 + it.source_topics.len()
+            + it.source_topic_regex.len()
+            + it.repartition_source_topics.len()
+    });
+    part.source_topics.len()
+        + part.repartition_sink_topics.len()
+        + internal.map(|topic| 1 + topic.topic_configs.len()).chain(groups).sum::<usize>()
+}
+
+fn validate_subtopology(part: &Subtopology) -> Result<(), Error> {
+    let refuse = |what: String| {
+        Err(invalid_topology(format!("Subtopology {} has {what}.", part.subtopology_id)))
+    };
+    for topics in [&part.repartition_source_topics, &part.state_changelog_topics] {
+        if let Some(name) = repeated(topics.iter().map(|topic| &topic.name)) {
+            return refuse(format!("topic {name} twice"));
+        }
+        for topic in topics {
+            if topic.partitions < 0 {
+                return refuse(format!("a negative partition count for topic {}", topic.name));
+            }
+            if let Some(key) = repeated(topic.topic_configs.iter().map(|it| &it.key)) {
+                return refuse(format!("setting {key} twice for topic {}", topic.name));
+            }
+        }
+    }
+    let are_below = |indexes: &[i16], len: usize| {
+        indexes.iter().all(|index| usize::try_from(*index).is_ok_and(|index| index < len))
+    };
+    for group in &part.copartition_groups {
+        if !are_below(&group.source_topics, part.source_topics.len())
+            || !are_below(&group.repartition_source_topics, part.repartition_source_topics.len())
+        {
+            return refuse("a copartition group with an index that no topic has".to_owned());
+        }
+    }
+    Ok(())
+}
+
+fn repeated<'a>(mut names: impl Iterator<Item = &'a Str>) -> Option<&'a Str> {
+    let mut seen = IndexSet::new();
+    names.find(|name| !seen.insert(name.as_bytes()))
+}
