@@ -12,6 +12,7 @@ mod quoted;
 mod records;
 mod settings;
 pub mod share;
+pub mod streams;
 mod timers;
 mod topics;
 
