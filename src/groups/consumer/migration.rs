@@ -19,8 +19,7 @@ use super::update::{Change, epoch_record};
 use super::{ConsumerGroup, INITIAL_EPOCH};
 use crate::assignor::Assignment;
 use crate::{
-    ClassicMember, ClassicState, Context, Downgrade, Error, ModernGroup as _, Outcome, Quoted,
-    Topics,
+    ClassicMember, ClassicState, Context, Downgrade, Error, ModernGroup as _, Outcome, Topics,
 };
 
 /// The protocol type of classic groups whose subscriptions and assignments the broker can read.
@@ -164,10 +163,6 @@ impl ConsumerGroup {
             records
                 .push(Current { epoch, previous_epoch, assigned, ..Current::default() }.record(id));
         }
-        out.notices.push(format!(
-            "Group {}: changes from the classic to the consumer protocol",
-            Quoted(&id)
-        ));
         let mut group = Self::new(id);
         records.iter().for_each(|record| group.replay(record));
         group.activate(context);
@@ -226,9 +221,5 @@ impl ConsumerGroup {
             members: members.collect(),
         };
         out.downgrade = Some(Downgrade { state, rebalance });
-        out.notices.push(format!(
-            "Group {}: changes from the consumer to the classic protocol",
-            Quoted(&self.id)
-        ));
     }
 }
