@@ -112,6 +112,9 @@ table! {
     SyncGroup => groups::sync_group, Broker, Local, Group(Read), waits_for_members;
     DescribeGroups => groups::describe_groups, Broker, Local, PerResource;
     ListGroups => groups::list_groups, Broker, Local, PerResource;
+    ConsumerGroupHeartbeat => groups::consumer_group_heartbeat, Broker, Local,
+        Both(Group(Read), PerResource);
+    ConsumerGroupDescribe => groups::consumer_group_describe, Broker, Local, PerResource;
     SaslHandshake => security::sasl_handshake, Broker Controller, Local, Open;
     SaslAuthenticate => security::sasl_authenticate, Broker Controller, Local, Open;
     ApiVersions => cluster::api_versions, Broker Controller, Local, Open, negotiates_version;

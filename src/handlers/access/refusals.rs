@@ -57,6 +57,7 @@ macro_rules! with_error_code {
 
 with_error_code! {
     Heartbeat LeaveGroup SyncGroup OffsetDelete AddOffsetsToTxn EndTxn DescribeLogDirs
+    ConsumerGroupHeartbeat
     ListConfigResources Vote BeginQuorumEpoch EndQuorumEpoch FetchSnapshot UpdateRaftVoter Envelope
     BrokerRegistration BrokerHeartbeat AllocateProducerIds AlterPartition AssignReplicasToDirs
 }

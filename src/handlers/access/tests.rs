@@ -266,6 +266,7 @@ fn refuse_groups_and_transactions(node: &mut Secured) {
     node.refuses(request!(SyncGroup, group_id: "g".into()), read);
     node.refuses(request!(Heartbeat, group_id: "g".into()), read);
     node.refuses(request!(LeaveGroup, group_id: "g".into()), read);
+    node.refuses(request!(ConsumerGroupHeartbeat, group_id: "g".into()), read);
     node.refuses(offset_commit(), read);
     node.refuses(request!(OffsetDelete, group_id: "g".into()), &[group(Delete)]);
 
@@ -360,6 +361,7 @@ fn every_rule_for_whole_requests_refuses_with_the_error_of_kafka() {
         CreatePartitions CreateDelegationToken \
         RenewDelegationToken ExpireDelegationToken DescribeDelegationToken DeleteGroups \
         IncrementalAlterConfigs DescribeProducers DescribeTransactions ListTransactions \
+        ConsumerGroupDescribe \
         GetTelemetrySubscriptions PushTelemetry DescribeTopicPartitions";
     let mut node = Secured::start();
     refuse_groups_and_transactions(&mut node);
@@ -461,6 +463,33 @@ fn a_transaction_needs_its_id_and_gains_no_denied_partition() {
         node.call(0, &request!(DescribeTransactions, transactional_ids: vec!["x".into()]));
     let topics = described.transaction_states[0].topics.iter().map(|topic| &*topic.topic);
     assert_eq!(topics.collect::<Vec<_>>(), ["u"]);
+}
+
+#[test]
+fn a_consumer_group_shows_only_topics_that_may_be_described() {
+    let node = Secured::start();
+    node.create("__consumer_offsets");
+    node.grant_only(&[group(Read), group(Describe), topic(Describe, "t")]);
+    let join = request!(ConsumerGroupHeartbeat, group_id: "g".into(), member_id: "m".into(),
+        rebalance_timeout_ms: 60_000, topic_partitions: Some(Vec::new()));
+    let mut by_name = join.clone();
+    by_name.subscribed_topic_names = Some(vec!["t".into(), "u".into()]);
+    assert_eq!(node.call(1, &by_name).error_code, TOPIC_DENIED);
+
+    let mut by_regex = join;
+    by_regex.subscribed_topic_regex = Some(".*".into());
+    let assigned = attempts().find_map(|_| {
+        let topics = node.call(1, &by_regex).assignment?.topic_partitions;
+        (!topics.is_empty()).then(|| Vec::from_iter(topics.iter().map(|it| it.topic_id)))
+    });
+    assert_eq!(assigned, Some(vec![node.topics[0].1]));
+
+    let describe = request!(ConsumerGroupDescribe, group_ids: vec!["g".into(), "h".into()]);
+    assert_eq!(errors(&node.call(1, &describe)), [GROUP_DENIED]);
+    node.grant_only(&[group(Describe)]);
+    let response = node.call(1, &describe);
+    assert_eq!(errors(&response), [TOPIC_DENIED, GROUP_DENIED]);
+    assert!(response.groups[0].members.is_empty());
 }
 
 #[test]

@@ -1,6 +1,8 @@
 //! APIs for consumer groups and their committed offsets.
 
 pub mod answers;
+pub mod consumer_group_describe;
+pub mod consumer_group_heartbeat;
 pub mod delete_groups;
 pub mod describe_groups;
 mod enabled;
