@@ -3,6 +3,7 @@
 //! A coordinator on this broker is called directly. Operations for another broker share requests.
 //! All are idempotent, so they are repeated while a coordinator moves or loads.
 
+pub mod offsets;
 mod remote;
 
 use std::sync::Arc;

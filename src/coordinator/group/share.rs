@@ -1,65 +1,105 @@
-//! Share groups in their shard. They are loaded and can be deleted, but serve no requests yet. `[P]`
+//! The commands of share groups. Their rules are in [`ottla_groups::share`]. `[P]`
 
 use std::sync::Arc;
-use std::time::Duration;
 
-use ottla_groups::{CommittedPartition, Committer, Context, Entry, ModernGroup, Outcome};
+use ottla_groups::Client;
+use ottla_groups::share::{Heartbeat, ShareGroup, StateChange, StateChanged};
 
-use super::{GroupMachine, Out};
-use crate::protocol::ErrorCode;
+use super::command::kind_commands;
+use super::{Access, GroupMachine, Out};
+use crate::protocol::messages::share_group_describe_response::DescribedGroup;
+use crate::protocol::messages::share_group_heartbeat_response::ShareGroupHeartbeatResponse;
 use crate::replicated::{Now, Ticket};
+use crate::types::{Offset, TopicId};
 
+/// ShareGroupHeartbeat.
 #[derive(Clone, Debug)]
-pub enum Command {}
+pub struct ShareHeartbeat {
+    pub group: Arc<str>,
+    pub client: Client,
+    pub heartbeat: Heartbeat,
+}
 
-#[derive(Clone, Debug, PartialEq)]
-pub enum Answer {}
+/// One group of a ShareGroupDescribe.
+#[derive(Clone, Debug)]
+pub struct DescribeShareGroup {
+    pub group: Arc<str>,
+}
 
-impl Command {
-    pub fn group(&self) -> &Arc<str> {
-        match *self {}
-    }
+/// Lists the partitions that have state.
+#[derive(Clone, Debug)]
+pub struct ListSharePartitions {
+    pub group: Arc<str>,
+}
+
+/// Begins to set start offsets. Creates the group if it is missing.
+#[derive(Clone, Debug)]
+pub struct AlterShareOffsets {
+    pub group: Arc<str>,
+    pub offsets: Vec<(TopicId, i32, Offset)>,
+}
+
+/// Begins to delete the state of these topics, or of all.
+#[derive(Clone, Debug)]
+pub struct DeleteShareOffsets {
+    pub group: Arc<str>,
+    pub topics: Option<Vec<TopicId>>,
+}
+
+/// Ends the [`StateChange`] that another command has returned.
+#[derive(Clone, Debug)]
+pub struct ShareStateChanged {
+    pub group: Arc<str>,
+    pub changed: StateChanged,
+}
+
+kind_commands! {
+    for Share;
+    ShareHeartbeat => (ShareGroupHeartbeatResponse, Option<StateChange>),
+    DescribeShareGroup => DescribedGroup,
+    ListSharePartitions => Vec<(TopicId, Vec<i32>)>,
+    AlterShareOffsets => StateChange,
+    DeleteShareOffsets => StateChange,
+    ShareStateChanged => (),
 }
 
 impl GroupMachine {
-    pub(super) fn share_command(&mut self, _: Now, _: Ticket, command: Command) -> Out {
-        match command {}
-    }
-}
-
-#[derive(Debug)]
-pub struct ShareGroup;
-
-impl ShareGroup {
-    pub fn new(_: Arc<str>) -> Self {
-        Self
-    }
-}
-
-impl ModernGroup for ShareGroup {
-    fn replay(&mut self, _: &Entry) {}
-    fn activate(&mut self, _: &Context<'_>) {}
-    fn deadline(&self) -> Option<Duration> {
-        None
-    }
-    fn expire(&mut self, _: &Context<'_>, _: &mut Outcome) {}
-    fn state_name(&self) -> &'static str {
-        "Empty"
-    }
-    fn is_empty(&self) -> bool {
-        true
-    }
-    fn validate_commit(
-        &self,
-        _: &Committer<'_>,
-        _: &mut dyn Iterator<Item = CommittedPartition<'_>>,
-    ) -> Result<(), ErrorCode> {
-        Err(ErrorCode::GroupIdNotFound)
-    }
-    fn validate_fetch(&self, _: Option<&str>, _: i32) -> Result<(), ErrorCode> {
-        Ok(())
-    }
-    fn is_subscribed_to(&self, _: &str) -> bool {
-        false
+    pub(super) fn share_command(&mut self, now: Now, ticket: Ticket, command: Command) -> Out {
+        let access = match &command {
+            Command::ShareHeartbeat(it) if it.heartbeat.joins() => Access::Create,
+            Command::AlterShareOffsets(_) => Access::Create,
+            Command::ShareHeartbeat(_) | Command::ShareStateChanged(_) => Access::Existing,
+            Command::DescribeShareGroup(_)
+            | Command::ListSharePartitions(_)
+            | Command::DeleteShareOffsets(_) => Access::Read,
+        };
+        let id = command.group();
+        self.update(
+            now,
+            ticket,
+            id,
+            access,
+            |group: &mut ShareGroup, context, out| match &command {
+                Command::ShareHeartbeat(it) => group
+                    .heartbeat(context, &it.client, &it.heartbeat, out)
+                    .map(ShareHeartbeat::respond),
+                Command::DescribeShareGroup(_) => {
+                    Ok(DescribeShareGroup::respond(group.describe(context)))
+                }
+                Command::ListSharePartitions(_) => {
+                    Ok(ListSharePartitions::respond(group.initialized_partitions()))
+                }
+                Command::AlterShareOffsets(it) => {
+                    group.alter_offsets(context, &it.offsets, out).map(AlterShareOffsets::respond)
+                }
+                Command::DeleteShareOffsets(it) => group
+                    .delete_offsets(context, it.topics.as_deref(), out)
+                    .map(DeleteShareOffsets::respond),
+                Command::ShareStateChanged(it) => {
+                    group.state_changed(context, &it.changed, out);
+                    Ok(ShareStateChanged::respond(()))
+                }
+            },
+        )
     }
 }

@@ -1,5 +1,23 @@
 //! Share groups (KIP-932): their members, the delivery of records, and the state of partitions.
 
+pub mod alter_share_group_offsets;
+pub mod delete_share_group_offsets;
+pub mod describe_share_group_offsets;
+#[cfg(test)]
+mod group_tests;
+pub mod share_group_describe;
+pub mod share_group_heartbeat;
 pub mod share_group_state;
+mod state_change;
 #[cfg(test)]
 mod state_tests;
+
+use ottla_groups::{Error, Kind};
+
+pub use self::state_change::delete_group_state;
+use super::RequestContext;
+use super::groups::require_kind;
+
+fn require_share_groups(context: &RequestContext<'_>) -> Result<(), Error> {
+    require_kind(&context.broker.config.current(), &context.image(), Kind::Share)
+}

@@ -10,12 +10,12 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use ottla_groups::consumer::ConsumerGroup;
+use ottla_groups::share::ShareGroup;
 use ottla_groups::{Entry, Key, Kind, ModernGroup, Part};
 
 pub use self::history::Histories;
 pub use self::shard::Access;
 use super::records::GroupRecord;
-use super::share::ShareGroup;
 use super::streams::StreamsGroup;
 
 /// The rules of one kind.

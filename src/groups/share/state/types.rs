@@ -172,6 +172,9 @@ impl From<ErrorCode> for StateError {
                 "The server disconnected before a response was received."
             }
             ErrorCode::ClusterAuthorizationFailed => "Cluster authorization failed.",
+            ErrorCode::GroupAuthorizationFailed => "Group authorization failed.",
+            ErrorCode::TopicAuthorizationFailed => "Topic authorization failed.",
+            ErrorCode::InvalidGroupId => "The group id is invalid.",
             ErrorCode::UnknownServerError => {
                 "The server experienced an unexpected error when processing the request."
             }

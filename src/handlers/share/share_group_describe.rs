@@ -1,0 +1,83 @@
+//! ShareGroupDescribe (77): epochs, members and assignments of share groups.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use ottla_groups::Error;
+
+use super::require_share_groups;
+use crate::broker::authorizer::{Operation, ResourceType};
+use crate::coordinator::group::share::DescribeShareGroup;
+use crate::handlers::RequestContext;
+use crate::handlers::answer_limit::AnswerLimit;
+use crate::handlers::duplicates::Named;
+use crate::protocol::messages::share_group_describe_request::ShareGroupDescribeRequest;
+use crate::protocol::messages::share_group_describe_response::{
+    DescribedGroup, Member, ShareGroupDescribeResponse,
+};
+use crate::protocol::{ErrorCode, Str};
+
+/// Answers a ShareGroupDescribe.
+pub async fn handle(
+    context: &RequestContext<'_>,
+    request: ShareGroupDescribeRequest,
+) -> ShareGroupDescribeResponse {
+    let enabled = require_share_groups(context).map_err(|error| error.code);
+    let mut response = ShareGroupDescribeResponse::default();
+    let mut limit = AnswerLimit::new();
+    // Each group once, because a description can be long.
+    for group_id in request.group_ids.into_iter().collect::<Named<_>>().distinct() {
+        let described = match enabled {
+            Ok(()) => describe(context, &group_id, &mut limit).await,
+            Err(code) => Err(code.into()),
+        };
+        response.groups.push(match described {
+            Ok(group) if request.include_authorized_operations => DescribedGroup {
+                authorized_operations: context
+                    .authorized_operations(ResourceType::Group, &group_id),
+                ..group
+            },
+            Ok(group) => group,
+            Err(Error { code, message }) => {
+                let (error_code, error_message) = (code.code(), message.map(Str::from));
+                DescribedGroup { error_code, error_message, group_id, ..Default::default() }
+            }
+        });
+    }
+    response
+}
+
+async fn describe(
+    context: &RequestContext<'_>,
+    id: &Str,
+    limit: &mut AnswerLimit,
+) -> Result<DescribedGroup, Error> {
+    if !context.is_allowed(Operation::Describe, ResourceType::Group, id) {
+        return Err(ErrorCode::GroupAuthorizationFailed.into());
+    }
+    if id.is_empty() {
+        return Err(ErrorCode::InvalidGroupId.into());
+    }
+    let id: Arc<str> = Arc::from(id);
+    let group = context.submit_to_group(&id, DescribeShareGroup { group: id.clone() }).await??;
+    let topics = group.members.iter().flat_map(|member| &member.assignment.topic_partitions);
+    let names: BTreeSet<&Str> = topics.map(|topic| &topic.topic_name).collect();
+    if !names.iter().all(|name| context.is_allowed(Operation::Describe, ResourceType::Topic, name))
+    {
+        let text =
+            "The group has described topic(s) that the client is not authorized to describe.";
+        return Err(Error::new(ErrorCode::TopicAuthorizationFailed, text));
+    }
+    limit
+        .take(group.members.iter().map(estimated_size).sum())
+        .map_err(|error| Error::new(error.code, error.message.unwrap_or_default()))?;
+    Ok(group)
+}
+
+fn estimated_size(member: &Member) -> usize {
+    let texts =
+        member.subscribed_topic_names.iter().chain(&member.rack_id).chain([&member.client_id]);
+    let topics = member.assignment.topic_partitions.iter();
+    let topics = topics.map(|it| 24 + it.topic_name.len() + 4 * it.partitions.len());
+    150 + texts.map(|text| 2 + text.as_bytes().len()).chain(topics).sum::<usize>()
+}
