@@ -196,6 +196,14 @@ table! {
     AddRaftVoter => quorum::add_raft_voter, Broker Controller, Forwarded, Cluster(Alter);
     RemoveRaftVoter => quorum::remove_raft_voter, Broker Controller, Forwarded, Cluster(Alter);
     UpdateRaftVoter => quorum::update_raft_voter, Controller, Local, Cluster(ClusterAction);
+    ShareGroupHeartbeat => share::share_group_heartbeat, Broker, Local,
+        Both(Group(Read), PerResource);
+    ShareGroupDescribe => share::share_group_describe, Broker, Local, PerResource;
+    DescribeShareGroupOffsets => share::describe_share_group_offsets, Broker, Local, PerResource;
+    AlterShareGroupOffsets => share::alter_share_group_offsets, Broker, Local,
+        Both(Group(Read), PerResource);
+    DeleteShareGroupOffsets => share::delete_share_group_offsets, Broker, Local,
+        Both(Group(Delete), PerResource);
     InitializeShareGroupState => share::share_group_state, Broker, Local,
         Cluster(ClusterAction);
     ReadShareGroupState => share::share_group_state, Broker, Local, Cluster(ClusterAction);

@@ -41,8 +41,11 @@ pub trait Refusable: Request {
 }
 
 fn message(error: ErrorCode) -> Option<Str> {
-    (error == ErrorCode::ClusterAuthorizationFailed)
-        .then(|| Str::from_static("Cluster authorization failed."))
+    Some(Str::from_static(match error {
+        ErrorCode::ClusterAuthorizationFailed => "Cluster authorization failed.",
+        ErrorCode::GroupAuthorizationFailed => "Group authorization failed.",
+        _ => return None,
+    }))
 }
 
 macro_rules! with_error_code {
@@ -56,6 +59,7 @@ macro_rules! with_error_code {
 }
 
 with_error_code! {
+    ShareGroupHeartbeat
     Heartbeat LeaveGroup SyncGroup OffsetDelete AddOffsetsToTxn EndTxn DescribeLogDirs
     ConsumerGroupHeartbeat
     ListConfigResources Vote BeginQuorumEpoch EndQuorumEpoch FetchSnapshot UpdateRaftVoter Envelope
@@ -76,6 +80,7 @@ macro_rules! with_error_code_and_message {
 with_error_code_and_message! {
     DescribeAcls DescribeQuorum DescribeCluster ControllerRegistration UpdateFeatures
     UnregisterBroker UnregisterController AddRaftVoter RemoveRaftVoter
+    AlterShareGroupOffsets DeleteShareGroupOffsets
 }
 
 macro_rules! with_error_for_each_share_partition {

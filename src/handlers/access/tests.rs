@@ -110,6 +110,7 @@ impl Secured {
         let node = Node::start(&[
             ("unstable.api.versions.enable", "true"),
             ("offsets.topic.num.partitions", "1"),
+            ("share.coordinator.state.topic.num.partitions", "1"),
         ]);
         let topics = ["t", "u"].map(|name| (name, create(&mut node.client(), name)));
         let rights = Arc::new(Rights::default());
@@ -269,6 +270,9 @@ fn refuse_groups_and_transactions(node: &mut Secured) {
     node.refuses(request!(ConsumerGroupHeartbeat, group_id: "g".into()), read);
     node.refuses(offset_commit(), read);
     node.refuses(request!(OffsetDelete, group_id: "g".into()), &[group(Delete)]);
+    node.refuses(request!(ShareGroupHeartbeat, group_id: "g".into()), read);
+    node.refuses(request!(AlterShareGroupOffsets, group_id: "g".into()), read);
+    node.refuses(request!(DeleteShareGroupOffsets, group_id: "g".into()), &[group(Delete)]);
 
     node.refuses(request!(InitProducerId, transactional_id: None), &[cluster(IdempotentWrite)]);
     node.refuses(request!(InitProducerId, transactional_id: Some("x".into())), write);
@@ -362,7 +366,8 @@ fn every_rule_for_whole_requests_refuses_with_the_error_of_kafka() {
         RenewDelegationToken ExpireDelegationToken DescribeDelegationToken DeleteGroups \
         IncrementalAlterConfigs DescribeProducers DescribeTransactions ListTransactions \
         ConsumerGroupDescribe \
-        GetTelemetrySubscriptions PushTelemetry DescribeTopicPartitions";
+        GetTelemetrySubscriptions PushTelemetry DescribeTopicPartitions ShareGroupDescribe \
+        DescribeShareGroupOffsets";
     let mut node = Secured::start();
     refuse_groups_and_transactions(&mut node);
     refuse_administration(&mut node);
@@ -564,6 +569,45 @@ fn other_requests_for_partitions_need_their_topic() {
     add(&mut deletion.topics).name = "t".into();
     add(&mut deletion.topics[0].partitions).offset = 1;
     needs_one_of(&mut node, &deletion, &[topic(Delete, "t")]);
+}
+
+#[test]
+fn a_share_group_needs_the_rights_for_its_topics() {
+    let node = Secured::start();
+    node.create("__consumer_offsets");
+    let mut join = request!(ShareGroupHeartbeat, group_id: "g".into(), member_id: "m".into());
+    join.subscribed_topic_names = Some(vec!["t".into()]);
+    node.grant_only(&[group(Read)]);
+    assert_eq!(errors(&node.call(1, &join)), [TOPIC_DENIED]);
+    node.grant_only(&[group(Read), topic(Describe, "t")]);
+    let assignment = || node.call(1, &join).assignment;
+    assert!(attempts().any(|()| assignment().is_some_and(|it| !it.topic_partitions.is_empty())));
+
+    node.grant_only(&[group(Read), group(Describe), group(Delete)]);
+    let describe = request!(ShareGroupDescribe, group_ids: vec!["g".into(), "h".into()]);
+    assert_eq!(errors(&node.call(1, &describe)), [TOPIC_DENIED, GROUP_DENIED]);
+    let mut offsets = request!(DescribeShareGroupOffsets);
+    for (id, is_named) in [("g", false), ("g", true), ("h", true)] {
+        let group = add(&mut offsets.groups);
+        (group.group_id, group.topics) = (id.into(), is_named.then(Vec::new));
+        for topic in group.topics.iter_mut().map(add) {
+            (topic.topic_name, topic.partitions) = ("t".into(), vec![0]);
+        }
+    }
+    let response = node.call(1, &offsets);
+    assert_eq!(errors(&response), [TOPIC_DENIED, GROUP_DENIED]);
+    assert!(response.groups[0].topics.is_empty());
+
+    join.subscribed_topic_names = None;
+    join.member_epoch = -1;
+    assert_eq!(node.call(1, &join).error_code, 0);
+    let mut alter = request!(AlterShareGroupOffsets, group_id: "g".into());
+    add(&mut alter.topics).topic_name = "t".into();
+    add(&mut alter.topics[0].partitions);
+    assert_eq!(errors(&node.call(0, &alter)), [TOPIC_DENIED]);
+    let mut delete = request!(DeleteShareGroupOffsets, group_id: "g".into());
+    add(&mut delete.topics).topic_name = "t".into();
+    assert_eq!(errors(&node.call(0, &delete)), [TOPIC_DENIED]);
 }
 
 /// The node's tasks need the table of partitions, so visibility cannot hide it from handlers.

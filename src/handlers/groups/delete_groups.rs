@@ -5,6 +5,7 @@ use std::sync::Arc;
 use crate::broker::authorizer::{Operation, ResourceType};
 use crate::coordinator::group::command::Delete;
 use crate::handlers::RequestContext;
+use crate::handlers::share::delete_group_state;
 use crate::protocol::messages::delete_groups_request::DeleteGroupsRequest;
 use crate::protocol::messages::delete_groups_response::{
     DeletableGroupResult, DeleteGroupsResponse,
@@ -39,6 +40,9 @@ async fn delete(context: &RequestContext<'_>, group: &Str) -> ErrorCode {
         return ErrorCode::GroupAuthorizationFailed;
     }
     let id: Arc<str> = Arc::from(group);
+    if let Err(error) = delete_group_state(context, &id).await {
+        return error;
+    }
     match context.submit_to_group(&id, Delete(id.clone())).await {
         Ok(error) | Err(error) => error,
     }
