@@ -67,6 +67,7 @@ impl GroupMachine {
     pub(super) fn share_command(&mut self, now: Now, ticket: Ticket, command: Command) -> Out {
         let access = match &command {
             Command::ShareHeartbeat(it) if it.heartbeat.joins() => Access::Create,
+            Command::ShareHeartbeat(it) if it.heartbeat.leaves() => Access::Read,
             Command::AlterShareOffsets(_) => Access::Create,
             Command::ShareHeartbeat(_) | Command::ShareStateChanged(_) => Access::Existing,
             Command::DescribeShareGroup(_)

@@ -71,6 +71,11 @@ impl Heartbeat {
         self.epoch == 0
     }
 
+    /// True if the member leaves the group.
+    pub fn leaves(&self) -> bool {
+        self.epoch == LEAVE_EPOCH
+    }
+
     /// The heartbeat that the member would send next, if it got a response with this epoch.
     pub fn follow_up(&self, epoch: i32) -> Self {
         let member = self.member.clone();
@@ -94,7 +99,7 @@ impl ShareGroup {
             member_epoch: LEAVE_EPOCH,
             ..Default::default()
         };
-        if heartbeat.epoch == LEAVE_EPOCH {
+        if heartbeat.leaves() {
             self.remove_members(context, std::slice::from_ref(id), "it has left", out);
             return Ok((response, None));
         }
@@ -135,7 +140,7 @@ impl ShareGroup {
     fn admit(&self, heartbeat: &Heartbeat, max_size: usize) -> Result<(), Error> {
         let (id, received) = (&heartbeat.member, heartbeat.epoch);
         let Some(Member { epoch, previous_epoch, .. }) = self.stored.members.get(id) else {
-            return if received != LEAVE_EPOCH && self.stored.members.len() >= max_size {
+            return if !heartbeat.leaves() && self.stored.members.len() >= max_size {
                 let text = format!(
                     "The share group has reached its maximum capacity of {max_size} members."
                 );
