@@ -13,6 +13,7 @@
 //! written to the file.
 
 mod append;
+mod batch_list;
 pub mod checkpoint_text;
 pub mod compaction;
 mod config;
@@ -51,6 +52,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 pub use self::append::{AppendError, AppendInfo};
+pub use self::batch_list::ListedBatch;
 pub use self::config::{CleanupPolicy, LogConfig};
 use self::epochs::Epochs;
 pub use self::error::{DirectoryHealth, LogError, ReadError};

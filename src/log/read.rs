@@ -108,10 +108,8 @@ impl Log {
         Ok(self.or_miss(found)?)
     }
 
-    pub(super) fn or_miss<T>(
-        &self,
-        found: io::Result<T>,
-    ) -> Result<Result<T, CacheMiss>, LogError> {
+    /// Separates what a read of this log's files has missed in memory from its other errors.
+    pub fn or_miss<T>(&self, found: io::Result<T>) -> Result<Result<T, CacheMiss>, LogError> {
         match found.map_err(CacheMiss::from_error) {
             Ok(found) => Ok(Ok(found)),
             Err(Ok(miss)) => Ok(Err(miss)),

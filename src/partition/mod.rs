@@ -13,6 +13,7 @@
 
 mod append;
 mod byte_marks;
+pub mod fetch_queue;
 pub mod follower;
 #[cfg(test)]
 mod follower_tests;
@@ -25,6 +26,7 @@ mod read;
 pub mod replicas;
 pub mod replication;
 mod role;
+mod shared_read;
 pub mod table;
 #[cfg(test)]
 mod tests;
@@ -43,6 +45,7 @@ pub use self::read::{
 };
 use self::replicas::Replicas;
 use self::role::{PartitionState, min_in_sync};
+pub use self::shared_read::BatchList;
 use self::traffic::{Traffic, TrafficCounter};
 use crate::log::{AppendError, Log, LogConfig, LogError, ReadError};
 use crate::log_manager::LogHolder;

@@ -236,6 +236,10 @@ impl Partition {
         let leads = leadership.leader == Some(self.local);
         let new_epoch = leadership.leader_epoch > state.leader_epoch;
         let is_newer = leadership.partition_epoch > state.partition_epoch;
+        // Share groups keep their locks into the next epoch, unless another broker can have led.
+        if !leads || leadership.leader_epoch.0 > state.leader_epoch.0.saturating_add(1) {
+            state.watchers.close_queues();
+        }
         match &mut state.role {
             Role::Leader(replicas) if leads && !new_epoch => {
                 if is_newer {
@@ -313,6 +317,7 @@ impl Partition {
         let mut state = self.state.lock();
         state.role = Role::Gone;
         state.log.retire();
+        state.watchers.close_queues();
         state.fail_waiters();
     }
 }

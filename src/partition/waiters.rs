@@ -17,6 +17,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
 
+use super::fetch_queue::FetchQueue;
 use crate::types::Offset;
 
 /// Up to which offset a reader can read.
@@ -122,6 +123,8 @@ impl Moved {
 #[derive(Debug, Default)]
 pub struct Watchers {
     watching: Vec<Watcher>,
+    /// One for each share group.
+    queues: Vec<Arc<FetchQueue>>,
 }
 
 #[derive(Debug)]
@@ -160,8 +163,26 @@ impl Watchers {
         }
     }
 
+    /// Registers a queue for new committed records.
+    pub fn add_queue(&mut self, queue: Arc<FetchQueue>) {
+        self.queues.push(queue);
+    }
+
+    /// Removes the registration of a queue.
+    pub fn remove_queue(&mut self, queue: &Arc<FetchQueue>) {
+        self.queues.retain(|other| !Arc::ptr_eq(other, queue));
+    }
+
+    /// Ends all queues, because another broker may lead or have led.
+    pub fn close_queues(&mut self) {
+        self.queues.drain(..).for_each(|queue| queue.close());
+    }
+
     /// Notifies all fetches of what has changed for them.
     pub fn grew(&self, growth: Growth) {
+        if growth.last_stable.is_some() {
+            self.queues.iter().for_each(|queue| queue.grew());
+        }
         for watcher in &self.watching {
             let bytes = match watcher.isolation {
                 Isolation::LogEnd => growth.log_end,
@@ -183,7 +204,7 @@ impl Watchers {
 
     /// True when there are no registrations.
     pub fn is_empty(&self) -> bool {
-        self.watching.is_empty()
+        self.watching.is_empty() && self.queues.is_empty()
     }
 }
 

@@ -1,0 +1,118 @@
+//! Reading for share groups, which divide the batches of a leader among their members.
+
+use std::sync::Arc;
+
+use super::fetch_queue::FetchQueue;
+use super::waiters::Isolation;
+use super::{CacheMisses, Limits, Partition, PartitionError};
+use crate::log::{AbortedTransaction, FileSlice, ListedBatch};
+use crate::sys::page_cache::CacheMiss;
+use crate::types::{LeaderEpoch, Offset};
+
+/// Consecutive batches of one segment.
+#[derive(Debug)]
+pub struct BatchList {
+    /// Begins with the first of them, and can be longer.
+    pub slice: FileSlice,
+    /// In order, and at least one.
+    pub batches: Vec<ListedBatch>,
+    aborted: Vec<AbortedTransaction>,
+}
+
+impl BatchList {
+    /// True for the records of an aborted transaction, if the reader's isolation hides those.
+    pub fn is_aborted(&self, batch: &ListedBatch) -> bool {
+        self.aborted.iter().any(|aborted| {
+            batch.transactional == Some(aborted.producer_id)
+                && (aborted.first_offset..=aborted.last_offset).contains(&batch.last_offset)
+        })
+    }
+}
+
+impl Partition {
+    /// Lets new records wake the queue while this broker leads. Returns the present leader epoch.
+    ///
+    /// # Errors
+    /// This broker does not lead.
+    pub fn add_queue(&self, queue: &Arc<FetchQueue>) -> Result<LeaderEpoch, PartitionError> {
+        let mut state = self.state.lock();
+        state.leader()?;
+        state.watchers.add_queue(Arc::clone(queue));
+        Ok(state.leader_epoch)
+    }
+
+    /// Ends the registration of [`Self::add_queue`].
+    pub fn remove_queue(&self, queue: &Arc<FetchQueue>) {
+        self.state.lock().watchers.remove_queue(queue);
+    }
+
+    /// Number of bytes that can be read from `from` on; `usize::MAX` if they continue in another
+    /// segment. Zero if something was added to `misses`.
+    pub fn readable_bytes(
+        &self,
+        from: Offset,
+        isolation: Isolation,
+        misses: &mut CacheMisses,
+    ) -> Result<usize, PartitionError> {
+        let found = self.rest_of_segment(from, isolation, misses)?;
+        Ok(found.map_or(0, |(slice, is_all)| if is_all { slice.len } else { usize::MAX }))
+    }
+
+    /// The batches with the offsets `from` to `through`, as far as one segment, the isolation and
+    /// the limits allow. `None` if there are none, or something was added to `misses`.
+    pub fn list_batches(
+        &self,
+        (from, through): (Offset, Offset),
+        isolation: Isolation,
+        limits: Limits,
+        misses: &mut CacheMisses,
+    ) -> Result<Option<BatchList>, PartitionError> {
+        let Some((slice, _)) = self.rest_of_segment(from, isolation, misses)? else {
+            return Ok(None);
+        };
+        // Without the lock: there can be thousands of headers, and committed ones do not change.
+        let (Limits { max_bytes, at_least_one }, on_miss) = (limits, misses.on_miss());
+        let batches = match slice.list_batches((from, through), max_bytes, at_least_one, on_miss) {
+            Ok(batches) => batches,
+            Err(error) => {
+                let missed = self.state.lock().log.or_miss::<()>(Err(error));
+                note(missed.map_err(|error| self.traffic.read_failed(error.into()))?, misses);
+                return Ok(None);
+            }
+        };
+        let Some(end) = batches.last().map(|batch| batch.last_offset + 1) else { return Ok(None) };
+        let mut aborted = Some(Vec::new());
+        if isolation == Isolation::LastStable && batches.iter().any(|it| it.transactional.is_some())
+        {
+            let state = self.state.lock();
+            // The index of a segment that was deleted meanwhile would hide nothing.
+            if from < state.log.log_start_offset() {
+                return Err(PartitionError::OffsetOutOfRange);
+            }
+            aborted = note(state.log.aborted_transactions(from, end, on_miss)?, misses);
+        }
+        Ok(aborted.map(|aborted| BatchList { slice, batches, aborted }))
+    }
+
+    /// The readable batches from `from` to the end of their segment, and whether no others follow.
+    fn rest_of_segment(
+        &self,
+        from: Offset,
+        isolation: Isolation,
+        misses: &mut CacheMisses,
+    ) -> Result<Option<(FileSlice, bool)>, PartitionError> {
+        let state = self.state.lock();
+        state.leader()?;
+        let end = state.offsets().end_for(isolation);
+        if from >= end {
+            return Ok(None);
+        }
+        let read = state.log.try_read(from, end, usize::MAX, true, misses.on_miss());
+        let slice = note(read.map_err(|error| self.traffic.read_failed(error))?, misses);
+        Ok(slice.and_then(|mut slice| Some((slice.regions.pop()?, slice.end_offset >= end))))
+    }
+}
+
+fn note<T>(read: Result<T, CacheMiss>, misses: &mut CacheMisses) -> Option<T> {
+    read.map_err(|miss| misses.add(miss)).ok()
+}
