@@ -290,7 +290,8 @@ impl Accepting {
         };
         let listener = alias.unwrap_or(&self.info).clone();
         let principal = Principal::ANONYMOUS;
-        let mut info = ConnectionInfo { listener, principal, peer, software: OnceLock::new() };
+        let (software, on_close) = (OnceLock::new(), OnceLock::new());
+        let mut info = ConnectionInfo { listener, principal, peer, software, on_close };
         // Removed from the poller of this runtime, because the runtime that serves the connection
         // has its own.
         let stream = stream.into_std()?;

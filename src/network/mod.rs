@@ -92,6 +92,34 @@ pub struct ConnectionInfo {
     pub peer: SocketAddr,
     /// Set by the connection's first ApiVersions from version 3 on.
     pub software: OnceLock<ClientSoftware>,
+    /// Set by a request that leaves state behind which ends with the connection.
+    pub on_close: OnceLock<Arc<CloseHook>>,
+}
+
+/// Runs when the connection and its last request have ended. It must not block.
+pub struct CloseHook {
+    /// The number by which the owner of the hook knows the connection.
+    pub id: u64,
+    run: Box<dyn Fn() + Send + Sync>,
+}
+
+impl CloseHook {
+    /// For [`ConnectionInfo::on_close`].
+    pub fn new(id: u64, run: impl Fn() + Send + Sync + 'static) -> Arc<Self> {
+        Arc::new(Self { id, run: Box::new(run) })
+    }
+}
+
+impl Drop for CloseHook {
+    fn drop(&mut self) {
+        (self.run)();
+    }
+}
+
+impl fmt::Debug for CloseHook {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("CloseHook").field("id", &self.id).finish_non_exhaustive()
+    }
 }
 
 impl fmt::Display for ConnectionInfo {

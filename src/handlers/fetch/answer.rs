@@ -217,6 +217,7 @@ impl RegionFile for LogFile {
     }
 }
 
-fn region(slice: FileSlice) -> Region {
+/// A range of a log file, for a response.
+pub fn region(slice: FileSlice) -> Region {
     Region { file: Arc::new(LogFile(slice.file)), position: slice.position, len: slice.len }
 }

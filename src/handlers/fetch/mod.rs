@@ -14,6 +14,7 @@ mod throttling;
 
 use std::time::Duration;
 
+pub use self::answer::region;
 use super::RequestContext;
 use super::fetch::read::{ReadResult, read_pending, settle};
 use super::quorum::fetch_metadata;

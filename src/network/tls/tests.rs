@@ -40,6 +40,7 @@ async fn accept(
         principal: Principal::ANONYMOUS,
         peer: socket.peer_addr().unwrap(),
         software: OnceLock::new(),
+        on_close: OnceLock::new(),
     };
     let stream = TlsAcceptor::new(tls, sets_principal).accept(socket, &mut info).await?;
     Some((Stream::Tls(Box::new(stream)), info.principal.to_string()))

@@ -1,0 +1,178 @@
+//! The task of a share partition: loads it, stores its changes, and expires its locks.
+
+use std::convert::Infallible;
+use std::sync::Arc;
+
+use ottla_groups::share::partition::SharePartition;
+use ottla_groups::share::state::StateError;
+use ottla_groups::{OffsetReset, Quoted};
+use tracing::{debug, info, warn};
+
+use super::{LedPartition, dead_letters};
+use crate::broker::BrokerParts;
+use crate::broker::error_code::partition_error;
+use crate::log::OffsetSpec;
+use crate::partition::waiters::Isolation;
+use crate::partition::{LookupError, OffsetQuestion};
+use crate::protocol::ErrorCode;
+use crate::sys::clock::within;
+use crate::types::{LeaderEpoch, Offset, Timestamp};
+
+pub(super) async fn run(parts: Arc<BrokerParts>, partition: Arc<LedPartition>) {
+    let loaded = tokio::select! {
+        biased;
+        () = partition.queue.closed() => Err(ErrorCode::NotLeaderOrFollower),
+        // Boxed, so that its memory is freed.
+        loaded = Box::pin(load(&parts, &partition)) => loaded,
+    };
+    let error = match loaded {
+        Ok(()) => tokio::select! {
+            biased;
+            error = write(&parts, &partition) => error,
+            never = expire_locks(&parts, &partition) => match never {},
+            never = dead_letters::run(&parts, &partition) => match never {},
+        },
+        Err(error) => error,
+    };
+    parts.shares.registry.lock().remove(&partition);
+    partition.close(error);
+}
+
+async fn load(parts: &BrokerParts, partition: &LedPartition) -> Result<(), ErrorCode> {
+    let (group, name) = (Quoted(&partition.key.group_id), partition.log.name());
+    let read = parts.share_state.read(&partition.key, partition.leader_epoch).await;
+    let mut stored = read.map_err(|error| {
+        match error.code {
+            // Any client can name a group that has no state.
+            ErrorCode::InvalidRequest => debug!("Share group {group} cannot read {name}: {error}"),
+            _ => warn!("Failed to load the state of share group {group} for {name}: {error}"),
+        }
+        for_client(error.code)
+    })?;
+    let reset =
+        (stored.start_offset < Offset::ZERO).then(|| partition.settings().auto_offset_reset);
+    if let Some(reset) = reset {
+        stored.start_offset = reset_offset(parts, partition, reset).await?;
+    }
+    partition.activate(|rules| {
+        let mut state = SharePartition::recover(&stored, partition.leader_epoch, rules);
+        if reset.is_some_and(|reset| reset != OffsetReset::Earliest) {
+            state.store_start_on_delivery();
+        }
+        info!("Share group {group} reads {name} from offset {}", state.start_offset());
+        state
+    });
+    Ok(())
+}
+
+/// Where a group without a stored start offset begins.
+async fn reset_offset(
+    parts: &BrokerParts,
+    partition: &LedPartition,
+    reset: OffsetReset,
+) -> Result<Offset, ErrorCode> {
+    let found = match reset {
+        OffsetReset::Earliest => find(partition, OffsetSpec::Earliest).await?,
+        OffsetReset::Latest => find(partition, OffsetSpec::Latest).await?,
+        OffsetReset::ByDuration(age) => {
+            // First, so that a record that arrives during the search is not skipped.
+            let end = find(partition, OffsetSpec::Latest).await?;
+            let age = i64::try_from(age.as_millis()).unwrap_or(i64::MAX);
+            let since = Timestamp(parts.clock.wall().0.saturating_sub(age).max(0));
+            find(partition, OffsetSpec::Timestamp(since)).await?.or(end)
+        }
+    };
+    found.ok_or(ErrorCode::OffsetNotAvailable)
+}
+
+async fn find(partition: &LedPartition, spec: OffsetSpec) -> Result<Option<Offset>, ErrorCode> {
+    let (isolation, current_leader_epoch) = (Some(Isolation::HighWatermark), LeaderEpoch::NONE);
+    let question = OffsetQuestion { spec, isolation, current_leader_epoch, leader_only: true };
+    match partition.log.offset_for(&question).await {
+        Ok(found) => Ok(found.map(|found| found.offset)),
+        Err(LookupError::Partition(error)) => Err(partition_error(&error)),
+        Err(_) => Err(ErrorCode::OffsetNotAvailable),
+    }
+}
+
+/// Stores changes until the share partition ends, and returns the error for later requests. After
+/// the leadership it stores what is left, unless the next leader has fenced it by then.
+async fn write(parts: &BrokerParts, partition: &Arc<LedPartition>) -> ErrorCode {
+    loop {
+        let is_closed = partition.queue.is_closed();
+        let Some((write, committers)) = partition.take_write() else {
+            if is_closed || (partition.is_abandoned() && parts.shares.retire(partition)) {
+                return ErrorCode::NotLeaderOrFollower;
+            }
+            tokio::select! {
+                biased;
+                () = partition.wake_writer.notified() => {}
+                () = partition.queue.closed() => {}
+            }
+            continue;
+        };
+        let result = parts.share_state.write(&partition.key, write).await;
+        let fatal = result.as_ref().err().and_then(|error| report(partition, error));
+        match fatal {
+            // Before the members hear of it, so that their next fetch loads the state again.
+            Some(_) => parts.shares.registry.lock().remove(partition),
+            None => drop(partition.change(|state| state.finish_write(result.is_ok()))),
+        }
+        let result = result.map_err(|error| StateError { code: for_client(error.code), ..error });
+        for committer in committers {
+            let _ = committer.send(result.clone());
+        }
+        if let Some(error) = fatal {
+            return error;
+        }
+    }
+}
+
+/// Logs a failed write. Returns an error if the state in memory is not valid any more.
+fn report(partition: &LedPartition, error: &StateError) -> Option<ErrorCode> {
+    let (group, name) = (Quoted(&partition.key.group_id), partition.log.name());
+    match error.code {
+        ErrorCode::FencedLeaderEpoch
+        | ErrorCode::FencedStateEpoch
+        | ErrorCode::GroupIdNotFound
+        | ErrorCode::UnknownTopicOrPartition
+        // The state has been deleted.
+        | ErrorCode::InvalidRequest => {
+            info!("The state of share group {group} for {name} is fenced: {error}");
+            Some(for_client(error.code))
+        }
+        _ => {
+            warn!("Failed to write the state of share group {group} for {name}: {error}");
+            None
+        }
+    }
+}
+
+/// What a member gets for an error of the share coordinator.
+fn for_client(error: ErrorCode) -> ErrorCode {
+    match error {
+        ErrorCode::NotCoordinator
+        | ErrorCode::CoordinatorNotAvailable
+        | ErrorCode::CoordinatorLoadInProgress => ErrorCode::CoordinatorNotAvailable,
+        ErrorCode::FencedLeaderEpoch | ErrorCode::FencedStateEpoch => {
+            ErrorCode::NotLeaderOrFollower
+        }
+        ErrorCode::GroupIdNotFound | ErrorCode::UnknownTopicOrPartition => error,
+        _ => ErrorCode::UnknownServerError,
+    }
+}
+
+async fn expire_locks(parts: &BrokerParts, partition: &LedPartition) -> Infallible {
+    loop {
+        let changed = partition.wake_timer.notified();
+        let Some(deadline) = partition.set_timer() else {
+            changed.await;
+            continue;
+        };
+        if within(deadline.saturating_sub(parts.clock.monotonic()), changed).await.is_none() {
+            // The holders may have stalled, so that no request has brought new settings.
+            partition.configure(&parts.shares.settings(parts, &partition.key.group_id));
+            partition.change(|state| state.expire(parts.clock.monotonic()));
+        }
+    }
+}

@@ -1,0 +1,346 @@
+//! ShareFetch and ShareAcknowledge, with a whole node.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use ottla_groups::share::state::{Operation, SharePartitionKey, StateRequest};
+
+use crate::handlers::data_tests::{batch_of, create};
+use crate::protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+use crate::protocol::messages::incremental_alter_configs_request::{
+    AlterConfigsResource, AlterableConfig,
+};
+use crate::protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
+use crate::protocol::messages::requests;
+use crate::protocol::messages::share_acknowledge_request::{
+    self, AcknowledgePartition, AcknowledgeTopic,
+};
+use crate::protocol::messages::share_fetch_request::{
+    AcknowledgementBatch, FetchPartition, FetchTopic,
+};
+use crate::protocol::messages::share_fetch_response::{PartitionData, ShareFetchResponse};
+use crate::protocol::{ErrorCode, Records, Request};
+use crate::records::batch::batches;
+use crate::records::batch_builder::BatchOptions;
+use crate::testing::attempts;
+use crate::testing::client::Client;
+use crate::testing::node::Node;
+use crate::types::{Offset, TopicId};
+
+const SETTINGS: &[(&str, &str)] = &[
+    ("share.coordinator.state.topic.num.partitions", "1"),
+    ("group.share.min.record.lock.duration.ms", "1000"),
+];
+const ACCEPT: i8 = 1;
+const RELEASE: i8 = 2;
+const REJECT: i8 = 3;
+
+fn call<Q: Request>(node: &Node, request: &Q) -> Q::Response {
+    node.client().call(*Q::API.versions().end(), request)
+}
+
+/// A node with the topic `t`, which the group `g` reads from its start.
+struct Bench {
+    node: Node,
+    topic_id: TopicId,
+}
+
+impl Bench {
+    fn start() -> Self {
+        let node = Node::start(SETTINGS);
+        let topic_id = create(&mut node.client(), "t");
+        let bench = Self { node, topic_id };
+        bench.initialize(1, 0);
+        bench
+    }
+
+    fn initialize(&self, state_epoch: i32, start: i64) {
+        let key = SharePartitionKey { group_id: "g".into(), topic_id: self.topic_id, partition: 0 };
+        let coordinator_keys = vec![key.to_string().into()];
+        let find =
+            requests::FindCoordinator { key_type: 2, coordinator_keys, ..Default::default() };
+        assert!(attempts().any(|()| call(&self.node, &find).coordinators[0].error_code == 0));
+        let operation = Operation::Initialize { state_epoch, start_offset: Offset(start) };
+        let request = requests::InitializeShareGroupState::of(&[(&key, &operation)]);
+        let error = || call(&self.node, &request).results[0].partitions[0].error_code;
+        assert!(attempts().any(|()| error() == 0));
+    }
+
+    fn configure(&self, name: &str, value: &str) {
+        let config =
+            AlterableConfig { name: name.into(), value: Some(value.into()), ..Default::default() };
+        let resources = vec![AlterConfigsResource {
+            resource_type: 32,
+            resource_name: "g".into(),
+            configs: vec![config],
+            ..Default::default()
+        }];
+        let request = requests::IncrementalAlterConfigs { resources, ..Default::default() };
+        assert_eq!(call(&self.node, &request).responses[0].error_code, 0);
+        self.catch_up();
+    }
+
+    fn catch_up(&self) {
+        let (parts, offset) = (self.node.parts(), self.node.parts().controller.image().offset);
+        assert!(attempts().any(|()| parts.image.borrow().offset >= offset));
+    }
+
+    fn produce(&self, count: usize) {
+        let records = Some(batch_of(BatchOptions::default(), count).into());
+        let partition_data = vec![PartitionProduceData { records, ..Default::default() }];
+        let topic =
+            TopicProduceData { topic_id: self.topic_id, partition_data, ..Default::default() };
+        let (topic_data, timeout_ms) = (vec![topic], 30_000);
+        let request = requests::Produce { acks: -1, timeout_ms, topic_data, ..Default::default() };
+        assert_eq!(call(&self.node, &request).responses[0].partition_responses[0].error_code, 0);
+    }
+
+    fn member(&self, id: &'static str) -> Member {
+        Member { client: self.node.client(), id, topic_id: self.topic_id, epoch: 0 }
+    }
+}
+
+struct Member {
+    client: Client,
+    id: &'static str,
+    topic_id: TopicId,
+    epoch: i32,
+}
+
+impl Member {
+    /// The next fetch of the session, which waits for long.
+    fn request(&mut self) -> requests::ShareFetch {
+        let partitions = vec![FetchPartition::default()];
+        self.epoch += 1;
+        requests::ShareFetch {
+            group_id: Some("g".into()),
+            member_id: Some(self.id.into()),
+            share_session_epoch: self.epoch - 1,
+            max_wait_ms: 50_000,
+            min_bytes: 1,
+            max_records: 500,
+            batch_size: 500,
+            topics: vec![FetchTopic { topic_id: self.topic_id, partitions, ..Default::default() }],
+            ..Default::default()
+        }
+    }
+
+    fn send(&mut self, change: impl FnOnce(&mut requests::ShareFetch)) {
+        let mut request = self.request();
+        change(&mut request);
+        self.client.send(2, &request);
+    }
+
+    fn receive(&mut self) -> ShareFetchResponse {
+        self.client.receive(2).unwrap()
+    }
+
+    fn fetch(&mut self) -> Vec<(i64, i64, i16)> {
+        self.send(|_| ());
+        acquired(&self.receive())
+    }
+
+    fn acknowledge(&mut self, first_offset: i64, last_offset: i64, kind: i8) -> i16 {
+        let acknowledgement_batches = vec![share_acknowledge_request::AcknowledgementBatch {
+            first_offset,
+            last_offset,
+            acknowledge_types: vec![kind],
+            ..Default::default()
+        }];
+        let partitions =
+            vec![AcknowledgePartition { acknowledgement_batches, ..Default::default() }];
+        let requests::ShareFetch { group_id, member_id, share_session_epoch, .. } = self.request();
+        let topics =
+            vec![AcknowledgeTopic { topic_id: self.topic_id, partitions, ..Default::default() }];
+        let request = requests::ShareAcknowledge {
+            group_id,
+            member_id,
+            share_session_epoch,
+            topics,
+            ..Default::default()
+        };
+        let response: <requests::ShareAcknowledge as Request>::Response =
+            self.client.call(1, &request);
+        response.responses.first().map_or(response.error_code, |it| it.partitions[0].error_code)
+    }
+}
+
+fn only(response: &ShareFetchResponse) -> &PartitionData {
+    &response.responses[0].partitions[0]
+}
+
+fn acquired(response: &ShareFetchResponse) -> Vec<(i64, i64, i16)> {
+    let ranges = only(response).acquired_records.iter();
+    ranges.map(|it| (it.first_offset, it.last_offset, it.delivery_count)).collect()
+}
+
+fn base_offsets(response: &ShareFetchResponse) -> Vec<i64> {
+    let records = only(response).records.as_ref().and_then(Records::bytes).unwrap();
+    batches(records).map(|batch| batch.unwrap().header().base_offset.0).collect()
+}
+
+#[test]
+fn acknowledgements_survive_a_restart_and_locks_do_not() {
+    let mut bench = Bench::start();
+    (0..4).for_each(|_| bench.produce(5));
+    let mut a = bench.member("a");
+    assert_eq!(a.fetch(), [(0, 19, 1)]);
+    assert_eq!(a.acknowledge(5, 9, ACCEPT), 0);
+    assert_eq!(a.acknowledge(5, 9, ACCEPT), ErrorCode::InvalidRecordState.code());
+    assert_eq!(a.acknowledge(0, 4, 4), ErrorCode::InvalidRequest.code());
+    assert_eq!((a.acknowledge(0, 4, RELEASE), a.acknowledge(15, 19, RELEASE)), (0, 0));
+    a.send(|request| {
+        let acknowledge_types = vec![REJECT];
+        request.topics[0].partitions[0].acknowledgement_batches = vec![AcknowledgementBatch {
+            first_offset: 10,
+            last_offset: 14,
+            acknowledge_types,
+            ..Default::default()
+        }];
+    });
+    let response = a.receive();
+    assert_eq!(acquired(&response), [(0, 4, 2), (15, 19, 2)]);
+    assert_eq!((base_offsets(&response), only(&response).acknowledge_error_code), (vec![0, 15], 0));
+
+    bench.node = bench.node.restart(SETTINGS);
+    bench.node.evict("t-0");
+    let ranges = bench.member("b").fetch();
+    assert_eq!(ranges.iter().map(|it| (it.0, it.1)).collect::<Vec<_>>(), [(0, 4), (15, 19)]);
+}
+
+#[test]
+fn waiting_members_get_what_others_leave_or_lose() {
+    let bench = Bench::start();
+    let mut members = ["a", "b", "c"].map(|id| bench.member(id));
+    for member in &mut members {
+        member.send(|request| (request.share_acquire_mode, request.max_records) = (1, 2));
+    }
+    bench.produce(6);
+    let got = members.each_mut().map(|member| acquired(&member.receive())[0]);
+    let mut sorted = got;
+    sorted.sort_unstable();
+    assert_eq!(sorted, [(0, 1, 1), (2, 3, 1), (4, 5, 1)]);
+
+    let [mut a, b, mut c] = members;
+    a.send(|_| ());
+    drop(b);
+    assert_eq!(acquired(&a.receive()), [(got[1].0, got[1].1, 2)]);
+    bench.configure("share.record.lock.duration.ms", "1000");
+    a.send(|_| ());
+    c.send(|request| request.share_session_epoch = -1);
+    assert_eq!(c.receive().responses, []);
+    assert_eq!(acquired(&a.receive()), [(got[2].0, got[2].1, 2)]);
+    // Only this lock has the short duration.
+    assert_eq!(a.fetch(), [(got[2].0, got[2].1, 3)]);
+    assert_eq!(c.acknowledge(0, 0, ACCEPT), ErrorCode::ShareSessionNotFound.code());
+
+    drop((a, c));
+    let figures = || bench.node.parts().shares.figures();
+    assert!(attempts().any(|()| (figures().sessions, figures().partitions) == (0, 0)));
+}
+
+#[test]
+fn a_fetch_waits_for_its_minimum_without_holding_records() {
+    let bench = Bench::start();
+    let (mut a, mut b) = (bench.member("a"), bench.member("b"));
+    a.send(|request| request.min_bytes = 1000);
+    b.send(|_| ());
+    bench.produce(1);
+    assert_eq!(acquired(&b.receive()), [(0, 0, 1)]);
+    bench.produce(1);
+    assert!(!a.client.is_ready(Duration::from_millis(20)));
+    bench.produce(100);
+    assert_eq!(acquired(&a.receive()), [(1, 101, 1)]);
+}
+
+#[test]
+fn fenced_state_is_loaded_again_and_a_deleted_topic_ends_the_wait() {
+    let bench = Bench::start();
+    bench.produce(10);
+    let mut a = bench.member("a");
+    a.fetch();
+    bench.initialize(2, 7);
+    assert_eq!(a.acknowledge(0, 9, ACCEPT), ErrorCode::NotLeaderOrFollower.code());
+    assert_eq!(a.fetch(), [(7, 9, 1)]);
+
+    a.send(|_| ());
+    let topic_names = vec!["t".into()];
+    let delete = requests::DeleteTopics { topic_names, timeout_ms: 30_000, ..Default::default() };
+    let _: <requests::DeleteTopics as Request>::Response = bench.node.client().call(4, &delete);
+    assert_ne!(only(&a.receive()).error_code, 0);
+    bench.catch_up();
+    assert_eq!(a.acknowledge(7, 9, ACCEPT), ErrorCode::UnknownTopicId.code());
+}
+
+#[test]
+fn invalid_requests_are_refused_as_a_whole() {
+    let bench = Bench::start();
+    let changes: [(fn(&mut requests::ShareFetch), _); 6] = [
+        (|it| it.group_id = None, ErrorCode::InvalidRequest),
+        (|it| it.member_id = Some("m".repeat(37).into()), ErrorCode::InvalidRequest),
+        (|it| it.share_acquire_mode = 2, ErrorCode::InvalidRequest),
+        (|it| it.is_renew_ack = true, ErrorCode::InvalidRequest),
+        (
+            |it| it.topics[0].partitions[0].acknowledgement_batches = vec![Default::default()],
+            ErrorCode::InvalidRequest,
+        ),
+        (|it| it.share_session_epoch = 1, ErrorCode::ShareSessionNotFound),
+    ];
+    for (change, error) in changes {
+        let mut member = bench.member("a");
+        member.send(change);
+        assert_eq!(member.receive().error_code, error.code());
+    }
+    assert_eq!(bench.node.parts().shares.figures().sessions, 0);
+}
+
+#[test]
+fn rejected_records_are_copied_to_the_dead_letter_topic() {
+    let bench = Bench::start();
+    let configs = [("errors.deadletterqueue.group.enable", "true"), ("max.message.bytes", "1000")];
+    let configs = configs.map(|(name, value)| CreatableTopicConfig {
+        name: name.into(),
+        value: Some(value.into()),
+        ..Default::default()
+    });
+    let topics = vec![CreatableTopic {
+        name: "dlq.t".into(),
+        num_partitions: 1,
+        replication_factor: 1,
+        configs: configs.into(),
+        ..Default::default()
+    }];
+    call(&bench.node, &requests::CreateTopics { topics, timeout_ms: 30_000, ..Default::default() });
+    bench.configure("errors.deadletterqueue.topic.name", "dlq.t");
+    bench.configure("errors.deadletterqueue.copy.record.enable", "true");
+    bench.produce(20);
+    let mut a = bench.member("a");
+    a.fetch();
+    assert_eq!((a.acknowledge(2, 11, REJECT), a.acknowledge(15, 15, REJECT)), (0, 0));
+    assert!(attempts().any(|()| bench.node.parts().shares.figures().dead_letters == 11));
+
+    let letters = read_all(&bench.node, "dlq.t");
+    let records = batches(&letters).flat_map(|batch| batch.unwrap().records().unwrap());
+    let texts = records.map(|record| {
+        let record = record.unwrap();
+        let headers = record.headers.iter().map(|(_, value)| value);
+        let fields = [record.key, record.value].into_iter().chain(headers);
+        fields.map(|it| String::from_utf8_lossy(it.unwrap())).collect::<Vec<_>>().join(" ")
+    });
+    let expected =
+        (2..=11).chain([15]).map(|at| format!("k value t 0 {at} g 1 Offset rejected by client."));
+    assert_eq!(texts.collect::<Vec<_>>(), expected.collect::<Vec<_>>());
+
+    bench.configure("errors.deadletterqueue.topic.name", "dlq.missing");
+    assert_eq!(a.acknowledge(0, 1, REJECT), 0);
+    assert!(attempts().any(|()| bench.node.parts().shares.figures().failed_dead_letters == 2));
+}
+
+fn read_all(node: &Node, topic: &str) -> Bytes {
+    use crate::protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+    let partitions = vec![FetchPartition { partition_max_bytes: 1 << 20, ..Default::default() }];
+    let topics = vec![FetchTopic { topic: topic.into(), partitions, ..Default::default() }];
+    let request = requests::Fetch { replica_id: -1, topics, ..Default::default() };
+    let response: <requests::Fetch as Request>::Response = node.client().call(12, &request);
+    response.responses[0].partitions[0].records.as_ref().and_then(Records::bytes).unwrap().clone()
+}
