@@ -16,6 +16,7 @@ pub mod metadata_answers;
 mod other_brokers;
 mod producer_ids;
 mod quotas;
+pub mod share;
 pub mod share_state;
 pub mod telemetry;
 pub mod tls;
@@ -35,6 +36,7 @@ pub use self::metadata_answers::MetadataAnswers;
 pub use self::other_brokers::OtherBrokers;
 pub use self::producer_ids::ProducerIds;
 pub use self::quotas::Quotas;
+use self::share::ShareManager;
 use self::share_state::Persister;
 use self::telemetry::Telemetry;
 use crate::cluster::ClusterImage;
@@ -83,6 +85,8 @@ pub struct BrokerParts {
     pub moves: Arc<Moves>,
     /// The sessions of incremental fetches.
     pub fetch_sessions: FetchSessions,
+    /// The sessions of share groups, and their state in the partitions that this broker leads.
+    pub shares: Arc<ShareManager>,
     /// Limits the memory of fetches in old message formats.
     pub down_conversions: DownConversions,
     /// Coordinates the groups whose shards this broker leads.

@@ -144,6 +144,7 @@ pub async fn handle(context: &RequestContext<'_>, request: EnvelopeRequest) -> E
         principal,
         peer: SocketAddr::new(address, context.connection.peer.port()),
         software: Default::default(),
+        on_close: Default::default(),
     };
     let parts: Arc<BrokerParts> = Arc::clone(context.broker);
     parts.requests.started(header.api);

@@ -101,6 +101,8 @@ table! {
     Produce => produce, Broker, Local, PerResource, shares_frame;
     Fetch => fetch, Broker Controller, Local,
         ByListener { broker: PerResource, controller: Cluster(ClusterAction) };
+    ShareFetch => share::share_fetch, Broker, Local, Both(Group(Read), PerResource);
+    ShareAcknowledge => share::share_acknowledge, Broker, Local, Both(Group(Read), PerResource);
     ListOffsets => fetch::list_offsets, Broker, Local, PerResource;
     Metadata => topics::metadata, Broker, Local, PerResource;
     OffsetCommit => groups::offset_commit, Broker, Local, Both(Group(Read), PerResource);

@@ -363,6 +363,7 @@ fn parts(
         producer_ids,
         refused_first_batches: RefusedFirstBatches::default(),
         large_requests: LargeRequests::default(),
+        shares: Arc::default(),
         down_conversions: Default::default(),
         quotas: Quotas::new(&config),
         telemetry: Default::default(),

@@ -78,6 +78,7 @@ pub fn info(kind: ListenerKind, client: u16) -> Arc<ConnectionInfo> {
         principal: Principal::ANONYMOUS,
         peer: SocketAddr::from((Ipv4Addr::LOCALHOST, client)),
         software: OnceLock::new(),
+        on_close: OnceLock::new(),
     })
 }
 

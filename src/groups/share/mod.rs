@@ -7,6 +7,8 @@ mod assignor;
 mod group;
 mod heartbeat;
 mod offsets;
+pub mod partition;
+pub mod sessions;
 pub mod state;
 mod target;
 #[cfg(test)]

@@ -64,6 +64,7 @@ with_error_code! {
     ConsumerGroupHeartbeat
     ListConfigResources Vote BeginQuorumEpoch EndQuorumEpoch FetchSnapshot UpdateRaftVoter Envelope
     BrokerRegistration BrokerHeartbeat AllocateProducerIds AlterPartition AssignReplicasToDirs
+    ShareFetch ShareAcknowledge
 }
 
 macro_rules! with_error_code_and_message {

@@ -150,6 +150,18 @@ pub trait Names<R> {
     fn name(&self) -> &str;
 }
 
+impl Names<Group> for requests::ShareFetch {
+    fn name(&self) -> &str {
+        self.group_id.as_deref().unwrap_or_default()
+    }
+}
+
+impl Names<Group> for requests::ShareAcknowledge {
+    fn name(&self) -> &str {
+        self.group_id.as_deref().unwrap_or_default()
+    }
+}
+
 macro_rules! names {
     ($rule:ident in $field:ident: $($api:ident)+) => {
         $(impl Names<$rule> for requests::$api {

@@ -263,6 +263,8 @@ fn quota() -> requests::AlterClientQuotas {
 
 fn refuse_groups_and_transactions(node: &mut Secured) {
     let (read, write) = (&[group(Read)], &[transaction(Write)]);
+    node.refuses(request!(ShareFetch, group_id: Some("g".into())), read);
+    node.refuses(request!(ShareAcknowledge, group_id: Some("g".into())), read);
     node.refuses(request!(JoinGroup, group_id: "g".into()), read);
     node.refuses(request!(SyncGroup, group_id: "g".into()), read);
     node.refuses(request!(Heartbeat, group_id: "g".into()), read);
@@ -513,6 +515,25 @@ fn fetch_reads_only_allowed_topics() {
     assert_eq!(errors(&node.call(12, &of_follower)), [TOPIC_DENIED; 2]);
     node.grant_only(&[cluster(ClusterAction)]);
     assert!(!errors(&node.call(12, &of_follower)).contains(&TOPIC_DENIED));
+}
+
+#[test]
+fn share_groups_fetch_and_acknowledge_only_allowed_topics() {
+    let node = Secured::start();
+    node.grant_only(&[group(Read), topic(Describe, "t")]);
+    let mut request = request!(ShareFetch, group_id: Some("g".into()), member_id: Some("m".into()), max_records: 1);
+    add(&mut request.topics).topic_id = node.node.parts().image.borrow().topic("t").unwrap().id;
+    add(&mut request.topics[0].partitions);
+    let mut client = node.node.client();
+    let mut call = |request: &requests::ShareFetch| {
+        let response: <requests::ShareFetch as Request>::Response = client.call(2, request);
+        let partition = &response.responses[0].partitions[0];
+        (partition.error_code, partition.acknowledge_error_code)
+    };
+    assert_eq!(call(&request), (TOPIC_DENIED, 0));
+    request.share_session_epoch = 1;
+    add(&mut request.topics[0].partitions[0].acknowledgement_batches).acknowledge_types = vec![1];
+    assert_eq!(call(&request), (TOPIC_DENIED, TOPIC_DENIED));
 }
 
 #[test]

@@ -5,6 +5,10 @@ pub mod delete_share_group_offsets;
 pub mod describe_share_group_offsets;
 #[cfg(test)]
 mod group_tests;
+pub mod share_acknowledge;
+pub mod share_fetch;
+#[cfg(test)]
+mod share_fetch_tests;
 pub mod share_group_describe;
 pub mod share_group_heartbeat;
 pub mod share_group_state;

@@ -267,6 +267,7 @@ fn source(
         principal: user.principal().clone(),
         peer: user.address,
         software: Default::default(),
+        on_close: Default::default(),
     };
     let connect = Arc::new(move || local.open(&parts, &session, &runtime));
     let settings = ClientSettings {

@@ -61,6 +61,7 @@ fn send(authorizer: &Arc<StandardAuthorizer>, user: &str, api: Api) -> PendingRe
         principal: Principal::user(user),
         peer: ([127, 0, 0, 1], 1).into(),
         software: <_>::default(),
+        on_close: <_>::default(),
     };
     let dispatcher = authorizer.protect(Arc::new(|_, _| Box::pin(async { Reply::Silence })));
     dispatcher(Arc::new(connection), Bytes::copy_from_slice(&api.key().to_be_bytes()))
