@@ -2,6 +2,7 @@
 
 mod batches;
 pub mod loaded;
+mod modern;
 mod replay;
 mod uncommitted;
 
@@ -15,6 +16,7 @@ use super::group::command::{
     Commit, FetchOffsets, FetchStableOffsets, Heartbeat, Identity, Join, List, PartitionCommit,
     Sync, TopicsDeleted, WantedOffset,
 };
+use super::group::consumer::ConsumerHeartbeat;
 use super::group::records::GroupRecord;
 use super::group::{GroupConfig, GroupMachine};
 use super::journal::ShardJournal;
@@ -28,6 +30,7 @@ use crate::log_manager::{LogStore, StoreOptions};
 use crate::partition::table::{PartitionTable, Surroundings};
 use crate::partition::{FetchingReplica, LeaderOffset, Position};
 use crate::protocol::ErrorCode;
+use crate::protocol::messages::consumer_group_heartbeat_request::ConsumerGroupHeartbeatRequest;
 use crate::replicated::Journal as _;
 use crate::sys::clock::{ManualClock, sleep, within};
 use crate::sys::disk::Disk as _;
@@ -106,12 +109,12 @@ pub fn environment() -> Arc<GroupEnvironment> {
 }
 
 /// A client that commits for a group without being its member.
-fn outsider(group: &str) -> Identity {
+pub fn outsider(group: &str) -> Identity {
     Identity { group: group.into(), member: "".into(), instance: None, generation: -1 }
 }
 
 /// A commit for partition 0 of the topic `t`.
-fn commit_of(identity: &Identity, topic_id: Uuid, offset: i64) -> Commit {
+pub fn commit_of(identity: &Identity, topic_id: Uuid, offset: i64) -> Commit {
     let offset = PartitionCommit {
         topic: "t".into(),
         topic_id,
@@ -121,6 +124,25 @@ fn commit_of(identity: &Identity, topic_id: Uuid, offset: i64) -> Commit {
         metadata: "".into(),
     };
     Commit { identity: identity.clone(), offsets: vec![offset], retention: None, version: 8 }
+}
+
+/// A member of the consumer group `g` that subscribes to the topic `t`.
+fn consumer_request(member: &str, member_epoch: i32) -> ConsumerGroupHeartbeatRequest {
+    ConsumerGroupHeartbeatRequest {
+        group_id: "g".into(),
+        member_id: member.into(),
+        member_epoch,
+        rebalance_timeout_ms: 60_000,
+        subscribed_topic_names: Some(vec!["t".into()]),
+        topic_partitions: Some(Vec::new()),
+        ..Default::default()
+    }
+}
+
+pub fn consumer_heartbeat(member: &str, epoch: i32) -> ConsumerHeartbeat {
+    let request = consumer_request(member, epoch);
+    let heartbeat = ottla_groups::consumer::Heartbeat::new(&request, 1, Default::default());
+    ConsumerHeartbeat { group: "g".into(), heartbeat: heartbeat.unwrap() }
 }
 
 impl Site {
