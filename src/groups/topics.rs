@@ -143,3 +143,29 @@ impl HashInput {
         XxHash3_64::oneshot(&self.0).cast_signed()
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The numbers are those that Kafka 4.4.0 computes.
+    #[test]
+    fn hashes_equal_kafkas() {
+        let id = TopicId::from_u64_pair(1, 2);
+        let plain = Topic::new("orders", id, 3);
+        assert_eq!(plain.hash, 2_779_785_129_666_336_701);
+        let racks: Vec<String> = (0..300).map(|partition| format!("é{partition}")).collect();
+        let racks = |partition: i32| vec![&*racks[usize::try_from(partition).unwrap()], "west"];
+        assert_eq!(
+            Topic::with_racks("orders".into(), id, 300, &racks).hash,
+            -670_266_955_772_510_214
+        );
+
+        let mut topics = Topics::default();
+        for (name, id, hash) in [("b", 1, 2), ("a", 2, -1)] {
+            topics.insert(Offset(1), Topic { hash, ..Topic::new(name, TopicId::from_u128(id), 1) });
+        }
+        assert_eq!(topics.group_hash(["b", "missing", "a", "b"]), 7_487_902_312_959_816_592);
+        assert_eq!(topics.group_hash(["missing"]), 0);
+    }
+}

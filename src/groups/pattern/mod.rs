@@ -53,7 +53,7 @@ pub enum PatternError {
     #[error("missing closing )")]
     MissingParenthesis,
     /// A group without its start, which RE2/J calls an internal error.
-    #[error("unexpected )")]
+    #[error("regexp/syntax: internal error")]
     UnexpectedParenthesis,
     /// A backslash without a character after it.
     #[error("trailing backslash at end of expression")]

@@ -110,7 +110,8 @@ impl<'a> Parser<'a> {
         let mut is_repeated = false;
         while !self.rest.is_empty() && !self.rest.starts_with(['|', ')']) {
             let Some((min, max)) = self.repetition()? else {
-                is_repeated = false;
+                // RE2/J refuses to repeat a brace that is not escaped.
+                is_repeated = self.rest.starts_with('{');
                 self.atom(depth, &mut nodes)?;
                 continue;
             };

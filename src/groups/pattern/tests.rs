@@ -38,7 +38,7 @@ fn what_re2_refuses_is_refused() {
         (&["(?P<>a)", "(?<=a)", "(?P<a"], InvalidName),
         (&["(?P<a>a)(?P<a>b)"], DuplicateName),
         (&["(?=a)", "(?x)a", "(?i-)", "(?"], InvalidFlags),
-        (&["a**", "a++", "a{1}{2}"], NestedRepetition),
+        (&["a**", "a++", "a{1}{2}", "{*"], NestedRepetition),
         (&["a{1001}", "a{2,1}", "a{99999999999}"], InvalidCount),
         (&["*", "a|+", "(?i)?"], NothingToRepeat),
         (&["[", "[]", "[a-"], MissingBracket),
