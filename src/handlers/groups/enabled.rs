@@ -1,13 +1,19 @@
 //! Whether a kind of group may be used: its feature level, and the broker's list of protocols.
 
+use std::sync::Once;
+
 use ottla_groups::{Error, Kind};
+use tracing::warn;
 
 use crate::cluster::ClusterImage;
 use crate::cluster::features::{self, GROUP_VERSION, SHARE_VERSION, STREAMS_VERSION};
 use crate::config::{Config, Value, keys};
 use crate::protocol::ErrorCode;
 
-/// Refuses requests of a kind that is disabled, with a text that says how to enable it.
+/// Refuses requests of a kind that is disabled.
+///
+/// Kafka's error has no text. In a cluster without any of the three features, as earlier versions of
+/// Ottla created them, it says how to enable the kind. Some clients drop it, so it is logged, too.
 pub fn require_kind(config: &Config, image: &ClusterImage, kind: Kind) -> Result<(), Error> {
     let feature = match kind {
         Kind::Classic => return Ok(()),
@@ -17,19 +23,23 @@ pub fn require_kind(config: &Config, image: &ClusterImage, kind: Kind) -> Result
     };
     let (name, key) = (kind.name(), keys::GROUP_COORDINATOR_REBALANCE_PROTOCOLS.name);
     let is_listed = || matches!(config.lookup(key), Some((_, Value::List(it))) if it.iter().any(|it| it == name));
-    let text = if image.feature_level(feature) == 0 {
-        let level = features::find(feature).map_or(1, |feature| feature.levels.max);
-        format!(
-            "The {name} group protocol is disabled in this cluster. Enable it with: ottla features \
-             --bootstrap-server HOST:PORT upgrade --feature {feature}={level}"
-        )
-    } else if kind == Kind::Share || is_listed() {
+    if image.feature_level(feature) > 0 {
         // As in Kafka, share groups depend on their feature alone.
-        return Ok(());
-    } else {
-        format!("The {name} group protocol is not among the {key} of this broker.")
-    };
-    Err(Error::new(ErrorCode::UnsupportedVersion, text))
+        let is_enabled = kind == Kind::Share || is_listed();
+        return if is_enabled { Ok(()) } else { Err(ErrorCode::UnsupportedVersion.into()) };
+    }
+    let level = features::find(feature).map_or(1, |feature| feature.levels.max);
+    let text = format!(
+        "The {name} group protocol is disabled in this cluster. Enable it with: ottla features \
+         --bootstrap-server HOST:PORT upgrade --feature {feature}={level}"
+    );
+    static WARNED: [Once; 4] = [const { Once::new() }; 4];
+    if let Some(warned) = WARNED.get(kind as usize) {
+        warned.call_once(|| warn!("Refused a request: {text}"));
+    }
+    let all = [GROUP_VERSION, SHARE_VERSION, STREAMS_VERSION];
+    let is_old = all.iter().all(|feature| image.feature_level(feature) == 0);
+    Err(Error { code: ErrorCode::UnsupportedVersion, message: is_old.then_some(text) })
 }
 
 #[cfg(test)]
@@ -48,9 +58,11 @@ mod tests {
         assert!(
             text(&image, Kind::Consumer).unwrap().ends_with("upgrade --feature group.version=1")
         );
-        let levels = [GROUP_VERSION, SHARE_VERSION, STREAMS_VERSION].map(|name| (name.into(), 1));
-        image.features = Arc::new(levels.into());
-        assert_eq!((text(&image, Kind::Consumer), text(&image, Kind::Share)), (None, None));
-        assert!(text(&image, Kind::Streams).unwrap().contains(key));
+        let require = |image: &_, kind| require_kind(&config, image, kind);
+        let refused = Err(ErrorCode::UnsupportedVersion.into());
+        image.features = Arc::new([SHARE_VERSION, STREAMS_VERSION].map(|it| (it.into(), 1)).into());
+        assert_eq!(require(&image, Kind::Consumer), refused);
+        assert_eq!(require(&image, Kind::Streams), refused);
+        assert_eq!(require(&image, Kind::Share), Ok(()));
     }
 }
