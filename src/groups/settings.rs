@@ -148,8 +148,6 @@ pub struct StreamsSettings {
     pub initial_rebalance_delay: Duration,
     /// Standby replicas of each stateful task.
     pub num_standby_replicas: i32,
-    /// Maximum number of replicas that warm up at the same time.
-    pub num_warmup_replicas: i32,
     /// Interval between reports of task offsets.
     pub task_offset_interval: Duration,
     /// Lag up to which a task counts as caught up.
@@ -164,7 +162,6 @@ impl Default for StreamsSettings {
             membership: MembershipSettings::default(),
             initial_rebalance_delay: Duration::from_secs(3),
             num_standby_replicas: 0,
-            num_warmup_replicas: 2,
             task_offset_interval: Duration::from_secs(60),
             acceptable_recovery_lag: 10_000,
             rack_aware_assignment_tags: Vec::new(),

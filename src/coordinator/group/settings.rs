@@ -29,7 +29,6 @@ pub fn group_settings(config: &Config, image: &ClusterImage, group: &str) -> Set
             membership: membership(config, values, "streams", keys::GROUP_STREAMS_MAX_SIZE),
             initial_rebalance_delay: millis(values.number("streams.initial.rebalance.delay.ms")),
             num_standby_replicas: values.number("streams.num.standby.replicas"),
-            num_warmup_replicas: values.number("streams.num.warmup.replicas"),
             task_offset_interval: millis(values.number("streams.task.offset.interval.ms")),
             acceptable_recovery_lag: values.get("streams.acceptable.recovery.lag"),
             rack_aware_assignment_tags: values.get("streams.rack.aware.assignment.tags"),
