@@ -189,6 +189,15 @@ impl GroupMachine {
         }
     }
 
+    /// Keeps the next timeout of a group from coming before this time.
+    fn postpone(&mut self, id: &Arc<str>, earliest: Duration) {
+        let armed = self.groups.get_mut(id).and_then(|slot| slot.armed.as_mut());
+        if let Some(armed) = armed.filter(|armed| **armed < earliest) {
+            self.timers.remove(&(std::mem::replace(armed, earliest), id.clone()));
+            self.timers.insert((earliest, id.clone()));
+        }
+    }
+
     fn forget(&mut self, id: &Arc<str>) {
         if let Some(armed) = self.groups.remove(id).and_then(|slot| slot.armed) {
             self.timers.remove(&(armed, id.clone()));
@@ -422,7 +431,7 @@ impl Machine for GroupMachine {
             Refusal::InvalidTransaction => ErrorCode::InvalidTxnState,
         };
         let mut out = Decision::nothing();
-        self.modern_not_written(&decision);
+        self.modern_not_written(now, &decision);
         if let Some((_, Group::Classic(mut group))) = self.staged.take() {
             group.refuse_waiting(error, &mut out);
         }

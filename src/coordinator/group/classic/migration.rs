@@ -62,11 +62,20 @@ impl ClassicGroup {
         group.note_subscriptions();
         group.state = ClassicGroupState::Stable;
         group.assigned_at = now.next_offset + i64::try_from(out.records.len()).unwrap_or(0);
+        if downgrade.rebalance {
+            // Tells the next coordinator that partitions may have no owner. Kafka elects a leader
+            // when it loads the record.
+            group.leader = None;
+        }
         out.records.push(group.record());
         if downgrade.rebalance {
-            group.prepare_rebalance(now, Reason::Downgraded, config, out);
+            group.rebalance_after_downgrade(now, config, out);
         }
         group
+    }
+
+    pub fn rebalance_after_downgrade(&mut self, now: Now, config: &ClassicConfig, out: &mut Out) {
+        self.prepare_rebalance(now, Reason::Downgraded, config, out);
     }
 
     /// Answers all joins and syncs that wait.

@@ -50,8 +50,15 @@ impl GroupMachine {
     /// Creates the groups from their records, and starts the sessions of their members.
     pub fn load_classic_groups(&mut self, now: Now) {
         for (id, (offset, value)) in self.loading.take().unwrap_or_default().0 {
-            let group = Group::Classic(ClassicGroup::load(id.clone(), offset, &value, now));
-            self.groups.insert(id.clone(), Slot::new(group, now.next_offset));
+            let mut group = ClassicGroup::load(id.clone(), offset, &value, now);
+            if value.leader.is_none() && !value.members.is_empty() {
+                group.rebalance_after_downgrade(
+                    now,
+                    &self.config.classic,
+                    &mut Decision::nothing(),
+                );
+            }
+            self.groups.insert(id.clone(), Slot::new(Group::Classic(group), now.next_offset));
             self.arm(&id);
         }
     }

@@ -23,6 +23,9 @@ use crate::types::{Offset, Timestamp, TopicId};
 /// How long a request waits for the jobs of its group.
 const MAX_JOB_WAIT: Duration = Duration::from_secs(2);
 
+/// Pause before a group whose records were refused handles a timeout again.
+const RETRY_DELAY: Duration = Duration::from_millis(100);
+
 /// What a command does if its group does not exist.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Access {
@@ -171,6 +174,8 @@ impl GroupMachine {
         let mut out = Decision::nothing();
         self.act(now, id, &mut out, &|group, context, outcome| group.expire(context, outcome));
         if out.records.is_empty() {
+            // A timeout that stays due must not keep the shard busy.
+            self.postpone(id, now.monotonic + Duration::from_millis(1));
             out.rests_on = self.groups.get(id).map(|slot| slot.written);
         }
         out
@@ -220,7 +225,7 @@ impl GroupMachine {
     }
 
     /// Tells the groups of a decision that it was not appended.
-    pub fn modern_not_written(&mut self, decision: &Out) {
+    pub fn modern_not_written(&mut self, now: Now, decision: &Out) {
         for effect in &decision.effects {
             if let Effect::RunJob(job) = effect
                 && let Some(group) = self.modern(&job.group)
@@ -236,6 +241,7 @@ impl GroupMachine {
             {
                 group.rules.interrupted();
                 self.arm(&record.group);
+                self.postpone(&record.group, now.monotonic + RETRY_DELAY);
             }
         }
     }

@@ -250,6 +250,21 @@ fn an_id_belongs_to_one_kind() {
 }
 
 #[test]
+fn the_rebalance_after_a_downgrade_survives_a_change_of_coordinator() {
+    let mut rig = Rig::load(Vec::new());
+    rig.ask(consumer_heartbeat("a", 0));
+    let joined = rig.ask(classic_join()).unwrap();
+    rig.ask(consumer_heartbeat("a", -1));
+    for rig in [&mut Rig::load(rig.batches.clone()), &mut rig] {
+        assert_eq!(rig.state().0, Some(Kind::Classic));
+        let listed = rig.ask(List).unwrap();
+        assert_eq!((listed[0].state, listed[0].members), ("PreparingRebalance", 1));
+        rig.ask(Join { member: joined.member.clone(), ..classic_join() });
+        assert_eq!(rig.ask(List).unwrap()[0].state, "CompletingRebalance");
+    }
+}
+
+#[test]
 fn offsets_are_committed_and_fetched_by_member_epoch() {
     let mut rig = Rig::load(Vec::new());
     let epoch = rig.ask(consumer_heartbeat("a", 0)).unwrap().unwrap().response.member_epoch;
