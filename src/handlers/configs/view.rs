@@ -119,10 +119,13 @@ pub fn topic_entries(settings: &Settings, config: &Config) -> Vec<Entry> {
         .collect()
 }
 
-/// All keys of a group. Defaults come from the broker's keys.
+/// All keys of a group; internal ones only if it or the broker sets them. Defaults come from the
+/// broker's keys.
 pub fn group_entries(settings: &Settings, config: &Config) -> Vec<Entry> {
     let keys = table().of(Scope::Group);
-    let shown = keys.filter(|key| !key.internal || settings.contains_key(key.name));
+    let is_set =
+        |name| settings.contains_key(name) || config.origin(&group_default(name)).is_some();
+    let shown = keys.filter(|key| !key.internal || is_set(key.name));
     shown
         .map(|key| {
             let broker_key = group_default(key.name);
@@ -461,13 +464,21 @@ mod tests {
 
     #[test]
     fn values_of_groups_default_to_the_brokers() {
-        let given = [("group.consumer.session.timeout.ms", "50000")];
+        let given = [
+            ("group.consumer.session.timeout.ms", "50000"),
+            ("group.consumer.assignor.offload.enable", "false"),
+        ];
         let config = Config::from_overrides(&given).unwrap();
         let entries =
             group_entries(&settings(&[("share.isolation.level", "read_committed")]), &config);
         let session = find(&entries, "consumer.session.timeout.ms");
         assert_eq!(session.value.as_deref(), Some("50000"));
         assert_eq!(session.source(), ConfigSource::StaticBroker);
+        let internal = entries.iter().filter(|entry| entry.name.ends_with("offload.enable"));
+        assert_eq!(
+            internal.map(|entry| entry.value.as_deref()).collect::<Vec<_>>(),
+            [Some("false")]
+        );
         let assignor = find(&entries, "streams.assignor.name");
         assert_eq!(assignor.value.as_deref(), Some("sticky"));
         assert_eq!(chain(assignor), ["group.streams.assignors=sticky Default"]);
