@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::coordinator::group::command::AwaitJobs;
+use crate::replicated::{Machine as _, Now, Ticket};
 
 #[tokio::test(start_paused = true)]
 async fn a_decision_is_split_into_batches_unless_one_of_its_records_fits_none() {
@@ -24,11 +25,13 @@ async fn the_result_of_a_job_reaches_its_group() {
     request.subscribed_topic_regex = Some("t.*".into());
     let heartbeat =
         ottla_groups::consumer::Heartbeat::new(&request, 1, Default::default()).unwrap();
-    let end = || site.table.get(GROUP_TOPIC, 0).unwrap().offsets().log_end;
-    // Both are decided before the job can begin.
-    let join =
-        async { site.ask(ConsumerHeartbeat { group: "g".into(), heartbeat }).await.map(|_| end()) };
-    let (joined, waited) = tokio::join!(join, site.ask(AwaitJobs("g".into())));
-    assert_eq!(waited, ErrorCode::None);
-    assert!(joined.unwrap() < end(), "the resolved expression is not written");
+    let join = ConsumerHeartbeat { group: "g".into(), heartbeat };
+    let now = Now { wall: Timestamp(0), monotonic: Duration::ZERO, next_offset: Offset::ZERO };
+    let mut idle = GroupMachine::new(config(), environment());
+    idle.activate(now);
+    let of_join = idle.decide(now, Ticket(0), join.clone().into()).records.len();
+    site.ask(join).await.unwrap();
+    assert_eq!(site.ask(AwaitJobs("g".into())).await, ErrorCode::None);
+    let end = site.table.get(GROUP_TOPIC, 0).unwrap().offsets().log_end;
+    assert!(end.0 > i64::try_from(of_join).unwrap(), "the resolved expression is not written");
 }

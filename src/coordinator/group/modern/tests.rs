@@ -16,6 +16,7 @@ use crate::coordinator::group::{GroupMachine, Out};
 use crate::coordinator::tests::{commit_of, consumer_heartbeat, environment, outsider};
 use crate::coordinator::{ShardCommand, ShardMachine as _, ShardRecord as _};
 use crate::protocol::ErrorCode;
+use crate::protocol::messages::consumer_group_member_metadata_value::ConsumerGroupMemberMetadataValue;
 use crate::protocol::messages::group_metadata_value::GroupMetadataValue;
 use crate::replicated::{Machine as _, Now, Refusal, Ticket};
 use crate::sys::random::Random;
@@ -124,6 +125,8 @@ fn group_of_kafka(kind: Kind, member: &str) -> Vec<GroupRecord> {
         Some(T::default())
     }
     let member = || member.into();
+    let metadata =
+        ConsumerGroupMemberMetadataValue { classic_member_metadata: None, ..Default::default() };
     let entries = match kind {
         Kind::Share => [
             Entry::ShareMember(member(), some()),
@@ -142,7 +145,7 @@ fn group_of_kafka(kind: Kind, member: &str) -> Vec<GroupRecord> {
             Entry::StreamsCurrent(member(), some()),
         ],
         _ => [
-            Entry::ConsumerMember(member(), some()),
+            Entry::ConsumerMember(member(), Some(metadata)),
             Entry::ConsumerPartitions(some()),
             Entry::ConsumerGroup(some()),
             Entry::ConsumerTarget(member(), some()),
