@@ -86,9 +86,12 @@ impl Accepted {
             (Self::NonEmpty, Value::String(text)) if text.is_empty() => {
                 Err(refuse("String must be non-empty".into()))
             }
-            (Self::AutoOffsetReset, Value::String(text)) if !is_reset(text) => Err(refuse(
-                "Must be latest, earliest or by_duration: with a duration such as P1DT12H".into(),
-            )),
+            (Self::AutoOffsetReset, Value::String(text)) if !is_reset(text) => {
+                Err(refuse(format!(
+                    "Invalid value `{text}` for configuration {name}. The value must be either 'earliest', \
+                 'latest' or of the format 'by_duration:<PnDTnHnMn.nS>'."
+                )))
+            }
             _ => Ok(()),
         }
     }

@@ -1,6 +1,6 @@
 //! Which settings of topics, groups and client metrics the controller accepts.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::{ApiError, ConfigRules};
@@ -10,6 +10,8 @@ use crate::config::{Definition, FromValue, Scope, Type, Value, group, table, top
 use crate::protocol::ErrorCode;
 
 type Settings = BTreeMap<Arc<str>, Arc<str>>;
+
+const TAGS: &str = "streams.rack.aware.assignment.tags";
 
 /// The scope of a resource's keys.
 fn scope_of(kind: ResourceType) -> Option<Scope> {
@@ -28,8 +30,8 @@ fn definition(kind: ResourceType, key: &str) -> Option<&'static Definition> {
 
 impl ConfigRules for SettingRules {
     fn is_list(&self, kind: ResourceType, key: &str) -> bool {
-        // Kafka does not treat those of client metrics as lists.
-        kind != ResourceType::ClientMetrics
+        // Kafka does not treat those of groups and client metrics as lists.
+        !matches!(kind, ResourceType::Group | ResourceType::ClientMetrics)
             && definition(kind, key).is_some_and(|key| key.kind == Type::List)
     }
 
@@ -100,6 +102,12 @@ impl SettingRules {
     }
 
     fn group(&self, settings: &Settings) -> Result<(), ApiError> {
+        if let Some(Ok(Value::List(tags))) =
+            settings.get(TAGS).map(|it| Value::parse(Type::List, it))
+            && tags.iter().collect::<BTreeSet<_>>().len() < tags.len()
+        {
+            return config(format!("{TAGS} must not contain duplicate tag keys."));
+        }
         parse(Scope::Group, "group", settings)?;
         let broker = self.config.current();
         for name in settings.keys() {
@@ -281,6 +289,11 @@ mod tests {
                 "streams.task.offset.interval.ms",
                 "1",
                 "streams.task.offset.interval.ms must be greater than or equal to 15000",
+            ),
+            (
+                TAGS,
+                "a, a",
+                "streams.rack.aware.assignment.tags must not contain duplicate tag keys.",
             ),
             (
                 "streams.assignor.name",
