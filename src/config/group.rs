@@ -4,16 +4,16 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::{Config, ConfigError, FromValue, Scope, Source, Value, table};
+use super::{Config, ConfigError, FromValue, Scope, Source, Value, keys, table};
 
 /// The assignors that are built in, by key: each with its name, and its class in Kafka.
 const ASSIGNORS: [(&str, &[(&str, &str)]); 3] = [
     (
-        "group.consumer.assignors",
+        keys::GROUP_CONSUMER_ASSIGNORS.name,
         &[("uniform", "assignor.UniformAssignor"), ("range", "assignor.RangeAssignor")],
     ),
-    ("group.share.assignors", &[("simple", "assignor.SimpleAssignor")]),
-    ("group.streams.assignors", &[("sticky", "streams.assignor.StickyTaskAssignor")]),
+    (keys::GROUP_SHARE_ASSIGNORS.name, &[("simple", "assignor.SimpleAssignor")]),
+    (keys::GROUP_STREAMS_ASSIGNORS.name, &[("sticky", "streams.assignor.StickyTaskAssignor")]),
 ];
 
 /// The values of one group.
@@ -48,7 +48,7 @@ pub fn bounds(config: &Config, name: &str) -> (Option<i32>, Option<i32>) {
 }
 
 /// The broker's keys for the bounds of a group's key. Either may not exist.
-fn bound_keys(name: &str) -> (String, String) {
+pub fn bound_keys(name: &str) -> (String, String) {
     let (kind, rest) = name.split_once('.').unwrap_or_default();
     let rest = rest.strip_prefix("num.").unwrap_or(rest);
     (format!("group.{kind}.min.{rest}"), format!("group.{kind}.max.{rest}"))

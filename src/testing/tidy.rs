@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use crate::config::{Definition, Scope, table};
+use crate::config::{Definition, Scope, group, table};
 
 /// What files marked `[P]` must not name.
 const IMPURE: &[&str] = &[
@@ -274,6 +274,11 @@ fn the_keys_without_effect_are_those_that_no_code_reads() {
     }
     let of_topics = table().of(Scope::Topic).filter(|key| key.effective);
     let defaults_of_topics: BTreeSet<_> = of_topics.flat_map(|key| &key.synonyms).collect();
+    let of_groups = table().of(Scope::Group).filter(|key| key.effective).flat_map(|key| {
+        let (low, high) = group::bound_keys(key.name);
+        [format!("group.{}", key.name), low, high]
+    });
+    let defaults_and_bounds_of_groups: BTreeSet<_> = of_groups.collect();
     // `security` reads most of these by name, for the tools too.
     let is_of_sasl = |key: &str| key.starts_with("sasl.") || key == "connections.max.reauth.ms";
     let is_read = |key: &Definition| match key.scope {
@@ -284,7 +289,10 @@ fn the_keys_without_effect_are_those_that_no_code_reads() {
         Scope::Broker => {
             constants.contains(key.name.to_uppercase().replace('.', "_").as_str())
                 || defaults_of_topics.contains(&key.name)
+                || defaults_and_bounds_of_groups.contains(key.name)
         }
+        // It can only name the one assignor that there is.
+        Scope::Group if key.name == "streams.assignor.name" => true,
         _ => strings.contains(key.name),
     };
     let keys = [Scope::Broker, Scope::Topic, Scope::Group].map(|scope| table().of(scope));

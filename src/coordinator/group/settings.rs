@@ -10,7 +10,31 @@ use ottla_groups::{
 
 use crate::cluster::{ClusterImage, ConfigResource, ResourceType};
 use crate::config::group::{GroupValues, parse_duration};
-use crate::config::{Config, Key, keys};
+use crate::config::{Config, keys};
+
+/// The keys of session timeout, heartbeat interval and assignment interval, and of offloading.
+type MembershipKeys = ([&'static str; 3], Option<&'static str>);
+
+const CONSUMER: MembershipKeys = (
+    [
+        "consumer.session.timeout.ms",
+        "consumer.heartbeat.interval.ms",
+        "consumer.assignment.interval.ms",
+    ],
+    Some("consumer.assignor.offload.enable"),
+);
+const SHARE: MembershipKeys = (
+    ["share.session.timeout.ms", "share.heartbeat.interval.ms", "share.assignment.interval.ms"],
+    None,
+);
+const STREAMS: MembershipKeys = (
+    [
+        "streams.session.timeout.ms",
+        "streams.heartbeat.interval.ms",
+        "streams.assignment.interval.ms",
+    ],
+    Some("streams.assignor.offload.enable"),
+);
 
 /// All settings of a group: its own within the broker's bounds, or else the broker's.
 pub fn group_settings(config: &Config, image: &ClusterImage, group: &str) -> Settings {
@@ -19,14 +43,14 @@ pub fn group_settings(config: &Config, image: &ClusterImage, group: &str) -> Set
     Settings {
         consumer: consumer(config, values),
         share: ShareSettings {
-            membership: membership(config, values, "share", keys::GROUP_SHARE_MAX_SIZE),
+            membership: membership(values, SHARE, config.get(keys::GROUP_SHARE_MAX_SIZE)),
             // An earlier retry could overtake the write that it repeats.
             initialize_retry_interval: retry_interval
                 .max(config.millis(keys::OFFSETS_COMMIT_TIMEOUT_MS)),
         },
         delivery: delivery_settings(config, image, group),
         streams: StreamsSettings {
-            membership: membership(config, values, "streams", keys::GROUP_STREAMS_MAX_SIZE),
+            membership: membership(values, STREAMS, config.get(keys::GROUP_STREAMS_MAX_SIZE)),
             initial_rebalance_delay: millis(values.number("streams.initial.rebalance.delay.ms")),
             num_standby_replicas: values.number("streams.num.standby.replicas"),
             task_offset_interval: millis(values.number("streams.task.offset.interval.ms")),
@@ -70,7 +94,7 @@ fn consumer(config: &Config, values: GroupValues<'_>) -> ConsumerSettings {
     let known = names.iter().filter_map(|name| Assignor::from_setting(&[name]).ok()).flatten();
     let assignors: Vec<String> = known.map(|assignor| assignor.name().to_owned()).collect();
     ConsumerSettings {
-        membership: membership(config, values, "consumer", keys::GROUP_CONSUMER_MAX_SIZE),
+        membership: membership(values, CONSUMER, config.get(keys::GROUP_CONSUMER_MAX_SIZE)),
         assignors: if assignors.is_empty() {
             ConsumerSettings::default().assignors
         } else {
@@ -83,19 +107,14 @@ fn consumer(config: &Config, values: GroupValues<'_>) -> ConsumerSettings {
     }
 }
 
-fn membership(
-    config: &Config,
-    values: GroupValues<'_>,
-    kind: &str,
-    max_size: Key<i32>,
-) -> MembershipSettings {
-    let time = |name| millis(values.number(&format!("{kind}.{name}")));
+fn membership(values: GroupValues<'_>, keys: MembershipKeys, max_size: i32) -> MembershipSettings {
+    let ([session, heartbeat, assignment], offload) = keys;
     MembershipSettings {
-        session_timeout: time("session.timeout.ms"),
-        heartbeat_interval: time("heartbeat.interval.ms"),
-        assignment_interval: time("assignment.interval.ms"),
-        offload_assignor: values.get(&format!("{kind}.assignor.offload.enable")),
-        max_size: count(config.get(max_size)),
+        session_timeout: millis(values.number(session)),
+        heartbeat_interval: millis(values.number(heartbeat)),
+        assignment_interval: millis(values.number(assignment)),
+        offload_assignor: offload.is_none_or(|key| values.get(key)),
+        max_size: count(max_size),
     }
 }
 
