@@ -26,22 +26,11 @@ pub fn start(context: &RequestContext<'_>, mut names: Vec<String>) {
     if names.is_empty() {
         return;
     }
-    let broker = Arc::clone(context.broker);
-    // A broker need not have the right to create topics itself.
-    let is_forwarded = context.has_authorizer() && !broker.controller.is_active();
-    let client = is_forwarded.then(|| (context.connection.clone(), context.client_id.to_owned()));
-    let topics: Vec<_> = names.iter().map(|name| topic(name, &config)).collect();
+    let creation = create(context, names.iter().map(|name| topic(name, &config)).collect());
     info!("Sent auto-creation request for {names:?} to the active controller.");
     // In a task of its own, because this request is dropped when its client disconnects.
     tokio::spawn(async move {
-        let results = match client {
-            Some((client, id)) => forward(&broker, (&client, &id), topics).await,
-            None => {
-                let results = broker.controller.create_topics(topics, false).await;
-                results.map(|results| results.into_iter().map(|one| one.map(drop)).collect())
-            }
-        };
-        match results {
+        match creation.await {
             Ok(results) => {
                 for (name, result) in names.iter().zip(results) {
                     if let Err(error) = result {
@@ -52,6 +41,26 @@ pub fn start(context: &RequestContext<'_>, mut names: Vec<String>) {
             Err(error) => warn!("Auto topic creation failed for {names:?} with error '{error}'."),
         }
     });
+}
+
+/// Creates topics that the client has the right to create. The future can outlive its request.
+pub fn create(
+    context: &RequestContext<'_>,
+    topics: Vec<CreateTopic>,
+) -> impl Future<Output = Result<Results<()>, ApiError>> + use<> {
+    let broker = Arc::clone(context.broker);
+    // A broker need not have the right to create topics itself.
+    let is_forwarded = context.has_authorizer() && !broker.controller.is_active();
+    let client = is_forwarded.then(|| (context.connection.clone(), context.client_id.to_owned()));
+    async move {
+        match client {
+            Some((client, id)) => forward(&broker, (&client, &id), topics).await,
+            None => {
+                let results = broker.controller.create_topics(topics, false).await;
+                results.map(|results| results.into_iter().map(|one| one.map(drop)).collect())
+            }
+        }
+    }
 }
 
 /// Creates the topics in the name of a client, with its client id.
@@ -80,9 +89,10 @@ async fn forward(
     let result = |topic: &CreatableTopic| {
         let at = results.binary_search_by(|result| result.name.cmp(&topic.name)).ok();
         let code = at.and_then(|at| ErrorCode::from_code(results[at].error_code));
+        let message = at.and_then(|at| results[at].error_message.clone()).map(String::from);
         match code.unwrap_or(ErrorCode::UnknownServerError) {
             ErrorCode::None => Ok(()),
-            code => Err(ApiError::bare(code)),
+            code => Err(ApiError { code, message }),
         }
     };
     Ok(request.topics.iter().map(result).collect())
