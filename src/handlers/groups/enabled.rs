@@ -8,6 +8,7 @@ use tracing::warn;
 use crate::cluster::ClusterImage;
 use crate::cluster::features::{self, GROUP_VERSION, SHARE_VERSION, STREAMS_VERSION};
 use crate::config::{Config, Value, keys};
+use crate::handlers::RequestContext;
 use crate::protocol::ErrorCode;
 
 /// Refuses requests of a kind that is disabled.
@@ -40,6 +41,17 @@ pub fn require_kind(config: &Config, image: &ClusterImage, kind: Kind) -> Result
     let all = [GROUP_VERSION, SHARE_VERSION, STREAMS_VERSION];
     let is_old = all.iter().all(|feature| image.feature_level(feature) == 0);
     Err(Error { code: ErrorCode::UnsupportedVersion, message: is_old.then_some(text) })
+}
+
+/// Like [`require_kind`], for APIs for which Kafka sends no text. Neither do we, except in a cluster
+/// from before any of the newer protocols, where nobody has chosen to disable them.
+pub fn require_protocol(context: &RequestContext<'_>, kind: Kind) -> Result<(), Error> {
+    let image = context.image();
+    require_kind(&context.broker.config.current(), &image, kind).map_err(|error| {
+        let features = [GROUP_VERSION, SHARE_VERSION, STREAMS_VERSION];
+        let is_chosen = features.iter().any(|feature| image.feature_level(feature) > 0);
+        if is_chosen { error.code.into() } else { error }
+    })
 }
 
 #[cfg(test)]
