@@ -1,65 +1,76 @@
-//! Streams groups in their shard. They are loaded and can be deleted, but serve no requests yet. `[P]`
+//! The commands of streams groups, whose rules are in `ottla_groups::streams`. `[P]`
 
 use std::sync::Arc;
-use std::time::Duration;
 
-use ottla_groups::{CommittedPartition, Committer, Context, Entry, ModernGroup, Outcome};
+use ottla_groups::streams::{CreationError, Heartbeat, StreamsGroup};
+use ottla_groups::{Client, Context, Outcome};
 
-use super::{GroupMachine, Out};
-use crate::protocol::ErrorCode;
+use super::command::kind_commands;
+use super::{Access, GroupMachine, Out};
+use crate::protocol::messages::streams_group_describe_response::DescribedGroup;
+use crate::protocol::messages::streams_group_heartbeat_request::StreamsGroupHeartbeatRequest;
 use crate::replicated::{Now, Ticket};
 
+/// A StreamsGroupHeartbeat that has passed [`ottla_groups::streams::validate`].
 #[derive(Clone, Debug)]
-pub enum Command {}
+pub struct StreamsHeartbeat {
+    pub group: Arc<str>,
+    pub client: Client,
+    pub version: i16,
+    pub request: StreamsGroupHeartbeatRequest,
+}
 
-#[derive(Clone, Debug, PartialEq)]
-pub enum Answer {}
+#[derive(Clone, Debug)]
+pub struct DescribeStreamsGroup {
+    pub group: Arc<str>,
+}
 
-impl Command {
-    pub fn group(&self) -> &Arc<str> {
-        match *self {}
-    }
+/// Asks whether the sender shall create the missing internal topics now.
+#[derive(Clone, Debug)]
+pub struct BeginTopicCreation {
+    pub group: Arc<str>,
+}
+
+/// Reports the result of an attempt that [`BeginTopicCreation`] has allowed.
+#[derive(Clone, Debug)]
+pub struct EndTopicCreation {
+    pub group: Arc<str>,
+    pub errors: Vec<CreationError>,
+}
+
+kind_commands! { for Streams;
+    StreamsHeartbeat => Heartbeat,
+    DescribeStreamsGroup => DescribedGroup,
+    BeginTopicCreation => bool,
+    EndTopicCreation => (),
 }
 
 impl GroupMachine {
-    pub(super) fn streams_command(&mut self, _: Now, _: Ticket, command: Command) -> Out {
-        match command {}
-    }
-}
-
-#[derive(Debug)]
-pub struct StreamsGroup;
-
-impl StreamsGroup {
-    pub fn new(_: Arc<str>) -> Self {
-        Self
-    }
-}
-
-impl ModernGroup for StreamsGroup {
-    fn replay(&mut self, _: &Entry) {}
-    fn activate(&mut self, _: &Context<'_>) {}
-    fn deadline(&self) -> Option<Duration> {
-        None
-    }
-    fn expire(&mut self, _: &Context<'_>, _: &mut Outcome) {}
-    fn state_name(&self) -> &'static str {
-        "Empty"
-    }
-    fn is_empty(&self) -> bool {
-        true
-    }
-    fn validate_commit(
-        &self,
-        _: &Committer<'_>,
-        _: &mut dyn Iterator<Item = CommittedPartition<'_>>,
-    ) -> Result<(), ErrorCode> {
-        Err(ErrorCode::GroupIdNotFound)
-    }
-    fn validate_fetch(&self, _: Option<&str>, _: i32) -> Result<(), ErrorCode> {
-        Ok(())
-    }
-    fn is_subscribed_to(&self, _: &str) -> bool {
-        false
+    pub(super) fn streams_command(&mut self, now: Now, ticket: Ticket, command: Command) -> Out {
+        let access = match &command {
+            Command::StreamsHeartbeat(it) if it.request.member_epoch == 0 => Access::Create,
+            Command::StreamsHeartbeat(it) if it.request.member_epoch > 0 => Access::Existing,
+            _ => Access::Read,
+        };
+        let decide = |group: &mut StreamsGroup, context: &Context<'_>, out: &mut Outcome| {
+            Ok(match &command {
+                Command::StreamsHeartbeat(it) => {
+                    let beat =
+                        group.heartbeat(context, &it.client, it.version, &it.request, out)?;
+                    StreamsHeartbeat::respond(beat)
+                }
+                Command::DescribeStreamsGroup(_) => {
+                    DescribeStreamsGroup::respond(group.describe(context))
+                }
+                Command::BeginTopicCreation(_) => {
+                    BeginTopicCreation::respond(group.begin_topic_creation(context))
+                }
+                Command::EndTopicCreation(it) => {
+                    group.end_topic_creation(context, &it.errors);
+                    EndTopicCreation::respond(())
+                }
+            })
+        };
+        self.update(now, ticket, command.group(), access, decide)
     }
 }

@@ -15,12 +15,12 @@ use std::sync::Arc;
 
 use ottla_groups::consumer::ConsumerGroup;
 use ottla_groups::share::ShareGroup;
+use ottla_groups::streams::StreamsGroup;
 use ottla_groups::{Entry, Key, Kind, ModernGroup, Part};
 
 pub use self::history::Histories;
 pub use self::shard::Access;
 use super::records::GroupRecord;
-use super::streams::StreamsGroup;
 
 /// The rules of one kind.
 pub trait OfKind: ModernGroup {

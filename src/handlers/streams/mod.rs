@@ -1,0 +1,18 @@
+//! APIs for streams groups (KIP-1071).
+
+mod internal_topics;
+pub mod streams_group_describe;
+pub mod streams_group_heartbeat;
+#[cfg(test)]
+mod tests;
+pub mod topology_description_update;
+
+use ottla_groups::Error;
+use ottla_groups::streams::bounded_text;
+
+use crate::protocol::Str;
+
+/// The fields of a response for an error.
+fn code_and_text(error: Error) -> (i16, Option<Str>) {
+    (error.code.code(), error.message.map(bounded_text))
+}

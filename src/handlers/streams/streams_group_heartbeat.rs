@@ -1,0 +1,81 @@
+//! StreamsGroupHeartbeat (88): a stream thread joins its group, reports its tasks and gets new
+//! ones, or leaves.
+
+use std::sync::Arc;
+
+use indexmap::IndexSet;
+use ottla_groups::{Client, Error, Kind, streams};
+
+use super::{code_and_text, internal_topics};
+use crate::broker::authorizer::{Operation, ResourceType};
+use crate::controller::invalid_name;
+use crate::coordinator::group::streams::StreamsHeartbeat;
+use crate::handlers::RequestContext;
+use crate::handlers::groups::{client_host, require_protocol};
+use crate::handlers::topics::view::is_internal;
+use crate::protocol::messages::streams_group_heartbeat_request::{
+    StreamsGroupHeartbeatRequest, Topology,
+};
+use crate::protocol::messages::streams_group_heartbeat_response::StreamsGroupHeartbeatResponse;
+use crate::protocol::{ErrorCode, Str};
+
+/// Answers a StreamsGroupHeartbeat.
+pub async fn handle(
+    context: &RequestContext<'_>,
+    request: StreamsGroupHeartbeatRequest,
+) -> StreamsGroupHeartbeatResponse {
+    beat(context, request).await.unwrap_or_else(|error| {
+        let (error_code, error_message) = code_and_text(error);
+        StreamsGroupHeartbeatResponse { error_code, error_message, ..Default::default() }
+    })
+}
+
+async fn beat(
+    context: &RequestContext<'_>,
+    request: StreamsGroupHeartbeatRequest,
+) -> Result<StreamsGroupHeartbeatResponse, Error> {
+    require_protocol(context, Kind::Streams)?;
+    if let Some(topology) = &request.topology {
+        check_topics(context, topology)?;
+    }
+    streams::validate(&request)?;
+    let group: Arc<str> = Arc::from(&request.group_id);
+    let client = Client { id: Arc::from(context.client_id), host: client_host(context) };
+    let version = context.api_version;
+    let command = StreamsHeartbeat { group: group.clone(), client, version, request };
+    let mut heartbeat = context.submit_to_group(&group, command).await??;
+    if let Some(missing) = heartbeat.missing_topics.take() {
+        match internal_topics::unauthorized(context, &missing).as_slice() {
+            [] => Box::pin(internal_topics::create(context, group, &missing)).await,
+            denied => heartbeat.note_unauthorized(denied),
+        }
+    }
+    Ok(heartbeat.response)
+}
+
+/// The topics must have valid names, and the client must have the right to describe them.
+fn check_topics(context: &RequestContext<'_>, topology: &Topology) -> Result<(), Error> {
+    let names = topology.subtopologies.iter().flat_map(|part| {
+        let internal = part.repartition_source_topics.iter().chain(&part.state_changelog_topics);
+        let others = part.source_topics.iter().chain(&part.repartition_sink_topics);
+        others.chain(internal.map(|topic| &topic.name))
+    });
+    let names: IndexSet<&str> = names.map(Str::as_str).collect();
+    let list = |is_wrong: fn(&str) -> bool| {
+        let wrong: Vec<&str> = names.iter().copied().filter(|name| is_wrong(name)).collect();
+        (!wrong.is_empty()).then(|| wrong.join(","))
+    };
+    let text = if let Some(names) = list(is_internal) {
+        format!("Use of Kafka internal topics {names} in a Kafka Streams topology is prohibited.")
+    } else if let Some(names) = list(|name| invalid_name(name).is_some()) {
+        format!("Topic names {names} are not valid topic names.")
+    } else if names
+        .iter()
+        .all(|it| context.is_allowed(Operation::Describe, ResourceType::Topic, it))
+    {
+        return Ok(());
+    } else {
+        return Err(ErrorCode::TopicAuthorizationFailed.into());
+    };
+    Err(Error::new(ErrorCode::StreamsInvalidTopology, text))
+}
