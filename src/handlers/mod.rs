@@ -31,6 +31,7 @@ mod quorum;
 mod quotas;
 mod security;
 mod share;
+mod streams;
 mod table;
 mod telemetry;
 mod topics;

@@ -15,7 +15,7 @@ use super::access::rules::{
 };
 use super::{
     Call, IntoReply, cluster, configs, fetch, forwarding, groups, produce, quorum, security, share,
-    telemetry, topics, transactions,
+    streams, telemetry, topics, transactions,
 };
 use crate::broker::authorizer::Operation::{
     Alter, AlterConfigs, ClusterAction, Delete, Describe, DescribeConfigs, Read, Write,
@@ -213,6 +213,11 @@ table! {
     DeleteShareGroupState => share::share_group_state, Broker, Local, Cluster(ClusterAction);
     ReadShareGroupStateSummary => share::share_group_state, Broker, Local,
         Cluster(ClusterAction);
+    StreamsGroupHeartbeat => streams::streams_group_heartbeat, Broker, Local,
+        Both(Group(Read), PerResource);
+    StreamsGroupDescribe => streams::streams_group_describe, Broker, Local, PerResource;
+    StreamsGroupTopologyDescriptionUpdate => streams::topology_description_update, Broker, Local,
+        Group(Read);
     UnregisterController => cluster::unregister_controller, Broker Controller, Forwarded,
         Cluster(Alter);
 }

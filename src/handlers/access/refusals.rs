@@ -65,6 +65,7 @@ with_error_code! {
     ListConfigResources Vote BeginQuorumEpoch EndQuorumEpoch FetchSnapshot UpdateRaftVoter Envelope
     BrokerRegistration BrokerHeartbeat AllocateProducerIds AlterPartition AssignReplicasToDirs
     ShareFetch ShareAcknowledge
+    StreamsGroupHeartbeat StreamsGroupTopologyDescriptionUpdate
 }
 
 macro_rules! with_error_code_and_message {

@@ -175,5 +175,6 @@ macro_rules! names {
 names!(Group in group_id: JoinGroup SyncGroup Heartbeat LeaveGroup ConsumerGroupHeartbeat);
 names!(Group in group_id: OffsetCommit OffsetDelete AddOffsetsToTxn TxnOffsetCommit);
 names!(Group in group_id: ShareGroupHeartbeat AlterShareGroupOffsets DeleteShareGroupOffsets);
+names!(Group in group_id: StreamsGroupHeartbeat StreamsGroupTopologyDescriptionUpdate);
 names!(TransactionalId in transactional_id: AddOffsetsToTxn TxnOffsetCommit EndTxn);
 names!(TransactionalId in v3_and_below_transactional_id: AddPartitionsToTxn);

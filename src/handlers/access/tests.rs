@@ -275,6 +275,8 @@ fn refuse_groups_and_transactions(node: &mut Secured) {
     node.refuses(request!(ShareGroupHeartbeat, group_id: "g".into()), read);
     node.refuses(request!(AlterShareGroupOffsets, group_id: "g".into()), read);
     node.refuses(request!(DeleteShareGroupOffsets, group_id: "g".into()), &[group(Delete)]);
+    node.refuses(request!(StreamsGroupHeartbeat, group_id: "g".into()), read);
+    node.refuses(request!(StreamsGroupTopologyDescriptionUpdate, group_id: "g".into()), read);
 
     node.refuses(request!(InitProducerId, transactional_id: None), &[cluster(IdempotentWrite)]);
     node.refuses(request!(InitProducerId, transactional_id: Some("x".into())), write);
@@ -369,7 +371,7 @@ fn every_rule_for_whole_requests_refuses_with_the_error_of_kafka() {
         IncrementalAlterConfigs DescribeProducers DescribeTransactions ListTransactions \
         ConsumerGroupDescribe \
         GetTelemetrySubscriptions PushTelemetry DescribeTopicPartitions ShareGroupDescribe \
-        DescribeShareGroupOffsets";
+        StreamsGroupDescribe DescribeShareGroupOffsets";
     let mut node = Secured::start();
     refuse_groups_and_transactions(&mut node);
     refuse_administration(&mut node);
