@@ -82,11 +82,14 @@ fn describe_tasks(tasks: &Tasks) -> Assignment {
 
 fn describe_offsets(offsets: Option<&TaskOffsets>) -> Vec<TaskOffset> {
     let offsets = offsets.into_iter().flat_map(|offsets| offsets.iter());
-    let described = offsets.map(|(task, offset)| TaskOffset {
-        subtopology_id: Str::from(&task.subtopology),
-        partition: task.partition,
-        offset: *offset,
-        ..Default::default()
+    // The offsets of a subtopology share one copy of its id.
+    let mut id = Str::default();
+    let described = offsets.map(|(task, offset)| {
+        if id != *task.subtopology {
+            id = Str::from(&task.subtopology);
+        }
+        let (subtopology_id, partition) = (id.clone(), task.partition);
+        TaskOffset { subtopology_id, partition, offset: *offset, ..Default::default() }
     });
     described.collect()
 }

@@ -17,7 +17,7 @@ use super::response::{self, Status, StatusCode};
 use super::target::Sender;
 use super::tasks::{Reported, TaskId, Tasks};
 use super::topology::{self, Topology};
-use super::validation::invalid_request;
+use super::validation::{MAX_GROUP_OFFSETS, invalid_request};
 use crate::{Client, Context, Entry, Error, Outcome, Quoted};
 
 /// The result of a heartbeat.
@@ -50,6 +50,7 @@ impl StreamsGroup {
         let mut member =
             Member { profile: before.profile.updated(client, request), ..before.clone() };
         if member.profile != before.profile {
+            self.check_size(&member, &known_as)?;
             out.records.push(member.profile_record());
         }
         let (topology, configuration) = self.agree_on_topology(context, request, out)?;
@@ -180,12 +181,18 @@ impl StreamsGroup {
             });
             Arc::new(offsets.collect())
         };
-        if let Some(offsets) = request.task_offsets.as_ref().map(known) {
-            self.reports.entry(id.clone()).or_default().offsets = Some(offsets);
+        if request.task_offsets.is_none() && request.task_end_offsets.is_none() {
+            return;
         }
-        if let Some(offsets) = request.task_end_offsets.as_ref().map(known) {
-            self.reports.entry(id.clone()).or_default().end_offsets = Some(offsets);
+        let report = self.reports.entry(id.clone()).or_default();
+        self.reported_offsets -= report.offset_count();
+        report.offsets = request.task_offsets.as_ref().map(known).or_else(|| report.offsets.take());
+        report.end_offsets =
+            request.task_end_offsets.as_ref().map(known).or_else(|| report.end_offsets.take());
+        if self.reported_offsets + report.offset_count() > MAX_GROUP_OFFSETS {
+            (report.offsets, report.end_offsets) = (None, None);
         }
+        self.reported_offsets += report.offset_count();
     }
 
     /// Whether the response must have the member's tasks.
@@ -201,7 +208,10 @@ impl StreamsGroup {
     ) -> bool {
         let assigned = &member.progress.assigned;
         let since = self.reports.get(&member.id).and_then(|report| report.disagrees_since);
-        let disagrees = Reported::of(request).map_or(since.is_some(), |it| !it.equals(assigned));
+        let disagrees = match Reported::of(request) {
+            Some(reported) => !reported.equals(assigned),
+            None => since.is_some(),
+        };
         let grace = context.settings.streams.membership.heartbeat_interval;
         let must_send = request.member_epoch == JOIN_EPOCH
             || request.member_epoch != before.progress.epoch

@@ -177,6 +177,7 @@ impl World {
         let group = &self.shard.group;
         assert!(group.is_empty() && group.targets.is_empty() && group.reports.is_empty());
         assert!(group.static_members.is_empty() && group.stable_members.is_empty());
+        assert_eq!(group.member_bytes, 0);
     }
 }
 
@@ -235,7 +236,8 @@ proptest! {
         standbys in 0..3usize,
     ) {
         let counts = counts.into_iter().map(|(count, is_stateful)| TaskCount { count, is_stateful });
-        let parts: BTreeMap<Arc<str>, _> = (0..).map(|id| format!("{id}").into()).zip(counts).collect();
+        let ids = (0..).map(|id: i32| Arc::from(id.to_string()));
+        let parts: BTreeMap<Arc<str>, _> = ids.zip(counts).collect();
         let old = assign(&candidates(&processes[..processes.len() - 1], &[]), &parts, standbys);
         let new = assign(&candidates(&processes, &old), &parts, standbys);
 
@@ -246,7 +248,8 @@ proptest! {
         }
         for (task, holders) in &holders {
             let expected = if parts[&task.subtopology].is_stateful { replicas } else { 1 };
-            prop_assert_eq!((holders.len(), BTreeSet::from_iter(holders).len()), (expected, expected));
+            prop_assert_eq!(holders.len(), expected);
+            prop_assert_eq!(BTreeSet::from_iter(holders).len(), expected);
         }
         let total = parts.values().map(|it| it.count as usize).sum::<usize>();
         prop_assert_eq!(new.iter().flat_map(active).collect::<BTreeSet<_>>().len(), total);
@@ -254,7 +257,7 @@ proptest! {
         let each = total / processes.len();
         prop_assert!(new.iter().all(|tasks| [each, each + 1].contains(&active(tasks).len())));
         // Only what the new member must get has moved.
-        let moved = old.iter().zip(&new).map(|(old, new)| active(old).difference(&active(new)).count());
+        let moved = old.iter().zip(&new).map(|(old, new)| (&active(old) - &active(new)).len());
         prop_assert_eq!(moved.sum::<usize>(), each);
         let again = assign(&candidates(&processes, &new), &parts, standbys);
         prop_assert!(again.iter().map(active).eq(new.iter().map(active)));
@@ -262,7 +265,9 @@ proptest! {
 
     #[test]
     fn any_topology_gets_an_error_a_status_or_tasks(mut parts in vec(any_subtopology(), 1..4)) {
-        parts.iter_mut().zip(0..).for_each(|(part, id)| part.subtopology_id = format!("{id}").into());
+        for (id, part) in parts.iter_mut().enumerate() {
+            part.subtopology_id = id.to_string().into();
+        }
         let mut shard = Shard::new(&[("x", 2), ("y", 3)]);
         let request = join("a", "p", &parts);
         if let Some(missing) = shard.send(&request).ok().and_then(|it| it.missing_topics) {

@@ -38,6 +38,16 @@ impl Member {
         Self { id, profile: Arc::new(profile), progress: Progress::default() }
     }
 
+    /// The memory that it needs without its tasks, roughly.
+    pub fn estimated_size(&self) -> usize {
+        let Profile { instance, rack, client, process, endpoint, tags, .. } = &*self.profile;
+        let optional = [instance.as_ref(), rack.as_ref(), endpoint.as_ref().map(|(host, _)| host)];
+        let texts =
+            [&self.id, &client.id, process].into_iter().chain(optional.into_iter().flatten());
+        let texts = texts.chain(tags.iter().flat_map(|(key, value)| [key, value]));
+        1000 + texts.map(|text| 32 + text.len()).sum::<usize>()
+    }
+
     pub fn profile_record(&self) -> Entry {
         Entry::StreamsMember(self.id.clone(), Some(self.profile.to_record()))
     }
@@ -255,4 +265,10 @@ pub(super) struct Report {
     pub end_offsets: Option<TaskOffsets>,
     /// Since when the tasks that it has reported differ from its assignment.
     pub disagrees_since: Option<Duration>,
+}
+
+impl Report {
+    pub fn offset_count(&self) -> usize {
+        [&self.offsets, &self.end_offsets].into_iter().flatten().map(|it| it.len()).sum()
+    }
 }

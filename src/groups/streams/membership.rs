@@ -10,7 +10,7 @@ use super::StreamsGroup;
 use super::member::{JOIN_EPOCH, Member, MemberState, Progress, STATIC_LEAVE_EPOCH};
 use super::target::target_epoch_record;
 use super::tasks::{Reported, Tasks};
-use super::validation::invalid_request;
+use super::validation::{MAX_GROUP_BYTES, invalid_request};
 use crate::{Context, Entry, Error, Outcome, Quoted};
 
 impl StreamsGroup {
@@ -57,6 +57,18 @@ impl StreamsGroup {
         };
         let known_as = member.id.clone();
         Ok((member, known_as))
+    }
+
+    /// Refuses a new or changed member for which the group has no room.
+    pub(super) fn check_size(&self, member: &Member, known_as: &str) -> Result<(), Error> {
+        let before = self.members.get(known_as).map_or(0, Member::estimated_size);
+        let growth = member.estimated_size().saturating_sub(before);
+        if growth > 0 && self.member_bytes + growth > MAX_GROUP_BYTES {
+            let text =
+                format!("The members of the streams group need over {MAX_GROUP_BYTES} bytes.");
+            return Err(Error::new(ErrorCode::GroupMaxSizeReached, text));
+        }
+        Ok(())
     }
 
     fn static_member(&self, instance: &str) -> Option<&Member> {

@@ -67,6 +67,8 @@ pub struct StreamsGroup {
     holders: Holders,
     /// The number of stable members in each epoch.
     stable_members: BTreeMap<i32, usize>,
+    /// The estimated size of all members.
+    member_bytes: usize,
 
     // The rest is not replicated.
     sessions: Timers,
@@ -76,6 +78,8 @@ pub struct StreamsGroup {
     configuration: ConfigurationCache,
     creation: Creation,
     reports: IndexMap<Arc<str>, Report>,
+    /// The number of offsets in all reports.
+    reported_offsets: usize,
     shutdown_requested_by: Option<Arc<str>>,
     /// Changes when the partitions behind an endpoint do.
     endpoint_epoch: i32,
@@ -95,6 +99,7 @@ impl StreamsGroup {
             static_members: IndexMap::new(),
             holders: Holders::default(),
             stable_members: BTreeMap::new(),
+            member_bytes: 0,
             sessions: Timers::default(),
             revocations: Timers::default(),
             initial_delay_ends: None,
@@ -102,6 +107,7 @@ impl StreamsGroup {
             configuration: ConfigurationCache::default(),
             creation: Creation::default(),
             reports: IndexMap::new(),
+            reported_offsets: 0,
             shutdown_requested_by: None,
             endpoint_epoch: 0,
         }
@@ -115,6 +121,7 @@ impl StreamsGroup {
             self.static_members.insert(instance.clone(), member.id.clone());
         }
         self.holders.add(&member);
+        self.member_bytes += member.estimated_size();
         if member.progress.state == MemberState::Stable {
             *self.stable_members.entry(member.progress.epoch).or_default() += 1;
         }
@@ -129,6 +136,7 @@ impl StreamsGroup {
             self.static_members.swap_remove(instance);
         }
         self.holders.remove(&member);
+        self.member_bytes -= member.estimated_size();
         if member.progress.state == MemberState::Stable
             && let Some(count) = self.stable_members.get_mut(&member.progress.epoch)
         {
@@ -144,7 +152,7 @@ impl StreamsGroup {
     fn forget_member(&mut self, id: &str) {
         self.sessions.cancel(id);
         self.revocations.cancel(id);
-        self.reports.swap_remove(id);
+        self.reported_offsets -= self.reports.swap_remove(id).map_or(0, |it| it.offset_count());
     }
 }
 

@@ -10,7 +10,7 @@ use ottla_types::TopicId;
 
 use super::CreationError;
 use super::testing::*;
-use super::validation::MAX_SUBTOPOLOGIES;
+use super::validation::{MAX_GROUP_BYTES, MAX_GROUP_OFFSETS, MAX_SUBTOPOLOGIES};
 use crate::{Committer, Entry, ModernGroup, Part};
 
 fn stateless() -> [Subtopology; 1] {
@@ -263,6 +263,8 @@ fn bad_topologies_are_refused_and_leave_nothing() {
         (vec![reading(0), reading(0)], "given twice"),
         (vec![Subtopology { copartition_groups: vec![wild], ..reading(0) }], "index"),
         (vec![part("0", &["in"; 50_001], &[], &[])], "more than 50000"),
+        (vec![part("0", &["i".repeat(249).as_str(); 4000], &[], &[])], "1000000 bytes"),
+        (vec![part(&"0".repeat(256), &["in"], &[], &[])], "255 bytes"),
         (many.collect(), "more than 2000 subtopologies"),
     ];
     let mut shard = Shard::new(&[("in", 1)]);
@@ -271,6 +273,25 @@ fn bad_topologies_are_refused_and_leave_nothing() {
         assert!(code == ErrorCode::StreamsInvalidTopology && text.contains(expected), "{text}");
     }
     assert_eq!(shard.group.deadline(), None);
+}
+
+#[test]
+fn a_full_group_refuses_to_grow_and_ignores_task_offsets() {
+    let mut shard = Shard::new(&[("in", 1)]);
+    shard.accept(&join("a", "p", &stateless()));
+    let tag = |key: String| KeyValue { key: key.into(), ..Default::default() };
+    let tagged = |tags| Request { client_tags: Some(tags), ..beat("a", 2) };
+    let many = (0..101).map(|key| tag(key.to_string())).collect();
+    for tags in [many, vec![tag("k".repeat(1025))], vec![tag("k".into()); 2]] {
+        assert_eq!(refusal(&mut shard, &tagged(tags)).0, ErrorCode::InvalidRequest);
+    }
+    (shard.group.member_bytes, shard.group.reported_offsets) = (MAX_GROUP_BYTES, MAX_GROUP_OFFSETS);
+    for request in [join("b", "p", &stateless()), tagged(vec![tag("k".into())])] {
+        assert_eq!(refusal(&mut shard, &request).0, ErrorCode::GroupMaxSizeReached);
+    }
+    let offset = TaskOffset { subtopology_id: "0".into(), ..Default::default() };
+    shard.accept(&Request { task_offsets: Some(vec![offset]), ..beat("a", 2) });
+    assert_eq!(shard.describe().members[0].task_offsets, []);
 }
 
 #[test]

@@ -12,9 +12,18 @@ use crate::Error;
 pub(super) const MAX_SUBTOPOLOGIES: usize = 2000;
 /// Of topics, their settings, copartition groups and their elements together.
 const MAX_TOPOLOGY_ENTRIES: usize = 50_000;
+/// Its record must fit into a batch of `__consumer_offsets`.
+const MAX_TOPOLOGY_BYTES: usize = 1_000_000;
+/// Each task repeats it.
+const MAX_SUBTOPOLOGY_ID_BYTES: usize = 255;
 /// Of active tasks. The record of a member that has all of them fits into a batch.
 pub(super) const MAX_TASKS: usize = 100_000;
 const MAX_CLIENT_TAGS: usize = 100;
+const MAX_CLIENT_TAG_BYTES: usize = 1024;
+/// Of what all members of a group have said about themselves.
+pub(super) const MAX_GROUP_BYTES: usize = 128 << 20;
+/// Of the task offsets that a group keeps. They are only hints, so further ones are ignored.
+pub(super) const MAX_GROUP_OFFSETS: usize = 1_000_000;
 
 pub(super) fn invalid_request(text: impl Into<String>) -> Error {
     Error::new(ErrorCode::InvalidRequest, text)
@@ -84,6 +93,10 @@ fn validate_tags_and_offsets(request: &StreamsGroupHeartbeatRequest) -> Result<(
     if tags.len() > MAX_CLIENT_TAGS {
         return Err(invalid_request(format!("There are more than {MAX_CLIENT_TAGS} client tags.")));
     }
+    if tags.iter().any(|tag| tag.key.len() + tag.value.len() > MAX_CLIENT_TAG_BYTES) {
+        let text = format!("A client tag has more than {MAX_CLIENT_TAG_BYTES} bytes.");
+        return Err(invalid_request(text));
+    }
     if let Some(key) = repeated(tags.iter().map(|tag| &tag.key)) {
         return Err(invalid_request(format!("Client tag {key} is given twice.")));
     }
@@ -127,6 +140,10 @@ fn validate_topology(topology: &Topology) -> Result<(), Error> {
              entries."
         )));
     }
+    if parts.iter().map(count_bytes).sum::<usize>() > MAX_TOPOLOGY_BYTES {
+        let text = format!("The topology has more than {MAX_TOPOLOGY_BYTES} bytes.");
+        return Err(invalid_topology(text));
+    }
     if let Some(id) = repeated(parts.iter().map(|part| &part.subtopology_id)) {
         return Err(invalid_topology(format!("Subtopology {id} is given twice.")));
     }
@@ -145,10 +162,24 @@ fn count_entries(part: &Subtopology) -> usize {
         + internal.map(|topic| 1 + topic.topic_configs.len()).chain(groups).sum::<usize>()
 }
 
+/// At least the size in the record.
+fn count_bytes(part: &Subtopology) -> usize {
+    let internal = part.repartition_source_topics.iter().chain(&part.state_changelog_topics);
+    let settings = internal.clone().flat_map(|topic| &topic.topic_configs);
+    let texts = settings.flat_map(|it| [&it.key, &it.value]).chain(internal.map(|it| &it.name));
+    let texts = texts.chain(&part.source_topics).chain(&part.repartition_sink_topics);
+    let texts = texts.chain([&part.subtopology_id]).map(|text| text.as_bytes().len());
+    texts.sum::<usize>() + 12 * (1 + count_entries(part))
+}
+
 fn validate_subtopology(part: &Subtopology) -> Result<(), Error> {
     let refuse = |what: String| {
         Err(invalid_topology(format!("Subtopology {} has {what}.", part.subtopology_id)))
     };
+    if part.subtopology_id.len() > MAX_SUBTOPOLOGY_ID_BYTES {
+        let text = format!("A subtopology id has more than {MAX_SUBTOPOLOGY_ID_BYTES} bytes.");
+        return Err(invalid_topology(text));
+    }
     for topics in [&part.repartition_source_topics, &part.state_changelog_topics] {
         if let Some(name) = repeated(topics.iter().map(|topic| &topic.name)) {
             return refuse(format!("topic {name} twice"));
