@@ -23,7 +23,7 @@ mod undo_log;
 pub use self::command::ShardCommand;
 pub use self::groups::{GroupCoordinator, GroupEnvironment};
 pub use self::machine::{KeyValue, Producer, ShardMachine, ShardRecord};
-pub use self::shards::{Coordinator, ShardHandle, shard_of};
+pub use self::shards::{Coordinator, ShardHandle, java_hash, shard_of};
 use self::transaction::TransactionMachine;
 
 /// The topic with groups and their offsets.

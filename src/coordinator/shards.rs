@@ -414,8 +414,10 @@ impl<M: ShardMachine> Observer<M> for Outbox<M> {
 /// `None` without partitions.
 pub fn shard_of(key: &str, count: usize) -> Option<i32> {
     let count = i32::try_from(count).ok().filter(|count| *count > 0)?;
-    let hash = key
-        .encode_utf16()
-        .fold(0_i32, |hash, unit| hash.wrapping_mul(31).wrapping_add(i32::from(unit)));
-    Some(hash.checked_abs().unwrap_or(0) % count)
+    Some(java_hash(key).checked_abs().unwrap_or(0) % count)
+}
+
+/// Java's `String.hashCode`.
+pub fn java_hash(text: &str) -> i32 {
+    text.encode_utf16().fold(0, |hash: i32, unit| hash.wrapping_mul(31).wrapping_add(unit.into()))
 }

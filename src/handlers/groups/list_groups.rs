@@ -2,6 +2,7 @@
 
 use crate::broker::authorizer::{Operation, ResourceType};
 use crate::coordinator::group::command::{List, Listing};
+use crate::coordinator::java_hash;
 use crate::handlers::RequestContext;
 use crate::protocol::Str;
 use crate::protocol::messages::list_groups_request::ListGroupsRequest;
@@ -13,7 +14,7 @@ pub async fn handle(
     context: &RequestContext<'_>,
     request: ListGroupsRequest,
 ) -> ListGroupsResponse {
-    let shards = match context.broker.groups.submit_to_all(&context.image(), || List).await {
+    let mut shards = match context.broker.groups.submit_to_all(&context.image(), || List).await {
         Ok(shards) => shards,
         Err(error) => {
             return ListGroupsResponse {
@@ -22,6 +23,7 @@ pub async fn handle(
             };
         }
     };
+    shards.iter_mut().for_each(|groups| groups.sort_by_cached_key(|it| position(&it.group)));
     let states = lowercase(request.states_filter.iter().map(|state| state.trim()));
     let types = lowercase(request.types_filter.iter().map(Str::as_str));
     let allows = |filter: &HashSet<String>, value: &str| {
@@ -37,6 +39,12 @@ pub async fn handle(
     ListGroupsResponse { groups: groups.map(answer).collect(), ..ListGroupsResponse::default() }
 }
 
+/// Kafka lists the groups of a shard in the order of its hash table, which uses Fibonacci hashing.
+/// This is that order, apart from collisions.
+fn position(group: &str) -> u64 {
+    i64::from(java_hash(group)).cast_unsigned().wrapping_mul(0x9e37_79b9_7f4a_7c15)
+}
+
 /// As a set, because the filter can be long and there can be many groups.
 fn lowercase<'a>(filter: impl Iterator<Item = &'a str>) -> HashSet<String> {
     filter.map(str::to_ascii_lowercase).collect()
@@ -49,5 +57,13 @@ fn answer(group: Listing) -> ListedGroup {
         group_state: Str::from_static(group.state),
         group_type: Str::from_static(group.group_type),
         ..ListedGroup::default()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn groups_are_listed_in_kafkas_order() {
+        assert!(["grp-2", "grp-4", "grp-1", "grp-3"].is_sorted_by_key(|it| super::position(it)));
     }
 }
