@@ -47,7 +47,12 @@ impl GroupMachine {
     pub(super) fn consumer_command(&mut self, now: Now, ticket: Ticket, command: Command) -> Out {
         match command {
             Command::ConsumerHeartbeat(it) => {
-                let access = if it.heartbeat.is_join() { Access::Create } else { Access::Existing };
+                let access = match &it.heartbeat {
+                    heartbeat if heartbeat.is_join() => Access::Create,
+                    // Kafka words the error for a missing group as for a read.
+                    heartbeat if heartbeat.is_leave() => Access::Read,
+                    _ => Access::Existing,
+                };
                 self.update(
                     now,
                     ticket,

@@ -96,6 +96,11 @@ impl Heartbeat {
         self.epoch == JOINING
     }
 
+    /// True if its member leaves, for good or for a restart.
+    pub fn is_leave(&self) -> bool {
+        self.epoch < JOINING
+    }
+
     /// Clients send all fields after an error, and then need their assignment again.
     fn is_full(&self) -> bool {
         self.rebalance_timeout_ms.is_some()
@@ -152,7 +157,7 @@ impl ConsumerGroup {
             member_epoch: request.epoch,
             ..Default::default()
         };
-        if request.epoch < JOINING {
+        if request.is_leave() {
             self.leave(context, request, out)?;
             return Ok(HeartbeatAnswer { response, is_provisional: false });
         }

@@ -122,7 +122,9 @@ impl ConsumerGroup {
 
     pub(super) fn check_memory(&self, change: &Change) -> Result<(), Error> {
         let (old, new) = (change.old.metadata.estimated_size(), change.metadata.estimated_size());
-        if change.stored_id.is_some() && new <= old && !change.has_new_topics() {
+        // The matches of a new expression count once they are known.
+        let has_new_subscription = change.has_new_topics() || change.has_new_regex();
+        if change.stored_id.is_some() && new <= old && !has_new_subscription {
             return Ok(());
         }
         let subscriptions = self.subscriptions.estimated_size_with(&change.metadata.topics);

@@ -228,6 +228,7 @@ fn bad_requests_change_nothing() {
     assert_eq!(shard.beat(unknown), "UNSUPPORTED_ASSIGNOR");
     shard.group.member_bytes += 128 << 20;
     assert_eq!(shard.beat(join("z", &["a"])), "GROUP_MAX_SIZE_REACHED");
+    assert_eq!(shard.beat(matching("b", at("y", 3))), "GROUP_MAX_SIZE_REACHED");
     assert_eq!(written(&mut shard), "");
     assert_eq!(shard.beat(at("y", 3)), "3");
 }
