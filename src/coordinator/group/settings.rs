@@ -91,7 +91,7 @@ fn consumer(config: &Config, values: GroupValues<'_>) -> ConsumerSettings {
     let policy = config.get(keys::GROUP_CONSUMER_MIGRATION_POLICY).to_ascii_lowercase();
     // Classes of the operator's own are left out, with a warning at the start.
     let names = config.get(keys::GROUP_CONSUMER_ASSIGNORS);
-    let known = names.iter().filter_map(|name| Assignor::from_setting(&[name]).ok()).flatten();
+    let known = names.iter().filter_map(|name| Assignor::from_setting(name));
     let assignors: Vec<String> = known.map(|assignor| assignor.name().to_owned()).collect();
     ConsumerSettings {
         membership: membership(values, CONSUMER, config.get(keys::GROUP_CONSUMER_MAX_SIZE)),

@@ -78,26 +78,9 @@ impl Assignor {
         Self::ALL.into_iter().find(|assignor| assignor.name() == name)
     }
 
-    /// The assignors of `group.consumer.assignors`, which may also name Kafka's classes.
-    pub fn from_setting(names: &[impl AsRef<str>]) -> Result<Vec<Self>, String> {
-        let mut assignors = Vec::new();
-        for name in names.iter().map(AsRef::as_ref) {
-            let is_named = |it: &Self| it.name() == name || it.class_name() == name;
-            let Some(assignor) = Self::ALL.into_iter().find(is_named) else {
-                return Err(format!(
-                    "{name} is not a built-in assignor, and Java classes cannot be loaded; \
-                     use uniform or range"
-                ));
-            };
-            if assignors.contains(&assignor) {
-                return Err(format!("the assignor {} is listed twice", assignor.name()));
-            }
-            assignors.push(assignor);
-        }
-        if assignors.is_empty() {
-            return Err("at least one of uniform and range is needed".to_owned());
-        }
-        Ok(assignors)
+    /// An element of `group.consumer.assignors`, which may also name Kafka's class.
+    pub fn from_setting(name: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|it| it.name() == name || it.class_name() == name)
     }
 
     /// The new target assignment of each member, in the order of [`GroupSpec::members`].

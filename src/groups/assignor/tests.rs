@@ -162,9 +162,7 @@ fn uniform_balances_a_thousand_different_subscriptions() {
 #[test]
 fn the_setting_takes_short_names_and_kafkas_classes() {
     let class = "org.apache.kafka.coordinator.group.assignor.RangeAssignor";
-    let both = vec![Assignor::Range, Assignor::Uniform];
-    assert_eq!(Assignor::from_setting(&[class, "uniform"]), Ok(both));
-    assert!(Assignor::from_setting(&[class, "range"]).unwrap_err().contains("twice"));
-    assert!(Assignor::from_setting(&["com.example.Own"]).unwrap_err().contains("com.example.Own"));
-    assert!(Assignor::from_setting(&[""; 0]).is_err());
+    let found = [class, "uniform", "com.example.Own"].map(Assignor::from_setting);
+    assert_eq!(found, [Some(Assignor::Range), Some(Assignor::Uniform), None]);
+    assert_eq!(Assignor::from_name(class), None);
 }
