@@ -8,9 +8,11 @@
 mod batch;
 mod bulk;
 mod connection;
+mod consumer_groups;
 mod idle;
 mod load;
 mod requests;
+mod share_group;
 mod tail;
 mod transactions;
 
@@ -43,6 +45,12 @@ enum What {
     Tail(tail::Options),
     /// Writes and commits transactions.
     Transactions(transactions::Options),
+    /// Keeps consumer groups whose members heartbeat and commit.
+    ConsumerGroups(consumer_groups::SteadyOptions),
+    /// Joins a large consumer group again and again.
+    Join(consumer_groups::JoinOptions),
+    /// Produces at a fixed rate for the members of a share group.
+    ShareGroup(share_group::Options),
     /// Opens connections, uses each once and holds them until its input ends.
     Idle(idle::Options),
 }
@@ -54,6 +62,9 @@ fn main() -> ExitCode {
         What::Consume(options) => bulk::consume(broker, &options),
         What::Tail(options) => tail::run(broker, &options),
         What::Transactions(options) => transactions::run(broker, &options),
+        What::ConsumerGroups(options) => consumer_groups::steady(broker, &options),
+        What::Join(options) => consumer_groups::join(broker, &options),
+        What::ShareGroup(options) => share_group::run(broker, &options),
         What::Idle(options) => idle::run(broker, &options),
     };
     match outcome {
