@@ -1,7 +1,7 @@
 """Runs applications that process records exactly once, while they and the broker are killed: Kafka Streams, Connect and Flink.
 
-Streams counts words, Connect copies a file to a topic, and Flink copies a topic. Each count, line and record must be in the output once and in
-order. Kafka's own smoke test of Streams runs afterwards, without kills."""
+Streams counts words, with the classic protocol and with that for streams groups, Connect copies a file to a topic, and Flink copies a topic. Each count,
+line and record must be in the output once and in order. Kafka's own smoke test of Streams runs afterwards, without kills."""
 
 import json
 import random
@@ -28,15 +28,22 @@ PATIENCE_SECONDS = 180
 LINES_AT_A_TIME = 500
 # How long nothing is killed, at least and at most. Connect needs some seconds to start.
 PAUSE_SECONDS = (3, 15)
+# What members of a classic group set for themselves.
+STREAMS_GROUP_SETTINGS = [f"group.streams.{bound}{setting}" for bound in ("", "min.") for setting in ("session.timeout.ms=6000", "heartbeat.interval.ms=500")]
 
 
 class Streams(Copiers):
     reads_topic = True
+    protocol = "classic"
 
     def __init__(self, directory, address):
         program = software.java("WordCount.java", *STREAMS)()
-        super().__init__("streams", 2, directory, lambda number: [*program, "input", "streams", directory / f"streams-state-{number}", address])
+        super().__init__("streams", 2, directory, lambda number: [*program, "input", "streams", directory / f"streams-state-{number}", address, self.protocol])
         self.expected = ["words", "input", "streams"]
+
+
+class StreamsGroup(Streams):
+    protocol = "streams"
 
 
 class Flink(Copiers):
@@ -88,7 +95,7 @@ class Connect(Copiers):
         self.lines += LINES_AT_A_TIME
 
 
-APPLICATIONS = {"streams": Streams, "connect": Connect, "flink": Flink}
+APPLICATIONS = {"streams": Streams, "streams-group": StreamsGroup, "connect": Connect, "flink": Flink}
 
 
 def options(parser):
@@ -167,7 +174,7 @@ def run(arguments):
     for name in names:
         directory = Path(tempfile.mkdtemp(prefix=f"ottla-{name}-"))
         print(f"{name}: seed {arguments.seed}, files in {directory}", flush=True)
-        with Broker(directory, arguments.kafka, binary, settings=SETTINGS) as broker:
+        with Broker(directory, arguments.kafka, binary, settings=[*SETTINGS, *STREAMS_GROUP_SETTINGS]) as broker:
             broker.format().start()
             failed += not (smoke_test(directory, broker.address) if name == SMOKE_TEST else run_killed(name, directory, broker, arguments))
             broker.stop()

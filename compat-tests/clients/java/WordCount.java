@@ -8,7 +8,7 @@ import org.apache.kafka.streams.kstream.*;
 
 public class WordCount {
     public static void main(String[] arguments) {
-        String input = arguments[0], output = arguments[1], state = arguments[2], address = arguments[3];
+        String input = arguments[0], output = arguments[1], state = arguments[2], address = arguments[3], protocol = arguments[4];
         StreamsBuilder builder = new StreamsBuilder();
         builder.stream(input, Consumed.with(Serdes.ByteArray(), Serdes.String()))
             .mapValues(number -> number.substring(number.length() - 1))
@@ -20,7 +20,8 @@ public class WordCount {
         Properties settings = new Properties();
         settings.putAll(Map.of("bootstrap.servers", address, "application.id", output, "state.dir", state, "processing.guarantee", "exactly_once_v2",
             "statestore.cache.max.bytes", 0, "commit.interval.ms", 200, "auto.offset.reset", "earliest",
-            "consumer.session.timeout.ms", 6000, "consumer.heartbeat.interval.ms", 500, "producer.transaction.timeout.ms", 10_000));
+            "producer.transaction.timeout.ms", 10_000, "group.protocol", protocol));
+        if (protocol.equals("classic")) settings.putAll(Map.of("consumer.session.timeout.ms", 6000, "consumer.heartbeat.interval.ms", 500));
         KafkaStreams streams = new KafkaStreams(builder.build(), settings);
         // The check starts the program again.
         streams.setUncaughtExceptionHandler(error -> {
