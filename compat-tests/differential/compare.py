@@ -9,13 +9,17 @@ from differential import batches
 CONNECTION = "Connection"
 # What identifies the element of a list; order is not compared where there is one of these.
 IDENTITY = ("ResourceType", "ResourceName", "Name", "TopicName", "Topic", "TopicId", "PartitionIndex", "PartitionId", "Partition", "Index", "GroupId", "MemberId",
-            "ApiKey", "LogDir", "Feature", "NodeId", "BrokerId", "ReplicaId", "EntityType", "Key", "User", "FirstOffset", "Source", "BatchIndex", "ProducerId", "Entity", "TransactionalId")
+            "ApiKey", "LogDir", "Feature", "NodeId", "BrokerId", "ReplicaId", "EntityType", "Key", "User", "FirstOffset", "Source", "BatchIndex", "ProducerId", "Entity", "TransactionalId",
+            "SubtopologyId", "StatusCode")
 # What depends on the moment, the machine or the program.
 IGNORED = {"ThrottleTimeMs", "TotalBytes", "UsableBytes", "Documentation", "Port",
            "DescribeQuorum HighWatermark", "DescribeQuorum LogEndOffset", "DescribeQuorum LastFetchTimestamp", "DescribeQuorum LastCaughtUpTimestamp", "DescribeQuorum LeaderEpoch",
-           "ApiVersions ApiKeys", "ApiVersions SupportedFeatures", "ApiVersions FinalizedFeatures", "ApiVersions FinalizedFeaturesEpoch", "DescribeLogDirs PartitionSize"}
-# Numbers that a broker chooses, and which of them is none.
-CHOSEN = {"ProducerId": -1, "SessionId": 0}
+           "ApiVersions ApiKeys", "ApiVersions FinalizedFeaturesEpoch", "DescribeLogDirs PartitionSize"}
+# What depends on the choices of an assignor, or on how many steps a broker has needed.
+VAGUE = {"Assignment", "TargetAssignment", "ActiveTasks", "StandbyTasks", "WarmupTasks", "PartitionsByUserEndpoint", "EndpointInformationEpoch", "GroupEpoch", "AssignmentEpoch",
+         "HeartbeatIntervalMs"}
+# Numbers that a broker chooses: which of them is none, and how the names of the others begin.
+CHOSEN = {"ProducerId": (-1, "producer"), "SessionId": (0, "session")}
 UUID = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}|(?<![\w-])(?=[\w-]*[A-Z0-9_-])[\w-]{22}(?![\w-])")
 OTHERS = re.compile(r"\bs\d+-|^any-|^__")
 RECENT_MS = 600_000
@@ -70,13 +74,14 @@ class Normal:
             return self._text(value)
         field = path.rpartition(".")[2]
         if field in CHOSEN:
-            return "none" if value == CHOSEN[field] else self._name_of(value, "a number")
+            none, kind = CHOSEN[field]
+            return "none" if value == none else self._name_of(value, "a number", kind)
         if isinstance(value, int) and abs(value - self.side.base_time) < 50 * RECENT_MS:
             return "now" if value > self.side.base_time + 4 * RECENT_MS else f"time {value - self.side.base_time:+}"
         return value
 
-    def _name_of(self, value, otherwise):
-        return next((f"<{name}>" for name, given in self.side.given.items() if given == value and type(given) is type(value)), otherwise)
+    def _name_of(self, value, otherwise, kind=""):
+        return next((f"<{name}>" for name, given in self.side.given.items() if given == value and type(given) is type(value) and name.startswith(kind)), otherwise)
 
     def _text(self, text):
         for name, given in self.side.given.items():
@@ -100,6 +105,17 @@ def relevant(answer):
         {**each, "AbortedTransactions": [one for one in each.get("AbortedTransactions") or [] if one["FirstOffset"] < each["LastStableOffset"]]}
         for each in topic["Partitions"]]} for topic in answer.get("Responses", [])]
     return {**answer, "Responses": topics}
+
+
+def vague(value, name=None):
+    """An answer about a group without assignments, epochs of members, and messages about single records."""
+    if isinstance(value, dict):
+        return {name: vague(each, name) for name, each in value.items() if name not in VAGUE and not (name == "ErrorMessage" and "PartitionIndex" in value)}
+    if isinstance(value, list):
+        return [vague(each) for each in value]
+    if name == "ErrorMessage" and value:
+        return re.sub(r"(?<=epoch )\(?\d+\)?|\(\d+\)", "N", value)
+    return min(value, 1) if name == "MemberEpoch" else value
 
 
 def differences(kafka, ottla):

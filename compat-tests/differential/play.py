@@ -2,7 +2,7 @@
 
 A step holds values that only a run knows, as dicts in braces: `{given: name, else: value}` is what the broker gave out before under
 that name (with `plus: n`, a number n above), `{batch: …}` a record batch, `{transaction: id, state: fields}` one for `__transaction_state`, `{shard: id, of: count}` the partition for it,
-`{time: ms}` a time within the run, `{uuid: n}` and `{hex: text}` such values. A `~` in a
+`{time: ms}` a time within the run, `{uuid: n}` and `{hex: text}` such values (with `topic: name`, that name for the string TOPIC in the bytes). A `~` in a
 text stands for the sequence, so that its topics and groups are no other's."""
 
 import select
@@ -10,8 +10,9 @@ import time
 import uuid
 from dataclasses import dataclass, field
 
-from differential import batches
-from differential.compare import CONNECTION, Normal, differences
+from differential import batches, settling
+from differential.compare import CONNECTION, Normal, differences, vague
+from rig import wire
 from rig.messages import Client
 
 # These may rightly wait for other clients.
@@ -24,7 +25,7 @@ CHANGES = {"CreateTopics": 0, "DeleteTopics": 0, "CreatePartitions": 0, "Metadat
            "AlterClientQuotas": 0.05, "AlterConfigs": 0.1, "IncrementalAlterConfigs": 0.1}
 # After these, markers of transactions are still being written.
 ENDS = {"EndTxn", "InitProducerId"}
-READS = ("Describe", "List", "Fetch", "Metadata", "OffsetFetch", "OffsetFor", "Find", "ApiVersions")
+READS = ("Describe", "List", "Fetch", "Metadata", "OffsetFetch", "OffsetFor", "Find", "ApiVersions", "ReadShareGroupStateSummary")
 TOPICS = [f"~t{number}" for number in range(4)]
 NOT_YET = {3, 5, 6, 9}
 NO_SUCH_ID = 105
@@ -81,11 +82,14 @@ class Side:
                 return self.base_time + after
             case {"uuid": number}:
                 return uuid.UUID(int=number)
+            case {"hex": text, "topic": topic}:
+                return bytes.fromhex(text).replace(wire.text("TOPIC"), wire.text(self.filled(topic)))
             case {"hex": text}:
                 return bytes.fromhex(text)
         return {name: self.filled(each) for name, each in value.items()}
 
     def learn(self, step, answer):
+        settling.learn(self, step["api"], step["body"], answer)
         for name, where in step.get("remember", {}).items():
             if answer.get(where) not in (None, "", -1):
                 self.given[name] = answer[where]
@@ -154,11 +158,17 @@ class Player:
             self._restart(step["restart"])
             found = self._end_transactions()
             return self._settled(step["restart"]) if found is None else found
+        if "settle" in step:
+            return self._settle(step)
+        if "until" in step:
+            for side in self.sides:
+                any(step["until"].items() <= side.normal.flat(side.client("state").call(step["api"], step["version"], **side.filled(step["body"])), step["api"]).items()
+                    for _ in settling.attempts())
         self.requests += 1
         for side in self.sides:
             side.client(step["client"]).send(step["api"], step["version"], side.filled(step["body"]))
         waiting = (step, [side.client(step["client"]) for side in self.sides])
-        if step["api"] in PARKING and not self._readable(waiting, PARKED_AFTER):
+        if parks(step) and not self._readable(waiting, PARKED_AFTER):
             self.parked.append(waiting)
             for side in self.sides:
                 # Until the answer comes, the client goes on with another connection.
@@ -187,9 +197,9 @@ class Player:
 
     def _compare(self, waiting):
         step, clients = waiting
-        flats, answers = [], []
+        answers = []
         for side, client in zip(self.sides, clients):
-            client.connection.socket.settimeout(PARKED_SECONDS if step["api"] in PARKING else ANSWER_SECONDS)
+            client.connection.socket.settimeout(PARKED_SECONDS if parks(step) else ANSWER_SECONDS)
             try:
                 answer = client.receive(step["api"], step["version"])
                 side.learn(step, answer)
@@ -198,8 +208,28 @@ class Player:
                 client.close()
                 side.clients = {name: each for name, each in side.clients.items() if each is not client}
             answers.append(answer)
-            flats.append(side.normal.flat(answer, step["api"]))
-        return self._judge(Difference(self.number, step["api"], differences(*flats), tuple(answers)))
+        if step["api"] == "ShareFetch":
+            answers = settling.catch_up(self.sides, step, answers)
+        flats = [side.normal.flat(vague(answer) if step.get("vague") else answer, step["api"]) for side, answer in zip(self.sides, answers)]
+        found = self._judge(Difference(self.number, step["api"], differences(*flats), tuple(answers)))
+        return (found or None) if step.get("goes_on") else found
+
+    def _settle(self, step):
+        """Waits for what the brokers do after their responses, and compares the result."""
+        what = step["settle"]
+        if what in settling.APIS:
+            answers = [settling.rebalance(side, what, step["group"], step["matching"]) for side in self.sides]
+            # Streams groups create topics.
+            if what == "streams" and (found := self._settled("a rebalance")) is not None:
+                return found
+        else:
+            answers = [{"metadata": settling.barrier, "share coordinators": settling.share_coordinators}[what](side) for side in self.sides]
+            for side in self.sides:
+                side.topics()
+        flats = [side.normal.flat(answer, what) for side, answer in zip(self.sides, answers)]
+        # What follows tells nothing if both are still busy.
+        lines = differences(*flats) or [("Settled", False, False)] * (answers[0].get("Settled") is False)
+        return self._judge(Difference(self.number, f"settled {what}", lines, tuple(answers)))
 
     def _judge(self, found):
         if not found.lines:
@@ -207,7 +237,7 @@ class Player:
         left = [line for line in found.lines if not self.accepted.reason(found.api, *line)]
         if left:
             return Difference(found.step, found.api, left, found.answers)
-        return None if found.api.startswith(READS) else False
+        return None if found.api.startswith(READS) or found.api.endswith("Describe") else False
 
     def _settled(self, after):
         """Waits until both say the same of all topics."""
@@ -264,6 +294,10 @@ class Player:
                 client.call("AlterClientQuotas", 1, Entries=[
                     {"Entity": each["Entity"], "Ops": [{"Key": value["Key"], "Value": 0.0, "Remove": True} for value in each["Values"]]} for each in quotas])
             client.close()
+
+
+def parks(step):
+    return step["api"] in PARKING and not step.get("at_once")
 
 
 def shard(name, count):
