@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from differential.compare import RECENT_MS, Normal, differences
+from differential.groups import BROKER_SETTINGS, joining
 from rig import software, wire
 from rig.broker import Broker, free_ports
 from rig.messages import Client, Messages
@@ -23,9 +24,11 @@ OPERATIONS = {"Read": 3, "Write": 4, "Create": 5, "Delete": 6, "Alter": 7, "Desc
               "IdempotentWrite": 12, "CreateTokens": 13, "DescribeTokens": 14}
 DENIALS = {29, 30, 31, 53, 65}
 UNKNOWN_SERVER_ERROR = -1
-USERS = 100
+USERS = 150
 # Kafka runs too briefly to gain from its second compiler.
 JVM = ("-Xmx512m", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC")
+PATTERN_RIGHTS = ("Read Group pattern", "Describe Topic t")
+RECORD = wire.batch([b"queued"])
 # What a broker chooses by itself.
 CHOSEN = re.compile(r"(Hmac|SubscriptionId|ProducerIdStart)$")
 # Kafka's message quotes the whole request.
@@ -34,7 +37,8 @@ QUOTED = re.compile(r"(?s)Request .* needs \w+ permission\.")
 
 @dataclass
 class Step:
-    """`rights` are like `Read Topic t, Alter Cluster`. By default it is sent in all versions, and to each listener that has the API."""
+    """`rights` are like `Read Topic t, Alter Cluster`. By default it is sent in all versions, and to each listener that has the API.
+    A value that is a function is called for each request."""
 
     api: str
     rights: str
@@ -126,6 +130,51 @@ def group_steps(side: "Side") -> list[Step]:
         step("LeaveGroup", "Read Group g", **member, Members=[{"MemberId": "m"}]),
         step("OffsetDelete", "Delete Group g, Read Topic t", GroupId="g", Topics=t),
         step("DeleteGroups", "Delete Group missing", GroupsNames=["missing"]),
+    ]
+
+
+def member_steps() -> list[Step]:
+    """Of consumer, share and streams groups. Those that are described have a member from `Side.form_groups`."""
+    def join(group: str, kind: str, **values) -> dict:
+        return {"GroupId": group, "MemberId": "m", **joining(kind, "t"), **values}
+
+    def with_store(name: str) -> dict:
+        return join(name, "streams", Topology={"Subtopologies": [{"SubtopologyId": "0", "SourceTopics": ["t"], "StateChangelogTopics": [{"Name": name}]}]})
+
+    operations = {"IncludeAuthorizedOperations": True}
+    sink = {"Subtopologies": [{"SubtopologyId": "0", "SourceTopics": ["t"], "RepartitionSinkTopics": ["hidden"]}]}
+    return [
+        step("ConsumerGroupHeartbeat", "Read Group new-consumer, Describe Topic t", **join("new-consumer", "consumer")),
+        step("ConsumerGroupDescribe", "Describe Group consumer, Describe Topic t", GroupIds=["consumer"], **operations),
+        # These rights would not be enough if the pattern had found the topic that its member may not describe.
+        step("ConsumerGroupDescribe", "Describe Group pattern, Describe Topic t", GroupIds=["pattern"]),
+        step("ShareGroupHeartbeat", "Read Group new-share, Describe Topic missing", **join("new-share", "share", SubscribedTopicNames=["missing"])),
+        step("ShareGroupDescribe", "Describe Group share, Describe Topic queue", GroupIds=["share"], **operations),
+        step("StreamsGroupHeartbeat", "Read Group new-streams, Describe Topic t, Describe Topic hidden", **join("new-streams", "streams", Topology=sink)),
+        step("StreamsGroupHeartbeat", "Read Group one, Describe Topic t, Describe Topic one, Create Topic one", **with_store("one")),
+        step("StreamsGroupHeartbeat", "Read Group two, Describe Topic t, Describe Topic two, Create Cluster", **with_store("two")),
+        step("StreamsGroupDescribe", "Describe Group streams, Describe Topic t", GroupIds=["streams"], **operations),
+        step("StreamsGroupTopologyDescriptionUpdate", "Read Group streams", GroupId="streams", MemberId="m"),
+    ]
+
+
+def share_steps(side: "Side") -> list[Step]:
+    def new_session() -> int:
+        side.administer("ShareFetch", 2, **member)
+        return 1
+
+    member, named = {"GroupId": "share", "MemberId": "m"}, [{"TopicName": "queue", "Partitions": [0]}]
+    altered = {"GroupId": "altered", "Topics": [{"TopicName": "queue", "Partitions": [{"StartOffset": 1}]}]}
+    accepted = topic(side, "queue", AcknowledgementBatches=[{"AcknowledgeTypes": [1]}])
+    return [
+        step("ShareFetch", "Read Group share, Read Topic queue", **member, MaxWaitMs=20_000, MinBytes=1, MaxRecords=1, BatchSize=1, Topics=topic(side, "queue")),
+        step("ShareAcknowledge", "Read Group share, Read Topic queue", **member, ShareSessionEpoch=new_session, Topics=accepted),
+        *(step("DescribeShareGroupOffsets", "Describe Group share, Describe Topic queue", Groups=[{"GroupId": "share", "Topics": topics}]) for topics in (named, None)),
+        step("AlterShareGroupOffsets", "Read Group altered, Read Topic queue", **altered),
+        step("DeleteShareGroupOffsets", "Delete Group altered, Read Topic queue", **altered),
+        step("FindCoordinator", "ClusterAction Cluster", range(6, 100), KeyType=2, CoordinatorKeys=["share:AAAAAAAAAAAAAAAAAAAACQ:0"]),
+        *(step(api, "ClusterAction Cluster", GroupId="state", Topics=topic(side, "queue"))
+          for api in ("InitializeShareGroupState", "WriteShareGroupState", "ReadShareGroupState", "ReadShareGroupStateSummary", "DeleteShareGroupState")),
     ]
 
 
@@ -248,7 +297,7 @@ class Side:
                 "sasl.enabled.mechanisms=PLAIN", "sasl.mechanism.inter.broker.protocol=PLAIN", "sasl.mechanism.controller.protocol=PLAIN",
                 *(f"listener.name.{listener}.plain.sasl.jaas.config={module}" for listener in ("plaintext", "controller")),
                 "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users=User:admin",
-                "delegation.token.secret.key=secret", "offsets.topic.num.partitions=1", "transaction.state.log.num.partitions=1"]
+                "delegation.token.secret.key=secret", "offsets.topic.num.partitions=1", "transaction.state.log.num.partitions=1", *BROKER_SETTINGS]
 
     def connect(self, user: str, listener: str) -> Client:
         client = Client(self.messages, f"{self.broker.host}:{self.broker.ports[listener == CONTROLLER]}")
@@ -283,7 +332,7 @@ class Side:
 
     def prepare(self) -> list[Step]:
         """Creates what the steps use, and their users' ACLs."""
-        topics = [{"Name": name, "NumPartitions": 1, "ReplicationFactor": 1} for name in ("t", "by-name", "by-id", "by-cluster")]
+        topics = [{"Name": name, "NumPartitions": 1, "ReplicationFactor": 1} for name in ("t", "by-name", "by-id", "by-cluster", "queue", "hidden")]
         self.given.update({each["Name"]: each["TopicId"] for each in self.administer("CreateTopics", 7, Topics=topics)["Topics"]})
         self.administer("ListOffsets", 1, ReplicaId=-1, Topics=topic(self, Timestamp=-1))
         for kind in (0, 1):
@@ -293,19 +342,46 @@ class Side:
         self.administer("CreateDelegationToken", 2, MaxLifetimeMs=3_600_000)
         # Without a subscription, the APIs of telemetry are not announced.
         self.administer("AlterConfigs", 2, Resources=[{"ResourceType": 16, "ResourceName": "all", "Configs": [{"Name": "metrics", "Value": "*"}]}])
-        steps = [*data_steps(self), *topic_steps(self), *group_steps(self), *transaction_steps(self), *setting_steps(), *security_steps(), *cluster_steps(self)]
-        sets = dict.fromkeys(rights for each in steps for rights in (*each.lacking(), each.needed()))
+        steps = [*data_steps(self), *topic_steps(self), *group_steps(self), *member_steps(), *share_steps(self), *transaction_steps(self), *setting_steps(),
+                 *security_steps(), *cluster_steps(self)]
+        sets = dict.fromkeys([*(rights for each in steps for rights in (*each.lacking(), each.needed())), PATTERN_RIGHTS])
         self.users = {rights: f"u{number}" for number, rights in enumerate(sets)}
         self.grant([(user, right) for rights, user in self.users.items() for right in rights] + [("other", f"Read Topic {name}") for name in ("described", "deleted")])
         until("the ACLs are in force", lambda: not errors(self.call(self.users[("Describe Cluster",)], BROKER, "DescribeLogDirs", 4, {})))
+        self.form_groups()
         return steps
+
+    def form_groups(self) -> None:
+        """Groups with one member that has its assignment, and a record for the share group."""
+        def form(user: str, api: str, group: str, values: dict) -> None:
+            def is_assigned() -> bool:
+                response = self.call(user, BROKER, api, 1, {"GroupId": group, "MemberId": "m", **values})
+                if not errors(response):
+                    values.update(MemberEpoch=response["MemberEpoch"])
+                return bool(response.get("ActiveTasks") or (response.get("Assignment") or {}).get("TopicPartitions"))
+            until(f"the member of {group} has an assignment", is_assigned)
+
+        self.administer("AlterConfigs", 2, Resources=[{"ResourceType": 32, "ResourceName": "share", "Configs": [{"Name": "share.auto.offset.reset", "Value": "earliest"}]}])
+        self.administer("Produce", 9, Acks=-1, TimeoutMs=30_000, TopicData=topic(self, "queue", Records=RECORD))
+        self.administer("FindCoordinator", 6, KeyType=2, CoordinatorKeys=["share:AAAAAAAAAAAAAAAAAAAACQ:0"])
+        for group in ("state", "altered"):
+            self.administer("ReadShareGroupStateSummary", 0, GroupId=group, Topics=topic(self, "queue"))
+        form("admin", "ConsumerGroupHeartbeat", "consumer", joining("consumer", "t"))
+        form("admin", "ShareGroupHeartbeat", "share", joining("share", "queue"))
+        form("admin", "StreamsGroupHeartbeat", "streams", joining("streams", "t"))
+        form(self.users[PATTERN_RIGHTS], "ConsumerGroupHeartbeat", "pattern", joining("consumer") | {"SubscribedTopicNames": [], "SubscribedTopicRegex": "t|hidden"})
 
     def grant(self, rights: list[tuple[str, str]]) -> None:
         self.administer("CreateAcls", 3, Creations=[acl(user, right) for user, right in rights])
 
     def response(self, each: Step, rights: tuple[str, ...], listener: str, version: int) -> dict:
         """The response as {path: value}."""
-        flat = Normal(self).flat(self.call(self.users[rights], listener, each.api, version, each.values), each.api)
+        values = {name: value() if callable(value) else value for name, value in each.values.items()}
+        response = self.call(self.users[rights], listener, each.api, version, values)
+        # Kafka tells the id of a topic that the user may not read.
+        if each.api == "AlterShareGroupOffsets" and errors(response):
+            response["Responses"] = [{**topic, "TopicId": None} for topic in response["Responses"]]
+        flat = Normal(self).flat(response, each.api)
         return {path: QUOTED.sub("Cluster authorization failed.", value) if isinstance(value, str) else value for path, value in flat.items() if not CHOSEN.search(path)}
 
 
