@@ -1,6 +1,7 @@
 """Runs clients of other projects, and compares the results with those that Apache Kafka returned to the same programs.
 
-Each row of the matrix has a new broker, or a new cluster with `--nodes 3`; for the security columns, all share one broker. See README.md."""
+Each row of the matrix has a new broker, or a new cluster with `--nodes 3`; all share one broker for the security columns, and one for
+consumer, share and streams groups. See README.md."""
 
 import concurrent.futures
 import difflib
@@ -11,7 +12,7 @@ import threading
 import time
 from pathlib import Path
 
-from rig import certificates, matrix, security_columns, software
+from rig import certificates, group_columns, matrix, security_columns, software
 from rig.broker import Broker
 from rig.cluster import Cluster
 from rig.software import go, go_tests, java, kcat, node, python, python_tests, rust, with_arguments
@@ -62,7 +63,7 @@ ROWS = {
 # Tests in the source code of clients, and the settings that they require. They use random topic names and do not delete the topics.
 SHIPPED = {
     "kafka-python-tests": python_tests("kafka_python_tests.py", *KAFKA_PYTHON, "pytest==9.2.0", "pytest-mock==3.17.0", "pytest-timeout==2.4.0"),
-    "franz-go-tests": go_tests("franz-go", "github.com/twmb/franz-go/pkg/kgo", "^(TestGroupETL|TestGroupSimple|TestPing)$",
+    "franz-go-tests": go_tests("franz-go", "github.com/twmb/franz-go/pkg/kgo", "^(TestGroupETL|TestGroupSimple|TestShareGroup.*|TestPing)$",
                                "KGO_SEEDS=BROKER", "KGO_TEST_RF=1", "KGO_TEST_RECORDS=50000", "KGO_LOG_LEVEL=none"),
 }
 ROWS |= SHIPPED
@@ -89,12 +90,25 @@ SECURED = {
     **{f"java-{version}": java("Secured.java", clients(version), built_with=[clients("4.4.0")])
        for version in ("2.0.0", "3.9.2", "4.0.2", "4.3.1", "4.4.0")},
 }
+# The rows that have other group protocols than the classic one, with their programs and the protocols. See rig/group_columns.py.
+GROUPS = {
+    "confluent-kafka": (python("members.py", *CONFLUENT), ("consumer", "share")),
+    "platformatic": (node("members.js", *PLATFORMATIC), ("consumer",)),
+    "franz-go": (go("franz-go", "members"), ("consumer", "share")),
+    "rdkafka": (with_arguments(rust("members"), "rdkafka"), ("consumer",)),
+    "krafka": (with_arguments(rust("members"), "krafka"), ("consumer", "share")),
+    # Kafka 4.1 has removed the versions with which earlier clients tried share groups.
+    **{f"java-{version}": (java("Members.java", clients(version), built_with=[clients("4.4.0")]), protocols)
+       for version, protocols in {"3.9.2": ("consumer",), "4.0.2": ("consumer",), "4.3.1": ("consumer", "share"), "4.4.0": ("consumer", "share")}.items()},
+    **{f"streams-{version}": (java("StreamsMembers.java", f"org.apache.kafka:kafka-streams:{version}"), ("streams",)) for version in ("4.3.1", "4.4.0")},
+}
 # Kafka 4 refuses the message formats of these rows, so the last release that converts them is their reference.
 OLD_FORMAT_ROWS = ("kafka-node", "sarama-0.8.2", "sarama-0.10", "java-0.10.2.2")
 KAFKA_3_9 = ("org.apache.kafka:kafka_2.13:3.9.2", *(each for each in software.KAFKA_COORDINATES if "log4j" in each))
 SETTINGS_OF = {"kafka-python-tests": ["node.id=0", "num.partitions=4", "group.min.session.timeout.ms=1000"]}
 EXPECTED = software.HERE / "expected"
 EXPECTED_SECURITY = EXPECTED / "security"
+EXPECTED_GROUPS = EXPECTED / "groups"
 KNOWN = software.HERE / "known-differences.tsv"
 ROW_SECONDS = 600
 # With eligible leader replicas, a new cluster has a value of min.insync.replicas for all brokers, which is in every listing of
@@ -190,6 +204,20 @@ def run_security(commands, arguments, binary):
     return seen
 
 
+def run_groups(commands, arguments, binary):
+    """Runs the group columns of these rows; returns {row: {operation: (status, detail)}}."""
+    if not commands:
+        return {}
+    directory, begun = Path(tempfile.mkdtemp(prefix="ottla-group-columns-")), time.monotonic()
+    with group_columns.GroupBroker(directory, arguments.kafka, binary, SETTINGS) as broker:
+        broker.format().start().set_up()
+        # Much of their time is spent waiting for heartbeats.
+        with concurrent.futures.ThreadPoolExecutor(2 * arguments.jobs) as pool:
+            futures = {name: pool.submit(group_columns.run_row, name, commands[name], broker, GROUPS[name][1]) for name in commands}
+    say(f"groups: {time.monotonic() - begun:.0f} s, files in {directory}")
+    return {name: future.result() for name, future in futures.items()}
+
+
 def dump_log(data):
     """Reads every file of a stopped broker with Kafka's tool: segments, indexes, snapshots, the metadata log."""
     done = subprocess.run([*map(str, software.java("DumpLog.java", *software.KAFKA_COORDINATES)()), str(data)],
@@ -210,10 +238,10 @@ def read_known():
 
 
 def recorded():
-    """The results with Kafka in the general columns and in the security columns, and the known differences of Ottla."""
+    """The results with Kafka in the general, the security and the group columns, and the known differences of Ottla."""
     general, security = ({name: read_table(directory / f"{name}.tsv") for name in ROWS if name not in SHIPPED}
                          for directory in (EXPECTED, EXPECTED_SECURITY))
-    return general, security, read_known()
+    return general, security, {name: read_table(EXPECTED_GROUPS / f"{name}.tsv") for name in GROUPS}, read_known()
 
 
 def difference(expected, seen):
@@ -256,8 +284,8 @@ def table(rows):
 
 
 def options(parser):
-    parser.add_argument("--row", action="append", choices=ROWS, help="only this row (may be given again)")
-    parser.add_argument("--columns", choices=("general", "security"), help="only these columns; those of security need one node")
+    parser.add_argument("--row", action="append", choices=ROWS | GROUPS, help="only this row (may be given again)")
+    parser.add_argument("--columns", choices=("general", "security", "groups"), help="only these columns; all but the general ones need one node")
     parser.add_argument("--kafka", action="store_true", help="run the rows against Apache Kafka instead of Ottla")
     parser.add_argument("--record", action="store_true", help="write the expectation (only with --kafka)")
     parser.add_argument("--release", action="store_true", help="test the release build")
@@ -271,9 +299,9 @@ def options(parser):
 def prepare(arguments):
     software.java("DumpLog.java", *software.KAFKA_COORDINATES)()
     for name in arguments.row or []:
-        ROWS[name]()
-        if name in SECURED:
-            SECURED[name]()
+        for program in (ROWS.get(name), SECURED.get(name), name in GROUPS and GROUPS[name][0]):
+            if program:
+                program()
     certificates.directory()
 
 
@@ -284,17 +312,19 @@ def run(arguments):
     if arguments.record and (not arguments.kafka or arguments.nodes > 1):
         raise SystemExit("--record needs --kafka and one node: the expectation is what Kafka gives there")
     # The tests that come with clients are set up for one node.
-    names = arguments.row or [name for name in ROWS if arguments.nodes == 1 or name not in SHIPPED]
-    general = [] if arguments.columns == "security" else names
-    security = [] if arguments.columns == "general" or arguments.nodes > 1 else [name for name in names if name in SECURED]
-    if not general and not security:
-        raise SystemExit("these rows have no security columns, or there are several nodes")
+    names = arguments.row or [name for name in ROWS | GROUPS if arguments.nodes == 1 or name not in SHIPPED]
+    general, security, groups = (
+        [name for name in names if name in rows and arguments.columns in (None, columns) and (arguments.nodes == 1 or columns == "general")]
+        for columns, rows in {"general": ROWS, "security": SECURED, "groups": GROUPS}.items())
+    if not (general or security or groups):
+        raise SystemExit("these rows do not have these columns, or there are several nodes")
 
     with concurrent.futures.ThreadPoolExecutor() as pool:
         build = None if arguments.kafka or arguments.setup or arguments.binary else pool.submit(software.ottla, arguments.release)
-        commands, security_commands, unavailable = {}, {}, []
+        commands, security_commands, group_commands, unavailable = {}, {}, {}, []
         preparing = [(commands, name, pool.submit(ROWS[name])) for name in general]
         preparing += [(security_commands, name, pool.submit(SECURED[name])) for name in security]
+        preparing += [(group_commands, name, pool.submit(GROUPS[name][0])) for name in groups]
         reader = pool.submit(software.java("DumpLog.java", *software.KAFKA_COORDINATES))
         reader.result()
         for prepared, name, future in preparing:
@@ -303,16 +333,17 @@ def run(arguments):
             except software.Missing as missing:
                 unavailable.append(skip(name, missing))
         binary = build.result() if build else arguments.binary
-    if arguments.setup or not (commands or security_commands):
+    if arguments.setup or not (commands or security_commands or group_commands):
         return total(unavailable)
 
     with concurrent.futures.ThreadPoolExecutor(arguments.jobs) as pool, concurrent.futures.ThreadPoolExecutor() as beside:
         security_future = beside.submit(run_security, security_commands, arguments, binary)
+        groups_future = beside.submit(run_groups, group_commands, arguments, binary)
         futures = {name: pool.submit(run_row, name, commands[name], arguments, binary) for name in commands}
         rows = {name: future.result() for name, future in futures.items()}
 
     counts = unavailable
-    for directory, results in ((EXPECTED, rows), (EXPECTED_SECURITY, security_future.result())):
+    for directory, results in ((EXPECTED, rows), (EXPECTED_SECURITY, security_future.result()), (EXPECTED_GROUPS, groups_future.result())):
         if results:
             table(results)
             if arguments.record:

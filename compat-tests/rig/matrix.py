@@ -6,6 +6,7 @@ from rig import software
 PAGE = software.REPOSITORY / "docs/compatibility.md"
 BEGIN, END = "<!-- matrix: written by compat-tests/run --table -->\n", "<!-- /matrix -->\n"
 SECURITY_BEGIN, SECURITY_END = "<!-- security matrix: written by compat-tests/run --table -->\n", "<!-- /security matrix -->\n"
+GROUPS_BEGIN, GROUPS_END = "<!-- group matrix: written by compat-tests/run --table -->\n", "<!-- /group matrix -->\n"
 
 # The columns: the title, and prefixes of the operations that belong to it. The first match counts; the last column has no prefix and takes all others.
 COLUMNS = {
@@ -25,6 +26,7 @@ SECURITY_COLUMNS = {
     "ACLs": ("acl",),
     "quotas": ("quota",),
 }
+GROUP_COLUMNS = {"consumer groups": ("consumer",), "share groups": ("share",), "streams groups": ("streams",)}
 # Cells that do not show a result of the client.
 OWN = ("program", "stop", "dump-log")
 
@@ -64,19 +66,20 @@ def table(rows, known, titles):
     return lines + (["", "Known differences:", "", *notes] if notes else [])
 
 
-def current(general, security, known):
+def current(general, security, groups, known):
     """docs/compatibility.md as it should be."""
     page = PAGE.read_text()
-    for begin, end, rows, titles in ((BEGIN, END, general, COLUMNS), (SECURITY_BEGIN, SECURITY_END, security, SECURITY_COLUMNS)):
+    for begin, end, rows, titles in ((BEGIN, END, general, COLUMNS), (SECURITY_BEGIN, SECURITY_END, security, SECURITY_COLUMNS),
+                                     (GROUPS_BEGIN, GROUPS_END, groups, GROUP_COLUMNS)):
         before, _, rest = page.partition(begin)
         _, _, after = rest.partition(end)
         page = before + begin + "\n" + "\n".join(table(rows, known, titles)) + "\n\n" + end + after
     return page
 
 
-def write(general, security, known):
-    PAGE.write_text(current(general, security, known))
+def write(general, security, groups, known):
+    PAGE.write_text(current(general, security, groups, known))
 
 
-def is_current(general, security, known):
-    return PAGE.read_text() == current(general, security, known)
+def is_current(general, security, groups, known):
+    return PAGE.read_text() == current(general, security, groups, known)

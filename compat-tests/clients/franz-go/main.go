@@ -37,6 +37,10 @@ type operation struct {
 }
 
 func main() {
+	if os.Args[1] == "members" {
+		serveMembers()
+		return
+	}
 	connection, err := kgo.NewClient(kgo.SeedBrokers(os.Args[1]))
 	must(err)
 	c := &client{os.Args[1], kadm.NewClient(connection)}
