@@ -80,10 +80,11 @@ async fn find(context: &RequestContext<'_>, kind: i8, key: Str) -> Coordinator {
     }
 }
 
-/// The error message of the response; without one in a list, unless the whole request is invalid.
+/// The error message of the response; without one in a list, unless the whole request is refused.
 fn explained(version: i16, kind: i8, error: ErrorCode) -> Str {
     let is_known = [GROUP, TRANSACTION, SHARE].contains(&kind);
     Str::from_static(match error {
+        ErrorCode::ClusterAuthorizationFailed => "Cluster authorization failed.",
         _ if version >= BATCHED_FROM && is_known => "",
         ErrorCode::InvalidRequest => INVALID_REQUEST_TEXT,
         ErrorCode::GroupAuthorizationFailed => "Group authorization failed.",
