@@ -49,6 +49,8 @@ pub async fn handle(
     };
     let settings = shares.settings(context.broker, &key.group_id);
     let commits = begin(context, &key, &settings, parse(request));
+    // A large request lets the next one run. Its results cannot be returned early in any case.
+    context.begin_wait(commits.len());
     let results = finish(commits).await;
     if epoch == FINAL_EPOCH {
         shares.close_session(&key);

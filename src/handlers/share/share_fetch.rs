@@ -72,6 +72,9 @@ async fn serve(
             meter.admit_fetch(fetched.iter().flat_map(|(_, it)| it).map(Delivery::bytes).sum());
         }
     }
+    if !commits.is_empty() {
+        context.begin_wait(size);
+    }
     let acknowledged = share_acknowledge::finish(commits).await;
     match epoch {
         FINAL_EPOCH => shares.close_session(&key),
