@@ -8,6 +8,13 @@ use super::listener_config::{ListenerKey, definition_of};
 use super::sources::Given;
 use super::{Config, Scope, UpdateMode, keys, nearest, providers, table, without_file};
 
+/// Kafka's values of `group.share.persister.class.name`. All but the first store nothing.
+pub const PERSISTERS: [&str; 3] = [
+    "org.apache.kafka.server.share.persister.DefaultStatePersister",
+    "org.apache.kafka.server.share.persister.NoOpStatePersister",
+    "",
+];
+
 /// A key of Kafka's `StandardAuthorizer`: principals that may do everything.
 pub const SUPER_USERS: &str = "super.users";
 /// A key of Kafka's `StandardAuthorizer`: whether resources without ACLs are open.
@@ -109,6 +116,9 @@ pub fn of_key(config: &Config, key: &str, text: &str) -> Option<String> {
     }
     if key == keys::REPLICA_SELECTOR_CLASS.name && !["", RACK_AWARE].contains(&text) {
         return Some(format!("{key} has no effect: only {RACK_AWARE} is supported"));
+    }
+    if key == keys::GROUP_SHARE_PERSISTER_CLASS_NAME.name && !PERSISTERS.contains(&text) {
+        return Some(format!("{key} has no effect: only Kafka's own persisters are supported"));
     }
     if key == zookeeper::CONNECT {
         return Some(zookeeper::warning(config));

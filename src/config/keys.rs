@@ -148,6 +148,7 @@ keys! {
     GROUP_SHARE_MIN_RECORD_LOCK_DURATION_MS: i32 = "group.share.min.record.lock.duration.ms",
     GROUP_SHARE_MIN_SESSION_TIMEOUT_MS: i32 = "group.share.min.session.timeout.ms",
     GROUP_SHARE_PARTITION_MAX_RECORD_LOCKS: i32 = "group.share.partition.max.record.locks",
+    GROUP_SHARE_PERSISTER_CLASS_NAME: String = "group.share.persister.class.name",
     GROUP_SHARE_RECORD_LOCK_DURATION_MS: i32 = "group.share.record.lock.duration.ms",
     GROUP_SHARE_SESSION_TIMEOUT_MS: i32 = "group.share.session.timeout.ms",
     GROUP_STREAMS_ACCEPTABLE_RECOVERY_LAG: i64 = "group.streams.acceptable.recovery.lag",

@@ -19,6 +19,7 @@ use tracing::warn;
 pub use self::remote::StateEntry;
 use super::OtherBrokers;
 use crate::cluster::ClusterImage;
+use crate::config::ignored::PERSISTERS;
 use crate::config::{Config, RuntimeConfig, keys};
 use crate::controller::{Controller, CreateTopic};
 use crate::coordinator::share::{
@@ -49,6 +50,8 @@ pub struct Persister {
     clock: Arc<dyn Clock>,
     /// Held while the topic is being created.
     creation: Mutex<()>,
+    /// All operations succeed without effect.
+    stores_nothing: bool,
 }
 
 impl Persister {
@@ -69,7 +72,21 @@ impl Persister {
             clock.clone(),
         );
         let creation = Mutex::new(());
-        Self { coordinator, other_brokers, controller, config, image, clock, creation }
+        let class = keys::GROUP_SHARE_PERSISTER_CLASS_NAME;
+        let stores_nothing = PERSISTERS[1..].contains(&current.get(class).as_str());
+        if stores_nothing {
+            warn!("{} names no persister: share groups do not store their progress", class.name);
+        }
+        Self {
+            coordinator,
+            other_brokers,
+            controller,
+            config,
+            image,
+            clock,
+            creation,
+            stores_nothing,
+        }
     }
 
     /// Reads the state for the leader of the partition, which fences its predecessors.
@@ -98,6 +115,9 @@ impl Persister {
         self: &Arc<Self>,
         operations: Vec<(SharePartitionKey, Operation)>,
     ) -> Vec<Outcome> {
+        if self.stores_nothing {
+            return vec![Ok(Reply::default()); operations.len()];
+        }
         let mut outcomes = vec![Err(ErrorCode::CoordinatorNotAvailable.into()); operations.len()];
         if operations.is_empty() || self.image_with_topic().await.is_err() {
             return outcomes;
@@ -127,6 +147,9 @@ impl Persister {
         operation: &Operation,
         deadline: Duration,
     ) -> Outcome {
+        if self.stores_nothing {
+            return Ok(Reply::default());
+        }
         let mut backoff = MIN_BACKOFF;
         loop {
             let image = self.image_with_topic().await?;
