@@ -10,6 +10,10 @@ use ottla_protocol::messages::consumer_group_heartbeat_request::{
     ConsumerGroupHeartbeatRequest, TopicPartitions,
 };
 use ottla_protocol::messages::consumer_group_heartbeat_response::ConsumerGroupHeartbeatResponse;
+use ottla_protocol::messages::create_partitions_request::{
+    CreatePartitionsRequest, CreatePartitionsTopic,
+};
+use ottla_protocol::messages::create_partitions_response::CreatePartitionsResponse;
 use ottla_protocol::messages::find_coordinator_request::FindCoordinatorRequest;
 use ottla_protocol::messages::find_coordinator_response::FindCoordinatorResponse;
 use ottla_protocol::messages::offset_commit_request::{
@@ -26,6 +30,7 @@ use crate::requests::create_topic;
 const HEARTBEAT: i16 = 1;
 const COMMIT: i16 = 9;
 const FIND: i16 = 3;
+const CREATE_PARTITIONS: i16 = 3;
 const LEAVE: i32 = -1;
 /// The coordinator is being created or loaded, or has not written in time.
 pub const NOT_YET: [i16; 3] = [14, 15, 16];
@@ -249,10 +254,15 @@ impl Members {
         Err("the groups do not become stable".to_owned())
     }
 
+    /// Waits for all responses.
+    fn drain(&mut self) -> Result<(), String> {
+        self.sweep(0..0, &mut || Ok(()))
+    }
+
     /// All members from this one on leave.
     fn leave(&mut self, first: usize) -> Result<(), String> {
         // A response that is still under way would set the epoch again.
-        self.sweep(0..0, &mut || Ok(()))?;
+        self.drain()?;
         self.all[first..].iter_mut().for_each(|member| member.epoch = LEAVE);
         self.sweep(first..self.all.len(), &mut || Ok(()))?;
         self.all.truncate(first);
@@ -279,6 +289,32 @@ pub fn create_offsets_topic(broker: SocketAddr) -> Result<(), String> {
     Ok(())
 }
 
+/// Creates a topic in quarters, because Kafka writes at most 10,000 records for one request.
+fn create_large_topic(broker: SocketAddr, name: &str, partitions: i32) -> Result<(), String> {
+    create_topic(broker, name, partitions / 4)?;
+    let mut connection = Connection::open(broker)?;
+    for count in (2..=4).map(|quarters| partitions * quarters / 4) {
+        let topic = CreatePartitionsTopic {
+            name: name.into(),
+            count,
+            assignments: None,
+            ..Default::default()
+        };
+        let request = CreatePartitionsRequest {
+            topics: vec![topic],
+            timeout_ms: 60_000,
+            ..Default::default()
+        };
+        let response: CreatePartitionsResponse = connection.call(CREATE_PARTITIONS, &request)?;
+        if let Some(refused) = response.results.iter().find(|result| result.error_code != 0) {
+            return Err(format!("more partitions were refused with {}", refused.error_code));
+        }
+        // Waits until they are served.
+        create_topic(broker, name, count)?;
+    }
+    Ok(())
+}
+
 /// Runs groups at rest. A member misses its turn if the broker has not answered its last one.
 pub fn steady(broker: SocketAddr, options: &SteadyOptions) -> Outcome {
     let (topic, count) = ("steady", options.groups * options.members);
@@ -290,15 +326,17 @@ pub fn steady(broker: SocketAddr, options: &SteadyOptions) -> Outcome {
     members.rebalance(options.members, partitions, &mut || Ok(()))?;
 
     let clock = Clock::start();
-    let warm = (options.warm_up * 1e9) as u64;
     let rate = 2.0 * count as f64 / INTERVAL_SECONDS;
     let (mut latency, mut turn) = (crate::histogram(), 0);
-    let phases = [(warm * 2 / 3, HASTE), (warm, 1.0), (warm + (options.seconds * 1e9) as u64, 1.0)];
-    for (phase, (end, haste)) in phases.into_iter().enumerate() {
+    let third = options.warm_up / 3.0;
+    let phases = [(2.0 * third, HASTE), (third, 1.0), (options.seconds, 1.0)];
+    for (phase, (seconds, haste)) in phases.into_iter().enumerate() {
+        members.drain()?;
         if phase == 2 {
             println!("begin");
         }
         let (begun, mut schedule) = (clock.now(), Schedule::new(rate * haste));
+        let end = begun + (seconds * 1e9) as u64;
         latency.reset();
         while clock.now() < end {
             while let Some(due) = schedule.due(clock.now() - begun) {
@@ -337,7 +375,7 @@ pub fn join(broker: SocketAddr, options: &JoinOptions) -> Outcome {
     let (large, size) = ("large", options.members);
     let mut names = (0..).map(|number| format!("neighbour-{number}"));
     let small = names.find(|name| shard(name) == shard(large)).unwrap_or_default();
-    create_topic(broker, large, options.partitions)?;
+    create_large_topic(broker, large, options.partitions)?;
     create_topic(broker, &small, 1)?;
     let all = (0..size).map(|number| Member::new(large, number)).collect();
     let mut members = Members::open(broker, large, all, CONNECTIONS)?;
