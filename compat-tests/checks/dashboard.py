@@ -60,6 +60,9 @@ def run(_):
         with Broker(directory, settings=[f"ottla.http.listener={http}"]).format().start() as broker, prometheus(directory, http) as address:
             shop = subprocess.Popen([software.venv("confluent-kafka==2.16.1"), software.CLIENTS / "shop.py", broker.address], stdout=subprocess.PIPE)
             try:
+                shop.stdout.readline()
+                software.sh([broker.binary, "share-groups", "--bootstrap-server", broker.address,
+                             *"--reset-offsets --group workers --topic orders --to-earliest --execute".split()])
                 waiting, deadline = queries(), time.monotonic() + SECONDS
                 count = len(waiting)
                 while waiting and time.monotonic() < deadline:

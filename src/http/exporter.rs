@@ -6,6 +6,8 @@
 
 use std::fmt;
 
+use ottla_groups::Kind;
+
 use super::families::{Families, Metric, label, partition_labels};
 use super::figures::Figures;
 use super::lag::GroupOffset;
@@ -111,6 +113,12 @@ fn groups(families: &mut Families<'_>, figures: &Figures) -> fmt::Result {
         });
         families.gauge(&format!("kafka_consumergroup_{name}"), help, series)?;
     }
+    let consumers = figures.groups.listed.iter().filter(|it| it.kind != Kind::Share);
+    families.gauge(
+        "kafka_consumergroup_members",
+        "Members of a classic, consumer or streams group.",
+        consumers.map(|it| ([label("consumergroup", &it.group)], it.members as f64)),
+    )?;
     families.single(
         "ottla_consumergroup_lag_complete",
         "0 if groups are missing from this scrape, or a lag is unknown.",

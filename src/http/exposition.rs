@@ -8,9 +8,9 @@ use std::fmt;
 use prometheus_client::encoding::{DescriptorEncoder, prometheus_text};
 use prometheus_client::registry::Registry;
 
-use super::exporter;
 use super::families::{Families, Metric, label, partition_labels};
 use super::figures::Figures;
+use super::{exporter, groups};
 use crate::network::LoginCounts;
 use crate::partition::PartitionFigures;
 use crate::partition::traffic::Traffic;
@@ -56,6 +56,7 @@ impl prometheus_client::collector::Collector for Collector {
             broker(families, figures)?;
             topics(families, figures)?;
             partitions(families, figures)?;
+            groups::encode(families, figures)?;
         }
         figures.clients.encode(families)?;
         exporter::encode(families, figures)

@@ -10,6 +10,7 @@ use super::Started;
 use super::clients::Clients;
 use super::lag::{Groups, Leaders};
 use super::rates::{Rates, Samples};
+use crate::broker::share::ShareFigures;
 use crate::cluster::ClusterImage;
 use crate::metrics::{Fetcher, RequestMetrics, RequestTimes};
 use crate::network::LoginCounts;
@@ -74,6 +75,10 @@ pub struct Figures {
     pub open_descriptors: Option<usize>,
     /// The groups that this broker coordinates.
     pub groups: Groups,
+    /// Rebalances of classic, consumer, share and streams groups since the start.
+    pub rebalances: [u64; 4],
+    /// What this broker delivers to share groups.
+    pub shares: ShareFigures,
     /// Quotas and telemetry of single clients.
     pub clients: Clients,
 }
@@ -138,6 +143,8 @@ impl Collector {
             disk_bytes: process::disk_bytes(),
             open_descriptors: process::open_descriptors(),
             groups,
+            rebalances: parts.groups.rebalances(),
+            shares: parts.shares.figures(),
             clients: Clients::collect(parts),
         }
     }

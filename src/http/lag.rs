@@ -7,12 +7,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use ottla_groups::Kind;
+use ottla_groups::share::state::StateSummary;
 use tokio::task::JoinSet;
 
 use crate::broker::BrokerParts;
+use crate::broker::share_state::offsets::{initialized_partitions, summaries_of};
 use crate::cluster::ClusterImage;
 use crate::coordinator::GROUP_TOPIC;
-use crate::coordinator::group::command::{FetchOffsets, FetchedOffset, List};
+use crate::coordinator::group::command::{FetchOffsets, FetchedOffset, List, Listing};
 use crate::network::client::NodeClients;
 use crate::protocol::messages::list_offsets_request::{
     ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic,
@@ -21,8 +24,8 @@ use crate::protocol::messages::list_offsets_response::ListOffsetsResponse;
 use crate::sys::clock::within;
 use crate::types::{BrokerId, Offset, TopicPartition};
 
-/// Maximum total length of names with committed offsets, because clients choose the number of
-/// groups and their names. Further groups are omitted.
+/// Maximum total length of the names in a metric, because clients choose the number of groups and
+/// their names. Further groups are omitted.
 const MAX_NAME_BYTES: usize = 16 << 20;
 /// Time to read the offsets of all groups. Prometheus gives up on a scrape after twice as long.
 const GROUPS_TIMEOUT: Duration = Duration::from_secs(5);
@@ -47,13 +50,32 @@ pub struct GroupOffset {
     pub end: Option<Offset>,
 }
 
+/// The position of a share group in a partition from which it has fetched.
+#[derive(Debug)]
+pub struct ShareOffset {
+    /// The group's id.
+    pub group: Arc<str>,
+    /// The partition.
+    pub partition: TopicPartition,
+    /// What the share coordinator has stored.
+    pub state: StateSummary,
+    /// The end of the partition; `None` if no leader has told it.
+    pub end: Option<Offset>,
+}
+
 /// The groups that this broker coordinates.
 #[derive(Debug, Default)]
 pub struct Groups {
+    /// Their types, states and members.
+    pub listed: Vec<Listing>,
     /// Their offsets in partitions that exist.
     pub offsets: Vec<GroupOffset>,
     /// False if groups are missing, or the end of a partition is.
     pub is_complete: bool,
+    /// The start offsets of share groups.
+    pub shares: Vec<ShareOffset>,
+    /// Like `is_complete`, for `shares`.
+    pub are_shares_complete: bool,
 }
 
 /// Connections for scrapes only, so that these never delay other requests between brokers.
@@ -63,25 +85,45 @@ pub struct Leaders(OnceLock<Arc<NodeClients>>);
 impl Groups {
     /// Reads the offsets, and then the ends: in the other order, a lag could come out too small.
     pub async fn collect(parts: &BrokerParts, image: &ClusterImage, leaders: &Leaders) -> Self {
-        let mut offsets = Vec::new();
-        let has_all = within(GROUPS_TIMEOUT, read_offsets(parts, image, &mut offsets)).await;
-        let wanted = offsets.iter().map(|offset| &offset.partition).collect();
+        let (mut listed, mut offsets, mut shares) = (Vec::new(), Vec::new(), Vec::new());
+        let deadline = parts.clock.monotonic() + GROUPS_TIMEOUT;
+        let has_groups =
+            within(GROUPS_TIMEOUT, list(parts, image, &mut listed)).await == Some(true);
+        let left = deadline.saturating_sub(parts.clock.monotonic());
+        // A share coordinator on another broker can be slow, which must not hide other groups.
+        let (has_offsets, has_shares) = tokio::join!(
+            within(left, read_offsets(parts, image, &listed, &mut offsets)),
+            within(left, read_shares(parts, image, &listed, &mut shares)),
+        );
+        let wanted = offsets.iter().map(|it| &it.partition);
+        let wanted = wanted.chain(shares.iter().map(|it| &it.partition)).collect();
         let ends = leaders.ends(parts, image, wanted).await;
-        for offset in &mut offsets {
-            offset.end = ends.get(&offset.partition).copied();
+        offsets.iter_mut().for_each(|it| it.end = ends.get(&it.partition).copied());
+        shares.iter_mut().for_each(|it| it.end = ends.get(&it.partition).copied());
+        Self {
+            listed: listed.into_iter().map(|(_, listing)| listing).collect(),
+            is_complete: has_groups
+                && has_offsets == Some(true)
+                && offsets.iter().all(|it| it.end.is_some()),
+            are_shares_complete: has_groups
+                && has_shares == Some(true)
+                && shares.iter().all(|it| it.lag().is_some()),
+            offsets,
+            shares,
         }
-        let is_complete = has_all == Some(true) && offsets.iter().all(|it| it.end.is_some());
-        Self { offsets, is_complete }
     }
 }
 
-/// Adds the committed offsets to `into`; false if groups are missing. A shard that is loading does
-/// not hide the others.
-async fn read_offsets(
-    parts: &BrokerParts,
-    image: &ClusterImage,
-    into: &mut Vec<GroupOffset>,
-) -> bool {
+impl ShareOffset {
+    /// The records that the group is not done with, if that is known.
+    pub fn lag(&self) -> Option<i64> {
+        self.state.lag(self.end?).map(|lag| lag.max(0))
+    }
+}
+
+/// Adds the groups with their shards to `into`; false if groups are missing. A shard that is loading
+/// does not hide the others.
+async fn list(parts: &BrokerParts, image: &ClusterImage, into: &mut Vec<(i32, Listing)>) -> bool {
     let shards = image.topic(GROUP_TOPIC).map(|topic| topic.partitions.as_slice());
     let (mut has_all, mut room) = (true, MAX_NAME_BYTES);
     for (shard, registration) in (0..).zip(shards.unwrap_or_default()) {
@@ -92,23 +134,69 @@ async fn read_offsets(
         }
         let listed = parts.groups.submit_to(image, shard, List).await;
         has_all &= listed.is_ok();
-        for group in listed.unwrap_or_default().into_iter().map(|listing| listing.group) {
-            let command = FetchOffsets { group: Arc::clone(&group), partitions: None };
-            let Ok(Ok(offsets)) = parts.groups.submit_to(image, shard, command).await else {
-                has_all = false;
-                continue;
-            };
-            let names = offsets.iter().map(|offset| group.len() + offset.topic.len()).sum();
-            let Some(left) = room.checked_sub(names) else { return false };
+        for listing in listed.unwrap_or_default() {
+            let Some(left) = room.checked_sub(listing.group.len()) else { return false };
             room = left;
-            let valid = offsets.into_iter().filter(|offset| is_valid(offset, image));
-            into.extend(valid.map(|offset| GroupOffset {
-                group: Arc::clone(&group),
-                partition: TopicPartition::new(offset.topic, offset.partition),
-                committed: offset.offset,
-                end: None,
-            }));
+            into.push((shard, listing));
         }
+    }
+    has_all
+}
+
+/// Adds the committed offsets to `into`; false if groups are missing.
+async fn read_offsets(
+    parts: &BrokerParts,
+    image: &ClusterImage,
+    listed: &[(i32, Listing)],
+    into: &mut Vec<GroupOffset>,
+) -> bool {
+    let (mut has_all, mut room) = (true, MAX_NAME_BYTES);
+    for (shard, Listing { group, .. }) in listed.iter().filter(|(_, it)| it.kind != Kind::Share) {
+        let command = FetchOffsets { group: Arc::clone(group), partitions: None };
+        let Ok(Ok(offsets)) = parts.groups.submit_to(image, *shard, command).await else {
+            has_all = false;
+            continue;
+        };
+        let names = offsets.iter().map(|offset| group.len() + offset.topic.len()).sum();
+        let Some(left) = room.checked_sub(names) else { return false };
+        room = left;
+        let valid = offsets.into_iter().filter(|offset| is_valid(offset, image));
+        into.extend(valid.map(|offset| GroupOffset {
+            group: Arc::clone(group),
+            partition: TopicPartition::new(offset.topic, offset.partition),
+            committed: offset.offset,
+            end: None,
+        }));
+    }
+    has_all
+}
+
+/// Adds the start offsets of share groups to `into`; false if some are missing.
+async fn read_shares(
+    parts: &BrokerParts,
+    image: &ClusterImage,
+    listed: &[(i32, Listing)],
+    into: &mut Vec<ShareOffset>,
+) -> bool {
+    let (mut has_all, mut room) = (true, MAX_NAME_BYTES);
+    for (_, Listing { group, .. }) in listed.iter().filter(|(_, it)| it.kind == Kind::Share) {
+        let Ok(partitions) = initialized_partitions(parts, image, group).await else {
+            has_all = false;
+            continue;
+        };
+        let names = partitions.iter().map(|name| group.len() + name.topic.len()).sum();
+        let Some(left) = room.checked_sub(names) else { return false };
+        room = left;
+        let states = within(LEADER_TIMEOUT, summaries_of(parts, image, group, &partitions)).await;
+        let states = states.unwrap_or_default();
+        has_all &= states.len() == partitions.len();
+        let begun = states.into_iter().filter(|(_, state)| state.start_offset >= Offset::ZERO);
+        into.extend(begun.map(|(partition, state)| ShareOffset {
+            group: Arc::clone(group),
+            partition,
+            state,
+            end: None,
+        }));
     }
     has_all
 }

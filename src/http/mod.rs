@@ -16,6 +16,7 @@ mod exporter;
 mod exposition;
 mod families;
 mod figures;
+mod groups;
 mod lag;
 mod login;
 mod rates;

@@ -4,9 +4,13 @@ use std::collections::BTreeSet;
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
 use std::os::unix::fs::FileExt as _;
+use std::time::Duration;
 
 use bytes::Bytes;
 
+use crate::client::ClientError;
+use crate::client::share_consumer::{Acknowledgement, ShareConsumer, ShareSettings};
+use crate::client::share_groups::alter_offsets;
 use crate::protocol::messages::fetch_request::{
     FetchPartition, FetchRequest, FetchTopic, ForgottenTopic,
 };
@@ -25,9 +29,10 @@ use crate::protocol::messages::produce_request::{
 use crate::protocol::messages::produce_response::ProduceResponse;
 use crate::protocol::{ErrorCode, Records};
 use crate::records::batch_builder::{BatchBuilder, BatchOptions};
+use crate::testing::attempts;
 use crate::testing::client::Client;
 use crate::testing::node::Node;
-use crate::types::Timestamp;
+use crate::types::{Timestamp, TopicPartition};
 
 const RECORDS: usize = 3;
 
@@ -161,6 +166,54 @@ fn metrics_of_topics_requests_and_groups() {
     assert!(answer.contains(
         "kafka_network_requestmetrics_totaltimems{request=\"Produce\",quantile=\"0.99\"} "
     ));
+}
+
+/// A broker with the topic `jobs`, and a member of the share group `<b>workers` that has accepted
+/// the first of its records and rejected the second.
+pub fn with_share_group() -> (Node, ShareConsumer) {
+    let node = Node::start(&[
+        ("ottla.http.listener", "127.0.0.1:0"),
+        ("ottla.http.view.write.enable", "true"),
+        ("offsets.topic.num.partitions", "1"),
+        ("share.coordinator.state.topic.num.partitions", "1"),
+    ]);
+    use_topic(&mut node.client(), "jobs", "readers");
+    let (mut client, group) = (crate::client::Client::of(node.address()), "<b>workers");
+    alter_offsets(&mut client, group, &[(TopicPartition::new("jobs", 0), 0)].into()).unwrap();
+    let mut consumer = ShareConsumer::new(client, "jobs", ShareSettings::new(group)).unwrap();
+    let mut delivery =
+        attempts().find_map(|()| consumer.poll(Duration::MAX).unwrap().pop()).unwrap();
+    let mut verdicts = [Acknowledgement::Accept, Acknowledgement::Reject].into_iter();
+    delivery.read(|_, _, _| Ok::<_, ClientError>(verdicts.next())).unwrap();
+    consumer.acknowledge(&mut delivery);
+    (node, consumer)
+}
+
+#[test]
+fn metrics_of_share_groups() {
+    let (node, mut consumer) = with_share_group();
+    let lines = [
+        "kafka_server_group_coordinator_metrics_group_count{protocol=\"classic\"} 1",
+        "kafka_server_group_coordinator_metrics_share_group_count{state=\"Stable\"} 1",
+        "kafka_consumergroup_members{consumergroup=\"readers\"} 0",
+        "ottla_sharegroup_members{sharegroup=\"<b>workers\"} 1",
+        "ottla_sharegroup_lag{sharegroup=\"<b>workers\",topic=\"jobs\",partition=\"0\"} 1",
+        "kafka_server_sharegroupmetrics_recordacknowledgements_total{ackType=\"Reject\"} 1",
+        "ottla_share_acquired_records_total 3",
+        "ottla_sharegroup_lag_complete 1",
+        "ottla_consumergroup_lag_complete 1",
+    ];
+    let mut missing = Vec::new();
+    let has_all = attempts().any(|()| {
+        consumer.keep_alive().unwrap();
+        let answer = ask(&node, "GET /metrics");
+        let is_seen = |line: &str| answer.lines().any(|it| it.trim_end_matches(".0") == line);
+        missing = lines.into_iter().filter(|line| !is_seen(line)).collect();
+        missing.is_empty()
+    });
+    assert!(has_all, "{missing:?}");
+    let rebalances = "kafka_server_group_coordinator_metrics_share_group_rebalance_count";
+    assert!(values(&node, [rebalances])[0] > 0.0);
 }
 
 #[test]

@@ -4,7 +4,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::Value;
 
-use super::super::tests::{ask, ask_with, produce, use_topic};
+use super::super::tests::{ask, ask_with, produce, use_topic, with_share_group};
 use crate::client::Client;
 use crate::client::producer::{NewRecord, Producer, ProducerSettings};
 use crate::records::batch_builder::{BatchBuilder, BatchOptions};
@@ -283,4 +283,22 @@ fn settings_can_be_set_and_returned_to_their_default() {
     await_value("broker?id=1", "message.max.bytes", "5000");
     assert_eq!(set("topic", "name=orders&key=retention.ms&value=soon"), "502");
     assert_eq!(set("topic", "name=__consumer_offsets&key=retention.ms&value=1"), "403");
+}
+
+#[test]
+fn a_share_group_is_shown_reset_and_deleted() {
+    let (node, mut consumer) = with_share_group();
+    let name = "name=%3Cb%3Eworkers";
+    let group = data(&node, &format!("group?{name}"));
+    assert_eq!((&group["type"], &group["state"]), (&"Share".into(), &"Stable".into()));
+    assert_eq!(group["members"][0]["assignment"][0], "jobs: 0");
+    assert_eq!(post(&node, OWN, "reset-offsets", &format!("{name}&to=earliest")), "409");
+    consumer.close().unwrap();
+    let lag = || data(&node, "consumers?name=jobs")["groups"][0]["lag"].take();
+    assert!(attempts().any(|()| lag() == 1));
+    let reset = || post(&node, OWN, "reset-offsets", &format!("{name}&to=earliest"));
+    assert!(attempts().any(|()| reset() == "200"));
+    assert_eq!(lag(), 3);
+    assert_eq!(post(&node, OWN, "delete-group", name), "200");
+    assert_eq!(data(&node, "groups")["total"], 1);
 }
