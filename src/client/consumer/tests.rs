@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::*;
-use crate::client::groups::committed;
+use crate::client::groups::{GroupType, committed, describe};
 use crate::client::metadata::Metadata;
 use crate::client::metadata::tests::response;
 use crate::client::producer::{NewRecord, Partitioner, Producer, ProducerSettings};
@@ -23,6 +23,9 @@ fn node() -> Node {
     Node::start(&[
         ("num.partitions", "2"),
         ("group.initial.rebalance.delay.ms", "0"),
+        ("group.consumer.min.heartbeat.interval.ms", "100"),
+        ("group.consumer.heartbeat.interval.ms", "100"),
+        ("group.consumer.assignment.interval.ms", "0"),
         ("offsets.topic.num.partitions", "1"),
         ("transaction.state.log.num.partitions", "1"),
     ])
@@ -144,6 +147,31 @@ fn members_of_a_cooperative_group_hand_over_partitions() {
     let both = &mut [&mut first, &mut second];
     assert_eq!(poll_until(both, |all, values| shares(all) && values.len() >= 2), "c d");
     first.close().unwrap();
+    send(&mut producer, "e f");
+    assert_eq!(read(&mut second, 2), "e f");
+}
+
+#[test]
+fn members_of_a_consumer_group_hand_over_partitions() {
+    let node = node();
+    let mut producer = producer(&node, "t", None);
+    send(&mut producer, "a b");
+    let member = || {
+        let settings = FetchSettings { reset: Reset::Earliest, ..Default::default() };
+        let protocol = GroupProtocol::Consumer(None);
+        let group = Some(GroupSettings { protocol, ..GroupSettings::new("g") });
+        Consumer::new(Client::of(node.address()), Source::Topic("t".into()), settings, group)
+            .unwrap()
+    };
+    let (mut first, mut second) = (member(), member());
+    assert_eq!(read(&mut first, 2), "a b");
+    send(&mut producer, "c d");
+    let shares = |all: &[&mut Consumer]| all.iter().all(|it| it.fetcher.positions().len() == 1);
+    let both = &mut [&mut first, &mut second];
+    assert_eq!(poll_until(both, |all, values| shares(all) && values.len() >= 2), "c d");
+    first.close().unwrap();
+    let group = describe(&mut Client::of(node.address()), "g").unwrap();
+    assert_eq!(group.kind, GroupType::Consumer);
     send(&mut producer, "e f");
     assert_eq!(read(&mut second, 2), "e f");
 }
