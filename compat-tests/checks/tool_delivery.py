@@ -1,4 +1,4 @@
-"""Ottla's console producer and consumer lose nothing and do not hang: with records that are refused, with partitions that have no leader, and in
+"""Ottla's console producer and consumers lose nothing and do not hang: with records that are refused, with partitions that have no leader, and in
 a group with Kafka's consumer. Also `ottla cluster`, and the lag in the web UI while a partition is offline."""
 
 import contextlib
@@ -18,7 +18,8 @@ from rig.broker import free_ports
 from rig.cluster import Cluster
 from rig.steps import expect, run_steps, total, until
 
-SETTINGS = ["group.initial.rebalance.delay.ms=0", "offsets.topic.num.partitions=3", "broker.session.timeout.ms=6000"]
+SETTINGS = ["group.initial.rebalance.delay.ms=0", "offsets.topic.num.partitions=3", "broker.session.timeout.ms=6000",
+            "share.coordinator.state.topic.num.partitions=3"]
 ROUND_ROBIN = "--command-property partitioner.class=org.apache.kafka.clients.producer.RoundRobinPartitioner"
 COOPERATIVE = "--command-property partition.assignment.strategy=org.apache.kafka.clients.consumer.CooperativeStickyAssignor"
 AS_FIRST_PROCESS = ["unshare", "--map-root-user", "--pid", "--kill-child"]
@@ -223,6 +224,44 @@ def a_cooperative_group_is_shared_with_kafkas_consumer(tools):
                 equal("lines", sorted(one() + other(), key=int), numbers(0, 100))
 
 
+def a_share_consumer_acknowledges_only_what_it_has_printed(tools):
+    """The first is stopped by a signal, the second by its reader. The partitions have three leaders."""
+    lines = [f"{number:099}" for number in range(9000)]
+    read = "console-share-consumer --topic jobs --group workers"
+    tools.run("topics --create --topic jobs --partitions 3")
+    tools.run("share-groups --reset-offsets --group workers --topic jobs --to-earliest --execute")
+    tools.run(f"console-producer --topic jobs {ROUND_ROBIN}", lines)
+    with tools.piped(tools.command(read)) as consumer:
+        printed = [consumer.stdout.readline().strip()]
+        consumer.send_signal(signal.SIGINT)
+        printed += consumer.stdout.read().split()
+        equal("exit code, and whether it stopped early", (consumer.wait(PROMPT_SECONDS), len(printed) < 4000), (0, True))
+    expect("workers +Empty", tools.run("share-groups --list --state").stdout)
+    with tools.piped(tools.command(read)) as consumer:
+        consumer.stdout.close()
+        equal("exit code without a reader", consumer.wait(PROMPT_SECONDS), 0)
+    printed += tools.run(f"{read} --max-messages {len(lines) - len(printed)}").stdout.split()
+    equal("lines", sorted(printed), lines)
+    equal("lags", re.findall(r"(?m)^workers .* (\S+)$", tools.run("share-groups --describe --group workers").stdout), ["0"] * 3)
+
+
+def a_consumer_group_is_shared_with_kafkas_consumer(tools):
+    tools.run("topics --create --topic newer --partitions 4")
+    ours = tools.command("console-consumer --topic newer --group newer --from-beginning --command-property group.protocol=consumer")
+
+    def has(shares):
+        return re.findall(r"(?m) (\d+) *$", tools.run("consumer-groups --describe --members --group newer").stdout) == shares
+
+    with tools.started(ours, "first") as (_, one):
+        tools.run(f"console-producer --topic newer {ROUND_ROBIN}", numbers(0, 100))
+        until("the first lines", lambda: len(one()) == 100)
+        with tools.started(software.kafka_command("org.apache.kafka.tools.consumer.ConsoleConsumer", *ours[2:]), "second") as (_, other):
+            until("two members", lambda: has(["2", "2"]), 120)
+            tools.run(f"console-producer --topic newer {ROUND_ROBIN}", numbers(100, 200))
+            until("all lines", lambda: (len(one()), len(other())) == (150, 50))
+            equal("lines", sorted(one() + other(), key=int), numbers(0, 200))
+
+
 def a_local_cluster_takes_settings_and_says_why_a_node_ended(binary):
     port, http = next(pair for pair in iter(lambda: free_ports(2), None) if max(pair) <= 60000)
     with tempfile.TemporaryDirectory() as directory:
@@ -250,7 +289,8 @@ def run(arguments):
         steps = [batches_are_split_to_fit_the_topic, a_refused_line_leaves_its_neighbours, idle_leaders_do_not_hold_up_a_busy_one,
                  slow_lines_are_spread_over_the_partitions, a_slow_reader_gets_each_line_once,
                  a_signal_does_not_wait_for_a_whole_response_or_input,
-                 a_cooperative_group_is_shared_with_kafkas_consumer, a_partition_without_a_leader_holds_up_nothing,
+                 a_share_consumer_acknowledges_only_what_it_has_printed,
+                 a_consumer_group_is_shared_with_kafkas_consumer, a_cooperative_group_is_shared_with_kafkas_consumer, a_partition_without_a_leader_holds_up_nothing,
                  a_leader_that_returns_gets_and_gives_all_records]
         if shutil.which("unshare") and subprocess.run([*AS_FIRST_PROCESS, "true"], capture_output=True, check=False).returncode == 0:
             steps.append(the_first_process_of_a_container_ends_without_a_crash)

@@ -777,12 +777,13 @@ console-producer --topic words {ROUND_ROBIN} << a\\nb\\nc\\nd\\ne\\nf\\n
             groups.leave("StreamsGroupHeartbeat", group, "thread")
 
 
-def internal_records(broker):
+def internal_records(broker, binary):
     """Steps that print what the groups have written, from the topics and from their files."""
-    read = "console-consumer --partition 0 --offset earliest --timeout-ms 3000 --topic"
-    lines = [f"{read} __consumer_offsets --formatter {TOOLS}consumer.ShareGroupMessageFormatter",
-             f"{read} __share_group_state --formatter {TOOLS}consumer.group.share.ShareGroupStateMessageFormatter"]
-    for topic, decoder in (("__consumer_offsets", "offsets"), ("__share_group_state", "share-group-state")):
+    lines = []
+    for topic, formatter, decoder in (("__consumer_offsets", "ShareGroupMessageFormatter", "offsets"),
+                                      ("__share_group_state", "group.share.ShareGroupStateMessageFormatter", "share-group-state")):
+        end = native(session(broker, f"get-offsets --topic {topic}"), binary)[0][0].strip().rpartition(":")[2]
+        lines.append(f"console-consumer --topic {topic} --partition 0 --offset earliest --max-messages {end} --formatter {TOOLS}consumer.{formatter}")
         lines.append(f"dump-log --files {broker.data}/{topic}-0/{0:020}.log --{decoder}-decoder")
     return session(broker, "\n".join(lines))
 
@@ -796,7 +797,7 @@ def compare_groups(binary, kafka):
             steps = session(broker, GROUPS)
             outputs.append(java(steps, Path(directory)) if tools == "java" else native(steps, binary)[0])
             if tools == "native":
-                records = internal_records(broker)
+                records = internal_records(broker, binary)
                 steps += records
                 outputs[0] += java(records, Path(directory))
                 outputs[1] += native(records, binary)[0]

@@ -11,10 +11,11 @@ import subprocess
 import tempfile
 import time
 import urllib.error
+import urllib.parse
 import urllib.request
 from pathlib import Path
 
-from rig import software
+from rig import live_groups, software
 from rig.broker import Broker, free_ports
 
 PATIENCE = 20
@@ -187,6 +188,23 @@ class Visit:
         if self.browser.run("document.images.length"):
             raise RuntimeError("there is an image on the page")
 
+    def groups_of_each_type(self):
+        """Their ids, and those of members and processes, try to be markup."""
+        self.go("groups", "Classic" if self.browser.run("innerWidth") > 1000 else "billing", *(f"{kind} {MARKUP}" for kind in live_groups.KINDS))
+        for kind, *texts in [("consumer", "Consumer group", "Reconciling", "Assignor range", "payments: 0, 1, 2", "changing to payments: 0, 1"),
+                             ("share", "Share group", "Stable", "Start offset", "payments: 0, 1, 2"),
+                             ("streams", "Streams group", "Tasks", "active: 0_0, 0_1, 0_2, 1_0, 1_1, 1_2", f"process process-of-{MARKUP}")]:
+            self.go(f"groups/{urllib.parse.quote(f'{kind} {MARKUP}', safe='')}", "Assignment epoch", *texts)
+            images, forms, width, screen = self.browser.run("[document.images.length, document.forms.length, document.documentElement.scrollWidth, innerWidth]")
+            if images or forms or width > screen:
+                raise RuntimeError(f"the page of a {kind} group has {images} images and {forms} forms, and is {width} pixels wide")
+        for group in ("idle-share", "idle-streams"):
+            for target, lag in (("earliest", "3"), ("latest", "0")):
+                self.go(f"groups/{group}", "Reset offsets")
+                self.browser.run(f"void (window.confirm = () => true, document.querySelector('[name=to]').value = '{target}')")
+                self.click("form button")
+                self.see(f"Lag {lag}")
+
     def records_in_each_form(self):
         self.go("topics/customers?from=oldest&as=hex", "00 01 02")
         self.click("summary")
@@ -216,6 +234,20 @@ class Visit:
             width, screen = self.browser.run("[document.documentElement.scrollWidth, innerWidth]")
             if width > screen:
                 raise RuntimeError(f"#/{path} is {width} pixels wide on a screen of {screen}")
+
+
+def add_groups(broker):
+    """A group of each newer type with members, and a share and a streams group without."""
+    groups = live_groups.LiveGroups(broker.address, MARKUP)
+    groups.join_consumer_group(f"consumer {MARKUP}", "first", "payments")
+    groups.join_consumer_group(f"consumer {MARKUP}", "second", "payments", waits=False)
+    groups.join_share_group(f"share {MARKUP}", MARKUP, "payments")
+    groups.join_streams_group(f"streams {MARKUP}", MARKUP, "payments", prefix="totals")
+    groups.join_streams_group("idle-streams", "thread", "customers")
+    groups.commit("idle-streams", "thread", "customers", {0: 1})
+    groups.leave("StreamsGroupHeartbeat", "idle-streams", "thread")
+    software.sh([broker.binary, "share-groups", "--bootstrap-server", broker.address,
+                 *"--reset-offsets --group idle-share --topic customers --to-offset 1 --execute".split()])
 
 
 def pictures(visit, directory):
@@ -269,7 +301,7 @@ def options(parser):
 def run(arguments):
     directory = tempfile.mkdtemp(prefix="ottla-view-")
     http = free_ports(1)[0]
-    settings = [f"ottla.http.listener=127.0.0.1:{http}", "ottla.http.view.write.enable=true"]
+    settings = [f"ottla.http.listener=127.0.0.1:{http}", "ottla.http.view.write.enable=true", *live_groups.SETTINGS]
     passed = failed = 0
     shop = browser = None
     try:
@@ -279,9 +311,10 @@ def run(arguments):
             visit = Visit(browser, f"http://localhost:{http}")
             if "open" not in shop.stdout.readline():
                 raise RuntimeError("the clients did not start")
+            add_groups(broker)
             steps = [(size, scheme, step) for size, scheme in (("desktop", "light"), ("phone", "dark"))
                      for step in (visit.all_pages, visit.by_keyboard, visit.markup_stays_text, visit.records_in_each_form, visit.fits, visit.changes,
-                                  visit.transactions_and_offsets)]
+                                  visit.transactions_and_offsets, visit.groups_of_each_type)]
 
             def login_and_logout():
                 login(browser, directory, arguments.binary)
