@@ -23,18 +23,6 @@ const LATEST: i64 = -1;
 /// How long a leader may take to tell its ends. The others' are returned without them.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The summaries of the partitions that have state, for a group that this broker coordinates. Those
-/// that cannot be read are missing.
-pub async fn summaries(
-    broker: &BrokerParts,
-    group: &Arc<str>,
-) -> Result<Vec<(TopicPartition, StateSummary)>, ErrorCode> {
-    let image = broker.image.borrow().clone();
-    let partitions = initialized_partitions(broker, &image, group).await?;
-    let mut summaries = summaries_of(broker, &image, group, &partitions).await;
-    Ok(partitions.iter().filter_map(|it| summaries.remove_entry(it)).collect())
-}
-
 /// The existing partitions that have state, topic by topic; none if there is no such share group.
 pub async fn initialized_partitions(
     broker: &BrokerParts,
