@@ -49,12 +49,12 @@ def expect(pattern, text):
         raise RuntimeError(f"{pattern!r} is not in\n{text[-2000:]}")
 
 
-def until(what, holds, seconds=60):
+def until(what, holds, seconds=60, pause=0.2):
     """Waits until a function returns something true. It may fail to connect before."""
     deadline = time.monotonic() + seconds
     while time.monotonic() < deadline:
         with contextlib.suppress(OSError):
             if holds():
                 return
-        time.sleep(0.2)
+        time.sleep(pause)
     raise RuntimeError(f"not within {seconds} s: {what}")
