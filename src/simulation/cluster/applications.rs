@@ -6,7 +6,9 @@ use parking_lot::Mutex;
 use tokio::task::JoinSet;
 
 use super::World;
-use super::brokers::{change_topics, check_always, move_replicas};
+use super::brokers::{change_topics, check_always, move_replicas, places};
+use crate::coordinator::GROUP_TOPIC;
+use crate::coordinator::transaction::TRANSACTION_TOPIC;
 use crate::simulation::clients::{Member, Producer, Surroundings, consume, produce};
 use crate::simulation::transactions::{TransactionalProducer, abandon, transact};
 
@@ -63,7 +65,9 @@ impl World {
         self.spawn(check_always(transactional.clone(), connection(), around()));
         let (topics, brokers) = (self.topics.clone(), self.brokers.clone());
         self.spawn(change_topics(connection(), around(), topics, brokers));
-        self.spawn(move_replicas(connection(), around()));
+        let moved = places().map(|(kind, number)| (kind.topic(), number));
+        let moved = moved.chain([(GROUP_TOPIC, 0), (TRANSACTION_TOPIC, 0)]).collect();
+        self.spawn(move_replicas(moved, connection(), around()));
     }
 
     /// Many instances of an application begin transactions and die. Long ids make the coordinator

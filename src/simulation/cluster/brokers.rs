@@ -13,7 +13,7 @@ use crate::cluster::ClusterImage;
 use crate::controller::Controller;
 use crate::coordinator::transaction::TRANSACTION_TOPIC;
 use crate::coordinator::{GROUP_TOPIC, shard_of};
-use crate::network::client::Transport;
+use crate::network::client::{Channel, Transport};
 use crate::protocol::ErrorCode;
 use crate::protocol::apis::Api;
 use crate::protocol::messages::alter_partition_reassignments_request::{
@@ -41,7 +41,7 @@ use crate::testing::fuzz::pick;
 use crate::types::{BrokerId, LeaderEpoch};
 
 /// How long a client waits for a broker.
-const PATIENCE: Duration = Duration::from_secs(10);
+pub const PATIENCE: Duration = Duration::from_secs(10);
 
 /// Finds the broker in charge, as a rule.
 #[derive(Clone, Debug)]
@@ -49,6 +49,8 @@ pub struct Brokers {
     transport: Arc<dyn Transport>,
     random: Random,
     image: Arc<Mutex<Arc<ClusterImage>>>,
+    /// The metadata that each node has applied to its partitions.
+    applied: Arc<Mutex<BTreeMap<BrokerId, Arc<ClusterImage>>>>,
     controllers: Arc<Mutex<Controllers>>,
     /// The broker that gets all requests, if there is one.
     only: Option<i32>,
@@ -67,7 +69,8 @@ impl Brokers {
     pub fn new(transport: Arc<dyn Transport>, random: Random) -> Self {
         let image = Arc::new(Mutex::new(Arc::new(ClusterImage::empty(""))));
         let (controllers, transactional_id) = (Arc::default(), Arc::default());
-        Self { transport, random, image, controllers, only: None, transactional_id }
+        let applied = Arc::default();
+        Self { transport, random, image, applied, controllers, only: None, transactional_id }
     }
 
     /// The way to one broker.
@@ -93,6 +96,21 @@ impl Brokers {
     /// The newest metadata that any node has had.
     pub fn image(&self) -> Arc<ClusterImage> {
         self.image.lock().clone()
+    }
+
+    pub fn note_applied(&self, node: BrokerId, image: &Arc<ClusterImage>) {
+        self.applied.lock().insert(node, image.clone());
+    }
+
+    /// The metadata by which a node leads and follows.
+    pub fn applied(&self, node: BrokerId) -> Option<Arc<ClusterImage>> {
+        self.applied.lock().get(&node).cloned()
+    }
+
+    /// A connection for more than one request.
+    pub async fn connect(&self, node: BrokerId) -> Option<Box<dyn Channel>> {
+        let host = self.image().broker(node)?.endpoints[0].host.to_string();
+        within(PATIENCE, self.transport.connect(host, BROKER_PORT)).await?.ok()
     }
 
     /// Looks at the metadata of all nodes. Returns the newest before and now if they have changed.
@@ -270,10 +288,11 @@ pub async fn delete(connection: &Connection, name: &str) -> Option<ErrorCode> {
 }
 
 /// Reassigns partitions to two or three brokers, cancels that, and elects preferred leaders.
-pub async fn move_replicas(connection: Connection, around: Surroundings) {
-    let internal = [(GROUP_TOPIC, 0), (TRANSACTION_TOPIC, 0)];
-    let all: Vec<_> =
-        places().map(|(kind, number)| (kind.topic(), number)).chain(internal).collect();
+pub async fn move_replicas(
+    all: Vec<(&'static str, i32)>,
+    connection: Connection,
+    around: Surroundings,
+) {
     let random = &around.random;
     loop {
         around.rest(6000).await;

@@ -89,13 +89,15 @@ impl Deployment {
         let mut deployment = Self::shipped(*pick(random, &[NODES, NODES, 2 * NODES]));
         deployment.uses_format_tool = random.below(2) == 0;
         deployment.quantum *= *pick(random, &[1, 2, 3, 3, 4, 4]);
-        if seed.is_multiple_of(3) {
-            return deployment;
-        }
-        deployment.settings = settings::draw(random);
-        deployment.quorum =
+        if seed.is_multiple_of(3) { deployment } else { deployment.with_drawn_settings(random) }
+    }
+
+    /// Draws the settings, the kind of quorum and the directories.
+    pub fn with_drawn_settings(mut self, random: &Random) -> Self {
+        self.settings = settings::draw(random);
+        self.quorum =
             *pick(random, &[Quorum::Static, Quorum::InitialControllers, Quorum::Standalone]);
-        for node in &mut deployment.nodes[..NODES as usize] {
+        for node in &mut self.nodes[..NODES as usize] {
             if random.below(3) == 0 {
                 node.log_dirs.push("/second".to_owned());
             }
@@ -103,7 +105,7 @@ impl Deployment {
                 node.metadata_dir = "/metadata".to_owned();
             }
         }
-        deployment
+        self
     }
 
     pub fn ids(&self) -> RangeInclusive<i32> {

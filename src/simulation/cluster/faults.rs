@@ -51,15 +51,16 @@ impl World {
             24 => (1..=NODES).for_each(|id| {
                 self.spawn(throttle(id, self.connection_to(id), self.around.clone()));
             }),
-            25 => self.abandon_transactions(),
-            _ => {
-                let by = self.up_to(120_000);
-                self.note(format!("the clocks are set forward by {by:?}"));
-                self.ahead += by;
-                self.clients.clock.jump(by);
-                self.hosts.iter().for_each(|host| host.set_clock_forward(by));
-            }
+            25 if !self.has_only_groups => self.abandon_transactions(),
+            _ => self.set_clocks_forward(self.up_to(120_000)),
         }
+    }
+
+    pub(super) fn set_clocks_forward(&mut self, by: Duration) {
+        self.note(format!("the clocks are set forward by {by:?}"));
+        self.ahead += by;
+        self.clients.clock.jump(by);
+        self.hosts.iter().for_each(|host| host.set_clock_forward(by));
     }
 
     /// All directories of a node fill up, or one of them.

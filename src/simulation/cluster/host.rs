@@ -3,6 +3,7 @@
 //! Each process has a runtime and a clock of its own, which [`Timeline`] keeps in step. So a process
 //! can stand still, and ends with all of its tasks.
 
+use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,11 +21,11 @@ use crate::broker::BrokerParts;
 use crate::cluster::ClusterImage;
 use crate::command_line::format_storage;
 use crate::config::Config;
-use crate::network::{Admissions, ConnectionLimits};
+use crate::network::{Admissions, ConnectionInfo, ConnectionLimits};
 use crate::node::core::{Core, Membership};
 use crate::node::storage::Platform;
 use crate::node::{StartError, open_storage};
-use crate::protocol::apis::ListenerKind;
+use crate::protocol::apis::{Api, ListenerKind};
 use crate::simulation::connection::{answer, info};
 use crate::simulation::host::{End, START, platform, terminate};
 use crate::sys::clock::{Clock as _, TimerClock, sleep};
@@ -102,6 +103,8 @@ pub struct Process {
     standing: Arc<Mutex<Standing>>,
     /// Requests in progress.
     requests: Arc<Mutex<JoinSet<()>>>,
+    /// Connections with share sessions, which end with them. Others need no identity.
+    connections: Mutex<BTreeMap<u64, Arc<ConnectionInfo>>>,
     paused_until: Option<Duration>,
     pub timeline: Timeline,
 }
@@ -131,15 +134,30 @@ impl Process {
         matches!(*self.standing.lock(), Standing::Running(_)) && self.paused_until.is_none()
     }
 
-    fn serve(&self, envelope: &Envelope, port: u16, frame: Bytes, network: Network) {
+    fn forget_closed_connections(&self, network: &Network) {
+        let _runtime = self.timeline.runtime.enter();
+        self.connections.lock().retain(|link, _| network.is_open(*link));
+    }
+
+    fn serve(&self, envelope: &Envelope, port: u16, link: u64, frame: Bytes, network: Network) {
         let kind =
             if port == BROKER_PORT { ListenerKind::Broker } else { ListenerKind::Controller };
-        let (parts, info) = (self.parts.clone(), info(kind, 1));
+        let api = Api::from_key(i16::from_be_bytes([frame[0], frame[1]]));
+        let info = if matches!(api, Some(Api::ShareFetch | Api::ShareAcknowledge)) {
+            self.connections.lock().entry(link).or_insert_with(|| info(kind, link as u16)).clone()
+        } else {
+            info(kind, 1)
+        };
+        let parts = self.parts.clone();
         let (id, call) = (parts.node_id.0, envelope.call);
         let _runtime = self.timeline.runtime.enter();
         let mut requests = self.requests.lock();
         requests.spawn(async move {
-            let answer = answer(parts, info, frame).await.map(Answer::Frame);
+            let answer = answer(parts, info, frame).await;
+            if let (Some(Api::ShareFetch), Some(response)) = (api, &answer) {
+                network.note_share_fetch(response.clone());
+            }
+            let answer = answer.map(Answer::Frame);
             network.answer(id, call, answer.ok_or_else(|| ErrorKind::ConnectionReset.into()));
         });
         while let Some(ended) = requests.try_join_next() {
@@ -219,8 +237,9 @@ impl Host {
         let standing = Arc::new(Mutex::new(Standing::Starting));
         let starting = async { start(config, platform, standing.clone()) };
         let parts = timeline.runtime.block_on(starting).unwrap();
-        let requests = Arc::default();
-        self.process = Some(Process { parts, standing, requests, paused_until: None, timeline });
+        let (requests, connections) = Default::default();
+        self.process =
+            Some(Process { parts, standing, requests, connections, paused_until: None, timeline });
     }
 
     /// Runs the process until `now`. Returns why it has ended, if it has: nothing after a clean stop.
@@ -233,6 +252,7 @@ impl Host {
             process.paused_until = None;
             process.timeline.jump_to(now);
         }
+        process.forget_closed_connections(network);
         process.timeline.run_until(now);
         let reason = match &*process.standing.lock() {
             Standing::Stopped => None,
@@ -309,14 +329,14 @@ impl Host {
                 };
                 network.answer(self.id, envelope.call, answer);
             }
-            Message::Request(to, port, frame) => {
+            Message::Request { to, port, link, frame } => {
                 // A client that has closed its connection takes back what has not arrived.
                 if envelope.from.0 == 0 && !network.is_awaited(envelope.call) {
                     return;
                 }
                 match self.process.as_ref().filter(|_| *to == me) {
                     Some(process) if process.serves(*port) => {
-                        process.serve(&envelope, *port, frame.clone(), network.clone());
+                        process.serve(&envelope, *port, *link, frame.clone(), network.clone());
                     }
                     Some(_) => network.postpone(envelope, QUANTUM),
                     None => {

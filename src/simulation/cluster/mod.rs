@@ -11,6 +11,8 @@
 //! A power failure can lose records on one node at a time, and others must have them: more is not
 //! promised with two in-sync replicas as the minimum. Any number of processes can be killed.
 //!
+//! `groups/` runs consumer, share and streams groups on the same cluster, with the same faults.
+//!
 //! `SEEDS=1000 cargo test --release simulation::cluster` runs that many seeds, `SEED=17` only one, and
 //! `SEED=17 TRACE=1` shows what happened.
 
@@ -19,6 +21,7 @@ mod applications;
 mod brokers;
 mod deployment;
 mod faults;
+mod groups;
 mod host;
 mod invariants;
 mod network;
@@ -75,6 +78,8 @@ struct World {
     topics: Arc<Mutex<Topics>>,
     /// Processes are not killed, but their computers lose their power.
     loses_power: bool,
+    /// The clients are those of `groups/`.
+    has_only_groups: bool,
 }
 
 impl World {
@@ -107,6 +112,7 @@ impl World {
             history: History::new(deployment.min_isr()),
             topics: Arc::default(),
             loses_power: seed % 2 == 1 && deployment.min_isr() > 1,
+            has_only_groups: false,
             deployment,
             random,
         };
@@ -194,6 +200,7 @@ impl World {
             self.history.check_change(before, after, &delta);
         }
         for process in processes {
+            self.brokers.note_applied(process.parts.node_id, &process.parts.image.borrow());
             self.history.check_metadata(&process.parts);
             if let Some((_, newest)) = &change {
                 let model = &mut self.around.model.lock();
@@ -299,10 +306,14 @@ impl World {
         self.compare();
     }
 
-    fn compare(&mut self) {
+    fn expect_no_failure(&self) {
         for host in &self.hosts {
             assert_eq!(host.unexplained_failures, [""; 0], "{} has failed", host.id);
         }
+    }
+
+    fn compare(&mut self) {
+        self.expect_no_failure();
         let (connection, around) = (self.connection(), self.around.clone());
         self.finish("all records are read", async move {
             for place in places() {
@@ -311,6 +322,10 @@ impl World {
                 }
             }
         });
+        self.compare_nodes();
+    }
+
+    fn compare_nodes(&mut self) {
         let parts: Vec<_> =
             self.hosts.iter().map(|host| host.process.as_ref().unwrap().parts.clone()).collect();
         // Even without clients, records can be on their way: those that show that the controller

@@ -39,8 +39,8 @@ const FAILED_LOOKUP: Duration = Duration::from_millis(5);
 pub enum Message {
     /// Somebody wants to connect to this port.
     Connect(u16),
-    /// A request to a process on this port.
-    Request(Process, u16, Bytes),
+    /// A request to a process, on the connection with the number `link`.
+    Request { to: Process, port: u16, link: u64, frame: Bytes },
     /// The answer to a call.
     Answer(io::Result<Answer>),
 }
@@ -103,6 +103,8 @@ struct State {
     latency: u64,
     /// One in so many requests breaks its connection; 0 for none.
     breaks: u64,
+    /// The responses to ShareFetch, also those that never arrive.
+    share_fetches: Vec<Bytes>,
 }
 
 /// The network, shared by all processes.
@@ -127,6 +129,7 @@ impl Network {
             cuts: BTreeMap::new(),
             latency: 5,
             breaks: 0,
+            share_fetches: Vec::new(),
         };
         Self { state: Arc::new(Mutex::new(state)) }
     }
@@ -179,6 +182,20 @@ impl Network {
     /// Whether the caller still waits.
     pub fn is_awaited(&self, call: u64) -> bool {
         self.state.lock().calls.get(&call).is_some_and(|call| !call.answer.is_closed())
+    }
+
+    /// Whether both ends keep a connection.
+    pub fn is_open(&self, link: u64) -> bool {
+        self.state.lock().links.get(&link).is_some_and(|link| *link != Link::Closed)
+    }
+
+    pub fn note_share_fetch(&self, response: Bytes) {
+        self.state.lock().share_fetches.push(response);
+    }
+
+    /// The responses to ShareFetch that brokers have sent since the last call.
+    pub fn take_share_fetches(&self) -> Vec<Bytes> {
+        std::mem::take(&mut self.state.lock().share_fetches)
     }
 
     /// Sends the answer to a call back from this computer.
@@ -360,7 +377,12 @@ impl Channel for Connection {
                     _ => state.random.below(2 * breaks),
                 };
                 if fate != 0 {
-                    let message = Message::Request(*to, *port, frame.slice(4..));
+                    let message = Message::Request {
+                        to: *to,
+                        port: *port,
+                        link: *link,
+                        frame: frame.slice(4..),
+                    };
                     state.send(from.0, Envelope { from: *from, to: to.0, call, message });
                 }
                 // The connection breaks before or after the request has arrived.

@@ -14,13 +14,13 @@ use crate::testing::fuzz::pick;
 /// Broker settings by key.
 pub type Settings = BTreeMap<String, String>;
 
-enum Range {
+pub enum Range {
     /// Each order of magnitude is as likely as the others, and the ends are more likely.
     Between(u64, u64),
     OneOf(&'static [&'static str]),
 }
 
-const SWITCH: Range = OneOf(&["true", "false"]);
+pub const SWITCH: Range = OneOf(&["true", "false"]);
 const MIB: u64 = 1 << 20;
 const HOUR: u64 = 3_600_000;
 
@@ -118,15 +118,23 @@ const SOMETIMES: &[(&str, Range)] = &[
 
 /// The settings in which a seed differs from the shipped ones.
 pub fn draw(random: &Random) -> Settings {
-    let keys = ALWAYS.iter().chain(SOMETIMES.iter().filter(|_| random.below(2) == 0));
-    let mut drawn: Settings =
-        keys.map(|(key, range)| ((*key).to_owned(), range.draw(random))).collect();
+    let mut drawn = draw_from(ALWAYS, SOMETIMES, random);
     // A fetch that cannot reach its minimum waits each time, and copies less than clients produce.
     let is_small = |key: &str| drawn.get(key).is_some_and(|it| it.parse::<u64>().unwrap() < 2000);
     if is_small("replica.fetch.max.bytes") || is_small("replica.fetch.response.max.bytes") {
         drawn.remove("replica.fetch.min.bytes");
     }
     drawn
+}
+
+/// Values for all keys of the first table, and for half of those of the second.
+pub fn draw_from(
+    always: &[(&str, Range)],
+    sometimes: &[(&str, Range)],
+    random: &Random,
+) -> Settings {
+    let keys = always.iter().chain(sometimes.iter().filter(|_| random.below(2) == 0));
+    keys.map(|(key, range)| ((*key).to_owned(), range.draw(random))).collect()
 }
 
 impl Range {
