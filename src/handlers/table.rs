@@ -62,7 +62,7 @@ const NO_FLAGS: Flags =
 
 /// The API's row, if its requests are accepted on listeners of that kind.
 pub(super) fn served(api: Api, on: ListenerKind) -> Option<&'static Row> {
-    row(api).filter(|row| row.listeners.contains(&on))
+    Some(row(api)).filter(|row| row.listeners.contains(&on))
 }
 
 macro_rules! table {
@@ -70,7 +70,7 @@ macro_rules! table {
         $api:ident => $($module:ident)::+, $($listener:ident)+, $forwarding:ident, $rule:expr
         $(, $flag:ident)*;
     )*) => {
-        fn row(api: Api) -> Option<&'static Row> {
+        fn row(api: Api) -> &'static Row {
             match api {
                 $(Api::$api => {
                     fn run(call: Call, body: Reader) -> PendingReply {
@@ -84,14 +84,13 @@ macro_rules! table {
                             IntoReply::<Response>::into_reply(outcome, &call)
                         })
                     }
-                    Some(&Row {
+                    &Row {
                         listeners: &[$(ListenerKind::$listener),+],
                         forwarding: Forwarding::$forwarding,
                         flags: Flags { $($flag: true,)* ..NO_FLAGS },
                         run,
-                    })
+                    }
                 })*
-                _ => None,
             }
         }
     };
@@ -229,7 +228,8 @@ mod tests {
     #[test]
     fn what_is_forwarded_is_served_by_brokers_and_controllers() {
         for api in Api::ALL {
-            if let Some(row) = row(*api).filter(|row| row.forwarding != Forwarding::Local) {
+            let row = row(*api);
+            if row.forwarding != Forwarding::Local {
                 assert_eq!(
                     row.listeners,
                     [ListenerKind::Broker, ListenerKind::Controller],

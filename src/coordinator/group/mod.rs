@@ -40,7 +40,7 @@ pub use self::metadata::{Environment, Metadata};
 use self::modern::{Access, Histories};
 use self::offsets::{Offsets, View};
 use self::records::{CommittedOffset, GroupRecord};
-pub use self::settings::{delivery_settings, group_settings};
+pub use self::settings::delivery_settings;
 use crate::config::{Config, keys};
 use crate::coordinator::undo_log::UndoLog;
 use crate::coordinator::{GROUP_TOPIC, ShardMachine};

@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use ottla_groups::Error;
+use ottla_groups::{Error, Kind};
 
-use super::consumer_group_heartbeat::require_protocol;
+use super::require_protocol;
 use crate::broker::authorizer::{Operation, ResourceType};
 use crate::coordinator::group::consumer::DescribeConsumerGroup;
 use crate::handlers::RequestContext;
@@ -22,7 +22,7 @@ pub async fn handle(
     context: &RequestContext<'_>,
     request: ConsumerGroupDescribeRequest,
 ) -> ConsumerGroupDescribeResponse {
-    let enabled = require_protocol(context);
+    let enabled = require_protocol(context, Kind::Consumer);
     let mut response = ConsumerGroupDescribeResponse::default();
     let mut limit = AnswerLimit::new();
     // Each group once, because a description can be long.

@@ -8,9 +8,8 @@ use ottla_groups::consumer::{Heartbeat, TopicFilter};
 use ottla_groups::{Client, Error, Kind};
 
 use super::answers::client_host;
-use super::require_kind;
+use super::require_protocol;
 use crate::broker::authorizer::{Action, Authorizer, Operation, Purpose, ResourceType};
-use crate::cluster::features::{GROUP_VERSION, SHARE_VERSION, STREAMS_VERSION};
 use crate::coordinator::group::command::AwaitJobs;
 use crate::coordinator::group::consumer::ConsumerHeartbeat;
 use crate::handlers::RequestContext;
@@ -54,22 +53,11 @@ async fn beat(
     }
 }
 
-/// Fails if the consumer protocol is off. Kafka sends no text then. Neither do we, except in a
-/// cluster from before any of the newer protocols, where nobody has chosen that.
-pub(super) fn require_protocol(context: &RequestContext<'_>) -> Result<(), Error> {
-    let image = context.image();
-    require_kind(&context.broker.config.current(), &image, Kind::Consumer).map_err(|error| {
-        let features = [GROUP_VERSION, SHARE_VERSION, STREAMS_VERSION];
-        let is_chosen = features.iter().any(|feature| image.feature_level(feature) > 0);
-        if is_chosen { error.code.into() } else { error }
-    })
-}
-
 fn translate(
     context: &RequestContext<'_>,
     request: ConsumerGroupHeartbeatRequest,
 ) -> Result<ConsumerHeartbeat, Error> {
-    require_protocol(context)?;
+    require_protocol(context, Kind::Consumer)?;
     let may_describe =
         |name: &Str| context.is_allowed(Operation::Describe, ResourceType::Topic, name);
     if !request.subscribed_topic_names.iter().flatten().all(may_describe) {

@@ -43,15 +43,9 @@ pub fn require_kind(config: &Config, image: &ClusterImage, kind: Kind) -> Result
     Err(Error { code: ErrorCode::UnsupportedVersion, message: is_old.then_some(text) })
 }
 
-/// Like [`require_kind`], for APIs for which Kafka sends no text. Neither do we, except in a cluster
-/// from before any of the newer protocols, where nobody has chosen to disable them.
+/// [`require_kind`] with the broker's present settings and metadata.
 pub fn require_protocol(context: &RequestContext<'_>, kind: Kind) -> Result<(), Error> {
-    let image = context.image();
-    require_kind(&context.broker.config.current(), &image, kind).map_err(|error| {
-        let features = [GROUP_VERSION, SHARE_VERSION, STREAMS_VERSION];
-        let is_chosen = features.iter().any(|feature| image.feature_level(feature) > 0);
-        if is_chosen { error.code.into() } else { error }
-    })
+    require_kind(&context.broker.config.current(), &context.image(), kind)
 }
 
 #[cfg(test)]
