@@ -169,11 +169,36 @@ impl ConsumerGroup {
         response.member_epoch = current.epoch;
         response.heartbeat_interval_ms =
             millis(context.settings.consumer.membership.heartbeat_interval);
-        if request.is_full() || !current.assigned.is_same(&change.old.current.assigned) {
-            response.assignment = Some(visible(context, request, &change.metadata, &current));
-        }
+        response.assignment = self.tell(context, request, &change, &current);
         let is_provisional = request.is_join() && self.assigning.is_some();
         Ok(HeartbeatAnswer { response, is_provisional })
+    }
+
+    /// The assignment in a response, if the member may not know it. Rights can change while the
+    /// assignment stays the same, so each heartbeat looks again at what they have hidden.
+    fn tell(
+        &mut self,
+        context: &Context<'_>,
+        request: &Heartbeat,
+        change: &Change,
+        current: &Current,
+    ) -> Option<response::Assignment> {
+        let is_due = request.is_full() || !current.assigned.is_same(&change.old.current.assigned);
+        let told = self.partly_told.swap_remove(&change.id).filter(|_| request.filter.is_some());
+        if !is_due && told.is_none() {
+            return None;
+        }
+        let assignment = visible(context, request, &change.metadata, current);
+        if assignment.len() < current.assigned.iter().count() {
+            self.partly_told.insert(change.id.clone(), Some(assignment.clone()));
+        }
+        if !is_due && told.flatten().as_ref() == Some(&assignment) {
+            return None;
+        }
+        let topics = assignment.by_topic().map(|(topic_id, partitions)| {
+            response::TopicPartitions { topic_id, partitions, ..Default::default() }
+        });
+        Some(response::Assignment { topic_partitions: topics.collect(), ..Default::default() })
     }
 
     fn identify(&self, context: &Context<'_>, request: &Heartbeat) -> Result<Change, Error> {
@@ -281,14 +306,14 @@ fn check_epoch(request: &Heartbeat, current: &Current) -> Result<(), Error> {
     Err(Error::new(ErrorCode::FencedMemberEpoch, text))
 }
 
-/// The assignment in a response. Members with the same expression share its matches, which another
-/// member's rights may have found, so each is told only what its own rights allow.
+/// Members with the same expression share its matches, which another member's rights may have found,
+/// so each is told only what its own rights allow.
 fn visible(
     context: &Context<'_>,
     request: &Heartbeat,
     metadata: &Metadata,
     current: &Current,
-) -> response::Assignment {
+) -> Assignment {
     let filter = request.filter.as_ref().filter(|_| !metadata.regex.is_empty());
     let is_visible = |id| {
         filter.is_none_or(|filter| {
@@ -298,10 +323,5 @@ fn visible(
     };
     let assignment = current.assigned.assignment();
     let topics = assignment.by_topic().filter(|(id, _)| is_visible(*id));
-    let topics = topics.map(|(topic_id, partitions)| response::TopicPartitions {
-        topic_id,
-        partitions,
-        ..Default::default()
-    });
-    response::Assignment { topic_partitions: topics.collect(), ..Default::default() }
+    topics.flat_map(|(id, indices)| indices.into_iter().map(move |index| (id, index))).collect()
 }

@@ -85,6 +85,9 @@ pub struct ConsumerGroup {
     /// The epoch for which a job computes the target assignment.
     assigning: Option<i32>,
     resolver: Resolver,
+    /// The members whose rights may have hidden some of their partitions, with what each was told.
+    /// That is unknown after loading.
+    partly_told: IndexMap<Arc<str>, Option<Assignment>>,
 }
 
 impl ConsumerGroup {
@@ -111,6 +114,7 @@ impl ConsumerGroup {
             topics_checked: None,
             assigning: None,
             resolver: Resolver::default(),
+            partly_told: IndexMap::new(),
         }
     }
 
@@ -152,6 +156,7 @@ impl ConsumerGroup {
 
     fn remove_member(&mut self, id: &Arc<str>) {
         self.timeouts.cancel(id);
+        self.partly_told.swap_remove(id);
         if let Some(member) = self.members.swap_remove(id) {
             self.unindex_metadata(id, &member.metadata);
             self.unindex_current(&member.current);
@@ -250,6 +255,9 @@ impl ModernGroup for ConsumerGroup {
         for (id, member) in &self.members {
             self.timeouts.extend_session(context, id, &member.metadata);
             self.timeouts.start_revocation(context, id, &member.metadata, &member.current);
+            if !member.metadata.regex.is_empty() {
+                self.partly_told.insert(id.clone(), None);
+            }
         }
     }
 
@@ -273,6 +281,7 @@ impl ModernGroup for ConsumerGroup {
         self.topics_checked = None;
         self.assigning = None;
         self.resolver = Resolver::default();
+        self.partly_told.retain(|id, _| self.members.contains_key(id));
     }
 
     fn state_name(&self) -> &'static str {

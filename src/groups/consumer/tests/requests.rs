@@ -183,6 +183,24 @@ fn an_expression_follows_the_topics_that_its_member_may_describe() {
 }
 
 #[test]
+fn a_member_gets_hidden_partitions_when_its_rights_are_back() {
+    for reloads in [false, true] {
+        let mut shard = Shard::new();
+        shard.beat(matching(".*", join("x", &[])));
+        shard.finish_jobs();
+        shard.filter = Some(Arc::new(Only("a")));
+        assert_eq!(shard.beat(at("x", 1)), "2: a-0 a-1");
+        assert_eq!(shard.report("x", 2, "a-0 a-1"), "2");
+        if reloads {
+            shard.reload();
+        }
+        shard.filter = Some(Arc::new(Only("")));
+        assert_eq!(shard.beat(at("x", 2)), "2: a-0 a-1 b-0 b-1");
+        assert_eq!(shard.beat(at("x", 2)), "2");
+    }
+}
+
+#[test]
 fn a_commit_in_an_old_epoch_is_valid_for_partitions_that_were_kept() {
     let mut shard = Shard::new();
     shard.beat(join("x", &["a"]));
