@@ -194,11 +194,19 @@ impl ConsumerGroup {
         out: &mut Outcome,
     ) {
         let others = self.members.iter().filter(|(id, _)| !without.contains(*id));
+        // An upgrade before the end of the rebalance takes these for what the members own. With
+        // their targets, as in Kafka, it would hand out partitions that are not revoked yet.
+        let partitions = |current: &Current, target: Assignment| match rebalance {
+            true => current.partitions().collect(),
+            false => target,
+        };
         let others = others.map(|(id, member)| {
-            (id, &member.metadata, self.targets.get(id).cloned().unwrap_or_default())
+            let target = self.targets.get(id).cloned().unwrap_or_default();
+            (id, &member.metadata, partitions(&member.current, target))
         });
-        let added = added.map(|change| (&change.id, &change.metadata, self.stored_target(change)));
-        let members = others.chain(added).filter_map(|(id, metadata, target)| {
+        let added = added
+            .map(|it| (&it.id, &it.metadata, partitions(&it.old.current, self.stored_target(it))));
+        let members = others.chain(added).filter_map(|(id, metadata, partitions)| {
             let classic = metadata.classic.as_ref()?;
             Some(ClassicMember {
                 id: id.clone(),
@@ -209,7 +217,7 @@ impl ConsumerGroup {
                 protocols: classic.protocols.clone(),
                 assignment: encode_assignment(
                     context.topics,
-                    &target,
+                    &partitions,
                     &classic.protocols.first()?.1,
                 ),
             })

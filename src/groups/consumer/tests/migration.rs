@@ -58,6 +58,22 @@ fn the_group_is_classic_again_when_the_last_new_member_leaves() {
 }
 
 #[test]
+fn an_upgrade_right_after_a_downgrade_hands_out_nothing_that_is_still_owned() {
+    let mut shard = Shard::new();
+    let classic = classic_group(&shard);
+    upgrade(&mut shard, &classic).unwrap();
+    // `x` learns of none of this, and keeps both partitions.
+    assert_eq!(shard.beat(join("y", &["a"])), "6:");
+    shard.beat(at("y", -1));
+    let Downgrade { state, .. } = shard.downgrade.take().unwrap();
+    upgrade(&mut shard, &state).unwrap();
+    assert_eq!(shard.beat(join("z", &["a"])), "7:");
+    let request = shard.classic_request("x", &["a"], &Assignment::default());
+    assert_eq!(shard.classic_join(&request), Ok(7));
+    assert_eq!(shard.beat(at("z", 7)), "7: a-1");
+}
+
+#[test]
 fn a_static_member_that_returns_to_the_classic_protocol_keeps_its_partitions() {
     let mut shard = mixed();
     let request = shard.classic_request("z", &["a"], &Assignment::default());
