@@ -232,8 +232,9 @@ impl ModernGroup for ConsumerGroup {
                 self.target_epoch = value.assignment_epoch;
                 self.assigned_at = Timestamp(value.assignment_timestamp);
             }
+            // A deletion can fail halfway. Members then join with this epoch, as after loading.
             Entry::ConsumerTargetEpoch(None) => {
-                (self.target_epoch, self.assigned_at) = (-1, Timestamp(0));
+                (self.target_epoch, self.assigned_at) = (INITIAL_EPOCH, Timestamp(0));
             }
             Entry::ConsumerTarget(id, Some(value)) => {
                 self.targets.insert(id.clone(), read_target(value));

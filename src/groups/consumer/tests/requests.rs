@@ -201,6 +201,19 @@ fn a_member_gets_hidden_partitions_when_its_rights_are_back() {
 }
 
 #[test]
+fn a_member_joins_a_group_whose_deletion_has_failed_halfway() {
+    let mut shard = Shard::new();
+    shard.beat(join("x", &["a"]));
+    shard.beat(at("x", -1));
+    shard.group.replay(&Entry::ConsumerTargetEpoch(None));
+    shard.settings.consumer.membership.offload_assignor = true;
+    shard.set_topic("a", 20);
+    assert_eq!(shard.beat(join("y", &["a"])), "1:");
+    shard.finish_jobs();
+    assert!(shard.beat(at("y", 1)).starts_with("4: a-0 "));
+}
+
+#[test]
 fn a_commit_in_an_old_epoch_is_valid_for_partitions_that_were_kept() {
     let mut shard = Shard::new();
     shard.beat(join("x", &["a"]));
