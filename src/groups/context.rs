@@ -10,6 +10,9 @@ use ottla_types::Timestamp;
 
 use crate::{Downgrade, Entry, Settings, Topics};
 
+/// Maximum length of a string in a response.
+const MAX_TEXT_BYTES: usize = i16::MAX as usize;
+
 /// The world outside of a group at the time of a decision.
 #[derive(Clone, Copy, Debug)]
 pub struct Context<'a> {
@@ -89,14 +92,27 @@ pub struct Error {
 }
 
 impl Error {
-    /// An error with a text.
+    /// An error with a text. One that quotes long ids is cut off, so that it can be encoded.
     pub fn new(code: ErrorCode, message: impl Into<String>) -> Self {
-        Self { code, message: Some(message.into()) }
+        let mut message = message.into();
+        message.truncate(message.floor_char_boundary(MAX_TEXT_BYTES));
+        Self { code, message: Some(message) }
     }
 }
 
 impl From<ErrorCode> for Error {
     fn from(code: ErrorCode) -> Self {
         Self { code, message: None }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_long_text_is_cut_between_characters() {
+        let error = Error::new(ErrorCode::GroupIdNotFound, "é".repeat(20_000));
+        assert_eq!(error.message, Some("é".repeat(16_383)));
     }
 }

@@ -20,17 +20,13 @@ use crate::protocol::{ErrorCode, Str};
 use crate::security::Principal;
 use crate::types::uuid_text;
 
-/// Texts that quote several ids of a client are cut off here, so that they can be encoded.
-const MAX_MESSAGE_BYTES: usize = 8192;
-
 /// Answers a ConsumerGroupHeartbeat.
 pub async fn handle(
     context: &RequestContext<'_>,
     request: ConsumerGroupHeartbeatRequest,
 ) -> ConsumerGroupHeartbeatResponse {
     beat(context, request).await.unwrap_or_else(|Error { code, message }| {
-        let cut = |text: String| Str::from(&text[..text.floor_char_boundary(MAX_MESSAGE_BYTES)]);
-        let (error_code, error_message) = (code.code(), message.map(cut));
+        let (error_code, error_message) = (code.code(), message.map(Str::from));
         ConsumerGroupHeartbeatResponse { error_code, error_message, ..Default::default() }
     })
 }

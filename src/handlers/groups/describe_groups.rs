@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use ottla_groups::Kind;
+use ottla_groups::{Error, Kind};
 
 use crate::broker::authorizer::{Operation, ResourceType};
 use crate::coordinator::group::command::{Describe, Description, KindOf};
@@ -59,7 +59,7 @@ async fn describe(
         },
         Ok(None) if context.api_version >= UNKNOWN_GROUP_FROM => DescribedGroup {
             error_code: ErrorCode::GroupIdNotFound.code(),
-            error_message: Some(Str::from(why_not_found(context, &id).await)),
+            error_message: not_found(context, &id).await.message.map(Str::from),
             group_state: Str::from_static("Dead"),
             ..described
         },
@@ -68,11 +68,12 @@ async fn describe(
     }
 }
 
-async fn why_not_found(context: &RequestContext<'_>, id: &Arc<str>) -> String {
-    match context.submit_to_group(id, KindOf(id.clone())).await {
+async fn not_found(context: &RequestContext<'_>, id: &Arc<str>) -> Error {
+    let text = match context.submit_to_group(id, KindOf(id.clone())).await {
         Ok(Some(kind)) if kind != Kind::Classic => format!("Group {id} is not a classic group."),
         _ => format!("Group {id} not found."),
-    }
+    };
+    Error::new(ErrorCode::GroupIdNotFound, text)
 }
 
 /// Approximate size of the members in the response.
