@@ -345,6 +345,22 @@ fn members_learn_the_partitions_behind_each_endpoint_when_they_change() {
 }
 
 #[test]
+fn a_source_topic_that_is_named_repeatedly_counts_once() {
+    let mut shard = Shard::new(&[("in", 2), ("other", 2)]);
+    let mut parts = [part("0", &["in", "in", "in", "other"], &[], &[])];
+    parts[0].copartition_groups =
+        vec![CopartitionGroup { source_topics: vec![1, 3], ..Default::default() }];
+    let request = Request { user_endpoint: Some(Endpoint::default()), ..join("a", "p", &parts) };
+    let endpoints = shard.accept(&request).partitions_by_user_endpoint.unwrap();
+    let topics = endpoints[0].active_partitions.iter().map(|it| it.topic.as_str());
+    assert_eq!(topics.collect::<Vec<_>>(), ["in", "other"]);
+    // The indexes of a copartition group refer to the list as it was sent.
+    shard.set_topic("other", 3);
+    let response = shard.accept(&beat("a", 2));
+    assert!(matches!(statuses(&response)[..], [(2, text)] if text.contains("in=2, other=3")));
+}
+
+#[test]
 fn a_member_gets_its_tasks_after_any_prefix_of_its_join() {
     for cut in 0..6 {
         let mut shard = Shard::new(&[("in", 1)]);

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use indexmap::IndexMap;
+use indexmap::{IndexMap, IndexSet};
 use ottla_protocol::Str;
 use ottla_protocol::messages::streams_group_heartbeat_request as request;
 use ottla_protocol::messages::streams_group_topology_value::{
@@ -22,6 +22,7 @@ pub(super) struct Topology {
 /// A part of a topology that is connected to the others only by topics.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Subtopology {
+    /// Each once, because responses list the partitions of all of them.
     pub sources: Vec<Arc<str>>,
     pub repartition_sources: Vec<InternalTopic>,
     pub repartition_sinks: Vec<Arc<str>>,
@@ -70,7 +71,7 @@ impl Subtopology {
             copartition_groups: groups.collect(),
             repartition_sinks: names(&value.repartition_sink_topics),
             changelogs: topics(&value.state_changelog_topics),
-            sources,
+            sources: IndexSet::<_>::from_iter(sources).into_iter().collect(),
             repartition_sources,
         }
     }

@@ -16,7 +16,8 @@ const MAX_TOPOLOGY_ENTRIES: usize = 50_000;
 const MAX_TOPOLOGY_BYTES: usize = 1_000_000;
 /// Each task repeats it.
 const MAX_SUBTOPOLOGY_ID_BYTES: usize = 255;
-/// Of active tasks. The record of a member that has all of them fits into a batch.
+/// Of active tasks. With short subtopology ids, the record of a member that has all of them fits
+/// into a batch.
 pub(super) const MAX_TASKS: usize = 100_000;
 const MAX_CLIENT_TAGS: usize = 100;
 const MAX_CLIENT_TAG_BYTES: usize = 1024;
