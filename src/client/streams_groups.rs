@@ -1,6 +1,6 @@
 //! The description of streams groups. Their offsets are committed as those of consumers are.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::groups::{Group, GroupMember, GroupType};
 use super::{Client, ClientError, check};
@@ -78,13 +78,15 @@ pub fn describe(
     })?;
     let topology_epoch = group.topology.as_ref().map(|topology| topology.epoch);
     let subtopologies = group.topology.and_then(|it| it.subtopologies).unwrap_or_default();
+    let inputs = inputs(client, &subtopologies)?;
+    let members = group.members.iter().map(|it| member(it, &inputs)).collect();
     Ok(StreamsGroup {
         group: Group {
             kind: GroupType::Streams,
             state: group.group_state.to_string(),
             assignor: group.assignor_name.map(String::from).unwrap_or_default(),
             coordinator,
-            members: group.members.iter().map(|it| member(it, &subtopologies)).collect(),
+            members,
             epochs: Some((group.group_epoch, group.assignment_epoch)),
         },
         topology_epoch,
@@ -93,14 +95,14 @@ pub fn describe(
     })
 }
 
-fn member(member: &Member, subtopologies: &[Subtopology]) -> GroupMember {
+fn member(member: &Member, inputs: &Inputs<'_>) -> GroupMember {
     GroupMember {
         id: member.member_id.to_string(),
         instance_id: member.instance_id.as_ref().map(ToString::to_string),
         client_id: member.client_id.to_string(),
         host: member.client_host.to_string(),
-        assigned: partitions(&member.assignment, subtopologies),
-        target: partitions(&member.target_assignment, subtopologies),
+        assigned: partitions(&member.assignment, inputs),
+        target: partitions(&member.target_assignment, inputs),
         epoch: Some(member.member_epoch),
         is_upgraded: Some(!member.is_classic),
         process: Some(member.process_id.to_string()),
@@ -109,13 +111,39 @@ fn member(member: &Member, subtopologies: &[Subtopology]) -> GroupMember {
     }
 }
 
+/// For each subtopology, the topics that it reads, with their numbers of partitions.
+type Inputs<'a> = BTreeMap<&'a str, BTreeMap<&'a str, i32>>;
+
+/// A subtopology has as many tasks as its largest input has partitions, so a task need not have a
+/// partition of each. Where there is only one input, the number does not matter.
+fn inputs<'a>(
+    client: &mut Client,
+    subtopologies: &'a [Subtopology],
+) -> Result<Inputs<'a>, ClientError> {
+    let merging = subtopologies.iter().filter(|it| source_topics(it).count() > 1);
+    let names = Vec::from_iter(merging.flat_map(source_topics).collect::<BTreeSet<_>>());
+    let topics = match names.is_empty() {
+        true => Vec::new(),
+        false => client.retry(|client| client.metadata(Some(&names)))?.topics,
+    };
+    let counts = topics.iter().filter(|topic| topic.error_code == 0).filter_map(|topic| {
+        Some((topic.name.as_deref()?, i32::try_from(topic.partitions.len()).ok()?))
+    });
+    let counts: BTreeMap<&str, i32> = counts.collect();
+    let counted = |name: &'a str| (name, counts.get(name).copied().unwrap_or(i32::MAX));
+    let inputs = subtopologies
+        .iter()
+        .map(|it| (it.subtopology_id.as_str(), source_topics(it).map(counted).collect()));
+    Ok(inputs.collect())
+}
+
 /// The partitions that the active tasks read.
-fn partitions(assignment: &Assignment, subtopologies: &[Subtopology]) -> BTreeSet<TopicPartition> {
+fn partitions(assignment: &Assignment, inputs: &Inputs<'_>) -> BTreeSet<TopicPartition> {
     let mut names = BTreeSet::new();
     for tasks in &assignment.active_tasks {
-        let subtopology = subtopologies.iter().find(|it| it.subtopology_id == tasks.subtopology_id);
-        for topic in subtopology.into_iter().flat_map(source_topics) {
-            names.extend(tasks.partitions.iter().map(|index| TopicPartition::new(topic, *index)));
+        for (topic, count) in inputs.get(tasks.subtopology_id.as_str()).into_iter().flatten() {
+            let indexes = tasks.partitions.iter().filter(|index| *index < count);
+            names.extend(indexes.map(|index| TopicPartition::new(*topic, *index)));
         }
     }
     names
@@ -135,4 +163,59 @@ fn tasks(assignment: &Assignment) -> Vec<Tasks> {
         })
     });
     all.collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::protocol::Request;
+    use crate::protocol::messages::create_topics_request::CreatableTopic;
+    use crate::protocol::messages::requests;
+    use crate::protocol::messages::streams_group_heartbeat_request::{Subtopology, Topology};
+    use crate::testing::attempts;
+    use crate::testing::node::Node;
+
+    fn call<Q: Request>(node: &Node, version: i16, request: &Q) -> Q::Response {
+        node.client().call(version, request)
+    }
+
+    #[test]
+    fn a_member_reads_only_partitions_that_exist() {
+        let node = Node::start(&[("group.streams.initial.rebalance.delay.ms", "0")]);
+        let topics = [("__consumer_offsets", 1), ("large", 2), ("small", 1)];
+        let topics = topics.map(|(name, num_partitions)| CreatableTopic {
+            name: name.into(),
+            num_partitions,
+            replication_factor: 1,
+            ..Default::default()
+        });
+        let create = requests::CreateTopics {
+            topics: topics.into(),
+            timeout_ms: 60_000,
+            ..Default::default()
+        };
+        assert!(call(&node, 7, &create).topics.iter().all(|it| it.error_code == 0));
+        let merge = Subtopology {
+            subtopology_id: "0".into(),
+            source_topics: vec!["large".into(), "small".into()],
+            ..Default::default()
+        };
+        let join = requests::StreamsGroupHeartbeat {
+            group_id: "g".into(),
+            member_id: "m".into(),
+            rebalance_timeout_ms: 60_000,
+            topology: Some(Topology { subtopologies: vec![merge], ..Default::default() }),
+            active_tasks: Some(Vec::new()),
+            standby_tasks: Some(Vec::new()),
+            warmup_tasks: Some(Vec::new()),
+            ..Default::default()
+        };
+        let has_tasks = || call(&node, 0, &join).active_tasks.is_some_and(|it| !it.is_empty());
+        assert!(attempts().any(|()| has_tasks()));
+
+        let group = describe(&mut Client::of(node.address()), "g", false).unwrap().group;
+        let read = [("large", 0), ("large", 1), ("small", 0)];
+        let read = read.map(|(topic, index)| TopicPartition::new(topic, index));
+        assert_eq!(group.members[0].assigned, BTreeSet::from(read));
+    }
 }
