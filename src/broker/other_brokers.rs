@@ -14,6 +14,7 @@ use super::share_state::StateEntry;
 use crate::cluster::{ClusterImage, Endpoint};
 use crate::network::client::{NodeClients, Transport};
 use crate::protocol::Request;
+use crate::sys::watch;
 use crate::types::BrokerId;
 
 /// Sends requests to other brokers on the listener that they have for each other.
@@ -76,5 +77,61 @@ impl OtherBrokers {
         response
             .inspect_err(|error| debug!(node = broker.0, %error, "no response of a broker"))
             .ok()
+    }
+}
+
+/// Awaits a request to the leader of a partition; `None` as soon as that does not lead any more. A
+/// broker that has lost power or hangs closes no connection, so the request would have to time out.
+/// Only for requests that may be repeated while the first is still on its way.
+pub(super) async fn while_leading<T>(
+    mut images: watch::Receiver<Arc<ClusterImage>>,
+    (topic, partition): (&str, i32),
+    leader: BrokerId,
+    request: impl Future<Output = Option<T>>,
+) -> Option<T> {
+    let has_moved = |image: &Arc<ClusterImage>| {
+        image.partition(topic, partition).and_then(|it| it.leader) != Some(leader)
+    };
+    tokio::select! {
+        biased;
+        response = request => response,
+        () = async { drop(images.wait_for(has_moved).await) } => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::pin::pin;
+    use std::task::{Context, Poll, Waker};
+
+    use super::*;
+    use crate::protocol::messages::create_topics_request::{CreatableTopic, CreateTopicsRequest};
+    use crate::protocol::messages::create_topics_response::CreateTopicsResponse;
+    use crate::testing::attempts;
+    use crate::testing::node::Node;
+
+    #[test]
+    fn a_request_without_a_response_ends_with_the_leadership() {
+        let node = Node::start(&[]);
+        let image = || Arc::clone(&node.parts().image.borrow());
+        let without_leader = image();
+        let topic = CreatableTopic {
+            name: "t".into(),
+            num_partitions: 1,
+            replication_factor: 1,
+            ..Default::default()
+        };
+        let create = CreateTopicsRequest { topics: vec![topic], ..Default::default() };
+        let _: CreateTopicsResponse = node.client().call(7, &create);
+        assert!(attempts().any(|()| image().topic("t").is_some()));
+        let (sender, images) = watch::channel(image());
+        let silence = std::future::pending::<Option<()>>();
+        let mut request = pin!(while_leading(images, ("t", 0), node.parts().node_id, silence));
+        let mut poll = || request.as_mut().poll(&mut Context::from_waker(Waker::noop()));
+        assert_eq!(poll(), Poll::Pending);
+        sender.send_replace(image());
+        assert_eq!(poll(), Poll::Pending);
+        sender.send_replace(without_leader);
+        assert_eq!(poll(), Poll::Ready(None));
     }
 }

@@ -17,6 +17,7 @@ use super::LedPartition;
 use super::dead_letter_batch::{Source, build};
 use crate::broker::BrokerParts;
 use crate::broker::error_code::{commit_error, missing_error, partition_error};
+use crate::broker::other_brokers::while_leading;
 use crate::cluster::{ClusterImage, ConfigResource};
 use crate::config::keys;
 use crate::controller::CreateTopic;
@@ -264,7 +265,9 @@ async fn produce_elsewhere(
         topic_data: vec![topic],
         ..Default::default()
     };
+    let sent = async { clients.call((&endpoint.host, endpoint.port), &request).await.ok() };
+    let name = (target.topic, target.partition);
     let response: ProduceResponse =
-        clients.call((&endpoint.host, endpoint.port), &request).await.ok()?;
+        while_leading(parts.image.subscribe(), name, leader, sent).await?;
     ErrorCode::from_code(response.responses.first()?.partition_responses.first()?.error_code)
 }

@@ -18,6 +18,7 @@ use tracing::warn;
 
 pub use self::remote::StateEntry;
 use super::OtherBrokers;
+use super::other_brokers::while_leading;
 use crate::cluster::ClusterImage;
 use crate::config::ignored::PERSISTERS;
 use crate::config::{Config, RuntimeConfig, keys};
@@ -177,9 +178,11 @@ impl Persister {
             return self.coordinator.execute(image, shard, key, operation).await;
         };
         let endpoint = others.endpoint(image, leader).ok_or(ErrorCode::CoordinatorNotAvailable)?;
-        let shard = TopicPartition::new(SHARE_STATE_TOPIC, shard);
-        let entries = vec![StateEntry { shard, key, operation }];
-        let outcome = others.share_state.send(endpoint, entries).await.pop().flatten();
+        let name = TopicPartition::new(SHARE_STATE_TOPIC, shard);
+        let entries = vec![StateEntry { shard: name, key, operation }];
+        let sent = async { others.share_state.send(endpoint, entries).await.pop().flatten() };
+        let outcome =
+            while_leading(self.image.clone(), (SHARE_STATE_TOPIC, shard), leader, sent).await;
         outcome.ok_or(ErrorCode::NetworkException)?
     }
 
