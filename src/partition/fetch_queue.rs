@@ -1,7 +1,7 @@
 //! Fetches that compete for the same records, as those of one share group do.
 //!
-//! A change wakes only the fetch that has waited longest. If that leaves records behind, it wakes the
-//! next. So a hundred members cost no more than one.
+//! A change wakes only one fetch: of those that need the fewest bytes, the one that has waited longest.
+//! If that leaves records behind, it wakes the next. So a hundred members cost no more than one.
 
 use std::collections::BTreeMap;
 use std::pin::pin;
@@ -41,16 +41,17 @@ impl QueuedFetch {
 }
 
 /// A place in a queue.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Ticket {
-    lane: usize,
+    /// A fetch that needs more must not hold up one that has enough.
+    min_bytes: usize,
     number: u64,
 }
 
 /// The fetches of one group that wait for one partition. Its lock is always the innermost.
 #[derive(Debug, Default)]
 pub struct FetchQueue {
-    lanes: Mutex<Lanes>,
+    line: Mutex<Line>,
     /// The group could not take new records now.
     is_paused: AtomicBool,
     is_closed: AtomicBool,
@@ -58,42 +59,39 @@ pub struct FetchQueue {
 }
 
 #[derive(Debug, Default)]
-struct Lanes {
-    /// Fetches that take any record, and those that wait for more bytes and must not hold them up.
-    waiting: [BTreeMap<u64, Arc<QueuedFetch>>; 2],
+struct Line {
+    waiting: BTreeMap<Ticket, Arc<QueuedFetch>>,
     next_number: u64,
 }
 
 impl FetchQueue {
-    /// Adds a fetch at the end. It `accumulates` if one batch may not be enough for it.
-    pub fn join(&self, fetch: &Arc<QueuedFetch>, accumulates: bool) -> Ticket {
-        let mut lanes = self.lanes.lock();
-        let ticket = Ticket { lane: usize::from(accumulates), number: lanes.next_number };
-        lanes.next_number += 1;
-        lanes.waiting[ticket.lane].insert(ticket.number, Arc::clone(fetch));
+    /// Adds a fetch behind those that wait for at most as many bytes.
+    pub fn join(&self, fetch: &Arc<QueuedFetch>, min_bytes: usize) -> Ticket {
+        let mut line = self.line.lock();
+        let ticket = Ticket { min_bytes: min_bytes.max(1), number: line.next_number };
+        line.next_number += 1;
+        line.waiting.insert(ticket, Arc::clone(fetch));
         ticket
     }
 
     /// Removes a fetch.
     pub fn leave(&self, ticket: Ticket) {
-        self.lanes.lock().waiting[ticket.lane].remove(&ticket.number);
+        self.line.lock().waiting.remove(&ticket);
     }
 
     /// True if no fetch waits.
     pub fn is_empty(&self) -> bool {
-        self.lanes.lock().waiting.iter().all(BTreeMap::is_empty)
+        self.line.lock().waiting.is_empty()
     }
 
-    /// Wakes the first fetch of each lane that is asleep.
+    /// Wakes the first fetch that is asleep.
     pub fn wake_next(&self) {
-        for lane in &self.lanes.lock().waiting {
-            let _ = lane.values().any(|fetch| fetch.wake());
-        }
+        let _ = self.line.lock().waiting.values().any(|fetch| fetch.wake());
     }
 
     /// Makes all fetches read again.
     pub fn wake_all(&self) {
-        for fetch in self.lanes.lock().waiting.iter().flat_map(BTreeMap::values) {
+        for fetch in self.line.lock().waiting.values() {
             fetch.wake();
         }
     }
@@ -135,14 +133,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_change_wakes_the_next_fetch_of_each_lane() {
+    fn each_change_wakes_the_next_fetch_of_those_that_need_least() {
         let (queue, fetches) = (FetchQueue::default(), [(); 4].map(|()| Arc::default()));
-        let tickets = [0, 1, 2, 3].map(|index| queue.join(&fetches[index], index == 0));
+        let tickets = [0, 1, 2, 3].map(|index| queue.join(&fetches[index], [900, 1, 20, 1][index]));
         let woken = || [0, 1, 2, 3].map(|index| fetches[index].reset());
         queue.grew();
         queue.grew();
-        assert_eq!(woken(), [true, true, true, false]);
-        queue.leave(tickets[0]);
+        assert_eq!(woken(), [false, true, false, true]);
+        queue.leave(tickets[3]);
         queue.leave(tickets[1]);
         queue.grew();
         assert_eq!(woken(), [false, false, true, false]);
@@ -150,6 +148,6 @@ mod tests {
         queue.grew();
         assert_eq!(woken(), [false; 4]);
         queue.close();
-        assert_eq!(woken(), [false, false, true, true]);
+        assert_eq!(woken(), [true, false, true, false]);
     }
 }

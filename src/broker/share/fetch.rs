@@ -91,7 +91,7 @@ pub async fn fetch(
             _ if is_unfinished => tokio::task::yield_now().await,
             Some(waiting) => drop(within(deadline - now, waiting.fetch.woken()).await),
             // The partitions are read once more, since they may have changed before.
-            None if may_wait() => waiting = Some(Waiting::begin(partitions, params.min_bytes > 1)),
+            None if may_wait() => waiting = Some(Waiting::begin(partitions, params.min_bytes)),
             None => deadline = now,
         }
     }
@@ -106,9 +106,9 @@ struct Waiting<'a> {
 }
 
 impl<'a> Waiting<'a> {
-    fn begin(partitions: &'a [Arc<LedPartition>], accumulates: bool) -> Self {
+    fn begin(partitions: &'a [Arc<LedPartition>], min_bytes: usize) -> Self {
         let fetch = Arc::default();
-        let tickets = partitions.iter().map(|it| it.queue.join(&fetch, accumulates)).collect();
+        let tickets = partitions.iter().map(|it| it.queue.join(&fetch, min_bytes)).collect();
         Self { fetch, partitions, tickets, was_woken: false }
     }
 }
