@@ -14,6 +14,10 @@ use ottla_types::Offset;
 use super::SharePartition;
 use super::window::{Lock, Phase, RecordState, Span, count};
 
+/// Maximum number of further records that are acquired to finish a batch. Each can end in a state of
+/// its own, and the share coordinator stores only so many.
+const MAX_EXCESS: i64 = 10_000;
+
 /// How strict the maximum number of records is (KIP-1206).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AcquireMode {
@@ -188,6 +192,7 @@ impl SharePartition {
         if taking.demand.mode == AcquireMode::BatchOptimized {
             let begun = taking.batches.iter().take_while(|batch| batch.first_offset <= last);
             starts.extend(begun.clone().map(|batch| batch.first_offset));
+            let bound = bound.min(last + MAX_EXCESS);
             last = begun.last().map_or(last, |batch| batch.last_offset.clamp(last, bound));
         }
         let batch_size = taking.demand.batch_size.max(1);

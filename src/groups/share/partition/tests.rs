@@ -128,6 +128,15 @@ fn the_mode_decides_whether_a_batch_is_finished() {
 }
 
 #[test]
+fn a_huge_batch_is_acquired_in_parts_whose_states_can_be_stored() {
+    let mut bench = Bench::new(&[(0, 44_999)]);
+    assert_eq!(bench.fetch(), [(0, 10_199, 1)]);
+    bench.begin(&[(0, 10_199, &[ACCEPT, REJECT].repeat(5100))]).unwrap();
+    assert_eq!(bench.store().len(), 10_200);
+    assert_eq!(bench.fetch(), [(10_200, 20_399, 1)]);
+}
+
+#[test]
 fn the_oldest_record_holds_up_new_ones_at_the_limit() {
     let mut bench = Bench::new(&[(0, 99), (100, 249), (250, 259)]);
     assert_eq!(bench.fetch(), [(0, 249, 1)]);
