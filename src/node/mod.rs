@@ -299,19 +299,9 @@ fn parts(
 ) -> BrokerParts {
     let config = settings.current();
     let node_id = BrokerId(config.node().id);
-    let of_topics = settings.clone();
-    let surroundings = Surroundings {
-        local: node_id,
-        store: store.clone(),
-        log_configs: Box::new(move |image, topic| {
-            storage::log_config(&of_topics.current(), image, topic)
-        }),
-        max_lag: config.millis(keys::REPLICA_LAG_TIME_MAX_MS),
-        clock: platform.clock.clone(),
-    };
     let sessions = config.get(keys::MAX_INCREMENTAL_FETCH_SESSION_CACHE_SLOTS);
     let applied = watch::Sender::new(Arc::new(ClusterImage::empty(store.cluster_id())));
-    let partitions = Arc::new(PartitionTable::new(surroundings));
+    let partitions = partitions(node_id, settings, store, platform);
     let groups = groups(node_id, settings, controller.watch(), platform);
     let producer_ids = Arc::new(ProducerIds::new(node_id, controller.clone(), applied.subscribe()));
     let timeout = config.millis(keys::REQUEST_TIMEOUT_MS);
@@ -372,6 +362,24 @@ fn parts(
         clock: platform.clock.clone(),
         random: platform.random.clone(),
     }
+}
+
+fn partitions(
+    node_id: BrokerId,
+    settings: &RuntimeConfig,
+    store: &Arc<LogStore>,
+    platform: &Platform,
+) -> Arc<PartitionTable> {
+    let of_topics = settings.clone();
+    Arc::new(PartitionTable::new(Surroundings {
+        local: node_id,
+        store: store.clone(),
+        log_configs: Box::new(move |image, topic| {
+            storage::log_config(&of_topics.current(), image, topic)
+        }),
+        max_lag: settings.current().millis(keys::REPLICA_LAG_TIME_MAX_MS),
+        clock: platform.clock.clone(),
+    }))
 }
 
 fn groups(

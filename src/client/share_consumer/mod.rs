@@ -148,7 +148,8 @@ impl ShareConsumer {
         }
         self.report_failure();
         self.member.leave();
-        closed.and(self.close_until(STOP_GRACE, |it| it.member.has_left()))
+        let left = self.close_until(STOP_GRACE, |it| it.member.has_left());
+        closed.and(left)
     }
 
     fn close_until(
@@ -178,7 +179,7 @@ impl ShareConsumer {
         let mut result = Ok(());
         for (key, reply) in self.session.poll(wait)? {
             let now = self.session.now();
-            result = result.and(match key {
+            let handled = match key {
                 Key::Coordinator => {
                     let found = decode(reply).and_then(found_coordinator).map(|(id, address)| {
                         self.session.metadata.brokers.insert(id, address);
@@ -198,7 +199,8 @@ impl ShareConsumer {
                 Key::Acknowledge(leader) => {
                     self.sessions.handle_acknowledge(leader, decode(reply), now)
                 }
-            });
+            };
+            result = result.and(handled);
         }
         self.report_failure();
         result.and_then(|()| self.follow_metadata())

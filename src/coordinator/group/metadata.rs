@@ -131,7 +131,8 @@ mod tests {
         let mut change = |partitions: usize, leader_epoch, timeout: Option<&str>| {
             let mut partition = cluster::PartitionRegistration::default();
             partition.leader_epoch.0 = leader_epoch;
-            let partitions = vec![Arc::new(partition); partitions];
+            let partition = Arc::new(partition);
+            let partitions = vec![partition; partitions];
             let topic = cluster::Topic { name: "t".into(), id: TopicId::from_u128(9), partitions };
             image.topics.insert("t".into(), Arc::new(topic));
             let group = ConfigResource::new(ResourceType::Group, "g");

@@ -86,11 +86,7 @@ impl Member {
     async fn join(&mut self, partition_count: usize) -> Option<JoinGroupResponse> {
         let owned = by_topic(&self.belief.owned).map(|(name, partitions)| {
             let topic = name.into();
-            consumer_protocol_subscription::TopicPartition {
-                topic,
-                partitions,
-                ..Default::default()
-            }
+            consumer_protocol_subscription::TopicPartition { topic, partitions }
         });
         let metadata = embed(&ConsumerProtocolSubscription {
             topics: ALL.iter().map(|name| (*name).into()).collect(),
@@ -183,7 +179,7 @@ fn assign(joined: &JoinGroupResponse, all: &Partitions) -> Vec<SyncGroupRequestA
         let own = all.iter().copied().skip(at).step_by(members.len()).filter(is_free).collect();
         let topics = by_topic(&own).map(|(name, partitions)| {
             let topic = name.into();
-            consumer_protocol_assignment::TopicPartition { topic, partitions, ..Default::default() }
+            consumer_protocol_assignment::TopicPartition { topic, partitions }
         });
         let assigned_partitions = topics.collect();
         SyncGroupRequestAssignment {
