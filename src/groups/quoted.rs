@@ -5,7 +5,7 @@ use std::fmt;
 /// Kafka's clients cut their reasons for joining and leaving at this length, too.
 const MAX_CHARS: usize = 255;
 
-/// Displays a text in quotes, on one line, and cut off after [`MAX_CHARS`] characters.
+/// Displays a text in quotes, on one line, and cut off after `MAX_CHARS` characters.
 #[derive(Clone, Copy, Debug)]
 pub struct Quoted<'a>(pub &'a str);
 
