@@ -259,7 +259,14 @@ impl Member {
     async fn work(&mut self) {
         if self.protocol == Protocol::Share {
             self.consume().await;
-            return self.consume().await;
+            self.consume().await;
+            // Near the delivery limit a fetch has one record, so two in each heartbeat interval do
+            // not finish a large batch in time.
+            let end = self.client.now() + self.heartbeat_interval;
+            while self.client.is_calm() && self.holds_records() && self.client.now() < end {
+                self.consume().await;
+            }
+            return;
         }
         let Some(partition) = self.any_owned() else { return };
         match self.client.below(4) {

@@ -75,6 +75,10 @@ impl Member {
         }
     }
 
+    pub fn holds_records(&self) -> bool {
+        self.sessions.values().any(|session| !session.held.is_empty())
+    }
+
     fn drop_session(&self, session: Session) {
         self.note(format!("drops its session with {}", session.key.1));
         self.client.deliveries.lock().end_session(session.key, session.held.into_iter());
