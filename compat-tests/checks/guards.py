@@ -32,10 +32,10 @@ LIMITS = {
     "instructions, fetch in a long log": 185_000,
     "instructions, fetch at the end": 114_000,
     "instructions, metadata": 132_000,
-    # Most of it are pages of the program, whose code is 60 MB in a debug build.
-    "memory after the start, MiB": 52,
-    "allocated after the start, MiB": 4,
-    "memory at most, MiB": 58,
+    # Most of it are pages of the program, whose code is 70 MB in a debug build.
+    "memory after the start, MiB": 61,
+    "allocated after the start, MiB": 4.4,
+    "memory at most, MiB": 66,
     "1000 partitions, KiB each": 2.7,
     "1000 partitions, descriptors each": 0.05,
 }
