@@ -112,6 +112,8 @@ impl Run {
         });
         world.note("all groups make progress");
         world.applications.stop(&world.around);
+        // A reassignment or election can still be on its way to the controller.
+        world.run(Duration::from_secs(2));
         world.wait_until(World::check_health);
         world.expect_no_failure();
         world.compare_nodes();
