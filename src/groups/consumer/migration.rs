@@ -83,12 +83,13 @@ pub fn encode_assignment(topics: &Topics, assignment: &Assignment, subscription:
     message.encode(&mut writer, version).map(|()| writer.into_bytes()).unwrap_or_default()
 }
 
-/// A classic member's metadata and partitions, or why it cannot be converted.
+/// A classic member's metadata, its assignment and the partitions that it has last reported, or why
+/// it cannot be converted.
 fn convert(
     topics: &Topics,
     protocol: Option<&Arc<str>>,
     member: &ClassicMember,
-) -> Result<(Metadata, Assignment), &'static str> {
+) -> Result<(Metadata, Assignment, Assignment), &'static str> {
     let mut assignment = Assignment::default();
     if !member.assignment.is_empty() {
         let message: ConsumerProtocolAssignment = decode(&member.assignment).ok_or(MALFORMED)?;
@@ -111,7 +112,7 @@ fn convert(
         classic: Some(Classic::new(member.session_timeout, member.protocols.iter().cloned())),
         ..Metadata::default()
     };
-    Ok((metadata, assignment))
+    Ok((metadata, assignment, subscription.owned(topics)))
 }
 
 fn convert_all(
@@ -130,13 +131,27 @@ fn convert_all(
     let members = classic.members.iter().map(convert).collect::<Result<Vec<_>, _>>()?;
     // Kafka could not load a group in which two members have one partition.
     let mut seen = IndexSet::new();
-    let is_exclusive = members.iter().flat_map(|(_, it)| it.iter()).all(|it| seen.insert(it));
-    if is_exclusive { Ok(members) } else { Err(CUSTOM_ASSIGNOR) }
+    if !members.iter().flat_map(|(_, it, _)| it.iter()).all(|it| seen.insert(it)) {
+        return Err(CUSTOM_ASSIGNOR);
+    }
+    // During a rebalance, a cooperative member still reads partitions that are assigned to nobody.
+    let with_owned = |(metadata, assigned, owned): (Metadata, Assignment, Assignment)| {
+        (metadata, assigned.iter().chain(owned.iter().filter(|it| seen.insert(*it))).collect())
+    };
+    Ok(members.into_iter().map(with_owned).collect())
+}
+
+/// Whether each partition of the subscribed topics has a member.
+fn is_complete(topics: &Topics, members: &[(Metadata, Assignment)]) -> bool {
+    let assigned: IndexSet<_> = members.iter().flat_map(|(_, it)| it.iter()).collect();
+    let names: IndexSet<_> = members.iter().flat_map(|(it, _)| it.topics.iter()).collect();
+    let mut subscribed = names.into_iter().filter_map(|name| topics.get(name));
+    subscribed.all(|topic| (0..topic.partitions).all(|index| assigned.contains(&(topic.id, index))))
 }
 
 impl ConsumerGroup {
     /// The consumer group that replaces a classic one. Its records are added to `out` and are
-    /// replayed already. Each member is stable with what it was last assigned.
+    /// replayed already. Each member is stable with what it may be reading.
     pub fn from_classic(
         id: Arc<str>,
         classic: &ClassicState,
@@ -150,7 +165,9 @@ impl ConsumerGroup {
         })?;
         let members = || classic.members.iter().map(|member| &member.id).zip(&converted);
         let names = converted.iter().flat_map(|(metadata, _)| metadata.topics.iter());
+        // A static member that replaces another begins no epoch. With a wrong hash one begins anyway.
         let hash = context.topics.group_hash(names.map(|name| &**name));
+        let hash = if is_complete(context.topics, &converted) { hash } else { !hash };
         let (generation, epoch) = (classic.generation, classic.generation.max(INITIAL_EPOCH));
         let mut records: Vec<_> =
             members().map(|(id, (metadata, _))| metadata.record(id)).collect();

@@ -74,6 +74,33 @@ fn an_upgrade_right_after_a_downgrade_hands_out_nothing_that_is_still_owned() {
 }
 
 #[test]
+fn an_upgrade_during_a_cooperative_rebalance_hands_out_nothing_that_is_still_read() {
+    let mut shard = Shard::new();
+    let mut classic = classic_group(&shard);
+    // An interrupted rebalance has cleared the assignment.
+    classic.members[0].assignment = Bytes::new();
+    classic.members[0].protocols =
+        shard.classic_request("x", &["a"], &shard.parse("a-0 a-1")).protocols;
+    upgrade(&mut shard, &classic).unwrap();
+    assert_eq!(shard.beat(join("y", &["a"])), "6:");
+    log::assert_kafka_can_load(&shard.log);
+}
+
+#[test]
+fn an_upgrade_assigns_the_partitions_that_have_no_member() {
+    let mut shard = Shard::new();
+    let mut classic = classic_group(&shard);
+    let member = &mut classic.members[0];
+    member.assignment =
+        encode_assignment(&shard.topics, &shard.parse("a-0"), &member.protocols[0].1);
+    upgrade(&mut shard, &classic).unwrap();
+    assert_eq!(shard.classic_heartbeat("x", 5), ErrorCode::RebalanceInProgress);
+    let request = shard.classic_request("x", &["a"], &shard.parse("a-0"));
+    assert_eq!(shard.classic_join(&request), Ok(6));
+    assert_eq!(shard.classic_sync("x", 6), Ok(shard.parse("a-0 a-1")));
+}
+
+#[test]
 fn a_static_member_that_returns_to_the_classic_protocol_keeps_its_partitions() {
     let mut shard = mixed();
     let request = shard.classic_request("z", &["a"], &Assignment::default());
