@@ -1,5 +1,7 @@
 //! Eager and cooperative members with the classic protocol, whose group may be a consumer group.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 
 use super::client::Answered;
@@ -53,8 +55,10 @@ impl Member {
         if self.protocol == (Protocol::Classic { is_cooperative: false }) {
             self.abandon();
         }
+        // A SyncGroup to a stable group does not extend the session, so the lease counts from the join.
+        let asked_at = self.client.now();
         if let Some(joined) = self.join(existing.len()).await {
-            self.sync(&joined, existing).await;
+            self.sync(&joined, existing, asked_at).await;
         }
     }
 
@@ -119,7 +123,7 @@ impl Member {
         Some(response)
     }
 
-    async fn sync(&mut self, joined: &JoinGroupResponse, existing: Partitions) {
+    async fn sync(&mut self, joined: &JoinGroupResponse, existing: Partitions, asked_at: Duration) {
         let now_existing = partitions(&self.client.brokers.image(), ALL);
         let request = SyncGroupRequest {
             group_id: self.group.id().into(),
@@ -135,7 +139,6 @@ impl Member {
             },
             ..Default::default()
         };
-        let asked_at = self.client.now();
         let answered = self.client.coordinate(self.group, 5, &request).await;
         let Some(Answered::<SyncGroupResponse> { response, is_stale }) = answered else { return };
         if !self.succeeds("SyncGroup", response.error_code) || is_stale {
