@@ -15,7 +15,7 @@ use crate::protocol::ErrorCode;
 ///
 /// Kafka's error has no text. In a cluster without any of the three features, as earlier versions of
 /// Ottla created them, it says how to enable the kind. Some clients drop it, so it is logged, too.
-pub fn require_kind(config: &Config, image: &ClusterImage, kind: Kind) -> Result<(), Error> {
+fn require_kind(config: &Config, image: &ClusterImage, kind: Kind) -> Result<(), Error> {
     let feature = match kind {
         Kind::Classic => return Ok(()),
         Kind::Consumer => GROUP_VERSION,
@@ -43,7 +43,7 @@ pub fn require_kind(config: &Config, image: &ClusterImage, kind: Kind) -> Result
     Err(Error { code: ErrorCode::UnsupportedVersion, message: is_old.then_some(text) })
 }
 
-/// [`require_kind`] with the broker's present settings and metadata.
+/// `require_kind` with the broker's present settings and metadata.
 pub fn require_protocol(context: &RequestContext<'_>, kind: Kind) -> Result<(), Error> {
     require_kind(&context.broker.config.current(), &context.image(), kind)
 }

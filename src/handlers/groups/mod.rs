@@ -18,4 +18,4 @@ pub mod offset_fetch;
 pub mod sync_group;
 
 pub use self::answers::client_host;
-pub use self::enabled::{require_kind, require_protocol};
+pub use self::enabled::require_protocol;

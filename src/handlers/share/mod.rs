@@ -20,8 +20,8 @@ use ottla_groups::{Error, Kind};
 
 pub use self::state_change::delete_group_state;
 use super::RequestContext;
-use super::groups::require_kind;
+use super::groups::require_protocol;
 
 fn require_share_groups(context: &RequestContext<'_>) -> Result<(), Error> {
-    require_kind(&context.broker.config.current(), &context.image(), Kind::Share)
+    require_protocol(context, Kind::Share)
 }
