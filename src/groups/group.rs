@@ -2,6 +2,7 @@
 
 use std::any::Any;
 use std::fmt;
+use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_protocol::ErrorCode;
@@ -49,6 +50,17 @@ pub struct Committer<'a> {
     pub version: i16,
 }
 
+/// The names of a member, in a group of any kind.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct MemberIdentity {
+    /// Its member id.
+    pub id: Arc<str>,
+    /// Its static identity.
+    pub instance: Option<Arc<str>>,
+    /// Its client id.
+    pub client: Arc<str>,
+}
+
 /// A partition whose offset is committed: topic, topic id and index.
 pub type CommittedPartition<'a> = (&'a str, TopicId, i32);
 
@@ -69,6 +81,15 @@ pub trait ModernGroup: Any + fmt::Debug + Send {
 
     /// Handles the timeouts that are due.
     fn expire(&mut self, context: &Context<'_>, out: &mut Outcome);
+
+    /// Its members, in no particular order.
+    fn members(&self) -> Vec<MemberIdentity>;
+
+    /// Lets the sessions of these members expire now.
+    fn expire_members(&mut self, context: &Context<'_>, ids: &[Arc<str>], out: &mut Outcome);
+
+    /// Begins a new epoch although nothing has changed.
+    fn rebalance(&mut self, out: &mut Outcome);
 
     /// A job of this group has finished. The group may have changed since it began.
     fn job_done(&mut self, _context: &Context<'_>, _result: &JobResult, _out: &mut Outcome) {}

@@ -17,7 +17,7 @@ mod timers;
 mod topics;
 
 pub use self::context::{Client, Context, Error, Job, JobResult, Outcome};
-pub use self::group::{CommittedPartition, Committer, Kind, ModernGroup};
+pub use self::group::{CommittedPartition, Committer, Kind, MemberIdentity, ModernGroup};
 pub use self::migration::{ClassicMember, ClassicState, Downgrade};
 pub use self::quoted::Quoted;
 pub use self::records::{Entry, Key, Part};

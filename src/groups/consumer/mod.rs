@@ -30,7 +30,7 @@ mod update;
 use std::sync::Arc;
 use std::time::Duration;
 
-use indexmap::IndexMap;
+use indexmap::{IndexMap, IndexSet};
 use ottla_protocol::ErrorCode;
 use ottla_types::{Offset, Timestamp, TopicId};
 
@@ -44,7 +44,9 @@ use self::removal::Timeouts;
 use self::subscriptions::{Subscriptions, topic_names};
 use self::target::{NewTarget, read_target};
 use crate::assignor::Assignment;
-use crate::{CommittedPartition, Committer, Context, Entry, JobResult, ModernGroup, Outcome};
+use crate::{
+    CommittedPartition, Committer, Context, Entry, JobResult, MemberIdentity, ModernGroup, Outcome,
+};
 
 /// The epoch of a group and of its empty assignment before their first records.
 const INITIAL_EPOCH: i32 = 1;
@@ -88,6 +90,8 @@ pub struct ConsumerGroup {
     /// The members whose rights may have hidden some of their partitions, with what each was told.
     /// That is unknown after loading.
     partly_told: IndexMap<Arc<str>, Option<Assignment>>,
+    /// The members that revoke all partitions in their next step, after [`ModernGroup::rebalance`].
+    must_revoke_all: IndexSet<Arc<str>>,
 }
 
 impl ConsumerGroup {
@@ -115,6 +119,7 @@ impl ConsumerGroup {
             assigning: None,
             resolver: Resolver::default(),
             partly_told: IndexMap::new(),
+            must_revoke_all: IndexSet::new(),
         }
     }
 
@@ -157,6 +162,7 @@ impl ConsumerGroup {
     fn remove_member(&mut self, id: &Arc<str>) {
         self.timeouts.cancel(id);
         self.partly_told.swap_remove(id);
+        self.must_revoke_all.swap_remove(id);
         if let Some(member) = self.members.swap_remove(id) {
             self.unindex_metadata(id, &member.metadata);
             self.unindex_current(&member.current);
@@ -270,6 +276,30 @@ impl ModernGroup for ConsumerGroup {
         self.remove_late_members(context, out);
     }
 
+    fn members(&self) -> Vec<MemberIdentity> {
+        let members = self.members.iter().map(|(id, Member { metadata, .. })| MemberIdentity {
+            id: id.clone(),
+            instance: metadata.instance_id.clone(),
+            client: metadata.client.id.clone(),
+        });
+        members.collect()
+    }
+
+    fn expire_members(&mut self, context: &Context<'_>, ids: &[Arc<str>], out: &mut Outcome) {
+        ids.iter().for_each(|id| self.timeouts.end_session(context, id));
+        self.remove_late_members(context, out);
+    }
+
+    /// The assignors are sticky, so members would notice nothing unless they had to revoke.
+    fn rebalance(&mut self, out: &mut Outcome) {
+        let epoch = self.next_epoch();
+        out.records.push(update::epoch_record(epoch, self.metadata_hash));
+        if self.target_epoch >= self.epoch {
+            out.records.push(target::target_epoch_record(epoch, self.assigned_at));
+        }
+        self.must_revoke_all = self.members.keys().cloned().collect();
+    }
+
     fn job_done(&mut self, context: &Context<'_>, result: &JobResult, out: &mut Outcome) {
         if let Some(target) = result.get::<NewTarget>() {
             self.target_computed(context, target, out);
@@ -281,6 +311,7 @@ impl ModernGroup for ConsumerGroup {
     fn interrupted(&mut self) {
         self.topics_checked = None;
         self.assigning = None;
+        self.must_revoke_all.clear();
         self.resolver = Resolver::default();
         self.partly_told.retain(|id, _| self.members.contains_key(id));
     }

@@ -31,6 +31,10 @@ impl Timeouts {
         self.sessions.set(id, context.now + timeout);
     }
 
+    pub fn end_session(&mut self, context: &Context<'_>, id: &Arc<str>) {
+        self.sessions.set(id, context.now);
+    }
+
     /// Classic members revoke between a sync and a join, which have their own timeouts.
     pub fn start_revocation(
         &mut self,

@@ -158,7 +158,12 @@ impl ConsumerGroup {
         let target = &new_target.unwrap_or_else(|| self.stored_target(change));
         let (topics, current) = (&**context.topics, &old.current);
         let step = Step { group: self, topics, metadata, current, target_epoch, target, owned };
-        let Some(next) = step.next(has_new_subscription) else { return current.clone() };
+        let Some(mut next) = step.next(has_new_subscription) else { return current.clone() };
+        if self.must_revoke_all.contains(id) {
+            let revoking = Step { target: &Assignment::default(), ..step }.next(false);
+            next = revoking.filter(Current::is_revoking).unwrap_or(next);
+            self.must_revoke_all.swap_remove(id);
+        }
         self.timeouts.start_revocation(context, id, metadata, &next);
         out.records.push(next.record(id));
         next

@@ -10,9 +10,11 @@ use ottla_types::{Offset, Timestamp, TopicId};
 
 use super::assignor;
 use super::offsets::StatePartitions;
+use super::target::{epoch_record, target_epoch_record};
 use crate::assignor::Assignment;
 use crate::{
-    Client, CommittedPartition, Committer, Context, Entry, JobResult, ModernGroup, Outcome, Timers,
+    Client, CommittedPartition, Committer, Context, Entry, JobResult, MemberIdentity, ModernGroup,
+    Outcome, Timers,
 };
 
 /// The epoch of a new group, and of its empty assignment. Members use 0 to join.
@@ -231,6 +233,28 @@ impl ModernGroup for ShareGroup {
         }
         if !due.is_empty() {
             self.remove_members(context, &due, "its session has expired", out);
+        }
+    }
+
+    fn members(&self) -> Vec<MemberIdentity> {
+        let members = self.stored.members.iter().map(|(id, member)| MemberIdentity {
+            id: id.clone(),
+            instance: None,
+            client: member.client.id.clone(),
+        });
+        members.collect()
+    }
+
+    fn expire_members(&mut self, context: &Context<'_>, ids: &[Arc<str>], out: &mut Outcome) {
+        ids.iter().for_each(|id| self.sessions.set(id, context.now));
+        self.expire(context, out);
+    }
+
+    fn rebalance(&mut self, out: &mut Outcome) {
+        let epoch = self.stored.epoch.saturating_add(1);
+        out.records.push(epoch_record(epoch, self.stored.metadata_hash));
+        if self.stored.assignment_epoch >= self.stored.epoch {
+            out.records.push(target_epoch_record(epoch, Some(self.stored.assigned_at)));
         }
     }
 

@@ -43,7 +43,8 @@ use self::tasks::{Holders, Tasks};
 use self::topology::Topology;
 pub use self::validation::validate;
 use crate::{
-    CommittedPartition, Committer, Context, Entry, JobResult, ModernGroup, Outcome, Timers,
+    CommittedPartition, Committer, Context, Entry, JobResult, MemberIdentity, ModernGroup, Outcome,
+    Timers,
 };
 
 /// The epoch of a new group and of its empty assignment.
@@ -221,6 +222,29 @@ impl ModernGroup for StreamsGroup {
             && out.records.is_empty()
         {
             self.assign_after_initial_delay(context, out);
+        }
+    }
+
+    fn members(&self) -> Vec<MemberIdentity> {
+        let members = self.members.values().map(|Member { id, profile, .. }| MemberIdentity {
+            id: id.clone(),
+            instance: profile.instance.clone(),
+            client: profile.client.id.clone(),
+        });
+        members.collect()
+    }
+
+    fn expire_members(&mut self, context: &Context<'_>, ids: &[Arc<str>], out: &mut Outcome) {
+        ids.iter().for_each(|id| self.sessions.set(id, context.now));
+        self.remove_expired_members(context, out);
+    }
+
+    fn rebalance(&mut self, out: &mut Outcome) {
+        let mut next = self.metadata.clone();
+        next.epoch = next.epoch.saturating_add(1);
+        out.records.push(next.record());
+        if self.assignment_epoch >= self.metadata.epoch {
+            out.records.push(target::target_epoch_record(next.epoch, self.assignment_timestamp));
         }
     }
 
