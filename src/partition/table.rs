@@ -170,9 +170,7 @@ impl PartitionTable {
             *active = active_brokers(image);
         }
         let mut topics = Topics::clone(&self.topics.load());
-        for topic in &delta.deleted_topics {
-            self.delete_topic(&mut topics, topic);
-        }
+        self.delete_topics(&mut topics, &delta.deleted_topics);
         for of_topic in delta.changed_partitions.chunk_by(|a, b| a.topic_id == b.topic_id) {
             let Some(ChangedPartition { topic, topic_id, .. }) = of_topic.first() else { continue };
             let config = LazyCell::new(|| self.log_config(image, topic));
@@ -202,10 +200,12 @@ impl PartitionTable {
         self.reconfigure(delta, image);
     }
 
-    fn delete_topic(&self, topics: &mut Topics, topic: &Topic) {
-        let Some(replicas) = topics.by_id.get(&topic.id).map(Arc::clone) else { return };
-        self.delete(replicas.partitions.iter().filter_map(Hosted::online));
-        topics.remove(&replicas);
+    /// All in one step, because each step syncs the checkpoints.
+    fn delete_topics(&self, topics: &mut Topics, deleted: &[Arc<Topic>]) {
+        let here = deleted.iter().filter_map(|topic| topics.by_id.get(&topic.id).map(Arc::clone));
+        let here: Vec<_> = here.collect();
+        self.delete(here.iter().flat_map(|topic| &topic.partitions).filter_map(Hosted::online));
+        here.iter().for_each(|replicas| topics.remove(replicas));
     }
 
     fn log_config(&self, image: &ClusterImage, topic: &str) -> Arc<LogConfig> {
