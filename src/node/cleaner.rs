@@ -8,8 +8,9 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 use tracing::info;
 
-use crate::config::{Config, RuntimeConfig, keys};
-use crate::log::compaction::cleaner::{CleanerLimits, Pace};
+use crate::config::topic::cleaner_limits;
+use crate::config::{RuntimeConfig, keys};
+use crate::log::compaction::cleaner::Pace;
 use crate::log_manager::LogStore;
 use crate::sys::clock::{Clock, within};
 use crate::sys::tasks::DiskTask;
@@ -47,7 +48,7 @@ impl LogCleaner {
             loop {
                 let config = settings.current();
                 throttle.per_second = config.get(keys::LOG_CLEANER_IO_MAX_BYTES_PER_SECOND);
-                if store.clean_dirtiest(&limits(&config), &mut throttle) {
+                if store.clean_dirtiest(&cleaner_limits(&config), &mut throttle) {
                     continue;
                 }
                 let backoff = config.millis(keys::LOG_CLEANER_BACKOFF_MS);
@@ -64,17 +65,6 @@ impl LogCleaner {
     pub fn stop(self) {
         drop((self.stop, self.stop_cleaning));
         let _ = self.task.join();
-    }
-}
-
-/// The limits of all cleaner threads together, since there is one.
-fn limits(config: &Config) -> CleanerLimits {
-    let map_bytes = config.get(keys::LOG_CLEANER_DEDUPE_BUFFER_SIZE);
-    let buffer = config.get(keys::LOG_CLEANER_IO_BUFFER_SIZE) / 2;
-    CleanerLimits {
-        map_bytes: u64::try_from(map_bytes).unwrap_or(0).min(i32::MAX as u64),
-        load_factor: config.get(keys::LOG_CLEANER_IO_BUFFER_LOAD_FACTOR),
-        buffer_bytes: usize::try_from(buffer).unwrap_or(0).max(4096),
     }
 }
 
