@@ -14,7 +14,19 @@ impl LogStore {
     /// Compacts the log with the largest dirty part; false if none is dirty enough. This can take
     /// long. A log's lock is held only to select segments and to swap them.
     pub fn clean_dirtiest(&self, limits: &CleanerLimits, pace: &mut dyn Pace) -> bool {
+        let _alone = self.maintenance.lock();
         let Some((name, candidate)) = self.dirtiest() else { return false };
+        self.clean_log(name, candidate, limits, pace)
+    }
+
+    /// Compacts one log, while `maintenance` is held; false if that was not possible now.
+    pub(super) fn clean_log(
+        &self,
+        name: TopicPartition,
+        candidate: Candidate,
+        limits: &CleanerLimits,
+        pace: &mut dyn Pace,
+    ) -> bool {
         // A record must be durable before it replaces another one, and so must the sequence numbers
         // of producers whose batches are removed.
         self.flush_up_to(&name, candidate.first_uncleanable);

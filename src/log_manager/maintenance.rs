@@ -15,7 +15,7 @@ use crate::log::{Log, LogError, LogMarks};
 use crate::sys::disk::is_exhaustion;
 use crate::sys::page_cache::CacheMisses;
 use crate::sys::tasks::spawn_scoped;
-use crate::types::{Offset, TopicPartition};
+use crate::types::{Offset, Timestamp, TopicPartition};
 
 /// Up to this number, logs are synced one by one on shutdown; otherwise the whole volume is synced.
 const SYNCED_ONE_BY_ONE: usize = 16;
@@ -32,26 +32,31 @@ impl LogStore {
     /// logs are not held while the age of a segment is read from the disk.
     pub fn run_retention(&self) {
         for name in self.names_where(|_| true) {
-            let mut misses = CacheMisses::with_retries(RETENTION_RETRIES);
-            loop {
-                self.with_log(&name, |log| {
-                    let high_watermark = log.marks().high_watermark();
-                    match log.try_retention(high_watermark, misses.on_miss()) {
-                        Ok(Ok(0)) => {}
-                        Ok(Ok(gone)) => {
-                            tracing::info!(partition = %name, gone, "retention deleted segments");
-                        }
-                        Ok(Err(miss)) => misses.add(miss),
-                        Err(error) => {
-                            tracing::error!(partition = %name, %error, "retention failed")
-                        }
-                    }
-                });
-                if misses.is_empty() {
-                    break;
-                }
-                misses.load();
+            if let Err(error) = self.run_retention_of(&name) {
+                tracing::error!(partition = %name, %error, "retention failed");
             }
+        }
+    }
+
+    pub(super) fn run_retention_of(&self, name: &TopicPartition) -> Result<(), LogError> {
+        let mut misses = CacheMisses::with_retries(RETENTION_RETRIES);
+        let mut outcome = Ok(());
+        loop {
+            self.with_log(name, |log| {
+                let high_watermark = log.marks().high_watermark();
+                match log.try_retention(high_watermark, misses.on_miss()) {
+                    Ok(Ok(0)) => {}
+                    Ok(Ok(gone)) => {
+                        tracing::info!(partition = %name, gone, "retention deleted segments");
+                    }
+                    Ok(Err(miss)) => misses.add(miss),
+                    Err(error) => outcome = Err(error),
+                }
+            });
+            if misses.is_empty() {
+                return outcome;
+            }
+            misses.load();
         }
     }
 
@@ -125,6 +130,11 @@ impl LogStore {
                 }
             });
         }
+        self.remove_deleted_logs(now);
+    }
+
+    /// Removes the directories of deleted logs whose delay is over at this time.
+    pub(super) fn remove_deleted_logs(&self, now: Timestamp) {
         let due = {
             let mut deleted = self.deleted.lock();
             let (due, waiting) = std::mem::take(&mut *deleted)
@@ -176,6 +186,7 @@ impl LogStore {
     /// Closes all logs, writes all checkpoints, and then the clean-shutdown markers with the
     /// broker's epoch. A directory with an error gets no marker and is checked at the next start.
     pub fn close_clean(&self, broker_epoch: i64) {
+        *self.maintenance.lock() = true;
         let written = self.close_unsynced();
         self.close_futures();
         for directory in self.online() {

@@ -8,8 +8,8 @@
 //! for the periodic jobs. When a directory fails, its logs return errors, and those in others are
 //! not affected.
 //!
-//! The store's own locks are always the innermost ones, and are not held while an owner is asked
-//! for its log.
+//! Except for `maintenance`, the store's own locks are always the innermost ones, and are not held
+//! while an owner is asked for its log.
 
 mod cleaning;
 mod directory;
@@ -19,6 +19,7 @@ mod loading;
 mod maintenance;
 pub mod meta_properties;
 mod moving;
+mod on_demand;
 #[cfg(test)]
 mod tests;
 
@@ -202,6 +203,8 @@ pub struct LogStore {
     /// See [`Self::may_be_incomplete`].
     pub(super) incomplete: Mutex<HashSet<TopicPartition>>,
     pub(super) deleted: Mutex<Vec<DeletedDirectory>>,
+    /// Held during a compaction and during maintenance on demand. True when the logs are closed.
+    pub(super) maintenance: Mutex<bool>,
     /// Set when loading is complete; otherwise the shutdown is not clean.
     pub(super) loaded: OnceLock<()>,
 }
@@ -240,6 +243,7 @@ impl LogStore {
             unusable: Mutex::default(),
             incomplete: Mutex::default(),
             deleted: Mutex::default(),
+            maintenance: Mutex::default(),
             loaded: OnceLock::new(),
             options,
         };

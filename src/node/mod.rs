@@ -199,7 +199,7 @@ impl Broker {
     }
 
     #[cfg(test)]
-    pub(crate) fn parts(&self) -> &BrokerParts {
+    pub(crate) fn parts(&self) -> &Arc<BrokerParts> {
         &self.core.parts
     }
 

@@ -3,9 +3,10 @@
 use tracing::{info, warn};
 
 use super::StartError;
+use crate::broker::actions::creation;
 use crate::config::topics_at_start::TopicAtStart;
 use crate::config::{Config, keys};
-use crate::controller::{Controller, CreateTopic};
+use crate::controller::Controller;
 use crate::protocol::ErrorCode;
 use crate::sys::clock::within;
 
@@ -26,7 +27,7 @@ pub async fn create(controller: &Controller, config: &Config) -> Result<(), Star
         wait_for_brokers(controller, config, &missing).await;
     }
     let refused = |name: &str, reason| StartError::Topic { name: name.to_owned(), reason };
-    let commands = missing.iter().map(|topic| command(topic)).collect();
+    let commands = missing.iter().map(|topic| creation(topic)).collect();
     let results = match controller.create_topics(commands, false).await {
         Ok(results) => results,
         Err(error) => return Err(refused(&missing[0].name, error)),
@@ -73,17 +74,6 @@ async fn wait_for_brokers(controller: &Controller, config: &Config, topics: &[&T
         let _ = images.wait_for(|image| image.unfenced_brokers().count() >= wanted).await;
     };
     within(config.millis(keys::INITIAL_BROKER_REGISTRATION_TIMEOUT_MS), joined).await;
-}
-
-fn command(topic: &TopicAtStart) -> CreateTopic {
-    let settings = topic.settings.iter().map(|(key, value)| (key.clone(), Some(value.clone())));
-    CreateTopic {
-        name: topic.name.clone(),
-        partitions: topic.partitions,
-        replication_factor: topic.replication_factor,
-        assignments: Vec::new(),
-        settings: settings.collect(),
-    }
 }
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use ottla_groups::{Error, Job, JobResult, Kind};
+use ottla_groups::{Error, Job, JobResult, Kind, MemberIdentity};
 
 pub use super::classic::command::*;
 pub use super::offsets::command::*;
@@ -16,6 +16,11 @@ commands! {
     List => Listed(Vec<Listing>),
     KindOf => Kind(Option<Kind>),
     Delete => Done(ErrorCode),
+
+    // Failures on demand
+    ListMembers => Members(Option<Vec<MemberIdentity>>),
+    Rebalance => Done(ErrorCode),
+    ExpireMembers => Done(ErrorCode),
 
     // Offsets
     Commit => Offsets(OffsetErrors),
@@ -121,6 +126,9 @@ impl Command {
             | Self::JobDone(JobDone { group, .. })
             | Self::AwaitJobs(AwaitJobs(group))
             | Self::KindOf(KindOf(group))
+            | Self::ListMembers(ListMembers(group))
+            | Self::Rebalance(Rebalance(group))
+            | Self::ExpireMembers(ExpireMembers { group, .. })
             | Self::Delete(Delete(group))
             | Self::DeleteOffsets(DeleteOffsets { group, .. }) => Some(group),
             Self::Consumer(command) => Some(command.group()),
@@ -141,6 +149,21 @@ pub struct List;
 /// The kind of a group at the high watermark.
 #[derive(Clone, Debug)]
 pub struct KindOf(pub Arc<str>);
+
+/// The members of a group of any kind.
+#[derive(Clone, Debug)]
+pub struct ListMembers(pub Arc<str>);
+
+/// Starts a rebalance that no member has caused. `UNKNOWN_MEMBER_ID` if there are no members.
+#[derive(Clone, Debug)]
+pub struct Rebalance(pub Arc<str>);
+
+/// Lets sessions expire now. `UNKNOWN_MEMBER_ID`, and no effect, unless all of these are members.
+#[derive(Clone, Debug)]
+pub struct ExpireMembers {
+    pub group: Arc<str>,
+    pub members: Vec<Arc<str>>,
+}
 
 /// Waits briefly until a group has no running job, so that its next response has their results.
 #[derive(Clone, Debug)]
@@ -209,6 +232,8 @@ pub enum Answer {
     Listed(Vec<Listing>),
     /// To KindOf.
     Kind(Option<Kind>),
+    /// To ListMembers; none when there is no such group.
+    Members(Option<Vec<MemberIdentity>>),
     /// To a command of a consumer group.
     Consumer(consumer::Answer),
     /// To a command of a share group.

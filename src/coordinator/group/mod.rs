@@ -13,6 +13,7 @@ mod kind;
 mod metadata;
 mod modern;
 mod offsets;
+mod on_demand;
 pub mod records;
 mod settings;
 pub mod share;
@@ -333,6 +334,11 @@ impl GroupMachine {
                 Answer::Kind(self.committed_listing(&group).map(|it| it.kind)),
             ),
             Command::List(List) => Decision::read(ticket, Answer::Listed(self.list())),
+            Command::ListMembers(it) => {
+                Decision::answer(ticket, Answer::Members(self.members(&it.0)))
+            }
+            Command::Rebalance(it) => self.rebalance(now, ticket, &it.0),
+            Command::ExpireMembers(it) => self.expire_members(now, ticket, &it),
             Command::Delete(Delete(group)) => self.delete(ticket, &group),
             Command::DeleteOffsets(DeleteOffsets { group, partitions }) => {
                 self.delete_offsets(ticket, &group, partitions)
@@ -528,6 +534,7 @@ fn failed(answer: Answer, error: ErrorCode) -> Answer {
         | Answer::Described(_)
         | Answer::Listed(_)
         | Answer::Kind(_)
+        | Answer::Members(_)
         | Answer::Failed(_) => answer,
     }
 }

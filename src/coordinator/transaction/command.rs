@@ -17,6 +17,7 @@ commands! {
     VerifyPartitions => Verified(Result<Vec<ErrorCode>, ErrorCode>),
     End => Producer(Result<ProducerIdAndEpoch, ErrorCode>),
     MarkersWritten => Done(ErrorCode),
+    TimeOut => Producer(Result<ProducerIdAndEpoch, ErrorCode>),
     Describe => Described(Option<Transaction>),
     List => Listed(Vec<Listing>),
 }
@@ -60,6 +61,11 @@ pub struct MarkersWritten {
     /// The producer in the markers.
     pub producer: ProducerIdAndEpoch,
 }
+
+/// Lets an open transaction time out now. The answer is the producer in its markers, or
+/// `INVALID_TXN_STATE` if the id has no transaction that could time out.
+#[derive(Clone, Debug)]
+pub struct TimeOut(pub Arc<str>);
 
 /// DescribeTransactions for one id.
 #[derive(Clone, Debug)]

@@ -24,7 +24,7 @@ use ottla_groups::Quoted;
 
 use self::command::{
     AddPartitions, Answer, Command, Describe, End, Filter, InitProducerId, List, Listing, Markers,
-    MarkersWritten, TransactionalProducer, VerifyPartitions,
+    MarkersWritten, TimeOut, TransactionalProducer, VerifyPartitions,
 };
 use self::records::TransactionRecord;
 use self::state::{
@@ -376,6 +376,15 @@ impl TransactionMachine {
         }
     }
 
+    /// As [`Self::abort_timed_out`], for one transaction and before its time.
+    fn time_out(&self, now: Timestamp, ticket: Ticket, id: &Arc<str>) -> Result<Out, ErrorCode> {
+        let transaction = self.transactions.get(id).ok_or(ErrorCode::TransactionalIdNotFound)?;
+        transaction.times_out_at().ok_or(ErrorCode::InvalidTxnState)?;
+        let aborted = self.fenced(transaction, now)?;
+        let answer = Answer::Producer(Ok(aborted.producer()));
+        Ok(self.step(id, aborted, ticket, answer))
+    }
+
     /// Deletes transactional ids that were not used for the expiration time.
     fn forget_unused(&self, now: Timestamp) -> impl Iterator<Item = TransactionRecord> {
         let expiration_ms = i64::try_from(self.config.id_expiration.as_millis());
@@ -421,6 +430,9 @@ impl Machine for TransactionMachine {
             Command::MarkersWritten(MarkersWritten { transactional_id, producer }) => {
                 self.markers_written(now, ticket, &transactional_id, producer)
             }
+            Command::TimeOut(TimeOut(id)) => self
+                .time_out(now.wall, ticket, &id)
+                .unwrap_or_else(|error| Decision::answer(ticket, Answer::Producer(Err(error)))),
             Command::Describe(Describe(id)) => {
                 let committed = self.undo.committed(&id, self.transactions.get(&id));
                 Decision::read(ticket, Answer::Described(committed.cloned()))

@@ -1,9 +1,10 @@
-//! Timeouts of classic groups, and failed appends. `[P]`
+//! Timeouts of classic groups, also on demand, and failed appends. `[P]`
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use ottla_groups::MemberIdentity;
 
 use super::answers::refuse_join;
 use super::notices::{Cause, Reason};
@@ -42,6 +43,37 @@ impl ClassicGroup {
         if self.sync_deadline.is_some_and(due) {
             self.sync_phase_is_over(now, config, out);
         }
+    }
+
+    /// Its members, in the order in which they have joined.
+    pub fn identities(&self) -> Vec<MemberIdentity> {
+        let members = self.members.values().map(|member| MemberIdentity {
+            id: member.id.clone(),
+            instance: member.instance_id.clone(),
+            client: member.client_id.clone(),
+        });
+        members.collect()
+    }
+
+    /// Lets the sessions of these members expire now, even while they wait for an answer.
+    pub fn expire_members(
+        &mut self,
+        now: Now,
+        ids: &[Arc<str>],
+        config: &ClassicConfig,
+        out: &mut Out,
+    ) {
+        for id in ids {
+            self.dismiss(id, Cause::SessionExpired.of(id), out);
+        }
+        if let Some(id) = ids.first() {
+            self.rebalance_or_complete(now, Cause::SessionExpired.of(id), config, out);
+        }
+    }
+
+    /// Makes the members join again, unless they must already.
+    pub fn rebalance(&mut self, now: Now, config: &ClassicConfig, out: &mut Out) {
+        self.rebalance_or_complete(now, Reason::Requested, config, out);
     }
 
     /// The first rebalance is delayed while new members join.

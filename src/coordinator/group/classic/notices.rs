@@ -53,6 +53,7 @@ pub enum Reason<'a> {
     Member { cause: Cause, member: &'a str, client_reason: Option<&'a str> },
     NotWritten(ErrorCode),
     Downgraded,
+    Requested,
 }
 
 impl fmt::Display for Reason<'_> {
@@ -66,6 +67,7 @@ impl fmt::Display for Reason<'_> {
                 }
             }
             Self::Downgraded => f.write_str("the last member of the consumer protocol has gone"),
+            Self::Requested => f.write_str("it was requested as a failure on demand"),
             Self::NotWritten(error) => write!(f, "the group could not be stored: {error}"),
         }
     }

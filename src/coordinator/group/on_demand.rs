@@ -1,0 +1,89 @@
+//! Rebalances and expired sessions on demand, for groups of all kinds. `[P]`
+
+use std::sync::Arc;
+
+use ottla_groups::consumer::ConsumerGroup;
+use ottla_groups::share::ShareGroup;
+use ottla_groups::streams::StreamsGroup;
+use ottla_groups::{Context, Kind, MemberIdentity, ModernGroup, Outcome};
+
+use super::classic::{ClassicConfig, ClassicGroup};
+use super::command::{Answer, ExpireMembers};
+use super::kind::Group;
+use super::modern::OfKind;
+use super::{Access, GroupMachine, Out};
+use crate::protocol::ErrorCode;
+use crate::replicated::{Decision, Now, Ticket};
+use crate::sys::hash::HashSet;
+
+type ChangeClassic<'a> = &'a dyn Fn(&mut ClassicGroup, &ClassicConfig, &mut Out);
+type ChangeModern<'a> = &'a dyn Fn(&mut dyn ModernGroup, &Context<'_>, &mut Outcome);
+
+impl GroupMachine {
+    pub(super) fn members(&self, id: &str) -> Option<Vec<MemberIdentity>> {
+        Some(match &self.groups.get(id)?.group {
+            Group::Classic(group) => group.identities(),
+            Group::Modern(group) => group.rules.members(),
+        })
+    }
+
+    pub(super) fn rebalance(&mut self, now: Now, ticket: Ticket, id: &Arc<str>) -> Out {
+        if self.members(id).is_none_or(|members| members.is_empty()) {
+            return Decision::answer(ticket, Answer::Done(ErrorCode::UnknownMemberId));
+        }
+        self.change(
+            (now, ticket, id),
+            &|group, config, out| group.rebalance(now, config, out),
+            &|group, _, out| group.rebalance(out),
+        )
+    }
+
+    pub(super) fn expire_members(&mut self, now: Now, ticket: Ticket, it: &ExpireMembers) -> Out {
+        let known = self.members(&it.group).unwrap_or_default();
+        let known: HashSet<_> = known.iter().map(|member| &member.id).collect();
+        if !it.members.iter().all(|id| known.contains(id)) {
+            return Decision::answer(ticket, Answer::Done(ErrorCode::UnknownMemberId));
+        }
+        self.change(
+            (now, ticket, &it.group),
+            &|group, config, out| group.expire_members(now, &it.members, config, out),
+            &|group, context, out| group.expire_members(context, &it.members, out),
+        )
+    }
+
+    fn change(
+        &mut self,
+        (now, ticket, id): (Now, Ticket, &Arc<str>),
+        classic: ChangeClassic<'_>,
+        modern: ChangeModern<'_>,
+    ) -> Out {
+        let group = match self.groups.get_mut(id).map(|slot| &mut slot.group) {
+            None => return Decision::answer(ticket, Answer::Done(ErrorCode::GroupIdNotFound)),
+            Some(Group::Classic(group)) => group,
+            Some(Group::Modern(group)) => {
+                return match group.kind {
+                    Kind::Share => self.change_modern::<ShareGroup>(now, ticket, id, modern),
+                    Kind::Streams => self.change_modern::<StreamsGroup>(now, ticket, id, modern),
+                    _ => self.change_modern::<ConsumerGroup>(now, ticket, id, modern),
+                };
+            }
+        };
+        let mut out = Decision::answer(ticket, Answer::Done(ErrorCode::None));
+        classic(group, &self.config.classic, &mut out);
+        self.arm(id);
+        out
+    }
+
+    fn change_modern<G: OfKind>(
+        &mut self,
+        now: Now,
+        ticket: Ticket,
+        id: &Arc<str>,
+        change: ChangeModern<'_>,
+    ) -> Out {
+        self.update(now, ticket, id, Access::Existing, |group: &mut G, context, out| {
+            change(group, context, out);
+            Ok(Answer::Done(ErrorCode::None))
+        })
+    }
+}
