@@ -58,7 +58,7 @@ def by_partitions(runs):
         counts = [match[1] for match in map(figure.fullmatch, seen[0] if seen else ()) if match]
         ticks = counts or ticks
         series += [(name, colour, [statistics.median(each[f"{count} partitions, MB/s"] for each in seen) for count in counts])] if seen else []
-    return chart("s2-partitions: the same bytes over more partitions", ticks, "MB/s, by partitions", series)
+    return chart("throughput-by-partitions: the same bytes over more partitions", ticks, "MB/s, by partitions", series)
 
 
 def draw(results, beside):
@@ -78,6 +78,6 @@ def draw(results, beside):
             if what.replace(" ack", " end to end") in curves and what.endswith(" ack"):
                 continue
             write(f"{scenario} {what}", latency(scenario, runs, what))
-    if runs := results.get("s2-partitions"):
-        write("s2 by partitions", by_partitions(runs))
+    if runs := results.get("throughput-by-partitions"):
+        write("throughput-by-partitions", by_partitions(runs))
     return drawn

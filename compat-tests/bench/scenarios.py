@@ -68,23 +68,23 @@ class Run:
                 for percentile in ("p50", "p99", "p99.9")}
 
 
-def s1_produce_and_consume_100_bytes(run):
+def records_100b(run):
     """Records of 100 bytes in batches as large as librdkafka makes them when there is much to send, at 128 MB/s; then all is read."""
-    return run.bulk("s1", 800, 1600, 100)
+    return run.bulk("records-100b", 800, 1600, 100)
 
 
-def s2_produce_and_consume_1_kilobyte(run):
+def records_1kb(run):
     """The same with records of 1,000 bytes, at 250 MB/s."""
-    return run.bulk("s2", 500, 500, 1000)
+    return run.bulk("records-1kb", 500, 500, 1000)
 
 
-def s2_small(run):
+def small_batches(run):
     """The same in batches of 16 KB, as the Java producer makes them by default, at 80 MB/s."""
-    return run.bulk("s2small", 5000, 16, 1000)
+    return run.bulk("small-batches", 5000, 16, 1000)
 
 
-def s2_compressed(run):
-    """The same as s2, compressed, without a pause: a processor that waits between batches needs up to twice the time for each. Gigabytes and
+def compression(run):
+    """The same as records-1kb, compressed, without a pause: a processor that waits between batches needs up to twice the time for each. Gigabytes and
     rate are those of the plain records."""
     figures = {}
     for codec in ("gzip", "snappy", "lz4", "zstd"):
@@ -97,12 +97,12 @@ def s2_compressed(run):
     return figures
 
 
-def s2_partitions(run):
+def throughput_by_partitions(run):
     """The same bytes over few and over many partitions, so in large batches and in small ones."""
     figures = {}
     for wide, records in ((1, 64), (8, 8), (64, 1)):
         partitions = PARTITIONS * wide
-        spread = ("requests", "produce", "--topic", f"s2-{partitions}", "--partitions", partitions, "--wide", wide, "--connections", PARTITIONS,
+        spread = ("requests", "produce", "--topic", f"spread-{partitions}", "--partitions", partitions, "--wide", wide, "--connections", PARTITIONS,
                   "--depth", 5, "--records", records, "--size", 1000, "--warm-up", 0)
         if run.warm_up:
             run.generate(*spread, "--rate", 2000, "--seconds", run.warm_up / 3)
@@ -130,43 +130,43 @@ def clients(run, client):
     return figures | {"memory, MiB": run.broker.resident_mebibytes()}
 
 
-def s3_kafka_tools(run):
+def java_clients(run):
     """kafka-producer-perf-test, kafka-consumer-perf-test, and EndToEndLatency, which sends one record at a time."""
     figures = clients(run, "kafka")
     numbers, _ = run.client("kafka", "latency", "client-latency", 10_000 if run.long else 2000, 100)
     return figures | {f"EndToEndLatency {name}, ms": number for name, number in zip(("mean", "p50", "p99"), numbers)}
 
 
-def s3_librdkafka(run):
+def librdkafka(run):
     """librdkafka's producer and consumer, by confluent-kafka: a million records of 1,000 bytes."""
     return clients(run, "librdkafka")
 
 
-def s4_latency(run):
+def latency(run):
     """An open loop on one connection: from when a request was due to its answer, and from producer to consumer."""
-    figures = run.latency("10,000 requests/s", "requests", "produce", "--topic", "s4", "--rate", 10_000, "--depth", 64)
-    figures |= run.latency("1,000/s", "tail", "--topic", "s4-tail", "--rate", 1000, "--size", 1000)
-    return figures | run.latency("20,000 records/s", "tail", "--topic", "s4-more", "--rate", 1250, "--records", 16, "--size", 1000)
+    figures = run.latency("10,000 requests/s", "requests", "produce", "--topic", "latency", "--rate", 10_000, "--depth", 64)
+    figures |= run.latency("1,000/s", "tail", "--topic", "latency-tail", "--rate", 1000, "--size", 1000)
+    return figures | run.latency("20,000 records/s", "tail", "--topic", "latency-more", "--rate", 1250, "--records", 16, "--size", 1000)
 
 
-def s5_flush(run):
+def synchronous_writes(run):
     """Each acknowledged record is on disk (`SETTINGS`): one at a time, and eight at a time."""
-    figures = run.latency("200 requests/s", "requests", "produce", "--topic", "s5", "--rate", 200, "--depth", 8)
-    said, _ = run.generate("requests", "produce", "--topic", "s5-eight", "--partitions", 1, "--connections", 8, "--seconds", run.seconds,
+    figures = run.latency("200 requests/s", "requests", "produce", "--topic", "synchronous-writes", "--rate", 200, "--depth", 8)
+    said, _ = run.generate("requests", "produce", "--topic", "synchronous-writes-eight", "--partitions", 1, "--connections", 8, "--seconds", run.seconds,
                            "--warm-up", run.warm_up or 1)
     return figures | {"8 connections, requests/s": said["requests_per_second"]}
 
 
-def s6_catch_up(run):
+def cold_reads(run):
     """The end of the log is read while another reads gigabytes that are no more in memory."""
     gigabytes = 4 if run.long else 0.5
     rate, records = 500, 64
-    run.produce("s6-old", rate * 4, records * 4, 1000, seconds=gigabytes * 1e9 / (rate * records * 16 * 1000))
+    run.produce("cold-reads-old", rate * 4, records * 4, 1000, seconds=gigabytes * 1e9 / (rate * records * 16 * 1000))
     # Before both, so that neither waits for the disk to take what is old.
-    forget(run.broker.data, "s6-old-*")
+    forget(run.broker.data, "cold-reads-old-*")
     tail = ("tail", "--rate", 1250, "--records", 16, "--size", 1000)
-    figures = run.latency("alone", *tail, "--topic", "s6-alone")
-    said, _ = run.generate(*tail, "--topic", "s6-beside", "--seconds", 60, "--warm-up", 5, "--beside", "s6-old", "--beside-partitions", PARTITIONS)
+    figures = run.latency("alone", *tail, "--topic", "cold-reads-alone")
+    said, _ = run.generate(*tail, "--topic", "cold-reads-beside", "--seconds", 60, "--warm-up", 5, "--beside", "cold-reads-old", "--beside-partitions", PARTITIONS)
     figures |= run.percentiles("beside", said)
     return {name: value for name, value in figures.items() if "ack" not in name} | {
         "catching up, MB/s": said["beside_bytes"] / said["beside_seconds"] / 1e6}
@@ -180,7 +180,7 @@ def forget(data, directories):
             os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
 
 
-def s7_idle_connections(run):
+def idle_connections(run):
     """Memory of connections that were used once and do nothing."""
     connections = 8000 if run.long else 2000
     before = run.broker.resident_mebibytes()
@@ -189,28 +189,28 @@ def s7_idle_connections(run):
     return {f"{connections} idle connections, KiB each": (after - before) * 1024 / connections}
 
 
-def s8_small_requests(run):
+def small_requests(run):
     """How many requests are answered when each connection sends its next one after the answer, or eight at a time."""
     figures = {}
     for kind in ("produce", "fetch", "metadata", "api-versions"):
         # Sockets and threads are warm from the first of them.
         warm_up = run.warm_up if kind == "produce" else run.warm_up / 3
         seconds = ("--seconds", run.seconds, "--warm-up", warm_up or 1)
-        said, _ = run.generate("requests", kind, "--topic", "s8", "--connections", 8, "--partitions", 1, *seconds)
+        said, _ = run.generate("requests", kind, "--topic", "small-requests", "--connections", 8, "--partitions", 1, *seconds)
         figures[f"{kind}, 8 connections, thousand requests/s"] = said["requests_per_second"] / 1000
     # Of the produces before it is warm.
-    said, _ = run.generate("requests", "produce", "--topic", "s8", "--connections", 8, "--depth", 8, "--seconds", run.seconds, "--warm-up", min(5, run.warm_up or 1))
+    said, _ = run.generate("requests", "produce", "--topic", "small-requests", "--connections", 8, "--depth", 8, "--seconds", run.seconds, "--warm-up", min(5, run.warm_up or 1))
     return figures | {"produce, depth 8, thousand requests/s": said["requests_per_second"] / 1000}
 
 
-def s9_partitions(run):
+def many_partitions(run):
     """Many partitions: created, at rest, stopped, killed."""
     partitions = 8000 if run.long else 1000
     broker = run.broker
     idle = broker.resident_mebibytes()
     begun = time.monotonic()
     for number in range(partitions // 1000):
-        run.generate("requests", "metadata", "--topic", f"s9-{number}", "--partitions", 1000, "--seconds", 0, "--warm-up", 0, "--rate", 1)
+        run.generate("requests", "metadata", "--topic", f"many-partitions-{number}", "--partitions", 1000, "--seconds", 0, "--warm-up", 0, "--rate", 1)
     figures = {f"create {partitions} partitions, s": time.monotonic() - begun,
                "memory, KiB per partition": (broker.resident_mebibytes() - idle) * 1024 / partitions,
                "descriptors per partition": broker.descriptors() / partitions}
@@ -243,13 +243,13 @@ def sampled(broker):
         sampler.join()
 
 
-def s10_wide_fetch(run):
+def wide_fetches(run):
     """One fetch session over many partitions, one of which has news at a time. What it costs is told from the end of the run, when
     each partition has had its first record and the files for it."""
     # One request may not ask for 10,000.
     partitions, rate = (9990 if run.long else 1000), 1000
     with sampled(run.broker) as samples:
-        said, _ = run.generate("tail", "--topic", "s10", "--partitions", partitions, "--rate", rate, "--size", 100, "--seconds", run.seconds,
+        said, _ = run.generate("tail", "--topic", "wide-fetches", "--partitions", partitions, "--rate", rate, "--size", 100, "--seconds", run.seconds,
                                "--warm-up", max(partitions / rate + 2, run.warm_up))
     end, cost = samples[-1]
     begun, before = next(sample for sample in samples if sample[0] >= end - run.seconds)
@@ -257,7 +257,7 @@ def s10_wide_fetch(run):
         "CPU, µs per message": (cost - before) * 1e6 / (rate * (end - begun))}
 
 
-def s11_groups(run):
+def classic_groups(run):
     """A thousand groups that beat and commit; a group of a thousand members; a million commits loaded by a new start."""
     wire.create_topic(run.broker.address, groups.TOPIC, 100)
     if run.warm_up:
@@ -266,7 +266,7 @@ def s11_groups(run):
             | groups.reload(run.broker, 1_000_000 if run.long else 100_000))
 
 
-def s12_start(run):
+def start(run):
     """From the process's start to the first answer and the first acknowledged record, on an empty directory."""
     answered, acked, memory, stopping = [], [], [], []
     broker = run.broker
@@ -291,17 +291,17 @@ def s12_start(run):
             "memory, MiB": median(memory), "binary or jars, MB": broker.program_bytes() / 1e6, "SIGTERM to exit, ms": median(stopping) * 1000}
 
 
-def s12_unflushed(run):
+def crash_recovery(run):
     """Gigabytes that nobody synced, then kill -9. They are in so many partitions that no segment is full, which would be synced."""
     gigabytes, rate, records = (4 if run.long else 0.5), 200, 250
-    run.generate("requests", "produce", "--topic", "s12", "--partitions", 8, "--wide", 2, "--connections", 4, "--depth", 5, "--rate", rate,
+    run.generate("requests", "produce", "--topic", "unflushed", "--partitions", 8, "--wide", 2, "--connections", 4, "--depth", 5, "--rate", rate,
                  "--records", records, "--size", 1000, "--seconds", gigabytes * 1e9 / (2 * rate * records * 1000), "--warm-up", 0)
-    written = sum(path.stat().st_size for path in run.broker.data.glob("s12-*/*.log"))
+    written = sum(path.stat().st_size for path in run.broker.data.glob("unflushed-*/*.log"))
     run.broker.kill()
     return {"unflushed, GB": written / 1e9, "start after kill -9, s": run.broker.start().ready_seconds}
 
 
-def s13_transactions(run):
+def transactions(run):
     """100 transactions of one record each second, and large ones without a pause; the same from Java's clients, which have limits of their own:
     kafka-producer-perf-test in transactions of 100 ms and without them, and a loop with the small ones."""
     small = ("transactions", "--topic", "small", "--partitions", PARTITIONS, "--rate", 100)
@@ -328,26 +328,47 @@ def s13_transactions(run):
 
 
 SCENARIOS = {
-    "s1": s1_produce_and_consume_100_bytes,
-    "s2": s2_produce_and_consume_1_kilobyte,
-    "s2-small": s2_small,
-    "s2-compressed": s2_compressed,
-    "s2-partitions": s2_partitions,
-    "s3": s3_kafka_tools,
-    "s3-librdkafka": s3_librdkafka,
-    "s4": s4_latency,
-    "s5": s5_flush,
-    "s6": s6_catch_up,
-    "s7": s7_idle_connections,
-    "s8": s8_small_requests,
-    "s9": s9_partitions,
-    "s10": s10_wide_fetch,
-    "s11": s11_groups,
-    "s12": s12_start,
-    "s12-unflushed": s12_unflushed,
-    "s13": s13_transactions,
+    "records-100b": records_100b,
+    "records-1kb": records_1kb,
+    "small-batches": small_batches,
+    "compression": compression,
+    "throughput-by-partitions": throughput_by_partitions,
+    "java-clients": java_clients,
+    "librdkafka": librdkafka,
+    "latency": latency,
+    "synchronous-writes": synchronous_writes,
+    "cold-reads": cold_reads,
+    "idle-connections": idle_connections,
+    "small-requests": small_requests,
+    "many-partitions": many_partitions,
+    "wide-fetches": wide_fetches,
+    "classic-groups": classic_groups,
+    "start": start,
+    "crash-recovery": crash_recovery,
+    "transactions": transactions,
 }
 # These measure what begins with the process: they have no warm-up.
-FROM_THE_START = ("s7", "s9", "s12", "s12-unflushed")
+FROM_THE_START = ("idle-connections", "many-partitions", "start", "crash-recovery")
 # What a scenario's broker is started with beside the usual.
-SETTINGS = {"s5": ["log.flush.interval.messages=1"]}
+SETTINGS = {"synchronous-writes": ["log.flush.interval.messages=1"]}
+# Still accepted as arguments.
+OLD_NAMES = {
+    "s1": "records-100b",
+    "s2": "records-1kb",
+    "s2-small": "small-batches",
+    "s2-compressed": "compression",
+    "s2-partitions": "throughput-by-partitions",
+    "s3": "java-clients",
+    "s3-librdkafka": "librdkafka",
+    "s4": "latency",
+    "s5": "synchronous-writes",
+    "s6": "cold-reads",
+    "s7": "idle-connections",
+    "s8": "small-requests",
+    "s9": "many-partitions",
+    "s10": "wide-fetches",
+    "s11": "classic-groups",
+    "s12": "start",
+    "s12-unflushed": "crash-recovery",
+    "s13": "transactions",
+}
