@@ -1,13 +1,31 @@
-"""Writes results into a page such as docs/performance.md. Each benchmark has a block between two comments, with its own setup, so
-that it can be measured again without the others. The text around the blocks is kept."""
+"""Reads and writes results in a page such as docs/performance.md. Each benchmark has a block between two comments, so that it can be
+measured without the others. The text around the blocks is kept."""
 
 import os
 import platform
+import re
 import subprocess
 
 from rig import software
 
 THREE_NODES, IMAGE = "cluster", "image"
+# The exit code of a benchmark for which this machine lacks something.
+SKIPPED = 77
+BLOCK = re.compile(r"<!-- ([\w-]+) -->\n(.*?)<!-- /\1 -->\n", re.DOTALL)
+# What `setup` returns, at the beginning of a line.
+SETUP = re.compile(r"^(Setup: )?[^|\n]*, \d+ cores, Linux .*?; (a prebuilt binary|commit \w+)\. ?", re.MULTILINE)
+
+
+def replace_file(path, text):
+    """An interruption leaves the old text or the new."""
+    temporary = path.with_name(path.name + ".new")
+    temporary.write_text(text)
+    temporary.replace(path)
+
+
+def blocks(path):
+    """{name: text}"""
+    return {name: text.strip() for name, text in BLOCK.findall(path.read_text() if path.exists() else "")}
 
 
 def write(path, name, text):
@@ -18,7 +36,32 @@ def write(path, name, text):
         page += f"\n## {name}\n\n{begin}{end}"
     before, rest = page.split(begin)
     _, after = rest.split(end)
-    path.write_text(f"{before}{begin}\n{text.strip()}\n\n{end}{after}")
+    replace_file(path, f"{before}{begin}\n{text.strip()}\n\n{end}{after}")
+
+
+def rows(text):
+    """{first cell: {column: cell}} of the tables in a text."""
+    found = {}
+    for table in re.findall(r"(?m)(?:^\|.*\|$\n?)+", text):
+        head, _, *body = ([cell.strip() for cell in line.strip("|").split("|")] for line in table.splitlines())
+        found |= {cells[0]: dict(zip(head[1:], cells[1:])) for cells in body}
+    return found
+
+
+def anchors(path):
+    """{name of a block: the anchor of the heading above it}"""
+    found, heading = {}, ""
+    for title, name in re.findall(r"(?m)^#+ (.*)$|^<!-- ([\w-]+) -->$", path.read_text()):
+        if title:
+            heading = re.sub(r"[^\w -]", "", title.lower()).replace(" ", "-")
+        else:
+            found[name] = heading
+    return found
+
+
+def without_setup(text):
+    """For a page that names machine and build once."""
+    return re.sub(r"\n{3,}", "\n\n", SETUP.sub("", text)).strip()
 
 
 def machine():

@@ -5,6 +5,7 @@ import re
 import statistics
 
 WIDTH, HEIGHT, LEFT, BOTTOM, TOP, RIGHT = 720, 380, 60, 40, 40, 190
+NAMES = {"cold": "Kafka, cold", "kafka": "Kafka, warm", "ottla": "Ottla"}
 COLOURS = {"cold": "#d9a878", "kafka": "#b5651d", "ottla": "#1f6fb2"}
 
 
@@ -47,7 +48,7 @@ def latency(scenario, runs, what):
     for name, colour in COLOURS.items():
         curve = median_curve(runs, name, what)
         ticks = list(curve) or ticks
-        series += [(name, colour, list(curve.values()))] if curve else []
+        series += [(NAMES[name], colour, list(curve.values()))] if curve else []
     return chart(f"{scenario}: {what}", [f"{float(tick):g}" for tick in ticks], "ms, by percentile", series)
 
 
@@ -57,8 +58,8 @@ def by_partitions(runs):
         seen = [run[name]["figures"] for run in runs if name in run]
         counts = [match[1] for match in map(figure.fullmatch, seen[0] if seen else ()) if match]
         ticks = counts or ticks
-        series += [(name, colour, [statistics.median(each[f"{count} partitions, MB/s"] for each in seen) for count in counts])] if seen else []
-    return chart("throughput-by-partitions: the same bytes over more partitions", ticks, "MB/s, by partitions", series)
+        series += [(NAMES[name], colour, [statistics.median(each[f"{count} partitions, MB/s"] for each in seen) for count in counts])] if seen else []
+    return chart("The same bytes over more partitions", ticks, "MB/s, by partitions", series)
 
 
 def draw(results, beside):

@@ -4,59 +4,82 @@ A figure's name ends with its unit. Costs are the broker's processor seconds for
 count of the process, at a load that both brokers deliver; latencies are from the time that a request was due."""
 
 import contextlib
+import math
 import os
 import shutil
 import statistics
 import threading
 import time
+from collections.abc import Callable
+from dataclasses import dataclass
+from enum import Enum
 
 from bench import groups
+from bench.memory import warm_memory
 from rig import wire
 
 PARTITIONS = 4
+# The defaults: seconds of a load, and of a scenario's warm-up.
+SECONDS, WARM_UP = 5, 30
+# In warm-ups: what a Kafka that is shared gets before its first scenario, and what one gets that serves a single round.
+FIRST_WARM_UPS, OWN_WARM_UPS = 3, 2
+KAFKA_START_SECONDS = 20
+# One pass over a topic takes a fraction of a second.
+CONSUME_PASSES = 3
 
 
 class Run:
-    """A broker, the generator and others' clients pointed at it, and how long to load it."""
+    """One round: a broker, the generator and others' clients pointed at it, and how long to load it. Only scenarios with a broker of
+    their own have a `warm_up`; the others are warmed by whole rounds. `megabytes` of memory are touched before each load."""
 
-    def __init__(self, broker, generator, client, seconds, warm_up):
-        self.broker, self.seconds, self.warm_up = broker, seconds, warm_up
+    def __init__(self, broker, generator, client, seconds, warm_up, megabytes, long):
+        self.broker, self.seconds, self.warm_up, self.megabytes, self.long = broker, seconds, warm_up, megabytes, long
         self._generator, self._client = generator, client
-        self.long = seconds > 5
+        # Of an open loop, for its connections to be made.
+        self.lead_in = min(1, seconds / 4)
         # {what: [(percentile, milliseconds)]}
         self.curves = {}
 
-    def client(self, *arguments):
-        """The numbers that another's client prints, and the broker's processor seconds meanwhile."""
+    def _with_cost(self, load, arguments, writes):
+        if writes and self.megabytes:
+            warm_memory(self.megabytes)
         before = self.broker.processor_seconds()
-        numbers = self._client(self.broker.address, *arguments)
-        return numbers, self.broker.processor_seconds() - before
-
-    def generate(self, *arguments):
-        """What the generator says, and the broker's processor seconds meanwhile."""
-        before = self.broker.processor_seconds()
-        said = self._generator(self.broker.address, *arguments)
+        said = load(self.broker.address, *arguments)
         return said, self.broker.processor_seconds() - before
 
-    def produce(self, topic, rate, records, size, *more, seconds=None):
-        return self.generate("requests", "produce", "--topic", topic, "--partitions", PARTITIONS, "--connections", PARTITIONS, "--depth", 5,
+    def client(self, *arguments, writes=True):
+        """The numbers that another's client prints, and the broker's processor seconds meanwhile."""
+        return self._with_cost(self._client, arguments, writes)
+
+    def generate(self, *arguments, writes=True):
+        """What the generator says, and the broker's processor seconds meanwhile."""
+        return self._with_cost(self._generator, arguments, writes)
+
+    def topic(self, name, partitions=PARTITIONS):
+        """Creates a topic, which is not to count as a cost of the load; returns the generator's options for it."""
+        wire.create_topic(self.broker.address, name, partitions)
+        return "--topic", name, "--partitions", partitions
+
+    def produce(self, topic, rate, records, size, *more, seconds=None, depth=5):
+        """Into a new topic. The rate 0 is full speed."""
+        return self.generate("requests", "produce", *self.topic(topic), "--connections", PARTITIONS, "--depth", depth,
                              "--rate", rate, "--records", records, "--size", size, "--seconds", seconds or self.seconds, "--warm-up", 0, *more)
 
-    def bulk(self, name, rate, records, size, *more):
+    def consume(self, topic, gigabytes):
+        passes = [self.generate("consume", "--topic", topic, "--partitions", PARTITIONS, writes=False) for _ in range(CONSUME_PASSES)]
+        return {"consume, CPU s/GB": statistics.median(cost for _, cost in passes) / gigabytes,
+                "consume, MB/s": statistics.median(said["bytes_per_second"] for said, _ in passes) / 1e6}
+
+    def bulk(self, name, rate, records, size):
         """Produces at a rate, then reads it all again; what both cost."""
-        if self.warm_up:
-            self.produce(f"{name}-warm", rate, records, size, *more, seconds=self.warm_up)
-            self.generate("consume", "--topic", f"{name}-warm", "--partitions", PARTITIONS)
-        said, cost = self.produce(name, rate, records, size, *more)
+        said, cost = self.produce(name, rate, records, size)
         gigabytes = said["bytes"] / 1e9
-        figures = {"produce, CPU s/GB": cost / gigabytes, "produce, MB/s": said["bytes"] / said["seconds"] / 1e6,
-                   "produce p99, ms": said["latency_us"]["p99"] / 1000, "memory, MiB": self.broker.resident_mebibytes()}
-        said, cost = self.generate("consume", "--topic", name, "--partitions", PARTITIONS)
-        return figures | {"consume, CPU s/GB": cost / gigabytes, "consume, MB/s": said["bytes_per_second"] / 1e6}
+        return {"produce, CPU s/GB": cost / gigabytes, "produce, MB/s": said["bytes"] / said["seconds"] / 1e6,
+                "produce p99, ms": said["latency_us"]["p99"] / 1000} | self.consume(name, gigabytes)
 
     def latency(self, what, *arguments):
         """Percentiles of an open loop."""
-        said, _ = self.generate(*arguments, "--seconds", self.seconds, "--warm-up", self.warm_up or 1)
+        said, _ = self.generate(*arguments, "--seconds", self.seconds, "--warm-up", self.lead_in)
         return self.percentiles(what, said)
 
     def percentiles(self, what, said):
@@ -68,6 +91,10 @@ class Run:
                 for percentile in ("p50", "p99", "p99.9")}
 
 
+def throughput(what, said, cost):
+    return {f"{what}, MB/s": said["bytes"] / said["seconds"] / 1e6, f"{what}, CPU s/GB": cost / (said["bytes"] / 1e9)}
+
+
 def records_100b(run):
     """Records of 100 bytes in batches as large as librdkafka makes them when there is much to send, at 128 MB/s; then all is read."""
     return run.bulk("records-100b", 800, 1600, 100)
@@ -75,7 +102,7 @@ def records_100b(run):
 
 def records_1kb(run):
     """The same with records of 1,000 bytes, at 250 MB/s."""
-    return run.bulk("records-1kb", 500, 500, 1000)
+    return run.bulk("records-1kb", 500, 500, 1000) | {"memory, MiB": run.broker.resident_mebibytes()}
 
 
 def small_batches(run):
@@ -84,16 +111,12 @@ def small_batches(run):
 
 
 def compression(run):
-    """The same as records-1kb, compressed, without a pause: a processor that waits between batches needs up to twice the time for each. Gigabytes and
-    rate are those of the plain records."""
+    """The same as records-1kb, compressed, without a pause: a processor that waits between batches needs up to twice the time for each.
+    Gigabytes and rate are those of the plain records."""
     figures = {}
     for codec in ("gzip", "snappy", "lz4", "zstd"):
-        load = ("requests", "produce", "--topic", codec, "--partitions", PARTITIONS, "--connections", PARTITIONS, "--depth", 5,
-                "--records", 500, "--size", 1000, "--compression", codec, "--warm-up", 0)
-        if run.warm_up:
-            run.generate(*load, "--seconds", run.warm_up / 3)
-        said, cost = run.generate(*load, "--seconds", run.seconds / 2)
-        figures |= {f"{codec}, CPU s/GB": cost / (said["bytes"] / 1e9), f"{codec}, MB/s": said["bytes"] / said["seconds"] / 1e6}
+        figures |= throughput(codec, *run.produce(codec, 0, 500, 1000, "--compression", codec, seconds=run.seconds / 2))
+        run.broker.clear()
     return figures
 
 
@@ -102,39 +125,42 @@ def throughput_by_partitions(run):
     figures = {}
     for wide, records in ((1, 64), (8, 8), (64, 1)):
         partitions = PARTITIONS * wide
-        spread = ("requests", "produce", "--topic", f"spread-{partitions}", "--partitions", partitions, "--wide", wide, "--connections", PARTITIONS,
-                  "--depth", 5, "--records", records, "--size", 1000, "--warm-up", 0)
-        if run.warm_up:
-            run.generate(*spread, "--rate", 2000, "--seconds", run.warm_up / 3)
-        said, cost = run.generate(*spread, "--seconds", run.seconds)
-        figures |= {f"{partitions} partitions, MB/s": said["bytes"] / said["seconds"] / 1e6,
-                    f"{partitions} partitions, CPU s/GB": cost / (said["bytes"] / 1e9)}
+        load = ("requests", "produce", *run.topic(f"spread-{partitions}", partitions), "--wide", wide, "--connections", PARTITIONS,
+                "--depth", 5, "--records", records, "--size", 1000, "--warm-up", 0, "--seconds", run.seconds / 2)
+        figures |= throughput(f"{partitions} partitions", *run.generate(*load))
+        run.broker.clear()
     return figures
 
 
 def clients(run, client):
     """What another's client gets out of the broker with a million records of 1,000 bytes, and what that costs."""
-    records, size = (1_000_000 if run.long else 200_000), 1000
-    wire.create_topic(run.broker.address, "client", PARTITIONS)
-    begun, warmed = time.monotonic(), 0
-    while time.monotonic() - begun < run.warm_up:
-        wire.create_topic(run.broker.address, f"client-warm-{warmed}", PARTITIONS)
-        for what in ("produce", "consume"):
-            run.client(client, what, f"client-warm-{warmed}", records // 2, size)
-        warmed += 1
+    records, size = (1_000_000 if run.long else 20_000), 1000
+    run.topic("client")
     figures = {}
     for what in ("produce", "consume"):
-        numbers, cost = run.client(client, what, "client", records, size)
+        numbers, cost = run.client(client, what, "client", records, size, writes=what == "produce")
         figures |= {f"{what}, MB/s": numbers[0], f"{what}, CPU s/GB": cost / (records * size / 1e9)}
         figures |= {f"{what} {name}, ms": number for name, number in zip(("p50", "p99", "at most"), numbers[1:])}
-    return figures | {"memory, MiB": run.broker.resident_mebibytes()}
+    return figures
 
 
 def java_clients(run):
-    """kafka-producer-perf-test, kafka-consumer-perf-test, and EndToEndLatency, which sends one record at a time."""
+    """kafka-producer-perf-test, kafka-consumer-perf-test, and EndToEndLatency, which sends one record at a time. They are slower than
+    either broker, so the generator repeats each of the loads."""
     figures = clients(run, "kafka")
-    numbers, _ = run.client("kafka", "latency", "client-latency", 10_000 if run.long else 2000, 100)
-    return figures | {f"EndToEndLatency {name}, ms": number for name, number in zip(("mean", "p50", "p99"), numbers)}
+    (mean, _, p99), _ = run.client("kafka", "latency", "client-latency", 5000 if run.long else 200, 100, writes=False)
+    figures |= {"EndToEndLatency mean, ms": mean, "EndToEndLatency p99, ms": p99}
+    run.broker.clear()
+    # As many records as fit into the tool's batch.size.
+    records = 128
+    said, cost = run.produce("full-speed", 0, records, 1000, seconds=run.seconds / 2)
+    own = throughput("produce", said, cost) | run.consume("full-speed", said["bytes"] / 1e9)
+    run.broker.clear()
+    said, _ = run.produce("paced", 80_000 / records, records, 1000)
+    own |= {f"produce at 80 MB/s {name}, ms": said["latency_us"][key] / 1000 for name, key in (("p50", "p50"), ("p99", "p99"), ("at most", "max"))}
+    said, _ = run.generate("tail", "--rate", 1000, "--size", 100, "--seconds", run.seconds / 2, "--warm-up", run.lead_in, writes=False)
+    own |= {f"end to end {name}, ms": said["end_to_end_us"][name] / 1000 for name in ("p50", "p99")}
+    return figures | {f"generator: {name}": value for name, value in own.items()}
 
 
 def librdkafka(run):
@@ -150,23 +176,24 @@ def latency(run):
 
 
 def synchronous_writes(run):
-    """Each acknowledged record is on disk (`SETTINGS`): one at a time, and eight at a time."""
+    """Each acknowledged record is on disk: one at a time, and eight at a time."""
     figures = run.latency("200 requests/s", "requests", "produce", "--topic", "synchronous-writes", "--rate", 200, "--depth", 8)
-    said, _ = run.generate("requests", "produce", "--topic", "synchronous-writes-eight", "--partitions", 1, "--connections", 8, "--seconds", run.seconds,
-                           "--warm-up", run.warm_up or 1)
+    said, _ = run.generate("requests", "produce", "--topic", "synchronous-writes-eight", "--partitions", 1, "--connections", 8,
+                           "--seconds", run.seconds, "--warm-up", run.lead_in)
     return figures | {"8 connections, requests/s": said["requests_per_second"]}
 
 
 def cold_reads(run):
     """The end of the log is read while another reads gigabytes that are no more in memory."""
-    gigabytes = 4 if run.long else 0.5
+    gigabytes = 4 if run.long else 0.2
     rate, records = 500, 64
     run.produce("cold-reads-old", rate * 4, records * 4, 1000, seconds=gigabytes * 1e9 / (rate * records * 16 * 1000))
     # Before both, so that neither waits for the disk to take what is old.
     forget(run.broker.data, "cold-reads-old-*")
     tail = ("tail", "--rate", 1250, "--records", 16, "--size", 1000)
     figures = run.latency("alone", *tail, "--topic", "cold-reads-alone")
-    said, _ = run.generate(*tail, "--topic", "cold-reads-beside", "--seconds", 60, "--warm-up", 5, "--beside", "cold-reads-old", "--beside-partitions", PARTITIONS)
+    said, _ = run.generate(*tail, "--topic", "cold-reads-beside", "--seconds", 60, "--warm-up", run.lead_in,
+                           "--beside", "cold-reads-old", "--beside-partitions", PARTITIONS)
     figures |= run.percentiles("beside", said)
     return {name: value for name, value in figures.items() if "ack" not in name} | {
         "catching up, MB/s": said["beside_bytes"] / said["beside_seconds"] / 1e6}
@@ -192,14 +219,11 @@ def idle_connections(run):
 def small_requests(run):
     """How many requests are answered when each connection sends its next one after the answer, or eight at a time."""
     figures = {}
+    load = (*run.topic("small-requests", 1), "--connections", 8, "--seconds", run.seconds / 2, "--warm-up", run.lead_in / 2)
     for kind in ("produce", "fetch", "metadata", "api-versions"):
-        # Sockets and threads are warm from the first of them.
-        warm_up = run.warm_up if kind == "produce" else run.warm_up / 3
-        seconds = ("--seconds", run.seconds, "--warm-up", warm_up or 1)
-        said, _ = run.generate("requests", kind, "--topic", "small-requests", "--connections", 8, "--partitions", 1, *seconds)
+        said, _ = run.generate("requests", kind, *load, writes=kind == "produce")
         figures[f"{kind}, 8 connections, thousand requests/s"] = said["requests_per_second"] / 1000
-    # Of the produces before it is warm.
-    said, _ = run.generate("requests", "produce", "--topic", "small-requests", "--connections", 8, "--depth", 8, "--seconds", run.seconds, "--warm-up", min(5, run.warm_up or 1))
+    said, _ = run.generate("requests", "produce", *load, "--depth", 8)
     return figures | {"produce, depth 8, thousand requests/s": said["requests_per_second"] / 1000}
 
 
@@ -270,7 +294,7 @@ def start(run):
     """From the process's start to the first answer and the first acknowledged record, on an empty directory."""
     answered, acked, memory, stopping = [], [], [], []
     broker = run.broker
-    for _ in range(7 if run.long else 2):
+    for _ in range(5 if run.long else 1):
         broker.stop()
         shutil.rmtree(broker.data, ignore_errors=True)
         broker.format()
@@ -293,7 +317,7 @@ def start(run):
 
 def crash_recovery(run):
     """Gigabytes that nobody synced, then kill -9. They are in so many partitions that no segment is full, which would be synced."""
-    gigabytes, rate, records = (4 if run.long else 0.5), 200, 250
+    gigabytes, rate, records = (4 if run.long else 0.1), 200, 250
     run.generate("requests", "produce", "--topic", "unflushed", "--partitions", 8, "--wide", 2, "--connections", 4, "--depth", 5, "--rate", rate,
                  "--records", records, "--size", 1000, "--seconds", gigabytes * 1e9 / (2 * rate * records * 1000), "--warm-up", 0)
     written = sum(path.stat().st_size for path in run.broker.data.glob("unflushed-*/*.log"))
@@ -302,73 +326,96 @@ def crash_recovery(run):
 
 
 def transactions(run):
-    """100 transactions of one record each second, and large ones without a pause; the same from Java's clients, which have limits of their own:
-    kafka-producer-perf-test in transactions of 100 ms and without them, and a loop with the small ones."""
-    small = ("transactions", "--topic", "small", "--partitions", PARTITIONS, "--rate", 100)
-    large = ("transactions", "--topic", "large", "--partitions", PARTITIONS, "--producers", PARTITIONS, "--requests", 10, "--records", 500, "--size", 1000)
-    records, size = (1_000_000 if run.long else 200_000), 1000
-    begun, warmed = time.monotonic(), 0
-    while time.monotonic() - begun < run.warm_up:
-        for load in (small, large):
-            run.generate(*load, "--seconds", run.warm_up / 6, "--warm-up", 0)
-        run.client("kafka", "transactions", f"warm-{warmed}", records // 2, size)
-        run.client("kafka", "commits", f"warm-{warmed}", 500, 100)
-        warmed += 1
-    said, cost = run.generate(*small, "--seconds", run.seconds, "--warm-up", 0)
-    figures = {f"commit {name}, ms": said["commit_us"][name] / 1000 for name in ("p50", "p99")}
+    """100 transactions of one record each second, and large ones without a pause, beside the same requests without transactions. Then
+    Java's clients, which have limits of their own: kafka-producer-perf-test in transactions of 100 ms, and a loop with the small ones."""
+    small = ("transactions", *run.topic("small"), "--rate", 100, "--warm-up", 0)
+    # Creates the coordinator's topic.
+    run.generate(*small, "--seconds", 0.05, writes=False)
+    said, cost = run.generate(*small, "--seconds", run.seconds, writes=False)
+    figures = {f"{what} {name}, ms": said[key][name] / 1000
+               for what, key in (("commit", "commit_us"), ("small transaction", "latency_us")) for name in ("p50", "p99")}
     figures |= {"small transaction, CPU ms": cost / said["transactions"] * 1000}
-    said, cost = run.generate(*large, "--seconds", run.seconds, "--warm-up", 0)
-    figures |= {"large transactions, MB/s": said["bytes"] / said["seconds"] / 1e6, "large transactions, CPU s/GB": cost / (said["bytes"] / 1e9)}
-    for what, name in (("transactions", "Java in transactions"), ("produce", "Java without")):
-        wire.create_topic(run.broker.address, what, PARTITIONS)
-        numbers, cost = run.client("kafka", what, what, records, size)
-        figures |= {f"{name}, MB/s": numbers[0], f"{name}, CPU s/GB": cost / (records * size / 1e9)}
-    numbers, _ = run.client("kafka", "commits", "commits", 100 * int(run.seconds), 100)
-    return figures | {"Java commit p50, ms": numbers[0], "Java commit p99, ms": numbers[1]}
+    large = ("transactions", *run.topic("large"), "--producers", PARTITIONS, "--requests", 10, "--records", 500, "--size", 1000)
+    figures |= throughput("large transactions", *run.generate(*large, "--seconds", run.seconds / 2, "--warm-up", 0))
+    run.broker.clear()
+    figures |= throughput("the same without transactions", *run.produce("without", 0, 500, 1000, seconds=run.seconds / 2, depth=1))
+    run.broker.clear()
+    records, size = (1_000_000 if run.long else 20_000), 1000
+    run.topic("java")
+    numbers, cost = run.client("kafka", "transactions", "java", records, size)
+    figures |= {"Java, large transactions, MB/s": numbers[0], "Java, large transactions, CPU s/GB": cost / (records * size / 1e9)}
+    run.topic("commits", 1)
+    numbers, _ = run.client("kafka", "commits", "commits", math.ceil(100 * run.seconds), 100, writes=False)
+    return figures | {"Java, small transaction p50, ms": numbers[0], "Java, small transaction p99, ms": numbers[1]}
 
 
+class Kafka(Enum):
+    """Which Kafka a scenario meets."""
+
+    # One that stays warm for all scenarios with the same settings. Their topics are deleted after each round.
+    SHARED = "shared"
+    # A new one for each round, which the scenario warms up: it restarts the broker, or leaves much behind.
+    OWN = "own"
+    # A new one without warm-up: what is measured begins with the process.
+    COLD = "cold"
+
+
+@dataclass(frozen=True)
+class Scenario:
+    measure: Callable[[Run], dict[str, float]]
+    # Still accepted as an argument.
+    old_name: str
+    # Expected on two cores. With a shared Kafka: of one broker's round. Otherwise: of a round of both, with their starts.
+    round_seconds: float
+    rounds: int = 3
+    kafka: Kafka = Kafka.SHARED
+    # More than a load writes. 0 where the time around a load is what is measured.
+    megabytes: int = 1024
+    settings: tuple[str, ...] = ()
+    # Printed below the table.
+    note: str = ""
+
+
+# Those that can share a Kafka follow each other.
 SCENARIOS = {
-    "records-100b": records_100b,
-    "records-1kb": records_1kb,
-    "small-batches": small_batches,
-    "compression": compression,
-    "throughput-by-partitions": throughput_by_partitions,
-    "java-clients": java_clients,
-    "librdkafka": librdkafka,
-    "latency": latency,
-    "synchronous-writes": synchronous_writes,
-    "cold-reads": cold_reads,
-    "idle-connections": idle_connections,
-    "small-requests": small_requests,
-    "many-partitions": many_partitions,
-    "wide-fetches": wide_fetches,
-    "classic-groups": classic_groups,
-    "start": start,
-    "crash-recovery": crash_recovery,
-    "transactions": transactions,
+    "records-100b": Scenario(records_100b, "s1", 10),
+    "records-1kb": Scenario(records_1kb, "s2", 10, megabytes=2048),
+    "small-batches": Scenario(small_batches, "s2-small", 10),
+    "small-requests": Scenario(small_requests, "s8", 18),
+    "latency": Scenario(latency, "s4", 20),
+    "compression": Scenario(compression, "s2-compressed", 18, rounds=2, megabytes=3072),
+    "throughput-by-partitions": Scenario(throughput_by_partitions, "s2-partitions", 18, rounds=2, megabytes=4096),
+    "java-clients": Scenario(java_clients, "s3", 45, megabytes=4096,
+                             note="The tools are the limit, so the generator repeats their loads, in batches of 128 KB. "
+                                  "It sends 1,000 records per second in place of EndToEndLatency."),
+    "librdkafka": Scenario(librdkafka, "s3-librdkafka", 10, megabytes=2048),
+    "transactions": Scenario(transactions, "s13", 38, rounds=2, megabytes=4096,
+                             note="A small transaction counts from when it was due to the end of its commit."),
+    "cold-reads": Scenario(cold_reads, "s6", 32, rounds=2, megabytes=4096),
+    "synchronous-writes": Scenario(synchronous_writes, "s5", 13, settings=("log.flush.interval.messages=1",)),
+    "wide-fetches": Scenario(wide_fetches, "s10", 190, rounds=1, kafka=Kafka.OWN),
+    "classic-groups": Scenario(classic_groups, "s11", 210, rounds=1, kafka=Kafka.OWN),
+    "idle-connections": Scenario(idle_connections, "s7", 35, kafka=Kafka.COLD),
+    "many-partitions": Scenario(many_partitions, "s9", 240, rounds=1, kafka=Kafka.COLD, megabytes=0),
+    "start": Scenario(start, "s12", 80, rounds=1, kafka=Kafka.COLD, megabytes=0, note="A round is the median of five starts."),
+    "crash-recovery": Scenario(crash_recovery, "s12-unflushed", 125, rounds=1, kafka=Kafka.COLD, megabytes=6144),
 }
-# These measure what begins with the process: they have no warm-up.
-FROM_THE_START = ("idle-connections", "many-partitions", "start", "crash-recovery")
-# What a scenario's broker is started with beside the usual.
-SETTINGS = {"synchronous-writes": ["log.flush.interval.messages=1"]}
-# Still accepted as arguments.
-OLD_NAMES = {
-    "s1": "records-100b",
-    "s2": "records-1kb",
-    "s2-small": "small-batches",
-    "s2-compressed": "compression",
-    "s2-partitions": "throughput-by-partitions",
-    "s3": "java-clients",
-    "s3-librdkafka": "librdkafka",
-    "s4": "latency",
-    "s5": "synchronous-writes",
-    "s6": "cold-reads",
-    "s7": "idle-connections",
-    "s8": "small-requests",
-    "s9": "many-partitions",
-    "s10": "wide-fetches",
-    "s11": "classic-groups",
-    "s12": "start",
-    "s12-unflushed": "crash-recovery",
-    "s13": "transactions",
-}
+# The rounds that a shared Kafka with the usual settings gets before its first scenario, whichever that is.
+WARMING = ("small-requests", "small-batches", "latency")
+
+
+def current_name(name):
+    return next((new for new, scenario in SCENARIOS.items() if scenario.old_name == name), name)
+
+
+def expected_seconds(names):
+    """{name: seconds} with the defaults. The first scenario on a shared Kafka includes its start and first warm-up."""
+    expected, warm = {}, set()
+    for name in names:
+        scenario = SCENARIOS[name]
+        expected[name] = scenario.round_seconds * scenario.rounds
+        if scenario.kafka is Kafka.SHARED:
+            expected[name] += scenario.round_seconds * (scenario.rounds + math.ceil(WARM_UP / scenario.round_seconds))
+            expected[name] += 0 if scenario.settings in warm else KAFKA_START_SECONDS + FIRST_WARM_UPS * WARM_UP
+            warm.add(scenario.settings)
+    return expected
