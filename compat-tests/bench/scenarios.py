@@ -29,8 +29,8 @@ CONSUME_PASSES = 3
 
 
 class Run:
-    """One round: a broker, the generator and others' clients pointed at it, and how long to load it. Only scenarios with a broker of
-    their own have a `warm_up`; the others are warmed by whole rounds. `megabytes` of memory are touched before each load."""
+    """One round: a broker, the generator and others' clients pointed at it, and how long to load it. `warm_up` is set for a broker that
+    serves only this round, and in the rounds that warm a shared Kafka. `megabytes` of memory are touched before each load."""
 
     def __init__(self, broker, generator, client, seconds, warm_up, megabytes, long):
         self.broker, self.seconds, self.warm_up, self.megabytes, self.long = broker, seconds, warm_up, megabytes, long
@@ -328,10 +328,10 @@ def crash_recovery(run):
 def transactions(run):
     """100 transactions of one record each second, and large ones without a pause, beside the same requests without transactions. Then
     Java's clients, which have limits of their own: kafka-producer-perf-test in transactions of 100 ms, and a loop with the small ones."""
-    small = ("transactions", *run.topic("small"), "--rate", 100, "--warm-up", 0)
-    # Creates the coordinator's topic.
-    run.generate(*small, "--seconds", 0.05, writes=False)
-    said, cost = run.generate(*small, "--seconds", run.seconds, writes=False)
+    small = ("transactions", *run.topic("small"), "--warm-up", 0)
+    # Creates the coordinator's topic. It runs at full speed, since the JVM compiles only what has been called thousands of times.
+    run.generate(*small, "--seconds", run.warm_up or 0.05, writes=False)
+    said, cost = run.generate(*small, "--rate", 100, "--seconds", run.seconds, writes=False)
     figures = {f"{what} {name}, ms": said[key][name] / 1000
                for what, key in (("commit", "commit_us"), ("small transaction", "latency_us")) for name in ("p50", "p99")}
     figures |= {"small transaction, CPU ms": cost / said["transactions"] * 1000}
@@ -389,7 +389,7 @@ SCENARIOS = {
                              note="The tools are the limit, so the generator repeats their loads, in batches of 128 KB. "
                                   "It sends 1,000 records per second in place of EndToEndLatency."),
     "librdkafka": Scenario(librdkafka, "s3-librdkafka", 10, megabytes=2048),
-    "transactions": Scenario(transactions, "s13", 38, rounds=2, megabytes=4096,
+    "transactions": Scenario(transactions, "s13", 44, rounds=2, megabytes=4096,
                              note="A small transaction counts from when it was due to the end of its commit."),
     "cold-reads": Scenario(cold_reads, "s6", 32, rounds=2, megabytes=4096),
     "synchronous-writes": Scenario(synchronous_writes, "s5", 13, settings=("log.flush.interval.messages=1",)),
