@@ -4,6 +4,7 @@
 //! the broker to start. Exit codes: 0 on success, 1 on failure, 2 for invalid arguments.
 
 mod cluster;
+mod faults;
 mod guidance;
 mod healthcheck;
 mod print;
@@ -53,6 +54,8 @@ enum Command {
     Completions { shell: clap_complete::Shell },
     /// Show the settings that a broker would start with.
     Config(print::Arguments),
+    /// Make a running broker fail on demand, and show what its clients have sent.
+    Faults(Box<faults::Arguments>),
     /// Check whether the broker on this computer serves requests. The exit code is the result.
     Healthcheck(healthcheck::Arguments),
     /// List the built-in tools of Kafka. Example: `ottla topics --list …`.
@@ -120,6 +123,8 @@ pub fn run(
             guidance::completions(shell, out).map(|()| 0).map_err(CommandError::from)
         }
         Some(Command::Config(arguments)) => print::run(arguments, out),
+        // `requests --follow` has to notice that its output is closed.
+        Some(Command::Faults(arguments)) => Ok(faults::run(&arguments, out.0, err)),
         Some(Command::Healthcheck(arguments)) => healthcheck::run(arguments, out),
         Some(Command::Tools) => {
             let listed = tools::names().try_for_each(|name| writeln!(out, "{name}"));

@@ -52,7 +52,7 @@ mod storage;
 mod streams_describe;
 mod streams_groups;
 mod syntax;
-mod table;
+pub(super) mod table;
 mod text_file;
 mod topics;
 mod topics_describe;

@@ -1,0 +1,192 @@
+//! Sends requests to the JSON API for failures on demand, over HTTP or HTTPS.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use bytes::Bytes;
+use clap::Args;
+use http_body_util::{BodyExt as _, Full, Limited};
+use hyper::header::{AUTHORIZATION, CONTENT_TYPE, HOST};
+use hyper::{Method, Request, StatusCode, Uri};
+use hyper_util::rt::TokioIo;
+use serde_json::Value;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::TcpStream;
+use tokio_rustls::TlsConnector;
+
+use crate::command_line::tools::client_security;
+use crate::security::tls::{self, ClientTls};
+use crate::sys::clock::within;
+
+const DEFAULT_URL: &str = "http://localhost:9404";
+const URL_VARIABLE: &str = "OTTLA_FAULTS_URL";
+const PASSWORD_VARIABLE: &str = "OTTLA_FAULTS_PASSWORD";
+const TOKEN_VARIABLE: &str = "OTTLA_FAULTS_TOKEN";
+
+/// Room for the recent requests of a cluster.
+const MAX_RESPONSE_BYTES: usize = 256 << 20;
+
+#[derive(Debug, Args)]
+#[command(next_help_heading = "Common options")]
+pub struct Connect {
+    /// HOST:PORT of the HTTP listener, or of the control address of `ottla cluster`. By default
+    /// $OTTLA_FAULTS_URL, or else localhost:9404. For TLS, begin with "https://".
+    #[arg(long, global = true, value_name = "URL")]
+    url: Option<String>,
+    /// A super user of a secured broker, with the password in $OTTLA_FAULTS_PASSWORD. Without one,
+    /// $OTTLA_FAULTS_TOKEN is sent if it is set.
+    #[arg(long, global = true, value_name = "NAME")]
+    user: Option<String>,
+    /// Property file with a client's ssl.* settings, for https.
+    #[arg(long, global = true, value_name = "FILE")]
+    command_config: Option<PathBuf>,
+    /// Seconds to wait for a response.
+    #[arg(long, global = true, value_name = "SECONDS", default_value_t = 60)]
+    timeout: u16,
+}
+
+#[derive(Debug, thiserror::Error)]
+pub enum CallError {
+    #[error("{0}")]
+    Usage(String),
+    #[error(
+        "No response from {0}: {1}. --url names the broker's ottla.http.listener, or the control \
+         address of `ottla cluster`."
+    )]
+    Unreachable(String, String),
+    #[error("{1}")]
+    Refused(StatusCode, String),
+}
+
+pub struct Client {
+    host: String,
+    port: u16,
+    tls: Option<Arc<ClientTls>>,
+    authorization: Option<String>,
+    timeout: Duration,
+}
+
+fn variable(name: &str) -> Option<String> {
+    std::env::var(name).ok()
+}
+
+/// Whether it uses TLS, its host, and its port.
+fn parse_url(text: &str) -> Option<(bool, String, u16)> {
+    let url: Uri = text.parse().ok()?;
+    let has_tls = match url.scheme_str() {
+        None | Some("http") => false,
+        Some("https") => true,
+        Some(_) => return None,
+    };
+    let host = url.host().filter(|host| !host.is_empty())?;
+    let is_bare = matches!(url.path(), "" | "/") && url.query().is_none() && !text.contains('@');
+    is_bare.then_some((has_tls, host.to_owned(), url.port_u16()?))
+}
+
+impl Client {
+    pub fn new(connect: &Connect) -> Result<Self, CallError> {
+        let usage = |text: &str| CallError::Usage(text.to_owned());
+        // An empty variable does not stand for the default: a script must not reset another broker.
+        let url = connect.url.clone().or_else(|| variable(URL_VARIABLE));
+        let (has_tls, host, port) = parse_url(url.as_deref().unwrap_or(DEFAULT_URL))
+            .ok_or_else(|| usage("The URL is not of the form [http:// or https://]HOST:PORT."))?;
+        let file = connect.command_config.as_deref();
+        let tls = match (has_tls, file) {
+            (true, _) => {
+                let security = client_security(Vec::new(), file, &["security.protocol=SSL".into()]);
+                security.map_err(CallError::Usage)?.1.tls
+            }
+            (false, Some(_)) => return Err(usage("--command-config needs a URL with https://.")),
+            (false, None) => None,
+        };
+        let authorization = match &connect.user {
+            Some(user) => {
+                let missing = || usage(&format!("--user needs the variable {PASSWORD_VARIABLE}."));
+                let password = variable(PASSWORD_VARIABLE).ok_or_else(missing)?;
+                Some(format!("Basic {}", STANDARD.encode(format!("{user}:{password}"))))
+            }
+            None => variable(TOKEN_VARIABLE).map(|token| format!("Bearer {}", token.trim())),
+        };
+        let timeout = Duration::from_secs(connect.timeout.into());
+        Ok(Self { host, port, tls, authorization, timeout })
+    }
+
+    /// Sends a request for a path below `/faults/`; returns the response if it is a success.
+    pub async fn call(
+        &self,
+        method: Method,
+        path: &str,
+        body: Option<Value>,
+    ) -> Result<Value, CallError> {
+        let address = format!("{}:{}", self.host, self.port);
+        let mut head = Request::builder().method(method).uri(format!("/faults/{path}"));
+        head = head.header(HOST, &address).header(CONTENT_TYPE, "application/json");
+        if let Some(authorization) = &self.authorization {
+            head = head.header(AUTHORIZATION, authorization);
+        }
+        let request = head.body(Full::from(body.map(|it| it.to_string()).unwrap_or_default()));
+        let request = request.map_err(|error| CallError::Usage(error.to_string()))?;
+        let response = within(self.timeout, self.send(request)).await;
+        let response = response.unwrap_or_else(|| Err(format!("none within {:?}", self.timeout)));
+        let (status, body) =
+            response.map_err(|cause| CallError::Unreachable(address.clone(), cause))?;
+        let reason = match serde_json::from_slice::<Value>(&body) {
+            Ok(json) if status.is_success() && json.is_object() => return Ok(json),
+            Ok(json) if json["error"].is_string() => {
+                json["error"].as_str().unwrap_or_default().into()
+            }
+            _ => {
+                let text = String::from_utf8_lossy(&body);
+                let start: String = text.trim().chars().take(200).collect();
+                format!("{address} responds with {status}: {start}")
+            }
+        };
+        Err(CallError::Refused(status, reason))
+    }
+
+    async fn send(&self, request: Request<Full<Bytes>>) -> Result<(StatusCode, Bytes), String> {
+        let socket = TcpStream::connect((self.host.trim_matches(['[', ']']), self.port)).await;
+        let socket = socket.map_err(|error| error.to_string())?;
+        let stream: Box<dyn Stream> = match &self.tls {
+            None => Box::new(socket),
+            Some(client) => {
+                let name = tls::server_name(&self.host).map_err(|error| error.to_string())?;
+                let stream = TlsConnector::from(client.config()).connect(name, socket).await;
+                Box::new(stream.map_err(|error| tls::explain_io(&error))?)
+            }
+        };
+        let connected = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await;
+        let (mut sender, connection) = connected.map_err(|error| error.to_string())?;
+        // Its error also ends the response.
+        tokio::spawn(connection);
+        let response = sender.send_request(request).await.map_err(|error| error.to_string())?;
+        let status = response.status();
+        let body = Limited::new(response.into_body(), MAX_RESPONSE_BYTES).collect().await;
+        Ok((status, body.map_err(|error| error.to_string())?.to_bytes()))
+    }
+}
+
+/// A connection with or without TLS.
+trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
+
+impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_url_has_a_host_and_a_port_and_nothing_else() {
+        assert_eq!(parse_url("localhost:9404"), Some((false, "localhost".into(), 9404)));
+        assert_eq!(parse_url("http://127.0.0.1:80/"), Some((false, "127.0.0.1".into(), 80)));
+        assert_eq!(parse_url("https://[::1]:1"), Some((true, "[::1]".into(), 1)));
+        for wrong in
+            ["", "host", ":1", "ftp://a:1", "http://a:1/b", "http://a:70000", "http://u:p@a:1"]
+        {
+            assert_eq!(parse_url(wrong), None, "{wrong}");
+        }
+    }
+}
