@@ -4,7 +4,9 @@ import math
 import re
 import statistics
 
-WIDTH, HEIGHT, LEFT, BOTTOM, TOP, RIGHT = 720, 380, 60, 40, 40, 190
+WIDTH, HEIGHT, LEFT, BOTTOM, TOP, RIGHT = 720, 380, 60, 40, 56, 130
+# A round has too few requests for more.
+LAST_PERCENTILE = 99.9
 NAMES = {"cold": "Kafka, cold", "kafka": "Kafka, warm", "ottla": "Ottla"}
 COLOURS = {"cold": "#d9a878", "kafka": "#b5651d", "ottla": "#1f6fb2"}
 
@@ -27,7 +29,7 @@ def chart(title, ticks, unit, series):
         at = y(10 ** power)
         parts.append(f'<path d="M{LEFT} {at:.1f}H{WIDTH - RIGHT}" stroke="#ddd"/><text x="{LEFT - 6}" y="{at + 4:.1f}" text-anchor="end">{10 ** power:g}</text>')
     parts += [f'<text x="{x(place):.1f}" y="{HEIGHT - BOTTOM + 16}" text-anchor="middle">{tick}</text>' for place, tick in enumerate(ticks)]
-    parts.append(f'<text x="8" y="{TOP - 6}">{unit}</text>')
+    parts.append(f'<text x="8" y="{TOP - 16}">{unit}</text>')
     for row, (name, colour, ys) in enumerate(series):
         line = " ".join(f"{x(place):.1f},{y(value):.1f}" for place, value in enumerate(ys) if value)
         style = f'fill="none" stroke="{colour}" stroke-width="2"'
@@ -40,7 +42,7 @@ def chart(title, ticks, unit, series):
 def median_curve(runs, name, what):
     """The median of each percentile over the runs."""
     curves = [run[name]["curves"][what] for run in runs if what in run.get(name, {"curves": ()})["curves"]]
-    return {str(points[0][0]): statistics.median(value for _, value in points) for points in zip(*curves)}
+    return {str(points[0][0]): statistics.median(value for _, value in points) for points in zip(*curves) if points[0][0] <= LAST_PERCENTILE}
 
 
 def latency(scenario, runs, what):
