@@ -15,11 +15,14 @@ pub struct MetadataLogView<'a> {
 }
 
 impl MetadataLogView<'_> {
-    /// Epoch of the last record that is only in a snapshot.
+    /// Epoch of the last record that is only in a snapshot, or a later one.
+    ///
+    /// After a restart the log begins with its first segment, where no snapshot may end. As in Kafka,
+    /// the next snapshot's epoch then counts, so that followers with older epochs get a snapshot.
     fn epoch_before_start(&self) -> LeaderEpoch {
         let start = self.log.log_start_offset();
-        let before = self.snapshots.keys().rev().find(|id| id.end_offset <= start);
-        before.map_or(LeaderEpoch(0), |id| id.epoch)
+        let next = self.snapshots.keys().find(|id| id.end_offset >= start);
+        next.filter(|_| start > Offset::ZERO).map_or(LeaderEpoch(0), |id| id.epoch)
     }
 }
 
