@@ -10,7 +10,7 @@ use tokio::net::TcpListener;
 use super::control::data_batch;
 use super::driver::Input;
 use super::metadata_log::{for_each_batch, newest_snapshot, replay_batch};
-use super::node::{Body, Found, Response};
+use super::node::{Body, FetchRequest, Found, Response};
 use super::snapshot_file::read_snapshot;
 use super::{
     FormatRequest, Loaded, MetadataLog, MetadataLogOptions, OpenError, PeerSettings, Raft,
@@ -301,6 +301,45 @@ async fn old_snapshots_and_the_log_before_them_are_deleted() {
     // The bootstrap snapshot is gone, too.
     assert_eq!(log.load().unwrap().records.len(), 0);
     assert_eq!(lines(&log), "snapshot a and b\nuntil 5 at 7\n");
+}
+
+#[tokio::test]
+async fn a_follower_with_a_deleted_epoch_gets_a_snapshot_also_after_a_restart() {
+    let rig = Rig::new();
+    rig.lead().await.close();
+    let restart = async || {
+        let retention = super::snapshots::Retention { bytes: 1, ms: -1 };
+        let options = MetadataLogOptions { retention, segment_bytes: 200, ..rig.options() };
+        let mut log = MetadataLog::open(options).unwrap();
+        log.load().unwrap();
+        lead(log, ME, endpoints(9093)).await.unwrap()
+    };
+    // The second epoch begins a new segment. The snapshot ends within a segment.
+    let raft = restart().await;
+    raft.append(&values(&["a", "b"]), Timestamp(5)).unwrap();
+    committed(&raft, 6).await;
+    let id = snapshot(&raft, 5, &["a"]);
+    raft.close();
+    let raft = restart().await;
+    assert!((3..5).contains(&raft.log_start().0));
+    let fetch = async |offset, last_epoch| {
+        let request = FetchRequest {
+            replica: ReplicaKey { id: BrokerId(2), directory: None },
+            epoch: raft.epoch,
+            offset: Offset(offset),
+            last_epoch: LeaderEpoch(last_epoch),
+            high_watermark: Offset(3),
+            max_wait: Duration::ZERO,
+        };
+        let response =
+            raft.fetch(&wire::fetch_request("cluster", &request, 1000), "CONTROLLER").await;
+        let body = wire::read_fetch_response(response, request.offset).response.body;
+        let Body::Fetch { found, .. } = body else { panic!("{body:?}") };
+        found
+    };
+    assert_eq!(fetch(9, 1).await, Found::Snapshot(id));
+    assert_eq!(fetch(9, 2).await, Found::Diverging { epoch: LeaderEpoch(2), end: Offset(6) });
+    assert_eq!(fetch(4, 2).await, Found::Records(Offset(4)));
 }
 
 #[tokio::test]
