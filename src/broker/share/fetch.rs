@@ -52,12 +52,14 @@ impl Delivery {
 /// `None` for a partition that is loading, or has too many records in flight.
 type Fetched = Option<Result<Delivery, ErrorCode>>;
 
-/// Returns a result for each partition. `may_wait` is asked before the first wait.
+/// Returns a result for each partition, or none if the member's session has ended. `may_wait` is
+/// asked before the first wait.
 pub async fn fetch(
     clock: &dyn Clock,
     partitions: &[Arc<LedPartition>],
     params: &FetchParams<'_>,
     may_wait: impl Fn() -> bool,
+    has_session: impl Fn() -> bool,
 ) -> Vec<Fetched> {
     let mut misses = CacheMisses::default();
     let mut waiting: Option<Waiting<'_>> = None;
@@ -67,6 +69,9 @@ pub async fn fetch(
         let is_last = now >= deadline;
         if let Some(waiting) = &mut waiting {
             waiting.was_woken |= waiting.fetch.reset();
+        }
+        if !has_session() {
+            return Vec::new();
         }
         let mut attempt = Attempt { params, now, misses: &mut misses, is_unfinished: false };
         let fetched = attempt.run(partitions, is_last);

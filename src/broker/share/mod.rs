@@ -127,6 +127,11 @@ impl ShareManager {
         self.registry.lock().sessions.advance(key, epoch, added, forgotten).map(read)
     }
 
+    /// True if the member has a session.
+    pub fn has_session(&self, key: &SessionKey) -> bool {
+        self.registry.lock().sessions.get_mut(key).is_some()
+    }
+
     /// Lets the session select the partitions of a response.
     ///
     /// # Errors

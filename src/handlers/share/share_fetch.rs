@@ -1,5 +1,8 @@
 //! ShareFetch: a member acquires records from the partitions of its session, and acknowledges those
-//! that it had. It waits for new records while its acknowledgements are stored.
+//! that it had.
+//!
+//! Unlike Kafka, it acquires only after its acknowledgements are stored. The response has to wait for
+//! them anyway, and locks that expire meanwhile would count as deliveries that no member has seen.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -60,9 +63,15 @@ async fn serve(
         }
         other => other?,
     };
-    let settings = shares.settings(context.broker, &key.group_id);
+    let mut settings = shares.settings(context.broker, &key.group_id);
     let size = partitions.len() + acknowledgements.len();
-    let commits = share_acknowledge::begin(context, &key, &settings, acknowledgements);
+    let mut acknowledged = Vec::new();
+    if !acknowledgements.is_empty() {
+        let commits = share_acknowledge::begin(context, &key, &settings, acknowledgements);
+        context.begin_wait(size);
+        acknowledged = share_acknowledge::finish(commits).await;
+        settings = shares.settings(context.broker, &key.group_id);
+    }
     let mut fetched = Vec::new();
     // A renewal must not wait while the locks run out again. Records for a client above its quota
     // would stay locked, so it is asked first.
@@ -72,10 +81,6 @@ async fn serve(
             meter.admit_fetch(fetched.iter().flat_map(|(_, it)| it).map(Delivery::bytes).sum());
         }
     }
-    if !commits.is_empty() {
-        context.begin_wait(size);
-    }
-    let acknowledged = share_acknowledge::finish(commits).await;
     match epoch {
         FINAL_EPOCH => shares.close_session(&key),
         _ => shares.finish_fetch(&key, |session| {
@@ -188,7 +193,9 @@ async fn fetch(
     }
     drop(image);
     if !led.is_empty() {
-        let results = share::fetch(&*broker.clock, &led, params, || context.begin_wait(size)).await;
+        let (may_wait, has_session) =
+            (|| context.begin_wait(size), || broker.shares.has_session(key));
+        let results = share::fetch(&*broker.clock, &led, params, may_wait, has_session).await;
         let results = ids.into_iter().zip(results).filter_map(|(id, result)| Some((id, result?)));
         // The Java client would throw. The next fetch tries to load the partition again.
         fetched.extend(

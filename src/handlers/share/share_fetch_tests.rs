@@ -240,6 +240,38 @@ fn waiting_members_get_what_others_leave_or_lose() {
 }
 
 #[test]
+fn a_fetch_acquires_only_after_its_acknowledgements_are_stored() {
+    let bench = Bench::start();
+    bench.produce(5);
+    let mut a = bench.member("a");
+    a.fetch();
+    bench.produce(5);
+    a.send(|request| {
+        let acknowledge_types = vec![RELEASE];
+        let all = AcknowledgementBatch { last_offset: 4, acknowledge_types, ..Default::default() };
+        request.topics[0].partitions[0].acknowledgement_batches = vec![all];
+    });
+    // Released records are available once that is stored; the new ones were before.
+    assert_eq!(acquired(&a.receive()), [(0, 4, 2), (5, 9, 1)]);
+}
+
+#[test]
+fn a_fetch_whose_session_has_ended_uses_up_no_delivery() {
+    let bench = Bench::start();
+    bench.produce(1);
+    let (mut a, mut b) = (bench.member("a"), bench.member("b"));
+    b.fetch();
+    a.send(|_| ());
+    assert!(attempts().any(|()| bench.node.parts().shares.figures().sessions == 2));
+    let mut other_connection = bench.member("a");
+    other_connection.send(|request| request.share_session_epoch = -1);
+    assert_eq!(other_connection.receive().error_code, 0);
+    bench.produce(1);
+    assert_eq!(a.receive().error_code, ErrorCode::ShareSessionNotFound.code());
+    assert_eq!(b.fetch(), [(1, 1, 1)]);
+}
+
+#[test]
 fn a_fetch_waits_for_its_minimum_without_holding_records() {
     let bench = Bench::start();
     let (mut a, mut b) = (bench.member("a"), bench.member("b"));
