@@ -1,7 +1,5 @@
 //! Eager and cooperative members with the classic protocol, whose group may be a consumer group.
 
-use std::time::Duration;
-
 use bytes::Bytes;
 
 use super::client::Answered;
@@ -18,9 +16,14 @@ use crate::protocol::messages::join_group_request::{JoinGroupRequest, JoinGroupR
 use crate::protocol::messages::join_group_response::JoinGroupResponse;
 use crate::protocol::messages::leave_group_request::{LeaveGroupRequest, MemberIdentity};
 use crate::protocol::messages::leave_group_response::LeaveGroupResponse;
+use crate::protocol::messages::offset_fetch_request::{
+    OffsetFetchRequest, OffsetFetchRequestGroup,
+};
+use crate::protocol::messages::offset_fetch_response::OffsetFetchResponse;
 use crate::protocol::messages::sync_group_request::{SyncGroupRequest, SyncGroupRequestAssignment};
 use crate::protocol::messages::sync_group_response::SyncGroupResponse;
 use crate::protocol::{ErrorCode, Message, Reader, Str, Writer};
+use crate::types::LeaderEpoch;
 
 const PROTOCOL_TYPE: &str = "consumer";
 const ASSIGNOR: &str = "by-turns";
@@ -38,12 +41,15 @@ impl Member {
                 group_instance_id: self.instance.clone(),
                 ..Default::default()
             };
+            let loaded_in = self.loaded_term().await;
             let asked_at = self.client.now();
             let answered = self.client.coordinate(self.group, 4, &request).await;
             let Some(Answered::<HeartbeatResponse> { response, is_stale }) = answered else {
                 return;
             };
-            if self.succeeds("Heartbeat", response.error_code) && !is_stale {
+            let is_loaded =
+                loaded_in.is_some() && loaded_in == self.client.coordinator_term(self.group);
+            if self.succeeds("Heartbeat", response.error_code) && !is_stale && is_loaded {
                 self.renew_lease(asked_at);
                 self.publish();
             }
@@ -55,11 +61,30 @@ impl Member {
         if self.protocol == (Protocol::Classic { is_cooperative: false }) {
             self.abandon();
         }
-        // A SyncGroup to a stable group does not extend the session, so the lease counts from the join.
-        let asked_at = self.client.now();
+        let is_new = self.id.is_empty();
         if let Some(joined) = self.join(existing.len()).await {
-            self.sync(&joined, existing, asked_at).await;
+            self.sync(&joined, existing).await;
         }
+        // As in Kafka, a static member replaces its predecessor without a rebalance. If that one had to
+        // revoke and join again, no real client knows it, and the partitions wait for the next rebalance.
+        if is_new && self.client.model.lock().static_revocations.contains(&self.epoch) {
+            self.joined_with = None;
+        }
+    }
+
+    /// The term of the coordinator, if it has loaded its groups. Until then it accepts any Heartbeat, as
+    /// in Kafka, even that of a member that was removed.
+    async fn loaded_term(&mut self) -> Option<LeaderEpoch> {
+        let term = self.client.coordinator_term(self.group);
+        if self.loaded_in != term {
+            let (group_id, topics) = (self.group.id().into(), Some(Vec::new()));
+            let groups = vec![OffsetFetchRequestGroup { group_id, topics, ..Default::default() }];
+            let request = OffsetFetchRequest { groups, ..Default::default() };
+            let Answered::<OffsetFetchResponse> { response, is_stale } =
+                self.client.coordinate(self.group, 9, &request).await?;
+            self.loaded_in = term.filter(|_| !is_stale && response.groups[0].error_code == 0);
+        }
+        self.loaded_in
     }
 
     fn succeeds(&mut self, api: &str, code: i16) -> bool {
@@ -99,6 +124,11 @@ impl Member {
             generation_id: if self.epoch > 0 { self.epoch } else { -1 },
             ..Default::default()
         });
+        // As in Kafka, neither a repeated JoinGroup nor a SyncGroup to a stable group extends the session.
+        // So the lease counts from the first attempt.
+        if self.last_join.0 != metadata {
+            self.last_join = (metadata.clone(), self.client.now());
+        }
         let name = ASSIGNOR.into();
         let request = JoinGroupRequest {
             group_id: self.group.id().into(),
@@ -123,7 +153,7 @@ impl Member {
         Some(response)
     }
 
-    async fn sync(&mut self, joined: &JoinGroupResponse, existing: Partitions, asked_at: Duration) {
+    async fn sync(&mut self, joined: &JoinGroupResponse, existing: Partitions) {
         let now_existing = partitions(&self.client.brokers.image(), ALL);
         let request = SyncGroupRequest {
             group_id: self.group.id().into(),
@@ -139,19 +169,20 @@ impl Member {
             },
             ..Default::default()
         };
+        if static_member_revokes(joined, &request.assignments) {
+            self.client.model.lock().static_revocations.insert(self.epoch);
+        }
         let answered = self.client.coordinate(self.group, 5, &request).await;
         let Some(Answered::<SyncGroupResponse> { response, is_stale }) = answered else { return };
         if !self.succeeds("SyncGroup", response.error_code) || is_stale {
             return;
         }
-        let assigned = extract::<ConsumerProtocolAssignment>(&response.assignment);
-        self.given =
-            flatten(assigned.assigned_partitions.iter().map(|it| (&it.topic, &it.partitions)));
+        self.given = assigned(&response.assignment);
         self.note(format!("is given {:?}", self.given));
         // A cooperative member joins again when it has revoked something.
         self.joined_with = self.belief.owned.is_subset(&self.given).then_some(existing);
         self.belief.owned.clone_from(&self.given);
-        self.renew_lease(asked_at);
+        self.renew_lease(self.last_join.1);
         self.publish();
     }
 
@@ -169,12 +200,8 @@ impl Member {
 
 /// Deals out the partitions in the order of the member ids, but none that another member still owns.
 fn assign(joined: &JoinGroupResponse, all: &Partitions) -> Vec<SyncGroupRequestAssignment> {
-    let mut members: Vec<(&Str, Partitions)> = Vec::new();
-    for member in &joined.members {
-        let owned = extract::<ConsumerProtocolSubscription>(&member.metadata).owned_partitions;
-        members
-            .push((&member.member_id, flatten(owned.iter().map(|it| (&it.topic, &it.partitions)))));
-    }
+    let mut members: Vec<_> =
+        joined.members.iter().map(|it| (&it.member_id, claimed(&it.metadata))).collect();
     members.sort_by_key(|(id, _)| id.to_string());
     let assignment = |(at, (id, _)): (usize, &(&Str, Partitions))| {
         let is_free =
@@ -195,6 +222,24 @@ fn assign(joined: &JoinGroupResponse, all: &Partitions) -> Vec<SyncGroupRequestA
         }
     };
     members.iter().enumerate().map(assignment).collect()
+}
+
+fn static_member_revokes(joined: &JoinGroupResponse, all: &[SyncGroupRequestAssignment]) -> bool {
+    joined.members.iter().filter(|it| it.group_instance_id.is_some()).any(|member| {
+        let own = all.iter().find(|it| it.member_id == member.member_id);
+        own.is_some_and(|it| !claimed(&member.metadata).is_subset(&assigned(&it.assignment)))
+    })
+}
+
+/// What a member says that it owns.
+fn claimed(subscription: &Bytes) -> Partitions {
+    let topics = extract::<ConsumerProtocolSubscription>(subscription).owned_partitions;
+    flatten(topics.iter().map(|it| (&it.topic, &it.partitions)))
+}
+
+fn assigned(assignment: &Bytes) -> Partitions {
+    let topics = extract::<ConsumerProtocolAssignment>(assignment).assigned_partitions;
+    flatten(topics.iter().map(|it| (&it.topic, &it.partitions)))
 }
 
 fn flatten<'a>(topics: impl Iterator<Item = (&'a Str, &'a Vec<i32>)>) -> Partitions {

@@ -19,7 +19,7 @@ use crate::simulation::cluster::brokers::Brokers;
 use crate::simulation::cluster::host::NODES;
 use crate::simulation::cluster::network::Network;
 use crate::simulation::connection::Connection;
-use crate::types::{BrokerId, TopicId};
+use crate::types::{BrokerId, LeaderEpoch, TopicId};
 
 #[derive(Clone)]
 pub struct Client {
@@ -78,6 +78,27 @@ impl Client {
         self.brokers.image().partition(topic, number)?.leader
     }
 
+    /// The leader epoch of a partition, if this broker leads it and knows that.
+    pub fn term(&self, node: BrokerId, (topic, number): Partition) -> Option<LeaderEpoch> {
+        let (newest, applied) = (self.brokers.image(), self.brokers.applied(node)?);
+        let (newest, applied) =
+            (newest.partition(topic, number)?, applied.partition(topic, number)?);
+        let is_leader = newest.leader == Some(node) && newest.leader_epoch == applied.leader_epoch;
+        is_leader.then_some(newest.leader_epoch)
+    }
+
+    /// The partition of a group's coordinator, once the topic exists.
+    fn shard(&self, group: Group) -> Option<Partition> {
+        let shards = self.brokers.image().topic(GROUP_TOPIC)?.partitions.len();
+        Some((GROUP_TOPIC, shard_of(group.id(), shards)?))
+    }
+
+    /// The [`Self::term`] of a group's coordinator.
+    pub fn coordinator_term(&self, group: Group) -> Option<LeaderEpoch> {
+        let shard = self.shard(group)?;
+        self.term(self.leader(shard)?, shard)
+    }
+
     /// The leader, or sometimes any broker, as with old metadata.
     pub fn route(&self, partition: Partition) -> BrokerId {
         let any = BrokerId(1 + self.below(NODES as u64) as i32);
@@ -101,15 +122,13 @@ impl Client {
         version: i16,
         request: &Q,
     ) -> Option<Answered<R>> {
-        let Some(shards) = self.brokers.image().topic(GROUP_TOPIC).map(|it| it.partitions.len())
-        else {
+        let Some(shard) = self.shard(group) else {
             // The first to ask has the topic created.
             let coordinator_keys = vec![group.id().into()];
             let request = FindCoordinatorRequest { coordinator_keys, ..Default::default() };
             let _: Option<FindCoordinatorResponse> = self.connection.call(4, &request).await;
             return None;
         };
-        let shard = (GROUP_TOPIC, shard_of(group.id(), shards)?);
         let term = || self.brokers.image().partition(shard.0, shard.1).map(|it| it.leader_epoch);
         let (node, before) = (self.route(shard), term());
         let response = self.call(node, version, request).await?;

@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::time::Duration;
 
+use bytes::Bytes;
+
 use super::client::{Answered, Client};
 use super::model::{Belief, Group, Partition, Partitions};
 use super::settings::Planted;
@@ -20,7 +22,7 @@ use crate::protocol::messages::offset_fetch_response::OffsetFetchResponse;
 use crate::protocol::{ErrorCode, Str};
 use crate::sys::clock::sleep;
 use crate::testing::fuzz::pick;
-use crate::types::BrokerId;
+use crate::types::{BrokerId, LeaderEpoch};
 
 /// For so long, new members of [`Group::Migrating`] prefer the same protocol.
 const MIGRATION_PERIOD: Duration = Duration::from_secs(12);
@@ -79,6 +81,10 @@ pub struct Member {
     pub heartbeat_interval: Duration,
     /// The partitions that existed when a classic member joined; none if it must join.
     pub joined_with: Option<Partitions>,
+    /// The subscription in its last JoinGroup, and when it first sent that.
+    pub last_join: (Bytes, Duration),
+    /// The term of the coordinator in which a classic member has seen it loaded.
+    pub loaded_in: Option<LeaderEpoch>,
     /// The migration policy does not admit its protocol.
     pub is_refused: bool,
     pub sessions: BTreeMap<BrokerId, Session>,
@@ -137,6 +143,8 @@ impl Member {
             sends_owned: true,
             heartbeat_interval: Duration::from_secs(1),
             joined_with: None,
+            last_join: Default::default(),
+            loaded_in: None,
             is_refused: false,
             sessions: BTreeMap::new(),
         };
@@ -263,8 +271,12 @@ impl Member {
             // Near the delivery limit a fetch has one record, so two in each heartbeat interval do
             // not finish a large batch in time.
             let end = self.client.now() + self.heartbeat_interval;
-            while self.client.is_calm() && self.holds_records() && self.client.now() < end {
+            let mut is_busy = true;
+            while self.client.is_calm() && is_busy && self.client.now() < end {
+                // A request that only acknowledges does not show whether more records are left.
+                is_busy = self.holds_records();
                 self.consume().await;
+                is_busy |= self.holds_records();
             }
             return;
         }

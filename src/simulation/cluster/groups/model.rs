@@ -60,6 +60,8 @@ struct Commits {
 pub struct Model {
     /// Members no longer misbehave, and topics stay as they are.
     pub is_calm: bool,
+    /// The generations in which a classic leader waits for the static member to revoke partitions.
+    pub static_revocations: BTreeSet<i32>,
     members: BTreeMap<Group, BTreeMap<usize, Belief>>,
     commits: BTreeMap<(Group, Partition), Commits>,
     last_offset: i64,

@@ -28,7 +28,6 @@ use crate::simulation::cluster::brokers::PATIENCE;
 use crate::sys::clock::within;
 use crate::testing::client::{decode, encode};
 use crate::testing::fuzz::pick;
-use crate::types::{BrokerId, LeaderEpoch};
 
 const VERSION: i16 = 2;
 const FINAL_EPOCH: i32 = -1;
@@ -303,21 +302,12 @@ impl Member {
         }
     }
 
-    /// The leader epoch of a partition, if this broker leads it and knows that.
-    fn term(&self, node: BrokerId, (topic, number): Partition) -> Option<LeaderEpoch> {
-        let (newest, applied) = (self.client.brokers.image(), self.client.brokers.applied(node)?);
-        let (newest, applied) =
-            (newest.partition(topic, number)?, applied.partition(topic, number)?);
-        let is_leader = newest.leader == Some(node) && newest.leader_epoch == applied.leader_epoch;
-        is_leader.then_some(newest.leader_epoch)
-    }
-
     async fn fetch(&self, session: &mut Session) -> Option<()> {
         let (client, node) = (&self.client, session.key.1);
         let decided = self.decide(session, false);
         let request = self.fetch_request(session, &decided);
         let terms: BTreeMap<_, _> =
-            session.partitions.iter().map(|it| (*it, self.term(node, *it))).collect();
+            session.partitions.iter().map(|it| (*it, client.term(node, *it))).collect();
         let asked_at = client.now();
         let response =
             self.exchange(session, &request, |it: &ShareFetchResponse| it.error_code).await?;
@@ -336,7 +326,7 @@ impl Member {
                 headers.map(|it| it.header().base_offset.0..it.header().next_offset().0).collect();
             // As in Kafka, a leader that was replaced delivers by its old state.
             let term = terms.get(&partition).copied().flatten();
-            let term = term.filter(|term| self.term(node, partition) == Some(*term));
+            let term = term.filter(|term| client.term(node, partition) == Some(*term));
             for (offset, _) in acquired(data) {
                 let place = (partition, offset);
                 if !sent.iter().any(|batch| batch.contains(&offset)) {
