@@ -203,6 +203,12 @@ impl FetchSessions {
         }
     }
 
+    /// The partitions of a stored session.
+    pub fn partitions(&self, id: i32) -> Option<Vec<PartitionKey>> {
+        let shared = self.cache.lock().get(id).map(Arc::clone)?;
+        Some(shared.lock().session.slots().map(|(_, entry)| entry.key.clone()).collect())
+    }
+
     fn close(&self, id: i32) {
         let closed = self.cache.lock().remove(id);
         drop(closed);
