@@ -45,6 +45,16 @@ pub(super) fn in_order(
     outcome
 }
 
+/// Does the same for batches that a rule of failures on demand has refused.
+pub fn remember_first_batches(context: &RequestContext<'_>, topics: &[TopicProduceData]) {
+    for topic in topics {
+        let batches = topic.partition_data.iter().filter_map(|part| identify(topic, part));
+        for (key, _) in batches.filter(|(_, header)| header.base_sequence == 0) {
+            context.broker.refused_first_batches.remember(key, context.received);
+        }
+    }
+}
+
 fn ends_with_new_metadata(error: ErrorCode) -> bool {
     matches!(
         error,

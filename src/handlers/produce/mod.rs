@@ -13,6 +13,7 @@ mod transactions;
 use std::sync::Arc;
 use std::time::Duration;
 
+pub use self::first_batches::remember_first_batches;
 use super::access::AuthorizedTopic;
 use super::duplicates::merge_topics;
 use super::produce::answer::{PartOutcome, TopicOutcomes};
