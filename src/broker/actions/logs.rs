@@ -24,6 +24,7 @@ const SLOW_DISK: &str = "the work on the logs goes on";
 
 /// The offsets of a partition after an action.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
 pub struct PartitionOffsets {
     /// The name of its topic.
     pub topic: String,
