@@ -14,6 +14,7 @@ mod cleaner;
 pub mod core;
 mod directories;
 mod failure;
+mod faults;
 mod follower;
 mod http_security;
 mod ignored_metadata;
@@ -62,6 +63,7 @@ use self::lifecycle::Registered;
 pub use self::start_error::StartError;
 use self::storage::Platform;
 use self::transports::SecureTransports;
+use crate::broker::faults::FaultState;
 use crate::broker::share_state::Persister;
 use crate::broker::tls::Tls;
 use crate::broker::{
@@ -242,6 +244,7 @@ impl Broker {
     /// nodes do not answer.
     pub async fn stop(self) {
         let node = self.core.parts.node_id;
+        self.stop_actions();
         self.membership.leave(&self.core.parts).await;
         for listener in self.clients {
             listener.stop(DRAIN_TIMEOUT).await;
@@ -357,6 +360,7 @@ fn parts(
         down_conversions: Default::default(),
         quotas: Quotas::new(&config),
         telemetry: Default::default(),
+        faults: FaultState::of(&config),
         requests: RequestMetrics::default(),
         metadata_answers: MetadataAnswers::default(),
         clock: platform.clock.clone(),
