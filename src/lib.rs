@@ -11,11 +11,14 @@
 //! [`Config`] takes the keys of Kafka's `server.properties`. Data outlives the broker: start another
 //! one with the same `log.dirs`, and topics, records and committed offsets are there.
 //!
+//! [`faults`] makes the broker fail on demand, to test what an application does then.
+//!
 //! The other modules are the parts of the program. How the broker works is described in
 //! `docs/architecture.md`, for those who want to change it.
 
 pub mod command_line;
 pub mod config;
+pub mod faults;
 pub mod logging;
 pub mod server;
 

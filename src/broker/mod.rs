@@ -8,6 +8,7 @@ pub mod batcher;
 pub mod down_conversions;
 pub mod entries;
 pub mod error_code;
+pub mod faults;
 pub mod fetch_sessions;
 mod first_batches;
 mod large_requests;
@@ -28,6 +29,7 @@ use uuid::Uuid;
 
 use self::authorizer::Authorizer;
 pub use self::down_conversions::DownConversions;
+use self::faults::FaultState;
 pub use self::fetch_sessions::FetchSessions;
 pub use self::first_batches::RefusedFirstBatches;
 pub use self::large_requests::LargeRequests;
@@ -112,6 +114,8 @@ pub struct BrokerParts {
     pub quotas: Quotas,
     /// The metrics that clients push.
     pub telemetry: Telemetry,
+    /// Rules and recent requests; `None` unless failures on demand are on.
+    pub faults: Option<Arc<FaultState>>,
     /// Counts and durations of requests.
     pub requests: RequestMetrics,
     /// Cached responses to Metadata.

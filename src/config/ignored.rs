@@ -108,7 +108,8 @@ pub fn of_key(config: &Config, key: &str, text: &str) -> Option<String> {
         if !is_supported(key) {
             return Some(format!("{}: ACLs are not enforced", not_yet(key)));
         }
-        let is_off = config.get(keys::AUTHORIZER_CLASS_NAME).is_empty();
+        let is_for_faults = key == SUPER_USERS && config.get(keys::OTTLA_FAULTS_ENABLE);
+        let is_off = config.get(keys::AUTHORIZER_CLASS_NAME).is_empty() && !is_for_faults;
         return is_off.then(|| format!("{key} has no effect without authorizer.class.name"));
     }
     if key == JAAS && is_supported(key) {

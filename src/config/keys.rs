@@ -260,6 +260,7 @@ keys! {
     OTTLA_CREATE_TOPICS: Option<String> = "ottla.create.topics",
     OTTLA_CREATE_TOPICS_FILE: Option<String> = "ottla.create.topics.file",
     OTTLA_FAILURE_DETECTION_ENABLE: bool = "ottla.failure.detection.enable",
+    OTTLA_FAULTS_ENABLE: bool = "ottla.faults.enable",
     OTTLA_HTTP_LISTENER: Option<String> = "ottla.http.listener",
     OTTLA_HTTP_LOGIN_LISTENER: Option<String> = "ottla.http.login.listener",
     OTTLA_HTTP_METRICS_LOGIN_ENABLE: bool = "ottla.http.metrics.login.enable",

@@ -20,6 +20,7 @@ mod controller_call;
 mod data_tests;
 mod duplicates;
 mod failover;
+mod faults;
 mod fetch;
 mod forwarding;
 mod groups;
@@ -186,7 +187,15 @@ pub fn handle(
 }
 
 #[inline]
-fn dispatch(call: Call, mut body: Reader, is_large: bool) -> PendingReply {
+fn dispatch(call: Call, body: Reader, is_large: bool) -> PendingReply {
+    if call.parts.faults.is_some() {
+        return faults::intercept(call, body, is_large);
+    }
+    serve(call, body, is_large)
+}
+
+#[inline]
+fn serve(call: Call, mut body: Reader, is_large: bool) -> PendingReply {
     let Some(row) = call.row() else { return Box::pin(std::future::ready(call.unserved())) };
     if row.flags.negotiates_version && !call.has_served_version() {
         return Box::pin(std::future::ready(call.unknown_api_versions()));

@@ -2,8 +2,8 @@
 //!
 //! `/health` succeeds when the process runs, `/ready` when the broker serves clients, reaches the
 //! active controller and has loaded its groups, `/metrics` returns the text format of Prometheus, and
-//! `/` is the page of [`view`]. The server has a thread of its own, so a scrape of thousands of
-//! partitions delays no clients.
+//! `/` is the page of [`view`]. `/faults/` has the API of [`faults`]. The server has a thread of its
+//! own, so a scrape of thousands of partitions delays no clients.
 //!
 //! On a secured broker the page needs a [`login`], and so can the metrics. With TLS, the port still
 //! answers `/health` and `/ready` in plain text, so that probes need no certificates.
@@ -15,6 +15,9 @@ mod clients;
 mod exporter;
 mod exposition;
 mod families;
+pub mod faults;
+#[cfg(test)]
+mod faults_tests;
 mod figures;
 mod groups;
 mod lag;
@@ -135,6 +138,8 @@ impl std::fmt::Debug for HttpState {
 /// Maximum size of a form of the page, in bytes.
 const FORM: usize = 256 << 10;
 
+const USE_HTTPS: &str = "use https; only /health and /ready do not\n";
+
 type Answer = Response<Full<Bytes>>;
 
 impl Http {
@@ -237,7 +242,7 @@ async fn serve(
     let slot = &Mutex::new(slot);
     let service = service_fn(move |request: Request<Incoming>| async move {
         let path = request.uri().path();
-        if path == "/metrics" || path.starts_with("/api/") {
+        if path == "/metrics" || path.starts_with("/api/") || faults::owns(path) {
             let moved = for_data.acquire(close).await;
             *slot.lock() = moved;
         }
@@ -276,6 +281,12 @@ impl HttpState {
 
     async fn answer(&self, request: Request<Incoming>, peer: Option<&Peer>) -> Answer {
         let (request, body) = request.into_parts();
+        if faults::owns(request.uri.path()) {
+            return match peer {
+                Some(peer) => faults::answer(self, peer, &request, body).await,
+                None => text(StatusCode::FORBIDDEN, USE_HTTPS),
+            };
+        }
         let mut form = None;
         if request.method == Method::POST && request.uri.path().starts_with("/api/") {
             let Ok(body) = Limited::new(body, FORM).collect().await else {
@@ -294,7 +305,7 @@ impl HttpState {
                 Ok(()) => text(StatusCode::OK, "ready\n"),
                 Err(reason) => text(StatusCode::SERVICE_UNAVAILABLE, format!("{reason}\n")),
             },
-            (_, None) => text(StatusCode::FORBIDDEN, "use https; only /health and /ready do not\n"),
+            (_, None) => text(StatusCode::FORBIDDEN, USE_HTTPS),
             ("/metrics", Some(peer)) => self.metrics(peer, &request.headers).await,
             (_, Some(peer)) => match self.view.answer(self, peer, &request, form).await {
                 Some(answer) => answer,

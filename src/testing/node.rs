@@ -53,6 +53,11 @@ impl Node {
         self.broker.as_ref().and_then(Broker::http_address).unwrap()
     }
 
+    /// Its failures on demand, which must be on.
+    pub fn faults(&self) -> crate::faults::Faults {
+        self.broker.as_ref().unwrap().faults().unwrap()
+    }
+
     /// Removes the files of a partition from the page cache, if the file system supports that.
     pub fn evict(&self, partition: &str) {
         let entries = std::fs::read_dir(self.directory.path().join("data").join(partition));

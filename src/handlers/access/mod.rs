@@ -17,6 +17,7 @@ mod tests;
 
 use std::sync::Arc;
 
+pub use self::refusals::Refusable;
 use super::RequestContext;
 use crate::broker::BrokerParts;
 use crate::broker::authorizer::{Action, CLUSTER_NAME, Operation, Purpose, ResourceType};

@@ -18,6 +18,7 @@ use super::super::Started;
 use super::super::login::{Logins, Peer};
 use super::Refusal;
 use crate::cluster::ClusterImage;
+use crate::config::ignored::SUPER_USERS;
 use crate::config::listeners::SecurityProtocol;
 use crate::config::{Config, keys};
 use crate::network::Principal;
@@ -52,6 +53,16 @@ pub async fn check(
 ) -> Result<User, Refusal> {
     // First, so that other sites cannot make a browser guess passwords.
     check_site(broker, headers)?;
+    identify(broker, logins, peer, headers).await
+}
+
+/// The sender of a request, who must log in if the broker is secured.
+pub async fn identify(
+    broker: &Started,
+    logins: &Logins,
+    peer: &Peer,
+    headers: &HeaderMap,
+) -> Result<User, Refusal> {
     if !needs_credentials(&broker.parts.config.current()) && !broker.security.certificates {
         return Ok(User { login: None, address: peer.address });
     }
@@ -67,20 +78,51 @@ fn check_site(broker: &Started, headers: &HeaderMap) -> Result<(), Refusal> {
     if !config.get(keys::OTTLA_HTTP_VIEW_ENABLE) {
         return forbidden("This page is switched off: ottla.http.view.enable is false.");
     }
-    let text = |name| headers.get(name).and_then(|value| value.to_str().ok());
-    let host = text(HOST).unwrap_or_default();
-    let origin = text(ORIGIN).map(|origin| origin.split_once("://").map_or("", |(_, host)| host));
-    if origin.is_some_and(|origin| origin != host) || !headers.contains_key(HEADER) {
+    if is_cross_origin(headers) || !headers.contains_key(HEADER) {
         return forbidden("Only the page of this broker can use this data.");
     }
-    match host.parse::<Authority>() {
-        Ok(host) if is_own(host.host(), &broker.parts.image.borrow()) => Ok(()),
-        _ => Err(Refusal::new(
+    let host = check_host(headers, Some(&broker.parts.image.borrow()));
+    host.map_err(|(status, reason)| Refusal::new(status, reason))
+}
+
+fn host(headers: &HeaderMap) -> &str {
+    headers.get(HOST).and_then(|value| value.to_str().ok()).unwrap_or_default()
+}
+
+/// True if a browser says that a page of another origin has sent the request.
+pub fn is_cross_origin(headers: &HeaderMap) -> bool {
+    headers.get(ORIGIN).is_some_and(|origin| {
+        let origin = origin.to_str().ok().and_then(|origin| origin.split_once("://"));
+        origin.is_none_or(|(_, origin)| origin != host(headers))
+    })
+}
+
+/// Refuses a host name that another site could own.
+pub fn check_host(
+    headers: &HeaderMap,
+    image: Option<&ClusterImage>,
+) -> Result<(), (StatusCode, &'static str)> {
+    match host(headers).parse::<Authority>() {
+        Ok(host) if is_own(host.host(), image) => Ok(()),
+        _ => Err((
             StatusCode::MISDIRECTED_REQUEST,
             "The broker does not know this host name, which could belong to another site. Use \
              localhost, an IP address, or a name in advertised.listeners.",
         )),
     }
+}
+
+/// Where there is a login, only `super.users` pass, with or without an authorizer.
+pub fn require_super_user(broker: &Started, user: &User) -> Result<(), Refusal> {
+    let Some(principal) = &user.login else { return Ok(()) };
+    let config = broker.parts.config.current();
+    let setting = config.others().find(|(name, ..)| *name == SUPER_USERS);
+    let mut users = setting.map_or("", |(_, text, _)| text).split(';');
+    if users.any(|it| it.trim().split_once(':') == Some((&*principal.kind, &*principal.name))) {
+        return Ok(());
+    }
+    let reason = format!("Failures on demand need a user in {SUPER_USERS}; {principal} is none.");
+    Err(Refusal::new(StatusCode::FORBIDDEN, reason))
 }
 
 fn needs_credentials(config: &Config) -> bool {
@@ -91,10 +133,11 @@ fn needs_credentials(config: &Config) -> bool {
 
 /// True for hosts that no stranger can give to a site: addresses, names without a dot or with a
 /// private ending, and those that brokers advertise.
-fn is_own(host: &str, image: &ClusterImage) -> bool {
+fn is_own(host: &str, image: Option<&ClusterImage>) -> bool {
     let host = host.trim_end_matches('.').to_ascii_lowercase();
     let is_advertised = || {
-        let mut endpoints = image.brokers.values().flat_map(|broker| &broker.endpoints);
+        let brokers = image.iter().flat_map(|image| image.brokers.values());
+        let mut endpoints = brokers.flat_map(|broker| &broker.endpoints);
         endpoints.any(|endpoint| endpoint.host.eq_ignore_ascii_case(&host))
     };
     host.trim_matches(['[', ']']).parse::<IpAddr>().is_ok()
@@ -133,10 +176,10 @@ mod tests {
         image.brokers.insert(BrokerId(1), std::sync::Arc::new(broker));
         for own in ["localhost", "127.0.0.1", "[::1]", "ottla", "a.localhost", "Kafka.Example.com."]
         {
-            assert!(is_own(own, &image), "{own}");
+            assert!(is_own(own, Some(&image)), "{own}");
         }
         for foreign in ["example.com", "127.0.0.1.example.com", "kafka.example.com.org"] {
-            assert!(!is_own(foreign, &image), "{foreign}");
+            assert!(!is_own(foreign, Some(&image)), "{foreign}");
         }
     }
 

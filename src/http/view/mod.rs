@@ -9,9 +9,10 @@
 //! [`Source::require`] or [`Source::allows`], for what it reads here and for what it asks a leader or
 //! coordinator.
 
-mod access;
+pub mod access;
 mod brokers;
 mod changes;
+mod faults;
 mod groups;
 mod local;
 mod overview;
@@ -128,13 +129,13 @@ impl Source<'_> {
 
 /// An error response.
 #[derive(Debug)]
-struct Refusal {
-    status: StatusCode,
-    reason: String,
+pub struct Refusal {
+    pub status: StatusCode,
+    pub reason: String,
 }
 
 impl Refusal {
-    fn new(status: StatusCode, reason: impl Into<String>) -> Self {
+    pub fn new(status: StatusCode, reason: impl Into<String>) -> Self {
         Self { status, reason: reason.into() }
     }
 
@@ -181,12 +182,7 @@ impl View {
                 (status, serde_json::json!({ "error": reason }).to_string().into())
             }
         };
-        let mut answer = answer(status, "application/json", json);
-        if status == StatusCode::UNAUTHORIZED {
-            // With Basic, browsers would show a dialog of their own, and keep the password.
-            answer.headers_mut().insert(WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"));
-        }
-        Some(answer)
+        Some(json_answer(status, json))
     }
 
     /// Ends the requests to this broker.
@@ -234,6 +230,7 @@ fn respond(source: &mut Source<'_>, name: &str, query: &str) -> Result<Vec<u8>, 
         "broker" => json(&brokers::describe(source, &parsed(query)?)?),
         "records" => json(&records::search(source, &parsed(query)?)?),
         "record" => json(&records::whole(source, &parsed(query)?)?),
+        "faults" => json(&faults::describe(source, &parsed(query)?)?),
         _ => Err(Refusal::not_found("There is no such data.")),
     }
 }
@@ -282,6 +279,15 @@ fn source(
     let mut client = Client::new(settings, Arc::clone(&broker.parts.clock), Box::new(|_| {}));
     client.set_address(broker.parts.node_id.0, own);
     Ok(Source { broker, user, image: Arc::clone(&broker.parts.image.borrow()), client })
+}
+
+pub fn json_answer(status: StatusCode, json: impl Into<hyper::body::Bytes>) -> Answer {
+    let mut answer = answer(status, "application/json", json);
+    if status == StatusCode::UNAUTHORIZED {
+        // With Basic, browsers would show a dialog of their own, and keep the password.
+        answer.headers_mut().insert(WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"));
+    }
+    answer
 }
 
 fn answer(status: StatusCode, kind: &'static str, body: impl Into<hyper::body::Bytes>) -> Answer {

@@ -32,6 +32,8 @@ pub struct Overview {
     user: Option<String>,
     /// The page may change topics and groups.
     writable: bool,
+    /// Failures on demand are on.
+    faults: bool,
 }
 
 #[derive(Serialize)]
@@ -86,6 +88,7 @@ pub fn overview(source: &Source<'_>) -> Overview {
         counters: sees_cluster.then(|| counters(source)),
         user: source.user.login.as_ref().map(ToString::to_string),
         writable: parts.config.current().get(keys::OTTLA_HTTP_VIEW_WRITE_ENABLE),
+        faults: parts.faults.is_some(),
     }
 }
 

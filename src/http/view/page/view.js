@@ -249,6 +249,7 @@ async function watch() {
     state.textContent = [
       user, `broker ${nodeId}`, overview.state.toLowerCase().replaceAll('_', ' '), counters && count(counters.connections, 'connection'),
     ].filter(Boolean).join(', ');
+    document.querySelectorAll('.faults').forEach(one => { one.hidden = !overview.faults; });
     const quorumLost = overview.controllerId === null;
     if (quorumLost) state.textContent += '. No active controller: this page may be out of date.';
     state.className = quorumLost ? 'alert' : '';
@@ -445,6 +446,34 @@ async function broker([id], query) {
   ];
 }
 
+async function faults(_, query) {
+  const { rules, requests } = await get('faults', { filter: query.get('filter') });
+  const given = (rule, names) => names.filter(name => name in rule).map(name => visible(`${name} ${rule[name]}`)).join(', ');
+  const effects = { disconnect: 'disconnect', lose_response: 'lose the response' };
+  return [
+    element('h2', {}, 'Rules'),
+    table([
+      ['Rule', one => one.id],
+      ['API', one => [one.api, element('small', {}, given(one, ['topic', 'partition', 'group', 'transactional_id', 'client_id']))]],
+      ['Effect', one => [one.error ?? effects[one.effect] ?? `delay by ${number(one.delay_ms)} ms`, element('small', {}, given(one, ['probability']))]],
+      ['Hits', one => one.times ? `${number(one.hits)} of ${number(one.times)}` : number(one.hits), 'number'],
+    ], rules, 'No rules.'),
+    element('h2', {}, 'Recent requests'),
+    element('div', { class: 'bar' }, filter('filter', query, 'Find API, client, topic, group or error')),
+    table([
+      ['Time', one => time(one.time_ms).slice(11), 'wide'],
+      ['Client', one => [visible(one.client_id), element('small', {}, one.address)]],
+      ['API', one => `${one.api} v${one.version}`],
+      ['Topics', one => [visible(one.topics.join(', ')), one.group !== null && element('small', {}, visible(`group ${one.group}`))], 'wide'],
+      ['Result', one => [
+        element('span', { class: one.error ? 'alert' : 'quiet' }, one.error ?? (one.responded ? 'ok' : '')),
+        element('small', {}, [one.rule && `rule ${one.rule}`, !one.responded && 'no response'].filter(Boolean).join(', ')),
+      ]],
+      ['Duration', one => `${one.duration_ms.toFixed(1)} ms`, 'number'],
+    ], requests, 'No requests.'),
+  ];
+}
+
 // --- Records
 
 function records(topic, partitions, query) {
@@ -637,7 +666,7 @@ function indented(json) {
 // --- Navigation
 
 // For each section the pages of all and of one.
-const SECTIONS = { topics: [topics, topic], groups: [groups, group], brokers: [brokers, broker] };
+const SECTIONS = { topics: [topics, topic], groups: [groups, group], brokers: [brokers, broker], faults: [faults] };
 
 // Shows the page of the current address. Input fields keep what was typed, unless the address is new.
 async function show(isNew = false) {

@@ -1,0 +1,133 @@
+//! Failures on demand, for tests of applications: rules that make requests fail, actions that cause
+//! what is rare, and a list of what clients have asked.
+//!
+//! Start a broker with `ottla.faults.enable`, and get its [`Faults`] from
+//! [`Broker::faults`](crate::Broker::faults). It needs no HTTP listener.
+//!
+//! ```
+//! use std::io::{Read, Write};
+//!
+//! use ottla::faults::{Effect, Rule};
+//! use ottla::{Broker, Config};
+//!
+//! # #[tokio::main]
+//! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+//! let directory = tempfile::tempdir()?;
+//! let broker = Broker::start(Config::from_overrides(&[
+//!     ("listeners", "PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:0"),
+//!     ("log.dirs", &directory.path().to_string_lossy()),
+//!     ("ottla.faults.enable", "true"),
+//! ])?)
+//! .await?;
+//! let faults = broker.faults()?;
+//! let rule = faults.add_rule(Rule::new("ApiVersions", Effect::LoseResponse).times(1))?;
+//!
+//! // Run the application here. This client asks for the supported APIs, and gets no response.
+//! let mut connection = std::net::TcpStream::connect(broker.addresses()[0])?;
+//! connection.write_all(&[0, 0, 0, 10, 0, 18, 0, 0, 0, 0, 0, 1, 0xff, 0xff])?;
+//! assert_eq!(connection.read(&mut [0; 4])?, 0);
+//!
+//! assert_eq!(faults.hits(rule)?, 1);
+//! assert_eq!(faults.requests()[0].rule, Some(rule));
+//! broker.stop().await;
+//! # Ok(())
+//! # }
+//! ```
+
+mod actions;
+pub(crate) mod json;
+
+use std::sync::{Arc, Weak};
+
+use tracing::info;
+
+use crate::broker::BrokerParts;
+pub use crate::broker::actions::PartitionOffsets;
+pub use crate::broker::faults::FaultError;
+use crate::broker::faults::FaultState;
+pub use crate::broker::faults::recent::RecentRequest;
+pub use crate::broker::faults::rule::{Effect, Rule};
+pub use crate::broker::faults::rule_set::RuleStatus;
+
+/// The rules, recent requests and actions of one broker. It does not keep the broker running.
+#[derive(Clone, Debug)]
+pub struct Faults {
+    state: Arc<FaultState>,
+    broker: Weak<BrokerParts>,
+}
+
+impl Faults {
+    pub(crate) fn of(broker: &Arc<BrokerParts>) -> Result<Self, FaultError> {
+        let state = broker.faults.clone().ok_or(FaultError::Disabled)?;
+        Ok(Self { state, broker: Arc::downgrade(broker) })
+    }
+
+    /// Adds a rule and returns its id. It applies to requests that arrive from now on. If several
+    /// rules would fire on a request, only the oldest does.
+    ///
+    /// # Errors
+    ///
+    /// If the rule is not valid, or there are 1000 already.
+    pub fn add_rule(&self, rule: Rule) -> Result<u64, FaultError> {
+        let description = json::rule(&rule);
+        let id = self.state.rules.lock().add(rule)?;
+        info!("Added rule {id}: {description}");
+        Ok(id)
+    }
+
+    /// All rules, the oldest first. One that is used up stays until it is removed.
+    pub fn rules(&self) -> Vec<RuleStatus> {
+        self.state.rules.lock().all()
+    }
+
+    /// The rule with this id.
+    ///
+    /// # Errors
+    ///
+    /// If there is no such rule.
+    pub fn rule(&self, id: u64) -> Result<RuleStatus, FaultError> {
+        self.state.rules.lock().get(id)
+    }
+
+    /// How often a rule has fired. A hit counts before the client can notice it.
+    ///
+    /// # Errors
+    ///
+    /// If there is no such rule.
+    pub fn hits(&self, id: u64) -> Result<u64, FaultError> {
+        self.rule(id).map(|status| status.hits)
+    }
+
+    /// Removes a rule, and returns it with its final hits.
+    ///
+    /// # Errors
+    ///
+    /// If there is no such rule.
+    pub fn remove_rule(&self, id: u64) -> Result<RuleStatus, FaultError> {
+        let status = self.state.rules.lock().remove(id)?;
+        info!("Removed rule {id} after {} hits", status.hits);
+        Ok(status)
+    }
+
+    /// Removes all rules.
+    pub fn clear_rules(&self) {
+        self.state.rules.lock().clear();
+        info!("Removed all rules");
+    }
+
+    /// The latest requests of clients in the order of their end: 10,000, or fewer if their names
+    /// exceed 4 MiB. A request is listed before its response is sent.
+    pub fn requests(&self) -> Vec<RecentRequest> {
+        self.requests_after(0)
+    }
+
+    /// Those of [`Self::requests`] with a greater id.
+    pub fn requests_after(&self, id: u64) -> Vec<RecentRequest> {
+        self.state.recent.lock().iter().filter(|request| request.id > id).cloned().collect()
+    }
+
+    /// Empties the list of requests.
+    pub fn clear_requests(&self) {
+        self.state.recent.lock().clear();
+    }
+}

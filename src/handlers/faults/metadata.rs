@@ -1,0 +1,74 @@
+//! Errors for topics in Metadata. The request is always served, because clients need the brokers.
+
+use std::collections::BTreeSet;
+
+use super::target::{Keep, Target};
+use crate::broker::authorizer::{Operation, ResourceType};
+use crate::broker::faults::rule::Part;
+use crate::handlers::RequestContext;
+use crate::protocol::messages::metadata_request::{MetadataRequest, MetadataRequestTopic};
+use crate::protocol::messages::metadata_response::MetadataResponseTopic;
+use crate::protocol::{ErrorCode, Str};
+
+/// First version in which an empty list means no topic instead of all.
+const EMPTY_IS_NONE: i16 = 1;
+/// First version with an error code for the whole response (KIP-1102).
+const ERROR_CODE_FROM: i16 = 13;
+
+fn is_for_all(request: &MetadataRequest, version: i16) -> bool {
+    request.topics.as_ref().is_none_or(|topics| topics.is_empty() && version < EMPTY_IS_NONE)
+}
+
+impl Target for MetadataRequest {
+    fn retain(&mut self, _: i16, keep: Keep<'_>) -> bool {
+        let Some(topics) = &mut self.topics else { return false };
+        topics.retain(|it| {
+            keep(Part { topic: it.name.as_deref(), topic_id: it.topic_id, ..Part::default() })
+        });
+        !topics.is_empty()
+    }
+
+    fn failed(&self, version: i16, error: ErrorCode) -> Self::Response {
+        let topics = self.topics.iter().flatten().map(|topic| MetadataResponseTopic {
+            error_code: error.code(),
+            name: Some(topic.name.clone().unwrap_or_default()),
+            topic_id: topic.topic_id,
+            ..Default::default()
+        });
+        let is_whole = error == ErrorCode::RebootstrapRequired && version >= ERROR_CODE_FROM;
+        let error_code = if is_whole { error.code() } else { 0 };
+        Self::Response { topics: topics.collect(), error_code, ..Default::default() }
+    }
+
+    fn merge(served: &mut Self::Response, failed: Self::Response) {
+        let mut names: BTreeSet<_> = failed.topics.iter().map(|it| it.name.clone()).collect();
+        names.insert(Some(Str::default()));
+        served.topics.retain(|topic| !names.contains(&topic.name));
+        served.topics.extend(failed.topics);
+        served.error_code = failed.error_code;
+    }
+
+    fn expanded(&self, context: &RequestContext<'_>) -> Option<Self> {
+        if !is_for_all(self, context.api_version) {
+            return None;
+        }
+        let (image, client) = (context.image(), context.connection);
+        let visible = image.topics.keys().filter(|name| {
+            let (operation, kind) = (Operation::Describe, ResourceType::Topic);
+            context.broker.allows(&client.principal, client.peer.ip(), operation, kind, name)
+        });
+        let topics = visible
+            .map(|name| MetadataRequestTopic { name: Some(name.into()), ..Default::default() });
+        Some(Self { topics: Some(topics.collect()), ..Default::default() })
+    }
+
+    fn rest(mut self, version: i16, _: ErrorCode, keep: Keep<'_>) -> Option<Self> {
+        if !is_for_all(&self, version) && !self.retain(version, keep) && version < EMPTY_IS_NONE {
+            // This version cannot ask for no topic. None has an empty name, and `merge` removes it.
+            let nameless =
+                MetadataRequestTopic { name: Some(Str::default()), ..Default::default() };
+            self.topics = Some(vec![nameless]);
+        }
+        Some(self)
+    }
+}

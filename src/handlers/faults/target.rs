@@ -1,0 +1,242 @@
+//! What rules need to know about an API, and the table of the APIs that they apply to.
+
+use std::io;
+
+use bytes::Bytes;
+
+use super::{Header, cannot_inject};
+use crate::broker::faults::rule::Part;
+use crate::config::keys;
+use crate::handlers::{Call, RequestContext};
+use crate::network::Reply;
+use crate::protocol::apis::Api;
+use crate::protocol::messages::requests;
+use crate::protocol::request::RequestError;
+use crate::protocol::{Chunk, ErrorCode, Message, Reader, Request, Writer, response};
+
+/// Is called for each part of a request, and returns whether it stays.
+pub type Keep<'k> = &'k mut dyn FnMut(Part<'_>) -> bool;
+
+/// A request that rules can make fail.
+pub trait Target: Request + Clone + Send + 'static {
+    /// False if it can only fail as a whole.
+    const IS_DIVISIBLE: bool = true;
+
+    /// Removes parts, and returns whether any are left.
+    fn retain(&mut self, version: i16, keep: Keep<'_>) -> bool;
+
+    /// The response in which all its parts have this error, in the fields in which Kafka has it.
+    fn failed(&self, version: i16, error: ErrorCode) -> Self::Response;
+
+    /// Adds the response for failed parts to that for the rest.
+    fn merge(served: &mut Self::Response, failed: Self::Response) {
+        *served = failed;
+    }
+
+    /// The request with all its parts, if it concerns some that it does not name.
+    fn expanded(&self, _context: &RequestContext<'_>) -> Option<Self> {
+        None
+    }
+
+    /// What is still carried out if the parts that do not stay get this error.
+    fn rest(mut self, version: i16, _error: ErrorCode, keep: Keep<'_>) -> Option<Self> {
+        self.retain(version, keep).then_some(self)
+    }
+
+    /// Lets the broker remember that it has refused all parts of this request.
+    fn note_refusal(&self, _context: &RequestContext<'_>) {}
+
+    fn has_response(&self) -> bool {
+        true
+    }
+
+    fn is_of_follower(&self) -> bool {
+        false
+    }
+}
+
+/// How a request fails.
+pub enum Failure {
+    Whole(Reply),
+    /// The bodies of a request for the parts that are served, and of a response for the others.
+    Partial {
+        rest: Bytes,
+        failed: Bytes,
+    },
+}
+
+/// A request of any API, so that the step is compiled once.
+pub trait Parsed: Send {
+    fn for_each_part(&mut self, visit: &mut dyn FnMut(Part<'_>));
+    fn has_response(&self) -> bool;
+    fn is_of_follower(&self) -> bool;
+    fn fail(
+        self: Box<Self>,
+        call: &Call,
+        error: ErrorCode,
+        fails: &dyn Fn(Part<'_>) -> bool,
+    ) -> Failure;
+}
+
+struct Typed<Q> {
+    request: Q,
+    expanded: Option<Q>,
+    version: i16,
+}
+
+impl<Q: Target> Parsed for Typed<Q> {
+    fn for_each_part(&mut self, visit: &mut dyn FnMut(Part<'_>)) {
+        self.expanded.as_mut().unwrap_or(&mut self.request).retain(self.version, &mut |part| {
+            visit(part);
+            true
+        });
+    }
+
+    fn has_response(&self) -> bool {
+        self.request.has_response()
+    }
+
+    fn is_of_follower(&self) -> bool {
+        self.request.is_of_follower()
+    }
+
+    fn fail(
+        self: Box<Self>,
+        call: &Call,
+        error: ErrorCode,
+        fails: &dyn Fn(Part<'_>) -> bool,
+    ) -> Failure {
+        let Self { request, expanded, version } = *self;
+        if !Q::IS_DIVISIBLE {
+            return Failure::Whole(call.reply(&mut request.failed(version, error)));
+        }
+        let mut failing = expanded.unwrap_or_else(|| request.clone());
+        failing.retain(version, &mut |part| fails(part));
+        failing.note_refusal(&call.context());
+        let mut failed = failing.failed(version, error);
+        match request.rest(version, error, &mut |part| !fails(part)) {
+            None if failing.has_response() => Failure::Whole(call.reply(&mut failed)),
+            None => Failure::Whole(Reply::Close),
+            Some(rest) => match (encode(&rest, version), encode(&failed, version)) {
+                (Ok(rest), Ok(failed)) => Failure::Partial { rest, failed },
+                (Err(error), _) | (_, Err(error)) => Failure::Whole(cannot_inject(Q::API, &error)),
+            },
+        }
+    }
+}
+
+fn encode(message: &impl Message, version: i16) -> io::Result<Bytes> {
+    let mut writer = Writer::new();
+    message.encode(&mut writer, version).map_err(io::Error::other)?;
+    Ok(writer.into_bytes())
+}
+
+type Parse = fn(&Call, &mut Reader) -> Result<Box<dyn Parsed>, RequestError>;
+
+/// The functions that depend on the types of an API.
+#[derive(Clone, Copy)]
+pub struct Codec {
+    pub parse: Parse,
+    /// Reads the body of a response in a version.
+    pub first_error: fn(&mut Reader, i16) -> Option<i16>,
+    /// Reads the bodies of the responses for the served and the failed parts.
+    pub merge: fn(Header, Reader, Reader) -> io::Result<Vec<Chunk>>,
+}
+
+fn parse<Q: Target>(call: &Call, body: &mut Reader) -> Result<Box<dyn Parsed>, RequestError> {
+    let unstable = || call.parts.config.current().get(keys::UNSTABLE_API_VERSIONS_ENABLE);
+    let request: Q = call.header.body(body, unstable)?;
+    let expanded = request.expanded(&call.context());
+    Ok(Box::new(Typed { request, expanded, version: call.header.api_version }))
+}
+
+fn merge<Q: Target>(
+    header: Header,
+    mut served: Reader,
+    mut failed: Reader,
+) -> io::Result<Vec<Chunk>> {
+    if !Q::IS_DIVISIBLE {
+        return Err(io::ErrorKind::Unsupported.into());
+    }
+    let decode = |body| Q::Response::decode(body, header.version).map_err(io::Error::other);
+    let mut merged = decode(&mut served)?;
+    Q::merge(&mut merged, decode(&mut failed)?);
+    response::encode(Q::API, header.version, header.correlation_id, &merged)
+        .map_err(io::Error::other)
+}
+
+/// The first code that is not 0 at a path through lists.
+macro_rules! first_error {
+    ($value:ident, $code:ident) => {
+        ($value.$code != 0).then_some($value.$code)
+    };
+    ($value:ident, $list:ident $(. $rest:ident)+) => {
+        $value.$list.iter().find_map(|element| first_error!(element, $($rest).+))
+    };
+}
+
+/// Each row has APIs, and the paths to the error codes in their responses.
+macro_rules! codecs {
+    ($($($api:ident)+ => $paths:tt)+) => {
+        /// `None` for an API that rules do not apply to.
+        pub fn codec(api: Api) -> Option<Codec> {
+            match api {
+                $($(Api::$api => Some(codec!($api, $paths)),)+)+
+                _ => None,
+            }
+        }
+    };
+}
+
+macro_rules! codec {
+    ($api:ident, [$($($field:ident).+),+]) => {
+        Codec {
+            parse: parse::<requests::$api>,
+            first_error: |body, version| {
+                let response = <requests::$api as Request>::Response::decode(body, version).ok()?;
+                [$(first_error!(response, $($field).+)),+].into_iter().flatten().next()
+            },
+            merge: merge::<requests::$api>,
+        }
+    };
+}
+
+codecs! {
+    Produce => [responses.partition_responses.error_code]
+    Fetch ShareAcknowledge AlterPartitionReassignments AlterShareGroupOffsets =>
+        [error_code, responses.partitions.error_code]
+    ShareFetch =>
+        [error_code, responses.partitions.error_code, responses.partitions.acknowledge_error_code]
+    ListOffsets OffsetCommit TxnOffsetCommit OffsetForLeaderEpoch DeleteRecords DescribeProducers =>
+        [topics.partitions.error_code]
+    Metadata => [error_code, topics.error_code, topics.partitions.error_code]
+    DescribeTopicPartitions => [topics.error_code, topics.partitions.error_code]
+    OffsetDelete DescribeQuorum => [error_code, topics.partitions.error_code]
+    OffsetFetch => [
+        error_code, topics.partitions.error_code,
+        groups.error_code, groups.topics.partitions.error_code
+    ]
+    DescribeShareGroupOffsets => [groups.error_code, groups.topics.partitions.error_code]
+    DeleteShareGroupOffsets => [error_code, responses.error_code]
+    FindCoordinator => [error_code, coordinators.error_code]
+    LeaveGroup => [error_code, members.error_code]
+    AddPartitionsToTxn => [results_by_topic_v3_and_below.results_by_partition.partition_error_code]
+    DescribeTransactions => [transaction_states.error_code]
+    DescribeGroups ConsumerGroupDescribe ShareGroupDescribe StreamsGroupDescribe =>
+        [groups.error_code]
+    CreateTopics => [topics.error_code]
+    DeleteTopics AlterConfigs IncrementalAlterConfigs => [responses.error_code]
+    CreatePartitions DeleteGroups DescribeConfigs CreateAcls AlterUserScramCredentials =>
+        [results.error_code]
+    DescribeLogDirs DescribeUserScramCredentials UpdateFeatures => [error_code, results.error_code]
+    DeleteAcls => [filter_results.error_code]
+    AlterClientQuotas => [entries.error_code]
+    AlterReplicaLogDirs => [results.partitions.error_code]
+    ElectLeaders => [error_code, replica_election_results.partition_result.error_code]
+    ApiVersions JoinGroup SyncGroup Heartbeat ListGroups ConsumerGroupHeartbeat ShareGroupHeartbeat
+    StreamsGroupHeartbeat StreamsGroupTopologyDescriptionUpdate InitProducerId AddOffsetsToTxn EndTxn
+    ListTransactions ListConfigResources DescribeCluster AddRaftVoter RemoveRaftVoter
+    UnregisterBroker UnregisterController ListPartitionReassignments DescribeAcls
+    DescribeClientQuotas CreateDelegationToken RenewDelegationToken ExpireDelegationToken
+    DescribeDelegationToken GetTelemetrySubscriptions PushTelemetry => [error_code]
+}

@@ -1,0 +1,76 @@
+//! Requests that fail as a whole, with the responses that access denial has for them. `[P]`
+
+use super::target::{Keep, Target};
+use crate::broker::faults::rule::Part;
+use crate::handlers::access::Refusable;
+use crate::protocol::ErrorCode;
+use crate::protocol::messages::requests;
+
+macro_rules! with_error_code {
+    ($($api:ident)+) => {
+        $(impl Refusable for requests::$api {
+            fn refused(&self, _: i16, error: ErrorCode) -> Self::Response {
+                Self::Response { error_code: error.code(), ..Default::default() }
+            }
+        })+
+    };
+}
+
+// No access rule refuses these as a whole.
+with_error_code! {
+    ApiVersions ListGroups ListTransactions GetTelemetrySubscriptions PushTelemetry
+    CreateDelegationToken RenewDelegationToken ExpireDelegationToken DescribeDelegationToken
+}
+
+macro_rules! whole {
+    ($($api:ident)+ => |$request:pat_param| $part:expr) => {
+        $(impl Target for requests::$api {
+            const IS_DIVISIBLE: bool = false;
+
+            fn retain(&mut self, _: i16, keep: Keep<'_>) -> bool {
+                let $request = &*self;
+                keep($part)
+            }
+
+            fn failed(&self, version: i16, error: ErrorCode) -> Self::Response {
+                self.refused(version, error)
+            }
+        })+
+    };
+}
+
+whole! {
+    JoinGroup SyncGroup Heartbeat LeaveGroup OffsetDelete ConsumerGroupHeartbeat ShareGroupHeartbeat
+    AlterShareGroupOffsets DeleteShareGroupOffsets StreamsGroupHeartbeat
+    StreamsGroupTopologyDescriptionUpdate
+    => |request| Part { group: Some(&request.group_id), ..Part::default() }
+}
+
+whole!(ShareFetch => |request| Part { group: request.group_id.as_deref(), ..Part::default() });
+
+whole! {
+    InitProducerId
+    => |request| Part { transactional_id: request.transactional_id.as_deref(), ..Part::default() }
+}
+
+whole! {
+    EndTxn => |request| Part { transactional_id: Some(&request.transactional_id), ..Part::default() }
+}
+
+whole! {
+    AddOffsetsToTxn => |request| Part {
+        group: Some(&request.group_id),
+        transactional_id: Some(&request.transactional_id),
+        ..Part::default()
+    }
+}
+
+whole! {
+    ApiVersions ListGroups ListTransactions ListConfigResources DescribeCluster DescribeQuorum
+    AddRaftVoter RemoveRaftVoter UpdateFeatures UnregisterBroker UnregisterController DescribeLogDirs
+    AlterReplicaLogDirs ElectLeaders AlterPartitionReassignments ListPartitionReassignments
+    DescribeAcls CreateAcls DeleteAcls DescribeClientQuotas AlterClientQuotas
+    DescribeUserScramCredentials AlterUserScramCredentials CreateDelegationToken RenewDelegationToken
+    ExpireDelegationToken DescribeDelegationToken GetTelemetrySubscriptions PushTelemetry
+    => |_| Part::default()
+}
