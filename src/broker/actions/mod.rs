@@ -23,8 +23,8 @@ use crate::protocol::messages::describe_quorum_request::{
 use crate::sys::clock::within;
 use crate::types::{BrokerId, Offset};
 
-/// Maximum duration of an action. It is less than that of an HTTP request.
-const TIMEOUT: Duration = Duration::from_secs(25);
+/// Maximum duration of an action. The HTTP server gives up later, with a less helpful error.
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// How long an action waits for another node, which a test may have paused.
 const PEER_TIMEOUT: Duration = Duration::from_secs(1);

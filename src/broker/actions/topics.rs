@@ -3,6 +3,7 @@
 //! They run on the active controller, and then wait until the other brokers show the change.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use ottla_groups::Quoted;
 use tokio::task::JoinSet;
@@ -28,6 +29,9 @@ use crate::sys::tasks::blocking;
 use crate::types::{BrokerId, TopicId};
 
 const NO_QUORUM: &str = "the controllers have no majority";
+
+/// How long the move of a leader waits for a replica that is not in sync yet.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Number of topics in one deletion; the controller limits the records of a command.
 const TOPICS_PER_DELETION: usize = 5000;
@@ -123,11 +127,21 @@ pub async fn move_leader(
     in_time(NO_QUORUM, async {
         let at = PartitionRef { topic: topic.into(), partition };
         let mut to = to.map(BrokerId);
+        let patience_ends = parts.clock.monotonic() + CATCH_UP_TIMEOUT;
         let leader = loop {
             check_active(parts).await?;
             let image = parts.controller.image();
             let registration = find_partition(&image, &at)?;
-            let leader = *to.insert(successor(&image, &at, registration, to)?);
+            let leader = match successor(&image, &at, registration, to) {
+                Err(ActionError::Conflict(_))
+                    if is_catching_up(&image, registration)
+                        && parts.clock.monotonic() < patience_ends =>
+                {
+                    sleep(RETRY_DELAY).await;
+                    continue;
+                }
+                leader => *to.insert(leader?),
+            };
             match elect(parts, &at, registration, leader).await {
                 Ok(()) => break leader,
                 Err(error) => check_retriable(&error).await?,
@@ -142,6 +156,12 @@ pub async fn move_leader(
         Ok(leader.0)
     })
     .await
+}
+
+/// True if a replica on a running broker is not in sync, as just after a restart.
+fn is_catching_up(image: &ClusterImage, registration: &PartitionRegistration) -> bool {
+    let mut behind = registration.replicas.iter().filter(|id| !registration.isr.contains(id));
+    behind.any(|id| image.broker(*id).is_some_and(|broker| broker.is_active()))
 }
 
 fn successor(
