@@ -21,6 +21,7 @@ use crate::testing::client::Client;
 use crate::types::{DirectoryId, ProducerEpoch, ProducerId};
 
 const UNKNOWN_MEMBER: i16 = 25;
+const GROUP_NOT_FOUND: i16 = 69;
 
 /// A node that can be stopped and started.
 struct Rig {
@@ -406,6 +407,20 @@ fn a_reset_leaves_only_the_topics_at_start() {
     assert!(attempts().any(|()| directories() == 3), "those of `t` and the metadata log");
     rig.restart();
     assert_eq!((rig.topics().len(), rig.append("t", "key")), (1, 0));
+}
+
+#[test]
+fn after_a_reset_the_members_of_a_consumer_group_are_told_to_join_again() {
+    for (is_enabled, told) in [("true", UNKNOWN_MEMBER), ("false", GROUP_NOT_FOUND)] {
+        let rig =
+            Rig::start_in(tempfile::tempdir().unwrap(), &[("ottla.faults.enable", is_enabled)]);
+        rig.await_coordinators();
+        let epoch = rig.call(1, &consumer_heartbeat(0)).member_epoch;
+        rig.run(reset(rig.parts())).unwrap();
+        rig.await_coordinators();
+        assert_eq!(rig.call(1, &consumer_heartbeat(epoch)).error_code, told);
+        assert_eq!(rig.call(1, &consumer_heartbeat(0)).error_code, 0);
+    }
 }
 
 #[test]

@@ -109,6 +109,16 @@ macro_rules! kind_commands {
 pub(super) use kind_commands;
 
 impl Command {
+    /// True for the heartbeats of consumer, share and streams groups.
+    pub fn is_modern_heartbeat(&self) -> bool {
+        matches!(
+            self,
+            Self::Consumer(consumer::Command::ConsumerHeartbeat(_))
+                | Self::Share(share::Command::ShareHeartbeat(_))
+                | Self::Streams(streams::Command::StreamsHeartbeat(_))
+        )
+    }
+
     /// The group of the command; `None` if it concerns all groups.
     pub fn group(&self) -> Option<&Arc<str>> {
         match self {

@@ -10,7 +10,7 @@ use ottla_groups::{Context, Kind, Settings, Topic, Topics};
 
 use super::settings::group_settings;
 use crate::cluster::{self, Change, ClusterImage, ResourceType};
-use crate::config::Config;
+use crate::config::{Config, keys};
 use crate::replicated::Now;
 use crate::sys::hash::HashMap;
 
@@ -43,6 +43,11 @@ impl Metadata {
 
     pub fn is_of(&self, image: &Arc<ClusterImage>, config: &Arc<Config>) -> bool {
         Arc::ptr_eq(&self.image, image) && Arc::ptr_eq(&self.config, config)
+    }
+
+    /// True if a test can reset the broker, which removes groups that have members.
+    pub fn allows_resets(&self) -> bool {
+        self.config.get(keys::OTTLA_FAULTS_ENABLE)
     }
 
     /// Follows the changes up to this image and configuration.

@@ -393,7 +393,11 @@ impl Machine for GroupMachine {
     fn decide(&mut self, now: Now, ticket: Ticket, command: Command) -> Out {
         self.staged = None;
         let group = command.group().cloned();
+        let is_heartbeat = command.is_modern_heartbeat();
         let mut out = self.carry_out(now, ticket, command);
+        if let Some(id) = group.as_ref().filter(|_| is_heartbeat) {
+            self.let_rejoin_after_reset(id, &mut out);
+        }
         if out.records.is_empty() && out.rests_on.is_none() {
             let slot = group.and_then(|id| self.groups.get(&id));
             out.rests_on = slot.map(|slot| slot.written);

@@ -51,6 +51,18 @@ impl GroupMachine {
         )
     }
 
+    /// In Kafka a group never disappears under its members, so they take `GROUP_ID_NOT_FOUND` for
+    /// fatal. After a reset they must join again instead.
+    pub(super) fn let_rejoin_after_reset(&self, id: &str, out: &mut Out) {
+        if let [(_, Answer::Failed(error))] = &mut out.answers[..]
+            && error.code == ErrorCode::GroupIdNotFound
+            && !self.groups.contains_key(id)
+            && self.environment.metadata().allows_resets()
+        {
+            error.code = ErrorCode::UnknownMemberId;
+        }
+    }
+
     fn change(
         &mut self,
         (now, ticket, id): (Now, Ticket, &Arc<str>),
