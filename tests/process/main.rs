@@ -18,6 +18,7 @@ use tempfile::TempDir;
 #[path = "../../src/testing/client.rs"]
 #[expect(dead_code, reason = "other tests use the rest")]
 mod client;
+mod cluster;
 
 use client::Client;
 

@@ -1,0 +1,313 @@
+//! The control address: the JSON API for failures on demand, for all nodes together.
+//!
+//! It outlives any node. Rules and recent requests are in the [`Ledger`], actions on processes happen
+//! here, and other actions go to the node that can do them. The nodes check bodies and credentials.
+
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use http_body_util::{BodyExt as _, Full, Limited};
+use hyper::body::Incoming;
+use hyper::header::{AUTHORIZATION, CONTENT_TYPE, HeaderValue};
+use hyper::http::request;
+use hyper::server::conn::http1;
+use hyper::service::service_fn;
+use hyper::{Method, Request, Response, StatusCode};
+use hyper_util::rt::{TokioIo, TokioTimer};
+use rustix::process::Signal;
+use serde::Deserialize;
+use serde_json::{Value, json};
+use tokio::net::TcpListener;
+use tokio::sync::{Mutex, Semaphore};
+
+use super::ledger::Ledger;
+use super::peer::{Caller, Refusal};
+use super::processes::{Processes, State};
+use crate::http::faults::{MAX_BODY_BYTES, check_site};
+use crate::sys::clock::{sleep, within};
+
+const NODE_ACTIONS: [&str; 4] = ["kill-node", "pause-node", "resume-node", "restart-node"];
+
+/// Maximum number of connections that are served at a time; others wait.
+const MAX_CONNECTIONS: usize = 64;
+
+/// Maximum time for a client to send the head of its request, and then the body.
+const READ_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Maximum time of an action. A node gives up earlier, and has the better error.
+const ACTION_TIMEOUT: Duration = Duration::from_secs(40);
+
+/// Maximum time of a connection.
+const TIMEOUT: Duration = Duration::from_secs(90);
+
+/// A node that is restarted is killed if it does not stop within this time.
+const STOP_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Pause before a node is asked again, or a connection is accepted after an error.
+const RETRY_DELAY: Duration = Duration::from_millis(10);
+
+pub struct Control {
+    processes: Arc<Processes>,
+    /// Also held while a node is paused or killed, so that none is asked that will not respond.
+    ledger: Mutex<Ledger>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct NodeAction {
+    node: i64,
+}
+
+impl Control {
+    pub fn new(processes: Arc<Processes>) -> Arc<Self> {
+        Arc::new(Self { processes, ledger: Mutex::default() })
+    }
+
+    pub async fn serve(self: Arc<Self>, listener: TcpListener) {
+        let control = Arc::clone(&self);
+        // Learns whether a login is needed, in case that no node is left when the first client comes.
+        tokio::spawn(async move {
+            let Self { processes, ledger } = &*control;
+            processes.are_ready(1).await;
+            let caller = Caller { layout: &processes.layout, authorization: None };
+            let _ = ledger.lock().await.authorize(processes, caller).await;
+        });
+        let slots = Arc::new(Semaphore::new(MAX_CONNECTIONS));
+        while let Ok(slot) = Arc::clone(&slots).acquire_owned().await {
+            let Ok((stream, _)) = listener.accept().await else {
+                sleep(RETRY_DELAY).await;
+                continue;
+            };
+            let control = Arc::clone(&self);
+            // In a task of its own, so that a client that disconnects leaves nothing half done.
+            let service = service_fn(move |request| {
+                let response = tokio::spawn(Arc::clone(&control).respond(request));
+                async { Ok::<_, Infallible>(json_response(response.await.unwrap_or_else(failed))) }
+            });
+            tokio::spawn(async move {
+                let mut server = http1::Builder::new();
+                server.keep_alive(false).max_buf_size(MAX_BODY_BYTES);
+                server.timer(TokioTimer::new()).header_read_timeout(READ_TIMEOUT);
+                within(TIMEOUT, server.serve_connection(TokioIo::new(stream), service)).await;
+                drop(slot);
+            });
+        }
+    }
+
+    async fn respond(self: Arc<Self>, request: Request<Incoming>) -> Result<Value, Refusal> {
+        let (request, body) = request.into_parts();
+        let body = within(READ_TIMEOUT, Limited::new(body, MAX_BODY_BYTES).collect()).await;
+        let body = body.and_then(Result::ok).ok_or_else(|| {
+            let reason = format!("The body can have at most {MAX_BODY_BYTES} bytes.");
+            Refusal::new(StatusCode::PAYLOAD_TOO_LARGE, reason)
+        })?;
+        check_site(&request, None).map_err(|(status, reason)| Refusal::new(status, reason))?;
+        let authorization = request.headers.get(AUTHORIZATION);
+        let caller = Caller { layout: &self.processes.layout, authorization };
+        self.ledger.lock().await.authorize(&self.processes, caller).await?;
+        let late =
+            || Err(Refusal::unavailable("No result in time: the cluster may lack running nodes."));
+        within(ACTION_TIMEOUT, self.route(caller, &request, body.to_bytes()))
+            .await
+            .unwrap_or_else(late)
+    }
+
+    async fn route(
+        &self,
+        caller: Caller<'_>,
+        request: &request::Parts,
+        body: Bytes,
+    ) -> Result<Value, Refusal> {
+        let (processes, ledger) = (&*self.processes, || self.ledger.lock());
+        let Some(path) = request.uri.path().strip_prefix("/faults/") else {
+            let reason = "The control address has only the routes below /faults/.";
+            return Err(Refusal::new(StatusCode::NOT_FOUND, reason));
+        };
+        let segments: Vec<_> = path.split('/').collect();
+        let query = request.uri.query().filter(|query| !query.is_empty());
+        let after = query.map_or(Some(0), |query| query.strip_prefix("after=")?.parse().ok());
+        let done = |()| json!({});
+        match (request.method.as_str(), &segments[..], query, after) {
+            ("GET", ["nodes"], None, _) => Ok(json!({ "nodes": processes.describe() })),
+            ("GET", ["rules", id @ ..], None, _) if id.len() <= 1 => {
+                let mut ledger = ledger().await;
+                ledger.sync(processes, caller).await?;
+                let all = || Ok(json!({ "rules": ledger.rules() }));
+                id.first().map_or_else(all, |id| ledger.rule(id))
+            }
+            ("POST", ["rules"], None, _) => ledger().await.add_rule(processes, caller, body).await,
+            ("DELETE", ["rules"], None, _) => {
+                ledger().await.clear_rules(processes, caller).await.map(done)
+            }
+            ("DELETE", ["rules", id], None, _) => {
+                ledger().await.remove_rule(processes, caller, id).await
+            }
+            ("GET", ["requests"], _, Some(after)) => {
+                let mut ledger = ledger().await;
+                ledger.collect_requests(processes, caller, &processes.running()).await?;
+                Ok(json!({ "requests": ledger.requests_after(after) }))
+            }
+            ("DELETE", ["requests"], None, _) => {
+                ledger().await.clear_requests(processes, caller).await.map(done)
+            }
+            ("POST", ["actions", name], None, _) if NODE_ACTIONS.contains(name) => {
+                self.act_on_node(caller, name, &body).await.map(done)
+            }
+            (_, ["nodes"], ..) => Err(wrong_use("GET")),
+            (_, ["actions", name], ..) if NODE_ACTIONS.contains(name) => Err(wrong_use("POST")),
+            ("POST", ["actions", "run-retention" | "run-compaction"], None, _) => {
+                self.ask_all(caller, request, body).await
+            }
+            ("POST", ["actions", "reset"], None, _) => {
+                let response = self.ask_one(caller, request, body).await?;
+                let mut ledger = ledger().await;
+                ledger.clear_rules(processes, caller).await?;
+                ledger.clear_requests(processes, caller).await.map(|()| response)
+            }
+            // Also all that is invalid, for which the nodes have the error.
+            _ => self.ask_one(caller, request, body).await.map_err(with_own_choices),
+        }
+    }
+
+    /// Passes a request to the node that is responsible. If that is down, its successor is awaited.
+    async fn ask_one(
+        &self,
+        caller: Caller<'_>,
+        request: &request::Parts,
+        body: Bytes,
+    ) -> Result<Value, Refusal> {
+        let path = request.uri.path_and_query().map_or("/", |path| path.as_str());
+        loop {
+            let running = self.processes.running();
+            if running.is_empty() {
+                return Err(Refusal::unavailable("No node is running."));
+            }
+            for node in running {
+                match caller.send(node, request.method.clone(), path, body.clone()).await {
+                    Ok(Some(response)) => return Ok(response),
+                    Err(refusal) if refusal.status != StatusCode::MISDIRECTED_REQUEST => {
+                        return Err(refusal);
+                    }
+                    _ => {}
+                }
+            }
+            sleep(RETRY_DELAY).await;
+        }
+    }
+
+    /// Passes an action on logs to all running nodes, and lists the partitions that they lead.
+    async fn ask_all(
+        &self,
+        caller: Caller<'_>,
+        request: &request::Parts,
+        body: Bytes,
+    ) -> Result<Value, Refusal> {
+        let mut partitions = None;
+        for node in self.processes.running() {
+            match caller.send(node, Method::POST, request.uri.path(), body.clone()).await {
+                Ok(Some(response)) => {
+                    let led = response["partitions"].as_array().into_iter().flatten().cloned();
+                    partitions.get_or_insert_with(Vec::new).extend(led);
+                }
+                Err(refusal) if refusal.status != StatusCode::MISDIRECTED_REQUEST => {
+                    return Err(refusal);
+                }
+                _ => {}
+            }
+        }
+        let mut partitions = partitions.ok_or_else(|| Refusal::unavailable("No leader runs."))?;
+        partitions.sort_by_key(|it| (it["topic"].to_string(), it["partition"].as_i64()));
+        Ok(json!({ "partitions": partitions }))
+    }
+
+    async fn act_on_node(
+        &self,
+        caller: Caller<'_>,
+        name: &str,
+        body: &[u8],
+    ) -> Result<(), Refusal> {
+        let processes = &*self.processes;
+        let NodeAction { node } = serde_json::from_slice(body).map_err(|error| {
+            let reason = format!("The body is not like {{\"node\": 1}}: {error}.");
+            Refusal::new(StatusCode::BAD_REQUEST, reason)
+        })?;
+        let id = processes.ids().find(|id| i64::from(*id) == node).ok_or_else(|| {
+            let reason = format!("There is no node {node}, but 1 to {}.", processes.ids().end());
+            Refusal::new(StatusCode::NOT_FOUND, reason)
+        })?;
+        let mut ledger = self.ledger.lock().await;
+        let state = processes.state(id);
+        if state == State::Running && name != "resume-node" {
+            // A node that hangs must still be killed.
+            if ledger.collect_requests(processes, caller, &[id]).await.is_ok() {
+                let _ = ledger.sync_node(processes, caller, id).await;
+            }
+        }
+        match (name, state) {
+            ("pause-node", State::Running) => processes.pause(id).await,
+            ("resume-node", State::Paused) => {
+                processes.resume(id);
+                ledger.sync_node(processes, caller, id).await?;
+            }
+            ("kill-node", State::Running | State::Paused) => {
+                processes.tell_to_end(id, Signal::KILL);
+                processes.ended(id, STOP_TIMEOUT).await;
+            }
+            ("restart-node", _) => {
+                processes.tell_to_end(id, Signal::TERM);
+                drop(ledger);
+                self.restart(caller, id).await?;
+            }
+            _ => {
+                let reason = format!("Node {id} is {}.", state.name());
+                return Err(Refusal::new(StatusCode::CONFLICT, reason));
+            }
+        }
+        Ok(())
+    }
+
+    /// Waits until the node serves, unless too few run for that.
+    async fn restart(&self, caller: Caller<'_>, id: u16) -> Result<(), Refusal> {
+        let processes = &*self.processes;
+        processes.ended(id, STOP_TIMEOUT).await;
+        let failed = |reason| Refusal::unavailable(format!("Node {id} does not start: {reason}"));
+        processes.start(id).map_err(|error| failed(error.to_string()))?;
+        processes.are_ready(processes.ids().len() / 2 + 1).await;
+        if processes.state(id) == State::Failed {
+            return Err(failed(processes.last_error(id).unwrap_or_default()));
+        }
+        self.ledger.lock().await.sync(processes, caller).await
+    }
+}
+
+fn wrong_use(method: &str) -> Refusal {
+    let reason = format!("This route has the method {method}, and no query.");
+    Refusal::new(StatusCode::METHOD_NOT_ALLOWED, reason)
+}
+
+/// Adds what only the control address has to a node's list of actions or routes.
+fn with_own_choices(refusal: Refusal) -> Refusal {
+    let reason = refusal.body["error"].as_str().unwrap_or_default();
+    let own = match reason {
+        _ if reason.starts_with("There is no action") => NODE_ACTIONS.join(", "),
+        _ if reason.starts_with("There is no route") => "/faults/nodes".to_owned(),
+        _ => return refusal,
+    };
+    Refusal::new(refusal.status, format!("{reason} A cluster also has: {own}."))
+}
+
+fn failed(error: tokio::task::JoinError) -> Result<Value, Refusal> {
+    Err(Refusal::new(StatusCode::INTERNAL_SERVER_ERROR, error.to_string()))
+}
+
+fn json_response(outcome: Result<Value, Refusal>) -> Response<Full<Bytes>> {
+    let (status, body) = outcome.map_or_else(|it| (it.status, it.body), |it| (StatusCode::OK, it));
+    let mut response = Response::new(Full::from(body.to_string()));
+    *response.status_mut() = status;
+    let headers = response.headers_mut();
+    headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
+    headers.insert("x-content-type-options", HeaderValue::from_static("nosniff"));
+    response
+}

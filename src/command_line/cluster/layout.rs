@@ -1,0 +1,177 @@
+//! The addresses, files and settings of the nodes.
+
+use std::fmt::Write as _;
+use std::io;
+use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::path::PathBuf;
+
+use socket2::{Domain, Socket, Type};
+
+use super::Arguments;
+use crate::command_line::CommandError;
+use crate::config::listeners::parse_address;
+use crate::config::{Key, keys};
+use crate::sys::random::Random;
+
+/// Distance between the port for clients and that for controllers.
+const CONTROLLER_PORTS: u16 = 1000;
+
+/// The beginning of the name of a temporary directory.
+pub const TEMPORARY_PREFIX: &str = "ottla-cluster-";
+
+/// The addresses of one node, as HOST:PORT.
+pub struct Addresses {
+    pub address: String,
+    controller: String,
+    pub http: Option<String>,
+}
+
+pub struct Layout {
+    pub directory: PathBuf,
+    pub is_temporary: bool,
+    /// In the order of their ids, which begin with 1.
+    pub nodes: Vec<Addresses>,
+    /// The control address, if failures on demand are enabled.
+    pub control: Option<TcpListener>,
+    overrides: Vec<(String, String)>,
+    _reserved: Vec<Socket>,
+}
+
+impl Layout {
+    pub fn new(arguments: &Arguments) -> Result<Self, CommandError> {
+        let control = bind_control(arguments)?;
+        let needs_http = arguments.json || control.is_some();
+        let mut reserved = Vec::new();
+        let mut nodes = Vec::new();
+        for index in 0..arguments.nodes {
+            let mut address = |distance: u16| match arguments.port {
+                0 => reserve(&mut reserved).map(|port| format!("127.0.0.1:{port}")),
+                first => Ok(format!("localhost:{}", first + distance + index)),
+            };
+            let (address, controller) = (address(0)?, address(CONTROLLER_PORTS)?);
+            let given = http_listener(arguments, index);
+            let http = match given.as_deref().map_or(Some("127.0.0.1"), |it| it.strip_suffix(":0"))
+            {
+                Some(host) if needs_http => Some(format!("{host}:{}", reserve(&mut reserved)?)),
+                _ => given,
+            };
+            nodes.push(Addresses { address, controller, http });
+        }
+        // Elsewhere a node could not bind its port beside the reservation.
+        if !cfg!(target_os = "linux") {
+            reserved.clear();
+        }
+        let directory = if arguments.temporary {
+            let unique = Random::from_system().uuid().simple();
+            std::env::temp_dir().join(format!("{TEMPORARY_PREFIX}{unique}"))
+        } else {
+            arguments.directory.clone()
+        };
+        let (is_temporary, overrides) = (arguments.temporary, arguments.overrides.clone());
+        Ok(Self { directory, is_temporary, nodes, control, overrides, _reserved: reserved })
+    }
+
+    pub fn node(&self, id: u16) -> &Addresses {
+        &self.nodes[usize::from(id - 1)]
+    }
+
+    /// The properties file of a node; its log output has another extension.
+    pub fn file(&self, id: u16) -> PathBuf {
+        self.directory.join(format!("node-{id}.properties"))
+    }
+
+    /// False if clients may need TLS or a login.
+    pub fn is_plaintext(&self) -> bool {
+        !self.overrides.iter().any(|(key, _)| key == "listener.security.protocol.map")
+    }
+
+    pub fn properties(&self, id: u16) -> String {
+        let voters = (1..).zip(&self.nodes).map(|(id, node)| format!("{id}@{}", node.controller));
+        let Addresses { address, controller, http } = self.node(id);
+        let listeners = format!("PLAINTEXT://{address},CONTROLLER://{controller}");
+        let replicas = self.nodes.len().min(3);
+        let in_sync = replicas.div_ceil(2);
+        let mut text = format!(
+            "process.roles=broker,controller\nnode.id={id}\ncontroller.quorum.voters={}\n\
+             listeners={listeners}\nadvertised.listeners={listeners}\n\
+             controller.listener.names=CONTROLLER\nlog.dirs={}\n",
+            voters.collect::<Vec<_>>().join(","),
+            self.directory.join(format!("node-{id}")).display(),
+        );
+        for (key, value) in [
+            ("default.replication.factor", replicas),
+            ("min.insync.replicas", in_sync),
+            ("offsets.topic.replication.factor", replicas),
+            ("transaction.state.log.replication.factor", replicas),
+            ("transaction.state.log.min.isr", in_sync),
+            ("share.coordinator.state.topic.replication.factor", replicas),
+            ("share.coordinator.state.topic.min.isr", in_sync),
+        ] {
+            // Writing to a string cannot fail.
+            let _ = writeln!(text, "{key}={value}");
+        }
+        let http_key = keys::OTTLA_HTTP_LISTENER.name;
+        let others = self.overrides.iter().filter(|(key, _)| key != http_key).cloned();
+        for (key, value) in others.chain(http.clone().map(|it| (http_key.to_owned(), it))) {
+            let _ = writeln!(text, "{}={}", escaped(&key), escaped(&value));
+        }
+        text
+    }
+}
+
+/// Text as a properties file needs it.
+fn escaped(text: &str) -> String {
+    text.replace('\\', "\\\\").replace('\n', "\\n").replace('\r', "\\r")
+}
+
+fn given<'a>(arguments: &'a Arguments, name: &str) -> Option<&'a String> {
+    arguments.overrides.iter().rfind(|(key, _)| key == name).map(|(_, value)| value)
+}
+
+fn is_true(arguments: &Arguments, key: Key<bool>) -> bool {
+    given(arguments, key.name).is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
+}
+
+/// The address of a node for HTTP. A port that is given is that of the first node.
+fn http_listener(arguments: &Arguments, index: u16) -> Option<String> {
+    let own = arguments.http_port.map(|port| format!("localhost:{port}"));
+    let first = given(arguments, keys::OTTLA_HTTP_LISTENER.name).cloned().or(own)?;
+    let port = parse_address(&first).and_then(|(_, port)| port.checked_add(index));
+    match first.rsplit_once(':').zip(port) {
+        Some(((host, first), port)) if first != "0" => Some(format!("{host}:{port}")),
+        _ => Some(first),
+    }
+}
+
+fn bind_control(arguments: &Arguments) -> Result<Option<TcpListener>, CommandError> {
+    let refused = |text: &str| Err(CommandError::Refused(text.to_owned()));
+    if !is_true(arguments, keys::OTTLA_FAULTS_ENABLE) {
+        return match arguments.control_port {
+            Some(_) => refused("--control-port needs --override ottla.faults.enable=true"),
+            None => Ok(None),
+        };
+    }
+    if is_true(arguments, keys::OTTLA_HTTP_SSL_ENABLE) {
+        return refused(
+            "the control address for ottla.faults.enable has no TLS, and cannot be used with \
+             ottla.http.ssl.enable",
+        );
+    }
+    let port = arguments.control_port.unwrap_or(0);
+    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port)).map_err(|error| {
+        CommandError::Refused(format!("cannot listen on 127.0.0.1:{port}: {error}"))
+    })?;
+    listener.set_nonblocking(true)?;
+    Ok(Some(listener))
+}
+
+/// Returns a free port. The socket does not listen, so a node can bind the port as well, but the
+/// system gives it to nobody else, even while that node is down.
+fn reserve(reserved: &mut Vec<Socket>) -> io::Result<u16> {
+    let socket = Socket::new(Domain::IPV4, Type::STREAM, None)?;
+    socket.bind(&SocketAddr::from((Ipv4Addr::LOCALHOST, 0)).into())?;
+    socket.set_reuse_address(true)?;
+    let address = socket.local_addr()?.as_socket().ok_or(io::ErrorKind::AddrNotAvailable)?;
+    reserved.push(socket);
+    Ok(address.port())
+}

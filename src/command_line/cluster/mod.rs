@@ -1,0 +1,180 @@
+//! `ottla cluster`: starts several nodes on this computer, for development and tests.
+//!
+//! Each node is a process of its own with a properties file, so that it can be killed and started
+//! again alone. `layout.rs` chooses addresses and settings, `processes.rs` runs the nodes, and
+//! `control.rs` serves the API for failures on demand for all of them.
+
+mod control;
+mod layout;
+mod ledger;
+mod peer;
+mod processes;
+mod watchdog;
+
+use std::io::{self, Write};
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use clap::Args;
+use serde_json::json;
+use tokio::net::TcpListener;
+use tokio::sync::oneshot;
+
+use self::control::Control;
+use self::layout::Layout;
+use self::processes::{Processes, State};
+use super::{CommandError, key_and_value};
+use crate::sys::clock::sleep;
+use crate::sys::signals::Signals;
+use crate::sys::thread::{self, Priority};
+
+/// Interval between checks whether all nodes run.
+const CHECK_INTERVAL: Duration = Duration::from_millis(200);
+
+/// Settings that differ between the nodes or tie them together.
+const OWN_KEYS: [&str; 8] = [
+    "node.id",
+    "process.roles",
+    "controller.quorum.voters",
+    "listeners",
+    "advertised.listeners",
+    "log.dirs",
+    "log.dir",
+    "metadata.log.dir",
+];
+
+#[derive(Debug, Args)]
+pub struct Arguments {
+    /// Number of nodes. Each is broker and controller.
+    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u16).range(1..=99))]
+    nodes: u16,
+    /// Port of the first node. The others have the next ones, and controllers 1000 more. With 0, all
+    /// have free ports on 127.0.0.1.
+    #[arg(long, default_value_t = 9092, value_parser = clap::value_parser!(u16).range(0..=60_000))]
+    port: u16,
+    /// Directory for the data, properties and log output of all nodes. It can be used again.
+    #[arg(long, default_value = "ottla-cluster")]
+    directory: PathBuf,
+    /// Use a new temporary directory, and remove it at the end.
+    #[arg(long, conflicts_with = "directory")]
+    temporary: bool,
+    /// Port of the first node for metrics and the web UI. The others have the next ones.
+    #[arg(long, value_parser = clap::value_parser!(u16).range(1..=60_000))]
+    http_port: Option<u16>,
+    /// Port on 127.0.0.1 for `ottla faults`, which can also kill, pause and restart nodes; by default
+    /// a free one. Needs --override ottla.faults.enable=true.
+    #[arg(long, value_name = "PORT")]
+    control_port: Option<u16>,
+    /// Print one line of JSON with the addresses when all nodes are ready, and the rest as errors.
+    #[arg(long)]
+    json: bool,
+    /// Stop when the standard input is closed, such as a pipe from a test that has ended.
+    #[arg(long)]
+    stop_with_stdin: bool,
+    /// A setting of all nodes. Can be repeated.
+    #[arg(long = "override", value_name = "KEY=VALUE", value_parser = setting)]
+    overrides: Vec<(String, String)>,
+    /// This process is the watchdog of another one.
+    #[arg(long, hide = true, exclusive = true)]
+    watchdog: bool,
+}
+
+fn setting(text: &str) -> Result<(String, String), String> {
+    match key_and_value(text)? {
+        (key, _) if OWN_KEYS.contains(&key.as_str()) => {
+            Err(format!("{key} follows from --nodes, --port and --directory"))
+        }
+        setting => Ok(setting),
+    }
+}
+
+/// Starts the nodes and waits until a signal ends them.
+pub fn run(arguments: &Arguments, out: &mut dyn Write) -> Result<u8, CommandError> {
+    if arguments.watchdog {
+        watchdog::run();
+        return Ok(0);
+    }
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let code = runtime.block_on(async {
+        let mut signals = Signals::listen()?;
+        let stdin_closed = watch_stdin(arguments.stop_with_stdin)?;
+        let mut layout = Layout::new(arguments)?;
+        let listener = layout.control.take().map(TcpListener::from_std).transpose()?;
+        let processes = Arc::new(Processes::new(layout)?);
+        let code = tokio::select! {
+            code = supervise(arguments, &processes, listener, out) => code,
+            _ = signals.wait() => Ok(0),
+            Ok(()) = stdin_closed => Ok(0),
+        };
+        processes.stop_all().await;
+        code
+    });
+    // Resolving a host name may still block; do not wait for it.
+    runtime.shutdown_background();
+    code
+}
+
+/// Receives a value at the end of the standard input, if that `is_wanted`.
+fn watch_stdin(is_wanted: bool) -> io::Result<oneshot::Receiver<()>> {
+    let (sender, closed) = oneshot::channel();
+    if is_wanted {
+        thread::spawn("stdin", Priority::Normal, move || {
+            // An error is an end, too.
+            let _ = io::copy(&mut io::stdin(), &mut io::sink());
+            let _ = sender.send(());
+        })?;
+    }
+    Ok(closed)
+}
+
+/// Starts the nodes and reports those that end. Returns if they cannot start, or all have failed.
+async fn supervise(
+    arguments: &Arguments,
+    processes: &Arc<Processes>,
+    listener: Option<TcpListener>,
+    out: &mut dyn Write,
+) -> Result<u8, CommandError> {
+    if !processes.format()? {
+        return Ok(1);
+    }
+    processes.ids().try_for_each(|id| processes.start(id))?;
+    let address = listener.as_ref().map(TcpListener::local_addr).transpose()?;
+    if let Some(listener) = listener {
+        tokio::spawn(Control::new(Arc::clone(processes)).serve(listener));
+    }
+    let mut errors = io::stderr();
+    let reports: &mut dyn Write = if arguments.json {
+        if !processes.are_ready(processes.ids().len()).await {
+            processes.report_ended(&mut errors)?;
+            return Ok(1);
+        }
+        let Layout { nodes, directory, .. } = &processes.layout;
+        let servers: Vec<_> = nodes.iter().map(|node| node.address.as_str()).collect();
+        let line = json!({
+            "bootstrap_servers": servers.join(","),
+            "control": address,
+            "directory": directory.to_string_lossy(),
+            "nodes": processes.describe(),
+        });
+        writeln!(out, "{line}")?;
+        out.flush()?;
+        &mut errors
+    } else {
+        processes.print(out)?;
+        if let Some(address) = address {
+            writeln!(out, "Failures on demand are enabled: ottla faults --url {address}")?;
+        }
+        writeln!(out, "Press Ctrl-C to stop all.")?;
+        out.flush()?;
+        out
+    };
+    loop {
+        sleep(CHECK_INTERVAL).await;
+        // The reader of a pipe may be gone, and the nodes go on.
+        let _ = processes.report_ended(reports);
+        if processes.ids().all(|id| processes.state(id) == State::Failed) {
+            return Ok(1);
+        }
+    }
+}

@@ -1,0 +1,144 @@
+//! Requests of the supervisor to its nodes.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use http_body_util::{BodyExt as _, Full};
+use hyper::header::{AUTHORIZATION, CONTENT_TYPE, HOST, HeaderValue};
+use hyper::{Method, Request, StatusCode};
+use hyper_util::rt::TokioIo;
+use serde_json::{Value, json};
+use tokio::net::TcpStream;
+
+use super::layout::Layout;
+use crate::config::listeners::parse_address;
+use crate::network::client::{NodeClient, Tcp};
+use crate::protocol::messages::metadata_request::MetadataRequest;
+use crate::protocol::messages::metadata_response::MetadataResponse;
+use crate::sys::clock::within;
+
+/// Rules do not apply to this client id, and its requests are not listed.
+const CLIENT_ID: &str = "ottla-faults";
+
+/// Maximum time for a request that a node answers at once.
+const TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Maximum time for a check whether a node is ready, which is repeated.
+const READY_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// An error response of the JSON API.
+#[derive(Debug)]
+pub struct Refusal {
+    pub status: StatusCode,
+    pub body: Value,
+}
+
+impl Refusal {
+    pub fn new(status: StatusCode, reason: impl Into<String>) -> Self {
+        Self { status, body: json!({ "error": reason.into() }) }
+    }
+
+    pub fn unavailable(reason: impl Into<String>) -> Self {
+        Self::new(StatusCode::SERVICE_UNAVAILABLE, reason)
+    }
+}
+
+/// Calls the nodes in the name of a client of the control address, so that they check its rights.
+#[derive(Clone, Copy)]
+pub struct Caller<'a> {
+    pub layout: &'a Layout,
+    pub authorization: Option<&'a HeaderValue>,
+}
+
+impl Caller<'_> {
+    /// `None` if the node serves no requests, because it is starting or has ended.
+    pub async fn call(
+        &self,
+        node: u16,
+        method: Method,
+        path: &str,
+        body: Bytes,
+    ) -> Result<Option<Value>, Refusal> {
+        let late = || {
+            let seconds = TIMEOUT.as_secs();
+            Err(Refusal::unavailable(format!("Node {node} has not responded in {seconds} s.")))
+        };
+        match within(TIMEOUT, self.send(node, method, path, body)).await.unwrap_or_else(late) {
+            Err(refusal) if refusal.status == StatusCode::BAD_GATEWAY => Ok(None),
+            other => other,
+        }
+    }
+
+    /// As [`Self::call`], without a timeout. If the node ends after it has got the request, the
+    /// status is `BAD_GATEWAY`.
+    pub async fn send(
+        &self,
+        node: u16,
+        method: Method,
+        path: &str,
+        body: Bytes,
+    ) -> Result<Option<Value>, Refusal> {
+        let Some(socket) = connect(self.layout, node).await else { return Ok(None) };
+        let mut head = Request::builder().method(method).uri(path);
+        head = head.header(HOST, "localhost").header(CONTENT_TYPE, "application/json");
+        if let Some(authorization) = self.authorization {
+            head = head.header(AUTHORIZATION, authorization);
+        }
+        let request = head.body(Full::new(body));
+        let request =
+            request.map_err(|it| Refusal::new(StatusCode::BAD_REQUEST, it.to_string()))?;
+        let (status, body) = exchange(socket, request).await.map_err(|error| {
+            let reason = format!("The connection to node {node} has ended: {error}.");
+            Refusal::new(StatusCode::BAD_GATEWAY, reason)
+        })?;
+        match serde_json::from_slice::<Value>(&body) {
+            Ok(body) if status.is_success() => Ok(Some(body)),
+            Ok(body) if body["error"] == STARTING => Ok(None),
+            Ok(body) => Err(Refusal { status, body }),
+            Err(_) => Err(Refusal::new(status, String::from_utf8_lossy(&body).trim())),
+        }
+    }
+}
+
+/// The error of a node that does not serve yet.
+const STARTING: &str = "The broker is starting.";
+
+async fn connect(layout: &Layout, node: u16) -> Option<TcpStream> {
+    let (host, port) = parse_address(layout.node(node).http.as_deref()?)?;
+    let host = if matches!(host, "" | "0.0.0.0" | "::") { "localhost" } else { host };
+    TcpStream::connect((host, port)).await.ok()
+}
+
+async fn exchange(
+    socket: TcpStream,
+    request: Request<Full<Bytes>>,
+) -> hyper::Result<(StatusCode, Bytes)> {
+    let (mut sender, connection) =
+        hyper::client::conn::http1::handshake(TokioIo::new(socket)).await?;
+    // Its error also ends the response.
+    tokio::spawn(connection);
+    let response = sender.send_request(request).await?;
+    let status = response.status();
+    Ok((status, response.into_body().collect().await?.to_bytes()))
+}
+
+/// True if the node serves clients, and names these nodes to them.
+pub async fn is_ready(layout: &Layout, node: u16, others: &[u16]) -> bool {
+    let check = async {
+        let request =
+            Request::get("/ready").header(HOST, "localhost").body(Full::default()).ok()?;
+        let (status, _) = exchange(connect(layout, node).await?, request).await.ok()?;
+        if !status.is_success() || !layout.is_plaintext() {
+            return Some(status.is_success());
+        }
+        let (host, port) = parse_address(&layout.node(node).address)?;
+        let mut client =
+            NodeClient::new(Arc::new(Tcp), CLIENT_ID.into(), host.to_owned(), port, TIMEOUT);
+        let no_topics = MetadataRequest { topics: Some(Vec::new()), ..Default::default() };
+        let metadata: MetadataResponse = client.call(None, &no_topics).await.ok()?;
+        let is_known = |id: &u16| metadata.brokers.iter().any(|it| it.node_id == i32::from(*id));
+        Some(others.iter().all(is_known))
+    };
+    within(READY_TIMEOUT, check).await.flatten().unwrap_or(false)
+}

@@ -1,0 +1,345 @@
+//! The processes of the nodes: starts, pauses and ends them, and tells when they are ready.
+
+use std::fs::{self, DirBuilder, OpenOptions};
+use std::io::{self, Read as _, Seek as _, SeekFrom, Write};
+use std::ops::RangeInclusive;
+use std::os::unix::fs::DirBuilderExt as _;
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, ExitStatus, Stdio};
+use std::time::Duration;
+
+use parking_lot::{Mutex, MutexGuard};
+use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, waitid};
+use serde_json::{Value, json};
+
+use super::layout::{Addresses, Layout};
+use super::peer;
+use super::watchdog::{Leftovers, Watchdog, signal};
+use crate::command_line::CommandError;
+use crate::log_manager::meta_properties::MetaProperties;
+use crate::sys::clock::{sleep, within};
+use crate::sys::random::Random;
+use crate::sys::real_disk::RealDisk;
+use crate::types::uuid_text;
+
+/// So much of the end of a log is searched for why the node ended.
+const LOG_TAIL_BYTES: u64 = 16 << 10;
+
+/// Pause between checks whether a process has ended or paused, and whether a node is ready.
+const PROCESS_POLL: Duration = Duration::from_millis(1);
+const READY_POLL: Duration = Duration::from_millis(5);
+
+/// The state of a node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum State {
+    Running,
+    Paused,
+    /// Not started yet, or ended on demand.
+    Stopped,
+    /// It has ended by itself, or by a signal of somebody else.
+    Failed,
+}
+
+impl State {
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Running => "running",
+            Self::Paused => "paused",
+            Self::Stopped | Self::Failed => "stopped",
+        }
+    }
+}
+
+struct Node {
+    state: State,
+    /// Until it is reaped, so that its id is never that of another process.
+    process: Option<Child>,
+    starts: u64,
+    is_told_to_end: bool,
+    unreported_end: Option<ExitStatus>,
+}
+
+struct Table {
+    nodes: Vec<Node>,
+    watchdog: Watchdog,
+    /// No node may start any more.
+    is_closed: bool,
+}
+
+impl Table {
+    fn node(&mut self, id: u16) -> &mut Node {
+        &mut self.nodes[usize::from(id - 1)]
+    }
+
+    fn tell_watchdog(&mut self, layout: &Layout) {
+        let processes = self.nodes.iter().filter_map(|node| node.process.as_ref().map(Child::id));
+        let temporary_directory = layout.is_temporary.then(|| layout.directory.clone());
+        self.watchdog.tell(&Leftovers { processes: processes.collect(), temporary_directory });
+    }
+}
+
+pub struct Processes {
+    pub layout: Layout,
+    program: PathBuf,
+    table: Mutex<Table>,
+}
+
+impl Processes {
+    /// No node runs yet. Call [`Self::stop_all`] at the end.
+    pub fn new(layout: Layout) -> io::Result<Self> {
+        let program = std::env::current_exe()?;
+        let nodes = layout.nodes.iter().map(|_| Node {
+            state: State::Stopped,
+            process: None,
+            starts: 0,
+            is_told_to_end: false,
+            unreported_end: None,
+        });
+        let watchdog = Watchdog::start(&program)?;
+        let mut table = Table { nodes: nodes.collect(), watchdog, is_closed: false };
+        table.tell_watchdog(&layout);
+        Ok(Self { layout, program, table: Mutex::new(table) })
+    }
+
+    pub fn ids(&self) -> RangeInclusive<u16> {
+        1..=u16::try_from(self.layout.nodes.len()).unwrap_or(u16::MAX)
+    }
+
+    /// The table, after noting the processes that have ended.
+    fn table(&self) -> MutexGuard<'_, Table> {
+        let mut table = self.table.lock();
+        let mut has_changed = false;
+        for node in &mut table.nodes {
+            if let Some(Ok(Some(status))) = node.process.as_mut().map(Child::try_wait) {
+                node.state = if node.is_told_to_end { State::Stopped } else { State::Failed };
+                (node.process, node.unreported_end, has_changed) = (None, Some(status), true);
+            }
+        }
+        if has_changed {
+            table.tell_watchdog(&self.layout);
+        }
+        table
+    }
+
+    pub fn state(&self, id: u16) -> State {
+        self.table().node(id).state
+    }
+
+    pub fn running(&self) -> Vec<u16> {
+        let table = self.table();
+        let nodes = self.ids().zip(&table.nodes);
+        nodes.filter(|(_, node)| node.state == State::Running).map(|(id, _)| id).collect()
+    }
+
+    /// Tells the processes of one node apart.
+    pub fn starts(&self, id: u16) -> u64 {
+        self.table.lock().node(id).starts
+    }
+
+    /// Writes the properties and formats new directories. False if that has failed, which is printed.
+    pub fn format(&self) -> Result<bool, CommandError> {
+        let directory = &self.layout.directory;
+        match self.layout.is_temporary {
+            true => DirBuilder::new().mode(0o700).create(directory)?,
+            false => fs::create_dir_all(directory)?,
+        }
+        let cluster_id = cluster_id(directory)?;
+        let mut formatting = Vec::new();
+        for id in self.ids() {
+            let file = self.layout.file(id);
+            fs::write(&file, self.layout.properties(id))?;
+            let mut command = Command::new(&self.program);
+            command.args(["storage", "format", "--ignore-formatted", "-t", &cluster_id, "-c"]);
+            command.arg(&file).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::piped());
+            formatting.push(command.spawn()?);
+        }
+        let ended = formatting.into_iter().map(Child::wait_with_output);
+        let ended = ended.collect::<io::Result<Vec<_>>>()?;
+        let failed = ended.iter().find(|output| !output.status.success());
+        // The nodes have the same settings, and so the same warnings and errors.
+        if let Some(output) = failed.or_else(|| ended.first()) {
+            io::stderr().write_all(&output.stderr)?;
+        }
+        Ok(failed.is_none())
+    }
+
+    /// Starts a node unless it has a process.
+    pub fn start(&self, id: u16) -> io::Result<()> {
+        let mut table = self.table();
+        if table.is_closed || table.node(id).process.is_some() {
+            return Ok(());
+        }
+        let (node, file) = (table.node(id), self.layout.file(id));
+        let log = OpenOptions::new().create(true).append(true).open(file.with_extension("log"))?;
+        if node.starts == 0 {
+            log.set_len(0)?;
+        }
+        let mut command = Command::new(&self.program);
+        command.arg(file).stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
+        node.process = Some(command.spawn()?);
+        (node.state, node.is_told_to_end) = (State::Running, false);
+        node.starts += 1;
+        table.tell_watchdog(&self.layout);
+        Ok(())
+    }
+
+    /// Sends a signal that ends a node, even a paused one.
+    pub fn tell_to_end(&self, id: u16, with: Signal) {
+        let mut table = self.table();
+        let node = table.node(id);
+        if let Some(process) = &node.process {
+            signal(process.id(), with);
+            signal(process.id(), Signal::CONT);
+            (node.state, node.is_told_to_end) = (State::Stopped, true);
+        }
+    }
+
+    /// Waits until a node that was told to end has; kills it after `patience`.
+    pub async fn ended(&self, id: u16, patience: Duration) {
+        let is_ending = || {
+            let mut table = self.table();
+            table.node(id).is_told_to_end && table.node(id).process.is_some()
+        };
+        let wait = || async {
+            while is_ending() {
+                sleep(PROCESS_POLL).await;
+            }
+        };
+        if within(patience, wait()).await.is_none() {
+            self.tell_to_end(id, Signal::KILL);
+            wait().await;
+        }
+    }
+
+    /// Pauses a running node, and waits until all of its threads have stopped.
+    pub async fn pause(&self, id: u16) {
+        let Some(pid) = self.change(id, State::Running, State::Paused, Signal::STOP) else {
+            return;
+        };
+        let options = WaitIdOptions::STOPPED | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT;
+        while self.state(id) == State::Paused
+            && matches!(waitid(WaitId::Pid(pid), options), Ok(None))
+        {
+            sleep(PROCESS_POLL).await;
+        }
+    }
+
+    pub fn resume(&self, id: u16) {
+        self.change(id, State::Paused, State::Running, Signal::CONT);
+    }
+
+    fn change(&self, id: u16, from: State, to: State, with: Signal) -> Option<Pid> {
+        let mut table = self.table();
+        let node = table.node(id);
+        let process = node.process.as_ref().filter(|_| node.state == from)?;
+        signal(process.id(), with);
+        node.state = to;
+        Some(Pid::from_child(process))
+    }
+
+    /// Ends all nodes, and removes a temporary directory.
+    pub async fn stop_all(&self) {
+        self.table().is_closed = true;
+        let Layout { is_temporary, directory, .. } = &self.layout;
+        for id in self.ids() {
+            self.tell_to_end(id, if *is_temporary { Signal::KILL } else { Signal::TERM });
+        }
+        for id in self.ids() {
+            self.ended(id, Duration::MAX).await;
+        }
+        if *is_temporary {
+            // It may not have been created.
+            let _ = fs::remove_dir_all(directory);
+        }
+        self.table().watchdog.dismiss();
+    }
+
+    /// Waits until all running nodes serve clients and know each other. False as soon as fewer than
+    /// `needed` run.
+    pub async fn are_ready(&self, needed: usize) -> bool {
+        loop {
+            let running = self.running();
+            if running.len() < needed {
+                return false;
+            }
+            let mut are_ready = true;
+            for id in &running {
+                are_ready = are_ready && peer::is_ready(&self.layout, *id, &running).await;
+            }
+            if are_ready && self.running() == running {
+                return true;
+            }
+            sleep(READY_POLL).await;
+        }
+    }
+
+    /// The nodes, as the JSON API lists them.
+    pub fn describe(&self) -> Vec<Value> {
+        let table = self.table();
+        let nodes = self.ids().zip(&table.nodes).map(|(id, node)| {
+            let Addresses { address, http, .. } = self.layout.node(id);
+            let log = self.layout.file(id).with_extension("log");
+            json!({
+                "id": id,
+                "address": address,
+                "http": http,
+                "pid": node.process.as_ref().map(Child::id),
+                "state": node.state.name(),
+                "log": log.to_string_lossy(),
+            })
+        });
+        nodes.collect()
+    }
+
+    /// Prints a line for each node that has just been started.
+    pub fn print(&self, out: &mut dyn Write) -> io::Result<()> {
+        for (id, node) in self.ids().zip(&self.table.lock().nodes) {
+            let Addresses { address, http, .. } = self.layout.node(id);
+            let (pid, file) = (node.process.as_ref().map_or(0, Child::id), self.layout.file(id));
+            write!(out, "node {id}: {address}, process {pid}, {}", file.display())?;
+            match http {
+                Some(http) if http.starts_with(':') => writeln!(out, ", http://localhost{http}/")?,
+                Some(http) => writeln!(out, ", http://{http}/")?,
+                None => writeln!(out)?,
+            }
+        }
+        Ok(())
+    }
+
+    /// Prints the nodes that have ended since the last call, except on demand.
+    pub fn report_ended(&self, out: &mut dyn Write) -> io::Result<()> {
+        for (id, node) in self.ids().zip(&mut self.table().nodes) {
+            let end = node.unreported_end.take();
+            let Some(status) = end.filter(|_| node.state == State::Failed) else { continue };
+            let file = self.layout.file(id);
+            let (program, shown) = (self.program.display(), file.display());
+            writeln!(out, "node {id} has ended ({status}); `{program} {shown}` starts it again")?;
+            // A node that was killed or stopped has logged no reason.
+            if status.code().is_some_and(|code| code != 0)
+                && let Some(error) = self.last_error(id)
+            {
+                writeln!(out, "  {error}")?;
+            }
+        }
+        out.flush()
+    }
+
+    /// The path of the log of a node that has failed, and its last error, or else its last line.
+    pub fn last_error(&self, id: u16) -> Option<String> {
+        let log = self.layout.file(id).with_extension("log");
+        let (mut file, mut tail) = (fs::File::open(&log).ok()?, Vec::new());
+        let start = file.metadata().ok()?.len().saturating_sub(LOG_TAIL_BYTES);
+        file.seek(SeekFrom::Start(start)).and_then(|_| file.read_to_end(&mut tail)).ok()?;
+        let tail = String::from_utf8_lossy(&tail);
+        let error = tail.lines().rfind(|line| line.contains("ERROR") || line.contains("panicked"));
+        let line = error.or_else(|| tail.lines().next_back())?;
+        Some(format!("{}: {line}", log.display()))
+    }
+}
+
+/// The id of the cluster whose data the directory has, or a new one.
+fn cluster_id(directory: &Path) -> Result<String, CommandError> {
+    let known = MetaProperties::read(&RealDisk, &directory.join("node-1"));
+    let known = known.map_err(|error| CommandError::Refused(error.to_string()))?;
+    Ok(known.map_or_else(|| uuid_text(Random::from_system().uuid()), |known| known.cluster_id))
+}
