@@ -18,7 +18,7 @@ pub const UNCOUNTED_BYTES: usize = 64 * 1024;
 
 /// Frames up to this size are copied; larger ones are slices of the buffer. Otherwise a small
 /// request that waits for long would keep a whole buffer in memory.
-const COPIED: usize = 1024;
+pub const COPIED: usize = 1024;
 
 /// Factor by which the buffer may be larger than the bytes that have arrived.
 const GROWTH: usize = 4;

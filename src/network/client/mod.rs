@@ -8,6 +8,7 @@
 //! connection that is known to be closed is replaced before a request is sent. For one whose end has
 //! not arrived yet, see [`Recovery`].
 
+mod framed;
 #[cfg(test)]
 pub mod mock;
 mod pool;

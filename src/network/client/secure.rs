@@ -14,9 +14,9 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
-use tokio_rustls::client::TlsStream;
 use tracing::{info, warn};
 
+use super::framed::Framed;
 use super::{Channel, Pending, Transport, tcp};
 use crate::network::exchange::{Exchange, Handshake};
 use crate::network::refresh_token;
@@ -103,9 +103,9 @@ impl Shared {
             Some(tls) => {
                 let name = tls::server_name(host).map_err(|error| error.to_string())?;
                 let stream = TlsConnector::from(tls.config()).connect(name, socket).await;
-                Box::new(stream.map_err(|error| explain(&error))?)
+                Box::new(Framed::new(stream.map_err(|error| explain(&error))?))
             }
-            None => Box::new(socket),
+            None => Box::new(Framed::new(socket)),
         };
         // Also without SASL: in TLS 1.3, only a read shows that a certificate was refused.
         let (start, mut exchange) = (self.clock.monotonic(), Exchange::new("ottla".to_owned()));
@@ -151,21 +151,6 @@ fn explain(error: &io::Error) -> String {
               another security protocol"
                 .to_owned()
         }
-    }
-}
-
-impl Channel for TlsStream<TcpStream> {
-    fn exchange(&mut self, frame: Bytes) -> Pending<'_, Bytes> {
-        Box::pin(tcp::exchange(self, frame))
-    }
-
-    fn closed(&mut self) -> Pending<'_, ()> {
-        self.get_mut().0.closed()
-    }
-
-    /// What arrives on an idle connection is the alert that closes it.
-    fn is_closed(&mut self) -> bool {
-        self.get_mut().0.is_closed()
     }
 }
 
