@@ -23,24 +23,25 @@ pub(super) fn in_order(
     append: impl FnOnce() -> PartOutcome,
 ) -> PartOutcome {
     let refused = &context.broker.refused_first_batches;
-    if refused.has_any()
-        && let Some((key, header)) = identify(topic, part)
-        && refused.is_refused(key, context.received)
+    if refused.has_any(context.received)
+        && let Some(header) = idempotent_header(part)
         && header.base_sequence > 0
-        // Another leader may have stored the first batch meanwhile.
+        // Another leader may have stored the first batch meanwhile. This is checked first, so that
+        // producers that are already writing do not take the lock that all partitions share.
         && !authorized
             .and_then(|topic| topic.hosted(part.index).ok())
             .is_some_and(|partition| partition.knows_producer(header.producer_id))
+        && refused.is_refused(key(topic, part, &header), context.received)
     {
         return PartOutcome::failed(part, ErrorCode::NotLeaderOrFollower);
     }
     let outcome = append();
     if ends_with_new_metadata(outcome.error)
         && context.image().brokers.len() > 1
-        && let Some((key, header)) = identify(topic, part)
+        && let Some(header) = idempotent_header(part)
         && header.base_sequence == 0
     {
-        refused.remember(key, context.received);
+        refused.remember(key(topic, part, &header), context.received);
     }
     outcome
 }
@@ -65,11 +66,14 @@ fn ends_with_new_metadata(error: ErrorCode) -> bool {
     )
 }
 
-/// A hash of producer and partition, and the batch's header; `None` without a producer id.
-fn identify(topic: &TopicProduceData, part: &PartitionProduceData) -> Option<(u64, BatchHeader)> {
+/// The header of the batch, if it has a producer id.
+fn idempotent_header(part: &PartitionProduceData) -> Option<BatchHeader> {
     let records = part.records.as_ref().and_then(Records::bytes)?;
-    let header = *batches(records).next()?.ok()?.header();
+    Some(*batches(records).next()?.ok()?.header()).filter(BatchHeader::has_producer_id)
+}
+
+/// A hash of producer and partition.
+fn key(topic: &TopicProduceData, part: &PartitionProduceData, header: &BatchHeader) -> u64 {
     let key = (header.producer_id, header.producer_epoch, &*topic.name, topic.topic_id, part.index);
-    let hasher = BuildHasherDefault::<DefaultHasher>::default();
-    header.has_producer_id().then(|| (hasher.hash_one(key), header))
+    BuildHasherDefault::<DefaultHasher>::default().hash_one(key)
 }
