@@ -11,6 +11,8 @@
 //! invalid frame or request, when the client closes it, when it is idle for too long, when a large
 //! request arrives too slowly while memory is short, or when the broker stops. On a SASL listener,
 //! `login.rs` comes first.
+//!
+//! An idle connection needs the memory of its largest state, so the futures of large ones are boxed.
 
 use std::convert::Infallible;
 use std::future::poll_fn;
@@ -127,7 +129,7 @@ impl Connection {
     }
 
     /// Serves the connection until it ends, and logs the reason.
-    pub async fn run(mut self) {
+    pub async fn run(&mut self) {
         let Err(end) = self.serve().await;
         match end {
             End::Frame(_) => warn!("Closing connection from {}: {end}", self.info),
@@ -146,7 +148,7 @@ impl Connection {
                 Ok(Front::Partial(needed)) => {
                     self.flush().await?;
                     if needed > UNCOUNTED_BYTES {
-                        let frame = self.read_large(needed).await?;
+                        let frame = Box::pin(self.read_large(needed)).await?;
                         self.answer(frame).await?;
                         // Let other connections have their turn.
                         tokio::task::yield_now().await;
@@ -238,7 +240,7 @@ impl Connection {
             Poll::Ready(reply) => Ok(reply),
             Poll::Pending => {
                 self.flush().await?;
-                self.wait_for(pending).await
+                Box::pin(self.wait_for(pending)).await
             }
         }
     }

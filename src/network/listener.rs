@@ -291,7 +291,7 @@ impl Accepting {
         let listener = alias.unwrap_or(&self.info).clone();
         let principal = Principal::ANONYMOUS;
         let (software, on_close) = (OnceLock::new(), OnceLock::new());
-        let mut info = ConnectionInfo { listener, principal, peer, software, on_close };
+        let mut info = Arc::new(ConnectionInfo { listener, principal, peer, software, on_close });
         // Removed from the poller of this runtime, because the runtime that serves the connection
         // has its own.
         let stream = stream.into_std()?;
@@ -300,29 +300,28 @@ impl Accepting {
         let activity = admission.activity.clone();
         let dispatcher = noting_use(shared.dispatcher.clone(), activity.clone());
         let authenticator = self.authenticator.clone();
+        let runtimes = &self.shared.runtimes;
+        let thread = usize::try_from(id % runtimes.len().max(1) as u64).unwrap_or(0);
         let serve = async move {
             let _admission = admission;
-            let stream = match tls {
-                None => Stream::plaintext(stream).ok(),
-                // Boxed, so that connections without TLS do not grow.
-                Some(tls) => Box::pin(handshake(tls, stream, &mut info, &mut stopping)).await,
+            let mut connection = {
+                let stream = match tls {
+                    None => Stream::plaintext(stream).ok(),
+                    // Boxed, so that connections without TLS do not grow.
+                    Some(tls) => {
+                        let info = Arc::make_mut(&mut info);
+                        Box::pin(handshake(tls, stream, info, &mut stopping)).await
+                    }
+                };
+                let Some(stream) = stream else { return };
+                let (settings, budget) = (shared.settings.clone(), shared.budget.clone());
+                Connection::new(stream, info, settings, dispatcher, budget, stopping)
+                    .with_authenticator(authenticator)
             };
-            let Some(stream) = stream else { return };
-            let (info, settings) = (Arc::new(info), shared.settings.clone());
-            let budget = shared.budget.clone();
-            Connection::new(stream, info, settings, dispatcher, budget, stopping)
-                .with_authenticator(authenticator)
-                .run()
-                .await;
+            connection.run().await;
         };
-        let runtimes = &self.shared.runtimes;
-        let task = match usize::try_from(id)
-            .ok()
-            .and_then(|id| runtimes.get(id % runtimes.len().max(1)))
-        {
-            Some(runtime) => self.connections.spawn_on(serve, runtime),
-            None => self.connections.spawn(serve),
-        };
+        let runtime = runtimes.get(thread).cloned().unwrap_or_else(Handle::current);
+        let task = self.connections.spawn_on(serve, &runtime);
         if let Some(activity) = activity {
             activity.task.get_or_init(|| task);
         }

@@ -55,18 +55,28 @@ impl Outgoing {
     /// Adds a response.
     pub fn push(&mut self, answer: Vec<Chunk>) {
         self.len += answer.iter().map(Chunk::len).sum::<usize>();
-        self.chunks.extend(answer);
+        if self.chunks.is_empty() {
+            self.chunks = answer.into();
+        } else {
+            self.chunks.extend(answer);
+        }
     }
 
     /// Sends everything. Fails if the client reads nothing for `timeout`.
     pub async fn flush(&mut self, stream: &mut Stream, timeout: Duration) -> io::Result<()> {
-        let socket = match stream {
-            Stream::Plaintext(socket) => &*socket,
+        // The futures are boxed, so that idle connections do not have their size.
+        match stream {
+            Stream::Plaintext(_) if self.chunks.is_empty() => return Ok(()),
+            Stream::Plaintext(socket) => Box::pin(self.flush_plaintext(socket, timeout)).await?,
             Stream::Tls(tls) if self.chunks.is_empty() && tls.is_flushed() => return Ok(()),
-            // Boxed, so that connections without TLS do not grow.
-            Stream::Tls(tls) => return Box::pin(self.flush_encrypted(tls, timeout)).await,
-        };
-        let mut unyielded = 0;
+            Stream::Tls(tls) => Box::pin(self.flush_encrypted(tls, timeout)).await?,
+        }
+        self.chunks = VecDeque::new();
+        Ok(())
+    }
+
+    async fn flush_plaintext(&mut self, socket: &TcpStream, timeout: Duration) -> io::Result<()> {
+        let (mut unyielded, mut is_corked) = (0, false);
         while let Some(front) = self.chunks.front() {
             if front.is_empty() {
                 self.chunks.pop_front();
@@ -82,25 +92,34 @@ impl Outgoing {
                 self.warm = len;
                 continue;
             }
+            // `sendfile` would end with a packet of its own, and wake the receiver for it.
+            if !is_corked && self.chunks.len() > 1 && matches!(self.chunks[0], Chunk::Region(_)) {
+                os::set_cork(socket.as_fd(), true)?;
+                is_corked = true;
+            }
             match self.send_some(socket) {
                 Ok(0) => return Err(io::ErrorKind::UnexpectedEof.into()),
                 Ok(sent) => {
                     self.advance(sent);
                     // A client that reads quickly must not keep the thread.
                     unyielded += sent;
-                    if unyielded >= STRIDE && !self.chunks.is_empty() {
+                    if unyielded >= STRIDE && self.len > SMALL_REGION {
                         unyielded = 0;
                         tokio::task::yield_now().await;
                     }
                 }
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
+                    // A small buffer can be full of less than a packet.
+                    if std::mem::take(&mut is_corked) {
+                        os::set_cork(socket.as_fd(), false)?;
+                    }
                     within(timeout, socket.writable()).await.ok_or(io::ErrorKind::TimedOut)??;
                 }
                 Err(error) => return Err(error),
             }
         }
-        Ok(())
+        if is_corked { os::set_cork(socket.as_fd(), false) } else { Ok(()) }
     }
 
     async fn flush_encrypted(&mut self, tls: &mut TlsStream, timeout: Duration) -> io::Result<()> {

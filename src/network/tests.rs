@@ -46,21 +46,30 @@ fn start_with(host: &str, limits: ConnectionLimits) -> Server {
     let gate = Arc::new(Semaphore::new(0));
     let dropped = Arc::new(Semaphore::new(0));
     let files = Files::new();
+    let dispatcher = dispatcher(begun.clone(), gate.clone(), dropped.clone(), files.clone());
+    let (serving, budget) = serve(host, limits, dispatcher, vec![Handle::current()]);
+    Server { address: serving.local_address(), serving, budget, begun, dropped, gate, files }
+}
+
+fn serve(
+    host: &str,
+    limits: ConnectionLimits,
+    dispatcher: Arc<Dispatcher>,
+    runtimes: Vec<Handle>,
+) -> (Serving, Arc<Budget>) {
     let budget = Budget::new(BUDGET, 1000);
     let shared = Shared {
-        dispatcher: dispatcher(begun.clone(), gate.clone(), dropped.clone(), files.clone()),
+        dispatcher,
         settings: Arc::new(ConnectionSettings { max_frame: MAX_FRAME, max_idle: IDLE }),
         admissions: Admissions::new(limits),
         budget: budget.clone(),
-        runtimes: vec![Handle::current()],
+        runtimes,
         next_id: 0.into(),
     };
     let info = ListenerInfo { name: "PLAINTEXT".to_owned(), kind: ListenerKind::Broker };
     let settings = SocketSettings { backlog: 500, ..Default::default() };
     let listener = Listener::bind(info, host, 0, settings).unwrap();
-    let address = listener.local_address();
-    let serving = listener.serve(Arc::new(shared)).unwrap();
-    Server { address, serving, budget, begun, dropped, gate, files }
+    (listener.serve(Arc::new(shared)).unwrap(), budget)
 }
 
 struct NotesItsDrop(Arc<Semaphore>);
@@ -279,6 +288,18 @@ async fn one_piece_is_copied_ahead_of_a_client_that_does_not_read() {
     assert_eq!(error.kind(), std::io::ErrorKind::TimedOut);
     let unsent = file.now.load(Ordering::SeqCst) - (LEN - outgoing.len());
     assert!((1..=64 << 10).contains(&unsent), "{unsent}");
+}
+
+#[cfg(target_os = "linux")]
+#[tokio::test]
+async fn the_end_of_a_response_is_not_held_back() {
+    let (files, (mut stream, _peer)) = (Files::new(), stream_pair().await);
+    let region = Region { file: files.real.clone(), position: 0, len: 20_000 };
+    let mut outgoing = outgoing::Outgoing::default();
+    outgoing.push(vec![Chunk::Region(region), Chunk::Bytes("end".into())]);
+    outgoing.flush(&mut stream, IDLE).await.unwrap();
+    let stream::Stream::Plaintext(socket) = &stream else { unreachable!() };
+    assert!(!rustix::net::sockopt::tcp_cork(socket).unwrap());
 }
 
 #[tokio::test]

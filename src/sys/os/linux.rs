@@ -22,6 +22,10 @@ pub fn send(socket: BorrowedFd<'_>, slices: &[IoSlice<'_>], more: bool) -> io::R
     Ok(sendmsg(socket, slices, &mut SendAncillaryBuffer::default(), flags)?)
 }
 
+pub fn set_cork(socket: BorrowedFd<'_>, is_corked: bool) -> io::Result<()> {
+    Ok(rustix::net::sockopt::set_tcp_cork(socket, is_corked)?)
+}
+
 pub fn can_send_file() -> bool {
     true
 }

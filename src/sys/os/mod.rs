@@ -51,6 +51,9 @@ per_system! {
     /// ignore. `more` is a hint that further bytes follow at once and can share a packet.
     fn send(socket: BorrowedFd<'_>, slices: &[IoSlice<'_>], more: bool) -> io::Result<usize>;
 
+    /// While a socket is corked, it sends only full packets. Uncorking sends the rest.
+    fn set_cork(socket: BorrowedFd<'_>, is_corked: bool) -> io::Result<()>;
+
     /// False if [`send_file`] is `Unsupported`.
     fn can_send_file() -> bool;
 

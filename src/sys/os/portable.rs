@@ -32,6 +32,10 @@ pub fn send(socket: BorrowedFd<'_>, slices: &[IoSlice<'_>], _more: bool) -> io::
     Ok(sendmsg(socket, slices, &mut SendAncillaryBuffer::default(), flags)?)
 }
 
+pub fn set_cork(_: BorrowedFd<'_>, _: bool) -> io::Result<()> {
+    Ok(())
+}
+
 pub fn can_send_file() -> bool {
     false
 }
