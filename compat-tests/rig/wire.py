@@ -4,8 +4,9 @@ no compact fields, so the fields of an answer stand at places that can be counte
 import socket
 import struct
 import time
+from collections.abc import Sequence
 
-PRODUCE, FETCH, METADATA, API_VERSIONS, CREATE_TOPICS, DESCRIBE_QUORUM = 0, 1, 3, 18, 19, 55
+PRODUCE, FETCH, METADATA, API_VERSIONS, CREATE_TOPICS, DELETE_TOPICS, DESCRIBE_QUORUM = 0, 1, 3, 18, 19, 20, 55
 
 
 def text(value):
@@ -127,6 +128,16 @@ def leaders(answer):
 
 def create_topics(name, partitions, replicas=1):
     return frame(CREATE_TOPICS, 2, array([text(name) + struct.pack(">ih", partitions, replicas) + array([]) + array([])]) + struct.pack(">i?", 30_000, False))
+
+
+def create_assigned_topic(name: str, partitions: int, replicas: Sequence[int]) -> bytes:
+    """All partitions get these replicas, of which the first leads."""
+    assignments = [struct.pack(">i", partition) + array([struct.pack(">i", node) for node in replicas]) for partition in range(partitions)]
+    return frame(CREATE_TOPICS, 2, array([text(name) + struct.pack(">ih", -1, -1) + array(assignments) + array([])]) + struct.pack(">i?", 30_000, False))
+
+
+def delete_topic(name: str) -> bytes:
+    return frame(DELETE_TOPICS, 1, array([text(name)]) + struct.pack(">i", 30_000))
 
 
 def created(answer):
