@@ -6,6 +6,11 @@
 //!
 //! A partition that fails is left out for a while, with a pause that doubles each time. Most errors
 //! are due to metadata that have not reached the leader yet, and pass within milliseconds.
+//!
+//! A leader that does not know a topic yet says so only when the request's wait is over, as long as
+//! it knows other partitions of the session. And a partition cannot be added while a request waits.
+//! So requests wait only briefly when they retry a partition, and for a moment after one was added:
+//! new partitions seldom come alone.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -18,7 +23,11 @@ const NO_SESSION: i32 = 0;
 /// The epoch of a request that opens a session, and closes the one whose id it has.
 const OPENING: i32 = 0;
 /// The first pause after an error.
-const FIRST_PAUSE: Duration = Duration::from_millis(10);
+const FIRST_PAUSE: Duration = Duration::from_millis(2);
+/// The wait of a request at the leader while partitions come.
+const BRIEF_WAIT: Duration = Duration::from_millis(4);
+/// For how long more partitions are expected after a new one.
+const UNSETTLED: Duration = Duration::from_millis(100);
 
 /// A partition, as requests name it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -40,6 +49,8 @@ pub struct FetchContents {
     pub partitions: Vec<(PartitionId, Position)>,
     /// Partitions that the session must forget.
     pub forgotten: Vec<PartitionId>,
+    /// The leader must respond within this time, if that is shorter than the configured one.
+    pub max_wait: Duration,
 }
 
 /// A partition of the plan.
@@ -75,6 +86,9 @@ pub struct FetchPlan {
     session_id: i32,
     session_epoch: i32,
     longest_pause: Duration,
+    /// A partition was added since the last request.
+    has_grown: bool,
+    unsettled_until: Duration,
 }
 
 impl FetchPlan {
@@ -89,6 +103,8 @@ impl FetchPlan {
             session_id: NO_SESSION,
             session_epoch: OPENING,
             longest_pause,
+            has_grown: false,
+            unsettled_until: Duration::ZERO,
         }
     }
 
@@ -102,6 +118,7 @@ impl FetchPlan {
             is_known: false,
         });
         (followed.position, followed.errors) = (position, 0);
+        self.has_grown = true;
         self.set_status(id, Status::Active);
     }
 
@@ -137,6 +154,12 @@ impl FetchPlan {
         self.set_status(id, Status::Paused(now.saturating_add(pause)));
     }
 
+    /// True if a partition has failed more often than late metadata explain.
+    pub fn keeps_failing(&self, id: PartitionId) -> bool {
+        let next_pause = |it: &Followed| pause_after(it.errors, Duration::MAX);
+        self.partitions.get(&id).is_some_and(|it| next_pause(it) >= UNSETTLED)
+    }
+
     /// Leaves a partition out at least until then, although it has no error.
     pub fn wait(&mut self, id: PartitionId, until: Duration) {
         match self.partitions.get(&id).map(|followed| followed.status) {
@@ -154,13 +177,23 @@ impl FetchPlan {
     /// The request to send now; `None` if there is nothing to fetch before [`Self::next_retry`].
     /// Tell [`Self::answered`] or [`Self::lost`] what became of it.
     pub fn next_request(&mut self, now: Duration) -> Option<FetchContents> {
+        let mut is_retry = false;
         while let Some(&(until, id)) = self.paused.first()
             && until <= now
         {
             self.set_status(id, Status::Active);
+            is_retry |= self.partitions.get(&id).is_some_and(|followed| followed.errors > 0);
         }
         if self.active == 0 {
             return None;
+        }
+        if std::mem::take(&mut self.has_grown) {
+            self.unsettled_until = now + UNSETTLED;
+        }
+        // A paused partition must not wait for idle ones when it is due.
+        let mut max_wait = self.next_retry().map_or(Duration::MAX, |due| due.saturating_sub(now));
+        if is_retry || now < self.unsettled_until {
+            max_wait = max_wait.min(BRIEF_WAIT);
         }
         let changed = std::mem::take(&mut self.changed);
         let forgotten = std::mem::take(&mut self.forgotten);
@@ -180,7 +213,12 @@ impl FetchPlan {
         let forgotten =
             if self.session_epoch == OPENING { Vec::new() } else { Vec::from_iter(forgotten) };
         let Self { session_id, session_epoch, .. } = *self;
-        Some(FetchContents { session_id, session_epoch, partitions, forgotten })
+        Some(FetchContents { session_id, session_epoch, partitions, forgotten, max_wait })
+    }
+
+    /// Until then the leader responds soon, so no request needs to be given up for a new partition.
+    pub fn unsettled_until(&self) -> Duration {
+        self.unsettled_until
     }
 
     /// When the next paused partition continues.
@@ -325,14 +363,30 @@ mod tests {
         plan.answered(55);
         plan.pause(id(0), Duration::ZERO);
         assert_eq!(plan.position(id(0)), None);
-        assert_eq!(plan.next_retry(), Some(Duration::from_millis(10)));
-        assert_eq!(next(&mut plan, 9), Some(((55, 1), vec![], vec![0])));
-        assert_eq!(next(&mut plan, 10), Some(((55, 1), vec![(0, 0)], vec![])));
+        assert_eq!(plan.next_retry(), Some(Duration::from_millis(2)));
+        assert_eq!(next(&mut plan, 1), Some(((55, 1), vec![], vec![0])));
+        assert_eq!(next(&mut plan, 2), Some(((55, 1), vec![(0, 0)], vec![])));
         plan.pause(id(0), Duration::ZERO);
-        assert_eq!(plan.next_retry(), Some(Duration::from_millis(20)));
+        assert_eq!(plan.next_retry(), Some(Duration::from_millis(4)));
         plan.follow(id(0), at(3));
         assert_eq!((plan.next_retry(), plan.position(id(0))), (None, Some(at(3))));
         assert_eq!(pause_after(100, Duration::from_secs(1)), Duration::from_secs(1));
+    }
+
+    #[test]
+    fn requests_wait_briefly_only_after_a_new_partition_and_for_a_retry() {
+        let millis = Duration::from_millis;
+        let mut plan = plan(2);
+        let waits = |plan: &mut FetchPlan, times: [u64; 3]| {
+            times.map(|now| plan.next_request(millis(now)).unwrap().max_wait)
+        };
+        assert_eq!(waits(&mut plan, [0, 99, 100]), [BRIEF_WAIT, BRIEF_WAIT, Duration::MAX]);
+        plan.pause(id(0), millis(200));
+        assert_eq!(waits(&mut plan, [201, 202, 203]), [millis(1), BRIEF_WAIT, Duration::MAX]);
+        plan.wait(id(1), millis(400));
+        assert_eq!(waits(&mut plan, [300, 400, 401]), [millis(100), Duration::MAX, Duration::MAX]);
+        plan.follow(id(2), at(0));
+        assert_eq!(waits(&mut plan, [500, 599, 600]), [BRIEF_WAIT, BRIEF_WAIT, Duration::MAX]);
     }
 
     #[test]

@@ -27,8 +27,6 @@ use crate::protocol::messages::list_offsets_response::ListOffsetsResponse;
 use crate::sys::clock::{Clock, within};
 use crate::types::{BrokerId, LeaderEpoch, Offset};
 
-/// Time between two requests that are given up because a partition was added.
-const INTERRUPT_INTERVAL: Duration = Duration::from_millis(100);
 /// The longest pause of a partition whose rate is limited.
 const LONGEST_THROTTLE: Duration = Duration::from_secs(1);
 /// A leader that works responds within this time after the end of a request's wait.
@@ -214,7 +212,6 @@ pub struct Fetcher {
     throttled_until: Duration,
     /// Requests that have failed since the last success.
     errors: u32,
-    last_interrupt: Duration,
 }
 
 impl Fetcher {
@@ -232,7 +229,6 @@ impl Fetcher {
             lagging: BTreeSet::new(),
             throttled_until: Duration::ZERO,
             errors: 0,
-            last_interrupt: Duration::ZERO,
         }
     }
 
@@ -325,7 +321,7 @@ impl Fetcher {
     async fn fetch(&mut self, contents: &FetchContents) {
         let version = self.surroundings.fetch_version.load(Ordering::Relaxed);
         let request = self.request(contents, version);
-        let not_before = self.last_interrupt + INTERRUPT_INTERVAL;
+        let not_before = self.plan.unsettled_until();
         let (clock, orders) = (Arc::clone(&self.surroundings.clock), Arc::clone(&self.orders));
         let (Some(client), Some(leader)) = (&mut self.client, &self.endpoint) else { return };
         let interrupted = async {
@@ -338,7 +334,6 @@ impl Fetcher {
             replacement = interrupted => {
                 // The next request needs a new connection and a new session.
                 self.client = Some(replacement);
-                self.last_interrupt = clock.monotonic();
                 self.plan.lost();
                 return;
             }
@@ -420,7 +415,9 @@ impl Fetcher {
         match outcome {
             Outcome::Continue(position) => self.plan.advance(id, position),
             Outcome::Retry(reason) => {
-                tracing::info!(partition = name(), leader = %self.leader, %reason, "will fetch again");
+                if self.plan.keeps_failing(id) {
+                    tracing::info!(partition = name(), leader = %self.leader, %reason, "will fetch again");
+                }
                 self.plan.pause(id, self.now());
             }
             Outcome::Stop(reason) => {
@@ -497,11 +494,9 @@ impl Fetcher {
         found
     }
 
-    /// The leader must respond before a paused partition is due, or that one waits for idle ones.
-    fn max_wait_ms(&self) -> i32 {
+    fn max_wait_ms(&self, contents: &FetchContents) -> i32 {
         let configured = self.surroundings.settings.max_wait_ms;
-        let Some(due) = self.plan.next_retry() else { return configured };
-        let millis = due.saturating_sub(self.now()).as_micros().div_ceil(1000);
+        let millis = contents.max_wait.as_micros().div_ceil(1000);
         i32::try_from(millis).map_or(configured, |millis| millis.min(configured))
     }
 
@@ -545,7 +540,7 @@ impl Fetcher {
         FetchRequest {
             replica_id: if has_state { NO_REPLICA } else { local.0 },
             replica_state: if has_state { replica } else { ReplicaState::default() },
-            max_wait_ms: self.max_wait_ms(),
+            max_wait_ms: self.max_wait_ms(contents),
             min_bytes: if throttled > 0 { settings.min_bytes.min(1) } else { settings.min_bytes },
             max_bytes: self.max_bytes(settings.max_bytes, only_throttled),
             session_id: contents.session_id,
