@@ -127,7 +127,8 @@ impl Driver {
     }
 
     async fn run_until_closed(&mut self) -> Result<(), DriveError> {
-        self.step(Event::Tick, &Bytes::new())?;
+        let first = if self.shared.options.detects_failures { Event::Started } else { Event::Tick };
+        self.step(first, &Bytes::new())?;
         loop {
             self.sync_appended()?;
             if self.shared.state.lock().closing {

@@ -14,13 +14,21 @@ use crate::types::{BrokerId, LeaderEpoch};
 pub struct Ballot {
     /// When the election ends without a result.
     pub(super) deadline: Duration,
+    /// A majority is not enough.
+    pub(super) needs_all: bool,
+    /// It is won, but another voter goes first until then.
+    postponed: Option<Duration>,
     votes: BTreeMap<BrokerId, bool>,
 }
 
 impl Ballot {
     /// Contains the vote of the node itself.
     pub(super) fn new(deadline: Duration, me: BrokerId) -> Self {
-        Self { deadline, votes: BTreeMap::from([(me, true)]) }
+        Self { deadline, needs_all: false, postponed: None, votes: BTreeMap::from([(me, true)]) }
+    }
+
+    pub(super) fn next_tick(&self) -> Duration {
+        self.postponed.map_or(self.deadline, |until| until.min(self.deadline))
     }
 
     /// Voters that have not responded yet.
@@ -34,7 +42,8 @@ impl Ballot {
     }
 
     fn is_won(&self, voters: &VoterSet) -> bool {
-        self.count(voters, true) > voters.len() / 2
+        let needed = if self.needs_all { voters.len() } else { voters.len() / 2 + 1 };
+        self.count(voters, true) >= needed
     }
 
     /// True if the missing votes cannot change the result.
@@ -90,7 +99,12 @@ impl Node {
 
     pub(super) fn look_at_votes(&mut self, turn: &mut Turn<'_>) {
         let voters = turn.log.voters();
+        let postponed = self.yields_until().filter(|until| turn.now < *until);
+        if let Role::Prospective(ballot) = &mut self.role {
+            ballot.postponed = postponed.filter(|_| ballot.is_won(voters));
+        }
         match &self.role {
+            Role::Prospective(ballot) if ballot.postponed.is_some() => {}
             Role::Prospective(ballot)
                 if ballot.is_won(voters) && self.may_support_itself(turn.log) =>
             {
@@ -136,13 +150,19 @@ impl Node {
                 // asked again, neither of the two can win before their timeouts.
                 ballot.votes.retain(|voter, granted| *granted || *voter != candidate.id);
             }
-            return Ok(is_eligible
+            let granted = is_eligible
                 && match &self.role {
                     Role::Leader(_) => false,
                     // If other nodes still receive responses from the previous leader.
                     Role::Follower(follower) => !follower.has_fetched(),
                     _ => true,
-                });
+                };
+            if granted {
+                self.yield_to(request, turn);
+            } else if !is_up_to_date {
+                self.stand_soon(turn);
+            }
+            return Ok(granted);
         }
         let may_vote = matches!(self.role, Role::Unattached { .. } | Role::Prospective(_));
         let granted = match (self.voted, self.leader) {

@@ -7,6 +7,7 @@
 //! A fetch confirms all records before its offset. Therefore a follower fetches only when its log
 //! is durable (KIP-595).
 
+mod early;
 mod election;
 mod follower;
 mod leader;
@@ -18,6 +19,7 @@ mod tests;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use self::early::Early;
 use self::election::Ballot;
 use self::follower::Follower;
 pub use self::leader::{Leader, Progress, VotersFixed};
@@ -111,6 +113,8 @@ pub type CallId = u64;
 /// Input of a node.
 #[derive(Clone, Debug)]
 pub enum Event {
+    /// The first event of a node that may begin elections before their timeouts.
+    Started,
     /// Time has passed.
     Tick,
     /// Another node has sent a request.
@@ -232,6 +236,7 @@ pub struct Node {
     leaders_high_watermark: Offset,
     /// Present while the node may have forgotten votes and records.
     recovery: Option<Recovery>,
+    early: Early,
     /// Number of requests that have looked for the leader.
     searches: usize,
     /// The state that was written last.
@@ -306,6 +311,7 @@ impl Node {
             high_watermark: Offset::NONE,
             leaders_high_watermark: Offset::NONE,
             recovery: (stored == ElectionState::NONE).then(Recovery::default),
+            early: Early::default(),
             searches: 0,
             stored,
             calls: BTreeMap::new(),
@@ -354,6 +360,7 @@ impl Node {
     pub fn step(&mut self, at: Moment, event: Event, log: &dyn LogView) -> Vec<Output> {
         let mut turn = Turn { now: at.now, random: at.random, log, out: Vec::new() };
         match event {
+            Event::Started => self.started(&mut turn),
             Event::Tick => {}
             Event::Request(ticket, request) => self.request(ticket, request, &mut turn),
             Event::Response(from, call, response) => {
@@ -367,7 +374,7 @@ impl Node {
                     self.back_off(from, &turn);
                 }
             }
-            Event::Ended(node) => self.leader_lost(node, &turn),
+            Event::Ended(node) => self.ended(node, &turn),
             Event::Appended => self.appended(&mut turn),
             Event::Synced(end) => self.synced(end, &mut turn),
             Event::Resign => self.resign(&mut turn),
@@ -381,7 +388,7 @@ impl Node {
     pub fn next_tick(&self) -> Duration {
         let role = match &self.role {
             Role::Unattached { deadline } | Role::Resigned { deadline } => *deadline,
-            Role::Prospective(ballot) | Role::Candidate(ballot) => ballot.deadline,
+            Role::Prospective(ballot) | Role::Candidate(ballot) => ballot.next_tick(),
             Role::Follower(follower) => follower.deadline,
             Role::Leader(leader) => leader.next_tick(&self.timeouts),
         };
@@ -428,7 +435,11 @@ impl Node {
                         Role::Unattached { deadline: turn.election_deadline(&self.timeouts) };
                 }
             }
-            Role::Prospective(ballot) if turn.now >= ballot.deadline => self.stand_down(turn),
+            Role::Prospective(ballot) if turn.now >= ballot.deadline => match ballot.needs_all {
+                true => self.stand(turn),
+                false => self.stand_down(turn),
+            },
+            Role::Prospective(ballot) if turn.now >= ballot.next_tick() => self.look_at_votes(turn),
             Role::Candidate(_) if is_alone => self.look_at_votes(turn),
             Role::Candidate(ballot) if turn.now >= ballot.deadline => self.stand(turn),
             Role::Follower(follower) if turn.now >= follower.deadline => {
@@ -539,6 +550,11 @@ impl Node {
             }
             if error == ErrorCode::SnapshotNotFound {
                 self.forget_snapshot();
+            }
+            if error == ErrorCode::NotLeaderOrFollower && leader == Some(from) {
+                self.leader_resigned(from, turn);
+            } else if epoch > before.0 {
+                self.found_newer_epoch(turn);
             }
             return;
         }

@@ -376,3 +376,76 @@ fn a_sole_voter_yields_to_the_leader_of_another_quorum_but_not_to_a_candidate() 
         assert_eq!(outputs, [Output::Fail(Fault::Rival { leader })]);
     }
 }
+
+/// The requests for votes among the outputs: their receivers and calls.
+fn asked(outputs: &[Output]) -> Vec<(BrokerId, CallId)> {
+    let asked = outputs.iter().filter_map(|output| match output {
+        Output::Send(to, call, Request::Vote(_)) => Some((*to, *call)),
+        _ => None,
+    });
+    asked.collect()
+}
+
+fn grant((from, call): (BrokerId, CallId), epoch: i32) -> Event {
+    let (error, epoch, body) = (ErrorCode::None, LeaderEpoch(epoch), Body::Vote(true));
+    Event::Response(from, call, Response { error, epoch, leader: None, body })
+}
+
+#[test]
+fn a_new_quorum_begins_early_only_with_all_voters() {
+    let log = log(&[1, 2, 3], &[]);
+    let mut node = start(&log, ElectionState::NONE);
+    let calls = asked(&node.step(at(NOW), Event::Started, &log));
+    node.step(at(NOW), grant(calls[0], 0), &log);
+    assert!(matches!(node.role(), Role::Prospective(_)));
+    let mut complete = node.clone();
+    complete.step(at(NOW), grant(calls[1], 0), &log);
+    assert!(matches!(complete.role(), Role::Candidate(_)));
+    let later = at(node.next_tick());
+    assert!(later.now >= NOW + Timeouts::DEFAULT.election);
+    let calls = asked(&node.step(later, Event::Tick, &log));
+    node.step(later, grant(calls[0], 0), &log);
+    assert!(matches!(node.role(), Role::Candidate(_)), "then a majority is enough");
+}
+
+#[test]
+fn a_voter_lets_a_preferred_one_go_first_but_not_for_ever() {
+    let log = log(&[1, 2, 3], &[1]);
+    let mut node = start(&log, state(1, Some(1), None));
+    let calls = asked(&node.step(at(NOW), Event::Started, &log));
+    node.step(at(NOW), vote(2, 1, 1, 5, true), &log);
+    node.step(at(NOW), grant(calls[1], 1), &log);
+    let due = node.next_tick();
+    assert_eq!((node.epoch().0, due), (1, NOW + Duration::from_millis(100)));
+    node.step(at(due - Duration::from_millis(1)), vote(2, 1, 1, 5, true), &log);
+    node.step(at(due), Event::Tick, &log);
+    assert!(matches!(node.role(), Role::Candidate(_)));
+}
+
+#[test]
+fn a_follower_stands_soon_when_its_leader_has_restarted() {
+    let log = log(&[1, 2, 3], &[1]);
+    for (first, is_early) in [(Event::Started, true), (Event::Tick, false)] {
+        let mut node = start(&log, state(1, Some(2), None));
+        let outputs = node.step(at(NOW), first, &log);
+        let [Output::Send(leader, call, _)] = outputs[..] else { panic!("{outputs:?}") };
+        let (error, epoch) = (ErrorCode::NotLeaderOrFollower, LeaderEpoch(1));
+        let resigned = Response { error, epoch, leader: Some(leader), body: Body::Empty };
+        node.step(at(NOW), Event::Response(leader, call, resigned), &log);
+        node.step(at(NOW + Duration::from_millis(10)), Event::Tick, &log);
+        assert_eq!(matches!(node.role(), Role::Prospective(_)), is_early);
+    }
+}
+
+#[test]
+fn a_voter_without_a_leader_stands_soon_when_a_shorter_log_asks() {
+    let log = log(&[1, 2, 3], &[1, 1]);
+    let mut node = start(&log, state(1, None, None));
+    node.step(at(NOW), Event::Started, &log);
+    let later = node.next_tick();
+    node.step(at(later), Event::Tick, &log);
+    node.step(at(later), vote(2, 1, 1, 1, true), &log);
+    assert!(matches!(node.role(), Role::Unattached { .. }));
+    node.step(at(later + Duration::from_millis(50)), Event::Tick, &log);
+    assert!(matches!(node.role(), Role::Prospective(_)));
+}
