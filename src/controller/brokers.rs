@@ -104,6 +104,9 @@ impl ControllerMachine {
         if let Some(known) = self.image.broker(request.id)
             && known.incarnation_id != request.incarnation_id
             && self.options.local_broker != Some(request.incarnation_id)
+            // Kafka waits for the session in this case, too. But only the registered process can
+            // have written this epoch to the disk, and it does so when it has closed its logs.
+            && request.previous_epoch != known.epoch
             && self.sessions.is_valid(request.id, known.epoch, now.monotonic)
         {
             let text = "Another broker is registered with that broker id. If the broker was \

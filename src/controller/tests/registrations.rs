@@ -23,6 +23,18 @@ fn another_process_does_not_replace_the_broker_of_the_active_controller() {
 }
 
 #[test]
+fn only_the_first_process_after_a_clean_stop_need_not_wait_for_the_session() {
+    let mut rig = Rig::new();
+    rig.start(1, 7);
+    let previous_epoch = rig.machine.image().broker(BrokerId(1)).unwrap().epoch;
+    let accepted = [8, 9].map(|process| {
+        let request = RegisterBroker { previous_epoch, ..registration(1, process) };
+        matches!(rig.ask(Command::RegisterBroker(request)), Answer::BrokerEpoch(_))
+    });
+    assert_eq!(accepted, [true, false]);
+}
+
+#[test]
 fn controllers_other_than_the_active_one_can_be_unregistered() {
     let mut rig = Rig::new();
     for id in [1, 2] {
