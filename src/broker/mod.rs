@@ -20,6 +20,7 @@ mod producer_ids;
 mod quotas;
 pub mod share;
 pub mod share_state;
+mod successors;
 pub mod telemetry;
 pub mod tls;
 
@@ -41,6 +42,7 @@ pub use self::producer_ids::ProducerIds;
 pub use self::quotas::Quotas;
 use self::share::ShareManager;
 use self::share_state::Persister;
+pub use self::successors::Successors;
 use self::telemetry::Telemetry;
 use crate::cluster::ClusterImage;
 use crate::config::RuntimeConfig;
@@ -104,6 +106,8 @@ pub struct BrokerParts {
     pub other_brokers: Arc<OtherBrokers>,
     /// When other brokers have sent heartbeats to this node.
     pub last_heartbeats: Arc<LastHeartbeats>,
+    /// Restarted brokers that this node has refused because of their previous sessions.
+    pub successors: Arc<Successors>,
     /// Allocates producer ids.
     pub producer_ids: Arc<ProducerIds>,
     /// First batches of producers that later ones must not overtake.

@@ -353,6 +353,7 @@ fn parts(
         markers,
         other_brokers,
         last_heartbeats: Arc::default(),
+        successors: Arc::default(),
         producer_ids,
         refused_first_batches: RefusedFirstBatches::default(),
         large_requests: LargeRequests::default(),
