@@ -20,6 +20,7 @@ use crate::sys::watch;
 use tracing::{info, warn};
 
 use crate::broker::BrokerParts;
+use crate::cluster::ClusterImage;
 use crate::cluster::records::level;
 use crate::config::{Config, keys};
 use crate::controller::{BrokerHeartbeat, Controller, HeartbeatReply, RegisterBroker};
@@ -77,7 +78,7 @@ const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
 const SHUTDOWN_SILENCE: Duration = Duration::from_secs(1);
 
 /// Pause after the first failed attempt to register.
-const FIRST_PAUSE: Duration = Duration::from_millis(50);
+const FIRST_PAUSE: Duration = Duration::from_millis(5);
 const LONGEST_PAUSE: Duration = Duration::from_secs(1);
 
 /// Interval of heartbeats, and how long registration may take.
@@ -166,7 +167,8 @@ impl LifecycleHandle {
     }
 }
 
-/// Registers the broker, and retries while there is no active controller.
+/// Registers the broker, and retries while there is no active controller, or the previous process
+/// still has its session.
 pub async fn register(
     parts: &BrokerParts,
     registration: RegisterBroker,
@@ -175,14 +177,20 @@ pub async fn register(
     let (intervals, clock) = (Intervals::of(&parts.config.current()), &parts.clock);
     let deadline = clock.monotonic() + intervals.registration;
     let node = registration.id;
-    let mut pause = FIRST_PAUSE;
+    let (mut pause, mut images) = (FIRST_PAUSE, controller.watch());
+    let is_taken = |image: &Arc<ClusterImage>| image.broker(node).is_some_and(|it| !it.fenced);
     let epoch = loop {
+        let was_taken = is_taken(&controller.image());
         match controller.register_broker(registration.clone()).await {
             Ok(epoch) => break epoch,
             Err(error) if clock.monotonic() >= deadline => return Err(error.to_string()),
             Err(error) => info!("Registration of broker {node} failed and is retried: {error}"),
         }
-        sleep(pause).await;
+        let is_free = |image: &Arc<ClusterImage>| was_taken && !is_taken(image);
+        if within(pause, async { images.wait_for(is_free).await.is_err() }).await == Some(true) {
+            // The metadata log is closed.
+            sleep(pause).await;
+        }
         pause = (pause * 2).min(LONGEST_PAUSE);
     };
     info!("[BrokerLifecycleManager id={node}] Registered broker {node} with epoch {epoch}");

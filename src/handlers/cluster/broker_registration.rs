@@ -35,12 +35,19 @@ pub async fn handle(
         endpoints,
         features: features.collect(),
         rack: request.rack.as_ref().map(Into::into),
-        directories: request.log_dirs,
+        directories: request.log_dirs.clone(),
         previous_epoch: request.previous_broker_epoch,
     };
-    match context.broker.controller.register_broker(broker).await {
+    let (parts, id) = (context.broker, broker.id);
+    match parts.controller.register_broker(broker).await {
         Ok(broker_epoch) => BrokerRegistrationResponse { broker_epoch, ..Default::default() },
-        Err(error) => refused(error.code),
+        Err(error) => {
+            if error.code == ErrorCode::DuplicateBrokerRegistration {
+                let is_local = context.connection.peer.ip().to_canonical().is_loopback();
+                parts.successors.note(&parts.controller.image(), id, &request.log_dirs, is_local);
+            }
+            refused(error.code)
+        }
     }
 }
 

@@ -3,6 +3,11 @@
 //! A process that ends closes its sockets. So does one that finds them idle, so there must be more
 //! [`Evidence`] right afterwards. A listener that was never reached proves nothing, and neither does
 //! a failed name lookup: the name may have gone with its container, or DNS may be down.
+//!
+//! After a restart of the whole cluster there was no connection to lose. In its place, a process
+//! that has a broker's log directories shows that their lock was free. They could be a copy, so all
+//! listeners must refuse connections, too: those of a process that runs or stands still accept them,
+//! and those of one that is cut off say nothing.
 
 use std::future::pending;
 use std::io::ErrorKind;
@@ -41,6 +46,28 @@ pub enum Evidence {
     Refused,
     #[error("its connection was closed, it cannot be reached, and it sends no requests")]
     Silent,
+    #[error("another process has its log directories, and its ports refuse connections")]
+    Replaced,
+}
+
+/// True if all of these listeners refuse connections, twice in a row.
+pub async fn refuse(transport: &dyn Transport, endpoints: &[Endpoint]) -> bool {
+    let refuse_once = || async {
+        for endpoint in endpoints {
+            let connected = transport.connect(endpoint.host.to_string(), endpoint.port).await;
+            if !connected.is_err_and(|error| error.kind() == ErrorKind::ConnectionRefused) {
+                return false;
+            }
+        }
+        true
+    };
+    let twice = async {
+        refuse_once().await && {
+            sleep(RECHECK_DELAY).await;
+            refuse_once().await
+        }
+    };
+    !endpoints.is_empty() && within(SUSPICION, twice).await == Some(true)
 }
 
 /// Watches one broker.

@@ -1,9 +1,12 @@
 //! Notices early when the process of a broker has ended, so that others lead its partitions before
 //! `broker.session.timeout.ms` has passed.
 //!
-//! The active controller has idle connections to each broker; [`detector`] says what counts as its
-//! end. Fencing is always safe, because a broker that is alive is unfenced by its next heartbeat. But
-//! it moves leaders, so after a false alarm only the session timeout applies for a while.
+//! Each controller has idle connections to each broker; [`detector`] says what counts as its end.
+//! Fencing is always safe, because a broker that is alive is unfenced by its next heartbeat. But it
+//! moves leaders, so after a false alarm only the session timeout applies for a while.
+//!
+//! Only the active controller fences. The others watch because it can end together with a broker,
+//! and a successor that had no connection could not tell that broker from one that it cannot reach.
 //!
 //! Nothing is sent on these connections, not even a handshake: a controller has no credentials for
 //! the listeners of brokers, and a failed login must not look like the end of a process. A secured
@@ -14,6 +17,7 @@ mod detector;
 mod tests;
 
 use std::collections::BTreeMap;
+use std::future::pending;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,26 +25,32 @@ use std::time::Duration;
 use tokio::task::AbortHandle;
 use tracing::info;
 
-use self::detector::Detector;
-use crate::broker::{BrokerParts, LastHeartbeats};
+use self::detector::{Detector, Evidence, refuse};
+use crate::broker::{BrokerParts, LastHeartbeats, Successors};
 use crate::cluster::{ClusterImage, Endpoint};
 use crate::config::NodeConfig;
 use crate::controller::Controller;
 use crate::network::client::Transport;
-use crate::sys::clock::{Clock, sleep};
+use crate::sys::clock::{Clock, sleep, within};
+use crate::sys::watch;
 use crate::types::{BrokerId, Timestamp};
 
 /// How long a process is not watched after an alarm. It doubles with each one, and starts over when
 /// there has been none for the longest of these times.
 const BACKOFF: RangeInclusive<Duration> = Duration::from_secs(2)..=Duration::from_secs(600);
 
-/// Watches all brokers while this node is the active controller.
+/// For how long a standby remembers an alarm: an election after a timeout is over by then.
+const TAKEOVER: Duration = Duration::from_secs(5);
+
+/// Watches all brokers, and fences them while this node is the active controller.
 pub async fn run(parts: Arc<BrokerParts>, transport: Arc<dyn Transport>) {
     let (mut controller, local) = (parts.controller.clone(), parts.node_id);
     let watcher = Arc::new(Watcher {
         node: parts.config.current().node().clone(),
         controller: controller.clone(),
+        active_since: watch::Sender::new(None),
         heartbeats: Arc::clone(&parts.last_heartbeats),
+        successors: Arc::clone(&parts.successors),
         clock: Arc::clone(&parts.clock),
         transport,
     });
@@ -48,26 +58,25 @@ pub async fn run(parts: Arc<BrokerParts>, transport: Arc<dyn Transport>) {
     let mut images = controller.watch();
     // By id and epoch: a task lasts while its broker is fenced, to remember its alarms.
     let mut watched: BTreeMap<(BrokerId, i64), AbortHandle> = BTreeMap::new();
-    let mut was_active = false;
     loop {
         let (image, is_active) = (images.borrow_and_update().clone(), controller.is_active());
         watched.retain(|(id, epoch), task| {
-            let stays = is_active && image.broker(*id).is_some_and(|it| it.epoch == *epoch);
+            let stays = image.broker(*id).is_some_and(|it| it.epoch == *epoch);
             if !stays {
                 task.abort();
             }
             stays
         });
-        for broker in image.unfenced_brokers().filter(|broker| is_active && broker.id != local) {
+        for broker in image.unfenced_brokers().filter(|broker| broker.id != local) {
             let (id, epoch) = (broker.id, broker.epoch);
             watched.entry((id, epoch)).or_insert_with(|| {
-                // A new controller has no connections yet. The last one was often a broker, too, and
-                // the quorum has noticed its end. That says nothing about a process that comes later.
-                let is_lost = !was_active && controller.raft().is_some_and(|it| it.has_ended(id));
-                tokio::spawn(Arc::clone(&watcher).watch(id, epoch, is_lost)).abort_handle()
+                let activity = watcher.active_since.subscribe();
+                tokio::spawn(Arc::clone(&watcher).watch(id, epoch, activity)).abort_handle()
             });
         }
-        was_active = is_active;
+        if is_active != watcher.active_since.borrow().is_some() {
+            watcher.active_since.send_replace(is_active.then(|| watcher.clock.monotonic()));
+        }
         let goes_on = tokio::select! {
             biased;
             changed = images.changed() => changed.is_ok(),
@@ -80,37 +89,109 @@ pub async fn run(parts: Arc<BrokerParts>, transport: Arc<dyn Transport>) {
     }
 }
 
+/// Since when this node is the active controller.
+type Activity = watch::Receiver<Option<Duration>>;
+
 struct Watcher {
     node: NodeConfig,
     controller: Controller,
+    active_since: watch::Sender<Option<Duration>>,
     heartbeats: Arc<LastHeartbeats>,
+    successors: Arc<Successors>,
     clock: Arc<dyn Clock>,
     transport: Arc<dyn Transport>,
 }
 
 impl Watcher {
     /// Fences a broker with this epoch whenever its process seems to have ended.
-    async fn watch(self: Arc<Self>, id: BrokerId, epoch: i64, mut is_lost: bool) {
+    async fn watch(self: Arc<Self>, id: BrokerId, epoch: i64, mut activity: Activity) {
         let is_unfenced = |image: &Arc<ClusterImage>| image.broker(id).is_some_and(|it| !it.fenced);
         let (mut images, mut backoff) = (self.controller.watch(), Duration::ZERO);
         while images.wait_for(is_unfenced).await.is_ok() {
             let Some(broker) = images.borrow().broker(id).cloned() else { return };
-            let (since, watcher) = (self.clock.monotonic(), Arc::clone(&self));
-            let detector = Detector::new(Arc::clone(&self.transport), move || watcher.silence(id));
-            let endpoints = endpoints(&self.node, &broker.endpoints);
-            let evidence = tokio::select! {
+            let (since, endpoints) =
+                (self.clock.monotonic(), endpoints(&self.node, &broker.endpoints));
+            let alarm = async {
+                let evidence = tokio::select! {
+                    biased;
+                    evidence = self.ended(id, &endpoints) => evidence,
+                    evidence = self.ended_as_controller(id, &endpoints, &mut activity) => evidence,
+                    evidence = self.replaced(id, epoch, &endpoints) => evidence,
+                };
+                let active = async { drop(activity.wait_for(Option::is_some).await) };
+                within(TAKEOVER, active).await.map(|()| evidence)
+            };
+            let alarm = tokio::select! {
                 biased;
                 fenced = async { images.wait_for(|image| !is_unfenced(image)).await.is_ok() } => {
-                    if fenced { continue } else { return }
+                    if fenced { None } else { return }
                 }
-                evidence = detector.ended(endpoints, std::mem::take(&mut is_lost)) => evidence,
+                alarm = alarm => Some(alarm),
             };
-            info!("The process of broker {id} has ended; fencing it: {evidence}");
-            if let Err(error) = self.controller.fence_broker(id, epoch).await {
-                info!("Broker {id} was not fenced: {error}");
+            if let Some(alarm) = alarm {
+                if let Some(evidence) = alarm {
+                    self.fence(id, epoch, evidence).await;
+                }
+                backoff = next_backoff(backoff, self.clock.monotonic().saturating_sub(since));
+                sleep(backoff).await;
             }
-            backoff = next_backoff(backoff, self.clock.monotonic().saturating_sub(since));
-            sleep(backoff).await;
+            // What the quorum has noticed until now says nothing about later times.
+            drop(activity.borrow_and_update());
+        }
+    }
+
+    async fn fence(&self, id: BrokerId, epoch: i64, evidence: Evidence) {
+        info!("The process of broker {id} has ended; fencing it: {evidence}");
+        if let Err(error) = self.controller.fence_broker(id, epoch).await {
+            info!("Broker {id} was not fenced: {error}");
+        }
+    }
+
+    /// Brokers send their requests to the active controller, so only that one can miss them.
+    async fn ended(self: &Arc<Self>, id: BrokerId, endpoints: &[Endpoint]) -> Evidence {
+        let watcher = Arc::clone(self);
+        let silence = move || {
+            let (since, now) = (*watcher.active_since.borrow(), watcher.clock.monotonic());
+            since.map_or(Duration::ZERO, |since| now.saturating_sub(since).min(watcher.silence(id)))
+        };
+        Detector::new(Arc::clone(&self.transport), silence).ended(endpoints.to_vec(), false).await
+    }
+
+    /// The last active controller was often a broker, too, and the quorum has noticed its end. That
+    /// counts as a lost connection when this node takes over, even if it had none of its own.
+    async fn ended_as_controller(
+        self: &Arc<Self>,
+        id: BrokerId,
+        endpoints: &[Endpoint],
+        activity: &mut Activity,
+    ) -> Evidence {
+        while activity.changed().await.is_ok() {
+            if activity.borrow().is_some()
+                && self.controller.raft().is_some_and(|raft| raft.has_ended(id))
+            {
+                let watcher = Arc::clone(self);
+                let detector =
+                    Detector::new(Arc::clone(&self.transport), move || watcher.silence(id));
+                if let Some(evidence) =
+                    within(TAKEOVER, detector.ended(endpoints.to_vec(), true)).await
+                {
+                    return evidence;
+                }
+            }
+        }
+        pending().await
+    }
+
+    /// Waits for a successor of the broker that finds its listeners closed.
+    async fn replaced(&self, id: BrokerId, epoch: i64, endpoints: &[Endpoint]) -> Evidence {
+        loop {
+            let is_local = self.successors.next(id, epoch).await.is_local;
+            // On another computer, `localhost` refuses connections whatever the broker does.
+            let telling = endpoints.iter().filter(|it| is_local || !is_loopback(&it.host));
+            let telling: Vec<_> = telling.cloned().collect();
+            if refuse(&*self.transport, &telling).await {
+                return Evidence::Replaced;
+            }
         }
     }
 
@@ -142,8 +223,12 @@ fn endpoints(node: &NodeConfig, all: &[Endpoint]) -> Vec<Endpoint> {
     }
     // In a container, an address that is meant for clients on the host can be this node's own.
     let is_own = |endpoint: &&Endpoint| {
-        matches!(&*endpoint.host, "localhost" | "127.0.0.1" | "::1")
+        is_loopback(&endpoint.host)
             && node.controller_listeners.iter().any(|own| own.port == endpoint.port)
     };
     all.iter().filter(|endpoint| !is_own(endpoint)).cloned().collect()
+}
+
+fn is_loopback(host: &str) -> bool {
+    matches!(host, "localhost" | "127.0.0.1" | "::1")
 }

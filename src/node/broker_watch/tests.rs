@@ -8,7 +8,7 @@ use super::detector::Evidence::{self, Refused, Silent};
 use super::*;
 use crate::cluster::SecurityProtocol;
 use crate::network::client::{Channel, Pending};
-use crate::sys::clock::{TimerClock, within};
+use crate::sys::clock::TimerClock;
 use Port::{Closes, Hangs, Listens, Refuses, Unresolved};
 
 const NEVER: u64 = 60_000;
@@ -40,7 +40,7 @@ impl Transport for Host {
                 Closes => 0,
                 Refuses => return Err(ErrorKind::ConnectionRefused.into()),
                 Unresolved => return Err(ErrorKind::NotFound.into()),
-                Hangs => std::future::pending().await,
+                Hangs => pending().await,
             };
             Ok(Box::new(ClosesAfter(Duration::from_millis(millis))) as Box<dyn Channel>)
         })
@@ -132,6 +132,25 @@ async fn one_listener_that_can_be_reached_is_enough() {
     }
     let another_process = &[(0, Listens)];
     assert_eq!(alarm(6000, false, 5000, &[another_process, ends]).await, Some(Silent));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_successor_counts_only_if_all_listeners_refuse_twice() {
+    let refusing: Script = &[(0, Refuses)];
+    let cases: [(&[Script], bool); 6] = [
+        (&[refusing, refusing], true),
+        (&[], false),
+        (&[refusing, &[(0, Listens)]], false),
+        (&[refusing, &[(0, Hangs)]], false),
+        (&[refusing, &[(0, Unresolved)]], false),
+        (&[&[(0, Refuses), (15, Listens)]], false),
+    ];
+    for (ports, expected) in cases {
+        let host = Host(ports.to_vec(), TimerClock::starting_at(Timestamp(0)));
+        let endpoints: Vec<_> =
+            (0..ports.len() as u16).map(|it| endpoint("L", "host", it)).collect();
+        assert_eq!(refuse(&host, &endpoints).await, expected, "{ports:?}");
+    }
 }
 
 #[test]
