@@ -3,6 +3,7 @@
 mod lost_replicas;
 mod replicas;
 mod throttles;
+mod waits;
 
 use super::host::{NODES, QUANTUM};
 use super::*;

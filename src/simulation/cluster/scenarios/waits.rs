@@ -1,0 +1,158 @@
+//! Starts, failovers and new topics take a few round trips, and do not wait for timeouts. A round
+//! trip takes 10 to 20 ms here, and each step of a disk up to 3 ms.
+
+use super::*;
+use crate::cluster::BrokerRegistration;
+use crate::network::client::NodeClient;
+use crate::protocol::ErrorCode;
+use crate::protocol::messages::broker_registration_request::{BrokerRegistrationRequest, Feature};
+use crate::protocol::messages::broker_registration_response::BrokerRegistrationResponse;
+use crate::simulation::cluster::network::CONTROLLER_PORT;
+
+/// Numbers of nodes: with both roles, and with one each.
+const COMBINED_AND_SEPARATE: [i32; 2] = [NODES, 2 * NODES];
+
+fn millis(millis: u64) -> Duration {
+    Duration::from_millis(millis)
+}
+
+impl World {
+    fn formatted(seed: u64, nodes: i32) -> Self {
+        let nodes = Deployment::shipped(nodes).nodes;
+        Self::deploy(seed, Deployment { nodes, ..Deployment::small(Planted::Nothing) })
+    }
+
+    fn healthy(seed: u64, nodes: i32) -> Self {
+        let mut world = Self::formatted(seed, nodes);
+        world.start_nodes();
+        world.wait_until(Self::check_health);
+        world.run(millis(500));
+        world
+    }
+
+    /// Starts all nodes within a moment, in an order that depends on the seed.
+    fn start_all(&mut self) {
+        let mut ids: Vec<_> = self.deployment.ids().collect();
+        while !ids.is_empty() {
+            self.run(self.up_to(20));
+            self.start(ids.remove(self.random.below(ids.len() as u64) as usize));
+        }
+    }
+
+    /// The answer to a process with a copy of a broker's directories.
+    fn register_copy(&mut self, original: &BrokerRegistration) -> i16 {
+        let features = original.features.iter().map(|(name, range)| Feature {
+            name: name.into(),
+            min_supported_version: range.min,
+            max_supported_version: range.max,
+            ..Default::default()
+        });
+        let request = BrokerRegistrationRequest {
+            broker_id: original.id.0,
+            cluster_id: "cluster".into(),
+            incarnation_id: self.random.uuid(),
+            features: features.collect(),
+            log_dirs: original.directories.clone(),
+            previous_broker_epoch: -1,
+            ..Default::default()
+        };
+        let (network, host) = (self.network.of(CLIENTS), format!("node{}", self.controller()));
+        let mut client = NodeClient::new(network, "copy".into(), host, CONTROLLER_PORT, RECOVERY);
+        let call = async move { client.call(None, &request).await };
+        let response: BrokerRegistrationResponse = self.finish("it is answered", call).unwrap();
+        response.error_code
+    }
+}
+
+#[test]
+fn new_nodes_are_ready_without_an_election_timeout() {
+    for (seed, nodes) in (0..4).zip(COMBINED_AND_SEPARATE.repeat(2)) {
+        let mut world = World::formatted(seed, nodes);
+        world.start_all();
+        world.expect_within(700, |world| world.check_health().is_ok());
+    }
+}
+
+#[test]
+fn a_cluster_is_whole_soon_after_all_nodes_were_killed() {
+    for (seed, nodes) in (0..4).zip(COMBINED_AND_SEPARATE.repeat(2)) {
+        let mut world = World::healthy(seed, nodes);
+        world.deployment.ids().for_each(|id| world.kill(id));
+        world.start_all();
+        world.expect_within(1000, |world| world.check_health().is_ok());
+    }
+}
+
+/// The controllers stop first, so the brokers are not fenced.
+#[test]
+fn a_cluster_is_whole_soon_after_all_nodes_were_stopped() {
+    let mut world = World::healthy(0, 2 * NODES);
+    for ids in [[4, 5, 6], [1, 2, 3]] {
+        ids.iter().for_each(|id| world.host(*id).stop());
+        world.expect_within(3000, |world| ids.iter().all(|id| world.process(*id).is_none()));
+    }
+    world.start_all();
+    world.expect_within(1000, |world| world.check_health().is_ok());
+}
+
+#[test]
+fn a_broker_that_ends_with_the_controller_is_fenced_by_the_next_one() {
+    for seed in 0..2 {
+        let mut world = World::healthy(seed, 2 * NODES);
+        world.kill(world.controller());
+        world.kill(1);
+        world.expect_within(400, |world| world.is_fenced(1));
+        assert_eq!(world.history.fencings, 1);
+    }
+}
+
+/// A new controller has had no heartbeat of the original yet.
+#[test]
+fn a_copy_does_not_replace_a_broker_that_runs_stands_still_or_is_cut_off() {
+    let troubles: [fn(&mut World); 3] = [
+        |_| (),
+        |world| world.host(1).pause(RECOVERY),
+        |world| (4..=6).for_each(|controller| world.network.cut(controller, 1, RECOVERY)),
+    ];
+    for trouble in troubles {
+        let mut world = World::healthy(0, 2 * NODES);
+        let original = world.brokers.image().broker(BrokerId(1)).unwrap().clone();
+        trouble(&mut world);
+        world.kill(world.controller());
+        world.expect_within(5000, |world| {
+            world.processes().any(|it| it.parts.controller.is_active())
+        });
+        for _ in 0..4 {
+            let refused = ErrorCode::DuplicateBrokerRegistration.code();
+            assert_eq!(world.register_copy(&original), refused);
+            world.run(millis(700));
+        }
+        assert_eq!(world.history.fencings, 0);
+    }
+}
+
+#[test]
+fn a_voter_that_restarts_leaves_the_leader_alone() {
+    let mut world = World::healthy(0, NODES);
+    let (first, epoch) = (world.controller(), |world: &World| world.quorum().map(|it| it.epoch));
+    world.kill(first);
+    world.expect_within(3000, |world| world.is_fenced(first));
+    let before = epoch(&world);
+    for id in [first, first, 6 - first - world.controller()] {
+        world.kill(id);
+        world.start(id);
+        world.expect_within(3000, |world| world.check_health().is_ok());
+    }
+    assert_eq!(epoch(&world), before);
+}
+
+#[test]
+fn a_follower_that_knows_a_topic_before_its_leader_asks_again_soon() {
+    let mut world = World::healthy(0, NODES);
+    let (active, leader) = (world.controller(), world.standby());
+    world.network.cut(active, leader, world.now + millis(120));
+    world.create_copied(1, &[leader, 6 - active - leader], 2);
+    let begun = world.now;
+    world.fill_copied(0, 1, 10);
+    assert!(world.now - begun < millis(150), "{:?}", world.now - begun);
+}
