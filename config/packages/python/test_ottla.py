@@ -1,11 +1,19 @@
-"""Tests the fixture and the function; `ottla` must be installed."""
+"""Tests the fixtures and the functions; `ottla` must be installed."""
+
+import signal
+import socket
+import subprocess
+import sys
+import time
 
 import ottla as package
-from confluent_kafka import Consumer, Producer
+import pytest
+from confluent_kafka import Consumer, KafkaError, Producer
 from confluent_kafka.admin import AdminClient
 
 
 def test_records_arrive(ottla):
+    assert type(ottla) is str
     producer = Producer({"bootstrap.servers": ottla})
     producer.produce("orders", "book")
     assert producer.flush(30) == 0
@@ -22,3 +30,88 @@ def test_a_broker_has_settings_and_ends():
         while not (partitions := admin.list_topics("orders", timeout=30).topics["orders"].partitions):
             pass
         assert len(partitions) == 3
+
+
+def produce(servers, topic, **settings):
+    """Returns the error of one record."""
+    producer, errors = Producer({"bootstrap.servers": servers, "retry.backoff.ms": 1, **settings}), []
+    producer.produce(topic, "value", on_delivery=lambda error, _: errors.append(error))
+    producer.flush(60)
+    return errors[0]
+
+
+def test_rules_fire_and_requests_are_listed(ottla, ottla_faults):
+    assert produce(ottla, "ruled") is None  # A topic that is being created would add retries.
+    scope = {"topic": "ruled", "partition": 0, "client_id": "shop", "times": 1}
+    rules = [ottla_faults.disconnect("Produce", **scope), ottla_faults.lose_response("Produce", **scope),
+             ottla_faults.fail("Produce", "NOT_ENOUGH_REPLICAS", **scope), ottla_faults.delay("Produce", 50, probability=1, seed=7, **scope)]
+    # By default librdkafka bootstraps again after a disconnect, and can then close a connection on which it has already retried.
+    assert produce(ottla, "ruled", **{"client.id": "shop", "metadata.recovery.strategy": "none"}) is None
+    assert [rule.hits for rule in ottla_faults.rules()] == [1, 1, 1, 1]
+    requests = ottla_faults.requests("Produce", topic="ruled", client_id="shop")
+    assert [(each.rule, each.responded) for each in requests] == [(rule.id, number > 1) for number, rule in enumerate(rules)]
+    assert requests[2].error == "NOT_ENOUGH_REPLICAS" and requests[3].duration_ms >= 50
+    assert not ottla_faults.requests(topic="other")
+
+
+def test_a_rule_ends_with_its_block(ottla, ottla_faults):
+    with ottla_faults.fail("Produce", "INVALID_RECORD") as rule:
+        with pytest.raises(TimeoutError):
+            rule.wait(timeout=0)
+        assert produce(ottla, "ruled") == KafkaError.INVALID_RECORD
+        rule.wait()
+    assert produce(ottla, "ruled") is None
+    rule.remove()
+    assert rule.hits == 1
+
+
+@pytest.mark.parametrize("_again", [1, 2])
+def test_a_rule_ends_with_its_test(ottla_faults, _again):
+    assert not ottla_faults.rules()
+    ottla_faults.disconnect("Produce")
+
+
+def test_refusals_name_the_cause(ottla_faults):
+    for status, text, call in [(400, "Produce", lambda: ottla_faults.disconnect("Prodcue")),
+                               (400, "topic", lambda: ottla_faults.disconnect("Produce", subject="a")),
+                               (404, "absent", lambda: ottla_faults.expire_member("absent", "member")),
+                               (404, "absent", lambda: ottla_faults.run_compaction("absent"))]:
+        with pytest.raises(package.FaultError, match=text) as refusal:
+            call()
+        assert refusal.value.status == status
+
+
+def test_nodes_fail_and_return(ottla_cluster):
+    servers = ottla_cluster.bootstrap_servers
+    assert produce(servers, "moved") is None
+    leader = ottla_cluster.move_leader("moved", 0)
+    other = leader % 3 + 1
+    assert ottla_cluster.move_leader("moved", 0, other) == other
+    ottla_cluster.kill_node(leader)
+    assert [node.id for node in ottla_cluster.nodes() if node.state == "stopped"] == [leader]
+    ottla_cluster.restart_node(leader)
+    with ottla_cluster.fail("Produce", "INVALID_RECORD") as rule:
+        assert produce(servers, "moved") == KafkaError.INVALID_RECORD
+    assert rule.hits == 1
+    assert [each.rule for each in ottla_cluster.requests("Produce") if each.error == "INVALID_RECORD"] == [rule.id]
+
+
+def test_a_cluster_that_cannot_start_says_why():
+    with pytest.raises(RuntimeError, match="num.partitions"), package.cluster(num_partitions="many"):
+        pass
+
+
+def test_a_cluster_ends_with_a_test_that_is_killed():
+    script = """import os, ottla
+with ottla.cluster() as cluster:
+    cluster.pause_node(1)
+    print(cluster.bootstrap_servers, flush=True)
+    os.kill(os.getpid(), 9)"""
+    killed = subprocess.run([sys.executable, "-c", script], stdout=subprocess.PIPE, text=True, check=False)
+    assert killed.returncode == -signal.SIGKILL
+    deadline = time.monotonic() + 60
+    for host, port in (address.split(":") for address in killed.stdout.strip().split(",")):
+        with pytest.raises(ConnectionError):
+            while time.monotonic() < deadline:
+                socket.create_connection((host, port)).close()
+                time.sleep(0.1)

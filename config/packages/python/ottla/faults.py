@@ -1,0 +1,249 @@
+"""Failures on demand: a client of the JSON API of a broker, or of `ottla cluster`."""
+
+from __future__ import annotations
+
+import base64
+import dataclasses
+import http.client
+import json
+import ssl
+import time
+from contextlib import closing
+from typing import TYPE_CHECKING, Any, TypedDict, TypeVar
+from urllib.parse import urlsplit
+
+if TYPE_CHECKING:
+    from typing_extensions import Self, Unpack  # noqa: UP035 (Python 3.9 lacks them)
+
+# Longer than the broker waits for an action, so that its error arrives first.
+_TIMEOUT_SECONDS = 90
+
+_Record = TypeVar("_Record", "Request", "Node")
+
+
+class FaultError(RuntimeError):
+    """The broker has refused a call. `status` is that of HTTP."""
+
+    def __init__(self, message: str, status: int = 0) -> None:
+        super().__init__(message)
+        self.status = status
+
+
+class Scope(TypedDict, total=False):
+    """Which requests of an API a rule applies to, and how often. By default: all, always."""
+
+    topic: str
+    partition: int
+    group: str
+    transactional_id: str
+    client_id: str
+    times: int
+    probability: float
+    seed: int
+
+
+@dataclasses.dataclass(frozen=True)
+class Request:
+    """A request of a client. `rule` is the id of the rule that fired; `node` is known in a cluster."""
+
+    id: int
+    time_ms: int
+    client_id: str | None
+    address: str
+    api: str
+    version: int
+    topics: list[str]
+    group: str | None
+    error: str | None
+    duration_ms: float
+    rule: int | None
+    responded: bool
+    node: int | None
+
+
+@dataclasses.dataclass(frozen=True)
+class Node:
+    """A node of a cluster. `state` is "running", "paused" or "stopped"; `log` is the path of its output."""
+
+    id: int
+    address: str
+    state: str
+    log: str
+
+
+def _parse(kind: type[_Record], fields: dict[str, Any]) -> _Record:
+    values: list[Any] = [fields.get(field.name) for field in dataclasses.fields(kind)]
+    return kind(*values)
+
+
+class Rule:
+    """A rule in the broker. As a context manager, it is removed at the end of the block."""
+
+    def __init__(self, faults: Faults, fields: dict[str, Any]) -> None:
+        self.id: int = fields["id"]
+        self._faults = faults
+        self._fields = fields
+        self._path = f"rules/{self.id}"
+        self._is_removed = False
+
+    @property
+    def hits(self) -> int:
+        """How often the rule has fired. After `remove`, the final count."""
+        if not self._is_removed:
+            self._fields = self._faults._call("GET", self._path)
+        return int(self._fields["hits"])
+
+    def wait(self, hits: int = 1, timeout: float = 30) -> None:
+        """Waits until the rule has fired so often; raises `TimeoutError` after `timeout` seconds."""
+        deadline = time.monotonic() + timeout
+        while self.hits < hits:
+            if time.monotonic() > deadline:
+                raise TimeoutError(f"{self} has not fired {hits} times within {timeout} s")
+            time.sleep(0.01)
+
+    def remove(self) -> None:
+        """Removes the rule, unless it is gone already."""
+        try:
+            self._fields = self._faults._call("DELETE", self._path)
+            self._is_removed = True
+        except FaultError as error:
+            if error.status != http.HTTPStatus.NOT_FOUND:
+                raise
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.remove()
+
+    def __repr__(self) -> str:
+        return f"Rule({self._fields})"
+
+
+class Faults:
+    """Makes a running broker fail. `url` is that of its HTTP listener, such as "http://localhost:9404".
+
+    A secured broker needs a super user: `login` with user and password, a `token`, or a client certificate in `tls`.
+    APIs and errors have Kafka's names, such as "Produce" and "NOT_LEADER_OR_FOLLOWER". Actions return when they are done."""
+
+    def __init__(self, url: str, *, login: tuple[str, str] | None = None, token: str | None = None, tls: ssl.SSLContext | None = None) -> None:
+        self.url = url
+        self._url = urlsplit(url)
+        if self._url.scheme not in ("http", "https") or not self._url.netloc:
+            raise ValueError(f"{url!r} is not of the form http://HOST:PORT or https://HOST:PORT")
+        self._tls = tls
+        self._headers = {"Content-Type": "application/json"}
+        if login:
+            self._headers["Authorization"] = "Basic " + base64.b64encode(":".join(login).encode()).decode()
+        elif token:
+            self._headers["Authorization"] = f"Bearer {token}"
+
+    def fail(self, api: str, error: str, **scope: Unpack[Scope]) -> Rule:
+        """Responds with an error instead of carrying out the request."""
+        return self._add(api=api, effect="error", error=error, **scope)
+
+    def delay(self, api: str, delay_ms: int, **scope: Unpack[Scope]) -> Rule:
+        """Carries out the request, and delays its response."""
+        return self._add(api=api, effect="delay", delay_ms=delay_ms, **scope)
+
+    def disconnect(self, api: str, **scope: Unpack[Scope]) -> Rule:
+        """Closes the connection instead of carrying out the request."""
+        return self._add(api=api, effect="disconnect", **scope)
+
+    def lose_response(self, api: str, **scope: Unpack[Scope]) -> Rule:
+        """Carries out the request, and closes the connection instead of responding."""
+        return self._add(api=api, effect="lose_response", **scope)
+
+    def rules(self) -> list[Rule]:
+        """All rules, oldest first, also those that are used up."""
+        return [Rule(self, fields) for fields in self._call("GET", "rules")["rules"]]
+
+    def clear_rules(self) -> None:
+        self._call("DELETE", "rules")
+
+    def requests(self, api: str | None = None, *, topic: str | None = None, client_id: str | None = None) -> list[Request]:
+        """The recent requests of clients, oldest first."""
+        recent = (_parse(Request, fields) for fields in self._call("GET", "requests")["requests"])
+        return [each for each in recent if api in (None, each.api) and topic in (None, *each.topics) and client_id in (None, each.client_id)]
+
+    def clear_requests(self) -> None:
+        self._call("DELETE", "requests")
+
+    def rebalance(self, group: str) -> None:
+        """Begins a rebalance. Members learn of it with their next heartbeat."""
+        self._act("rebalance", group=group)
+
+    def expire_member(self, group: str, member: str | None = None) -> None:
+        """Ends the session of the member with this member id, instance id or client id; by default of all members."""
+        self._act("expire-member", group=group, member=member)
+
+    def time_out_transaction(self, transactional_id: str) -> None:
+        """Aborts the open transaction as if its time were up."""
+        self._act("time-out-transaction", transactional_id=transactional_id)
+
+    def run_retention(self, topic: str | None = None) -> None:
+        """Deletes what is beyond `retention.ms` or `retention.bytes`; by default in all topics."""
+        self._act("run-retention", topic=topic)
+
+    def run_compaction(self, topic: str | None = None) -> None:
+        """Compacts a topic; by default all whose `cleanup.policy` says so."""
+        self._act("run-compaction", topic=topic)
+
+    def move_leader(self, topic: str, partition: int, node: int | None = None) -> int:
+        """Makes a node the leader, by default any other in-sync replica; returns its id."""
+        return int(self._act("move-leader", topic=topic, partition=partition, node=node)["leader"])
+
+    def reset(self) -> None:
+        """Deletes all records, groups, rules and recent requests. Only the topics at start remain."""
+        self._act("reset")
+
+    def _add(self, **fields: object) -> Rule:
+        return Rule(self, self._call("POST", "rules", fields))
+
+    def _act(self, action: str, **fields: object) -> Any:
+        return self._call("POST", f"actions/{action}", fields)
+
+    def _call(self, method: str, path: str, fields: dict[str, object] | None = None) -> Any:
+        # Not urllib, which would send the request to the proxy in `http_proxy`.
+        if self._url.scheme == "https":
+            connection: http.client.HTTPConnection = http.client.HTTPSConnection(self._url.netloc, timeout=_TIMEOUT_SECONDS, context=self._tls)
+        else:
+            connection = http.client.HTTPConnection(self._url.netloc, timeout=_TIMEOUT_SECONDS)
+        with closing(connection):
+            connection.request(method, f"/faults/{path}", None if fields is None else json.dumps(fields), self._headers)
+            response = connection.getresponse()
+            text = response.read().decode(errors="replace")
+        is_json = "json" in response.getheader("Content-Type", "")
+        if response.status != http.HTTPStatus.OK or not is_json:
+            raise FaultError(json.loads(text).get("error", text) if is_json else text.strip(), response.status)
+        return json.loads(text)
+
+
+class Broker(Faults):
+    """A broker that was started for tests. `bootstrap_servers` is the address for clients."""
+
+    def __init__(self, url: str, bootstrap_servers: str) -> None:
+        super().__init__(url)
+        self.bootstrap_servers = bootstrap_servers
+
+
+class Cluster(Broker):
+    """The nodes of `ottla cluster`, whose ids begin with 1. Each node has all rules."""
+
+    def nodes(self) -> list[Node]:
+        return [_parse(Node, fields) for fields in self._call("GET", "nodes")["nodes"]]
+
+    def kill_node(self, node: int) -> None:
+        """Ends its process with SIGKILL."""
+        self._act("kill-node", node=node)
+
+    def pause_node(self, node: int) -> None:
+        """Stops its process with SIGSTOP: its connections stay open, and it responds to nothing."""
+        self._act("pause-node", node=node)
+
+    def resume_node(self, node: int) -> None:
+        self._act("resume-node", node=node)
+
+    def restart_node(self, node: int) -> None:
+        """Starts it again, and waits until it serves. A node that runs is first shut down."""
+        self._act("restart-node", node=node)
