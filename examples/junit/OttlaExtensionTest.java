@@ -1,4 +1,6 @@
 import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import java.time.Duration;
 import java.util.List;
@@ -9,8 +11,11 @@ import org.apache.kafka.clients.producer.KafkaProducer;
 import org.apache.kafka.clients.producer.ProducerRecord;
 import org.apache.kafka.common.serialization.StringDeserializer;
 import org.apache.kafka.common.serialization.StringSerializer;
+import org.junit.jupiter.api.Nested;
+import org.junit.jupiter.api.RepeatedTest;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.extension.RegisterExtension;
+import org.junit.jupiter.api.function.Executable;
 
 /** Run it with {@code mvn test}; {@code ottla} must be on the path. */
 class OttlaExtensionTest {
@@ -29,5 +34,57 @@ class OttlaExtensionTest {
             ConsumerRecord<String, String> record = consumer.poll(Duration.ofSeconds(30)).iterator().next();
             assertEquals("book", record.value());
         }
+    }
+
+    @Test
+    void rulesFireAndRequestsAreListed() throws Exception {
+        String clientId = "a \"shop\" \\ \u00e9\t\u0001.";
+        var once = OTTLA.on("Produce").topic("ruled").partition(0).clientId(clientId).times(1).probability(1, -1);
+        List<OttlaExtension.Rule> rules;
+        Map<String, Object> settings = Map.of("bootstrap.servers", OTTLA.bootstrapServers(), "client.id", clientId);
+        try (var producer = new KafkaProducer<>(settings, new StringSerializer(), new StringSerializer())) {
+            // A topic that is being created would add retries.
+            producer.send(new ProducerRecord<>("ruled", "pen")).get();
+            OTTLA.clearRequests();
+            rules = List.of(once.disconnect(), once.fail("NOT_ENOUGH_REPLICAS"), once.delay(Duration.ofMillis(50)));
+            producer.send(new ProducerRecord<>("ruled", "book"));
+            rules.get(2).awaitHits(1, Duration.ofSeconds(60));
+        }
+        var requests = OTTLA.requests("Produce");
+        assertEquals(rules.stream().map(OttlaExtension.Rule::id).toList(), requests.stream().map(OttlaExtension.Request::rule).toList());
+        assertEquals(List.of(clientId, List.of("ruled"), "NOT_ENOUGH_REPLICAS"),
+                List.of(requests.get(1).clientId(), requests.get(1).topics(), requests.get(1).error()));
+        assertTrue(requests.get(2).duration().toMillis() >= 50);
+        rules.get(0).close();
+        assertEquals(1, rules.get(0).hits());
+    }
+
+    @Test
+    void refusalsNameTheCause() {
+        assertRefused(400, "Produce", () -> OTTLA.on("Prodcue").disconnect());
+        assertRefused(404, "absent", () -> OTTLA.expireMember("absent", "member"));
+        assertRefused(404, "absent", () -> OTTLA.expireMembers("absent"));
+        assertRefused(404, "absent", () -> OTTLA.runCompaction("absent"));
+        assertRefused(404, "absent", () -> OTTLA.moveLeader("absent", 0));
+        assertRefused(404, "absent", () -> OTTLA.moveLeader("absent", 0, 1));
+    }
+
+    static OttlaExtension.Rule ruleOfEarlierTest;
+
+    @Nested
+    class SharesTheBroker {
+        @RepeatedTest(2)
+        void aRuleEndsWithItsTest() {
+            if (ruleOfEarlierTest != null) {
+                assertRefused(404, "rule", ruleOfEarlierTest::hits);
+            }
+            ruleOfEarlierTest = OTTLA.on("TxnOffsetCommit").group("readers").transactionalId("bank").disconnect();
+        }
+    }
+
+    static void assertRefused(int status, String text, Executable call) {
+        var refusal = assertThrows(OttlaExtension.FaultException.class, call);
+        assertEquals(status, refusal.status(), refusal.getMessage());
+        assertTrue(refusal.getMessage().contains(text), refusal.getMessage());
     }
 }
