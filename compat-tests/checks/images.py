@@ -208,8 +208,17 @@ def the_warning_about_zookeeper_makes_one_cluster():
         attempt("rm", "--force", "--volumes", second)
 
 
+def failures_on_demand_need_their_variable():
+    for variables, code, text in [({}, 1, "ottla.faults.enable"), ({"KAFKA_OTTLA_FAULTS_ENABLE": "true"}, 0, "^1$")]:
+        with broker(KAFKA_OTTLA_HTTP_LISTENER=":9404", **variables):
+            ended, output = attempt("exec", BROKER, "ottla", "faults", "disconnect", "Produce")
+            same("exit code", code, ended)
+            expect(text, output)
+
+
 STEPS = [no_settings_serve_the_host_and_other_containers, an_empty_host_is_the_name_of_the_container, apache, confluent, bitnami, wurstmeister,
-         debezium, strimzi, data_of_earlier_images_is_found, a_volume_of_another_user_is_explained, the_warning_about_zookeeper_makes_one_cluster]
+         debezium, strimzi, data_of_earlier_images_is_found, a_volume_of_another_user_is_explained, the_warning_about_zookeeper_makes_one_cluster,
+         failures_on_demand_need_their_variable]
 
 
 def options(parser):

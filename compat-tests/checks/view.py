@@ -13,9 +13,10 @@ import time
 import urllib.error
 import urllib.parse
 import urllib.request
+from contextlib import closing
 from pathlib import Path
 
-from rig import live_groups, software
+from rig import live_groups, software, wire
 from rig.broker import Broker, free_ports
 
 PATIENCE = 20
@@ -293,6 +294,28 @@ def login(browser, directory, binary):
         raise RuntimeError("\n".join(errors))
 
 
+def recent_requests(visit, directory, binary):
+    """Another broker, with failures on demand: the page says so, and shows rules and requests as they come."""
+    visit.go("topics", "orders")
+    if "Failures on demand" in visit.browser.text():
+        raise RuntimeError("failures on demand are on by default")
+    http, *ports = free_ports(3)
+    settings = [f"ottla.http.listener=127.0.0.1:{http}", "ottla.faults.enable=true"]
+    with Broker(tempfile.mkdtemp(dir=directory), binary=binary, ports=ports, settings=settings).format().start() as broker:
+        visit = Visit(visit.browser, f"http://localhost:{http}")
+        visit.go("faults", "Failures on demand are on", "No rules.", "No requests.")
+        software.sh([broker.binary, "faults", "--url", visit.address, "delay", "ApiVersions", "1", "--client-id", f"rule {MARKUP}"])
+        with closing(wire.Connection(broker.address)) as connection:
+            for client in ("rule", "other"):
+                connection.call(wire.frame(wire.API_VERSIONS, 2, b"", client=f"{client} {MARKUP}"))
+        for text in (f"client_id rule {MARKUP}", f"other {MARKUP}", "ApiVersions v2", "rule 1"):
+            visit.see(text)
+        images, width, screen = visit.browser.run("[document.images.length, document.documentElement.scrollWidth, innerWidth]")
+        visit.browser.open("about:blank")
+    if images or width > screen:
+        raise RuntimeError(f"the page of faults has {images} images, and is {width} pixels wide")
+
+
 def options(parser):
     parser.add_argument("--pictures", type=Path, help="save screenshots of all pages in this directory")
     parser.add_argument("--binary", type=Path, help="this program instead of building one")
@@ -319,6 +342,10 @@ def run(arguments):
             def login_and_logout():
                 login(browser, directory, arguments.binary)
 
+            def failures_on_demand():
+                recent_requests(visit, directory, arguments.binary)
+
+            steps += [("desktop", "light", failures_on_demand), ("phone", "dark", failures_on_demand)]
             for size, scheme, step in [*steps, ("desktop", "light", login_and_logout)]:
                 try:
                     browser.show_as(size, scheme)

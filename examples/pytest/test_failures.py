@@ -1,0 +1,122 @@
+"""Five failures that a correct application survives. They need `pip install pytest confluent-kafka` and Ottla's wheel.
+
+With the variable NAIVE=1, each test also runs with a naive application, and fails."""
+
+import os
+
+import pytest
+from confluent_kafka import Consumer, KafkaError, KafkaException, Producer, TopicPartition
+
+pytestmark = pytest.mark.parametrize("naive", [False, True] if os.environ.get("NAIVE") else [False])
+
+
+def test_lost_response(ottla, ottla_faults, naive):
+    send(ottla, "orders", "pen")
+    producer = Producer({"bootstrap.servers": ottla, "enable.idempotence": not naive})
+    with ottla_faults.lose_response("Produce", topic="orders", times=1) as rule:
+        producer.produce("orders", "book")
+        producer.flush()
+    assert rule.hits == 1
+    assert read(ottla, "orders") == ["pen", "book"]
+
+
+def test_rebalance_before_commit(ottla, ottla_faults, naive):
+    processed, assignments = [], []
+
+    def commit(consumer, _partitions):
+        if not naive and processed:
+            consumer.commit(asynchronous=False)
+
+    consumer = new_consumer(ottla, "billing")
+    send(ottla, "payments", "first")
+    consumer.subscribe(["payments"], on_assign=lambda *_: assignments.append(1), on_revoke=commit)
+    poll_until(consumer, processed, lambda: "first" in processed)
+    ottla_faults.rebalance("billing")
+    poll_until(consumer, processed, lambda: len(assignments) == 2)
+    send(ottla, "payments", "second")
+    poll_until(consumer, processed, lambda: "second" in processed)
+    consumer.close()
+    assert processed == ["first", "second"]
+
+
+def test_transaction_times_out(ottla, ottla_faults, naive):
+    for attempt in range(1 if naive else 2):
+        producer = Producer({"bootstrap.servers": ottla, "transactional.id": "bank"})
+        producer.init_transactions()
+        producer.begin_transaction()
+        producer.produce("transfers", "100 EUR")
+        producer.flush()
+        if attempt == 0:
+            ottla_faults.time_out_transaction("bank")
+        try:
+            producer.commit_transaction()
+            break
+        except KafkaException as error:
+            print("not committed:", error)
+    assert read(ottla, "transfers") == ["100 EUR"]
+
+
+def test_retention_overtakes_consumer(ottla, ottla_faults, naive):
+    send(ottla, "events", "from 1970", timestamp=1)
+    ottla_faults.run_retention("events")
+    send(ottla, "events", "from today")
+    consumer = new_consumer(ottla, "audit", reset="earliest" if naive else "error")
+    consumer.assign([TopicPartition("events", 0, offset=0)])  # where it had stopped
+    error = consumer.poll(60).error()
+    consumer.close()
+    assert error == KafkaError._AUTO_OFFSET_RESET, "records were skipped silently"
+
+
+def test_leader_dies(ottla_cluster, naive):
+    servers = ottla_cluster.bootstrap_servers
+    producer = Producer({"bootstrap.servers": servers, **({"acks": 1} if naive else {"enable.idempotence": True})})
+    producer.produce("clicks", "start")
+    producer.flush()
+    leader = producer.list_topics("clicks").topics["clicks"].partitions[0].leader
+    followers = {1, 2, 3} - {leader}
+    for node in followers:
+        ottla_cluster.pause_node(node)
+    for _ in range(200):
+        producer.produce("clicks", "x" * 10_000)  # in all, more than a follower gets in one fetch
+    producer.flush(60 if naive else 0.1)  # only acks=1 is acknowledged without the followers
+    ottla_cluster.kill_node(leader)
+    for node in followers:
+        ottla_cluster.resume_node(node)
+    producer.flush()
+    stored = len(read(servers, "clicks"))
+    assert stored == 201, "acknowledged records are lost"
+
+
+@pytest.fixture(autouse=True)
+def empty_broker(ottla_faults):
+    ottla_faults.reset()
+
+
+def new_consumer(servers, group, reset="earliest"):
+    """It commits only when it is told to, and notices a rebalance soon."""
+    return Consumer({"bootstrap.servers": servers, "group.id": group, "auto.offset.reset": reset, "enable.auto.commit": False,
+                     "isolation.level": "read_committed", "heartbeat.interval.ms": 100, "fetch.wait.max.ms": 50})
+
+
+def send(servers, topic, value, **options):
+    producer = Producer({"bootstrap.servers": servers})
+    producer.produce(topic, value, **options)
+    producer.flush()
+
+
+def poll_until(consumer, values, is_done):
+    for _ in range(1200):
+        values += [message.value().decode() for message in consumer.consume(500, 0.05) if not message.error()]
+        if is_done():
+            return
+    raise TimeoutError(f"only {len(values)} records have arrived")
+
+
+def read(servers, topic):
+    """The committed values of a topic with one partition. A last record shows where they end."""
+    send(servers, topic, "end")
+    consumer, values = new_consumer(servers, "reader"), []
+    consumer.assign([TopicPartition(topic, 0, offset=0)])
+    poll_until(consumer, values, lambda: "end" in values)
+    consumer.close()
+    return values[:values.index("end")]
