@@ -5,15 +5,19 @@ printed. Lower a limit after an improvement, and give the reason in the commit t
 the other checks use too. It executes more instructions than a release build, but a constant number of them, so that additional work for
 each record or partition is visible. Use bench to measure speed."""
 
+import contextlib
 import re
 import shutil
 import statistics
 import tempfile
 import time
+from collections.abc import Iterator
 from pathlib import Path
+from typing import NamedTuple
 
 from rig import software, wire
 from rig.broker import Broker
+from rig.cluster import Cluster, Node
 
 LIMITS = {
     # A request takes three: receive, send, wait. Produce also writes, and fetch reads the index and a batch header. Fractions come from
@@ -32,18 +36,42 @@ LIMITS = {
     "instructions, fetch in a long log": 185_000,
     "instructions, fetch at the end": 114_000,
     "instructions, metadata": 132_000,
+    # The leader receives and answers the produce and two fetches, writes once, and reads for each follower. A larger batch takes two or
+    # three more to receive, and goes out with sendfile, between header and trailer of the response, in a corked socket.
+    "system calls, leader, 16 KB": 9.6,
+    "system calls, leader, 48 KB": 20.6,
+    # A follower sends, receives and writes. It also peeks at its connection if the write has taken a millisecond, as it can under strace.
+    "system calls, follower, 16 KB": 4.6,
+    "instructions, leader, 16 KB": 740_000,
+    "instructions, follower, 16 KB": 295_000,
     # Most of it are pages of the program, whose code is 70 MB in a debug build.
     "memory after the start, MiB": 61,
     "allocated after the start, MiB": 4.4,
     "memory at most, MiB": 66,
     "1000 partitions, KiB each": 2.7,
     "1000 partitions, descriptors each": 0.05,
+    "500 idle connections, KiB each": 2.0,
 }
 STARTS = 9
 TOPIC, LONG = "guard", "guard-long"
 WARM, COUNTED = 50, 300
 # Periodic work would count towards the requests, and the more, the slower the machine is.
 NO_TIMERS = ["metadata.max.idle.interval.ms=0", "broker.heartbeat.interval.ms=600000", "broker.session.timeout.ms=3600000"]
+# A follower's fetch ends only with records, so each produce with acks=all takes exactly one of each follower.
+NO_EMPTY_FETCHES = ["replica.fetch.wait.max.ms=600000", "replica.lag.time.max.ms=3600000", "replica.socket.timeout.ms=600000"]
+REPLICATED_WARM, REPLICATED_COUNTED = 10, 50
+# How often threads wait for each other or wake each other depends on the scheduler.
+SCHEDULING = {"epoll_wait", "epoll_pwait", "futex", "sched_yield", "write"}
+
+
+class Role(NamedTuple):
+    """Where a broker does the work of a role. Other threads follow the metadata log, at a pace of their own."""
+
+    threads: str
+    function: str
+
+
+ROLES = {"leader": Role("ottla-", "*network::connection::Connection*::serve::{*"), "follower": Role("fetcher-", "*fetcher::Fetcher*::run::{*")}
 
 
 def requests():
@@ -83,6 +111,35 @@ def repeat(connection, request, times):
 def status(broker, field):
     """A number from /proc/PID/status."""
     return int(re.search(rf"^{field}:\s+(\d+)", Path(f"/proc/{broker.process.pid}/status").read_text(), re.M)[1])
+
+
+def replicate(connection: wire.Connection, topic: str, kilobytes: int, times: int) -> None:
+    request = wire.produce(topic, {0: wire.batch([b"x" * 1000] * kilobytes)})
+    for _ in range(times):
+        if error := wire.produced(topic, connection.call(request))[0]:
+            raise RuntimeError(f"Produce was refused with {error}")
+
+
+def threads(node: Node, prefix: str) -> set[str]:
+    """The ids of the threads whose names begin like this."""
+    found = set()
+    for path in Path(f"/proc/{node.process.pid}/task").iterdir():
+        with contextlib.suppress(OSError):
+            if (path / "comm").read_text().startswith(prefix):
+                found.add(path.name)
+    return found
+
+
+def shown(calls: list[str], times: int) -> str:
+    each = sorted(((calls.count(call) / times, call) for call in set(calls)), reverse=True)
+    return ", ".join(f"{call} {count:.2f}" for count, call in each if count > 0.02)
+
+
+def dump_instructions(broker: Broker, counts: Path) -> int:
+    """The instructions that callgrind has counted since the last call."""
+    number = len(list(counts.parent.glob(f"{counts.name}.*"))) + 1
+    software.sh(["callgrind_control", "--dump", str(broker.process.pid)])
+    return int(re.search(r"^totals: (\d+)", Path(f"{counts}.{number}").read_text(), re.M)[1])
 
 
 class Guards:
@@ -129,6 +186,24 @@ class Guards:
             repeat(prepared(broker), requests()["produce of 100 records"], 1000)
             yield "memory at most, MiB", status(broker, "VmHWM") / 1024
 
+    def idle_connections(self) -> Iterator[tuple[str, float]]:
+        def used_once(count: int) -> list[wire.Connection]:
+            connections = []
+            for _ in range(count):
+                connections.append(wire.Connection(broker.address))
+                connections[-1].call(wire.api_versions())
+            return connections
+
+        with self.broker("idle") as broker:
+            broker.start()
+            # These fill the gaps in the allocator's memory, on each thread.
+            first = used_once(300)
+            allocated = status(broker, "RssAnon")
+            counted = used_once(500)
+            yield "500 idle connections, KiB each", (status(broker, "RssAnon") - allocated) / len(counted)
+            for connection in first + counted:
+                connection.close()
+
     def system_calls(self):
         """The system calls of all threads in a trace, between the first and the last of several requests."""
         trace = self.directory / "trace"
@@ -145,8 +220,7 @@ class Guards:
                 with open(trace) as file:
                     file.seek(before)
                     calls = [call[1] for line in file if (call := re.match(r"\d+ +(\w+)\(", line))]
-                each = sorted(((calls.count(call) / COUNTED, call) for call in set(calls)), reverse=True)
-                print(f"{name}: " + ", ".join(f"{call} {count:.2f}" for count, call in each if count > 0.02))
+                print(f"{name}: {shown(calls, COUNTED)}")
                 yield f"system calls, {name}", len(calls) / COUNTED
 
     def instructions(self):
@@ -155,19 +229,62 @@ class Guards:
         with self.broker("instructions", "valgrind", "-q", "--tool=callgrind", f"--callgrind-out-file={counts}") as broker:
             broker.start()
             connection = prepared(broker)
-            number = 0
-
-            def since_last():
-                nonlocal number
-                number += 1
-                software.sh(["callgrind_control", "--dump", str(broker.process.pid)])
-                return int(re.search(r"^totals: (\d+)", Path(f"{counts}.{number}").read_text(), re.M)[1])
-
             for name, request in requests().items():
                 repeat(connection, request, WARM)
-                since_last()
+                dump_instructions(broker, counts)
                 repeat(connection, request, COUNTED)
-                yield f"instructions, {name}", since_last() / COUNTED
+                yield f"instructions, {name}", dump_instructions(broker, counts) / COUNTED
+
+    @contextlib.contextmanager
+    def replica(self, name: str, *prefix: str | Path) -> Iterator[tuple[Node, dict[str, wire.Connection]]]:
+        """One of three brokers, which runs behind `prefix`. For each of ROLES there is a topic of that name in which it has that role;
+        returns the broker and {topic: a connection to its leader}."""
+        settings = [*NO_TIMERS, *NO_EMPTY_FETCHES, "min.insync.replicas=3"]
+        with Cluster(self.directory / name, self.binary, nodes=1, settings=settings) as cluster:
+            controller, counted, third = cluster.nodes[0], cluster.add_broker(settings), cluster.add_broker(settings)
+            counted.prefix = prefix
+            cluster.start()
+            connections = {}
+            for topic, replicas in {"leader": (counted, controller, third), "follower": (controller, counted, third)}.items():
+                if error := wire.created(cluster.ask(wire.create_assigned_topic(topic, 1, [node.number for node in replicas]))):
+                    raise RuntimeError(f"creating {topic} was refused with {error}")
+                connections[topic] = wire.Connection(replicas[0].address)
+                first, deadline = wire.produce(topic, {0: wire.batch([b"x"])}), time.monotonic() + 120
+                while wire.produced(topic, connections[topic].call(first))[0] and time.monotonic() < deadline:
+                    time.sleep(0.01)
+            # For a moment after a fetcher has got a partition, its requests wait only briefly.
+            time.sleep(0.2)
+            yield counted, connections
+
+    def replicated_system_calls(self) -> Iterator[tuple[str, float]]:
+        """The system calls of leader and follower for a produce with acks=all, except those of SCHEDULING."""
+        trace = self.directory / "replicated-trace"
+        with self.replica("replicated-calls", "strace", "-D", "-f", "-qq", "-o", trace) as (broker, connections):
+            for role, kilobytes in (("leader", 16), ("leader", 48), ("follower", 16)):
+                replicate(connections[role], role, kilobytes, REPLICATED_WARM)
+                time.sleep(0.05)
+                before = trace.stat().st_size
+                replicate(connections[role], role, kilobytes, REPLICATED_COUNTED)
+                time.sleep(0.05)
+                if not (own := threads(broker, ROLES[role].threads)):
+                    raise RuntimeError(f"the name of no thread begins with {ROLES[role].threads}")
+                lines = trace.read_bytes()[before:].decode(errors="replace")
+                calls = [call for thread, call in re.findall(r"^(\d+) +(\w+)\(", lines, re.M) if thread in own]
+                print(f"{role}, {kilobytes} KB: {shown(calls, REPLICATED_COUNTED)}")
+                yield f"system calls, {role}, {kilobytes} KB", sum(call not in SCHEDULING for call in calls) / REPLICATED_COUNTED
+
+    def replicated_instructions(self) -> Iterator[tuple[str, float]]:
+        """The instructions of the leader's connections and of the follower's fetcher for a produce with acks=all."""
+        counts = self.directory / "replicated-counts"
+        options = [f"--callgrind-out-file={counts}", *(f"--toggle-collect={role.function}" for role in ROLES.values())]
+        with self.replica("replicated-instructions", "valgrind", "-q", "--tool=callgrind", *options) as (broker, connections):
+            for role, connection in connections.items():
+                replicate(connection, role, 16, REPLICATED_WARM)
+                dump_instructions(broker, counts)
+                replicate(connection, role, 16, REPLICATED_COUNTED)
+                if not (instructions := dump_instructions(broker, counts)):
+                    raise RuntimeError(f"the broker has no function {ROLES[role].function}; is this a debug build?")
+                yield f"instructions, {role}, 16 KB", instructions / REPLICATED_COUNTED
 
 
 def options(parser):
@@ -183,7 +300,8 @@ def run(arguments):
     prepare(arguments)
     guards = Guards(arguments.binary or software.ottla())
     lines, failed = [], 0
-    for part in (guards.start, guards.rest, guards.system_calls, guards.instructions):
+    for part in (guards.start, guards.rest, guards.idle_connections, guards.system_calls, guards.instructions,
+                 guards.replicated_system_calls, guards.replicated_instructions):
         for figure, value in part():
             limit = LIMITS.get(figure)
             bad = limit is not None and value > limit
