@@ -44,7 +44,6 @@ public final class OttlaExtension implements BeforeAllCallback, BeforeEachCallba
     private int classes;
     private Path directory;
     private Process process;
-    private Thread shutdownHook;
     private String bootstrapServers;
     private String url;
 
@@ -332,8 +331,9 @@ public final class OttlaExtension implements BeforeAllCallback, BeforeEachCallba
         ProcessBuilder ottla = new ProcessBuilder(command);
         ottla.environment().put("RUST_LOG", "info");
         process = ottla.redirectErrorStream(true).redirectOutput(log.toFile()).start();
-        shutdownHook = new Thread(process::destroy);
-        Runtime.getRuntime().addShutdownHook(shutdownHook);
+        // If the JVM is killed, the shell's input ends, and it stops the broker.
+        Process watchdog = new ProcessBuilder("/bin/sh", "-c", "read line; kill " + process.pid()).start();
+        process.onExit().thenRun(watchdog::destroyForcibly);
         if (isCluster) {
             Map<?, ?> started = (Map<?, ?>) Json.parse(await(Pattern.compile("(?m)^(\\{.*)\n"), log));
             bootstrapServers = (String) started.get("bootstrap_servers");
@@ -369,7 +369,6 @@ public final class OttlaExtension implements BeforeAllCallback, BeforeEachCallba
         if (process != null) {
             process.destroy();
             process.waitFor();
-            Runtime.getRuntime().removeShutdownHook(shutdownHook);
         }
         try (Stream<Path> files = Files.walk(directory)) {
             for (Path file : files.sorted(Comparator.reverseOrder()).toList()) {

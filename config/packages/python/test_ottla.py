@@ -101,11 +101,12 @@ def test_a_cluster_that_cannot_start_says_why():
         pass
 
 
-def test_a_cluster_ends_with_a_test_that_is_killed():
+def test_brokers_end_with_a_test_that_is_killed(tmp_path, monkeypatch):
+    monkeypatch.setenv("TMPDIR", str(tmp_path))
     script = """import os, ottla
-with ottla.cluster() as cluster:
+with ottla.broker() as address, ottla.cluster() as cluster:
     cluster.pause_node(1)
-    print(cluster.bootstrap_servers, flush=True)
+    print(address, cluster.bootstrap_servers, sep=",", flush=True)
     os.kill(os.getpid(), 9)"""
     killed = subprocess.run([sys.executable, "-c", script], stdout=subprocess.PIPE, text=True, check=False)
     assert killed.returncode == -signal.SIGKILL

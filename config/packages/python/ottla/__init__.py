@@ -65,13 +65,24 @@ def _started(settings: dict[str, object]) -> Iterator[str]:
         log = Path(directory, "log")
         with open(log, "w") as output, subprocess.Popen(command, env={**os.environ, "RUST_LOG": "info"}, stdout=output, stderr=output) as process:
             try:
-                while "Kafka Server started" not in (text := log.read_text()):
-                    if process.poll() is not None:
-                        raise RuntimeError(f"The broker did not start:\n{log.read_text()}")
-                    time.sleep(0.005)
-                yield text
+                with _watchdog(process.pid):
+                    while "Kafka Server started" not in (text := log.read_text()):
+                        if process.poll() is not None:
+                            raise RuntimeError(f"The broker did not start:\n{log.read_text()}")
+                        time.sleep(0.005)
+                    yield text
             finally:
                 process.terminate()
+
+
+@contextmanager
+def _watchdog(pid: int) -> Iterator[None]:
+    """Stops a process if this one is killed, which closes the shell's input."""
+    with subprocess.Popen(["/bin/sh", "-c", f"read line; kill {pid}"], stdin=subprocess.PIPE, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as shell:
+        try:
+            yield
+        finally:
+            shell.kill()
 
 
 def _address(log: str) -> str:
