@@ -32,6 +32,12 @@ def test_a_broker_has_settings_and_ends():
         assert len(partitions) == 3
 
 
+def test_the_fixture_works_without_the_plugin(tmp_path, monkeypatch):
+    monkeypatch.setenv("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1")
+    (tmp_path / "test_alone.py").write_text("from ottla.fixture import ottla\ndef test_address(ottla): assert ':' in ottla")
+    subprocess.run([sys.executable, "-m", "pytest", "-q"], cwd=tmp_path, check=True)
+
+
 def produce(servers, topic, **settings):
     """Returns the error of one record."""
     producer, errors = Producer({"bootstrap.servers": servers, "retry.backoff.ms": 1, **settings}), []

@@ -6,26 +6,27 @@ import pytest
 
 from . import Broker, Cluster, broker_with_faults, cluster
 
-
-@pytest.fixture(scope="session")
-def _ottla_broker() -> Iterator[Broker]:
-    with broker_with_faults() as broker:
-        yield broker
+# By address. Not a fixture of its own, because a conftest can import `ottla` alone.
+_brokers: dict[str, Broker] = {}
 
 
 @pytest.fixture(scope="session")
-def ottla(_ottla_broker: Broker) -> str:
+def ottla() -> Iterator[str]:
     """The address of a broker that runs during the tests."""
-    # A plain string: libraries such as PyYAML refuse subclasses.
-    return _ottla_broker.bootstrap_servers
+    with broker_with_faults() as broker:
+        _brokers[broker.bootstrap_servers] = broker
+        # A plain string: libraries such as PyYAML refuse subclasses.
+        yield broker.bootstrap_servers
 
 
 @pytest.fixture
-def ottla_faults(_ottla_broker: Broker) -> Iterator[Broker]:
+def ottla_faults(ottla: str) -> Iterator[Broker]:
     """Makes the broker of the fixture `ottla` fail. A test begins without recent requests, and its rules end with it."""
-    _ottla_broker.clear_requests()
-    yield _ottla_broker
-    _ottla_broker.clear_rules()
+    if not (broker := _brokers.get(ottla)):
+        raise RuntimeError("The fixture `ottla` is overridden: override `ottla_faults` too, with ottla.broker_with_faults().")
+    broker.clear_requests()
+    yield broker
+    broker.clear_rules()
 
 
 @pytest.fixture
