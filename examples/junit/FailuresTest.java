@@ -112,13 +112,13 @@ class FailuresTest {
             var followers = IntStream.of(1, 2, 3).filter(node -> node != leader).boxed().toList();
             followers.forEach(CLUSTER::pauseNode);
             for (int count = 0; count < 200; count++) {
-                producer.send(new ProducerRecord<>(topic, "x".repeat(10_000))); // in all, more than a follower gets in one fetch
+                producer.send(new ProducerRecord<>(topic, count + "x".repeat(10_000))); // in all, more than a follower gets in one fetch
             }
             if (naive) producer.flush(); // only acks=1 is acknowledged without the followers
             CLUSTER.killNode(leader);
             followers.forEach(CLUSTER::resumeNode);
         }
-        assertEquals(201, read(CLUSTER, topic).size(), "acknowledged records are lost");
+        assertEquals(201, read(CLUSTER, topic).stream().distinct().count(), "acknowledged records are lost");
     }
 
     static List<Boolean> naive() {

@@ -76,14 +76,14 @@ def test_leader_dies(ottla_cluster, naive):
     followers = {1, 2, 3} - {leader}
     for node in followers:
         ottla_cluster.pause_node(node)
-    for _ in range(200):
-        producer.produce("clicks", "x" * 10_000)  # in all, more than a follower gets in one fetch
+    for number in range(200):
+        producer.produce("clicks", f"{number:10000}")  # in all, more than a follower gets in one fetch
     producer.flush(60 if naive else 0.1)  # only acks=1 is acknowledged without the followers
     ottla_cluster.kill_node(leader)
     for node in followers:
         ottla_cluster.resume_node(node)
     producer.flush()
-    stored = len(read(servers, "clicks"))
+    stored = len(set(read(servers, "clicks")))
     assert stored == 201, "acknowledged records are lost"
 
 
