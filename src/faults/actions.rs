@@ -66,11 +66,11 @@ impl Faults {
     }
 
     /// Deletes all topics, groups and transactions of the cluster and creates the topics at start
-    /// again. Also removes the rules and recent requests of this broker.
+    /// again. If that succeeds, it also removes the rules and recent requests of this broker.
     pub async fn reset(&self) -> Result<(), FaultError> {
         info!("Resetting the cluster on demand");
-        self.clear_rules();
         self.run(actions::reset(&self.broker()?)).await?;
+        self.clear_rules();
         self.clear_requests();
         Ok(())
     }

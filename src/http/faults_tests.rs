@@ -121,6 +121,14 @@ fn actions_check_their_fields_and_a_reset_removes_topics_rules_and_requests() {
 }
 
 #[test]
+fn a_refused_reset_keeps_the_rules() {
+    let node = Node::start(&[ON, HTTP, ("delete.topic.enable", "false")]);
+    assert_eq!(send(node.http_address(), PROGRAM, "POST /faults/rules", RULE).0, 200);
+    assert_eq!(send(node.http_address(), PROGRAM, "POST /faults/actions/reset", "").0, 409);
+    assert_eq!(node.faults().rules().len(), 1);
+}
+
+#[test]
 fn pages_of_other_sites_are_refused() {
     let node = Node::start(&[ON, HTTP]);
     let json = "Content-Type: application/json";
