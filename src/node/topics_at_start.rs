@@ -1,14 +1,19 @@
 //! Creates the topics of the configuration before clients are served.
 
+use std::time::Duration;
+
 use tracing::{info, warn};
 
 use super::StartError;
 use crate::broker::actions::creation;
 use crate::config::topics_at_start::TopicAtStart;
 use crate::config::{Config, keys};
-use crate::controller::Controller;
+use crate::controller::{ApiError, Controller, Results};
 use crate::protocol::ErrorCode;
-use crate::sys::clock::within;
+use crate::sys::clock::{sleep, within};
+
+/// Pause before the controller is asked again.
+const RETRY_DELAY: Duration = Duration::from_millis(20);
 
 /// Creates the topics that do not exist. Existing ones are not changed.
 ///
@@ -27,8 +32,15 @@ pub async fn create(controller: &Controller, config: &Config) -> Result<(), Star
         wait_for_brokers(controller, config, &missing).await;
     }
     let refused = |name: &str, reason| StartError::Topic { name: name.to_owned(), reason };
-    let commands = missing.iter().map(|topic| creation(topic)).collect();
-    let results = match controller.create_topics(commands, false).await {
+    let commands: Vec<_> = missing.iter().map(|topic| creation(topic)).collect();
+    let timeout = config.millis(keys::INITIAL_BROKER_REGISTRATION_TIMEOUT_MS);
+    let attempt = || controller.create_topics(commands.clone(), false);
+    // A node that is alone has no other controller to wait for.
+    let decided = match config.has_quorum_settings() {
+        true => until_decided(timeout, attempt).await,
+        false => attempt().await,
+    };
+    let results = match decided {
         Ok(results) => results,
         Err(error) => return Err(refused(&missing[0].name, error)),
     };
@@ -47,6 +59,28 @@ pub async fn create(controller: &Controller, config: &Config) -> Result<(), Star
         }
     }
     outcome
+}
+
+/// Repeats a creation while there is no active controller, as after an election during the start.
+async fn until_decided<T, F: Future<Output = Result<Results<T>, ApiError>>>(
+    timeout: Duration,
+    mut attempt: impl FnMut() -> F,
+) -> Result<Results<T>, ApiError> {
+    let is_undecided = |error: &ApiError| {
+        matches!(error.code, ErrorCode::NotController | ErrorCode::RequestTimedOut)
+    };
+    let repeated = async {
+        loop {
+            match attempt().await {
+                Err(error) if is_undecided(&error) => {}
+                Ok(results) if results.iter().any(|it| it.as_ref().is_err_and(is_undecided)) => {}
+                decided => return decided,
+            }
+            sleep(RETRY_DELAY).await;
+        }
+    };
+    let late = || Err(ApiError::new(ErrorCode::RequestTimedOut, "there is no active controller"));
+    within(timeout, repeated).await.unwrap_or_else(late)
 }
 
 /// Variables for other images often ask a single broker for more replicas, and those images start
@@ -78,6 +112,9 @@ async fn wait_for_brokers(controller: &Controller, config: &Config, topics: &[&T
 
 #[cfg(test)]
 mod tests {
+    use std::future::ready;
+
+    use super::{ApiError, Duration, ErrorCode, until_decided};
     use crate::config::{Config, Sources};
     use crate::node::Broker;
     use crate::protocol::messages::describe_configs_request::{
@@ -117,6 +154,16 @@ mod tests {
         assert_eq!(leaders(&node, "orders"), [1, 1, 1]);
         assert_eq!(leaders(&node, "more"), [1, 1]);
         assert_eq!(cleanup_policy(&node, "orders").as_deref(), Some("compact"));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_creation_outlasts_a_change_of_the_controller() {
+        let (second, moved) = (Duration::from_secs(1), ApiError::bare(ErrorCode::NotController));
+        let decided = Ok(vec![Err(ApiError::bare(ErrorCode::TopicAlreadyExists)), Ok(())]);
+        let mut answers = vec![decided.clone(), Ok(vec![Err(moved.clone())]), Err(moved.clone())];
+        assert_eq!(until_decided(second, || ready(answers.pop().unwrap())).await, decided);
+        let never = until_decided::<(), _>(second, || ready(Err(moved.clone()))).await;
+        assert_eq!(never.unwrap_err().code, ErrorCode::RequestTimedOut);
     }
 
     #[test]
