@@ -446,11 +446,11 @@ fn a_leader_moves_and_other_nodes_name_the_one_to_ask() {
     for (offset, (node, leader)) in (0..).zip([(2, &second), (1, &first), (2, &second)]) {
         assert_eq!(to("t", 0, None), Ok(node));
         for rig in [&first, &second] {
-            let partition = rig.topics().pop().unwrap().partitions.remove(0);
-            assert_eq!(
-                (partition.leader_id, partition.replica_nodes),
-                (node, vec![node, 3 - node])
-            );
+            // A node that takes over a second to respond is not waited for.
+            assert!(attempts().any(|()| {
+                let partition = rig.topics().pop().unwrap().partitions.remove(0);
+                (partition.leader_id, partition.replica_nodes) == (node, vec![node, 3 - node])
+            }));
         }
         assert_eq!(leader.append("t", "key"), offset);
     }
@@ -466,5 +466,5 @@ fn a_leader_moves_and_other_nodes_name_the_one_to_ask() {
         assert!(error.starts_with("OtherNode { node: 1,"), "{error}");
     }
     first.run(reset(first.parts())).unwrap();
-    assert_eq!(second.topics().len(), 1);
+    assert!(attempts().any(|()| second.topics().len() == 1));
 }
