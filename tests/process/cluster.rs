@@ -82,13 +82,17 @@ impl Cluster {
             let stat = std::fs::read_to_string(format!("/proc/{}/stat", node["pid"]));
             test_kill_process(pid).is_ok() && !stat.is_ok_and(|it| it.contains(") Z "))
         };
-        let deadline = Instant::now() + Duration::from_secs(60);
-        while Path::new(self.ready["directory"].as_str().unwrap()).exists()
-            || self.ready["nodes"].as_array().unwrap().iter().any(is_running)
-        {
-            assert!(Instant::now() < deadline, "{}", self.ready);
-            std::thread::sleep(Duration::from_millis(10));
-        }
+        until(|| !self.ready["nodes"].as_array().unwrap().iter().any(is_running));
+        until(|| !Path::new(self.ready["directory"].as_str().unwrap()).exists());
+    }
+}
+
+#[track_caller]
+fn until(is_done: impl Fn() -> bool) {
+    let deadline = Instant::now() + Duration::from_secs(60);
+    while !is_done() {
+        assert!(Instant::now() < deadline);
+        std::thread::sleep(Duration::from_millis(10));
     }
 }
 
@@ -122,6 +126,31 @@ fn rules_and_requests_outlive_nodes() {
     assert_eq!(cluster.get("requests?after=6")["requests"][0]["id"], 7);
     cluster.ok("POST", "actions/reset", &json!({}));
     assert_eq!(cluster.get("requests"), json!({"requests": []}));
+
+    // A node that starts without a majority gets its rules later, without a further call.
+    cluster.ok("POST", "rules", &rule);
+    for (name, node) in [("pause", 2), ("pause", 3), ("kill", 1), ("restart", 1), ("resume", 2)] {
+        cluster.act(name, node);
+    }
+    let address = cluster.ready["nodes"][0]["address"].as_str().unwrap();
+    until(|| TcpStream::connect(address).is_ok() && !cluster.responds(1));
+}
+
+#[test]
+fn a_node_that_has_lost_a_rule_gets_the_rest_of_it_again() {
+    let mut cluster = Cluster::start("1", &[FAULTS]);
+    let rule =
+        json!({"api": "ApiVersions", "client_id": "app", "effect": "disconnect", "times": 2});
+    cluster.ok("POST", "rules", &rule);
+    assert!(!cluster.responds(1));
+    assert_eq!(cluster.get("rules/1")["hits"], 1);
+    let node = cluster.ready["nodes"][0]["http"].clone();
+    let control = std::mem::replace(&mut cluster.ready["control"], node);
+    cluster.ok("DELETE", "rules", &json!({}));
+    cluster.ready["control"] = control;
+    cluster.get("rules");
+    assert_eq!([1, 1].map(|node| cluster.responds(node)), [false, true]);
+    assert_eq!(cluster.get("rules/1")["hits"], 2);
 }
 
 #[test]
@@ -135,10 +164,13 @@ fn actions_find_their_node_and_all_nodes_can_be_down() {
         )
     };
     for node in 1..=3 {
-        assert_eq!(move_to(node), (200, json!({ "leader": node })));
+        until(|| move_to(node) == (200, json!({ "leader": node })));
     }
-    let retained = cluster.ok("POST", "actions/run-retention", &json!({"topic": "t"}));
-    assert_eq!(retained["partitions"].as_array().unwrap().len(), 3);
+    // A leader can change between the requests to two nodes.
+    until(|| {
+        let retained = cluster.ok("POST", "actions/run-retention", &json!({"topic": "t"}));
+        retained["partitions"].as_array().unwrap().len() == 3
+    });
     let (status, unknown) = cluster.call("POST", "actions/explode", &json!({}));
     assert!(status == 404 && unknown["error"].as_str().unwrap().contains("kill-node"), "{unknown}");
     assert_eq!(cluster.call("POST", "actions/kill-node", &json!({"node": 4})).0, 404);
@@ -146,7 +178,7 @@ fn actions_find_their_node_and_all_nodes_can_be_down() {
     for name in ["kill", "restart"] {
         (1..=3).for_each(|node| cluster.act(name, node));
     }
-    assert_eq!(move_to(1).0, 200);
+    until(|| move_to(1).0 == 200);
     cluster.headers = "Origin: https://example.com\r\n";
     assert_eq!(cluster.call("POST", "actions/kill-node", &json!({"node": 1})).0, 403);
 }

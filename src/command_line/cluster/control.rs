@@ -115,7 +115,7 @@ impl Control {
     }
 
     async fn route(
-        &self,
+        self: &Arc<Self>,
         caller: Caller<'_>,
         request: &request::Parts,
         body: Bytes,
@@ -223,7 +223,7 @@ impl Control {
     }
 
     async fn act_on_node(
-        &self,
+        self: &Arc<Self>,
         caller: Caller<'_>,
         name: &str,
         body: &[u8],
@@ -269,16 +269,33 @@ impl Control {
     }
 
     /// Waits until the node serves, unless too few run for that.
-    async fn restart(&self, caller: Caller<'_>, id: u16) -> Result<(), Refusal> {
+    async fn restart(self: &Arc<Self>, caller: Caller<'_>, id: u16) -> Result<(), Refusal> {
         let processes = &*self.processes;
         processes.ended(id, STOP_TIMEOUT).await;
         let failed = |reason| Refusal::unavailable(format!("Node {id} does not start: {reason}"));
         processes.start(id).map_err(|error| failed(error.to_string()))?;
-        processes.are_ready(processes.ids().len() / 2 + 1).await;
+        if !processes.are_ready(processes.majority()).await {
+            let authorization = caller.authorization.cloned();
+            tokio::spawn(Arc::clone(self).sync_when_ready(id, processes.starts(id), authorization));
+        }
         if processes.state(id) == State::Failed {
             return Err(failed(processes.last_error(id).unwrap_or_default()));
         }
         self.ledger.lock().await.sync(processes, caller).await
+    }
+
+    /// Gives this process of a node its rules when a majority runs again.
+    async fn sync_when_ready(self: Arc<Self>, id: u16, start: u64, login: Option<HeaderValue>) {
+        let processes = &*self.processes;
+        let caller = Caller { layout: &processes.layout, authorization: login.as_ref() };
+        while processes.starts(id) == start {
+            if processes.are_ready(processes.majority()).await {
+                // The next call of a client tries again.
+                let _ = self.ledger.lock().await.sync(processes, caller).await;
+                return;
+            }
+            sleep(RETRY_DELAY).await;
+        }
     }
 }
 

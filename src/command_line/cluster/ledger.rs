@@ -4,7 +4,7 @@
 //! requests are collected here, so that they outlive a process, and a node that was paused or
 //! restarted gets the rules that it lacks.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use bytes::Bytes;
 use hyper::header::HeaderValue;
@@ -23,8 +23,8 @@ const MAX_REQUESTS: usize = 10_000;
 struct Rule {
     /// As the nodes have accepted it, without id and hits.
     fields: Value,
-    /// By node, and by the number of its process.
-    hits: BTreeMap<(u16, u64), u64>,
+    /// Of each copy: by node, by the number of its process, and by its id there.
+    hits: BTreeMap<(u16, u64, u64), u64>,
 }
 
 /// What one process of a node has.
@@ -106,9 +106,13 @@ impl Ledger {
         let Some(listed) = caller.call(node, Method::GET, RULES, Bytes::new()).await? else {
             return Ok(());
         };
+        let mut present = BTreeSet::new();
         for copy in listed["rules"].as_array().into_iter().flatten() {
             self.count_hits(processes, node, copy);
+            present.insert(number(&copy["id"]));
         }
+        // Copies that were removed at the node itself are added again.
+        self.copies(processes, node).local_ids.retain(|_, local| present.contains(&*local));
         for id in self.copies(processes, node).local_ids.clone().into_keys() {
             if !self.rules.contains_key(&id) {
                 self.remove_copy(processes, caller, node, id).await?;
@@ -130,7 +134,7 @@ impl Ledger {
         let copies = self.copies(processes, node);
         let (start, id) = (copies.start, copies.ids.get(&number(&copy["id"])).copied());
         if let Some(rule) = id.and_then(|id| self.rules.get_mut(&id)) {
-            rule.hits.insert((node, start), number(&copy["hits"]));
+            rule.hits.insert((node, start, number(&copy["id"])), number(&copy["hits"]));
         }
     }
 
@@ -290,11 +294,12 @@ impl Rule {
         status
     }
 
-    /// The rule for a new process of a node; `None` if its predecessors have used it up.
+    /// The rule for a node that lacks it; `None` if its earlier copies there have used it up.
     fn rest_for(&self, node: u16) -> Option<Value> {
         let mut rest = self.fields.clone();
         if let Some(times) = self.fields["times"].as_u64() {
-            let used = self.hits.range((node, 0)..=(node, u64::MAX)).map(|(_, hits)| hits).sum();
+            let used =
+                self.hits.iter().filter(|(copy, _)| copy.0 == node).map(|(_, hits)| hits).sum();
             rest["times"] = times.checked_sub(used).filter(|left| *left > 0)?.into();
         }
         Some(rest)

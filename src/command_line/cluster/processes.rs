@@ -105,6 +105,11 @@ impl Processes {
         1..=u16::try_from(self.layout.nodes.len()).unwrap_or(u16::MAX)
     }
 
+    /// The number of nodes that must run for any to start.
+    pub fn majority(&self) -> usize {
+        self.layout.nodes.len() / 2 + 1
+    }
+
     /// The table, after noting the processes that have ended.
     fn table(&self) -> MutexGuard<'_, Table> {
         let mut table = self.table.lock();
