@@ -503,9 +503,11 @@ impl LogStore {
     // ── going ───────────────────────────────────────────────────────────────
 
     /// Deletes logs. Their directories are renamed at once and removed after
-    /// `file.delete.delay.ms`. The logs return errors from now on.
+    /// `file.delete.delay.ms`. The logs return errors from now on. After an error, the other logs
+    /// are still deleted.
     pub fn delete(&self, names: &[TopicPartition]) -> Result<(), LogError> {
         let mut touched = Vec::<Arc<LogDirectory>>::new();
+        let mut result = Ok(());
         for name in names {
             if let Some(future) = self.future_of(name) {
                 self.drop_future(name, &future);
@@ -515,7 +517,7 @@ impl LogStore {
             let delay = self.retire(hosted);
             directory.forget(name);
             let path = directory.path().join(name.to_string());
-            self.delete_later_unsynced(&directory, name, &path, delay)?;
+            result = result.and(self.delete_later_unsynced(&directory, name, &path, delay));
             if !touched.iter().any(|known| Arc::ptr_eq(known, &directory)) {
                 touched.push(directory);
             }
@@ -526,9 +528,10 @@ impl LogStore {
                 self.options.disk.sync_dir(directory.path())?;
                 directory.write_checkpoints()
             });
-            written.map_err(|error| directory.health().explain(directory.path(), error))?;
+            let explain = |error| directory.health().explain(directory.path(), error);
+            result = result.and(written.map_err(explain));
         }
-        Ok(())
+        result
     }
 
     /// Ends the use of a log, and returns its `file.delete.delay.ms`.
