@@ -171,6 +171,7 @@ impl PartitionTable {
         }
         let mut topics = Topics::clone(&self.topics.load());
         self.delete_topics(&mut topics, &delta.deleted_topics);
+        self.delete_moved_away(&topics, &delta.changed_partitions);
         for of_topic in delta.changed_partitions.chunk_by(|a, b| a.topic_id == b.topic_id) {
             let Some(ChangedPartition { topic, topic_id, .. }) = of_topic.first() else { continue };
             let config = LazyCell::new(|| self.log_config(image, topic));
@@ -200,12 +201,17 @@ impl PartitionTable {
         self.reconfigure(delta, image);
     }
 
-    /// All in one step, because each step syncs the checkpoints.
     fn delete_topics(&self, topics: &mut Topics, deleted: &[Arc<Topic>]) {
         let here = deleted.iter().filter_map(|topic| topics.by_id.get(&topic.id).map(Arc::clone));
         let here: Vec<_> = here.collect();
         self.delete(here.iter().flat_map(|topic| &topic.partitions).filter_map(Hosted::online));
         here.iter().for_each(|replicas| topics.remove(replicas));
+    }
+
+    fn delete_moved_away(&self, topics: &Topics, changes: &[ChangedPartition]) {
+        let local = self.surroundings.local;
+        let elsewhere = changes.iter().filter(|change| !change.after.replicas.contains(&local));
+        self.delete(elsewhere.filter_map(|change| topics.online(change)));
     }
 
     fn log_config(&self, image: &ClusterImage, topic: &str) -> Arc<LogConfig> {
@@ -219,17 +225,11 @@ impl PartitionTable {
         active: &ActiveBrokers,
         config: impl Fn() -> Arc<LogConfig>,
     ) -> Hosted {
-        let name = TopicPartition::new(Arc::clone(&change.topic), change.partition);
-        let existing = topics
-            .by_id
-            .get(&change.topic_id)
-            .and_then(|topic| topic.at(change.partition))
-            .and_then(Hosted::online)
-            .map(Arc::clone);
         if !change.after.replicas.contains(&self.surroundings.local) {
-            self.delete(existing.iter());
             return Hosted::Elsewhere;
         }
+        let name = TopicPartition::new(Arc::clone(&change.topic), change.partition);
+        let existing = topics.online(change).map(Arc::clone);
         match self.host(existing, &name, change, active, config) {
             Ok(partition) => Hosted::Online(partition),
             Err(LogError::Offline { .. }) => {
@@ -272,7 +272,8 @@ impl PartitionTable {
         Ok(partition)
     }
 
-    /// Ends replicas and deletes their logs.
+    /// Ends replicas and deletes their logs. Each call rewrites the checkpoints of all other logs, so
+    /// it should get as many as possible.
     fn delete<'p>(&self, partitions: impl Iterator<Item = &'p Arc<Partition>>) {
         let names: Vec<_> = partitions
             .map(|partition| {
@@ -334,6 +335,10 @@ impl Replicas {
 }
 
 impl Topics {
+    fn online(&self, change: &ChangedPartition) -> Option<&Arc<Partition>> {
+        self.by_id.get(&change.topic_id)?.at(change.partition)?.online()
+    }
+
     fn put(&mut self, name: &Arc<str>, id: TopicId, changed: Vec<(i32, Hosted)>) {
         let mut replicas = match self.by_id.get(&id) {
             Some(replicas) => Replicas::clone(replicas),
@@ -446,7 +451,73 @@ fn leadership(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::types::DirectoryId;
+    use crate::log_manager::StoreOptions;
+    use crate::log_manager::meta_properties::MetaProperties;
+    use crate::sys::clock::ManualClock;
+    use crate::sys::memory_disk::MemoryDisk;
+    use crate::sys::random::Random;
+    use crate::types::{DirectoryId, Timestamp};
+
+    const LOCAL: BrokerId = BrokerId(1);
+
+    fn table(disk: &MemoryDisk) -> PartitionTable {
+        let (path, disk) = (std::path::Path::new("/data"), disk.shared());
+        let clock = ManualClock::starting_at(Timestamp(0));
+        let identity =
+            MetaProperties { cluster_id: "c".into(), node_id: LOCAL, directory_id: None };
+        disk.create_dir_all(path).unwrap();
+        identity.write(&*disk, path).unwrap();
+        let store = LogStore::open(StoreOptions {
+            disk,
+            clock: clock.clone(),
+            random: Random::from_seed(1),
+            log_dirs: vec![path.to_owned()],
+            metadata_log_dir: path.to_owned(),
+            node_id: LOCAL,
+            recovery_threads_per_dir: 1,
+            producer_expiration_ms: 0,
+            open_files: 4,
+        });
+        PartitionTable::new(Surroundings {
+            local: LOCAL,
+            store: Arc::new(store.unwrap()),
+            log_configs: Box::new(|_, _| LogConfig::default()),
+            max_lag: Duration::ZERO,
+            clock,
+        })
+    }
+
+    /// So many topics with one replica, on this broker.
+    fn image(topics: u128, broker: BrokerId) -> ClusterImage {
+        let partition = PartitionRegistration { replicas: vec![broker], ..Default::default() };
+        let topic = |number: u128| {
+            let name: Arc<str> = format!("t{number}").into();
+            let (id, partitions) =
+                (TopicId::from_u128(1000 + number), vec![Arc::new(partition.clone())]);
+            (Arc::clone(&name), Arc::new(Topic { name, id, partitions }))
+        };
+        let mut image = ClusterImage::empty("c");
+        image.topics = (0..topics).map(topic).collect();
+        image
+    }
+
+    #[test]
+    fn many_replicas_leave_with_as_few_syncs_as_one() {
+        let syncs = |topics, after: &ClusterImage| {
+            let (disk, before) = (MemoryDisk::new(), image(topics, LOCAL));
+            let table = table(&disk);
+            table.apply(&ClusterDelta::between(&ClusterImage::empty("c"), &before), &before);
+            assert_eq!(table.online().len() as u128, topics);
+            let synced = disk.syncs();
+            table.apply(&ClusterDelta::between(&before, after), after);
+            assert_eq!(table.count(), (0, 0));
+            assert_eq!(table.surroundings.store.directories()[0].log_count(), 0);
+            disk.syncs() - synced
+        };
+        let (deleted, moved) = (image(0, LOCAL), image(50, BrokerId(2)));
+        assert_eq!(syncs(50, &deleted), syncs(1, &deleted));
+        assert_eq!(syncs(50, &moved), syncs(1, &moved));
+    }
 
     #[test]
     fn no_second_log_is_created_while_the_first_one_may_be_missing() {
