@@ -187,10 +187,13 @@ impl FetchSessions {
     pub fn keep(&self, fetch: Shared, follower: bool, now: Duration) -> i32 {
         let size = fetch.lock().session.len();
         let mut cache = self.cache.lock();
-        let Ok(evicted) = cache.evict_for(follower, size, now) else { return NO_SESSION };
-        let id = cache.insert(fetch, follower, size, now, || self.random.next_u64());
+        let mut evicted = cache.make_room(follower, size, now);
+        let id = cache.evict_for(follower, size, now).map_or(NO_SESSION, |replaced| {
+            evicted.extend(replaced);
+            cache.insert(Arc::clone(&fetch), follower, size, now, || self.random.next_u64())
+        });
         drop(cache);
-        // Removes its registrations, which needs no lock.
+        // Removes their registrations, which needs no lock.
         drop(evicted);
         id
     }

@@ -287,8 +287,12 @@ fn next_epoch(epoch: i32) -> i32 {
 ///
 /// When all slots are in use, a new session replaces one that was not used for two minutes.
 /// Otherwise, a follower's session replaces the smallest one of a consumer. Otherwise it replaces
-/// the smallest session that is smaller and at least two minutes old. Otherwise it is not stored,
-/// nor is it if all sessions together would have too many partitions.
+/// the smallest session that is smaller and at least two minutes old. Otherwise it is not stored.
+///
+/// When all sessions together would have too many partitions, a new one replaces those that were not
+/// used for two minutes, and a follower's replaces the least recently used ones. Followers abandon
+/// large sessions when they restart, so any new session ends those that they have not used for two
+/// minutes.
 #[derive(Debug)]
 pub struct SessionCache<S> {
     slots: usize,
@@ -365,8 +369,27 @@ impl<S> SessionCache<S> {
         self.by_priority.insert(cached.priority(id));
     }
 
+    /// Removes and returns abandoned sessions, and others that must give way to one of `size`
+    /// partitions.
+    pub fn make_room(&mut self, privileged: bool, size: usize, now: Duration) -> Vec<S> {
+        let mut excess = self.partitions.saturating_add(size).saturating_sub(MOST_PARTITIONS);
+        let may_displace = privileged && size <= MOST_PARTITIONS;
+        let mut ids = Vec::new();
+        for (used, id) in &self.by_use {
+            let is_stale = now.saturating_sub(*used) > EVICTION_AGE;
+            if !(is_stale || may_displace && excess > 0) {
+                break;
+            }
+            if let Some(cached) = self.sessions.get(id).filter(|it| it.privileged || excess > 0) {
+                excess = excess.saturating_sub(cached.size);
+                ids.push(*id);
+            }
+        }
+        ids.into_iter().filter_map(|id| self.remove(id)).collect()
+    }
+
     /// Frees a slot for a session of `size` partitions, and returns the session that was removed.
-    /// `Err` when all others have a higher priority.
+    /// `Err` when all others have a higher priority, or too many partitions.
     pub fn evict_for(
         &mut self,
         privileged: bool,
@@ -600,6 +623,18 @@ mod tests {
         assert_eq!(cache.evict_for(false, 1, seconds(121)), Ok(Some(9)));
         assert_eq!(cache.sessions.len(), 1);
         assert_eq!(cache.evict_for(false, 1, seconds(121)), Ok(None), "there is room");
+    }
+
+    #[test]
+    fn abandoned_sessions_do_not_use_up_the_partitions() {
+        let (third, none) = (MOST_PARTITIONS / 3, [0_usize; 0]);
+        let full = || cache(&[(false, third, 0), (false, third - 1, 1), (true, third - 2, 2)]);
+        assert_eq!(full().make_room(false, third, seconds(100)), none, "all are in use");
+        assert_eq!(full().make_room(false, third, seconds(122)), [third]);
+        assert_eq!(full().make_room(true, 2 * third, seconds(3)), [third, third - 1]);
+        assert_eq!(full().make_room(true, MOST_PARTITIONS + 1, seconds(3)), none);
+        assert_eq!(full().make_room(true, 1, seconds(3)), none);
+        assert_eq!(full().make_room(false, 1, seconds(123)), [third - 2], "its follower is gone");
     }
 
     #[test]
