@@ -5,6 +5,7 @@ use std::sync::Arc;
 use super::answer::PartitionAnswer;
 use super::throttling::Throttling;
 use super::{Params, answer};
+use crate::broker::authorizer::Operation;
 use crate::broker::error_code::{missing_error, partition_error};
 use crate::broker::fetch_sessions::session::{
     FetchPosition, PartitionKey, PartitionStatus, TopicKey,
@@ -83,6 +84,10 @@ pub fn read_pending(
 /// Makes the idle partitions pending that the client may not read, so that it gets their errors.
 fn mark_denied(fetch: &mut FetchContext, context: &RequestContext<'_>, params: &Params) {
     let is_follower = params.reader.follower.is_some();
+    // A follower has one right for all of its partitions, which can be very many.
+    if is_follower && context.is_allowed_cluster_wide(Operation::ClusterAction) {
+        return;
+    }
     let denied = fetch.session.slots().filter(|(_, entry)| {
         !entry.is_pending()
             && context.authorize_fetch(is_follower, &entry.key, &entry.state).is_err()
