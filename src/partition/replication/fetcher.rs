@@ -480,13 +480,11 @@ impl Fetcher {
                 return BTreeMap::new();
             }
         };
-        let mut found = BTreeMap::new();
+        let by_name = asked.iter().map(|(id, name, _)| ((&*name.topic, name.partition), *id));
+        let (by_name, mut found) = (by_name.collect::<BTreeMap<_, _>>(), BTreeMap::new());
         for topic in &response.topics {
             for part in topic.partitions.iter().filter(|part| part.error_code == 0) {
-                let is_it = |name: &crate::types::TopicPartition| {
-                    *name.topic == *topic.name && name.partition == part.partition_index
-                };
-                if let Some((id, ..)) = asked.iter().find(|(_, name, _)| is_it(name)) {
+                if let Some(id) = by_name.get(&(&*topic.name, part.partition_index)) {
                     found.insert(*id, Offset(part.offset));
                 }
             }
