@@ -14,6 +14,10 @@ use crate::protocol::messages::api_versions_request::ApiVersionsRequest;
 use crate::protocol::messages::api_versions_response::{ApiVersion, ApiVersionsResponse};
 use crate::protocol::{DecodeError, EncodeError, ErrorCode, Message, Reader, Writer};
 
+/// A response about all partitions can need more memory than a request may. Above this size, its limit
+/// grows with its bytes.
+const LARGE_RESPONSE_BYTES: usize = 2 << 20;
+
 /// What [`is_tls_alert`] means for a client.
 pub const USES_TLS: &str = "the listener uses TLS; the security protocol must be SSL or SASL_SSL";
 
@@ -146,7 +150,9 @@ impl Exchange {
         version: i16,
         frame: Bytes,
     ) -> Result<Reader, ResponseError> {
+        let memory = (frame.len() > LARGE_RESPONSE_BYTES).then(|| frame.len().saturating_mul(16));
         let mut reader = Reader::new(frame);
+        reader.restart(0, memory);
         if reader.i32()? != correlation_id {
             return Err(ResponseError::Foreign);
         }
@@ -194,6 +200,17 @@ mod tests {
         let answer = frame(response::encode(Api::ApiVersions, 2, 2, &body).unwrap());
         assert_eq!(exchange.learn_versions(2, answer), Ok(None));
         assert_eq!(exchange.version::<FetchRequest>(), Some(12));
+    }
+
+    #[test]
+    fn a_follower_can_read_a_response_about_150_000_topics() {
+        use crate::protocol::messages::fetch_response::{FetchResponse, FetchableTopicResponse};
+        let partitions = vec![Default::default()];
+        let topic = FetchableTopicResponse { partitions, ..Default::default() };
+        let body = FetchResponse { responses: vec![topic; 150_000], ..Default::default() };
+        let frame = frame(response::encode(Api::Fetch, 17, 1, &body).unwrap());
+        let mut reader = Exchange::response_to::<FetchRequest>(1, 17, frame).unwrap();
+        assert_eq!(FetchResponse::decode(&mut reader, 17).unwrap().responses.len(), 150_000);
     }
 
     #[test]
