@@ -25,7 +25,7 @@ pub use self::map::{Change, SharedMap};
 pub use self::replay::{METADATA_VERSIONS, ReplayError};
 pub use self::security::{QuotaEntity, Security};
 pub use self::snapshot::feature_level;
-pub use self::topic::{LeaderRecoveryState, PartitionRegistration, Topic};
+pub use self::topic::{LeaderRecoveryState, PartitionRegistration, Topic, is_internal_topic};
 pub use crate::types::directory;
 use crate::types::{BrokerId, LeaderEpoch, Offset, Timestamp, TopicId};
 

@@ -22,6 +22,11 @@ impl Topic {
     }
 }
 
+/// True for the topics of coordinators.
+pub fn is_internal_topic(name: &str) -> bool {
+    matches!(name, "__consumer_offsets" | "__transaction_state" | "__share_group_state")
+}
+
 /// Replicas and leader of a partition.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PartitionRegistration {

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use uuid::Uuid;
 
+use super::capacity::{PartitionCounts, PartitionLimits};
 use super::command::{Answer, ApiError, Command, ProducerIdBlock};
 use super::configs::ConfigRules;
 use super::partitions::ELECTIONS_AT_ONCE;
@@ -50,6 +51,8 @@ pub struct ControllerOptions {
     pub num_partitions: i32,
     /// `default.replication.factor`.
     pub default_replication_factor: i16,
+    /// Above them, new partitions are refused.
+    pub partition_limits: PartitionLimits,
     /// `min.insync.replicas`.
     pub min_insync_replicas: i32,
     /// `unclean.leader.election.enable`.
@@ -77,6 +80,7 @@ impl Default for ControllerOptions {
             node_id: BrokerId(1),
             num_partitions: 1,
             default_replication_factor: 1,
+            partition_limits: PartitionLimits::NONE,
             min_insync_replicas: 1,
             unclean_leader_election: false,
             session_timeout: Duration::from_secs(9),
@@ -117,6 +121,7 @@ pub struct ControllerMachine {
     /// Topics whose names contain `.` or `_`, by the name with `_` for every `.`: the names of
     /// their metrics would collide.
     pub(super) collisions: BTreeMap<String, BTreeSet<Arc<str>>>,
+    pub(super) partition_counts: PartitionCounts,
     /// When the next no-op record is due; `None` while this node is not active.
     next_idle: Option<Duration>,
     /// When leadership returns to preferred replicas; `None` while this node is not active.
@@ -138,6 +143,7 @@ impl ControllerMachine {
         let registered = image.brokers.values().map(|broker| (broker.id, Offset(broker.epoch)));
         let registered_at = registered.collect();
         let mut machine = Self {
+            partition_counts: PartitionCounts::of(&image),
             image,
             options,
             rules,
@@ -365,7 +371,9 @@ impl Machine for ControllerMachine {
         if let MetadataRecord::RemoveTopic(record) = record {
             self.forget_collision(record.topic_id);
         }
+        self.partition_counts.subtract_affected(&self.image, record);
         self.image.replay(offset, record)?;
+        self.partition_counts.add_affected(&self.image, record);
         match record {
             MetadataRecord::Topic(record) => self.note_collision(&Arc::from(&record.name)),
             MetadataRecord::RegisterBroker(record) => {
@@ -376,6 +384,7 @@ impl Machine for ControllerMachine {
                 self.sessions.remove(BrokerId(record.broker_id));
             }
             MetadataRecord::AbortTransaction(_) => {
+                self.partition_counts = PartitionCounts::of(&self.image);
                 self.collisions.clear();
                 self.note_all_collisions();
             }

@@ -8,6 +8,7 @@
 mod acls;
 pub mod bootstrap;
 mod brokers;
+mod capacity;
 mod command;
 mod configs;
 mod credentials;
@@ -41,6 +42,7 @@ use std::time::Duration;
 use crate::sys::watch;
 use arc_swap::ArcSwap;
 
+pub use self::capacity::PartitionLimits;
 pub use self::command::{
     AlterPartition, AlterQuota, AlterSettings, AlteredPartition, Answer, ApiError, BrokerHeartbeat,
     Command, CreatePartitions, CreateTopic, CreatedTopic, DeletedTopic, DirectoryAssignment,
@@ -79,6 +81,10 @@ use crate::types::BrokerId;
 /// is longer than an election after a timeout takes.
 const FORWARD_ATTEMPTS: u32 = 250;
 const FORWARD_PAUSE: Duration = Duration::from_millis(20);
+
+/// A broker can lead so many partitions that one command for all would exceed the limits of a
+/// request, and keep heartbeats waiting.
+const ISR_CHANGES_PER_COMMAND: usize = 2_000;
 
 /// Submits commands to the active controller, on this node or another one, and has the committed
 /// image. Cheap to clone.
@@ -291,16 +297,27 @@ impl Controller {
     }
 
     /// Changes the in-sync replicas of partitions that the broker leads, which has registered with
-    /// `epoch`: one result each.
+    /// `epoch`: one result each. Many changes go in several commands. If a later one fails, its
+    /// error is the result of all that remain.
     pub async fn alter_partitions(
         &self,
         broker: BrokerId,
         epoch: i64,
         changes: Vec<AlterPartition>,
     ) -> Result<Results<AlteredPartition>, ApiError> {
-        match self.submit(Command::AlterPartitions(broker, epoch, changes)).await? {
-            Answer::AlteredPartitions(results) => Ok(results),
-            other => Err(unexpected(other)),
+        let (count, mut changes) = (changes.len(), changes.into_iter());
+        let mut results = Vec::with_capacity(count);
+        loop {
+            let some = changes.by_ref().take(ISR_CHANGES_PER_COMMAND).collect();
+            match self.submit(Command::AlterPartitions(broker, epoch, some)).await {
+                Ok(Answer::AlteredPartitions(altered)) => results.extend(altered),
+                Ok(other) => return Err(unexpected(other)),
+                Err(error) if results.is_empty() => return Err(error),
+                Err(error) => results.resize(count, Err(error)),
+            }
+            if results.len() >= count {
+                return Ok(results);
+            }
         }
     }
 

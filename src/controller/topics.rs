@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use super::capacity::PartitionCounts;
 use super::command::{
     Answer, ApiError, CreatePartitions, CreateTopic, CreatedTopic, DeletedTopic, TopicRef,
 };
@@ -33,6 +34,7 @@ impl ControllerMachine {
     ) -> Result<Written, ApiError> {
         self.check_partition_count(topics)?;
         let mut records = Vec::new();
+        let mut counts = self.partition_counts.clone();
         let mut seen = BTreeMap::<&str, usize>::new();
         for topic in topics {
             *seen.entry(&topic.name).or_default() += 1;
@@ -42,7 +44,7 @@ impl ControllerMachine {
             let result = if seen.get(topic.name.as_str()).is_some_and(|count| *count > 1) {
                 Err(ApiError::new(ErrorCode::InvalidRequest, "Duplicate topic name."))
             } else {
-                self.create_topic(topic, &mut records)
+                self.create_topic(topic, &mut counts, &mut records)
             };
             results.push(result);
         }
@@ -56,11 +58,13 @@ impl ControllerMachine {
     fn create_topic(
         &self,
         topic: &CreateTopic,
+        counts: &mut PartitionCounts,
         records: &mut Vec<MetadataRecord>,
     ) -> Result<CreatedTopic, ApiError> {
         self.check_new_name(&topic.name)?;
         let settings = self.new_settings(topic)?;
         let partitions = self.new_partitions(topic)?;
+        counts.admit(&topic.name, &partitions, self.options.partition_limits)?;
         let name: Arc<str> = Arc::from(topic.name.as_str());
         let id = self.random.uuid();
         let record = TopicRecord { name: (&name).into(), topic_id: id, ..Default::default() };
@@ -353,7 +357,8 @@ impl ControllerMachine {
     ) -> Result<Written, ApiError> {
         self.check_additional_count(topics)?;
         let mut records = Vec::new();
-        let grow = |topic| self.grow_topic(topic, &mut records);
+        let mut counts = self.partition_counts.clone();
+        let grow = |topic| self.grow_topic(topic, &mut counts, &mut records);
         let results = topics.iter().map(grow).collect();
         check_size(&records)?;
         if validate_only {
@@ -380,6 +385,7 @@ impl ControllerMachine {
     fn grow_topic(
         &self,
         request: &CreatePartitions,
+        counts: &mut PartitionCounts,
         records: &mut Vec<MetadataRecord>,
     ) -> Result<(), ApiError> {
         let topic = self.image.topic(&request.topic);
@@ -399,6 +405,7 @@ impl ControllerMachine {
                 assigned.collect::<Result<_, _>>()?
             }
         };
+        counts.admit(&topic.name, &partitions, self.options.partition_limits)?;
         let metadata_version = self.image.metadata_version();
         let numbered = (first..).zip(&partitions);
         records.extend(numbered.map(|(number, partition)| {

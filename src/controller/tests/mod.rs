@@ -1,5 +1,6 @@
 //! The controller's state machine: commands and the records that they write.
 
+mod capacity;
 mod eligible_leaders;
 mod in_sync;
 mod moves;

@@ -1,16 +1,12 @@
 //! Topics, partitions and brokers as a client of one listener sees them. `[P]`
 
+pub use crate::cluster::is_internal_topic as is_internal;
 use crate::cluster::{BrokerRegistration, ClusterImage, PartitionRegistration};
 use crate::sys::random::Random;
 use crate::types::BrokerId;
 
 /// "No leader" on the wire.
 pub const NO_LEADER: i32 = -1;
-
-/// Kafka's internal topics.
-pub fn is_internal(topic: &str) -> bool {
-    matches!(topic, "__consumer_offsets" | "__transaction_state" | "__share_group_state")
-}
 
 /// The cluster as clients of one listener see it. Brokers without that listener are left out.
 #[derive(Clone, Copy, Debug)]
