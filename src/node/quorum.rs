@@ -16,8 +16,8 @@ use crate::config::listeners::Endpoint;
 use crate::config::{Config, NodeConfig, RuntimeConfig, keys};
 use crate::controller::bootstrap::{Levels, format_metadata, levels};
 use crate::controller::{
-    self, Controller, ControllerCloser, ControllerOptions, ControllerStart, Serving, SettingRules,
-    SnapshotRules, TokenSettings,
+    self, Controller, ControllerCloser, ControllerOptions, ControllerStart, PartitionLimits,
+    Serving, SettingRules, SnapshotRules, TokenSettings,
 };
 use crate::log_manager::LogStore;
 use crate::log_manager::meta_properties::MetaProperties;
@@ -175,6 +175,7 @@ pub fn start(
                 settings.get(keys::DEFAULT_REPLICATION_FACTOR),
             )
             .unwrap_or(i16::MAX),
+            partition_limits: PartitionLimits::read(&settings),
             min_insync_replicas: settings.get(keys::MIN_INSYNC_REPLICAS),
             unclean_leader_election: settings.get(keys::UNCLEAN_LEADER_ELECTION_ENABLE),
             session_timeout: settings.millis(keys::BROKER_SESSION_TIMEOUT_MS),
