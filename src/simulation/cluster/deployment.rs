@@ -35,7 +35,7 @@ pub struct NodeSettings {
 
 #[derive(Clone, Debug)]
 pub struct Deployment {
-    /// By id, from 1. The first three are brokers, and the last three controllers.
+    /// By id, from 1. The last three are controllers. The others are brokers, or else these three.
     pub nodes: Vec<NodeSettings>,
     pub quorum: Quorum,
     /// New directories get `ottla storage format`. Otherwise the node formats them, as in a container.
@@ -48,7 +48,7 @@ pub struct Deployment {
 }
 
 impl Deployment {
-    /// The files in `config/cluster`, for three nodes with both roles or six with one.
+    /// The files in `config/cluster`, for three nodes with both roles or more with one.
     pub fn shipped(nodes: i32) -> Self {
         let node = |id| NodeSettings {
             host: format!("node{id}"),
@@ -112,6 +112,10 @@ impl Deployment {
         1..=self.nodes.len() as i32
     }
 
+    pub fn brokers(&self) -> RangeInclusive<i32> {
+        1..=NODES.max(self.nodes.len() as i32 - NODES)
+    }
+
     pub fn controllers(&self) -> RangeInclusive<i32> {
         self.nodes.len() as i32 - 2..=self.nodes.len() as i32
     }
@@ -163,7 +167,7 @@ impl Deployment {
     pub fn config(&self, id: i32) -> Config {
         let NodeSettings { host, log_dirs, metadata_dir } = self.node(id);
         let is_controller = self.controllers().contains(&id);
-        let file = match (id <= NODES, is_controller) {
+        let file = match (self.brokers().contains(&id), is_controller) {
             (true, true) => include_str!("../../../config/cluster/node.properties"),
             (true, false) => include_str!("../../../config/cluster/broker.properties"),
             (false, _) => include_str!("../../../config/cluster/controller.properties"),

@@ -27,6 +27,7 @@ mod invariants;
 mod network;
 mod operator;
 mod progress;
+mod scale;
 mod scenarios;
 mod settings;
 

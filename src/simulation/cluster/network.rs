@@ -72,6 +72,13 @@ struct Call {
     answer: oneshot::Sender<io::Result<Answer>>,
 }
 
+/// Requests, and the bytes of them and their responses.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Traffic {
+    pub requests: usize,
+    pub bytes: usize,
+}
+
 /// The server's end of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Link {
@@ -105,6 +112,8 @@ struct State {
     breaks: u64,
     /// The responses to ShareFetch, also those that never arrive.
     share_fetches: Vec<Bytes>,
+    /// What controllers have answered, by the calling computer and the key of the API.
+    controller_traffic: BTreeMap<(i32, i16), Traffic>,
 }
 
 /// The network, shared by all processes.
@@ -130,6 +139,7 @@ impl Network {
             latency: 5,
             breaks: 0,
             share_fetches: Vec::new(),
+            controller_traffic: BTreeMap::new(),
         };
         Self { state: Arc::new(Mutex::new(state)) }
     }
@@ -196,6 +206,12 @@ impl Network {
     /// The responses to ShareFetch that brokers have sent since the last call.
     pub fn take_share_fetches(&self) -> Vec<Bytes> {
         std::mem::take(&mut self.state.lock().share_fetches)
+    }
+
+    /// What controllers have answered since the last call, by the calling computer and the key of the
+    /// API.
+    pub fn take_controller_traffic(&self) -> BTreeMap<(i32, i16), Traffic> {
+        std::mem::take(&mut self.state.lock().controller_traffic)
     }
 
     /// Sends the answer to a call back from this computer.
@@ -394,10 +410,16 @@ impl Channel for Connection {
                 answering
             };
             match answering.await.map_err(io::Error::other)?? {
-                Answer::Frame(frame) => {
+                Answer::Frame(response) => {
                     let state = &mut *network.state.lock();
                     state.links.insert(*link, Link::IdleSince(state.now));
-                    Ok(frame)
+                    if *port == CONTROLLER_PORT {
+                        let api = i16::from_be_bytes([frame[4], frame[5]]);
+                        let traffic = state.controller_traffic.entry((from.0, api)).or_default();
+                        traffic.requests += 1;
+                        traffic.bytes += frame.len() + response.len();
+                    }
+                    Ok(response)
                 }
                 Answer::Connected(_) => unreachable!(),
             }
