@@ -241,7 +241,7 @@ impl Membership {
     pub async fn leave(&self, parts: &BrokerParts) {
         let Some(lifecycle) = &self.lifecycle else { return };
         let is_controlled = parts.config.current().get(keys::CONTROLLED_SHUTDOWN_ENABLE);
-        if is_controlled && !lifecycle.shut_down().await {
+        if is_controlled && !lifecycle.shut_down(parts.partitions.count().0).await {
             let node = parts.node_id;
             warn!("[KafkaServer id={node}] controlled shutdown timed out");
         }

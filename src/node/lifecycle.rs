@@ -138,17 +138,19 @@ impl LifecycleHandle {
     }
 
     /// Requests the end of the broker, and waits until others lead its partitions; false if the
-    /// controller has not confirmed that in time.
-    pub async fn shut_down(&self) -> bool {
+    /// controller has not confirmed that in time. It writes a record for each of the broker's
+    /// `partitions` before it responds, so each 20,000 of them add the usual time.
+    pub async fn shut_down(&self, partitions: usize) -> bool {
+        let factor = u32::try_from(1 + partitions / 20_000).unwrap_or(u32::MAX);
         self.request(Request::Stop);
         let mut state = self.state.clone();
         let allowed = async {
             while *state.borrow_and_update() != BrokerState::ShuttingDown {
-                within(SHUTDOWN_SILENCE, state.changed()).await?.ok()?;
+                within(SHUTDOWN_SILENCE * factor, state.changed()).await?.ok()?;
             }
             Some(())
         };
-        within(SHUTDOWN_TIMEOUT, allowed).await.flatten().is_some()
+        within(SHUTDOWN_TIMEOUT * factor, allowed).await.flatten().is_some()
     }
 
     /// The current state.
@@ -361,6 +363,25 @@ impl Lifecycle {
             BrokerState::Recovery => request == Request::Serve,
             BrokerState::Running => request == Request::Stop,
             BrokerState::ShuttingDown => false,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_broker_with_many_partitions_waits_longer_for_their_new_leaders() {
+        for (partitions, is_controlled) in [(10_000, false), (100_000, true)] {
+            let (request, _requests) = watch::channel(Request::Serve);
+            let (states, state) = watch::channel(BrokerState::Running);
+            let handle = LifecycleHandle { request, state, epoch: 0, timeout: Duration::ZERO };
+            let controller = async {
+                sleep(3 * SHUTDOWN_SILENCE).await;
+                states.send_replace(BrokerState::ShuttingDown);
+            };
+            assert_eq!(tokio::join!(handle.shut_down(partitions), controller).0, is_controlled);
         }
     }
 }
