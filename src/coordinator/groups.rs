@@ -7,19 +7,18 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use ottla_groups::Kind;
 use parking_lot::Mutex;
-use tokio::sync::Semaphore;
 use uuid::Uuid;
 
 use super::group::command::{
     CheckTopics, Effect, JobDone, List, Listing, RunJob, TopicsDeleted, TopicsMissing,
 };
 use super::group::{Environment, GroupConfig, GroupMachine, Metadata};
+use super::jobs::JobThreads;
 use super::shards::{CarryOut, Coordinator, ShardHandle};
 use crate::cluster::ClusterImage;
 use crate::config::{RuntimeConfig, keys};
 use crate::protocol::ErrorCode;
 use crate::sys::clock::Clock;
-use crate::sys::tasks;
 use crate::types::BrokerId;
 
 /// Coordinates the groups of this broker. Cheap to clone.
@@ -93,7 +92,7 @@ impl GroupCoordinator {
         clock: Arc<dyn Clock>,
     ) -> Self {
         let threads = environment.config.current().get(keys::GROUP_COORDINATOR_BACKGROUND_THREADS);
-        let threads = Arc::new(Semaphore::new(usize::try_from(threads).unwrap_or(1)));
+        let threads = Arc::new(JobThreads::new(usize::try_from(threads).unwrap_or(1)));
         let carry_out: Box<CarryOut<GroupMachine>> =
             Box::new(move |effect, _, shard| match effect {
                 Effect::RunJob(job) => Box::pin(run_job(job, threads.clone(), shard)),
@@ -147,13 +146,7 @@ impl GroupCoordinator {
 }
 
 /// Runs a job when one of the threads is free, and passes its result to its group.
-async fn run_job(job: RunJob, threads: Arc<Semaphore>, shard: ShardHandle<GroupMachine>) {
+async fn run_job(job: RunJob, threads: Arc<JobThreads>, shard: ShardHandle<GroupMachine>) {
     let RunJob { group, incarnation, job } = job;
-    let permit = threads.acquire_owned().await;
-    let result = tasks::blocking(move || {
-        // A job goes on when its shard ends, and keeps its thread.
-        let _permit = permit;
-        job.run()
-    });
-    let _ = shard.submit(JobDone { group, incarnation, result: result.await.ok() }).await;
+    let _ = shard.submit(JobDone { group, incarnation, result: threads.run(job).await }).await;
 }

@@ -10,6 +10,7 @@
 mod command;
 pub mod group;
 mod groups;
+mod jobs;
 mod journal;
 mod load;
 mod machine;

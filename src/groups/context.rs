@@ -50,17 +50,30 @@ pub struct Outcome {
 }
 
 /// A computation that would delay other groups. It owns its input.
-pub struct Job(Box<dyn FnOnce() -> JobResult + Send>);
+pub struct Job {
+    work: Box<dyn FnOnce() -> JobResult + Send>,
+    is_matching: bool,
+}
 
 impl Job {
     /// A job whose result goes to [`ModernGroup::job_done`](crate::ModernGroup::job_done).
     pub fn new<T: Any + Send + Sync>(work: impl FnOnce() -> T + Send + 'static) -> Self {
-        Self(Box::new(|| JobResult(Arc::new(work()))))
+        Self { work: Box::new(|| JobResult(Arc::new(work()))), is_matching: false }
+    }
+
+    /// A job that matches a client's regular expression.
+    pub fn matching<T: Any + Send + Sync>(work: impl FnOnce() -> T + Send + 'static) -> Self {
+        Self { is_matching: true, ..Self::new(work) }
+    }
+
+    /// True for a job of [`Self::matching`].
+    pub fn is_matching(&self) -> bool {
+        self.is_matching
     }
 
     /// Does the work on this thread.
     pub fn run(self) -> JobResult {
-        (self.0)()
+        (self.work)()
     }
 }
 

@@ -77,7 +77,7 @@ impl ConsumerGroup {
             return;
         }
         let (regex, filter, topics) = (regex.clone(), filter.cloned(), context.topics.clone());
-        out.jobs.push(Job::new(move || {
+        out.jobs.push(Job::matching(move || {
             // An expression that only Kafka accepts matches nothing.
             let pattern = Pattern::new(&regex).ok();
             let names = topics.iter().map(|topic| &topic.name).filter(|name| {
