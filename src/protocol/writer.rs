@@ -46,6 +46,11 @@ impl Writer {
         Self::default()
     }
 
+    /// An empty message that can take so many bytes before it allocates again.
+    pub fn with_capacity(bytes: usize) -> Self {
+        Self { buffer: BytesMut::with_capacity(bytes), ..Self::default() }
+    }
+
     /// A message that begins with its own length in four bytes, which [`Self::finish`] sets.
     pub fn framed() -> Self {
         let mut writer =
@@ -160,6 +165,9 @@ impl Writer {
 
     /// The message as one byte string. A message with ranges of files must use [`Self::finish`].
     pub fn into_bytes(self) -> Bytes {
+        if self.chunks.is_empty() && !self.framed {
+            return self.buffer.freeze();
+        }
         let mut chunks = self.finish();
         if let [Chunk::Bytes(_)] = chunks.as_slice()
             && let Some(Chunk::Bytes(bytes)) = chunks.pop()

@@ -284,7 +284,8 @@ impl ShardRecord for GroupRecord {
 
 /// A message after its type or version, as in keys and values of coordinators.
 pub fn prefixed<M: Message>(prefix: i16, message: &M, version: i16) -> Result<Bytes, EncodeError> {
-    let mut writer = Writer::new();
+    // Enough for most committed offsets.
+    let mut writer = Writer::with_capacity(96);
     writer.put(&prefix.to_be_bytes());
     message.encode(&mut writer, version)?;
     Ok(writer.into_bytes())
