@@ -182,10 +182,16 @@ impl Watcher {
         pending().await
     }
 
-    /// Waits for a successor of the broker that finds its listeners closed.
+    /// Waits for a successor of a broker that has sent this controller no heartbeat, and whose
+    /// listeners are closed.
     async fn replaced(&self, id: BrokerId, epoch: i64, endpoints: &[Endpoint]) -> Evidence {
         loop {
             let is_local = self.successors.next(id, epoch).await.is_local;
+            // A firewall can refuse connections for a broker that runs, but its heartbeats arrive.
+            let active_since = *self.active_since.borrow();
+            if active_since.is_none_or(|since| self.heartbeats.get(id) >= Some(since)) {
+                continue;
+            }
             // On another computer, `localhost` refuses connections whatever the broker does.
             let telling = endpoints.iter().filter(|it| is_local || !is_loopback(&it.host));
             let telling: Vec<_> = telling.cloned().collect();

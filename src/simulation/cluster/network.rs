@@ -103,6 +103,8 @@ struct State {
     names: BTreeMap<String, i32>,
     /// Nodes cannot resolve the name of a computer before that time.
     lookups_fail: BTreeMap<i32, Duration>,
+    /// A computer whose firewall rejects the connections of all others.
+    rejecting: Option<i32>,
     counter: u64,
     /// Directions in which nothing arrives before that time.
     cuts: BTreeMap<(i32, i32), Duration>,
@@ -134,6 +136,7 @@ impl Network {
             ended: BTreeMap::new(),
             names: BTreeMap::new(),
             lookups_fail: BTreeMap::new(),
+            rejecting: None,
             counter: 0,
             cuts: BTreeMap::new(),
             latency: 5,
@@ -175,6 +178,11 @@ impl Network {
     /// Nodes cannot resolve the names of these computers until then.
     pub fn fail_lookups(&self, hosts: impl IntoIterator<Item = i32>, until: Duration) {
         self.state.lock().lookups_fail.extend(hosts.into_iter().map(|host| (host, until)));
+    }
+
+    /// Connections to this computer are refused from now on, although its process runs.
+    pub fn reject(&self, host: i32) {
+        self.state.lock().rejecting = Some(host);
     }
 
     /// Servers close the connections that were not used for this time.
@@ -333,6 +341,9 @@ impl Transport for Socket {
             let to = resolved?;
             let connecting = {
                 let mut state = network.state.lock();
+                if state.rejecting == Some(to) {
+                    return Err(ErrorKind::ConnectionRefused.into());
+                }
                 let (call, connecting) = state.call(from, None);
                 state.send(from.0, Envelope { from, to, call, message: Message::Connect(port) });
                 connecting

@@ -132,6 +132,20 @@ fn a_copy_does_not_replace_a_broker_that_runs_stands_still_or_is_cut_off() {
 }
 
 #[test]
+fn a_copy_does_not_replace_a_broker_that_sends_heartbeats_from_behind_a_firewall() {
+    let mut world = World::formatted(0, 2 * NODES);
+    world.network.reject(1);
+    world.start_nodes();
+    world.wait_until(World::check_health);
+    let original = world.brokers.image().broker(BrokerId(1)).unwrap().clone();
+    for _ in 0..4 {
+        world.run(millis(700));
+        assert_eq!(world.register_copy(&original), ErrorCode::DuplicateBrokerRegistration.code());
+    }
+    assert_eq!(world.history.fencings, 0);
+}
+
+#[test]
 fn a_voter_that_restarts_leaves_the_leader_alone() {
     let mut world = World::healthy(0, NODES);
     let (first, epoch) = (world.controller(), |world: &World| world.quorum().map(|it| it.epoch));
