@@ -49,9 +49,11 @@ pub(super) fn in_order(
 /// Does the same for batches that a rule of failures on demand has refused.
 pub fn remember_first_batches(context: &RequestContext<'_>, topics: &[TopicProduceData]) {
     for topic in topics {
-        let batches = topic.partition_data.iter().filter_map(|part| identify(topic, part));
-        for (key, _) in batches.filter(|(_, header)| header.base_sequence == 0) {
-            context.broker.refused_first_batches.remember(key, context.received);
+        for part in &topic.partition_data {
+            if let Some(header) = idempotent_header(part).filter(|it| it.base_sequence == 0) {
+                let key = key(topic, part, &header);
+                context.broker.refused_first_batches.remember(key, context.received);
+            }
         }
     }
 }
