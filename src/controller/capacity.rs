@@ -9,8 +9,7 @@ use std::sync::Arc;
 use super::command::ApiError;
 use crate::cluster::records::MetadataRecord;
 use crate::cluster::{ClusterImage, PartitionRegistration, is_internal_topic};
-use crate::config::keys::{OTTLA_MAX_BROKER_PARTITIONS, OTTLA_MAX_PARTITIONS};
-use crate::config::{Config, Key};
+use crate::config::{Config, Key, keys};
 use crate::protocol::ErrorCode;
 use crate::types::BrokerId;
 
@@ -30,7 +29,10 @@ impl PartitionLimits {
     /// The limits in the settings.
     pub fn read(config: &Config) -> Self {
         let limit = |key| usize::try_from(config.get(key)).unwrap_or(0);
-        Self { cluster: limit(OTTLA_MAX_PARTITIONS), broker: limit(OTTLA_MAX_BROKER_PARTITIONS) }
+        Self {
+            cluster: limit(keys::OTTLA_MAX_PARTITIONS),
+            broker: limit(keys::OTTLA_MAX_BROKER_PARTITIONS),
+        }
     }
 }
 
@@ -102,13 +104,13 @@ impl PartitionCounts {
         };
         let total = self.total + added.total;
         if total > limits.cluster {
-            return refused("The cluster", total, limits.cluster, OTTLA_MAX_PARTITIONS);
+            return refused("The cluster", total, limits.cluster, keys::OTTLA_MAX_PARTITIONS);
         }
         for (broker, more) in &added.by_broker {
             let count = self.by_broker.get(broker).unwrap_or(&0) + more;
             if count > limits.broker {
                 let broker = format!("Broker {broker}");
-                return refused(&broker, count, limits.broker, OTTLA_MAX_BROKER_PARTITIONS);
+                return refused(&broker, count, limits.broker, keys::OTTLA_MAX_BROKER_PARTITIONS);
             }
         }
         Ok(())

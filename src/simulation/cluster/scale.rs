@@ -32,9 +32,10 @@ impl World {
         world
     }
 
-    /// The average traffic between a broker and the controllers, from an event on.
+    /// The average traffic between a broker and the controllers, from an event on. The last broker
+    /// is left out: it stops and starts, which would weigh more among few.
     fn traffic_of(&mut self, event: impl FnOnce(&mut Self)) -> Traffic {
-        let (brokers, end) = (self.deployment.brokers(), self.now + WINDOW);
+        let (brokers, end) = (1..*self.deployment.brokers().end(), self.now + WINDOW);
         self.network.take_controller_traffic();
         event(self);
         self.run(end.saturating_sub(self.now));
@@ -65,8 +66,9 @@ fn traffic_per_broker(brokers: i32) -> BTreeMap<&'static str, Traffic> {
     events.into()
 }
 
-/// `--nocapture` shows the figures.
+/// `cargo test --lib cluster::scale -- --ignored --nocapture` shows the figures.
 #[test]
+#[ignore = "103 nodes are slow in a debug build"]
 fn a_broker_costs_the_controller_no_more_among_100_than_among_10() {
     let (few, many) = (traffic_per_broker(10), traffic_per_broker(100));
     println!("in {WINDOW:?}, with 10 brokers: {few:?}\nwith 100 brokers: {many:?}");
