@@ -517,7 +517,8 @@ impl LogStore {
             let delay = self.retire(hosted);
             directory.forget(name);
             let path = directory.path().join(name.to_string());
-            result = result.and(self.delete_later_unsynced(&directory, name, &path, delay));
+            let renamed = self.delete_later_unsynced(&directory, name, &path, delay);
+            result = result.and(renamed);
             if !touched.iter().any(|known| Arc::ptr_eq(known, &directory)) {
                 touched.push(directory);
             }
@@ -528,8 +529,8 @@ impl LogStore {
                 self.options.disk.sync_dir(directory.path())?;
                 directory.write_checkpoints()
             });
-            let explain = |error| directory.health().explain(directory.path(), error);
-            result = result.and(written.map_err(explain));
+            let written = written.map_err(|it| directory.health().explain(directory.path(), it));
+            result = result.and(written);
         }
         result
     }
