@@ -127,6 +127,10 @@ impl Deliveries {
         })
     }
 
+    pub fn count_last_deliveries(&self, limit: i16) -> usize {
+        self.records.values().filter(|record| record.delivery_count >= limit).count()
+    }
+
     /// All records were accepted or rejected, or have reached the delivery limit.
     pub fn check_progress(&self, limit: i16) -> Check {
         if !self.is_complete {

@@ -24,9 +24,9 @@ use std::time::Duration;
 use self::client::Client;
 use self::model::Group;
 use self::settings::{Planted, Rules};
-use super::World;
 use super::brokers::move_replicas;
 use super::deployment::Deployment;
+use super::{RECOVERY, World};
 use crate::coordinator::GROUP_TOPIC;
 use crate::sys::random::Random;
 use crate::testing::fuzz::{each_seed, expect_the_same_in_another_process};
@@ -34,6 +34,9 @@ use crate::testing::fuzz::{each_seed, expect_the_same_in_another_process};
 /// How long nodes, network and members are disturbed.
 const TROUBLE: Duration = Duration::from_secs(40);
 const MEMBERS_PER_GROUP: usize = 3;
+/// A last delivery has one record, and with a large `replica.fetch.min.bytes` its acknowledgement takes a
+/// whole `replica.fetch.wait.max.ms`. A share group that makes so many within [`RECOVERY`] gets that time again.
+const MIN_LAST_DELIVERIES: usize = 45;
 const SHARE_TOPIC: &str = "__share_group_state";
 
 struct Run {
@@ -105,11 +108,18 @@ impl Run {
         world.wait_until(World::check_health);
         let since = client.now();
         world.spawn(topics::produce_everywhere(client.clone()));
-        world.wait_until(|world| {
-            client.model.lock().check_progress(&world.brokers.image(), since)?;
-            client.overhear();
-            client.deliveries.lock().check_progress(client.rules.delivery_limit)
-        });
+        let limit = client.rules.delivery_limit;
+        let last_deliveries = || client.deliveries.lock().count_last_deliveries(limit);
+        let check_deliveries = || client.deliveries.lock().check_progress(limit);
+        while check_deliveries().is_err() {
+            let (end, enough) = (world.now + RECOVERY, last_deliveries() + MIN_LAST_DELIVERIES);
+            world.wait_until(|world| {
+                client.model.lock().check_progress(&world.brokers.image(), since)?;
+                client.overhear();
+                let gets_more_time = world.now >= end && last_deliveries() >= enough;
+                if gets_more_time { Ok(()) } else { check_deliveries() }
+            });
+        }
         world.note("all groups make progress");
         world.applications.stop(&world.around);
         // A reassignment or election can still be on its way to the controller.
