@@ -159,6 +159,11 @@ impl<P> Session<P> {
     pub fn include(&mut self, key: PartitionKey, wanted: FetchPosition, state: impl FnOnce() -> P) {
         if let Some(&slot) = self.index.get(&key) {
             if let Some(entry) = self.slots.get_mut(slot as usize).and_then(Option::as_mut) {
+                // A follower discards a response of the previous leader epoch, and its offsets.
+                let is_follower = wanted.log_start >= Offset::ZERO;
+                if is_follower && wanted.current_leader_epoch != entry.wanted.current_leader_epoch {
+                    entry.reported = None;
+                }
                 entry.wanted = wanted;
             }
             self.mark(slot);
@@ -528,6 +533,18 @@ mod tests {
         assert_eq!(settle_all(&mut session, error), [true]);
         assert_eq!(settle_all(&mut session, found(0, 5)), [true], "as before the error");
         assert!(session.pending().is_empty());
+    }
+
+    #[test]
+    fn a_follower_gets_the_high_watermark_again_in_a_new_leader_epoch() {
+        let mut session = session(0);
+        let mut is_returned = |epoch| {
+            let (log_start, current_leader_epoch) = (Offset::ZERO, LeaderEpoch(epoch));
+            let wanted = FetchPosition { log_start, current_leader_epoch, ..from(5) };
+            session.include(key("t", 0), wanted, || ());
+            settle_all(&mut session, found(0, 5))[0]
+        };
+        assert_eq!([0, 0, 1, 1].map(&mut is_returned), [true, false, true, false]);
     }
 
     #[test]
