@@ -58,6 +58,12 @@ macro_rules! with_error_code {
     };
 }
 
+// Only rules of failures on demand refuse these as a whole.
+with_error_code! {
+    ApiVersions ListGroups ListTransactions GetTelemetrySubscriptions PushTelemetry
+    CreateDelegationToken RenewDelegationToken ExpireDelegationToken DescribeDelegationToken
+}
+
 with_error_code! {
     ShareGroupHeartbeat
     Heartbeat LeaveGroup SyncGroup OffsetDelete AddOffsetsToTxn EndTxn DescribeLogDirs

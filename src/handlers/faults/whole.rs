@@ -6,22 +6,6 @@ use crate::handlers::access::Refusable;
 use crate::protocol::ErrorCode;
 use crate::protocol::messages::requests;
 
-macro_rules! with_error_code {
-    ($($api:ident)+) => {
-        $(impl Refusable for requests::$api {
-            fn refused(&self, _: i16, error: ErrorCode) -> Self::Response {
-                Self::Response { error_code: error.code(), ..Default::default() }
-            }
-        })+
-    };
-}
-
-// No access rule refuses these as a whole.
-with_error_code! {
-    ApiVersions ListGroups ListTransactions GetTelemetrySubscriptions PushTelemetry
-    CreateDelegationToken RenewDelegationToken ExpireDelegationToken DescribeDelegationToken
-}
-
 macro_rules! whole {
     ($($api:ident)+ => |$request:pat_param| $part:expr) => {
         $(impl Target for requests::$api {
