@@ -66,9 +66,8 @@ fn traffic_per_broker(brokers: i32) -> BTreeMap<&'static str, Traffic> {
     events.into()
 }
 
-/// `cargo test --lib cluster::scale -- --ignored --nocapture` shows the figures.
+/// `cargo test --lib cluster::scale -- --nocapture` shows the figures.
 #[test]
-#[ignore = "103 nodes are slow in a debug build"]
 fn a_broker_costs_the_controller_no_more_among_100_than_among_10() {
     let (few, many) = (traffic_per_broker(10), traffic_per_broker(100));
     println!("in {WINDOW:?}, with 10 brokers: {few:?}\nwith 100 brokers: {many:?}");
