@@ -26,6 +26,12 @@ impl PartitionLimits {
     /// No limits.
     pub const NONE: Self = Self { cluster: usize::MAX, broker: usize::MAX };
 
+    /// The limits for the creation of a topic. Internal ones are never refused, or a full cluster
+    /// would lose groups and transactions.
+    pub(super) fn for_new_topic(self, name: &str) -> Self {
+        if is_internal_topic(name) { Self::NONE } else { self }
+    }
+
     /// The limits in the settings.
     pub fn read(config: &Config) -> Self {
         let limit = |key| usize::try_from(config.get(key)).unwrap_or(0);
@@ -77,19 +83,15 @@ impl PartitionCounts {
         }
     }
 
-    /// Counts new partitions of a topic, unless they exceed a limit. Internal topics are never
-    /// refused, or a full cluster would lose groups and transactions.
+    /// Counts new partitions, unless they exceed a limit.
     pub(super) fn admit(
         &mut self,
-        topic: &str,
         partitions: &[PartitionRegistration],
         limits: PartitionLimits,
     ) -> Result<(), ApiError> {
         let mut added = Self::default();
         partitions.iter().for_each(|partition| added.add(partition));
-        if !is_internal_topic(topic) {
-            self.check_room(&added, limits)?;
-        }
+        self.check_room(&added, limits)?;
         partitions.iter().for_each(|partition| self.add(partition));
         Ok(())
     }

@@ -64,7 +64,7 @@ impl ControllerMachine {
         self.check_new_name(&topic.name)?;
         let settings = self.new_settings(topic)?;
         let partitions = self.new_partitions(topic)?;
-        counts.admit(&topic.name, &partitions, self.options.partition_limits)?;
+        counts.admit(&partitions, self.options.partition_limits.for_new_topic(&topic.name))?;
         let name: Arc<str> = Arc::from(topic.name.as_str());
         let id = self.random.uuid();
         let record = TopicRecord { name: (&name).into(), topic_id: id, ..Default::default() };
@@ -405,7 +405,7 @@ impl ControllerMachine {
                 assigned.collect::<Result<_, _>>()?
             }
         };
-        counts.admit(&topic.name, &partitions, self.options.partition_limits)?;
+        counts.admit(&partitions, self.options.partition_limits)?;
         let metadata_version = self.image.metadata_version();
         let numbered = (first..).zip(&partitions);
         records.extend(numbered.map(|(number, partition)| {

@@ -39,6 +39,8 @@ fn a_full_cluster_refuses_only_the_partitions_that_do_not_fit() {
     let Answer::Each(results) = grow(&mut rig, "a", 7) else { panic!() };
     assert_eq!(results, [Err(ApiError::new(ErrorCode::PolicyViolation, text))]);
     rig.create(topic("__consumer_offsets", 2)).unwrap();
+    let Answer::Each(results) = grow(&mut rig, "__consumer_offsets", 3) else { panic!() };
+    assert!(results[0].is_err());
     delete(&mut rig, "a");
     assert!(rig.create(topic("b", 5)).is_err());
     rig.create(topic("b", 4)).unwrap();
