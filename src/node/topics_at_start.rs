@@ -55,6 +55,10 @@ pub async fn create(controller: &Controller, config: &Config) -> Result<(), Star
             Err(error) if error.code == ErrorCode::InvalidReplicationFactor && goes_on(config) => {
                 warn!("{}", refused(&topic.name, error));
             }
+            // A full cluster must be able to restart.
+            Err(error) if error.code == ErrorCode::PolicyViolation => {
+                warn!("{}", refused(&topic.name, error));
+            }
             Err(error) => outcome = Err(refused(&topic.name, error)),
         }
     }
@@ -154,6 +158,12 @@ mod tests {
         assert_eq!(leaders(&node, "orders"), [1, 1, 1]);
         assert_eq!(leaders(&node, "more"), [1, 1]);
         assert_eq!(cleanup_policy(&node, "orders").as_deref(), Some("compact"));
+    }
+
+    #[test]
+    fn a_full_cluster_starts_without_a_topic_that_does_not_fit() {
+        let settings = [("ottla.create.topics", "large:9,small:2"), ("ottla.max.partitions", "3")];
+        assert_eq!(leaders(&Node::start(&settings), "small"), [1, 1]);
     }
 
     #[tokio::test(start_paused = true)]
