@@ -12,8 +12,8 @@ use std::time::Duration;
 use parking_lot::Mutex;
 
 use self::session::{
-    FINAL_EPOCH, FetchPosition, INITIAL_EPOCH, NO_SESSION, PartitionKey, Session, SessionCache,
-    SessionError, TopicKey,
+    FINAL_EPOCH, FetchPosition, INITIAL_EPOCH, MOST_PARTITIONS, NO_SESSION, PartitionKey, Session,
+    SessionCache, SessionError, TopicKey,
 };
 use crate::partition::waiters::{FetchWaiter, Isolation};
 use crate::partition::{LogOffsetSnapshot, Partition};
@@ -30,15 +30,17 @@ const LONGEST_NAME: usize = 249;
 #[derive(Debug)]
 pub struct FetchSessions {
     cache: Mutex<SessionCache<Shared>>,
-    /// Number of partitions of all large fetches that wait.
+    /// Number of partitions of all large fetches that wait without a stored session.
     waiting: AtomicUsize,
+    /// The same with one. It exceeds what is stored only if sessions end while their fetches wait.
+    waiting_in_sessions: AtomicUsize,
     random: Random,
 }
 
 /// Fetches with at most this many partitions can always wait.
 const SMALL_FETCH: usize = 100;
 
-/// Maximum number of partitions of all larger fetches that wait.
+/// Maximum number of partitions of all larger fetches that wait without a stored session.
 const MOST_WAITING: usize = 500_000;
 
 /// Permission of one fetch to wait, until it is dropped.
@@ -102,19 +104,24 @@ pub struct SessionPartition {
 impl FetchSessions {
     /// No sessions, and room for `slots`.
     pub fn new(slots: usize, random: Random) -> Self {
-        Self { cache: Mutex::new(SessionCache::new(slots)), waiting: AtomicUsize::new(0), random }
+        let (waiting, waiting_in_sessions) = (AtomicUsize::new(0), AtomicUsize::new(0));
+        Self { cache: Mutex::new(SessionCache::new(slots)), waiting, waiting_in_sessions, random }
     }
 
     /// Permits a fetch with so many partitions to wait; `None` when those that wait already use too
     /// much memory. It is then answered at once.
-    pub fn permit_wait(&self, partitions: usize) -> Option<WaitPermit<'_>> {
+    pub fn permit_wait(&self, kind: Kind, partitions: usize) -> Option<WaitPermit<'_>> {
+        let (waiting, limit) = match kind {
+            Kind::Incremental { .. } => (&self.waiting_in_sessions, MOST_PARTITIONS),
+            Kind::Full | Kind::Opening => (&self.waiting, MOST_WAITING),
+        };
         let partitions = if partitions > SMALL_FETCH { partitions } else { 0 };
-        let permit = WaitPermit { waiting: &self.waiting, partitions };
+        let permit = WaitPermit { waiting, partitions };
         if partitions == 0 {
             return Some(permit);
         }
-        let before = self.waiting.fetch_add(partitions, Ordering::Relaxed);
-        (before.saturating_add(partitions) <= MOST_WAITING).then_some(permit)
+        let before = waiting.fetch_add(partitions, Ordering::Relaxed);
+        (before.saturating_add(partitions) <= limit).then_some(permit)
     }
 
     /// The session for a request, updated with the partitions in it.
@@ -149,17 +156,8 @@ impl FetchSessions {
         by_topic_id: bool,
     ) -> Result<(Shared, Kind), ErrorCode> {
         let id = request.session_id;
-        let more = request.topics.iter().map(|topic| topic.partitions.len()).sum();
-        let (known, has_room) = {
-            let cache = self.cache.lock();
-            (cache.get(id).map(Arc::clone), cache.has_room_for(more))
-        };
+        let known = self.cache.lock().get(id).map(Arc::clone);
         let shared = known.ok_or(ErrorCode::FetchSessionIdNotFound)?;
-        if !has_room {
-            // The client starts over with a full fetch, which gets no session.
-            self.close(id);
-            return Err(ErrorCode::FetchSessionIdNotFound);
-        }
         let (size, next_epoch) = {
             let mut fetch = shared.lock();
             fetch.session.check(request.session_epoch, by_topic_id).map_err(
@@ -179,7 +177,12 @@ impl FetchSessions {
             self.close(id);
             return Ok((FetchContext::full(request, by_topic_id), Kind::Full));
         }
-        self.cache.lock().touch(id, size, clock.monotonic());
+        let (is_kept, evicted) = self.cache.lock().resize(id, size, clock.monotonic());
+        drop(evicted);
+        if !is_kept {
+            // The client starts over with a full fetch, which gets no session.
+            return Err(ErrorCode::FetchSessionIdNotFound);
+        }
         Ok((shared, Kind::Incremental { id, next_epoch }))
     }
 
@@ -339,4 +342,21 @@ impl SessionPartition {
 
 fn topic_key(by_id: bool, name: &str, id: uuid::Uuid) -> TopicKey {
     if by_id { TopicKey::Id(id) } else { TopicKey::Name(name.into()) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn all_stored_sessions_can_wait_beside_other_fetches() {
+        let sessions = FetchSessions::new(1000, Random::from_seed(1));
+        let incremental = Kind::Incremental { id: 1, next_epoch: 1 };
+        let permits = [(incremental, MOST_PARTITIONS), (Kind::Full, MOST_WAITING)]
+            .map(|(kind, partitions)| sessions.permit_wait(kind, partitions));
+        assert!(permits.iter().all(Option::is_some));
+        for kind in [incremental, Kind::Opening] {
+            assert!(sessions.permit_wait(kind, SMALL_FETCH + 1).is_none());
+        }
+    }
 }

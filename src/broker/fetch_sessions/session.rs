@@ -31,7 +31,7 @@ pub const FINAL_EPOCH: i32 = -1;
 /// time without use.
 pub const EVICTION_AGE: Duration = Duration::from_secs(120);
 /// Maximum number of partitions in all sessions together; each takes about 200 bytes.
-const MOST_PARTITIONS: usize = 1_000_000;
+pub const MOST_PARTITIONS: usize = 1_000_000;
 
 /// How a session identifies a topic: by id since Fetch 13, before by name.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -374,6 +374,21 @@ impl<S> SessionCache<S> {
         self.by_priority.insert(cached.priority(id));
     }
 
+    /// As [`Self::touch`], but keeps the limit of partitions: others give way as for a new session, or
+    /// else this one ends. Returns whether it is still stored, and the removed sessions.
+    pub fn resize(&mut self, id: i32, size: usize, now: Duration) -> (bool, Vec<S>) {
+        self.touch(id, size, now);
+        if self.has_room_for(0) {
+            return (true, Vec::new());
+        }
+        let privileged = self.sessions.get(&id).is_some_and(|cached| cached.privileged);
+        let mut removed = self.make_room(privileged && size <= MOST_PARTITIONS, 0, now);
+        if !self.has_room_for(0) {
+            removed.extend(self.remove(id));
+        }
+        (self.sessions.contains_key(&id), removed)
+    }
+
     /// Removes and returns abandoned sessions, and others that must give way to one of `size`
     /// partitions.
     pub fn make_room(&mut self, privileged: bool, size: usize, now: Duration) -> Vec<S> {
@@ -607,6 +622,16 @@ mod tests {
         assert!(cache.evict_for(false, MOST_PARTITIONS - 2, seconds(3)).is_err());
         cache.remove(id);
         assert_eq!(cache.partitions, 0);
+    }
+
+    #[test]
+    fn in_a_full_cache_only_growth_ends_a_session() {
+        let rest = MOST_PARTITIONS - 30;
+        let mut cache = cache(&[(false, rest, 0), (false, 10, 1), (true, 20, 2)]);
+        assert_eq!(cache.resize(3, 20, seconds(3)), (true, vec![]));
+        assert_eq!(cache.resize(2, 11, seconds(4)), (false, vec![10]));
+        assert_eq!(cache.resize(3, 31, seconds(5)), (true, vec![rest]));
+        assert_eq!(cache.partitions, 31);
     }
 
     #[test]

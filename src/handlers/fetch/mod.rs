@@ -94,7 +94,7 @@ pub async fn handle(context: &RequestContext<'_>, request: FetchRequest) -> Fetc
         let waiter = {
             let mut fetch = fetch.lock();
             permit = permit.or_else(|| {
-                let permit = sessions.permit_wait(fetch.len());
+                let permit = sessions.permit_wait(kind, fetch.len());
                 permit.filter(|_| context.begin_wait(fetch.len()))
             });
             if permit.is_none() {
