@@ -19,7 +19,7 @@ use crate::sys::clock::ManualClock;
 use crate::sys::memory_disk::MemoryDisk;
 use crate::types::{LeaderEpoch, Offset, Timestamp, TopicId};
 
-fn replica(id: i32, config: LogConfig) -> Arc<Partition> {
+pub(super) fn replica(id: i32, config: LogConfig) -> Arc<Partition> {
     let clock = ManualClock::starting_at(Timestamp(1_000_000));
     let options = LogOptions {
         config: Arc::new(config),
@@ -41,7 +41,7 @@ fn replica(id: i32, config: LogConfig) -> Arc<Partition> {
 }
 
 /// Two replicas, of which `leader` leads in `epoch`. The other one is in sync.
-fn lead(replicas: [&Arc<Partition>; 2], leader: i32, epoch: i32) {
+pub(super) fn lead(replicas: [&Arc<Partition>; 2], leader: i32, epoch: i32) {
     let brokers = vec![BrokerId(1), BrokerId(2)];
     let active = brokers.iter().map(|id| (*id, 100)).collect();
     let leadership = Leadership {

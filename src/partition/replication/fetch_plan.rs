@@ -10,7 +10,8 @@
 //! A leader that does not know a topic yet says so only when the request's wait is over, as long as
 //! it knows other partitions of the session. And a partition cannot be added while a request waits.
 //! So requests wait only briefly when they retry a partition, and for a moment after one was added:
-//! new partitions seldom come alone.
+//! new partitions seldom come alone. Only the other requests are given up for a new partition, so
+//! never two in a row: a slow response arrives, however often partitions come.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -51,6 +52,13 @@ pub struct FetchContents {
     pub forgotten: Vec<PartitionId>,
     /// The leader must respond within this time, if that is shorter than the configured one.
     pub max_wait: Duration,
+}
+
+impl FetchContents {
+    /// True if the leader responds at once, so that a new connection would bring nothing sooner.
+    pub fn is_brief(&self) -> bool {
+        self.max_wait <= BRIEF_WAIT
+    }
 }
 
 /// A partition of the plan.
@@ -214,11 +222,6 @@ impl FetchPlan {
             if self.session_epoch == OPENING { Vec::new() } else { Vec::from_iter(forgotten) };
         let Self { session_id, session_epoch, .. } = *self;
         Some(FetchContents { session_id, session_epoch, partitions, forgotten, max_wait })
-    }
-
-    /// Until then the leader responds soon, so no request needs to be given up for a new partition.
-    pub fn unsettled_until(&self) -> Duration {
-        self.unsettled_until
     }
 
     /// When the next paused partition continues.

@@ -182,16 +182,14 @@ impl Orders {
         }
     }
 
-    /// Waits until a request must be given up: immediately to stop, and from `not_before` on for new
-    /// partitions.
-    async fn interrupted(&self, not_before: Duration, clock: &dyn Clock) {
-        loop {
-            self.urgent().await;
-            let pause = not_before.saturating_sub(clock.monotonic());
-            if self.pending.lock().stop || pause.is_zero() {
-                return;
-            }
-            within(pause, self.changed.notified()).await;
+    /// Waits until a request must be given up: to stop, or for new partitions. A brief one is given up
+    /// for those only if the leader's registration has changed, too: its connection may be dead.
+    async fn interrupted(&self, is_brief: bool) {
+        let is_due = |pending: &Pending| {
+            pending.stop || pending.is_urgent() && (!is_brief || pending.endpoint.is_some())
+        };
+        while !is_due(&self.pending.lock()) {
+            self.changed.notified().await;
         }
     }
 }
@@ -321,11 +319,10 @@ impl Fetcher {
     async fn fetch(&mut self, contents: &FetchContents) {
         let version = self.surroundings.fetch_version.load(Ordering::Relaxed);
         let request = self.request(contents, version);
-        let not_before = self.plan.unsettled_until();
-        let (clock, orders) = (Arc::clone(&self.surroundings.clock), Arc::clone(&self.orders));
+        let orders = Arc::clone(&self.orders);
         let (Some(client), Some(leader)) = (&mut self.client, &self.endpoint) else { return };
         let interrupted = async {
-            orders.interrupted(not_before, &*clock).await;
+            orders.interrupted(contents.is_brief()).await;
             Box::pin(self.surroundings.replacement(leader, &orders)).await
         };
         let answer: Result<FetchResponse, CallError> = tokio::select! {
@@ -577,4 +574,62 @@ fn fetched(data: PartitionData) -> Result<Fetched, ErrorCode> {
         diverging,
         records,
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cluster::SecurityProtocol;
+    use crate::log::LogConfig;
+    use crate::network::client::mock::MockNode;
+    use crate::partition::follower_tests::{lead, replica};
+    use crate::sys::clock::{TimerClock, sleep};
+    use crate::types::{Timestamp, TopicId};
+
+    fn surroundings(transport: Arc<dyn Transport>) -> Arc<Surroundings> {
+        let settings = FetchSettings {
+            fetchers: 1,
+            max_wait_ms: 500,
+            min_bytes: 1,
+            max_bytes: 1 << 20,
+            partition_max_bytes: 1 << 20,
+            backoff: Duration::from_secs(1),
+            timeout: Duration::from_secs(30),
+        };
+        Arc::new(Surroundings {
+            local: BrokerId(2),
+            broker_epoch: AtomicI64::new(100),
+            fetch_version: AtomicI16::new(18),
+            settings,
+            transport,
+            clock: TimerClock::starting_at(Timestamp(0)),
+            throttles: Throttles::default(),
+            lost: Mutex::default(),
+        })
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn slow_responses_arrive_while_partitions_keep_coming() {
+        let leader = MockNode::new(|_: FetchRequest| async {
+            sleep(Duration::from_millis(800)).await;
+            Some(FetchResponse { session_id: 1, ..Default::default() })
+        });
+        let orders = Arc::<Orders>::default();
+        let security_protocol = SecurityProtocol::Plaintext;
+        let (listener, host) = ("L".into(), "leader".into());
+        orders.set_endpoint(Endpoint { listener, host, port: 1, security_protocol });
+        let fetcher = Fetcher::new(surroundings(leader.clone()), BrokerId(1), Arc::clone(&orders));
+        let create = async {
+            for partition in 0..20 {
+                let replicas = [1, 2].map(|id| replica(id, LogConfig::default()));
+                lead(replicas.each_ref(), 1, 0);
+                let id = PartitionId { topic_id: TopicId::from_u128(7), partition };
+                orders.follow(id, Arc::clone(&replicas[1]), LeaderEpoch(0), true);
+                sleep(Duration::from_millis(300)).await;
+            }
+            orders.stop();
+        };
+        tokio::join!(create, fetcher.run());
+        assert!(leader.requests() > 5 && leader.connections() <= 2, "{leader:?}");
+    }
 }
