@@ -3,6 +3,7 @@
 //! Brokers send it their own requests as Kafka's messages. Requests of clients are forwarded as they
 //! are, in an Envelope (KIP-590).
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -36,6 +37,7 @@ use crate::types::{BrokerId, LeaderEpoch, ProducerId};
 #[derive(Debug)]
 pub struct RemoteController {
     raft: Weak<Raft>,
+    node: BrokerId,
     clients: NodeClients,
     timeout: Duration,
     forwarding: NodeClients,
@@ -57,7 +59,7 @@ impl RemoteController {
         let clients = NodeClients::new(Arc::clone(&transport), client_id.clone(), timeout);
         let creations = NodeClients::new(Arc::clone(&transport), client_id.clone(), timeout);
         let forwarding = NodeClients::new(transport, client_id, forward_timeout);
-        Self { raft, clients, timeout, forwarding, creations }
+        Self { raft, node, clients, timeout, forwarding, creations }
     }
 
     /// Forwards a client's request. NOT_CONTROLLER means that another attempt may succeed.
@@ -78,6 +80,11 @@ impl RemoteController {
         let raft = self.raft.upgrade();
         let leader = raft.and_then(|raft| Some((raft.standing(), raft.leader_address()?)));
         let (standing, (host, port)) = leader.ok_or_else(not_controller)?;
+        // This node is elected, but still replays the log. Its handler would submit the command again,
+        // and wait for the connection on which that one waits.
+        if standing.borrow().leader == Some(self.node) {
+            return Err(not_controller());
+        }
         let response = while_leading(standing, clients.call((&host, port), request)).await;
         let response = response.ok_or_else(not_controller)?;
         response.map_err(|error| match error {
@@ -211,26 +218,22 @@ fn assignment(
     assignments: &[DirectoryAssignment],
 ) -> assign_replicas_to_dirs_request::AssignReplicasToDirsRequest {
     use assign_replicas_to_dirs_request::{DirectoryData, PartitionData, TopicData};
-    let mut directories: Vec<DirectoryData> = Vec::new();
+    let mut grouped = BTreeMap::<_, BTreeMap<_, Vec<_>>>::new();
     for assignment in assignments {
-        let known = directories.iter().position(|data| data.id == assignment.directory);
-        let at = known.unwrap_or_else(|| {
-            directories.push(DirectoryData { id: assignment.directory, ..Default::default() });
-            directories.len() - 1
-        });
-        let topics = &mut directories[at].topics;
-        let known = topics.iter().position(|topic| topic.topic_id == assignment.topic_id);
-        let at = known.unwrap_or_else(|| {
-            topics.push(TopicData { topic_id: assignment.topic_id, ..Default::default() });
-            topics.len() - 1
-        });
-        let partition_index = assignment.partition;
-        topics[at].partitions.push(PartitionData { partition_index, ..Default::default() });
+        let topics = grouped.entry(assignment.directory).or_default();
+        let data = PartitionData { partition_index: assignment.partition, ..Default::default() };
+        topics.entry(assignment.topic_id).or_default().push(data);
     }
+    let topic = |(topic_id, partitions)| TopicData { topic_id, partitions, ..Default::default() };
+    let directories = grouped.into_iter().map(|(id, topics)| DirectoryData {
+        id,
+        topics: topics.into_iter().map(topic).collect(),
+        ..Default::default()
+    });
     assign_replicas_to_dirs_request::AssignReplicasToDirsRequest {
         broker_id: broker.0,
         broker_epoch,
-        directories,
+        directories: directories.collect(),
         ..Default::default()
     }
 }
@@ -240,15 +243,20 @@ fn assigned(
     assignments: &[DirectoryAssignment],
     response: &AssignReplicasToDirsResponse,
 ) -> Results<()> {
+    let mut codes = BTreeMap::new();
+    for directory in &response.directories {
+        for topic in &directory.topics {
+            let key = |partition| (directory.id, topic.topic_id, partition);
+            codes
+                .extend(topic.partitions.iter().map(|it| (key(it.partition_index), it.error_code)));
+        }
+    }
     let result = |assignment: &DirectoryAssignment| {
-        let mut directories = response.directories.iter();
-        let directory = directories.find(|data| data.id == assignment.directory);
-        let topics = directory.map_or(&[][..], |directory| &directory.topics);
-        let topic = topics.iter().find(|topic| topic.topic_id == assignment.topic_id);
-        let partitions = topic.map_or(&[][..], |topic| &topic.partitions);
-        let partition = partitions.iter().find(|part| part.partition_index == assignment.partition);
-        let unknown = ErrorCode::UnknownServerError.code();
-        check(partition.map_or(unknown, |partition| partition.error_code), None)
+        let code = codes.get(&(assignment.directory, assignment.topic_id, assignment.partition));
+        code.map_or_else(
+            || Err(ApiError::bare(ErrorCode::UnknownServerError)),
+            |it| check(*it, None),
+        )
     };
     assignments.iter().map(result).collect()
 }
