@@ -72,6 +72,10 @@ struct World {
     violation: Option<String>,
     /// There are no more failures.
     is_calm: bool,
+    /// Elections begin on evidence, too; see `node/early.rs`.
+    is_early: bool,
+    /// The last process of each node that was told of its start.
+    started: BTreeMap<BrokerId, u64>,
 }
 
 fn key(id: i32, disk: u128) -> ReplicaKey {
@@ -103,6 +107,8 @@ impl World {
             votes: BTreeMap::new(),
             violation: None,
             is_calm: false,
+            is_early: planted == Planted::Nothing && seed % 2 == 1,
+            started: BTreeMap::new(),
             dice,
         };
         let (now, dice) = (world.now, world.dice.clone());
@@ -119,6 +125,9 @@ impl World {
             steps += 1;
             if steps > 1_000_000 {
                 self.violation = Some("the nodes do not come to rest".to_owned());
+            }
+            if self.is_early {
+                self.announce_starts();
             }
             let ticks = self
                 .hosts
@@ -139,6 +148,15 @@ impl World {
                 }
             } else {
                 self.tick();
+            }
+        }
+    }
+
+    fn announce_starts(&mut self) {
+        let lives: Vec<_> = self.hosts.iter().map(|(id, host)| (*id, host.life)).collect();
+        for (id, life) in lives {
+            if self.started.insert(id, life) != Some(life) {
+                self.step(id, Event::Started, Attachment::default());
             }
         }
     }
@@ -211,6 +229,17 @@ impl World {
     fn cause_trouble(&mut self) {
         let (id, dice, now) = (self.any_host(), self.dice.clone(), self.now);
         let until = now + Duration::from_millis(dice.below(8000));
+        if self.is_early {
+            match dice.below(100) {
+                // The evidence may be false.
+                0..15 => self.step(id, Event::Ended(self.any_host()), Attachment::default()),
+                15..17 => self.hosts.values_mut().for_each(|host| {
+                    host.crash(&dice);
+                    host.start(now, &dice);
+                }),
+                _ => {}
+            }
+        }
         match dice.below(100) {
             0..50 => self.write(),
             50..60 => drop(self.cut.insert((id, self.any_host()), until)),
