@@ -1,19 +1,22 @@
-//! Processes that want to register with the log directories of a broker that still has its session.
+//! Processes that want to register with the directories and listeners of a broker that still has its
+//! session.
 
 use std::collections::BTreeMap;
 use std::future::pending;
+use std::net::IpAddr;
 
 use crate::cluster::ClusterImage;
+use crate::controller::RegisterBroker;
 use crate::sys::watch;
-use crate::types::{BrokerId, DirectoryId};
+use crate::types::BrokerId;
 
 /// A process whose registration was refused.
 #[derive(Clone, Copy, Debug)]
 pub struct Successor {
     /// The epoch of the registration that it would replace.
     epoch: i64,
-    /// It has connected from this computer.
-    pub is_local: bool,
+    /// Where it has connected from.
+    pub peer: IpAddr,
 }
 
 /// At most one for each registered broker, until the detection of failures has looked at it.
@@ -27,19 +30,16 @@ impl Default for Successors {
 }
 
 impl Successors {
-    /// Notes a process that was refused as a duplicate, if it has a directory of the registered one.
-    pub fn note(
-        &self,
-        image: &ClusterImage,
-        id: BrokerId,
-        directories: &[DirectoryId],
-        is_local: bool,
-    ) {
-        let Some(known) = image.broker(id) else { return };
-        if known.directories.iter().any(|directory| directories.contains(directory)) {
+    /// Notes a process that was refused as a duplicate, if it has the listeners and a directory of
+    /// the registered one.
+    pub fn note(&self, image: &ClusterImage, refused: &RegisterBroker, peer: IpAddr) {
+        let Some(known) = image.broker(refused.id) else { return };
+        if known.directories.iter().any(|directory| refused.directories.contains(directory))
+            && known.endpoints.iter().all(|endpoint| refused.endpoints.contains(endpoint))
+        {
             self.0.send_modify(|all| {
                 all.retain(|id, _| image.broker(*id).is_some());
-                all.insert(id, Successor { epoch: known.epoch, is_local });
+                all.insert(refused.id, Successor { epoch: known.epoch, peer });
             });
         }
     }

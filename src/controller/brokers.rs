@@ -13,6 +13,7 @@ use super::command::{
 };
 use super::machine::{ControllerMachine, Written};
 use super::partitions::Cause;
+use super::sessions::Successor;
 use crate::cluster::records::{MetadataRecord, level};
 use crate::cluster::{
     BrokerRegistration, ControllerRegistration, METADATA_VERSION, VersionRange, directory, features,
@@ -93,7 +94,7 @@ impl ControllerMachine {
         Ok(Written { records, atomic: false, answer: Answer::BrokerEpoch(epoch) })
     }
 
-    fn check_registration(&self, now: Now, request: &RegisterBroker) -> Result<(), ApiError> {
+    fn check_registration(&mut self, now: Now, request: &RegisterBroker) -> Result<(), ApiError> {
         if self.image.cluster_id != request.cluster_id {
             let text = format!(
                 "Expected cluster ID {}, but got cluster ID {}",
@@ -101,14 +102,7 @@ impl ControllerMachine {
             );
             return Err(ApiError::new(ErrorCode::InconsistentClusterId, text));
         }
-        if let Some(known) = self.image.broker(request.id)
-            && known.incarnation_id != request.incarnation_id
-            && self.options.local_broker != Some(request.incarnation_id)
-            // Kafka waits for the session in this case, too. But only the registered process can
-            // have written this epoch to the disk, and it does so when it has closed its logs.
-            && request.previous_epoch != known.epoch
-            && self.sessions.is_valid(request.id, known.epoch, now.monotonic)
-        {
+        if self.must_wait_for_session(now, request) {
             let text = "Another broker is registered with that broker id. If the broker was \
                         recently restarted this should self-resolve once the heartbeat manager \
                         expires the broker's session.";
@@ -116,6 +110,30 @@ impl ControllerMachine {
         }
         self.check_directories(request)?;
         self.check_features(request)
+    }
+
+    /// True if the id still belongs to another process. Kafka always waits for the end of its session.
+    fn must_wait_for_session(&mut self, now: Now, request: &RegisterBroker) -> bool {
+        let known = self.image.broker(request.id);
+        let Some(known) = known.filter(|known| known.incarnation_id != request.incarnation_id)
+        else {
+            return false;
+        };
+        let is_local = self.options.local_broker == Some(request.incarnation_id);
+        // Only the registered process can have written this epoch, after it has closed its logs.
+        let is_clean = request.previous_epoch == known.epoch;
+        let has_logs = known.directories.is_empty()
+            || known.directories.iter().any(|directory| request.directories.contains(directory));
+        let successor = match (is_clean, has_logs, is_local) {
+            (true, ..) => Successor::AfterCleanStop,
+            (false, true, true) => Successor::ActiveController,
+            (false, true, false) => Successor::AfterCrash,
+            (false, false, _) => Successor::WithoutLogs,
+        };
+        self.sessions.note_successor(request.id, successor, now.monotonic);
+        self.sessions.waits_for_others(request.id)
+            || !(is_local || is_clean)
+                && self.sessions.is_valid(request.id, known.epoch, now.monotonic)
     }
 
     fn check_directories(&self, request: &RegisterBroker) -> Result<(), ApiError> {
@@ -348,6 +366,15 @@ impl ControllerMachine {
         let records = if is_fenced { Vec::new() } else { self.fence(id) };
         self.sessions.remove(id);
         Ok(Written { records, atomic: false, answer: Answer::Done })
+    }
+
+    /// Fences a broker that has not sent this controller a heartbeat, if it is its turn.
+    pub(super) fn fence_replaced(&mut self, id: BrokerId, epoch: i64) -> Result<Written, ApiError> {
+        let is_unheard = self.sessions.get(id, epoch).is_some_and(|it| it.successor.is_some());
+        if !is_unheard || self.sessions.waits_for_others(id) {
+            return Err(ApiError::bare(ErrorCode::DuplicateBrokerRegistration));
+        }
+        self.fence_broker(id, epoch)
     }
 
     fn unfence(&self, broker: &BrokerRegistration) -> Vec<MetadataRecord> {

@@ -362,6 +362,8 @@ pub enum Command {
     AlterPartitions(BrokerId, i64, Vec<AlterPartition>),
     /// Fence a broker with this epoch, whose process has ended.
     FenceBroker(BrokerId, i64),
+    /// The same for a process that has ended before this controller became active.
+    FenceReplacedBroker(BrokerId, i64),
     /// Remove a broker's registration.
     UnregisterBroker(BrokerId),
     /// Removes the registration of a controller.

@@ -173,7 +173,7 @@ impl ControllerMachine {
         bootstrap: &[MetadataRecord],
     ) -> Decision<MetadataRecord, Answer> {
         for broker in self.image.brokers.values().filter(|broker| !broker.fenced) {
-            self.sessions.touch(broker.id, broker.epoch, Offset::NONE, now.monotonic);
+            self.sessions.inherit(broker.id, broker.epoch, now.monotonic);
         }
         let idle = self.options.max_idle_interval;
         self.next_idle = (!idle.is_zero()).then_some(now.monotonic + idle);
@@ -294,6 +294,7 @@ impl ControllerMachine {
                 self.alter_partitions(leader, epoch, &changes)
             }
             Command::FenceBroker(broker, epoch) => self.fence_broker(broker, epoch),
+            Command::FenceReplacedBroker(broker, epoch) => self.fence_replaced(broker, epoch),
             Command::UnregisterBroker(broker) => self.unregister_broker(broker),
             Command::UnregisterController(id) => self.unregister_controller(id),
             Command::RegisterController(controller) => self.register_controller(controller),

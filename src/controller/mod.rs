@@ -75,7 +75,7 @@ use crate::raft::Raft;
 pub use crate::raft::{METADATA_TOPIC, QuorumView, ReplicaProgress, Voter};
 use crate::security::acl::{Acl, AclFilter};
 use crate::sys::clock::sleep;
-use crate::types::BrokerId;
+use crate::types::{BrokerId, LeaderEpoch};
 
 /// A request is forwarded so often, with these pauses, while there is no active controller. That
 /// is longer than an election after a timeout takes.
@@ -125,6 +125,25 @@ impl Controller {
     /// The leader of the quorum, if this node knows it.
     pub fn leader(&self) -> Option<BrokerId> {
         self.raft.upgrade()?.standing().borrow().leader
+    }
+
+    /// The epoch of the quorum, if this node knows its leader.
+    pub fn leadership(&self) -> Option<LeaderEpoch> {
+        let standing = *self.raft.upgrade()?.standing().borrow();
+        standing.leader.map(|_| standing.epoch)
+    }
+
+    /// Waits until the quorum has a leader in another epoch than `known`.
+    pub async fn new_leader(&self, known: Option<LeaderEpoch>) {
+        if let Some(mut standing) = self.raft().map(|raft| raft.standing())
+            && standing
+                .wait_for(|now| now.leader.is_some() && Some(now.epoch) != known)
+                .await
+                .is_ok()
+        {
+            return;
+        }
+        std::future::pending().await
     }
 
     /// This node's replica of the metadata log; `None` when it is closed.
@@ -324,6 +343,16 @@ impl Controller {
     /// Fences the broker that registered with `epoch`, because its process has ended.
     pub async fn fence_broker(&self, broker: BrokerId, epoch: i64) -> Result<(), ApiError> {
         self.done(Command::FenceBroker(broker, epoch)).await
+    }
+
+    /// Fences a broker in whose place another process runs. Fails if this controller has heard from
+    /// it, or must fence others first.
+    pub async fn fence_replaced_broker(
+        &self,
+        broker: BrokerId,
+        epoch: i64,
+    ) -> Result<(), ApiError> {
+        self.done(Command::FenceReplacedBroker(broker, epoch)).await
     }
 
     /// Removes a broker's registration.

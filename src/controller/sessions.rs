@@ -2,11 +2,32 @@
 //!
 //! Only the active controller has them, in memory. A new controller starts a session for every
 //! unfenced broker, because it does not know when it sent its last heartbeat.
+//!
+//! After a restart of the whole cluster all of these sessions belong to processes that have ended.
+//! The replica that leaves the ISR last is the next leader, so they end in the order of [`Successor`].
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::types::{BrokerId, Offset};
+
+/// A successor is late so long after the first one.
+const LATE: Duration = Duration::from_millis(200);
+
+/// What is known of the next process of a broker, from the worst leader to the best.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Successor {
+    /// It has none of the broker's log directories.
+    WithoutLogs,
+    /// None has tried to register.
+    Missing,
+    /// Its computer may have restarted, and lost what was not synced.
+    LateAfterCrash,
+    AfterCrash,
+    /// The same, but its disk has kept the metadata log well enough to win the election.
+    ActiveController,
+    AfterCleanStop,
+}
 
 /// One broker's session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -20,6 +41,8 @@ pub struct Session {
     /// Set when the broker has begun to shut down. It can stop when all other brokers have applied
     /// the record at this offset.
     pub shutting_down_at: Option<Offset>,
+    /// Set while this controller has not heard from the registered process.
+    pub successor: Option<Successor>,
 }
 
 /// All sessions.
@@ -27,12 +50,14 @@ pub struct Session {
 pub struct Sessions {
     timeout: Duration,
     by_broker: BTreeMap<BrokerId, Session>,
+    /// When the first successor of any broker has tried to register.
+    first_successor: Option<Duration>,
 }
 
 impl Sessions {
     /// No sessions. Each expires `timeout` after the last heartbeat.
     pub fn new(timeout: Duration) -> Self {
-        Self { timeout, by_broker: BTreeMap::new() }
+        Self { timeout, by_broker: BTreeMap::new(), first_successor: None }
     }
 
     /// The session of a broker with this epoch.
@@ -48,8 +73,38 @@ impl Sessions {
     /// Records a heartbeat.
     pub fn touch(&mut self, broker: BrokerId, epoch: i64, metadata_offset: Offset, now: Duration) {
         let shutting_down_at = self.get(broker, epoch).and_then(|session| session.shutting_down_at);
-        let session = Session { epoch, heard: now, metadata_offset, shutting_down_at };
+        let session =
+            Session { epoch, heard: now, metadata_offset, shutting_down_at, successor: None };
         self.by_broker.insert(broker, session);
+    }
+
+    /// Starts the session of a broker that has registered with an earlier controller.
+    pub fn inherit(&mut self, broker: BrokerId, epoch: i64, now: Duration) {
+        let (metadata_offset, successor) = (Offset::NONE, Some(Successor::Missing));
+        let session =
+            Session { epoch, heard: now, metadata_offset, shutting_down_at: None, successor };
+        self.by_broker.insert(broker, session);
+    }
+
+    /// Records that another process wants a broker's id. Of several, the best one counts.
+    pub fn note_successor(&mut self, broker: BrokerId, found: Successor, now: Duration) {
+        let is_late = now > *self.first_successor.get_or_insert(now) + LATE;
+        let found = match found {
+            Successor::AfterCrash if is_late => Successor::LateAfterCrash,
+            found => found,
+        };
+        if let Some(Session { successor: Some(known), .. }) = self.by_broker.get_mut(&broker)
+            && (*known == Successor::Missing || *known < found)
+        {
+            *known = found;
+        }
+    }
+
+    /// True if another session must end before this broker's. That takes no longer than the timeout.
+    pub fn waits_for_others(&self, broker: BrokerId) -> bool {
+        let own = self.by_broker.get(&broker).and_then(|session| session.successor);
+        let mut all = self.by_broker.values().filter_map(|session| session.successor);
+        own.is_some_and(|own| all.any(|other| other < own))
     }
 
     /// Records that the broker has begun to shut down, with the records before `offset`.
@@ -66,8 +121,8 @@ impl Sessions {
 
     /// The broker whose session expired first.
     pub fn expired(&self, now: Duration) -> Option<BrokerId> {
-        let expired = |session: &Session| now >= session.heard + self.timeout;
-        self.by_broker.iter().find(|(_, session)| expired(session)).map(|(broker, _)| *broker)
+        let expired = self.by_broker.iter().filter(|(_, it)| now >= it.heard + self.timeout);
+        expired.min_by_key(|(_, it)| (it.heard, it.successor)).map(|(broker, _)| *broker)
     }
 
     /// When the next session expires.

@@ -25,6 +25,7 @@ use crate::cluster::records::level;
 use crate::config::{Config, keys};
 use crate::controller::{BrokerHeartbeat, Controller, HeartbeatReply, RegisterBroker};
 use crate::log_manager::LogStore;
+use crate::protocol::ErrorCode;
 use crate::sys::clock::{sleep, within};
 use crate::types::{BrokerId, DirectoryId, Offset};
 
@@ -77,9 +78,10 @@ const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
 /// cluster may have stopped, too.
 const SHUTDOWN_SILENCE: Duration = Duration::from_secs(1);
 
-/// Pause after the first failed attempt to register.
+/// Pauses between attempts to register. The longest is short, because after a restart of all nodes
+/// brokers wait for each other's attempts.
 const FIRST_PAUSE: Duration = Duration::from_millis(5);
-const LONGEST_PAUSE: Duration = Duration::from_secs(1);
+const LONGEST_PAUSE: Duration = Duration::from_millis(100);
 
 /// Interval of heartbeats, and how long registration may take.
 #[derive(Clone, Copy, Debug)]
@@ -180,16 +182,17 @@ pub async fn register(
     let deadline = clock.monotonic() + intervals.registration;
     let node = registration.id;
     let (mut pause, mut images) = (FIRST_PAUSE, controller.watch());
-    let is_taken = |image: &Arc<ClusterImage>| image.broker(node).is_some_and(|it| !it.fenced);
+    let mut reported = None;
     let epoch = loop {
-        let was_taken = is_taken(&controller.image());
+        let unfenced = controller.image().unfenced_brokers().count();
         match controller.register_broker(registration.clone()).await {
             Ok(epoch) => break epoch,
             Err(error) if clock.monotonic() >= deadline => return Err(error.to_string()),
+            Err(error) if reported.replace(error.code) == Some(error.code) => {}
             Err(error) => info!("Registration of broker {node} failed and is retried: {error}"),
         }
-        let is_free = |image: &Arc<ClusterImage>| was_taken && !is_taken(image);
-        if within(pause, async { images.wait_for(is_free).await.is_err() }).await == Some(true) {
+        let was_fenced = |image: &Arc<ClusterImage>| image.unfenced_brokers().count() < unfenced;
+        if within(pause, async { images.wait_for(was_fenced).await.is_err() }).await == Some(true) {
             // The metadata log is closed.
             sleep(pause).await;
         }
@@ -240,24 +243,34 @@ impl Registered {
 impl Lifecycle {
     /// Sends heartbeats until the controller allows the broker to stop, or the handle is dropped.
     pub async fn run(mut self) {
+        let mut retry = SHORT_INTERVAL;
         loop {
             self.register_directories().await;
-            let request = *self.request.borrow_and_update();
+            let (request, leader) =
+                (*self.request.borrow_and_update(), self.controller.leadership());
             let heartbeat = self.heartbeat(request);
+            let mut interval = self.intervals.heartbeat;
             match self.controller.broker_heartbeat(heartbeat).await {
-                Ok(reply) => self.answered(request, reply),
+                Ok(reply) => {
+                    self.answered(request, reply);
+                    retry = SHORT_INTERVAL;
+                }
+                // A new leader becomes the active controller in a moment.
+                Err(error) if error.code == ErrorCode::NotController && retry < interval => {
+                    (interval, retry) = (retry, retry * 2);
+                }
                 Err(error) => warn!("[BrokerLifecycleManager id={}] {error}", self.node),
             }
             if *self.state.borrow() == BrokerState::ShuttingDown {
                 return;
             }
-            let pause = if self.is_about_to_change(request) {
-                SHORT_INTERVAL
-            } else {
-                self.intervals.heartbeat
-            };
-            if !self.pause(pause).await {
-                return;
+            let pause = if self.is_about_to_change(request) { SHORT_INTERVAL } else { interval };
+            // Until a new controller has heard from all brokers, it lets no restarted one register.
+            let controller = self.controller.clone();
+            tokio::select! {
+                biased;
+                goes_on = self.pause(pause) => if !goes_on { return },
+                () = controller.new_leader(leader) => retry = SHORT_INTERVAL,
             }
         }
     }

@@ -72,11 +72,16 @@ impl Route for Direct {
 
 /// A connection from the client with that number.
 pub fn info(kind: ListenerKind, client: u16) -> Arc<ConnectionInfo> {
+    info_of(kind, SocketAddr::from((Ipv4Addr::LOCALHOST, client)))
+}
+
+/// A connection from that address.
+pub fn info_of(kind: ListenerKind, peer: SocketAddr) -> Arc<ConnectionInfo> {
     let name = if kind == ListenerKind::Broker { "PLAINTEXT" } else { "CONTROLLER" };
     Arc::new(ConnectionInfo {
         listener: Arc::new(ListenerInfo { name: name.to_owned(), kind }),
         principal: Principal::ANONYMOUS,
-        peer: SocketAddr::from((Ipv4Addr::LOCALHOST, client)),
+        peer,
         software: OnceLock::new(),
         on_close: OnceLock::new(),
     })

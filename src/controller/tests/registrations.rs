@@ -34,6 +34,81 @@ fn only_the_first_process_after_a_clean_stop_need_not_wait_for_the_session() {
     assert_eq!(accepted, [true, false]);
 }
 
+/// A new controller, on the node of broker 1, of a partition with four replicas.
+fn after_a_restart() -> Rig {
+    let options = ControllerOptions {
+        local_broker: Some(Uuid::from_u128(8)),
+        ..ControllerOptions::default()
+    };
+    let mut rig = Rig::with(options.clone(), &[("metadata.version", 33)]);
+    (1..=4).for_each(|id| rig.start(id, 7));
+    let assignments = vec![(0, (1..=4).map(BrokerId).collect())];
+    rig.create(CreateTopic { assignments, ..topic("a", -1) }).unwrap();
+    let (image, random) = (rig.machine.image().clone(), Random::from_seed(1));
+    rig.machine = ControllerMachine::new(image, options, Arc::new(FewRules), random);
+    let decision = rig.machine.activate(rig.at(), &[]);
+    rig.carry_out(decision);
+    rig
+}
+
+fn is_accepted(rig: &mut Rig, command: Command) -> bool {
+    !matches!(rig.ask(command), Answer::Refused(_))
+}
+
+/// Whether the successors of brokers 1 to 3 get their ids. The second has stopped cleanly, and the
+/// detection of failures has noticed the third.
+fn replace_three(rig: &mut Rig) -> [bool; 3] {
+    let clean = RegisterBroker { previous_epoch: rig.epoch(2), ..registration(2, 9) };
+    let [first, second, _] = [registration(1, 8), clean, registration(3, 9)]
+        .map(|request| is_accepted(rig, Command::RegisterBroker(request)));
+    let fence = Command::FenceReplacedBroker(BrokerId(3), rig.epoch(3));
+    [first, second, is_accepted(rig, fence)]
+}
+
+#[test]
+fn after_a_restart_the_most_reliable_broker_stays_in_the_isr() {
+    let mut rig = after_a_restart();
+    assert_eq!(replace_three(&mut rig), [false; 3], "broker 4 would be the last one");
+    rig.beat(4, rig.epoch(4), |_| ());
+    assert_eq!(replace_three(&mut rig), [false, false, true]);
+    assert_eq!(replace_three(&mut rig), [true, true, false]);
+    let fence = Command::FenceReplacedBroker(BrokerId(4), rig.epoch(4));
+    assert!(!is_accepted(&mut rig, fence), "it has sent a heartbeat");
+}
+
+#[test]
+fn a_broker_that_returns_late_after_a_crash_is_replaced_first() {
+    let mut rig = after_a_restart();
+    replace_three(&mut rig);
+    rig.now += Duration::from_secs(1);
+    rig.register(4, 9);
+    assert_eq!(replace_three(&mut rig), [false; 3]);
+    let fence = Command::FenceReplacedBroker(BrokerId(4), rig.epoch(4));
+    assert!(is_accepted(&mut rig, fence));
+    assert_eq!(replace_three(&mut rig), [false, false, true]);
+}
+
+#[test]
+fn a_broker_that_is_missing_or_empty_after_a_restart_is_fenced_first() {
+    for has_new_disk in [false, true] {
+        let mut rig = after_a_restart();
+        if has_new_disk {
+            let directories = vec![Uuid::from_u128(0xe000)];
+            rig.ask(Command::RegisterBroker(RegisterBroker { directories, ..registration(4, 9) }));
+        }
+        replace_three(&mut rig);
+        rig.now += Duration::from_secs(9);
+        assert_eq!(replace_three(&mut rig), [false; 3]);
+        let isrs = [(); 4].map(|()| {
+            let decision = rig.machine.expire(rig.at());
+            rig.carry_out(decision);
+            let isr = &rig.machine.image().partition("a", 0).unwrap().isr;
+            isr.iter().map(|id| id.0).collect::<Vec<_>>()
+        });
+        assert_eq!(isrs, [vec![1, 2, 3], vec![1, 2], vec![2], vec![2]]);
+    }
+}
+
 #[test]
 fn controllers_other_than_the_active_one_can_be_unregistered() {
     let mut rig = Rig::new();

@@ -18,6 +18,10 @@ pub async fn handle(
         broker_epoch: -1,
         ..Default::default()
     };
+    // Passed on to the active controller, the request would seem to come from this computer.
+    if !context.broker.controller.is_active() {
+        return refused(ErrorCode::NotController);
+    }
     if request.is_migrating_zk_broker {
         return refused(ErrorCode::BrokerIdNotRegistered);
     }
@@ -38,13 +42,13 @@ pub async fn handle(
         directories: request.log_dirs.clone(),
         previous_epoch: request.previous_broker_epoch,
     };
-    let (parts, id) = (context.broker, broker.id);
-    match parts.controller.register_broker(broker).await {
+    let parts = context.broker;
+    match parts.controller.register_broker(broker.clone()).await {
         Ok(broker_epoch) => BrokerRegistrationResponse { broker_epoch, ..Default::default() },
         Err(error) => {
             if error.code == ErrorCode::DuplicateBrokerRegistration {
-                let is_local = context.connection.peer.ip().to_canonical().is_loopback();
-                parts.successors.note(&parts.controller.image(), id, &request.log_dirs, is_local);
+                let peer = context.connection.peer.ip();
+                parts.successors.note(&parts.controller.image(), &broker, peer);
             }
             refused(error.code)
         }

@@ -50,6 +50,11 @@ pub trait Transport: Debug + Send + Sync + 'static {
     fn local_addresses(&self, _host: &str) -> Option<Vec<std::net::IpAddr>> {
         None
     }
+
+    /// True if `host` names the computer from which `peer` has connected.
+    fn leads_to(&self, _host: String, _peer: std::net::IpAddr) -> Pending<'static, bool> {
+        Box::pin(async { Ok(false) })
+    }
 }
 
 /// A connection that sends frames and returns their responses.

@@ -17,6 +17,14 @@ impl Transport for Tcp {
         crate::network::local::addresses(host)
     }
 
+    fn leads_to(&self, host: String, peer: IpAddr) -> Pending<'static, bool> {
+        Box::pin(async move {
+            let found = tokio::net::lookup_host((host, 1)).await?;
+            let found: Vec<_> = found.map(|address| address.ip()).collect();
+            Ok(crate::network::local::is_same_computer(&found, peer))
+        })
+    }
+
     fn connect(&self, host: String, port: u16) -> Pending<'static, Box<dyn Channel>> {
         Box::pin(async move {
             Ok(Box::new(Framed::new(connect(&host, port).await?)) as Box<dyn Channel>)

@@ -5,12 +5,14 @@
 //! a failed name lookup: the name may have gone with its container, or DNS may be down.
 //!
 //! After a restart of the whole cluster there was no connection to lose. In its place, a process
-//! that has a broker's log directories shows that their lock was free. They could be a copy, so all
-//! listeners must refuse connections, too: those of a process that runs or stands still accept them,
-//! and those of one that is cut off say nothing.
+//! that has a broker's log directories shows that their lock was free. They could be a copy, so it
+//! must also have the broker's listeners and connect from their computer: it has bound these ports,
+//! which two processes cannot. Containers can share an address, so the ports must refuse connections,
+//! too. That alone would not do, because a firewall can refuse them for a broker that runs.
 
 use std::future::pending;
 use std::io::ErrorKind;
+use std::net::IpAddr;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -46,8 +48,17 @@ pub enum Evidence {
     Refused,
     #[error("its connection was closed, it cannot be reached, and it sends no requests")]
     Silent,
-    #[error("another process has its log directories, and its ports refuse connections")]
-    Replaced,
+}
+
+/// True if all of these listeners are on the computer from which `peer` has connected.
+pub async fn lead_to(transport: &dyn Transport, endpoints: &[Endpoint], peer: IpAddr) -> bool {
+    for endpoint in endpoints {
+        let found = within(SUSPICION, transport.leads_to(endpoint.host.to_string(), peer)).await;
+        if !matches!(found, Some(Ok(true))) {
+            return false;
+        }
+    }
+    true
 }
 
 /// True if all of these listeners refuse connections, twice in a row.

@@ -25,7 +25,7 @@ use std::time::Duration;
 use tokio::task::AbortHandle;
 use tracing::info;
 
-use self::detector::{Detector, Evidence, refuse};
+use self::detector::{Detector, Evidence, lead_to, refuse};
 use crate::broker::{BrokerParts, LastHeartbeats, Successors};
 use crate::cluster::{ClusterImage, Endpoint};
 use crate::config::NodeConfig;
@@ -116,13 +116,13 @@ impl Watcher {
                     biased;
                     evidence = self.ended(id, &endpoints) => evidence,
                     evidence = self.ended_as_controller(id, &endpoints, &mut activity) => evidence,
-                    evidence = self.replaced(id, epoch, &endpoints) => evidence,
                 };
                 let active = async { drop(activity.wait_for(Option::is_some).await) };
                 within(TAKEOVER, active).await.map(|()| evidence)
             };
             let alarm = tokio::select! {
                 biased;
+                () = self.fence_when_replaced(id, epoch, &endpoints) => None,
                 fenced = async { images.wait_for(|image| !is_unfenced(image)).await.is_ok() } => {
                     if fenced { None } else { return }
                 }
@@ -182,21 +182,23 @@ impl Watcher {
         pending().await
     }
 
-    /// Waits for a successor of a broker that has sent this controller no heartbeat, and whose
-    /// listeners are closed.
-    async fn replaced(&self, id: BrokerId, epoch: i64, endpoints: &[Endpoint]) -> Evidence {
+    /// Fences a broker if a successor runs on its computer, its listeners are closed, and the
+    /// controller agrees.
+    async fn fence_when_replaced(&self, id: BrokerId, epoch: i64, endpoints: &[Endpoint]) {
         loop {
-            let is_local = self.successors.next(id, epoch).await.is_local;
-            // A firewall can refuse connections for a broker that runs, but its heartbeats arrive.
-            let active_since = *self.active_since.borrow();
-            if active_since.is_none_or(|since| self.heartbeats.get(id) >= Some(since)) {
-                continue;
-            }
+            let peer = self.successors.next(id, epoch).await.peer;
             // On another computer, `localhost` refuses connections whatever the broker does.
+            let is_local = peer.to_canonical().is_loopback();
             let telling = endpoints.iter().filter(|it| is_local || !is_loopback(&it.host));
             let telling: Vec<_> = telling.cloned().collect();
-            if refuse(&*self.transport, &telling).await {
-                return Evidence::Replaced;
+            let transport = &*self.transport;
+            if lead_to(transport, &telling, peer).await
+                && refuse(transport, &telling).await
+                && self.controller.fence_replaced_broker(id, epoch).await.is_ok()
+            {
+                return info!(
+                    "Fenced broker {id}: another process has its directories and address"
+                );
             }
         }
     }

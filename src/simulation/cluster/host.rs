@@ -15,7 +15,7 @@ use tokio::task::JoinSet;
 
 use super::deployment::CLUSTER_ID;
 use super::network::{
-    Answer, BROKER_PORT, CONTROLLER_PORT, Envelope, Message, Network, unanswered,
+    Answer, BROKER_PORT, CONTROLLER_PORT, Envelope, Message, Network, address, unanswered,
 };
 use crate::broker::BrokerParts;
 use crate::cluster::ClusterImage;
@@ -26,7 +26,7 @@ use crate::node::core::{Core, Membership};
 use crate::node::storage::Platform;
 use crate::node::{StartError, open_storage};
 use crate::protocol::apis::{Api, ListenerKind};
-use crate::simulation::connection::{answer, info};
+use crate::simulation::connection::{answer, info, info_of};
 use crate::simulation::host::{End, START, platform, terminate};
 use crate::sys::clock::{Clock as _, TimerClock, sleep};
 use crate::sys::memory_disk::{Fault, MemoryDisk};
@@ -145,6 +145,8 @@ impl Process {
         let api = Api::from_key(i16::from_be_bytes([frame[0], frame[1]]));
         let info = if matches!(api, Some(Api::ShareFetch | Api::ShareAcknowledge)) {
             self.connections.lock().entry(link).or_insert_with(|| info(kind, link as u16)).clone()
+        } else if api == Some(Api::BrokerRegistration) {
+            info_of(kind, (address(envelope.from.0), 1).into())
         } else {
             info(kind, 1)
         };

@@ -7,6 +7,7 @@
 
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -33,6 +34,11 @@ const NEXT_TRY: Duration = Duration::from_secs(1);
 
 /// How long a name server takes to say that it does not know a name.
 const FAILED_LOOKUP: Duration = Duration::from_millis(5);
+
+/// The address of a computer.
+pub fn address(host: i32) -> IpAddr {
+    IpAddr::from([10, 0, 0, host as u8])
+}
 
 /// What arrives at a computer.
 #[derive(Debug)]
@@ -331,6 +337,11 @@ struct Socket {
 }
 
 impl Transport for Socket {
+    fn leads_to(&self, host: String, peer: IpAddr) -> Pending<'static, bool> {
+        let resolved = self.network.state.lock().resolve(self.process, &host);
+        Box::pin(async move { Ok(address(resolved?) == peer) })
+    }
+
     fn connect(&self, host: String, port: u16) -> Pending<'static, Box<dyn Channel>> {
         let (network, from) = (self.network.clone(), self.process);
         Box::pin(async move {

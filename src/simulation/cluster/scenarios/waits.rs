@@ -5,7 +5,9 @@ use super::*;
 use crate::cluster::BrokerRegistration;
 use crate::network::client::NodeClient;
 use crate::protocol::ErrorCode;
-use crate::protocol::messages::broker_registration_request::{BrokerRegistrationRequest, Feature};
+use crate::protocol::messages::broker_registration_request::{
+    BrokerRegistrationRequest, Feature, Listener,
+};
 use crate::protocol::messages::broker_registration_response::BrokerRegistrationResponse;
 use crate::simulation::cluster::network::CONTROLLER_PORT;
 
@@ -39,7 +41,7 @@ impl World {
         }
     }
 
-    /// The answer to a process with a copy of a broker's directories.
+    /// The answer to a process on another computer with a copy of a broker's directories and settings.
     fn register_copy(&mut self, original: &BrokerRegistration) -> i16 {
         let features = original.features.iter().map(|(name, range)| Feature {
             name: name.into(),
@@ -47,7 +49,14 @@ impl World {
             max_supported_version: range.max,
             ..Default::default()
         });
+        let listeners = original.endpoints.iter().map(|endpoint| Listener {
+            name: (&endpoint.listener).into(),
+            host: (&endpoint.host).into(),
+            port: endpoint.port,
+            ..Default::default()
+        });
         let request = BrokerRegistrationRequest {
+            listeners: listeners.collect(),
             broker_id: original.id.0,
             cluster_id: "cluster".into(),
             incarnation_id: self.random.uuid(),
@@ -81,6 +90,47 @@ fn a_cluster_is_whole_soon_after_all_nodes_were_killed() {
         world.start_all();
         world.expect_within(1000, |world| world.check_health().is_ok());
     }
+}
+
+#[test]
+fn a_broker_that_does_not_return_after_a_crash_of_all_nodes_keeps_no_partition_offline() {
+    for missing in 1..=NODES {
+        let mut world = World::healthy(0, 2 * NODES);
+        world.create_copied(1, &[1, 2, 3], 2);
+        world.run(millis(200));
+        world.deployment.ids().for_each(|id| world.kill(id));
+        world.deployment.ids().filter(|id| *id != missing).for_each(|id| world.start(id));
+        world.run(millis(11_000));
+        let image = world.brokers.image();
+        let copied = image.topics.values().flat_map(|topic| &topic.partitions);
+        let mut copied = copied.filter(|partition| partition.replicas.len() == 3).peekable();
+        assert!(copied.peek().is_some() && copied.all(|it| it.isr.len() == 2), "{missing}");
+    }
+}
+
+#[test]
+fn a_new_controller_hears_from_all_brokers_at_once() {
+    let mut world = World::healthy(0, 2 * NODES);
+    world.kill(world.controller());
+    world.expect_within(500, |world| world.processes().any(|it| it.parts.controller.is_active()));
+    let heartbeats = Arc::clone(&world.parts(world.controller()).last_heartbeats);
+    world.expect_within(150, |_| (1..=NODES).all(|id| heartbeats.get(BrokerId(id)).is_some()));
+}
+
+/// Its handler would call it again, on the same connection.
+#[test]
+fn a_node_that_is_elected_but_not_yet_active_does_not_call_itself() {
+    let mut world = World::healthy(0, NODES);
+    world.kill(world.controller());
+    let elected = |world: &World| {
+        let mut all = world.processes().map(|it| it.parts.clone());
+        all.find(|it| it.controller.leader() == Some(it.node_id) && !it.controller.is_active())
+    };
+    world.expect_within(500, |world| elected(world).is_some());
+    let parts = elected(&world).unwrap();
+    let id = parts.node_id;
+    let call = async move { parts.controller.allocate_producer_ids(id, -1).await };
+    assert_eq!(world.on(id.0, call).unwrap_err().code, ErrorCode::NotController);
 }
 
 /// The controllers stop first, so the brokers are not fenced.
@@ -131,16 +181,20 @@ fn a_copy_does_not_replace_a_broker_that_runs_stands_still_or_is_cut_off() {
     }
 }
 
+/// The broker's own requests get through, but the new controller has had none yet.
 #[test]
-fn a_copy_does_not_replace_a_broker_that_sends_heartbeats_from_behind_a_firewall() {
+fn a_copy_does_not_replace_a_broker_behind_a_firewall() {
     let mut world = World::formatted(0, 2 * NODES);
     world.network.reject(1);
     world.start_nodes();
     world.wait_until(World::check_health);
     let original = world.brokers.image().broker(BrokerId(1)).unwrap().clone();
-    for _ in 0..4 {
-        world.run(millis(700));
+    (4..=6).for_each(|controller| world.network.cut(1, controller, world.now + millis(1500)));
+    world.kill(world.controller());
+    world.expect_within(1000, |world| world.processes().any(|it| it.parts.controller.is_active()));
+    for _ in 0..6 {
         assert_eq!(world.register_copy(&original), ErrorCode::DuplicateBrokerRegistration.code());
+        world.run(millis(500));
     }
     assert_eq!(world.history.fencings, 0);
 }
