@@ -16,7 +16,8 @@ use super::partitions::Cause;
 use super::sessions::Successor;
 use crate::cluster::records::{MetadataRecord, level};
 use crate::cluster::{
-    BrokerRegistration, ControllerRegistration, METADATA_VERSION, VersionRange, directory, features,
+    BrokerRegistration, ControllerRegistration, METADATA_VERSION, VersionRange, directory,
+    features, incarnation,
 };
 use crate::protocol::ErrorCode;
 use crate::protocol::messages::{
@@ -102,38 +103,45 @@ impl ControllerMachine {
             );
             return Err(ApiError::new(ErrorCode::InconsistentClusterId, text));
         }
-        if self.must_wait_for_session(now, request) {
-            let text = "Another broker is registered with that broker id. If the broker was \
-                        recently restarted this should self-resolve once the heartbeat manager \
-                        expires the broker's session.";
-            return Err(ApiError::new(ErrorCode::DuplicateBrokerRegistration, text));
-        }
+        self.check_id_is_free(now, request)?;
         self.check_directories(request)?;
         self.check_features(request)
     }
 
-    /// True if the id still belongs to another process. Kafka always waits for the end of its session.
-    fn must_wait_for_session(&mut self, now: Now, request: &RegisterBroker) -> bool {
+    /// Fails if the id still belongs to another process. Kafka always waits for the end of its session.
+    fn check_id_is_free(&mut self, now: Now, request: &RegisterBroker) -> Result<(), ApiError> {
         let known = self.image.broker(request.id);
         let Some(known) = known.filter(|known| known.incarnation_id != request.incarnation_id)
         else {
-            return false;
+            return Ok(());
         };
         let is_local = self.options.local_broker == Some(request.incarnation_id);
         // Only the registered process can have written this epoch, after it has closed its logs.
         let is_clean = request.previous_epoch == known.epoch;
         let has_logs = known.directories.is_empty()
             || known.directories.iter().any(|directory| request.directories.contains(directory));
-        let successor = match (is_clean, has_logs, is_local) {
-            (true, ..) => Successor::AfterCleanStop,
-            (false, true, true) => Successor::ActiveController,
-            (false, true, false) => Successor::AfterCrash,
-            (false, false, _) => Successor::WithoutLogs,
+        let successor = if is_clean {
+            Successor::AfterCleanStop
+        } else if !has_logs {
+            Successor::WithoutLogs
+        } else if incarnation::is_same_boot(known.incarnation_id, request.incarnation_id) {
+            Successor::AfterKill
+        } else {
+            Successor::Unsure
         };
-        self.sessions.note_successor(request.id, successor, now.monotonic);
-        self.sessions.waits_for_others(request.id)
-            || !(is_local || is_clean)
-                && self.sessions.is_valid(request.id, known.epoch, now.monotonic)
+        self.sessions.note_successor(request.id, successor);
+        let text = if self.sessions.waits_for_others(request.id) {
+            "The controller first waits for brokers that it has not heard from since its election."
+        } else if is_local
+            || is_clean
+            || !self.sessions.is_valid(known.id, known.epoch, now.monotonic)
+        {
+            return Ok(());
+        } else {
+            "Another broker is registered with that broker id. If the broker was recently restarted \
+             this should self-resolve once the heartbeat manager expires the broker's session."
+        };
+        Err(ApiError::new(ErrorCode::DuplicateBrokerRegistration, text))
     }
 
     fn check_directories(&self, request: &RegisterBroker) -> Result<(), ApiError> {

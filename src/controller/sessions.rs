@@ -11,21 +11,17 @@ use std::time::Duration;
 
 use crate::types::{BrokerId, Offset};
 
-/// A successor is late so long after the first one.
-const LATE: Duration = Duration::from_millis(200);
-
 /// What is known of the next process of a broker, from the worst leader to the best.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Successor {
     /// It has none of the broker's log directories.
     WithoutLogs,
-    /// None has tried to register.
-    Missing,
     /// Its computer may have restarted, and lost what was not synced.
-    LateAfterCrash,
-    AfterCrash,
-    /// The same, but its disk has kept the metadata log well enough to win the election.
-    ActiveController,
+    Unsure,
+    /// None has tried to register. The broker may be alive, and have the only complete logs.
+    Missing,
+    /// Only the process has ended, so its writes are there.
+    AfterKill,
     AfterCleanStop,
 }
 
@@ -50,14 +46,12 @@ pub struct Session {
 pub struct Sessions {
     timeout: Duration,
     by_broker: BTreeMap<BrokerId, Session>,
-    /// When the first successor of any broker has tried to register.
-    first_successor: Option<Duration>,
 }
 
 impl Sessions {
     /// No sessions. Each expires `timeout` after the last heartbeat.
     pub fn new(timeout: Duration) -> Self {
-        Self { timeout, by_broker: BTreeMap::new(), first_successor: None }
+        Self { timeout, by_broker: BTreeMap::new() }
     }
 
     /// The session of a broker with this epoch.
@@ -87,12 +81,7 @@ impl Sessions {
     }
 
     /// Records that another process wants a broker's id. Of several, the best one counts.
-    pub fn note_successor(&mut self, broker: BrokerId, found: Successor, now: Duration) {
-        let is_late = now > *self.first_successor.get_or_insert(now) + LATE;
-        let found = match found {
-            Successor::AfterCrash if is_late => Successor::LateAfterCrash,
-            found => found,
-        };
+    pub fn note_successor(&mut self, broker: BrokerId, found: Successor) {
         if let Some(Session { successor: Some(known), .. }) = self.by_broker.get_mut(&broker)
             && (*known == Successor::Missing || *known < found)
         {

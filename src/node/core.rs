@@ -26,6 +26,7 @@ use super::{
 };
 use crate::broker::BrokerParts;
 use crate::cluster::ClusterImage;
+use crate::cluster::incarnation;
 use crate::config::listeners::Endpoint;
 use crate::config::{Config, RuntimeConfig, keys};
 use crate::controller::ControllerCloser;
@@ -62,7 +63,8 @@ impl Core {
     ) -> Result<Self, StartError> {
         let authorizer = authorizer::check_settings(&config)?;
         let settings = RuntimeConfig::new(config);
-        let process = platform.random.uuid();
+        let directories: Vec<_> = store.online().map(|directory| directory.id()).collect();
+        let process = incarnation::id(platform.random.uuid(), platform.boot_id, &directories);
         let (controller, serving, quorum) =
             quorum::start(&settings, &store, endpoints, process, platform, control.clone())?;
         let failure = Failure::new();

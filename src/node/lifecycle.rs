@@ -90,6 +90,8 @@ struct Intervals {
     heartbeat: Duration,
     /// `initial.broker.registration.timeout.ms`
     registration: Duration,
+    /// `broker.session.timeout.ms`
+    session: Duration,
 }
 
 impl Intervals {
@@ -98,6 +100,7 @@ impl Intervals {
         Self {
             heartbeat: config.millis(keys::BROKER_HEARTBEAT_INTERVAL_MS),
             registration: config.millis(keys::INITIAL_BROKER_REGISTRATION_TIMEOUT_MS),
+            session: config.millis(keys::BROKER_SESSION_TIMEOUT_MS),
         }
     }
 }
@@ -179,7 +182,9 @@ pub async fn register(
 ) -> Result<Registered, String> {
     let controller = &parts.controller;
     let (intervals, clock) = (Intervals::of(&parts.config.current()), &parts.clock);
-    let deadline = clock.monotonic() + intervals.registration;
+    let timeout = clock.monotonic() + intervals.registration;
+    // If the active controller ended, its next process would wait for the same sessions again.
+    let deadline = || if controller.is_active() { timeout + intervals.session } else { timeout };
     let node = registration.id;
     let (mut pause, mut images) = (FIRST_PAUSE, controller.watch());
     let mut reported = None;
@@ -187,7 +192,7 @@ pub async fn register(
         let unfenced = controller.image().unfenced_brokers().count();
         match controller.register_broker(registration.clone()).await {
             Ok(epoch) => break epoch,
-            Err(error) if clock.monotonic() >= deadline => return Err(error.to_string()),
+            Err(error) if clock.monotonic() >= deadline() => return Err(error.to_string()),
             Err(error) if reported.replace(error.code) == Some(error.code) => {}
             Err(error) => info!("Registration of broker {node} failed and is retried: {error}"),
         }

@@ -122,6 +122,7 @@ impl Broker {
             disk: RealDisk::shared(),
             clock: SystemClock::shared(),
             random: Random::from_system(),
+            boot_id: crate::sys::os::boot_id(),
             descriptors: descriptors::raise_limit_if_low(),
             transport: Arc::new(Tcp),
             secure: SecureTransports::default(),

@@ -34,12 +34,14 @@ fn only_the_first_process_after_a_clean_stop_need_not_wait_for_the_session() {
     assert_eq!(accepted, [true, false]);
 }
 
-/// A new controller, on the node of broker 1, of a partition with four replicas.
-fn after_a_restart() -> Rig {
-    let options = ControllerOptions {
-        local_broker: Some(Uuid::from_u128(8)),
-        ..ControllerOptions::default()
-    };
+/// Processes on a computer that has not restarted since process 7, and on one that has.
+const SAME_BOOT: u128 = 1 << 100 | 7;
+const NEW_BOOT: u128 = 9;
+
+/// A new controller of a partition with four replicas. The process `local` is its own broker.
+fn after_a_restart(local: u128) -> Rig {
+    let local_broker = Some(Uuid::from_u128(local));
+    let options = ControllerOptions { local_broker, ..ControllerOptions::default() };
     let mut rig = Rig::with(options.clone(), &[("metadata.version", 33)]);
     (1..=4).for_each(|id| rig.start(id, 7));
     let assignments = vec![(0, (1..=4).map(BrokerId).collect())];
@@ -55,11 +57,11 @@ fn is_accepted(rig: &mut Rig, command: Command) -> bool {
     !matches!(rig.ask(command), Answer::Refused(_))
 }
 
-/// Whether the successors of brokers 1 to 3 get their ids. The second has stopped cleanly, and the
-/// detection of failures has noticed the third.
+/// Whether the successors of brokers 1 to 3 get their ids: after a clean stop, after a kill beside the
+/// controller, and after a power failure that the detection of failures has noticed.
 fn replace_three(rig: &mut Rig) -> [bool; 3] {
-    let clean = RegisterBroker { previous_epoch: rig.epoch(2), ..registration(2, 9) };
-    let [first, second, _] = [registration(1, 8), clean, registration(3, 9)]
+    let clean = RegisterBroker { previous_epoch: rig.epoch(1), ..registration(1, NEW_BOOT) };
+    let [first, second, _] = [clean, registration(2, SAME_BOOT), registration(3, NEW_BOOT)]
         .map(|request| is_accepted(rig, Command::RegisterBroker(request)));
     let fence = Command::FenceReplacedBroker(BrokerId(3), rig.epoch(3));
     [first, second, is_accepted(rig, fence)]
@@ -67,45 +69,38 @@ fn replace_three(rig: &mut Rig) -> [bool; 3] {
 
 #[test]
 fn after_a_restart_the_most_reliable_broker_stays_in_the_isr() {
-    let mut rig = after_a_restart();
+    let mut rig = after_a_restart(SAME_BOOT);
+    assert_eq!(replace_three(&mut rig), [false, false, true]);
     assert_eq!(replace_three(&mut rig), [false; 3], "broker 4 would be the last one");
     rig.beat(4, rig.epoch(4), |_| ());
-    assert_eq!(replace_three(&mut rig), [false, false, true]);
+    assert_eq!(replace_three(&mut rig), [false, true, false]);
     assert_eq!(replace_three(&mut rig), [true, true, false]);
     let fence = Command::FenceReplacedBroker(BrokerId(4), rig.epoch(4));
     assert!(!is_accepted(&mut rig, fence), "it has sent a heartbeat");
 }
 
 #[test]
-fn a_broker_that_returns_late_after_a_crash_is_replaced_first() {
-    let mut rig = after_a_restart();
-    replace_three(&mut rig);
-    rig.now += Duration::from_secs(1);
-    rig.register(4, 9);
-    assert_eq!(replace_three(&mut rig), [false; 3]);
-    let fence = Command::FenceReplacedBroker(BrokerId(4), rig.epoch(4));
-    assert!(is_accepted(&mut rig, fence));
-    assert_eq!(replace_three(&mut rig), [false, false, true]);
+fn a_broker_that_may_have_lost_records_leaves_the_isr_before_silent_ones() {
+    let mut rig = after_a_restart(NEW_BOOT);
+    assert!(is_accepted(&mut rig, Command::RegisterBroker(registration(4, NEW_BOOT))));
+    assert_eq!(rig.machine.image().partition("a", 0).unwrap().isr, [1, 2, 3].map(BrokerId));
 }
 
 #[test]
-fn a_broker_that_is_missing_or_empty_after_a_restart_is_fenced_first() {
-    for has_new_disk in [false, true] {
-        let mut rig = after_a_restart();
-        if has_new_disk {
-            let directories = vec![Uuid::from_u128(0xe000)];
-            rig.ask(Command::RegisterBroker(RegisterBroker { directories, ..registration(4, 9) }));
-        }
-        replace_three(&mut rig);
-        rig.now += Duration::from_secs(9);
-        assert_eq!(replace_three(&mut rig), [false; 3]);
-        let isrs = [(); 4].map(|()| {
-            let decision = rig.machine.expire(rig.at());
-            rig.carry_out(decision);
-            let isr = &rig.machine.image().partition("a", 0).unwrap().isr;
-            isr.iter().map(|id| id.0).collect::<Vec<_>>()
-        });
-        assert_eq!(isrs, [vec![1, 2, 3], vec![1, 2], vec![2], vec![2]]);
+fn a_broker_that_is_missing_or_empty_after_a_restart_is_fenced_before_complete_ones() {
+    let mut rig = after_a_restart(SAME_BOOT);
+    let directories = vec![Uuid::from_u128(0xe000)];
+    rig.ask(Command::RegisterBroker(RegisterBroker { directories, ..registration(4, NEW_BOOT) }));
+    for id in [1, 2] {
+        assert!(!is_accepted(&mut rig, Command::RegisterBroker(registration(id, SAME_BOOT))));
+    }
+    rig.now += Duration::from_secs(9);
+    assert!(!is_accepted(&mut rig, Command::RegisterBroker(registration(1, SAME_BOOT))));
+    for isr in [&[1, 2, 3][..], &[1, 2]] {
+        let decision = rig.machine.expire(rig.at());
+        rig.carry_out(decision);
+        let found = rig.machine.image().partition("a", 0).unwrap().isr.iter().map(|id| id.0);
+        assert_eq!(found.collect::<Vec<_>>(), isr);
     }
 }
 
