@@ -471,7 +471,9 @@ async fn records_of_a_killed_process_are_synced_before_they_are_confirmed() {
     let rules = AppendRules::from(&LogConfig::default());
     let mut log = rig.open().0.log;
     log.append_as_leader(batch, LeaderEpoch(1), AppendOrigin::RaftLeader, &rules).unwrap();
-    let log = rig.open().0;
+    let mut log = rig.open().0;
+    // A pre-vote would connect first, and confirms nothing.
+    log.options.detects_failures = false;
     rig.disk.stall_syncs();
     let raft = start(log, ME, endpoints(9093)).unwrap();
     while rig.disk.waits() == 0 {
