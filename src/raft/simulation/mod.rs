@@ -436,11 +436,27 @@ impl World {
         }
     }
 
+    /// True if one of two voters has never caught up, and withholds its vote until it hears from one
+    /// that was removed meanwhile. Its log line tells the operator what to do; see `node/recovery.rs`.
+    fn needs_operator(&self) -> bool {
+        let logs = self.hosts.values().map(|host| &host.log);
+        let Some(newest) = logs.max_by_key(|log| (log.last_epoch(), log.end())) else {
+            return false;
+        };
+        let voters = newest.voters();
+        let mut hosts = voters.iter().filter_map(|voter| self.hosts.get(&voter.key.id));
+        voters.len() == 2
+            && hosts.any(|host| {
+                host.node.as_ref().is_some_and(|node| node.withholds_vote(&host.log))
+                    && host.log.voters().iter().any(|known| voters.get(known.key.id).is_none())
+            })
+    }
+
     /// What the quorum still lacks after failures. It had committed so many records before.
     fn missing(&self, before: usize) -> Option<String> {
         let leaders = self.leaders_now();
         let Some(leader) = leaders.last().and_then(|id| self.hosts.get(id)) else {
-            return Some("no leader is found".to_owned());
+            return (!self.needs_operator()).then(|| "no leader is found".to_owned());
         };
         if self.committed.len() <= before {
             return Some("nothing new is committed".to_owned());
