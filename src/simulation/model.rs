@@ -131,8 +131,8 @@ pub struct Model {
     recreating: bool,
     /// It was, at any time.
     pub has_deleted_topic: bool,
-    /// Who was given a partition in a generation.
-    owners: BTreeMap<(i32, i32), (String, Duration)>,
+    /// Who was given a partition in a generation, when, and whether the group had offsets then.
+    owners: BTreeMap<(i32, i32), (String, Duration, bool)>,
     /// What happened, oldest first.
     pub trace: Vec<String>,
     /// What must not have happened.
@@ -357,10 +357,12 @@ impl Model {
 
     /// A member was given a partition that it asked for at a time of the monotonic clock.
     pub fn owns(&mut self, generation: i32, partition: i32, member: &str, asked: Duration) {
-        let new = (member.to_owned(), asked);
+        let new = (member.to_owned(), asked, self.progress.commits > 0);
         let known = self.owners.entry((generation, partition)).or_insert_with(|| new.clone());
         // A group whose members have not been heard of for long is deleted, and begins again.
-        if generation == 1 && !(known.1..known.1 + SESSION_TIMEOUT).contains(&asked) {
+        // Without offsets, that can be after any generation.
+        let may_repeat = generation == 1 || !known.2;
+        if may_repeat && !(known.1..known.1 + SESSION_TIMEOUT).contains(&asked) {
             *known = new;
         }
         let owner = known.0.clone();
