@@ -8,7 +8,9 @@ import subprocess
 
 from rig import software
 
-THREE_NODES, IMAGE = "cluster", "image"
+IMAGE = "image"
+# The blocks of the benchmark `cluster`, and the parts that each one shows.
+CLUSTER_PARTS = {"cluster": ("rest", "topic", "failover", "clients"), "restarts": ("restart", "pair")}
 # The exit code of a benchmark for which this machine lacks something.
 SKIPPED = 77
 BLOCK = re.compile(r"<!-- ([\w-]+) -->\n(.*?)<!-- /\1 -->\n", re.DOTALL)
