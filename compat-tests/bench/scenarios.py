@@ -15,7 +15,7 @@ from dataclasses import dataclass
 from enum import Enum
 
 from bench import groups
-from bench.memory import warm_memory
+from bench.memory import megabytes_for, warm_memory
 from rig import wire
 
 PARTITIONS = 4
@@ -40,20 +40,20 @@ class Run:
         # {what: [(percentile, milliseconds)]}
         self.curves = {}
 
-    def _with_cost(self, load, arguments, writes):
+    def _with_cost(self, load, arguments, writes, size):
         if writes and self.megabytes:
-            warm_memory(self.megabytes)
+            warm_memory(min(self.megabytes, megabytes_for(size)) if size else self.megabytes)
         before = self.broker.processor_seconds()
         said = load(self.broker.address, *arguments)
         return said, self.broker.processor_seconds() - before
 
-    def client(self, *arguments, writes=True):
-        """The numbers that another's client prints, and the broker's processor seconds meanwhile."""
-        return self._with_cost(self._client, arguments, writes)
+    def client(self, *arguments, writes=True, size=0):
+        """The numbers that another's client prints, and the broker's processor seconds meanwhile. It writes `size` bytes, if that is known."""
+        return self._with_cost(self._client, arguments, writes, size)
 
-    def generate(self, *arguments, writes=True):
+    def generate(self, *arguments, writes=True, size=0):
         """What the generator says, and the broker's processor seconds meanwhile."""
-        return self._with_cost(self._generator, arguments, writes)
+        return self._with_cost(self._generator, arguments, writes, size)
 
     def topic(self, name, partitions=PARTITIONS):
         """Creates a topic, which is not to count as a cost of the load; returns the generator's options for it."""
@@ -63,7 +63,8 @@ class Run:
     def produce(self, topic, rate, records, size, *more, seconds=None, depth=5):
         """Into a new topic. The rate 0 is full speed."""
         return self.generate("requests", "produce", *self.topic(topic), "--connections", PARTITIONS, "--depth", depth,
-                             "--rate", rate, "--records", records, "--size", size, "--seconds", seconds or self.seconds, "--warm-up", 0, *more)
+                             "--rate", rate, "--records", records, "--size", size, "--seconds", seconds or self.seconds, "--warm-up", 0, *more,
+                             size=rate * records * size * (seconds or self.seconds))
 
     def consume(self, topic, gigabytes):
         passes = [self.generate("consume", "--topic", topic, "--partitions", PARTITIONS, writes=False) for _ in range(CONSUME_PASSES)]
@@ -138,7 +139,7 @@ def clients(run, client):
     run.topic("client")
     figures = {}
     for what in ("produce", "consume"):
-        numbers, cost = run.client(client, what, "client", records, size, writes=what == "produce")
+        numbers, cost = run.client(client, what, "client", records, size, writes=what == "produce", size=records * size)
         figures |= {f"{what}, MB/s": numbers[0], f"{what}, CPU s/GB": cost / (records * size / 1e9)}
         figures |= {f"{what} {name}, ms": number for name, number in zip(("p50", "p99", "at most"), numbers[1:])}
     return figures
@@ -342,7 +343,7 @@ def transactions(run):
     run.broker.clear()
     records, size = (1_000_000 if run.long else 20_000), 1000
     run.topic("java")
-    numbers, cost = run.client("kafka", "transactions", "java", records, size)
+    numbers, cost = run.client("kafka", "transactions", "java", records, size, size=records * size)
     figures |= {"Java, large transactions, MB/s": numbers[0], "Java, large transactions, CPU s/GB": cost / (records * size / 1e9)}
     run.topic("commits", 1)
     numbers, _ = run.client("kafka", "commits", "commits", math.ceil(100 * run.seconds), 100, writes=False)
