@@ -150,8 +150,13 @@ def cut(cluster, chance, ways, description):
 def fill_disk(cluster, _):
     """The disk of the first node has no space left. The node ends, and is started again when there is space."""
     node = cluster.nodes[0]
-    mounted = software.sh(["df", "--output=used", "-k", node.data]).split()
-    resize(node, (int(mounted[-1]) + 512) << 10)
+    # tmpfs refuses a size below what is in use, and the node keeps writing.
+    node.process.send_signal(signal.SIGSTOP)
+    try:
+        mounted = software.sh(["df", "--output=used", "-k", node.data]).split()
+        resize(node, (int(mounted[-1]) + 512) << 10)
+    finally:
+        node.process.send_signal(signal.SIGCONT)
     code = node.process.wait(HEAL_SECONDS)
     resize(node, DISK_BYTES)
     node.start()
