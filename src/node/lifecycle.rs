@@ -270,7 +270,7 @@ impl Lifecycle {
                 return;
             }
             let pause = if self.is_about_to_change(request) { SHORT_INTERVAL } else { interval };
-            // Until a new controller has heard from all brokers, it lets no restarted one register.
+            // Restarted brokers may have to wait until a new controller has heard from this one.
             let controller = self.controller.clone();
             tokio::select! {
                 biased;
