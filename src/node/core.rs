@@ -18,7 +18,7 @@ use super::background::Background;
 use super::cleaner::LogCleaner;
 use super::failure::Failure;
 use super::follower::Follower;
-use super::lifecycle::{BrokerState, LifecycleHandle, Request};
+use super::lifecycle::{BrokerState, LifecycleHandle, Registered, Request};
 use super::storage::{self, Platform};
 use super::{
     StartError, added_directories, broker_watch, follow, moves, parts, quorum, register,
@@ -33,6 +33,7 @@ use crate::controller::ControllerCloser;
 use crate::log_manager::LogStore;
 use crate::network::{Admissions, Dispatcher, Listener};
 use crate::sys::clock::within;
+use crate::types::Offset;
 
 /// Maximum time until a failure of the controller is reported that others have noticed.
 const FAILURE_PATIENCE: Duration = Duration::from_millis(200);
@@ -140,7 +141,29 @@ impl Core {
         let image = image.ok_or(StartError::StaysFenced)??;
         storage::load(store, &wanted, &image)?;
         let follower = follow(parts, platform, admissions, failure, control)?;
-        let applied = &follower.applied;
+        match self.become_active(registered, &wanted, &follower.applied, clients, platform).await {
+            Ok((lifecycle, background, cleaner)) => {
+                let (lifecycle, background) = (Some(lifecycle), Some(background));
+                Ok(Membership { lifecycle, follower, background, cleaner })
+            }
+            Err(error) => {
+                self.stop_replication(follower);
+                Err(error)
+            }
+        }
+    }
+
+    /// Has a registered broker unfenced, and starts its work in the background.
+    async fn become_active(
+        &self,
+        registered: Registered,
+        wanted: &Config,
+        applied: &watch::Receiver<Offset>,
+        clients: &[Listener],
+        platform: &Platform,
+    ) -> Result<(LifecycleHandle, Background, Option<LogCleaner>), StartError> {
+        let Self { parts, failure, control, .. } = self;
+        let store = &parts.log_store;
         control.spawn(replication::serve_isr_requests(parts.clone()));
         control.spawn(parts.producer_ids.clone().replenish_on_demand());
         let (heartbeats, lifecycle) =
@@ -154,7 +177,7 @@ impl Core {
         if !lifecycle.reaches(BrokerState::Running, lifecycle.timeout()).await {
             return Err(StartError::StaysFenced);
         }
-        topics_at_start::create(&parts.controller, &wanted).await?;
+        topics_at_start::create(&parts.controller, wanted).await?;
         // The first client must find this broker in the cluster: some remember for
         // minutes that there was none.
         let running = parts.controller.image().offset;
@@ -165,8 +188,14 @@ impl Core {
         let cleaner =
             LogCleaner::start(parts.config.clone(), store.clone(), platform.clock.clone())
                 .map_err(StartError::Thread)?;
-        let (lifecycle, background) = (Some(lifecycle), Some(background));
-        Ok(Membership { lifecycle, follower, background, cleaner })
+        Ok((lifecycle, background, cleaner))
+    }
+
+    /// Ends the threads that follow the metadata and copy records.
+    fn stop_replication(&self, follower: Follower) {
+        follower.stop();
+        self.parts.replica_fetchers.stop();
+        self.parts.moves.stop();
     }
 
     /// See [`ControllerCloser::local_image`].
@@ -203,9 +232,7 @@ impl Core {
         if let Some(cleaner) = cleaner {
             cleaner.stop();
         }
-        follower.stop();
-        self.parts.replica_fetchers.stop();
-        self.parts.moves.stop();
+        self.stop_replication(follower);
         let epoch = lifecycle.map_or(NO_BROKER_EPOCH, |lifecycle| lifecycle.epoch);
         self.parts.log_store.close_clean(epoch);
     }

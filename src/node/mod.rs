@@ -172,14 +172,22 @@ impl Broker {
         let admissions = Admissions::new(listeners::limits(&settings, platform.descriptors));
         let shared = || listeners::shared(&settings, &admissions, answers.clone(), handles.clone());
         sasl::start(&logins, &controllers, &core, &control.first());
-        let controllers = serve(controllers, &shared())?;
-        let joined = core.join(&clients, &told_clients, &admissions, platform).await;
-        let membership = match joined {
-            Ok(membership) => membership,
-            Err(error) => return Err(core.cause(error).await),
-        };
         let address = listeners::inter_broker_address(&settings, &clients);
-        let clients = serve(clients, &shared())?;
+        let joined = async {
+            let controllers = serve(controllers, &shared())?;
+            let membership = core.join(&clients, &told_clients, &admissions, platform).await?;
+            match serve(clients, &shared()) {
+                Ok(clients) => Ok((controllers, membership, clients)),
+                Err(error) => {
+                    core.close_logs(membership);
+                    Err(error)
+                }
+            }
+        };
+        let (controllers, membership, clients) = match joined.await {
+            Ok(joined) => joined,
+            Err(error) => return Err(abort_start(error, core, http, [runtimes, control]).await),
+        };
         if let Some(http) = &http {
             http.started(for_http(
                 parts,
@@ -265,6 +273,23 @@ impl Broker {
         self.control.stop();
         info!("[KafkaServer id={node}] shut down completed");
     }
+}
+
+/// Ends the threads of a start that has failed, and returns the cause. None may write after that is
+/// reported, to the disk or to the log.
+async fn abort_start(
+    error: StartError,
+    core: Core,
+    http: Option<Http>,
+    runtimes: [Runtimes; 2],
+) -> StartError {
+    let cause = core.cause(error).await;
+    if let Some(http) = http {
+        http.stop();
+    }
+    core.close_controller();
+    runtimes.into_iter().for_each(Runtimes::stop);
+    cause
 }
 
 /// Formats new directories if the node may, and opens all of them.

@@ -175,6 +175,57 @@ async fn a_partition_waits_for_its_directory_after_a_start_without_it() {
 }
 
 #[tokio::test]
+async fn a_failed_start_leaves_nothing_running() {
+    let dir = tempfile::tempdir().unwrap();
+    let broker = Broker::start(two_dirs(dir.path())).await.unwrap();
+    assert_eq!(create(&mut client(&broker), "spread"), 0);
+    let second = &broker.core.parts.log_store.directories()[1];
+    let (path, id) = (second.path().to_owned(), second.id());
+    until(&broker, |image| {
+        let directory = |n| image.partition("spread", n)?.directory_of(BrokerId(1));
+        (0..2).any(|n| directory(n) == Some(id))
+    })
+    .await;
+    broker.stop().await;
+
+    // This is noticed only when the controller runs.
+    std::fs::remove_dir_all(path).unwrap();
+    assert_start_fails_and_leaves_nothing(|| two_dirs(dir.path()), "Mount its disk").await;
+}
+
+#[tokio::test]
+async fn a_start_that_fails_after_the_registration_leaves_nothing_running() {
+    let dir = tempfile::tempdir().unwrap();
+    let broker = Broker::start(config(dir.path())).await.unwrap();
+    assert_eq!(create(&mut client(&broker), "a.b"), 0);
+    broker.stop().await;
+    let overrides = [
+        ("log.dirs", dir.path().to_str().unwrap()),
+        ("listeners", "PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:0"),
+        ("ottla.create.topics", "a_b:1:1"),
+    ];
+    let config = || Config::from_overrides(&overrides).unwrap();
+    assert_start_fails_and_leaves_nothing(config, "collides").await;
+}
+
+async fn assert_start_fails_and_leaves_nothing(config: impl Fn() -> Config, reason: &str) {
+    let platform = Platform {
+        disk: RealDisk::shared(),
+        clock: SystemClock::shared(),
+        random: Random::from_system(),
+        boot_id: crate::sys::os::boot_id(),
+        descriptors: descriptors::raise_limit_if_low(),
+        transport: Arc::new(Tcp),
+        secure: SecureTransports::default(),
+    };
+    for _ in 0..10 {
+        let refused = Broker::start_on(config(), &platform).await.unwrap_err();
+        assert_eq!(Arc::strong_count(&platform.transport), 1, "a task has outlived the start");
+        assert!(refused.to_string().contains(reason), "{refused}");
+    }
+}
+
+#[tokio::test]
 async fn changed_connection_limits_apply_immediately() {
     let dir = tempfile::tempdir().unwrap();
     let broker = Broker::start(config(dir.path())).await.unwrap();
