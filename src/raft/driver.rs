@@ -5,7 +5,7 @@
 //! writes a batch to the page cache, and this thread syncs everything that was appended since its
 //! last sync. So many commands share a sync, and followers fetch meanwhile.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -89,6 +89,8 @@ pub struct Driver {
     copy: Option<SnapshotCopy>,
     /// The node that refused the last connection.
     refused: Option<BrokerId>,
+    /// The nodes that have responded to this process.
+    seen: BTreeSet<BrokerId>,
 }
 
 impl Driver {
@@ -114,6 +116,7 @@ impl Driver {
             next_ticket: 0,
             copy: None,
             refused: None,
+            seen: BTreeSet::new(),
         }
     }
 
@@ -185,6 +188,7 @@ impl Driver {
                     let mut state = self.shared.state.lock();
                     state.ended = state.ended.filter(|ended| *ended != from);
                 }
+                self.seen.insert(from);
                 self.report(from, &answer.response);
                 self.step(Event::Response(from, call, answer.response), &answer.data)
             }
@@ -212,7 +216,10 @@ impl Driver {
                 self.step(Event::Lost(from, call), &Bytes::new())?;
                 if before == Some(from) && self.shared.options.detects_failures {
                     // Its process has ended, so there is no need to wait for a timeout.
-                    self.shared.state.lock().ended = Some(from);
+                    if self.seen.contains(&from) {
+                        // Any other may have ended with all nodes, and its broker must wait for its turn.
+                        self.shared.state.lock().ended = Some(from);
+                    }
                     return self.step(Event::Ended(from), &Bytes::new());
                 }
                 Ok(())

@@ -374,8 +374,8 @@ impl Raft {
         self.shared.address(leader)
     }
 
-    /// True if the process of a node has ended, as far as this replica has noticed: the last leader
-    /// that it followed.
+    /// True if this is the last node that refused connections after it had responded to this process,
+    /// usually the previous leader.
     pub fn has_ended(&self, node: BrokerId) -> bool {
         self.shared.state.lock().ended == Some(node)
     }

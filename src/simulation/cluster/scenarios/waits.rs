@@ -108,6 +108,21 @@ fn a_broker_that_does_not_return_after_a_crash_of_all_nodes_keeps_no_partition_o
     }
 }
 
+/// It may have the only complete logs, so it must not leave the ISR before a broker that has lost records.
+#[test]
+fn a_voter_that_is_late_after_a_crash_of_all_nodes_keeps_its_session() {
+    for late in 1..=NODES {
+        let mut world = World::healthy(0, NODES);
+        world.deployment.ids().for_each(|id| world.kill(id));
+        world.deployment.ids().filter(|id| *id != late).for_each(|id| world.start(id));
+        world.run(millis(5000));
+        assert!(world.processes().any(|it| it.parts.controller.is_active()), "{late}");
+        assert!(!world.is_fenced(late), "{late}");
+        world.start(late);
+        world.expect_within(3000, |world| world.check_health().is_ok());
+    }
+}
+
 #[test]
 fn a_new_controller_hears_from_all_brokers_at_once() {
     let mut world = World::healthy(0, 2 * NODES);
