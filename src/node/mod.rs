@@ -118,16 +118,7 @@ impl Broker {
         }
         // Before anything is written or bound.
         authorizer::check_settings(&config)?;
-        let platform = Platform {
-            disk: RealDisk::shared(),
-            clock: SystemClock::shared(),
-            random: Random::from_system(),
-            boot_id: crate::sys::os::boot_id(),
-            descriptors: descriptors::raise_limit_if_low(),
-            transport: Arc::new(Tcp),
-            secure: SecureTransports::default(),
-        };
-        Self::start_on(config, &platform).await
+        Self::start_on(config, &system_platform()).await
     }
 
     async fn start_on(config: Config, platform: &Platform) -> Result<Self, StartError> {
@@ -272,6 +263,19 @@ impl Broker {
         self.runtimes.stop();
         self.control.stop();
         info!("[KafkaServer id={node}] shut down completed");
+    }
+}
+
+/// The real disk, clock and network.
+fn system_platform() -> Platform {
+    Platform {
+        disk: RealDisk::shared(),
+        clock: SystemClock::shared(),
+        random: Random::from_system(),
+        boot_id: crate::sys::os::boot_id(),
+        descriptors: descriptors::raise_limit_if_low(),
+        transport: Arc::new(Tcp),
+        secure: SecureTransports::default(),
     }
 }
 

@@ -209,15 +209,7 @@ async fn a_start_that_fails_after_the_registration_leaves_nothing_running() {
 }
 
 async fn assert_start_fails_and_leaves_nothing(config: impl Fn() -> Config, reason: &str) {
-    let platform = Platform {
-        disk: RealDisk::shared(),
-        clock: SystemClock::shared(),
-        random: Random::from_system(),
-        boot_id: crate::sys::os::boot_id(),
-        descriptors: descriptors::raise_limit_if_low(),
-        transport: Arc::new(Tcp),
-        secure: SecureTransports::default(),
-    };
+    let platform = system_platform();
     for _ in 0..10 {
         let refused = Broker::start_on(config(), &platform).await.unwrap_err();
         assert_eq!(Arc::strong_count(&platform.transport), 1, "a task has outlived the start");
