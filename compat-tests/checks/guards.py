@@ -15,7 +15,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import NamedTuple
 
-from rig import software, wire
+from rig import allocated, software, wire
 from rig.broker import Broker
 from rig.cluster import Cluster, Node
 
@@ -44,13 +44,14 @@ LIMITS = {
     "system calls, follower, 16 KB": 4.6,
     "instructions, leader, 16 KB": 740_000,
     "instructions, follower, 16 KB": 295_000,
-    # Most of it are pages of the program, whose code is 70 MB in a debug build.
-    "memory after the start, MiB": 61,
-    "allocated after the start, MiB": 4.4,
-    "memory at most, MiB": 66,
-    "1000 partitions, KiB each": 2.7,
+    # Most of it are pages of the program, whose code is 70 MB in a debug build. How many of them the kernel maps depends on the page
+    # cache: the same program measures between 54 and 60 MiB.
+    "memory after the start, MiB": 67,
+    "allocated after the start, MiB": 4.7,
+    "memory at most, MiB": 72,
+    "1000 partitions, KiB each": 2.45,
     "1000 partitions, descriptors each": 0.05,
-    "500 idle connections, KiB each": 2.0,
+    "500 idle connections, KiB each": 1.7,
 }
 STARTS = 9
 TOPIC, LONG = "guard", "guard-long"
@@ -169,22 +170,35 @@ class Guards:
         with self.broker("rest") as broker:
             broker.start()
             yield "program, MB", self.binary.stat().st_size / 1e6
-            allocated, files = status(broker, "RssAnon"), broker.descriptors()
             yield "memory after the start, MiB", status(broker, "VmRSS") / 1024
             # Without the pages of the program itself, which also contains the command line tools.
-            yield "allocated after the start, MiB", allocated / 1024
+            yield "allocated after the start, MiB", status(broker, "RssAnon") / 1024
             yield "threads", status(broker, "Threads")
+            wire.create_topic(broker.address, "many", 1000)
+            repeat(prepared(broker), requests()["produce of 100 records"], 1000)
+            yield "memory at most, MiB", status(broker, "VmHWM") / 1024
+
+    @contextlib.contextmanager
+    def with_heap_report(self, name: str) -> Iterator[tuple[Broker, Path]]:
+        """A running broker, and the file for `allocated.at_rest`. Differences of resident memory would vary by a tenth, with the gaps
+        in the allocator's memory and with the threads that happen to do the work."""
+        report = self.directory / f"{name}.allocated"
+        with self.broker(name) as broker:
+            broker.prefix = allocated.prefix(allocated.build(self.directory), report)
+            yield broker.start(), report
+
+    def partitions(self) -> Iterator[tuple[str, float]]:
+        with self.with_heap_report("partitions") as (broker, report):
+            files = broker.descriptors()
             # The first requests on each thread cost memory, however many partitions there are.
             for number in range(status(broker, "Threads")):
                 wire.create_topic(broker.address, f"first-{number}")
-            allocated = status(broker, "RssAnon")
+            before = allocated.at_rest(report)
             begun = time.monotonic()
             wire.create_topic(broker.address, "many", 1000)
             yield "1000 partitions, s to create", time.monotonic() - begun
-            yield "1000 partitions, KiB each", (status(broker, "RssAnon") - allocated) / 1000
+            yield "1000 partitions, KiB each", (allocated.at_rest(report) - before) / 1024 / 1000
             yield "1000 partitions, descriptors each", (broker.descriptors() - files) / 1000
-            repeat(prepared(broker), requests()["produce of 100 records"], 1000)
-            yield "memory at most, MiB", status(broker, "VmHWM") / 1024
 
     def idle_connections(self) -> Iterator[tuple[str, float]]:
         def used_once(count: int) -> list[wire.Connection]:
@@ -194,13 +208,12 @@ class Guards:
                 connections[-1].call(wire.api_versions())
             return connections
 
-        with self.broker("idle") as broker:
-            broker.start()
-            # These fill the gaps in the allocator's memory, on each thread.
+        with self.with_heap_report("idle") as (broker, report):
+            # The first connections on each thread cost memory, however many follow.
             first = used_once(300)
-            allocated = status(broker, "RssAnon")
+            before = allocated.at_rest(report)
             counted = used_once(500)
-            yield "500 idle connections, KiB each", (status(broker, "RssAnon") - allocated) / len(counted)
+            yield "500 idle connections, KiB each", (allocated.at_rest(report) - before) / 1024 / len(counted)
             for connection in first + counted:
                 connection.close()
 
@@ -293,14 +306,14 @@ def options(parser):
 
 def prepare(_arguments):
     software.need_linux("/proc, strace and valgrind")
-    software.need("strace", "valgrind")
+    software.need("strace", "valgrind", "cc")
 
 
 def run(arguments):
     prepare(arguments)
     guards = Guards(arguments.binary or software.ottla())
     lines, failed = [], 0
-    for part in (guards.start, guards.rest, guards.idle_connections, guards.system_calls, guards.instructions,
+    for part in (guards.start, guards.rest, guards.partitions, guards.idle_connections, guards.system_calls, guards.instructions,
                  guards.replicated_system_calls, guards.replicated_instructions):
         for figure, value in part():
             limit = LIMITS.get(figure)

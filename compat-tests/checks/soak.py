@@ -12,7 +12,7 @@ import urllib.request
 from pathlib import Path
 
 from differential import batches
-from rig import software
+from rig import allocated, software
 from rig.broker import free_ports
 from rig.cluster import Cluster
 from rig.group_members import ClassicMember, ConsumerMember, ShareMember, StreamsMember, errors, require
@@ -170,12 +170,10 @@ class Site:
         self.cluster = stack.enter_context(Cluster(directory, binary, settings=SETTINGS))
         self.http_ports, self.lives, self.outcomes = free_ports(3), {}, collections.Counter()
         self.samples = collections.defaultdict(list)
-        library = directory / "allocated.so"
-        software.sh(["cc", "-shared", "-fPIC", "-pthread", "-o", library, Path(software.__file__).with_name("allocated.c")])
+        library = allocated.build(directory)
         for node, port in zip(self.cluster.nodes, self.http_ports):
             node.configure(f"ottla.http.listener=127.0.0.1:{port}")
-            # Freed memory in the caches of threads would count as allocated, and they fill up for an hour.
-            node.prefix = ["env", "GLIBC_TUNABLES=glibc.malloc.tcache_count=0", f"LD_PRELOAD={library}", f"ALLOCATED_FILE={node.directory / 'allocated'}"]
+            node.prefix = allocated.prefix(library, node.directory / "allocated")
         self.cluster.start()
         with contextlib.closing(Application(self, "first")) as first:
             first.create(LASTING)

@@ -1,4 +1,4 @@
-/* Preloaded into a process on glibc, writes the number of bytes that it has allocated to $ALLOCATED_FILE each second. Unlike resident
+/* Preloaded into a process on glibc, writes the number of bytes that it has allocated to $ALLOCATED_FILE every 100 ms. Unlike resident
    memory, that number does not depend on what the allocator keeps for later. */
 #include <fcntl.h>
 #include <malloc.h>
@@ -14,7 +14,7 @@ static void *report(void *path) {
         struct mallinfo2 heap = mallinfo2();
         char line[32];
         if (pwrite(file, line, snprintf(line, sizeof line, "%20zu\n", heap.uordblks + heap.hblkhd), 0) < 0) return NULL;
-        sleep(1);
+        usleep(100000);
     }
 }
 
