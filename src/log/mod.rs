@@ -45,6 +45,7 @@ pub mod time_index;
 mod time_search;
 mod truncation;
 pub mod txn_index;
+pub mod walk;
 
 use std::collections::BTreeMap;
 use std::io;

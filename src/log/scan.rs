@@ -222,13 +222,13 @@ fn is_sound_in_pieces(file: &dyn DiskFile, at: &BatchAt) -> io::Result<bool> {
 }
 
 #[expect(clippy::large_enum_variant, reason = "there is one, on the stack")]
-enum Checksum {
+pub enum Checksum {
     Castagnoli(Crc32c),
     Ieee(flate2::Crc),
 }
 
 impl Checksum {
-    fn of(magic: i8) -> Self {
+    pub fn of(magic: i8) -> Self {
         if magic == MAGIC_V2 {
             Self::Castagnoli(Crc32c::default())
         } else {
@@ -236,21 +236,21 @@ impl Checksum {
         }
     }
 
-    fn covered_from(&self) -> u64 {
+    pub fn covered_from(&self) -> u64 {
         match self {
             Self::Castagnoli(_) => CRC_START_V2,
             Self::Ieee(_) => CRC_START_OLD,
         }
     }
 
-    fn update(&mut self, bytes: &[u8]) {
+    pub fn update(&mut self, bytes: &[u8]) {
         match self {
             Self::Castagnoli(crc) => crc.update(bytes),
             Self::Ieee(crc) => crc.update(bytes),
         }
     }
 
-    fn finish(&self) -> u32 {
+    pub fn finish(&self) -> u32 {
         match self {
             Self::Castagnoli(crc) => crc.finish(),
             Self::Ieee(crc) => crc.sum(),

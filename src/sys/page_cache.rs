@@ -10,7 +10,7 @@ use std::sync::Arc;
 use tokio::task::JoinHandle;
 
 use super::disk::DiskFile;
-use super::tasks;
+use super::{os, tasks};
 
 /// Bytes between the pages that are examined to tell whether a range is in memory: what was written
 /// together is evicted together.
@@ -170,6 +170,26 @@ pub fn load(file: &dyn DiskFile, position: u64, len: usize) -> io::Result<()> {
         }
     }
     Ok(())
+}
+
+/// Reads like [`DiskFile::read_at`], and leaves the page cache as it was. The file must have been
+/// opened for such reads alone.
+pub fn read_without_caching(
+    file: &dyn DiskFile,
+    into: &mut [u8],
+    position: u64,
+) -> io::Result<usize> {
+    let Some(descriptor) = file.descriptor() else { return file.read_at(into, position) };
+    os::stop_read_ahead(descriptor);
+    match file.try_read_at(into, position) {
+        Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
+        cached => return cached,
+    }
+    let read = file.read_at(into, position)?;
+    // The system keeps pages that a range covers only in part.
+    let before = position % PIECE as u64;
+    os::drop_cached(descriptor, position - before, before + read as u64);
+    Ok(read)
 }
 
 /// Runs work that waits for disks on one of the runtime's few blocking threads (see

@@ -60,6 +60,16 @@ pub fn read_cached(file: &File, into: &mut [u8], position: u64) -> io::Result<us
     }
 }
 
+pub fn stop_read_ahead(file: BorrowedFd<'_>) {
+    let _ = rustix::fs::fadvise(file, 0, None, rustix::fs::Advice::Random);
+}
+
+pub fn drop_cached(file: BorrowedFd<'_>, position: u64, len: u64) {
+    if let Some(len) = std::num::NonZero::new(len) {
+        let _ = rustix::fs::fadvise(file, position, Some(len), rustix::fs::Advice::DontNeed);
+    }
+}
+
 pub fn can_sync_file_system() -> bool {
     true
 }
