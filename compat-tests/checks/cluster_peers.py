@@ -112,24 +112,18 @@ def many_transactions_share_connections(site):
     print(f"      {ended} connections between brokers have ended")
 
 
-def a_listener_that_comes_and_goes_raises_few_alarms(site):
+def a_listener_that_comes_and_goes_raises_no_alarm(site):
     """A healthy broker advertises the port of a proxy that restarts again and again."""
     port, proxy = free_ports(2)
     settings = ["process.roles=broker", f"listeners=INTERNAL://127.0.0.1:{port}", f"advertised.listeners=INTERNAL://127.0.0.1:{proxy}", *SETTINGS]
 
-    def alarms():
-        return site.controller.log.read_text().count("The process of broker 4 has ended")
-
-    def restart_proxy():
-        with socket.create_server(("127.0.0.1", proxy)):
-            time.sleep(0.3)
-        return alarms()
-
     with site.spawn(4, port, settings).wait_until_ready():
-        begun = time.monotonic()
-        until("there are three alarms", lambda: restart_proxy() >= 3)
-        if (seconds := time.monotonic() - begun) < 2 + 4:
-            raise RuntimeError(f"three alarms in {seconds:.1f} s")
+        for _ in range(3):
+            with socket.create_server(("127.0.0.1", proxy)):
+                time.sleep(1.1)
+            time.sleep(0.3)
+        if "The process of broker 4 has ended" in site.controller.log.read_text():
+            raise RuntimeError("broker 4 was fenced")
 
 
 def a_killed_broker_is_replaced_before_its_session_expires(site):
@@ -166,5 +160,5 @@ def options(parser):
 def run(arguments):
     with contextlib.ExitStack() as stack:
         return run_steps([many_transactions_share_connections, a_transaction_ends_without_the_controller,
-                          a_listener_that_comes_and_goes_raises_few_alarms, a_killed_broker_is_replaced_before_its_session_expires],
+                          a_listener_that_comes_and_goes_raises_no_alarm, a_killed_broker_is_replaced_before_its_session_expires],
                          Site(stack, arguments.binary))

@@ -104,7 +104,7 @@ pub struct BrokerParts {
     pub markers: Arc<MarkerWriter>,
     /// Sends requests to other brokers.
     pub other_brokers: Arc<OtherBrokers>,
-    /// When other brokers have sent heartbeats to this node.
+    /// When other brokers have sent heartbeats to this node, and whether they are still connected.
     pub last_heartbeats: Arc<LastHeartbeats>,
     /// Restarted brokers that this node has refused because of their previous sessions.
     pub successors: Arc<Successors>,

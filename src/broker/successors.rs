@@ -5,6 +5,8 @@ use std::collections::BTreeMap;
 use std::future::pending;
 use std::net::IpAddr;
 
+use parking_lot::Mutex;
+
 use crate::cluster::ClusterImage;
 use crate::controller::RegisterBroker;
 use crate::sys::watch;
@@ -21,27 +23,40 @@ pub struct Successor {
 
 /// At most one for each registered broker, until the detection of failures has looked at it.
 #[derive(Debug)]
-pub struct Successors(watch::Sender<BTreeMap<BrokerId, Successor>>);
+pub struct Successors {
+    waiting: watch::Sender<BTreeMap<BrokerId, Successor>>,
+    /// The epochs of registrations that any other process has asked for.
+    contested: Mutex<BTreeMap<BrokerId, i64>>,
+}
 
 impl Default for Successors {
     fn default() -> Self {
-        Self(watch::Sender::new(BTreeMap::new()))
+        Self { waiting: watch::Sender::new(BTreeMap::new()), contested: Mutex::default() }
     }
 }
 
 impl Successors {
-    /// Notes a process that was refused as a duplicate, if it has the listeners and a directory of
-    /// the registered one.
+    /// Notes a process that was refused as a duplicate. It is a successor if it has the listeners and
+    /// a directory of the registered one.
     pub fn note(&self, image: &ClusterImage, refused: &RegisterBroker, peer: IpAddr) {
         let Some(known) = image.broker(refused.id) else { return };
+        let mut contested = self.contested.lock();
+        contested.retain(|id, _| image.broker(*id).is_some());
+        contested.insert(refused.id, known.epoch);
+        drop(contested);
         if known.directories.iter().any(|directory| refused.directories.contains(directory))
             && known.endpoints.iter().all(|endpoint| refused.endpoints.contains(endpoint))
         {
-            self.0.send_modify(|all| {
+            self.waiting.send_modify(|all| {
                 all.retain(|id, _| image.broker(*id).is_some());
                 all.insert(refused.id, Successor { epoch: known.epoch, peer });
             });
         }
+    }
+
+    /// True if another process has tried to register in place of the broker with this epoch.
+    pub fn is_contested(&self, id: BrokerId, epoch: i64) -> bool {
+        self.contested.lock().get(&id) == Some(&epoch)
     }
 
     /// Waits for a successor of the broker with this epoch, and removes it.
@@ -49,10 +64,10 @@ impl Successors {
         let find = |all: &BTreeMap<BrokerId, Successor>| {
             all.get(&id).copied().filter(|successor| successor.epoch == epoch)
         };
-        let mut all = self.0.subscribe();
+        let mut all = self.waiting.subscribe();
         let found = all.wait_for(|all| find(all).is_some()).await.ok().and_then(|all| find(&all));
         let Some(successor) = found else { return pending().await };
-        self.0.send_if_modified(|all| all.remove(&id).is_some());
+        self.waiting.send_if_modified(|all| all.remove(&id).is_some());
         successor
     }
 }

@@ -23,7 +23,7 @@ pub async fn handle(
     let reply = context.broker.controller.broker_heartbeat(heartbeat).await;
     if reply.is_ok() {
         let (parts, id) = (context.broker, BrokerId(request.broker_id));
-        parts.last_heartbeats.record(&parts.controller, id, context.received);
+        parts.last_heartbeats.record(&parts.controller, id, context.received, context.connection);
     }
     match reply {
         Ok(reply) => BrokerHeartbeatResponse {

@@ -4,6 +4,10 @@
 //! [`Evidence`] right afterwards. A listener that was never reached proves nothing, and neither does
 //! a failed name lookup: the name may have gone with its container, or DNS may be down.
 //!
+//! A proxy that restarts, or a firewall, also closes connections and refuses new ones. But only the
+//! end of the process also ends the connections that the broker has opened itself, so no evidence
+//! counts without that: see [`Contact`].
+//!
 //! After a restart of the whole cluster there was no connection to lose. In its place, a process
 //! that has a broker's log directories shows that their lock was free. They could be a copy, so it
 //! must also have the broker's listeners and connect from their computer: it has bound these ports,
@@ -28,6 +32,10 @@ use crate::sys::clock::{sleep, within};
 /// after it.
 const RECHECK_DELAY: Duration = Duration::from_millis(20);
 
+/// Number of refusals in a row that count. They last long enough for a broker whose own connections
+/// were reset to fetch again, after the 20 ms of `controller.quorum.retry.backoff.ms`.
+const REFUSALS: u32 = 4;
+
 /// Pauses between attempts to connect while nothing is certain. A broker listens a moment after it
 /// was unfenced. If it ended before this node has connected, that would not be noticed.
 const RETRY: RangeInclusive<Duration> = Duration::from_millis(2)..=Duration::from_secs(1);
@@ -48,6 +56,29 @@ pub enum Evidence {
     Refused,
     #[error("its connection was closed, it cannot be reached, and it sends no requests")]
     Silent,
+}
+
+/// The state of the connections that a broker has opened to this node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Contact {
+    /// One is open, so its process runs.
+    Connected,
+    /// None is open, and it has sent no request for this time.
+    Ended { silence: Duration },
+    /// Those of all other nodes have ended, too. The cause is probably on this node's side.
+    Isolated,
+}
+
+/// Waits until one of these listeners accepts a connection. Each is tried once.
+pub async fn any_accepts(transport: &dyn Transport, endpoints: &[Endpoint]) {
+    let connect = |endpoint: &Endpoint| transport.connect(endpoint.host.to_string(), endpoint.port);
+    let mut attempts: JoinSet<_> = endpoints.iter().map(connect).collect();
+    while let Some(attempt) = attempts.join_next().await {
+        if matches!(attempt, Ok(Ok(_))) {
+            return;
+        }
+    }
+    pending().await
 }
 
 /// True if all of these listeners are on the computer from which `peer` has connected.
@@ -84,18 +115,18 @@ pub async fn refuse(transport: &dyn Transport, endpoints: &[Endpoint]) -> bool {
 /// Watches one broker.
 pub struct Detector {
     transport: Arc<dyn Transport>,
-    silence: Box<dyn Fn() -> Duration + Send + Sync>,
+    contact: Box<dyn Fn() -> Contact + Send + Sync>,
     /// Number of listeners with an open connection.
     connected: AtomicUsize,
 }
 
 impl Detector {
-    /// `silence` returns the time since the broker's last request to this node.
+    /// `contact` returns the present state of the broker's own connections.
     pub fn new(
         transport: Arc<dyn Transport>,
-        silence: impl Fn() -> Duration + Send + Sync + 'static,
+        contact: impl Fn() -> Contact + Send + Sync + 'static,
     ) -> Self {
-        Self { transport, silence: Box::new(silence), connected: AtomicUsize::new(0) }
+        Self { transport, contact: Box::new(contact), connected: AtomicUsize::new(0) }
     }
 
     /// Waits until the process has ended. `is_lost` if another connection to it was just lost.
@@ -125,7 +156,7 @@ impl Detector {
                         () = self.falls_silent() => Err(Evidence::Silent),
                     }
                 };
-                match within(SUSPICION, verdict).await.transpose() {
+                match within(SUSPICION, verdict).await.unwrap_or(Ok(None)) {
                     Ok(channel) => channel,
                     Err(evidence) => return evidence,
                 }
@@ -149,27 +180,33 @@ impl Detector {
         }
     }
 
+    /// Gives up when this node is isolated: afterwards, brokers return one after another.
     async fn reconnect(
         &self,
         endpoint: &Endpoint,
         is_reachable: bool,
-    ) -> Result<Box<dyn Channel>, Evidence> {
-        let (mut was_refused, mut pause) = (false, RECHECK_DELAY);
+    ) -> Result<Option<Box<dyn Channel>>, Evidence> {
+        let (mut refusals, mut pause) = (0, RECHECK_DELAY);
         loop {
             let error = match self.transport.connect(endpoint.host.to_string(), endpoint.port).await
             {
-                Ok(channel) => return Ok(channel),
+                Ok(channel) => return Ok(Some(channel)),
                 Err(error) => error,
             };
             // While another listener is connected, only a proxy may have ended.
             let is_refused = is_reachable
                 && error.kind() == ErrorKind::ConnectionRefused
                 && self.connected.load(Ordering::Relaxed) == 0;
-            if was_refused && is_refused {
+            refusals = match (self.contact)() {
+                Contact::Isolated => return Ok(None),
+                Contact::Ended { .. } if is_refused => refusals + 1,
+                Contact::Ended { .. } | Contact::Connected => 0,
+            };
+            if refusals == REFUSALS {
                 return Err(Evidence::Refused);
             }
             sleep(if is_refused { RECHECK_DELAY } else { pause }).await;
-            (was_refused, pause) = (is_refused, longer(pause));
+            pause = longer(pause);
         }
     }
 
@@ -177,7 +214,11 @@ impl Detector {
         let mut left = GRACE;
         while !left.is_zero() {
             sleep(left).await;
-            left = MAX_SILENCE.saturating_sub((self.silence)());
+            left = match (self.contact)() {
+                Contact::Ended { silence } => MAX_SILENCE.saturating_sub(silence),
+                Contact::Connected => GRACE,
+                Contact::Isolated => pending().await,
+            };
         }
     }
 }

@@ -2,8 +2,8 @@
 //! `broker.session.timeout.ms` has passed.
 //!
 //! Each controller has idle connections to each broker; [`detector`] says what counts as its end.
-//! Fencing is always safe, because a broker that is alive is unfenced by its next heartbeat. But it
-//! moves leaders, so after a false alarm only the session timeout applies for a while.
+//! A broker that is alive is unfenced by its next heartbeat. But a false alarm moves leaders, which
+//! loses records of `acks=1`, so after one only the session timeout applies for a while.
 //!
 //! Only the active controller fences. The others watch because it can end together with a broker,
 //! and a successor that had no connection could not tell that broker from one that it cannot reach.
@@ -25,7 +25,7 @@ use std::time::Duration;
 use tokio::task::AbortHandle;
 use tracing::info;
 
-use self::detector::{Detector, Evidence, lead_to, refuse};
+use self::detector::{Contact, Detector, Evidence, any_accepts, lead_to, refuse};
 use crate::broker::{BrokerParts, LastHeartbeats, Successors};
 use crate::cluster::{ClusterImage, Endpoint};
 use crate::config::NodeConfig;
@@ -41,6 +41,9 @@ const BACKOFF: RangeInclusive<Duration> = Duration::from_secs(2)..=Duration::fro
 
 /// For how long a standby remembers an alarm: an election after a timeout is over by then.
 const TAKEOVER: Duration = Duration::from_secs(5);
+
+/// The time that brokers get to find a new active controller, before their absence counts.
+const SEARCH: Duration = Duration::from_millis(150);
 
 /// Watches all brokers, and fences them while this node is the active controller.
 pub async fn run(parts: Arc<BrokerParts>, transport: Arc<dyn Transport>) {
@@ -114,11 +117,14 @@ impl Watcher {
             let alarm = async {
                 let evidence = tokio::select! {
                     biased;
-                    evidence = self.ended(id, &endpoints) => evidence,
-                    evidence = self.ended_as_controller(id, &endpoints, &mut activity) => evidence,
+                    evidence = self.ended(id, epoch, &endpoints) => evidence,
+                    evidence = self.ended_as_controller(id, epoch, &endpoints, &mut activity) => {
+                        evidence
+                    }
                 };
                 let active = async { drop(activity.wait_for(Option::is_some).await) };
-                within(TAKEOVER, active).await.map(|()| evidence)
+                within(TAKEOVER, active).await?;
+                self.is_confirmed(id, epoch, &endpoints).await.then_some(evidence)
             };
             let alarm = tokio::select! {
                 biased;
@@ -147,14 +153,59 @@ impl Watcher {
         }
     }
 
-    /// Brokers send their requests to the active controller, so only that one can miss them.
-    async fn ended(self: &Arc<Self>, id: BrokerId, endpoints: &[Endpoint]) -> Evidence {
+    async fn ended(self: &Arc<Self>, id: BrokerId, epoch: i64, endpoints: &[Endpoint]) -> Evidence {
         let watcher = Arc::clone(self);
-        let silence = move || {
-            let (since, now) = (*watcher.active_since.borrow(), watcher.clock.monotonic());
-            since.map_or(Duration::ZERO, |since| now.saturating_sub(since).min(watcher.silence(id)))
+        // Brokers send their requests to the active controller, so only that one can miss them.
+        let contact = move || watcher.contact(id, epoch, watcher.active_for().unwrap_or_default());
+        Detector::new(Arc::clone(&self.transport), contact).ended(endpoints.to_vec(), false).await
+    }
+
+    /// A standby has no connections of the broker that could end, so its alarm may be about a proxy.
+    /// It holds if the broker neither connects nor listens after the takeover. The last active
+    /// controller gets no time for that if the quorum has noticed its end, too.
+    async fn is_confirmed(&self, id: BrokerId, epoch: i64, endpoints: &[Endpoint]) -> bool {
+        let search = SEARCH.saturating_sub(self.active_for().unwrap_or_default());
+        if !search.is_zero()
+            && !self.has_left_quorum(id)
+            && within(search, any_accepts(&*self.transport, endpoints)).await.is_some()
+        {
+            return false;
+        }
+        matches!(self.contact(id, epoch, Duration::ZERO), Contact::Ended { .. })
+    }
+
+    /// For how long this node has been the active controller.
+    fn active_for(&self) -> Option<Duration> {
+        self.active_since.borrow().map(|since| self.clock.monotonic().saturating_sub(since))
+    }
+
+    fn has_left_quorum(&self, id: BrokerId) -> bool {
+        self.controller.raft().is_some_and(|raft| raft.has_ended(id))
+    }
+
+    /// The state of a broker's own connections. Its silence counts up to `max_silence`.
+    fn contact(&self, id: BrokerId, epoch: i64, max_silence: Duration) -> Contact {
+        let heartbeats = &self.heartbeats;
+        // The connection for the metadata log may be that of the next process.
+        let is_fetching =
+            heartbeats.is_fetch_connected(id) && !self.successors.is_contested(id, epoch);
+        if is_fetching || heartbeats.is_heartbeat_connected(id) {
+            Contact::Connected
+        } else if !heartbeats.is_any_connected() && self.expects_others(id) {
+            Contact::Isolated
+        } else {
+            Contact::Ended { silence: self.silence(id).min(max_silence) }
+        }
+    }
+
+    /// True if this node leads the quorum, and nodes other than `id` should be connected to it.
+    fn expects_others(&self, id: BrokerId) -> bool {
+        let (image, Some(quorum)) = (self.controller.image(), self.controller.quorum()) else {
+            return false;
         };
-        Detector::new(Arc::clone(&self.transport), silence).ended(endpoints.to_vec(), false).await
+        let voters = quorum.voters.iter().map(|(_, voter)| voter.key.id);
+        let mut nodes = voters.chain(image.unfenced_brokers().map(|broker| broker.id));
+        self.active_for().is_some() && nodes.any(|node| node != id && node != quorum.leader)
     }
 
     /// The last active controller was often a broker, too, and the quorum has noticed its end. That
@@ -162,16 +213,15 @@ impl Watcher {
     async fn ended_as_controller(
         self: &Arc<Self>,
         id: BrokerId,
+        epoch: i64,
         endpoints: &[Endpoint],
         activity: &mut Activity,
     ) -> Evidence {
         while activity.changed().await.is_ok() {
-            if activity.borrow().is_some()
-                && self.controller.raft().is_some_and(|raft| raft.has_ended(id))
-            {
+            if activity.borrow().is_some() && self.has_left_quorum(id) {
                 let watcher = Arc::clone(self);
-                let detector =
-                    Detector::new(Arc::clone(&self.transport), move || watcher.silence(id));
+                let contact = move || watcher.contact(id, epoch, Duration::MAX);
+                let detector = Detector::new(Arc::clone(&self.transport), contact);
                 if let Some(evidence) =
                     within(TAKEOVER, detector.ended(endpoints.to_vec(), true)).await
                 {
@@ -194,12 +244,26 @@ impl Watcher {
             let transport = &*self.transport;
             if lead_to(transport, &telling, peer).await
                 && refuse(transport, &telling).await
-                && self.controller.fence_replaced_broker(id, epoch).await.is_ok()
+                && self.fence_replaced(id, epoch).await
             {
                 return info!(
                     "Fenced broker {id}: another process has its directories and address"
                 );
             }
+        }
+    }
+
+    /// A broker that has sent heartbeats here must have closed their connection. For the others, the
+    /// controller chooses the order.
+    async fn fence_replaced(&self, id: BrokerId, epoch: i64) -> bool {
+        let since = *self.active_since.borrow();
+        let was_heard = self.heartbeats.get(id).zip(since).is_some_and(|(at, since)| at >= since);
+        if self.heartbeats.is_heartbeat_connected(id) {
+            false
+        } else if was_heard {
+            self.controller.fence_broker(id, epoch).await.is_ok()
+        } else {
+            self.controller.fence_replaced_broker(id, epoch).await.is_ok()
         }
     }
 

@@ -4,6 +4,7 @@ use std::io::ErrorKind;
 
 use bytes::Bytes;
 
+use super::detector::Contact::{Connected, Ended, Isolated};
 use super::detector::Evidence::{self, Refused, Silent};
 use super::*;
 use crate::cluster::SecurityProtocol;
@@ -67,23 +68,76 @@ fn endpoint(listener: &str, host: &str, port: u16) -> Endpoint {
     Endpoint { listener: listener.into(), host: host.into(), port, security_protocol }
 }
 
-/// The alarm within `millis` for a broker that sends a request every 500 ms before `silent_from`.
-async fn alarm(millis: u64, is_lost: bool, silent_from: u64, ports: &[Script]) -> Option<Evidence> {
+/// The alarm within `millis` for a broker that sends a request every 500 ms before `ends`, when its
+/// own connections end.
+async fn alarm(millis: u64, is_lost: bool, ends: u64, ports: &[Script]) -> Option<Evidence> {
+    let contact = move |now| {
+        let last = (0..ends).step_by(500).last();
+        let silence = |last| Duration::from_millis(now - last);
+        if now < ends { Connected } else { Ended { silence: last.map_or(Duration::MAX, silence) } }
+    };
+    alarm_with(millis, is_lost, contact, ports).await
+}
+
+/// `contact` gets the millisecond.
+async fn alarm_with(
+    millis: u64,
+    is_lost: bool,
+    contact: impl Fn(u64) -> Contact + Send + Sync + 'static,
+    ports: &[Script],
+) -> Option<Evidence> {
     let clock = TimerClock::starting_at(Timestamp(0));
-    let detector = Detector::new(Arc::new(Host(ports.to_vec(), clock.clone())), move || {
-        let now = clock.monotonic().as_millis() as u64;
-        let last = (0..silent_from.min(now + 1)).step_by(500).last();
-        last.map_or(Duration::MAX, |last| Duration::from_millis(now - last))
-    });
+    let host = Arc::new(Host(ports.to_vec(), clock.clone()));
+    let detector = Detector::new(host, move || contact(clock.monotonic().as_millis() as u64));
     let endpoints = (0..ports.len() as u16).map(|port| endpoint("L", "host", port)).collect();
     within(Duration::from_millis(millis), detector.ended(endpoints, is_lost)).await
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_broker_whose_own_connections_are_open_raises_no_alarm() {
+    let cases: [Script; 4] = [
+        &[(0, Listens), (100, Refuses), (1100, Listens)],
+        &[(0, Listens), (100, Refuses)],
+        &[(0, Listens), (100, Hangs)],
+        &[(0, Listens), (100, Unresolved)],
+    ];
+    for port in cases {
+        assert_eq!(alarm_with(NEVER, false, |_| Connected, &[port]).await, None, "{port:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_broker_has_time_to_replace_connections_that_were_reset() {
+    let reset = Ended { silence: Duration::ZERO };
+    let contact = move |now| if (100..150).contains(&now) { reset } else { Connected };
+    assert_eq!(alarm_with(NEVER, false, contact, &[&[(0, Listens), (100, Refuses)]]).await, None);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_controller_that_was_isolated_blames_no_broker() {
+    let contact = |now| match now {
+        100..1100 => Isolated,
+        // Another node has returned first.
+        1100..1500 => Ended { silence: Duration::from_millis(now - 100) },
+        _ => Connected,
+    };
+    let cases: [Script; 2] =
+        [&[(0, Listens), (100, Refuses), (1500, Listens)], &[(0, Listens), (100, Hangs)]];
+    for port in cases {
+        assert_eq!(alarm_with(NEVER, false, contact, &[port]).await, None, "{port:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_broker_that_ends_while_its_proxy_restarts_is_noticed() {
+    assert_eq!(alarm(700, false, 600, &[&[(0, Listens), (100, Refuses)]]).await, Some(Refused));
 }
 
 /// The controller sees that a broker is unfenced before the broker listens.
 #[tokio::test(start_paused = true)]
 async fn a_broker_that_ends_soon_after_its_start_is_noticed() {
     let port = &[(0, Refuses), (20, Listens), (60, Closes), (65, Refuses)];
-    assert_eq!(alarm(100, false, 60, &[port]).await, Some(Refused));
+    assert_eq!(alarm(140, false, 60, &[port]).await, Some(Refused));
 }
 
 #[tokio::test(start_paused = true)]
@@ -106,7 +160,7 @@ async fn a_dns_outage_raises_no_alarm() {
     assert_eq!(alarm(NEVER, false, 13_000, &[port]).await, None, "a later pause has its session");
     assert_eq!(alarm(NEVER, true, NEVER, &[&[(0, Unresolved)]]).await, None);
     let ends_later = &[(0, Listens), (100, Unresolved), (5000, Listens), (9000, Refuses)];
-    assert_eq!(alarm(9050, false, 9000, &[ends_later]).await, Some(Refused));
+    assert_eq!(alarm(9070, false, 9000, &[ends_later]).await, Some(Refused));
 }
 
 #[tokio::test(start_paused = true)]
@@ -118,7 +172,7 @@ async fn a_container_that_vanishes_is_noticed_within_a_second() {
 
 #[tokio::test(start_paused = true)]
 async fn a_new_controller_checks_what_the_quorum_has_noticed() {
-    assert_eq!(alarm(50, true, 0, &[&[(0, Refuses)]]).await, Some(Refused));
+    assert_eq!(alarm(70, true, 0, &[&[(0, Refuses)]]).await, Some(Refused));
     assert_eq!(alarm(300, true, 0, &[&[(0, Unresolved)]]).await, Some(Silent));
     assert_eq!(alarm(NEVER, true, 0, &[&[(0, Listens)]]).await, None);
     assert_eq!(alarm(NEVER, true, NEVER, &[&[(0, Refuses)], &[(0, Unresolved)]]).await, None);
@@ -128,7 +182,7 @@ async fn a_new_controller_checks_what_the_quorum_has_noticed() {
 async fn one_listener_that_can_be_reached_is_enough() {
     let ends: Script = &[(0, Listens), (5000, Refuses)];
     for first in [ends, &[(0, Refuses)], &[(0, Unresolved)], &[(0, Hangs)]] {
-        assert_eq!(alarm(5050, false, 5000, &[first, ends]).await, Some(Refused));
+        assert_eq!(alarm(5070, false, 5000, &[first, ends]).await, Some(Refused));
     }
     let another_process = &[(0, Listens)];
     assert_eq!(alarm(6000, false, 5000, &[another_process, ends]).await, Some(Silent));

@@ -103,7 +103,8 @@ pub struct Process {
     standing: Arc<Mutex<Standing>>,
     /// Requests in progress.
     requests: Arc<Mutex<JoinSet<()>>>,
-    /// Connections with share sessions, which end with them. Others need no identity.
+    /// Connections whose end the node notices: those with share sessions, heartbeats of brokers or
+    /// fetches of the metadata log. Others need no identity.
     connections: Mutex<BTreeMap<u64, Arc<ConnectionInfo>>>,
     paused_until: Option<Duration>,
     pub timeline: Timeline,
@@ -143,7 +144,10 @@ impl Process {
         let kind =
             if port == BROKER_PORT { ListenerKind::Broker } else { ListenerKind::Controller };
         let api = Api::from_key(i16::from_be_bytes([frame[0], frame[1]]));
-        let info = if matches!(api, Some(Api::ShareFetch | Api::ShareAcknowledge)) {
+        let is_metadata_fetch = port == CONTROLLER_PORT && api == Some(Api::Fetch);
+        let info = if is_metadata_fetch
+            || matches!(api, Some(Api::ShareFetch | Api::ShareAcknowledge | Api::BrokerHeartbeat))
+        {
             self.connections.lock().entry(link).or_insert_with(|| info(kind, link as u16)).clone()
         } else if api == Some(Api::BrokerRegistration) {
             info_of(kind, (address(envelope.from.0), 1).into())
@@ -155,7 +159,12 @@ impl Process {
         let _runtime = self.timeline.runtime.enter();
         let mut requests = self.requests.lock();
         requests.spawn(async move {
-            let answer = answer(parts, info, frame).await;
+            let answer = tokio::select! {
+                biased;
+                answer = answer(parts, info, frame) => answer,
+                // A server gives up a waiting request when its connection ends.
+                () = network.closed(link), if is_metadata_fetch => None,
+            };
             if let (Some(Api::ShareFetch), Some(response)) = (api, &answer) {
                 network.note_share_fetch(response.clone());
             }

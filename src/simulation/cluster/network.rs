@@ -111,6 +111,10 @@ struct State {
     lookups_fail: BTreeMap<i32, Duration>,
     /// A computer whose firewall rejects the connections of all others.
     rejecting: Option<i32>,
+    /// Ports of computers that refuse connections before that time.
+    refusing: BTreeMap<(i32, u16), Duration>,
+    /// The port to which each of `links` leads.
+    ports: BTreeMap<u64, u16>,
     counter: u64,
     /// Directions in which nothing arrives before that time.
     cuts: BTreeMap<(i32, i32), Duration>,
@@ -143,6 +147,8 @@ impl Network {
             names: BTreeMap::new(),
             lookups_fail: BTreeMap::new(),
             rejecting: None,
+            refusing: BTreeMap::new(),
+            ports: BTreeMap::new(),
             counter: 0,
             cuts: BTreeMap::new(),
             latency: 5,
@@ -191,6 +197,19 @@ impl Network {
         self.state.lock().rejecting = Some(host);
     }
 
+    /// Resets the connections to a port and refuses new ones until then, as a proxy that restarts.
+    pub fn restart_proxy(&self, host: i32, port: u16, until: Duration) {
+        let mut state = self.state.lock();
+        state.refusing.insert((host, port), until);
+        let to = |link| state.calls.get(&link).and_then(|call| call.to).map(|to| to.0);
+        let links =
+            state.ports.iter().filter(|(link, it)| (to(**link), **it) == (Some(host), port));
+        for link in links.map(|(link, _)| *link).collect::<Vec<_>>() {
+            state.links.insert(link, Link::Closed);
+            state.reset(link);
+        }
+    }
+
     /// Servers close the connections that were not used for this time.
     pub fn close_idle(&self, time: Duration) {
         self.state.lock().close_idle(time);
@@ -211,6 +230,13 @@ impl Network {
     /// Whether both ends keep a connection.
     pub fn is_open(&self, link: u64) -> bool {
         self.state.lock().links.get(&link).is_some_and(|link| *link != Link::Closed)
+    }
+
+    /// Waits until one end has closed a connection.
+    pub async fn closed(&self, link: u64) {
+        while self.is_open(link) {
+            sleep(Duration::from_millis(10)).await;
+        }
     }
 
     pub fn note_share_fetch(&self, response: Bytes) {
@@ -352,7 +378,8 @@ impl Transport for Socket {
             let to = resolved?;
             let connecting = {
                 let mut state = network.state.lock();
-                if state.rejecting == Some(to) {
+                let is_refusing = state.refusing.get(&(to, port)).is_some_and(|it| state.now < *it);
+                if is_refusing || state.rejecting == Some(to) {
                     return Err(ErrorKind::ConnectionRefused.into());
                 }
                 let (call, connecting) = state.call(from, None);
@@ -385,6 +412,7 @@ impl Connection {
         let mut state = network.state.lock();
         let ((link, closing), now) = (state.call(from, Some(to)), state.now);
         state.links.insert(link, Link::IdleSince(now));
+        state.ports.insert(link, port);
         if state.ended.get(&to.0).is_some_and(|life| *life >= to.1) {
             state.reset(link);
         }
@@ -397,6 +425,7 @@ impl Drop for Connection {
     fn drop(&mut self) {
         let mut state = self.network.state.lock();
         state.links.remove(&self.link);
+        state.ports.remove(&self.link);
         state.calls.remove(&self.link);
     }
 }

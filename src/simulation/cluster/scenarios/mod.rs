@@ -1,6 +1,7 @@
 //! Single events in a simulated cluster that is otherwise undisturbed.
 
 mod lost_replicas;
+mod proxies;
 mod replicas;
 mod throttles;
 mod waits;

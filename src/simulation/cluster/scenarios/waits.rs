@@ -24,7 +24,7 @@ impl World {
         Self::deploy(seed, Deployment { nodes, ..Deployment::small(Planted::Nothing) })
     }
 
-    fn healthy(seed: u64, nodes: i32) -> Self {
+    pub(super) fn healthy(seed: u64, nodes: i32) -> Self {
         let mut world = Self::formatted(seed, nodes);
         world.start_nodes();
         world.wait_until(Self::check_health);
