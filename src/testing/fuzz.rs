@@ -21,8 +21,9 @@ pub fn fuzz(cases: u64, corpus: &[Vec<u8>], mut check: impl FnMut(&[u8])) {
     }
 }
 
-/// Runs a test with the seeds below `usual` and reports those that failed. `SEEDS=5000` runs so
-/// many, `SEEDS=5000..6000` those after them, `SEED=17` only that one, with its log.
+/// Runs a test with the seeds below `usual` and lists those that failed, with their reasons.
+/// `SEEDS=5000` runs so many, `SEEDS=5000..6000` those after them, `SEED=17` only that one, with
+/// its log.
 pub fn each_seed(usual: u64, mut run: impl FnMut(u64)) {
     let number = |text: &str| text.parse::<u64>().unwrap();
     let all = match (std::env::var("SEED"), std::env::var("SEEDS")) {
@@ -36,11 +37,19 @@ pub fn each_seed(usual: u64, mut run: impl FnMut(u64)) {
         },
         _ => 0..usual,
     };
-    let fails = |seed: &u64| catch_unwind(AssertUnwindSafe(|| run(*seed))).is_err();
-    let failed: Vec<u64> = all.filter(fails).collect();
+    let (mut failed, mut reasons) = (Vec::new(), String::new());
+    for seed in all {
+        let Err(panic) = catch_unwind(AssertUnwindSafe(|| run(seed))) else { continue };
+        let text = panic.downcast_ref::<String>().map(String::as_str);
+        let text = text.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or_default();
+        let text = text.split_whitespace().collect::<Vec<_>>().join(" ");
+        reasons += &format!("\nseed {seed}: {text:.300}");
+        failed.push(seed);
+    }
     let name = std::thread::current().name().unwrap_or_default().to_owned();
     let command = failed.first().map(|seed| format!("SEED={seed} cargo test --lib {name}"));
-    assert!(failed.is_empty(), "failed with seeds {failed:?}; {}", command.unwrap_or_default());
+    let command = command.unwrap_or_default();
+    assert!(failed.is_empty(), "failed with seeds {failed:?}; {command}{reasons}");
 }
 
 /// Runs the present test in another process, which must come to the same trace. There, this prints

@@ -28,6 +28,7 @@ use crate::protocol::messages::delete_topics_request::DeleteTopicsRequest;
 use crate::protocol::messages::delete_topics_response::DeleteTopicsResponse;
 use crate::protocol::messages::elect_leaders_request::ElectLeadersRequest;
 use crate::protocol::messages::elect_leaders_response::ElectLeadersResponse;
+use crate::protocol::messages::end_txn_response::EndTxnResponse;
 use crate::protocol::messages::produce_response::ProduceResponse;
 use crate::protocol::messages::txn_offset_commit_response::TxnOffsetCommitResponse;
 use crate::simulation::clients::{GROUP, PARTITIONS, Surroundings, committed};
@@ -173,6 +174,11 @@ impl Brokers {
             let response: TxnOffsetCommitResponse = decode(1, version, answer.clone());
             let error = response.topics[0].partitions[0].error_code;
             return (error != ErrorCode::InvalidProducerIdMapping.code()).then_some(answer);
+        }
+        // And a replaced transaction coordinator does not know the newer epochs of a producer.
+        if key == Api::EndTxn.key() && leader != Some(BrokerId(node)) {
+            let response: EndTxnResponse = decode(1, version, answer.clone());
+            return (response.error_code != ErrorCode::ProducerFenced.code()).then_some(answer);
         }
         Some(answer)
     }
