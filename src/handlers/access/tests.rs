@@ -520,6 +520,22 @@ fn fetch_reads_only_allowed_topics() {
 }
 
 #[test]
+fn brokers_compare_and_repair_replicas_without_rights_on_topics() {
+    let node = Secured::start();
+    node.append();
+    let fetch = requests::Fetch { replica_id: -2, ..node.fetch() };
+    let mut list = request!(ListOffsets, replica_id: -2);
+    add(&mut list.topics).name = "t".into();
+    add(&mut list.topics[0].partitions).timestamp = -1;
+    assert_eq!(errors(&node.call(12, &fetch)), [TOPIC_DENIED; 2]);
+    assert_eq!(errors(&node.call(7, &list)), [TOPIC_DENIED]);
+    node.grant_only(&[cluster(ClusterAction)]);
+    assert_eq!(node.fetched(12, &fetch), [("t", 0, true), ("u", 0, true)]);
+    assert_eq!(node.call(7, &list).topics[0].partitions[0].offset, 1);
+    assert_eq!(errors(&node.call(12, &node.fetch())), [TOPIC_DENIED; 2], "not as a consumer");
+}
+
+#[test]
 fn share_groups_fetch_and_acknowledge_only_allowed_topics() {
     let node = Secured::start();
     node.grant_only(&[group(Read), topic(Describe, "t")]);

@@ -54,7 +54,10 @@ pub async fn handle(
     // A topic without partitions is left out of the response.
     for topic in asked.iter().filter(|topic| !topic.partitions.is_empty()) {
         let mut partitions = Vec::with_capacity(topic.partitions.len());
-        let authorized = context.authorize_topic(Operation::Describe, &topic.name);
+        let authorized = match request.replica_id {
+            DEBUGGER => context.authorize_broker_or_topic(Operation::Describe, &topic.name),
+            _ => context.authorize_topic(Operation::Describe, &topic.name),
+        };
         for part in &topic.partitions {
             let is_repeated = named.is_repeated(&(topic.name.clone(), part.partition_index));
             let found = match authorized {

@@ -15,10 +15,12 @@ mod throttling;
 use std::time::Duration;
 
 pub use self::answer::region;
+use self::list_offsets::DEBUGGER;
 use super::RequestContext;
 use super::fetch::read::{ReadResult, read_pending, settle};
 use super::quorum::fetch_metadata;
 use super::quotas::Meter;
+use crate::broker::authorizer::Operation;
 use crate::broker::fetch_sessions::session::{FINAL_EPOCH, NO_SESSION};
 use crate::broker::fetch_sessions::{Kind, Shared};
 use crate::config::ignored::RACK_AWARE;
@@ -45,6 +47,9 @@ const CONSUMER: i32 = -1;
 /// The parameters of the request.
 #[derive(Clone, Debug)]
 pub struct Params {
+    /// The right of brokers counts instead of the right to read: for a follower, and for a broker that
+    /// compares or repairs replicas.
+    is_of_broker: bool,
     /// Who reads, and up to which offset.
     pub reader: Reader,
     /// Maximum number of bytes of records in the response.
@@ -180,7 +185,10 @@ impl Params {
         let quota_max = meter.map_or(i32::MAX, Meter::max_fetch_bytes);
         let max_bytes = request.max_bytes.min(broker_max).min(quota_max).max(0);
         let wait = Duration::from_millis(u64::try_from(request.max_wait_ms).unwrap_or(0));
+        let is_of_broker = follower.is_some()
+            || replica == DEBUGGER && context.is_allowed_cluster_wide(Operation::ClusterAction);
         Self {
+            is_of_broker,
             reader: Reader { isolation, leader_only: follower.is_some() || old_consumer, follower },
             max_bytes: usize::try_from(max_bytes).unwrap_or(0),
             min_bytes: usize::try_from(request.min_bytes.min(max_bytes)).unwrap_or(0),

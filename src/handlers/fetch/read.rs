@@ -83,7 +83,7 @@ pub fn read_pending(
 
 /// Makes the idle partitions pending that the client may not read, so that it gets their errors.
 fn mark_denied(fetch: &mut FetchContext, context: &RequestContext<'_>, params: &Params) {
-    let is_follower = params.reader.follower.is_some();
+    let is_follower = params.is_of_broker;
     // A follower has one right for all of its partitions, which can be very many.
     if is_follower && context.is_allowed_cluster_wide(Operation::ClusterAction) {
         return;
@@ -109,8 +109,7 @@ fn read_partition(
     misses: &mut CacheMisses,
 ) -> Result<PartitionRead, ErrorCode> {
     let entry = fetch.session.entry_mut(slot).ok_or(ErrorCode::UnknownServerError)?;
-    let authorized =
-        context.authorize_fetch(params.reader.follower.is_some(), &entry.key, &entry.state)?;
+    let authorized = context.authorize_fetch(params.is_of_broker, &entry.key, &entry.state)?;
     let wanted = entry.wanted;
     let own = usize::try_from(wanted.max_bytes).unwrap_or(0);
     let max_bytes = params.max_bytes.saturating_sub(so_far.bytes).min(own);
