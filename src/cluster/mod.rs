@@ -7,7 +7,6 @@
 mod broker;
 mod delta;
 pub mod features;
-pub mod incarnation;
 pub mod map;
 pub mod records;
 mod replay;

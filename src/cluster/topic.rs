@@ -61,10 +61,20 @@ impl PartitionRegistration {
         self.directory_of(broker) == Some(super::directory::LOST)
     }
 
-    /// True if the replica on this broker is lost, and no other one leads or can be elected.
+    /// True if there is no leader, and the replica on this broker would be a candidate if it were not
+    /// lost.
     pub fn waits_for_lost(&self, broker: BrokerId) -> bool {
         let mut candidates = self.isr.iter().chain(&self.elr).chain(&self.last_known_elr);
-        self.leader.is_none() && self.is_lost(broker) && candidates.all(|id| *id == broker)
+        self.leader.is_none() && self.is_lost(broker) && candidates.any(|id| *id == broker)
+    }
+
+    /// True if the replica on a broker that has just registered can be elected, although it is not
+    /// known to be complete. `is_clean` if the broker's previous process has stopped cleanly.
+    pub fn may_lead_unchecked(&self, broker: BrokerId, is_clean: bool) -> bool {
+        if self.isr.contains(&broker) || self.elr.contains(&broker) {
+            return !is_clean;
+        }
+        self.last_known_elr.contains(&broker)
     }
 
     /// The directory of a broker's replica; `None` if it has no replica.

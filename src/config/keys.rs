@@ -269,6 +269,7 @@ keys! {
     OTTLA_HTTP_VIEW_WRITE_ENABLE: bool = "ottla.http.view.write.enable",
     OTTLA_MAX_BROKER_PARTITIONS: i32 = "ottla.max.broker.partitions",
     OTTLA_MAX_PARTITIONS: i32 = "ottla.max.partitions",
+    OTTLA_UNCLEAN_RECOVERY_TIMEOUT_MS: i64 = "ottla.unclean.recovery.timeout.ms",
     PRINCIPAL_BUILDER_CLASS: String = "principal.builder.class",
     PROCESS_ROLES: Vec<String> = "process.roles",
     PRODUCER_ID_EXPIRATION_CHECK_INTERVAL_MS: i32 = "producer.id.expiration.check.interval.ms",

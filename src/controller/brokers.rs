@@ -16,8 +16,7 @@ use super::partitions::Cause;
 use super::sessions::Successor;
 use crate::cluster::records::{MetadataRecord, level};
 use crate::cluster::{
-    BrokerRegistration, ControllerRegistration, METADATA_VERSION, VersionRange, directory,
-    features, incarnation,
+    BrokerRegistration, ControllerRegistration, METADATA_VERSION, VersionRange, directory, features,
 };
 use crate::protocol::ErrorCode;
 use crate::protocol::messages::{
@@ -118,17 +117,7 @@ impl ControllerMachine {
         let is_local = self.options.local_broker == Some(request.incarnation_id);
         // Only the registered process can have written this epoch, after it has closed its logs.
         let is_clean = request.previous_epoch == known.epoch;
-        let has_logs = known.directories.is_empty()
-            || known.directories.iter().any(|directory| request.directories.contains(directory));
-        let successor = if is_clean {
-            Successor::AfterCleanStop
-        } else if !has_logs {
-            Successor::WithoutLogs
-        } else if incarnation::is_same_boot(known.incarnation_id, request.incarnation_id) {
-            Successor::AfterKill
-        } else {
-            Successor::Unsure
-        };
+        let successor = if is_clean { Successor::AfterCleanStop } else { Successor::AfterCrash };
         self.sessions.note_successor(request.id, successor);
         let text = if self.sessions.waits_for_others(request.id) {
             "The controller first waits for brokers that it has not heard from since its election."

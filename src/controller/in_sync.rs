@@ -1,7 +1,7 @@
 //! Changes of in-sync replicas that partition leaders request (KIP-497). `[P]`
 //!
-//! Unlike in Kafka, a last leader that has lost its log can use the same request to name its
-//! successor: see `node/lost_replicas/`.
+//! Unlike in Kafka, a replica of a partition without a leader can use the same request to name the
+//! one with the most complete log: see `node/lost_replicas/`.
 
 use super::command::{AlterPartition, AlteredPartition, Answer, ApiError};
 use super::machine::{ControllerMachine, Written};
@@ -41,7 +41,11 @@ impl ControllerMachine {
         let topic = topic.ok_or_else(|| refused(ErrorCode::UnknownTopicId))?;
         let partition = topic.partition(wanted.partition);
         let partition = partition.ok_or_else(|| refused(ErrorCode::UnknownTopicOrPartition))?;
-        if partition.waits_for_lost(leader) && wanted.recovery == LeaderRecoveryState::Recovering {
+        let names_successor = partition.leader.is_none()
+            && partition.replicas.contains(&leader)
+            && wanted.leader_epoch == partition.leader_epoch
+            && wanted.recovery == LeaderRecoveryState::Recovering;
+        if names_successor {
             records.push(self.elect_successor(topic, partition, wanted).map_err(refused)?);
             return Err(refused(ErrorCode::NewLeaderElected));
         }

@@ -4,24 +4,21 @@
 //! unfenced broker, because it does not know when it sent its last heartbeat.
 //!
 //! After a restart of the whole cluster all of these sessions belong to processes that have ended.
-//! The replica that leaves the ISR last is the next leader, so they end in the order of [`Successor`].
+//! They end in the order of [`Successor`], so that a broker that has stopped cleanly leaves the ISR last
+//! and leads without the others. The order only saves time: any other replica has the logs compared.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::types::{BrokerId, Offset};
 
-/// What is known of the next process of a broker, from the worst leader to the best.
+/// What is known of the next process of a broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Successor {
-    /// It has none of the broker's log directories.
-    WithoutLogs,
-    /// Its computer may have restarted, and lost what was not synced.
-    Unsure,
-    /// None has tried to register. The broker may be alive, and have the only complete logs.
+    /// It may have lost records.
+    AfterCrash,
+    /// None has tried to register. The broker may be alive.
     Missing,
-    /// Only the process has ended, so its writes are there.
-    AfterKill,
     AfterCleanStop,
 }
 

@@ -21,12 +21,11 @@ use super::follower::Follower;
 use super::lifecycle::{BrokerState, LifecycleHandle, Registered, Request};
 use super::storage::{self, Platform};
 use super::{
-    StartError, added_directories, broker_watch, follow, moves, parts, quorum, register,
-    replication, topics_at_start,
+    StartError, added_directories, broker_watch, follow, lost_replicas, moves, parts, quorum,
+    register, replication, topics_at_start,
 };
 use crate::broker::BrokerParts;
 use crate::cluster::ClusterImage;
-use crate::cluster::incarnation;
 use crate::config::listeners::Endpoint;
 use crate::config::{Config, RuntimeConfig, keys};
 use crate::controller::ControllerCloser;
@@ -64,8 +63,7 @@ impl Core {
     ) -> Result<Self, StartError> {
         let authorizer = authorizer::check_settings(&config)?;
         let settings = RuntimeConfig::new(config);
-        let directories: Vec<_> = store.online().map(|directory| directory.id()).collect();
-        let process = incarnation::id(platform.random.uuid(), platform.boot_id, &directories);
+        let process = platform.random.uuid();
         let (controller, serving, quorum) =
             quorum::start(&settings, &store, endpoints, process, platform, control.clone())?;
         let failure = Failure::new();
@@ -123,7 +121,7 @@ impl Core {
         }
         if !wanted.node().is_broker {
             self.load_acls_later();
-            let follower = follow(parts, platform, admissions, failure, control)?;
+            let follower = follow(parts, None, platform, admissions, failure, control)?;
             return Ok(Membership { lifecycle: None, follower, background: None, cleaner: None });
         }
         let timeout = wanted.millis(keys::INITIAL_BROKER_REGISTRATION_TIMEOUT_MS);
@@ -140,7 +138,8 @@ impl Core {
         let image = within(timeout, self.image_with_registration()).await;
         let image = image.ok_or(StartError::StaysFenced)??;
         storage::load(store, &wanted, &image)?;
-        let follower = follow(parts, platform, admissions, failure, control)?;
+        let marked = lost_replicas::start(parts, registered.is_clean, control);
+        let follower = follow(parts, Some(marked), platform, admissions, failure, control)?;
         match self.become_active(registered, &wanted, &follower.applied, clients, platform).await {
             Ok((lifecycle, background, cleaner)) => {
                 let (lifecycle, background) = (Some(lifecycle), Some(background));

@@ -187,9 +187,13 @@ pub async fn register(
     let deadline = || if controller.is_active() { timeout + intervals.session } else { timeout };
     let node = registration.id;
     let (mut pause, mut images) = (FIRST_PAUSE, controller.watch());
-    let mut reported = None;
+    let (mut reported, mut stored_epoch) = (None, None);
     let epoch = loop {
-        let unfenced = controller.image().unfenced_brokers().count();
+        let image = controller.image();
+        let unfenced = image.unfenced_brokers().count();
+        // An attempt whose response was lost can have registered this process.
+        let stored = image.broker(node).filter(|it| it.incarnation_id != parts.incarnation_id);
+        stored_epoch = stored.map(|stored| stored.epoch).or(stored_epoch);
         match controller.register_broker(registration.clone()).await {
             Ok(epoch) => break epoch,
             Err(error) if clock.monotonic() >= deadline() => return Err(error.to_string()),
@@ -204,7 +208,8 @@ pub async fn register(
         pause = (pause * 2).min(LONGEST_PAUSE);
     };
     info!("[BrokerLifecycleManager id={node}] Registered broker {node} with epoch {epoch}");
-    Ok(Registered { registration, epoch, intervals })
+    let is_clean = stored_epoch == Some(registration.previous_epoch);
+    Ok(Registered { registration, epoch, intervals, is_clean })
 }
 
 /// A registration that the controller has accepted.
@@ -212,6 +217,9 @@ pub struct Registered {
     registration: RegisterBroker,
     epoch: i64,
     intervals: Intervals,
+    /// The last registered process has closed these logs. An older copy of a volume can have the
+    /// marker of a clean stop, too, but with an older epoch.
+    pub is_clean: bool,
 }
 
 impl Registered {
@@ -223,7 +231,7 @@ impl Registered {
         applied: watch::Receiver<Offset>,
         failed: watch::Receiver<Vec<DirectoryId>>,
     ) -> (Lifecycle, LifecycleHandle) {
-        let Self { registration, epoch, intervals } = self;
+        let Self { registration, epoch, intervals, .. } = self;
         let (controller, store) = (parts.controller.clone(), Arc::clone(&parts.log_store));
         let node = registration.id;
         let (wish_sender, request) = watch::channel(Request::Fence);

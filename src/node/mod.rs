@@ -272,7 +272,6 @@ fn system_platform() -> Platform {
         disk: RealDisk::shared(),
         clock: SystemClock::shared(),
         random: Random::from_system(),
-        boot_id: crate::sys::os::boot_id(),
         descriptors: descriptors::raise_limit_if_low(),
         transport: Arc::new(Tcp),
         secure: SecureTransports::default(),
@@ -512,6 +511,7 @@ fn serve(listeners: Vec<Listener>, shared: &Arc<Shared>) -> Result<Vec<Serving>,
 
 fn follow(
     parts: &Arc<BrokerParts>,
+    ready: Option<tokio::sync::oneshot::Receiver<()>>,
     platform: &Platform,
     admissions: &Arc<Admissions>,
     failure: &Failure,
@@ -531,7 +531,6 @@ fn follow(
     cordon(parts);
     let mut ignored = IgnoredMetadata::default();
     let descriptors = platform.descriptors;
-    let ready = is_broker.then(|| lost_replicas::start(parts, &platform.to_brokers(), control));
     let apply = move |delta: &ClusterDelta, image: &ClusterImage| {
         if image.broker(node).is_some() && !is_registered(image) {
             // This process would lead and acknowledge records in the name of the other one.

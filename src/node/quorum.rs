@@ -271,7 +271,6 @@ mod tests {
             disk: MemoryDisk::new().shared(),
             clock: ManualClock::starting_at(Timestamp(0)),
             random: Random::from_seed(1),
-            boot_id: None,
             descriptors: 100,
             transport: Arc::new(Tcp),
             secure: Default::default(),

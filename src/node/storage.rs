@@ -37,8 +37,6 @@ pub struct Platform {
     pub clock: Arc<dyn Clock>,
     /// Random numbers.
     pub random: Random,
-    /// Changes when the computer restarts.
-    pub boot_id: Option<uuid::Uuid>,
     /// Maximum number of open files and connections.
     pub descriptors: usize,
     /// Connections to other nodes, without TLS and SASL.

@@ -480,11 +480,16 @@ impl Partition {
         state.check_readable(question.current_leader_epoch, question.leader_only)?;
         if question.spec == OffsetSpec::Latest {
             let (end, lags) = state.end_for(question);
+            let epoch = match state.role {
+                // Only a debugger gets here. Brokers compare logs by this: `node/lost_replicas/`.
+                Role::Follower => {
+                    state.log.epochs().latest().map_or(LeaderEpoch::NONE, |it| it.epoch)
+                }
+                _ => state.leader_epoch,
+            };
             return match lags {
                 true => Err(LookupError::OffsetNotAvailable),
-                false => {
-                    Ok(OffsetFor::Known(Some(TimestampAndOffset::at(end, state.leader_epoch))))
-                }
+                false => Ok(OffsetFor::Known(Some(TimestampAndOffset::at(end, epoch)))),
             };
         }
         match state.log.offset_for(question.spec, on_miss).map_err(PartitionError::from)? {

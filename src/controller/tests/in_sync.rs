@@ -266,20 +266,21 @@ fn with_lost_leader() -> Rig {
 }
 
 #[test]
-fn only_a_last_leader_that_has_lost_its_log_names_a_successor() {
+fn a_replica_of_a_partition_without_a_leader_names_the_next_one() {
     let mut rig = with_lost_leader();
     let named = AlterPartition { recovery: LeaderRecoveryState::Recovering, ..rig.change(&[3]) };
     assert_eq!(rig.alter(1, named.clone()), Err(ErrorCode::IneligibleReplica), "fenced");
     for id in [2, 3] {
         rig.beat(id, rig.epoch(id), |beat| beat.metadata_offset = Offset(1000));
     }
-    assert_eq!(rig.alter(3, named.clone()), Err(ErrorCode::InvalidRequest));
+    assert_eq!(rig.alter(4, named.clone()), Err(ErrorCode::InvalidRequest), "not a replica");
     let restarted = AlterPartition { isr: vec![(BrokerId(3), 0)], ..named.clone() };
     assert_eq!(rig.alter(1, restarted), Err(ErrorCode::IneligibleReplica));
     let outdated = AlterPartition { partition_epoch: 0, ..named.clone() };
     assert_eq!(rig.alter(1, outdated), Err(ErrorCode::InvalidUpdateVersion));
-    assert_eq!(rig.alter(1, named), Err(ErrorCode::NewLeaderElected));
+    assert_eq!(rig.alter(2, named.clone()), Err(ErrorCode::NewLeaderElected));
     assert_eq!(rig.written(), "change 0 leader 3 isr [3]\n");
+    assert_eq!(rig.alter(1, named), Err(ErrorCode::FencedLeaderEpoch), "the first one counts");
 }
 
 #[test]

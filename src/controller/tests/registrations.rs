@@ -34,9 +34,8 @@ fn only_the_first_process_after_a_clean_stop_need_not_wait_for_the_session() {
     assert_eq!(accepted, [true, false]);
 }
 
-/// Processes on a computer that has not restarted since process 7, and on one that has.
-const SAME_BOOT: u128 = 1 << 100 | 7;
-const NEW_BOOT: u128 = 9;
+/// A process that follows process 7.
+const NEXT: u128 = 9;
 
 /// A new controller of a partition with four replicas. The process `local` is its own broker.
 fn after_a_restart(local: u128) -> Rig {
@@ -57,45 +56,30 @@ fn is_accepted(rig: &mut Rig, command: Command) -> bool {
     !matches!(rig.ask(command), Answer::Refused(_))
 }
 
-/// Whether the successors of brokers 1 to 3 get their ids: after a clean stop, after a kill beside the
-/// controller, and after a power failure that the detection of failures has noticed.
-fn replace_three(rig: &mut Rig) -> [bool; 3] {
-    let clean = RegisterBroker { previous_epoch: rig.epoch(1), ..registration(1, NEW_BOOT) };
-    let [first, second, _] = [clean, registration(2, SAME_BOOT), registration(3, NEW_BOOT)]
-        .map(|request| is_accepted(rig, Command::RegisterBroker(request)));
-    let fence = Command::FenceReplacedBroker(BrokerId(3), rig.epoch(3));
-    [first, second, is_accepted(rig, fence)]
-}
-
 #[test]
-fn after_a_restart_the_most_reliable_broker_stays_in_the_isr() {
-    let mut rig = after_a_restart(SAME_BOOT);
-    assert_eq!(replace_three(&mut rig), [false, false, true]);
-    assert_eq!(replace_three(&mut rig), [false; 3], "broker 4 would be the last one");
+fn after_a_restart_a_broker_that_has_stopped_cleanly_leaves_the_isr_last() {
+    let mut rig = after_a_restart(NEXT);
+    let clean = RegisterBroker { previous_epoch: rig.epoch(1), ..registration(1, 10) };
+    assert!(!is_accepted(&mut rig, Command::RegisterBroker(clean.clone())));
+    assert!(is_accepted(&mut rig, Command::RegisterBroker(registration(2, NEXT))), "it is local");
+    assert!(!is_accepted(&mut rig, Command::RegisterBroker(registration(3, 11))));
     rig.beat(4, rig.epoch(4), |_| ());
-    assert_eq!(replace_three(&mut rig), [false, true, false]);
-    assert_eq!(replace_three(&mut rig), [true, true, false]);
-    let fence = Command::FenceReplacedBroker(BrokerId(4), rig.epoch(4));
-    assert!(!is_accepted(&mut rig, fence), "it has sent a heartbeat");
+    assert!(!is_accepted(&mut rig, Command::RegisterBroker(clean.clone())));
+    let [third, fourth] =
+        [3, 4].map(|id| Command::FenceReplacedBroker(BrokerId(id), rig.epoch(id)));
+    assert!(is_accepted(&mut rig, third));
+    assert!(!is_accepted(&mut rig, fourth), "it has sent a heartbeat");
+    assert!(is_accepted(&mut rig, Command::RegisterBroker(clean)));
 }
 
 #[test]
-fn a_broker_that_may_have_lost_records_leaves_the_isr_before_silent_ones() {
-    let mut rig = after_a_restart(NEW_BOOT);
-    assert!(is_accepted(&mut rig, Command::RegisterBroker(registration(4, NEW_BOOT))));
-    assert_eq!(rig.machine.image().partition("a", 0).unwrap().isr, [1, 2, 3].map(BrokerId));
-}
-
-#[test]
-fn a_broker_that_is_missing_or_empty_after_a_restart_is_fenced_before_complete_ones() {
-    let mut rig = after_a_restart(SAME_BOOT);
-    let directories = vec![Uuid::from_u128(0xe000)];
-    rig.ask(Command::RegisterBroker(RegisterBroker { directories, ..registration(4, NEW_BOOT) }));
-    for id in [1, 2] {
-        assert!(!is_accepted(&mut rig, Command::RegisterBroker(registration(id, SAME_BOOT))));
+fn sessions_of_crashed_and_missing_brokers_expire_before_those_of_clean_ones() {
+    let mut rig = after_a_restart(NEXT);
+    let clean = |id| RegisterBroker { previous_epoch: rig.epoch(id), ..registration(id, 10) };
+    for request in [clean(1), clean(2), registration(4, 11)] {
+        assert!(!is_accepted(&mut rig, Command::RegisterBroker(request)));
     }
     rig.now += Duration::from_secs(9);
-    assert!(!is_accepted(&mut rig, Command::RegisterBroker(registration(1, SAME_BOOT))));
     for isr in [&[1, 2, 3][..], &[1, 2]] {
         let decision = rig.machine.expire(rig.at());
         rig.carry_out(decision);

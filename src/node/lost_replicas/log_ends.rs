@@ -1,13 +1,12 @@
-//! Asks the replicas of a partition without a leader where their logs end.
+//! Asks the replicas of partitions without a leader where their logs end.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use crate::broker::BrokerParts;
-use crate::cluster::{BrokerRegistration, ClusterImage, PartitionRegistration};
-use crate::network::client::{CallError, NodeClient, Transport};
-use crate::protocol::ErrorCode;
+use crate::cluster::ClusterImage;
+use crate::network::client::{CallError, NodeClient};
 use crate::protocol::messages::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
 use crate::protocol::messages::fetch_response::FetchResponse;
 use crate::protocol::messages::list_offsets_request::{
@@ -23,129 +22,148 @@ const DEBUGGING_REPLICA: i32 = -2;
 const LATEST: i64 = -1;
 /// The last version of Fetch with topic names.
 const FETCH_VERSION: i16 = 12;
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+/// Maximum size of a response with last batches, unless the first one is larger.
+const FETCH_BYTES: i32 = 4 << 20;
+/// Maximum number of partitions in one request.
+const AT_ONCE: usize = 2_000;
+pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Clone, Copy, Debug)]
-struct LogEnd {
+pub struct LogEnd {
     offset: Offset,
-    /// The epoch of the last batch; `None` if the broker returns none.
+    /// The newest leader epoch in the log; `None` if it is not known.
     epoch: Option<LeaderEpoch>,
 }
 
-/// The connections for one round of requests.
-pub struct LogEnds<'a> {
-    parts: &'a BrokerParts,
-    transport: &'a Arc<dyn Transport>,
-    image: &'a ClusterImage,
-    /// `None` after a failure, so that a silent broker costs only one timeout.
-    clients: BTreeMap<BrokerId, Option<NodeClient>>,
+/// A partition and its leader epoch, which has no leader. A replica that knows this epoch no longer
+/// changes its log, and others respond with an error.
+pub type Question = (TopicPartition, LeaderEpoch);
+
+pub type LogEnds = BTreeMap<TopicPartition, LogEnd>;
+
+/// A client of a broker's listener for other brokers. It connects with its first request.
+pub fn client(parts: &BrokerParts, image: &ClusterImage, broker: BrokerId) -> Option<NodeClient> {
+    let endpoint = parts.other_brokers.endpoint(image, broker)?;
+    Some(NodeClient::new(
+        Arc::clone(parts.other_brokers.transport()),
+        format!("broker-{}-recovery", parts.node_id),
+        endpoint.host.to_string(),
+        endpoint.port,
+        REQUEST_TIMEOUT,
+    ))
 }
 
-impl<'a> LogEnds<'a> {
-    /// Connects when a broker is first asked.
-    pub fn new(
-        parts: &'a BrokerParts,
-        transport: &'a Arc<dyn Transport>,
-        image: &'a ClusterImage,
-    ) -> Self {
-        Self { parts, transport, image, clients: BTreeMap::new() }
+/// The ends of one broker's logs, without those for which it has no answer now.
+pub async fn ask(mut client: NodeClient, questions: Vec<Question>) -> LogEnds {
+    let mut all = LogEnds::new();
+    for some in questions.chunks(AT_ONCE) {
+        let Ok(ends) = ask_some(&mut client, some).await else { break };
+        all.extend(ends);
     }
-
-    /// The replica with the most complete log. All on registered brokers must respond, since any of
-    /// them can be the only one with some committed records.
-    pub async fn most_complete(
-        &mut self,
-        name: &TopicPartition,
-        partition: &PartitionRegistration,
-    ) -> Result<BrokerId, String> {
-        let image = self.image;
-        let mut brokers: Vec<_> =
-            partition.replicas.iter().filter_map(|id| image.broker(*id)).collect();
-        if let Some(absent) = brokers.iter().find(|broker| !broker.is_active()) {
-            return Err(format!("broker {} is not available", absent.id));
-        }
-        // Of logs with the same end, one without signs of a loss is better.
-        brokers.sort_by_key(|broker| partition.is_lost(broker.id));
-        let mut ends = Vec::new();
-        for broker in brokers {
-            let end = self.ask(broker, name, partition.leader_epoch).await;
-            let unknown = || format!("the log on broker {} cannot be read", broker.id);
-            ends.push((broker.id, end.ok_or_else(unknown)?));
-        }
-        most_complete(&ends).ok_or_else(|| "no replica is on a registered broker".to_owned())
-    }
-
-    async fn ask(
-        &mut self,
-        broker: &BrokerRegistration,
-        name: &TopicPartition,
-        epoch: LeaderEpoch,
-    ) -> Option<LogEnd> {
-        let client = self.clients.entry(broker.id).or_insert_with(|| {
-            let config = self.parts.config.current();
-            let endpoint = broker.endpoint(&config.node().inter_broker_listener)?;
-            Some(NodeClient::new(
-                Arc::clone(self.transport),
-                format!("broker-{}-recovery", self.parts.node_id),
-                endpoint.host.to_string(),
-                endpoint.port,
-                REQUEST_TIMEOUT,
-            ))
-        });
-        let end = log_end(client.as_mut()?, name, epoch).await;
-        end.inspect_err(|_| *client = None).ok()?
-    }
+    all
 }
 
-/// `None` if the replica responds with an error. One that knows `epoch`, which has no leader, no
-/// longer changes its log.
-async fn log_end(
+async fn ask_some(client: &mut NodeClient, questions: &[Question]) -> Result<LogEnds, CallError> {
+    let mut ends = list_offsets(client, questions).await?;
+    // Kafka and older versions of Ottla return the partition's epoch instead of that of the log.
+    let is_untold = |(name, epoch): &&Question| {
+        ends.get(name).is_some_and(|end| end.epoch == Some(*epoch) && end.offset > Offset::ZERO)
+    };
+    let mut untold: Vec<_> = questions.iter().filter(is_untold).collect();
+    while !untold.is_empty() {
+        let epochs = last_epochs(client, &untold, &ends).await?;
+        if epochs.is_empty() {
+            break;
+        }
+        // The others may not have fitted into the response.
+        untold.retain(|(name, _)| !epochs.contains_key(name));
+        for (name, epoch) in epochs {
+            ends.entry(name).and_modify(|end| end.epoch = Some(epoch));
+        }
+    }
+    for (name, current) in questions {
+        if let Some(end) = ends.get_mut(name) {
+            // No checksum covers the epoch of a batch, and nobody has led in the current one.
+            end.epoch = end.epoch.filter(|epoch| (0..current.0).contains(&epoch.0));
+        }
+    }
+    Ok(ends)
+}
+
+async fn list_offsets(
     client: &mut NodeClient,
-    name: &TopicPartition,
-    epoch: LeaderEpoch,
-) -> Result<Option<LogEnd>, CallError> {
-    let (replica_id, current_leader_epoch) = (DEBUGGING_REPLICA, epoch.0);
-    let partitions = vec![ListOffsetsPartition {
+    questions: &[Question],
+) -> Result<LogEnds, CallError> {
+    let partition = |(name, epoch): &Question| ListOffsetsPartition {
         partition_index: name.partition,
-        current_leader_epoch,
+        current_leader_epoch: epoch.0,
         timestamp: LATEST,
         ..Default::default()
-    }];
-    let topic = ListOffsetsTopic { name: (&name.topic).into(), partitions, ..Default::default() };
-    let request = ListOffsetsRequest { replica_id, topics: vec![topic], ..Default::default() };
-    let response: ListOffsetsResponse = client.call(None, &request).await?;
-    let listed = response.topics.first().and_then(|topic| topic.partitions.first());
-    let Some(listed) = listed.filter(|listed| listed.error_code == 0) else { return Ok(None) };
-    let offset = Offset(listed.offset);
-    if offset <= Offset::ZERO {
-        return Ok(Some(LogEnd { offset, epoch: None }));
-    }
-    let partitions = vec![FetchPartition {
-        partition: name.partition,
-        current_leader_epoch,
-        fetch_offset: offset.0 - 1,
-        partition_max_bytes: 1,
+    };
+    let topics = questions.chunk_by(|a, b| a.0.topic == b.0.topic).map(|same| ListOffsetsTopic {
+        name: (&same[0].0.topic).into(),
+        partitions: same.iter().map(partition).collect(),
         ..Default::default()
-    }];
-    let topic = FetchTopic { topic: (&name.topic).into(), partitions, ..Default::default() };
-    let request = FetchRequest { replica_id, topics: vec![topic], ..Default::default() };
-    let response: FetchResponse = client.call(Some(FETCH_VERSION), &request).await?;
-    let fetched = response.responses.first().and_then(|topic| topic.partitions.first());
-    // Retention may have deleted all batches.
-    let is_read = |code| code == 0 || code == ErrorCode::OffsetOutOfRange.code();
-    Ok(fetched.filter(|fetched| is_read(fetched.error_code)).map(|fetched| {
-        let records = fetched.records.as_ref().and_then(|records| records.bytes());
-        let last = records.and_then(|records| batches(records).next()?.ok());
-        LogEnd { offset, epoch: last.map(|batch| batch.header().leader_epoch) }
-    }))
+    });
+    let (replica_id, topics) = (DEBUGGING_REPLICA, topics.collect());
+    let request = ListOffsetsRequest { replica_id, topics, ..Default::default() };
+    let response: ListOffsetsResponse = client.call(None, &request).await?;
+    let mut ends = LogEnds::new();
+    for topic in &response.topics {
+        let name: Arc<str> = Arc::from(&topic.name);
+        for listed in topic.partitions.iter().filter(|listed| listed.error_code == 0) {
+            let (offset, epoch) = (Offset(listed.offset), Some(LeaderEpoch(listed.leader_epoch)));
+            let name = TopicPartition::new(Arc::clone(&name), listed.partition_index);
+            ends.insert(name, LogEnd { offset, epoch });
+        }
+    }
+    Ok(ends)
 }
 
-/// The first of the longest logs, without those that end in an older epoch than another (KIP-966):
-/// what they have in addition was replaced by a later leader.
-fn most_complete(ends: &[(BrokerId, LogEnd)]) -> Option<BrokerId> {
+/// The epochs of the last batches that one response has. A batch can be deleted or damaged, and
+/// Kafka returns none above its high watermark.
+async fn last_epochs(
+    client: &mut NodeClient,
+    questions: &[&Question],
+    ends: &LogEnds,
+) -> Result<BTreeMap<TopicPartition, LeaderEpoch>, CallError> {
+    let partition = |(name, epoch): &&Question| FetchPartition {
+        partition: name.partition,
+        current_leader_epoch: epoch.0,
+        fetch_offset: ends.get(name).map_or(0, |end| end.offset.0 - 1),
+        partition_max_bytes: FETCH_BYTES,
+        ..Default::default()
+    };
+    let topics = questions.chunk_by(|a, b| a.0.topic == b.0.topic).map(|same| FetchTopic {
+        topic: (&same[0].0.topic).into(),
+        partitions: same.iter().map(partition).collect(),
+        ..Default::default()
+    });
+    let (replica_id, topics) = (DEBUGGING_REPLICA, topics.collect());
+    let request = FetchRequest { replica_id, topics, max_bytes: FETCH_BYTES, ..Default::default() };
+    let response: FetchResponse = client.call(Some(FETCH_VERSION), &request).await?;
+    let mut epochs = BTreeMap::new();
+    for topic in &response.responses {
+        for fetched in &topic.partitions {
+            let name = TopicPartition::new(Arc::<str>::from(&topic.topic), fetched.partition_index);
+            let records = fetched.records.as_ref().and_then(|records| records.bytes());
+            if let Some(last) = records.and_then(|records| batches(records).next()?.ok())
+                && questions.iter().any(|(asked, _)| *asked == name)
+            {
+                epochs.insert(name, last.header().leader_epoch);
+            }
+        }
+    }
+    Ok(epochs)
+}
+
+/// All with the longest log, in their order, without those that end in an older epoch than another
+/// (KIP-966): what they have in addition was replaced by a later leader.
+pub fn most_complete(ends: &[(BrokerId, LogEnd)]) -> Vec<BrokerId> {
     let newest = ends.iter().filter_map(|(_, end)| end.epoch).max();
     let current = ends.iter().filter(|(_, end)| end.epoch.is_none() || end.epoch == newest);
-    current.rev().max_by_key(|(_, end)| end.offset).map(|(broker, _)| *broker)
+    let longest = current.clone().map(|(_, end)| end.offset).max();
+    current.filter(|(_, end)| Some(end.offset) == longest).map(|(broker, _)| *broker).collect()
 }
 
 #[cfg(test)]
@@ -154,14 +172,15 @@ mod tests {
 
     #[test]
     fn the_newest_epoch_counts_before_the_length() {
-        let best = |ends: [(Option<i32>, i64); 3]| {
+        let best = |ends: [(Option<i32>, i64); 3]| -> Vec<_> {
             let ends = ends.map(|it| LogEnd { epoch: it.0.map(LeaderEpoch), offset: Offset(it.1) });
-            most_complete(&(1..).map(BrokerId).zip(ends).collect::<Vec<_>>()).unwrap().0
+            let best = most_complete(&(1..).map(BrokerId).zip(ends).collect::<Vec<_>>());
+            best.iter().map(|id| id.0).collect()
         };
-        assert_eq!(best([(None, 0), (Some(1), 5), (Some(1), 9)]), 3);
-        assert_eq!(best([(None, 0), (Some(2), 5), (Some(1), 9)]), 2);
-        assert_eq!(best([(None, 0), (Some(1), 9), (Some(1), 9)]), 2);
-        assert_eq!(best([(None, 0), (Some(1), 5), (None, 9)]), 3, "retention has emptied it");
-        assert_eq!(best([(None, 0); 3]), 1);
+        assert_eq!(best([(None, 0), (Some(1), 5), (Some(1), 9)]), [3]);
+        assert_eq!(best([(None, 0), (Some(2), 5), (Some(1), 9)]), [2]);
+        assert_eq!(best([(None, 0), (Some(1), 9), (Some(1), 9)]), [2, 3]);
+        assert_eq!(best([(None, 0), (Some(1), 5), (None, 9)]), [3], "retention has emptied it");
+        assert_eq!(best([(None, 0); 3]), [1, 2, 3]);
     }
 }

@@ -1,41 +1,41 @@
-//! Replicas whose records were lost while the broker was down: a disk was replaced, a log directory
-//! was removed, or files were deleted.
+//! Replicas that may have lost records while the broker was down: a disk was replaced, files were
+//! deleted, or the broker did not stop cleanly and the controller would elect it nevertheless.
 //!
 //! Before the broker creates any log, it assigns such replicas to the directory `LOST` (KIP-858). No
 //! controller elects them then, and the mark survives a crash. A replica gets its real directory
-//! again when it has caught up with a leader.
+//! again when it has caught up with a leader, whoever has marked it.
 //!
 //! If the partition waits for this very replica, there will be no leader. Then the broker compares
-//! the logs of all replicas, and names the most complete one to the controller. Brokers do that
-//! because they can reach each other, whereas a controller may not reach them.
+//! the logs of all replicas, and names the most complete one to the controller (`election.rs`).
+//! Brokers do that because they can reach each other, whereas a controller may not reach them.
 
-mod log_ends;
+mod election;
+pub(super) mod log_ends;
+mod selection;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
-use tracing::warn;
+use tracing::{info, warn};
 
-use self::log_ends::LogEnds;
+use self::selection::Selection;
 use super::directories::assign;
 use crate::broker::BrokerParts;
 use crate::cluster::records::level;
-use crate::cluster::{ClusterImage, LeaderRecoveryState, PartitionRegistration, directory};
-use crate::controller::{AlterPartition, DirectoryAssignment};
+use crate::cluster::{ClusterImage, ConfigResource, PartitionRegistration, directory};
+use crate::config::keys;
+use crate::controller::DirectoryAssignment;
 use crate::log_manager::LogStore;
-use crate::network::client::Transport;
-use crate::protocol::ErrorCode;
-use crate::sys::clock::{sleep, within};
-use crate::types::{BrokerId, DirectoryId, TopicId, TopicPartition};
+use crate::sys::clock::within;
+use crate::types::{DirectoryId, TopicId, TopicPartition};
 
-/// Interval between checks of the replicas that are still lost.
+/// Longest interval between checks of the replicas that are still lost.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// Time before a request that had no effect is repeated.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
-/// Interval between warnings about partitions that stay without a leader.
-const WARNING_INTERVAL: Duration = Duration::from_secs(30);
 
 /// A replica on this broker.
 struct Replica {
@@ -48,34 +48,33 @@ impl Replica {
         image.topic_by_id(self.topic_id)?.partition(self.name.partition)
     }
 
-    fn is_lost(&self, image: &ClusterImage, node: BrokerId) -> bool {
-        self.registration(image).is_some_and(|it| it.is_lost(node))
-    }
-
     fn assigned_to(&self, directory: DirectoryId) -> DirectoryAssignment {
         DirectoryAssignment { topic_id: self.topic_id, partition: self.name.partition, directory }
     }
 }
 
 /// Starts a task that marks the lost replicas once this process is registered, sends the signal, and
-/// restores them. The logs must be loaded, and none may be created before the signal.
-pub fn start(
-    parts: &Arc<BrokerParts>,
-    transport: &Arc<dyn Transport>,
-    runtime: &Handle,
-) -> oneshot::Receiver<()> {
+/// restores them. The logs must be loaded, and none may be created before the signal. `is_clean` if
+/// they are those that the broker's previous process has closed.
+pub fn start(parts: &Arc<BrokerParts>, is_clean: bool, runtime: &Handle) -> oneshot::Receiver<()> {
     let (marked, signal) = oneshot::channel();
-    runtime.spawn(run(Arc::clone(parts), Arc::clone(transport), marked));
+    let parts = Arc::clone(parts);
+    runtime.spawn(async move {
+        if mark(&parts, is_clean).await.is_some() && marked.send(()).is_ok() {
+            tokio::join!(biased; restore(&parts), election::run(&parts));
+        }
+    });
     signal
 }
 
-async fn run(parts: Arc<BrokerParts>, transport: Arc<dyn Transport>, marked: oneshot::Sender<()>) {
+/// `None` if the metadata log was closed.
+async fn mark(parts: &BrokerParts, is_clean: bool) -> Option<()> {
     let (node, mut images) = (parts.node_id, parts.controller.watch());
     let is_registered = |image: &Arc<ClusterImage>| {
         image.broker(node).is_some_and(|own| own.incarnation_id == parts.incarnation_id)
     };
-    let Ok(image) = images.wait_for(is_registered).await.map(|it| Arc::clone(&it)) else { return };
-    let lost = find(&image, node, &parts.log_store);
+    let image = images.wait_for(is_registered).await.map(|it| Arc::clone(&it)).ok()?;
+    let lost = find(parts, &image, is_clean);
     drop(image);
     let unmarked = |image: &ClusterImage| -> Vec<_> {
         let differing = lost.iter().filter_map(|(replica, mark)| {
@@ -87,28 +86,18 @@ async fn run(parts: Arc<BrokerParts>, transport: Arc<dyn Transport>, marked: one
     loop {
         let assignments = unmarked(&parts.controller.image());
         if assignments.is_empty() {
-            break;
+            return Some(());
         }
         assign(parts.controller.clone(), node, assignments).await;
         let applied = async { drop(images.wait_for(|image| unmarked(image).is_empty()).await) };
         within(RETRY_INTERVAL, applied).await;
     }
-    let _ = marked.send(());
-    let replicas: Vec<_> = lost.into_iter().map(|(replica, _)| replica).collect();
-    while !replicas.is_empty() {
-        restore(&parts, &transport, &replicas).await;
-        // A request that timed out above can still reach a controller, and mark a replica again.
-        let is_marked =
-            |image: &Arc<ClusterImage>| replicas.iter().any(|it| it.is_lost(image, node));
-        if images.wait_for(is_marked).await.is_err() {
-            return;
-        }
-    }
 }
 
 /// The replicas that may lack records, each with the directory to assign it to.
-fn find(image: &ClusterImage, node: BrokerId, store: &LogStore) -> Vec<(Replica, DirectoryId)> {
-    let mut lost = Vec::new();
+fn find(parts: &BrokerParts, image: &ClusterImage, is_clean: bool) -> Vec<(Replica, DirectoryId)> {
+    let (node, store) = (parts.node_id, &*parts.log_store);
+    let (mut lost, mut reasons) = (Vec::new(), BTreeMap::new());
     if image.metadata_version() < level::DIRECTORY_ASSIGNMENT {
         return lost;
     }
@@ -116,18 +105,57 @@ fn find(image: &ClusterImage, node: BrokerId, store: &LogStore) -> Vec<(Replica,
         for (number, partition) in (0..).zip(&topic.partitions) {
             let Some(assigned) = partition.directory_of(node) else { continue };
             let name = TopicPartition::new(Arc::clone(&topic.name), number);
-            let Some(reason) = sign_of_loss(store, &name, assigned) else { continue };
-            let mark = if partition.replicas.len() > 1 {
-                warn!("The log of {name} {reason}. It does not lead before it has caught up");
-                directory::LOST
-            } else {
-                warn!("The log of {name} {reason}. There is no other replica to restore it from");
-                if is_online(store, assigned) { assigned } else { directory::UNASSIGNED }
+            let (reason, has_others) =
+                (sign_of_loss(store, &name, assigned), partition.replicas.len() > 1);
+            // A log in an offline directory is judged when it returns: a mark would give it up.
+            let is_doubtful = has_others
+                && partition.may_lead_unchecked(node, is_clean)
+                && store.directory_of(&name).is_some()
+                && !allows_unclean_election(parts, image, &topic.name);
+            let mark = match reason {
+                None if !is_doubtful => continue,
+                _ if has_others => directory::LOST,
+                _ if is_online(store, assigned) => assigned,
+                _ => directory::UNASSIGNED,
             };
+            reasons.entry((reason, has_others)).or_insert_with(|| (name.clone(), 0)).1 += 1;
             lost.push((Replica { name, topic_id: topic.id }, mark));
         }
     }
+    for (kind, (first, count)) in reasons {
+        let names = and_others(&first, count);
+        match kind {
+            (None, _) => info!(
+                "The last stop was not clean, so the log of {names} is compared with the other \
+                 replicas before it leads"
+            ),
+            (Some(reason), true) => {
+                warn!("The log of {names} {reason}. It does not lead before it has caught up");
+            }
+            (Some(reason), false) => {
+                warn!("The log of {names} {reason}. There is no other replica to restore it from");
+            }
+        }
+    }
     lost
+}
+
+/// Names `count` partitions in a log message.
+fn and_others(first: &TopicPartition, count: usize) -> String {
+    match count {
+        ..2 => first.to_string(),
+        _ => format!("{first} (and {} more)", count - 1),
+    }
+}
+
+/// The controller elects the first replica of such a topic that is available. A mark would only make
+/// it prefer one that was not even in sync.
+fn allows_unclean_election(parts: &BrokerParts, image: &ClusterImage, topic: &str) -> bool {
+    let settings = image.settings(&ConfigResource::topic(topic));
+    match settings.and_then(|settings| settings.get("unclean.leader.election.enable")) {
+        Some(own) => own.eq_ignore_ascii_case("true"),
+        None => parts.config.current().get(keys::UNCLEAN_LEADER_ELECTION_ENABLE),
+    }
 }
 
 fn is_online(store: &LogStore, id: DirectoryId) -> bool {
@@ -156,90 +184,27 @@ fn sign_of_loss(
     was_moved.then_some("is in another log directory than before, and may be an old copy")
 }
 
-/// Removes the marks of replicas that have caught up, and finds leaders for partitions that wait for
-/// a lost one. Returns when none is lost.
-async fn restore(parts: &BrokerParts, transport: &Arc<dyn Transport>, replicas: &[Replica]) {
-    let node = parts.node_id;
-    let (mut next_election, mut next_warning) = (Duration::ZERO, Duration::ZERO);
-    loop {
-        sleep(CHECK_INTERVAL).await;
-        let image = parts.controller.image();
-        let lost: Vec<_> =
-            replicas.iter().filter(|replica| replica.is_lost(&image, node)).collect();
-        if lost.is_empty() {
-            return;
-        }
-        let caught_up = lost.iter().filter(|replica| {
+/// Removes the marks of replicas that have caught up, as long as the broker runs.
+async fn restore(parts: &BrokerParts) {
+    let mut lost = Selection::new(parts, PartitionRegistration::is_lost);
+    while lost.update(CHECK_INTERVAL).await {
+        let caught_up = lost.iter().filter(|(replica, _)| {
             let partition = parts.partitions.get_by_id(replica.topic_id, replica.name.partition);
             partition.is_ok_and(|partition| partition.has_caught_up())
         });
-        let assignments = caught_up.filter_map(|replica| actual(parts, replica)).collect();
-        assign(parts.controller.clone(), node, assignments).await;
-        if parts.clock.monotonic() < next_election {
-            continue;
-        }
-        let mut log_ends = LogEnds::new(parts, transport, &image);
-        let (mut waiting, mut example) = (0, None);
-        for replica in &lost {
-            if let Some(partition) = replica.registration(&image)
-                && partition.waits_for_lost(node)
-                && let Err(reason) = elect(parts, &image, replica, partition, &mut log_ends).await
-            {
-                waiting += 1;
-                example.get_or_insert((&replica.name, reason));
-            }
-        }
-        let Some((name, reason)) = example else { continue };
-        let now = parts.clock.monotonic();
-        next_election = now + RETRY_INTERVAL;
-        if now >= next_warning {
-            next_warning = now + WARNING_INTERVAL;
-            warn!(
-                "{waiting} partitions have no leader because this broker has lost their records, \
-                 such as {name}: {reason}. Start all brokers with their replicas. If one will not \
-                 return, give up the records that only it has with `ottla cluster unregister`"
-            );
-        }
+        unmark(parts, &caught_up.collect::<Vec<_>>()).await;
     }
 }
 
-/// The assignment of a replica to the directory that has its log.
-fn actual(parts: &BrokerParts, replica: &Replica) -> Option<DirectoryAssignment> {
-    Some(replica.assigned_to(parts.log_store.directory_of(&replica.name)?))
-}
-
-/// Has the replica with the most complete log elected. The error says why that is not possible now.
-async fn elect(
-    parts: &BrokerParts,
-    image: &ClusterImage,
-    replica: &Replica,
-    partition: &PartitionRegistration,
-    log_ends: &mut LogEnds<'_>,
-) -> Result<(), String> {
-    let (node, name) = (parts.node_id, &replica.name);
-    let best = log_ends.most_complete(name, partition).await?;
-    if best == node {
-        warn!("No replica of {name} has more records than this one, so it may lead again");
-        assign(parts.controller.clone(), node, Vec::from_iter(actual(parts, replica))).await;
-        return Ok(());
-    }
-    let epoch = |id| image.broker(id).map(|it| it.epoch).ok_or("a broker is not registered");
-    let change = AlterPartition {
-        topic_id: replica.topic_id,
-        partition: name.partition,
-        leader_epoch: partition.leader_epoch,
-        partition_epoch: partition.partition_epoch,
-        isr: vec![(best, epoch(best)?)],
-        recovery: LeaderRecoveryState::Recovering,
+/// Assigns replicas to the directories that have their logs.
+async fn unmark(parts: &BrokerParts, replicas: &[(&Replica, &PartitionRegistration)]) {
+    let actual = |(replica, _): &(&Replica, _)| {
+        Some(replica.assigned_to(parts.log_store.directory_of(&replica.name)?))
     };
-    let results = parts.controller.alter_partitions(node, epoch(node)?, vec![change]).await;
-    match results.and_then(|mut results| results.pop().transpose()) {
-        Err(error) if error.code != ErrorCode::NewLeaderElected => {
-            Err(format!("broker {best} has the most complete log, but was not elected: {error}"))
-        }
-        _ => {
-            warn!("Broker {best} has the most complete log of {name}, and leads it now");
-            Ok(())
-        }
-    }
+    let all = replicas.iter().filter_map(actual).collect();
+    assign(parts.controller.clone(), parts.node_id, all).await;
+    // Kafka's controller elects by the directories from before a request, so it needs a second one.
+    let leaderless = replicas.iter().filter(|(_, partition)| partition.leader.is_none());
+    let again = leaderless.filter_map(actual).collect();
+    assign(parts.controller.clone(), parts.node_id, again).await;
 }

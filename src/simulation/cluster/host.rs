@@ -186,8 +186,6 @@ pub struct Host {
     pub id: i32,
     pub disk: MemoryDisk,
     life: u64,
-    /// Counts the power failures.
-    boots: u128,
     has_power: bool,
     /// The disk has failed since the process started.
     has_disk_fault: bool,
@@ -210,7 +208,6 @@ impl Host {
             id,
             disk,
             life: 0,
-            boots: 0,
             has_power: true,
             has_disk_fault,
             unexplained_failures,
@@ -246,7 +243,6 @@ impl Host {
         let timeline = Timeline::new(now, ahead);
         let platform = Platform {
             transport: network.of((self.id, self.life)),
-            boot_id: Some(uuid::Uuid::from_u128(self.boots)),
             ..platform(&self.disk, timeline.clock.clone(), random)
         };
         let standing = Arc::new(Mutex::new(Standing::Starting));
@@ -319,7 +315,6 @@ impl Host {
     pub fn end(&mut self, how: End, network: &Network, random: Option<&Random>) {
         terminate(self.process.take(), &self.disk, random);
         self.has_power = how != End::PowerLost;
-        self.boots += u128::from(!self.has_power);
         if self.has_power {
             network.disconnect(self.id, self.life);
         }

@@ -98,10 +98,6 @@ pub fn ignores_hangup() -> bool {
     mask.is_some_and(|mask| mask & (1 << (Signal::HUP.as_raw() - 1)) != 0)
 }
 
-pub fn boot_id() -> Option<uuid::Uuid> {
-    std::fs::read_to_string("/proc/sys/kernel/random/boot_id").ok()?.trim().parse().ok()
-}
-
 /// The hard limit is the real one.
 pub fn max_descriptors() -> u64 {
     u64::MAX

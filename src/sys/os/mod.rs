@@ -92,9 +92,6 @@ per_system! {
     /// True if this process ignores SIGHUP, as under `nohup`.
     fn ignores_hangup() -> bool;
 
-    /// What identifies this start of the operating system, if it tells.
-    fn boot_id() -> Option<uuid::Uuid>;
-
     /// The most descriptors that a process can count on, even if its hard limit is higher.
     fn max_descriptors() -> u64;
 

@@ -95,10 +95,6 @@ pub fn ignores_hangup() -> bool {
     child.is_ok_and(|child| child.status.success())
 }
 
-pub fn boot_id() -> Option<uuid::Uuid> {
-    None
-}
-
 pub fn max_descriptors() -> u64 {
     OPEN_MAX
 }

@@ -1,5 +1,6 @@
 //! Single events in a simulated cluster that is otherwise undisturbed.
 
+mod crashes;
 mod lost_replicas;
 mod proxies;
 mod replicas;

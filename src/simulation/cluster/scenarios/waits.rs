@@ -93,19 +93,14 @@ fn a_cluster_is_whole_soon_after_all_nodes_were_killed() {
 }
 
 #[test]
-fn a_broker_that_does_not_return_after_a_crash_of_all_nodes_keeps_no_partition_offline() {
-    for missing in 1..=NODES {
-        let mut world = World::healthy(0, 2 * NODES);
-        world.create_copied(1, &[1, 2, 3], 2);
-        world.run(millis(200));
-        world.deployment.ids().for_each(|id| world.kill(id));
-        world.deployment.ids().filter(|id| *id != missing).for_each(|id| world.start(id));
-        world.run(millis(11_000));
-        let image = world.brokers.image();
-        let copied = image.topics.values().flat_map(|topic| &topic.partitions);
-        let mut copied = copied.filter(|partition| partition.replicas.len() == 3).peekable();
-        assert!(copied.peek().is_some() && copied.all(|it| it.isr.len() == 2), "{missing}");
-    }
+fn many_partitions_return_as_soon_as_one_after_all_nodes_were_killed() {
+    let mut world = World::healthy(0, NODES);
+    world.create_copied(200, &[1, 2, 3], 2);
+    world.wait_until(World::check_health);
+    world.run(millis(5000));
+    world.deployment.ids().for_each(|id| world.kill(id));
+    world.start_all();
+    world.expect_within(1000, |world| world.check_health().is_ok());
 }
 
 /// It may have the only complete logs, so it must not leave the ISR before a broker that has lost records.
