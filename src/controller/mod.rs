@@ -122,6 +122,11 @@ impl Controller {
         self.raft.upgrade()?.quorum()
     }
 
+    /// How many damaged files and ranges of the metadata log this process has found.
+    pub fn damage_found(&self) -> u64 {
+        self.raft.upgrade().map_or(0, |raft| raft.damage_found())
+    }
+
     /// The leader of the quorum, if this node knows it.
     pub fn leader(&self) -> Option<BrokerId> {
         self.raft.upgrade()?.standing().borrow().leader

@@ -210,6 +210,7 @@ fn log_options(config: &Config, store: &LogStore, platform: &Platform) -> Metada
     let named = node.voters.iter().map(|known| voter(known.id, &known.host, known.port));
     MetadataLogOptions {
         directory: store.metadata_directory().path().to_owned(),
+        node_id: BrokerId(node.id),
         files: store.files().clone(),
         clock: platform.clock.clone(),
         segment_bytes: unsigned(config.get(keys::METADATA_LOG_SEGMENT_BYTES).into()),

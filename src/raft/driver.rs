@@ -16,17 +16,19 @@ use tokio::sync::{mpsc, oneshot};
 use tracing::{error, info, warn};
 
 use super::control::{Control, control_batch};
+use super::damage::{end_repair, sound_prefix};
 use super::metadata_log::learn_control;
 use super::node::{
-    Body, CallId, ElectionState, Event, Fault, Found, Moment, Output, Request, Response, Role,
-    Ticket,
+    Body, CallId, ElectionState, Event, Fault, Found, Moment, Output, Position, Request, Response,
+    Role, Ticket,
 };
 use super::peers::Peers;
 use super::replica::{Leading, Shared, Standing, State};
-use super::snapshot_file::SnapshotCopy;
+use super::snapshot_file::{SnapshotCopy, SnapshotError, read_snapshot};
 use super::snapshots::{SnapshotFacts, SnapshotId};
 use super::wire::{Address, Answer};
 use super::{OpenError, RaftError, VoterSet, vote_file};
+use crate::log::{AppendError, LogError};
 use crate::protocol::ErrorCode;
 use crate::records::append_plan::AppendOrigin;
 use crate::records::batch::batches;
@@ -120,19 +122,26 @@ impl Driver {
         }
     }
 
-    /// Runs the node until the log is closed or fails. The channels close at the end.
-    pub async fn run(mut self) {
-        if let Err(error) = self.run_until_closed().await {
+    /// Runs the node until the log is closed or fails. The channels close at the end. `repair` is
+    /// where the log ended before damage, if it has not caught up since.
+    pub async fn run(mut self, repair: Option<Position>) {
+        if let Err(error) = self.run_until_closed(repair).await {
             error!(%error, "the metadata log has failed; this node leaves the quorum");
             self.shared.state.lock().failure = Some(error.to_string());
         }
         self.shared.state.lock().failed = true;
     }
 
-    async fn run_until_closed(&mut self) -> Result<(), DriveError> {
+    async fn run_until_closed(&mut self, repair: Option<Position>) -> Result<(), DriveError> {
+        if let Some(former) = repair {
+            self.step(Event::Damaged(former), &Bytes::new())?;
+        }
         let first = if self.shared.options.detects_failures { Event::Started } else { Event::Tick };
         self.step(first, &Bytes::new())?;
         loop {
+            if self.shared.is_examination_due() {
+                self.examine()?;
+            }
             self.sync_appended()?;
             if self.shared.state.lock().closing {
                 return self.leave().await;
@@ -267,9 +276,24 @@ impl Driver {
 
     /// Passes an event with its data to the node and carries out the results.
     fn step(&mut self, event: Event, data: &Bytes) -> Result<(), DriveError> {
-        let now = self.shared.options.clock.monotonic();
-        let moment = Moment { now, random: self.random.next_u64() };
-        let outputs = self.shared.state.lock().step(moment, event);
+        let moment = self.moment();
+        let mut state = self.shared.state.lock();
+        let was_repairing = state.node.is_repairing();
+        let outputs = state.step(moment, event);
+        let is_repaired = was_repairing && !state.node.is_repairing();
+        drop(state);
+        self.carry_out_all(outputs, data)?;
+        if is_repaired {
+            self.repaired()?;
+        }
+        Ok(())
+    }
+
+    fn moment(&self) -> Moment {
+        Moment { now: self.shared.options.clock.monotonic(), random: self.random.next_u64() }
+    }
+
+    fn carry_out_all(&mut self, outputs: Vec<Output>, data: &Bytes) -> Result<(), DriveError> {
         for output in outputs {
             self.carry_out(output, data)?;
         }
@@ -315,19 +339,11 @@ impl Driver {
                 self.changed()
             }
             Output::Truncate(end) => {
-                let mut state = self.shared.state.lock();
-                info!("The metadata log is truncated to offset {end}");
-                state.log.truncate_to(end).map_err(RaftError::Log)?;
-                state.membership.truncate(end);
-                drop(state);
-                self.synced = self.synced.min(end);
+                self.truncate(end)?;
                 self.changed()
             }
             Output::AppendSnapshot(id, position) => Ok(self.append_snapshot(id, position, data)?),
-            Output::InstallSnapshot(id) => {
-                self.install_snapshot(id)?;
-                self.changed()
-            }
+            Output::InstallSnapshot(id) => self.install_snapshot(id),
             Output::Committed(high_watermark) => {
                 let mut state = self.shared.state.lock();
                 state.membership.forget_before(high_watermark);
@@ -348,6 +364,54 @@ impl Driver {
         let disk = &**options.files.disk();
         vote_file::write(disk, dir, election, membership.kraft_version(), membership.voters())
             .map_err(|source| RaftError::Vote { path: dir.clone(), source })
+    }
+
+    // ── damage ──────────────────────────────────────────────────────────────
+
+    /// Settles a suspicion. The node hears of a cut before anything else can be appended.
+    fn examine(&mut self) -> Result<(), DriveError> {
+        let moment = self.moment();
+        let mut state = self.shared.state.lock();
+        let former = self.shared.examine(&mut state)?;
+        let outputs = former.map(|former| state.step(moment, Event::Damaged(former)));
+        self.synced = self.synced.min(state.log.log_end_offset());
+        drop(state);
+        self.carry_out_all(outputs.unwrap_or_default(), &Bytes::new())?;
+        self.resume_replay();
+        Ok(())
+    }
+
+    fn repaired(&self) -> Result<(), RaftError> {
+        let Shared { options, dir, .. } = &*self.shared;
+        end_repair(&**options.files.disk(), dir).map_err(|source| self.sync_error(source))?;
+        info!("The metadata log is repaired: this node has caught up with the leader");
+        self.resume_replay();
+        Ok(())
+    }
+
+    /// A replay that has stopped at damage waits for a change of the high watermark.
+    fn resume_replay(&self) {
+        self.committed.send_if_modified(|_| true);
+    }
+
+    /// Must return before records from `end` on are removed.
+    fn lower_mark(&self, end: Offset) -> Result<(), RaftError> {
+        let Shared { options, dir, state, .. } = &*self.shared;
+        let lowered = state.lock().mark.lower(&**options.files.disk(), dir, end);
+        lowered.map_err(|source| self.sync_error(source))
+    }
+
+    fn sync_error(&self, source: io::Error) -> RaftError {
+        RaftError::Sync { path: self.shared.dir.clone(), source }
+    }
+
+    /// Logs once that the leader serves damaged data. Kafka does not notice that itself.
+    fn refuse(&self, what: &str) {
+        let leader = self.shared.state.lock().node.leader();
+        if let Some(leader) = leader {
+            let problem = format!("sends {what}. If that goes on, stop it, so that another leads");
+            self.report_problem(leader, &problem);
+        }
     }
 
     // ── the leader's log ────────────────────────────────────────────────────
@@ -398,9 +462,11 @@ impl Driver {
     fn sync(&mut self, end: Offset) -> Result<(), RaftError> {
         let flush = self.shared.state.lock().log.begin_flush(end)?;
         if let Some(flush) = flush {
-            let path = || self.shared.dir.clone();
-            flush.run().map_err(|source| RaftError::Sync { path: path(), source })?;
-            self.shared.state.lock().log.finish_flush(&flush);
+            flush.run().map_err(|source| self.sync_error(source))?;
+            let Shared { options, state, .. } = &*self.shared;
+            let State { log, mark, .. } = &mut *state.lock();
+            log.finish_flush(&flush);
+            mark.raise_when_due(&**options.files.disk(), log, options.clock.monotonic());
         }
         self.synced = end;
         Ok(())
@@ -413,8 +479,18 @@ impl Driver {
         let mut state = self.shared.state.lock();
         let State { node, log, membership, activity, .. } = &mut *state;
         let before = log.log_end_offset();
+        let records = &records.slice(..sound_prefix(log, records));
+        if records.is_empty() {
+            drop(state);
+            self.refuse(&format!("a damaged batch at offset {before}"));
+            return Ok(());
+        }
         if let Err(error) = log.append_as_follower(records.clone(), node.epoch()) {
             log.check_online().map_err(RaftError::Log)?;
+            drop(state);
+            if let AppendError::Log(LogError::Corrupt { .. }) = error {
+                self.shared.suspect(&error);
+            }
             // The next fetch requests them again.
             warn!(%error, "records of the metadata quorum's leader are invalid");
             return Ok(());
@@ -428,6 +504,24 @@ impl Driver {
         }
         drop(state);
         self.shared.grew(records.len());
+        Ok(())
+    }
+
+    fn truncate(&mut self, end: Offset) -> Result<(), RaftError> {
+        self.lower_mark(end)?;
+        let mut state = self.shared.state.lock();
+        match state.log.truncate_to(end) {
+            Ok(_) => info!("The metadata log is truncated to offset {end}"),
+            // Nothing has changed, and the leader will ask again.
+            Err(error @ LogError::Corrupt { .. }) if state.log.check_online().is_ok() => {
+                drop(state);
+                self.shared.suspect(&error);
+                return Ok(());
+            }
+            Err(error) => return Err(error.into()),
+        }
+        state.membership.truncate(end);
+        self.synced = self.synced.min(end);
         Ok(())
     }
 
@@ -454,7 +548,15 @@ impl Driver {
 
     fn install_snapshot(&mut self, id: SnapshotId) -> Result<(), DriveError> {
         let Some(copy) = self.copy.take() else { return Err(RaftError::Closed.into()) };
-        let (size, control) = copy.finish().map_err(RaftError::Snapshot)?;
+        self.lower_mark(id.end_offset)?;
+        let (size, control) = match copy.finish() {
+            Ok(copied) => copied,
+            Err(error @ SnapshotError::Disk { .. }) => return Err(RaftError::from(error).into()),
+            Err(_) => {
+                self.refuse(&format!("a damaged snapshot {}", id.file_name()));
+                return self.step(Event::SnapshotRefused, &Bytes::new());
+            }
+        };
         let timestamp = control.timestamp.unwrap_or(Timestamp::NONE);
         info!("Copied the metadata snapshot {}", id.file_name());
         let mut state = self.shared.state.lock();
@@ -464,7 +566,7 @@ impl Driver {
         state.membership.learn(id.end_offset + -1, control.kraft_version, control.voters);
         drop(state);
         self.synced = id.end_offset;
-        Ok(())
+        self.changed()
     }
 
     // ── responses ───────────────────────────────────────────────────────────
@@ -483,8 +585,13 @@ impl Driver {
             _ => Ok(Bytes::new()),
         };
         let data = data.unwrap_or_else(|error| {
-            warn!(%error, "cannot read the metadata log for another node");
-            (response.error, response.body) = (ErrorCode::UnknownServerError, Body::Empty);
+            response.body = Body::Empty;
+            // Damage is logged when it has been examined, and the other node need only try again.
+            response.error = ErrorCode::BrokerNotAvailable;
+            if error.kind() != io::ErrorKind::InvalidData {
+                warn!(%error, "cannot read the metadata log for another node");
+                response.error = ErrorCode::UnknownServerError;
+            }
             Bytes::new()
         });
         if let Body::Snapshot { position, size, .. } = response.body
@@ -497,10 +604,14 @@ impl Driver {
     }
 
     fn records(&self, from: Offset, max_bytes: usize) -> io::Result<Bytes> {
-        let state = self.shared.state.lock();
-        let slice = state.log.read(from, state.log.log_end_offset(), max_bytes, true);
-        drop(state);
-        slice.map_err(io::Error::other)?.read()
+        let read = self.shared.read_sound(from, Offset(i64::MAX), max_bytes);
+        let bytes = read.map_err(io::Error::other)?;
+        // Replicas end with whole batches.
+        let first = bytes.as_ref().and_then(|bytes| batches(bytes).flatten().next());
+        if first.is_none_or(|batch| batch.header().base_offset != from) {
+            self.shared.suspect(&format_args!("no sound batch begins at offset {from}"));
+        }
+        Ok(bytes.ok_or(io::ErrorKind::InvalidData)?)
     }
 
     fn snapshot_part(
@@ -511,6 +622,17 @@ impl Driver {
     ) -> io::Result<(Bytes, u64)> {
         let Shared { options, dir, .. } = &*self.shared;
         let path = dir.join(id.file_name());
+        if position == 0 {
+            // Later damage makes the other node refuse its copy and begin again.
+            match read_snapshot(&**options.files.disk(), &path, |_| Ok(())) {
+                Ok(_) => {}
+                Err(SnapshotError::Disk { source, .. }) => return Err(source),
+                Err(error) => {
+                    self.shared.suspect(&error);
+                    return Err(io::ErrorKind::InvalidData.into());
+                }
+            }
+        }
         let file = options.files.disk().open(&path, crate::sys::disk::Open::Read)?;
         let size = file.len()?;
         let left = usize::try_from(size.saturating_sub(position)).unwrap_or(usize::MAX);

@@ -5,10 +5,12 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::control::{Control, ControlError};
+use super::damage::{Examination, repair_in_progress};
 use super::membership::Membership;
-use super::node::ElectionState;
-use super::snapshot_file::{SnapshotControl, SnapshotError, read_snapshot, snapshot_timestamp};
-use super::snapshots::{Retention, SnapshotFacts, SnapshotId, Snapshots};
+use super::node::{ElectionState, Position};
+use super::snapshot_file::{SnapshotControl, SnapshotError, read_snapshot};
+use super::snapshots::{Retention, SnapshotId, Snapshots};
+use super::sync_mark::SyncMark;
 use super::voters::VoterSet;
 use super::{METADATA_TOPIC_ID, vote_file};
 use crate::log::file_names::{BOOTSTRAP_CHECKPOINT, METADATA_LOG, MetadataSnapshot, SnapshotPhase};
@@ -19,8 +21,8 @@ use crate::log::{
 use crate::records::batch::{BatchError, BatchView, batches};
 use crate::records::record::RecordError;
 use crate::sys::clock::Clock;
-use crate::sys::disk::Disk;
-use crate::types::{LeaderEpoch, Offset, Timestamp};
+use crate::sys::disk::{Disk, Entry};
+use crate::types::{BrokerId, LeaderEpoch, Offset, Timestamp};
 
 /// Bytes per read while the log is loaded.
 pub(super) const READ_BYTES: usize = 1024 * 1024;
@@ -30,6 +32,8 @@ pub(super) const READ_BYTES: usize = 1024 * 1024;
 pub struct MetadataLogOptions {
     /// `metadata.log.dir`: the log directory that contains it.
     pub directory: PathBuf,
+    /// `node.id`
+    pub node_id: BrokerId,
     /// The disk and its open files.
     pub files: Arc<OpenFiles>,
     /// Clock for the timestamps of batches.
@@ -56,6 +60,7 @@ impl MetadataLogOptions {
     pub fn new(directory: &Path, disk: Arc<dyn Disk>, clock: Arc<dyn Clock>) -> Self {
         Self {
             directory: directory.to_owned(),
+            node_id: BrokerId(1),
             files: OpenFiles::new(disk, 64),
             clock,
             segment_bytes: 1024 * 1024 * 1024,
@@ -88,13 +93,16 @@ pub enum OpenError {
     /// A snapshot cannot be read.
     #[error(transparent)]
     Snapshot(#[from] SnapshotError),
-    /// No snapshot covers the records before the start of the log.
+    /// Records of the only voter are lost.
     #[error(
-        "the metadata log begins at offset {log_start}, but there is no snapshot of earlier records"
+        "the metadata log is damaged, and no other controller has it: {findings}. No file of it \
+         was changed. {way_on}"
     )]
-    MissingSnapshot {
-        /// First offset of the log.
-        log_start: Offset,
+    Damaged {
+        /// Files and offsets.
+        findings: String,
+        /// What the operator can do.
+        way_on: String,
     },
     /// A batch is invalid.
     #[error("invalid batch at offset {offset} of the metadata log: {error}")]
@@ -168,50 +176,47 @@ pub struct MetadataLog {
     pub(super) stored: ElectionState,
     /// Bytes of the log since the last snapshot.
     pub(super) loaded_bytes: u64,
+    pub(super) mark: SyncMark,
+    /// Where the log ended before damage, if it has not caught up since.
+    pub(super) repair: Option<Position>,
+    /// Number of damaged files and ranges.
+    pub(super) damage_found: u64,
 }
 
 impl MetadataLog {
-    /// Opens log, snapshots and vote, and removes files that a crash left incomplete. The whole log
-    /// is checked and its indexes are rebuilt.
+    /// Opens log, snapshots and vote, removes files that a crash left incomplete, and sets damaged
+    /// ones aside. The whole log is checked and its indexes are rebuilt.
     pub fn open(options: MetadataLogOptions) -> Result<Self, OpenError> {
         let dir = options.directory.join(METADATA_LOG);
         let disk = Arc::clone(options.files.disk());
         let failed = |source| OpenError::Disk { path: dir.clone(), source };
         disk.create_dir_all(&dir).map_err(failed)?;
-        let found = list_snapshots(&*disk, &dir).map_err(failed)?;
-        let (mut log, report) = Log::open(&dir, log_options(&options))?;
-        tracing::debug!(?report, "metadata log opened");
-        let mut snapshots = Snapshots::new();
-        for (id, size) in found {
-            if id != SnapshotId::BOOTSTRAP && id.end_offset < log.log_start_offset() {
-                disk.remove_file(&dir.join(id.file_name())).map_err(failed)?;
-                continue;
-            }
-            let timestamp = snapshot_timestamp(&*disk, &dir, id)?;
-            snapshots.insert(id, SnapshotFacts { size, timestamp });
-        }
-        let last_epoch = log.epochs().latest().map_or(LeaderEpoch(0), |entry| entry.epoch);
-        let newest = snapshots.keys().next_back().copied();
-        if let Some(id) = newest
-            && (id.epoch, id.end_offset) > (last_epoch, log.log_end_offset())
-            && id != SnapshotId::BOOTSTRAP
-        {
-            tracing::info!(
-                ?id,
-                "the metadata log ends before its newest snapshot and restarts there"
-            );
-            log.truncate_fully_and_start_at(id.end_offset)?;
-        }
-        let log_start = log.log_start_offset();
-        let covered = newest.is_some_and(|id| id.end_offset >= log_start);
-        if log_start > Offset::ZERO && !covered {
-            return Err(OpenError::MissingSnapshot { log_start });
-        }
+        let found = Examination::of(&*disk, &dir, Offset::ZERO).map_err(failed)?;
+        found.check_repairable(&options)?;
+        found.set_aside(&*disk).map_err(failed)?;
+        let damage_found = found.findings.len() as u64;
+        let mut snapshots = found.snapshots;
+        let log = open_log(&options, &dir, &snapshots)?;
+        snapshots.retain(|id, _| {
+            *id == SnapshotId::BOOTSTRAP || id.end_offset >= log.log_start_offset()
+        });
+        let entries = disk.list(&dir).map_err(failed)?;
+        remove_other_snapshots(&*disk, &dir, &entries, &snapshots).map_err(failed)?;
         let stored = vote_file::read(&*disk, &dir).map_err(failed)?;
         let membership = Membership::new(options.static_voters.clone())
             .with_bootstrap_servers(&options.bootstrap_servers);
-        let loaded_bytes = 0;
-        Ok(Self { options, dir, log, snapshots, membership, stored, loaded_bytes })
+        Ok(Self {
+            options,
+            dir,
+            log,
+            snapshots,
+            membership,
+            stored,
+            loaded_bytes: 0,
+            mark: SyncMark::find(&entries),
+            repair: repair_in_progress(&entries),
+            damage_found,
+        })
     }
 
     /// Reads level and voters from snapshots and log, and returns the records of the bootstrap
@@ -264,6 +269,24 @@ impl MetadataLog {
         let at = id.end_offset + -1;
         self.membership.learn(at, control.kraft_version, control.voters.clone());
     }
+}
+
+/// Opens the segments, which have no damage, as the continuation of the newest snapshot.
+pub(super) fn open_log(
+    options: &MetadataLogOptions,
+    dir: &Path,
+    snapshots: &Snapshots,
+) -> Result<Log, LogError> {
+    let (mut log, report) = Log::open(dir, log_options(options))?;
+    tracing::debug!(?report, "metadata log opened");
+    let last_epoch = log.epochs().latest().map_or(LeaderEpoch(0), |entry| entry.epoch);
+    if let Some(id) = newest_snapshot(snapshots)
+        && (id.epoch, id.end_offset) > (last_epoch, log.log_end_offset())
+    {
+        tracing::info!(?id, "the metadata log ends before its newest snapshot and restarts there");
+        log.truncate_fully_and_start_at(id.end_offset)?;
+    }
+    Ok(log)
 }
 
 /// The newest snapshot that replaces a part of the log.
@@ -367,17 +390,19 @@ fn log_options(options: &MetadataLogOptions) -> LogOptions {
     }
 }
 
-/// The complete snapshots and their sizes. Incomplete and deleted ones are removed.
-fn list_snapshots(disk: &dyn Disk, dir: &Path) -> io::Result<Vec<(SnapshotId, u64)>> {
-    let mut found = Vec::new();
-    for entry in disk.list(dir)? {
+/// Removes incomplete and deleted snapshots, and complete ones that are not `kept`.
+fn remove_other_snapshots(
+    disk: &dyn Disk,
+    dir: &Path,
+    entries: &[Entry],
+    kept: &Snapshots,
+) -> io::Result<()> {
+    for entry in entries {
         let Some(snapshot) = MetadataSnapshot::parse(&entry.name) else { continue };
-        if snapshot.phase == SnapshotPhase::Live {
-            let id = SnapshotId { end_offset: snapshot.end_offset, epoch: snapshot.epoch };
-            found.push((id, entry.len));
-        } else {
+        let id = SnapshotId { end_offset: snapshot.end_offset, epoch: snapshot.epoch };
+        if snapshot.phase != SnapshotPhase::Live || !kept.contains_key(&id) {
             disk.remove_file(&dir.join(&entry.name))?;
         }
     }
-    Ok(found)
+    Ok(())
 }

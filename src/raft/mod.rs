@@ -12,15 +12,16 @@
 //! ```
 //!
 //! [`node`] is pure and implements the whole protocol. [`simulation`] tests it in quorums that lose
-//! messages, disks and nodes. [`MetadataLog`] opens the files. [`Raft`] is this node's replica: a
-//! thread of its own (`driver.rs`) passes requests, responses and time to the node and carries out
-//! what it decides; `wire/` has the encoding, `peers.rs` the connections. A node that is no voter
-//! only fetches.
+//! messages, disks and nodes. [`MetadataLog`] opens the files, which `damage/` has checked.
+//! [`Raft`] is this node's replica: a thread of its own (`driver.rs`) passes requests, responses and
+//! time to the node and carries out what it decides; `wire/` has the encoding, `peers.rs` the
+//! connections. A node that is no voter only fetches.
 
 mod absence;
 mod activity;
 mod channel_traffic;
 mod control;
+mod damage;
 mod driver;
 mod format;
 mod log_view;
@@ -38,6 +39,7 @@ mod simulation;
 mod snapshot_file;
 mod snapshots;
 mod status;
+mod sync_mark;
 #[cfg(test)]
 mod tests;
 mod vote_file;
@@ -47,6 +49,7 @@ mod wire;
 
 pub use self::activity::LogActivity;
 pub use self::channel_traffic::ChannelTraffic;
+pub use self::damage::verify;
 pub use self::format::{FormatRequest, format};
 pub use self::metadata_log::{Bootstrap, Loaded, MetadataLog, MetadataLogOptions, OpenError};
 pub use self::node::Timeouts;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::log_view::MetadataLogView;
+use super::damage::WITHOUT_LEADER;
 use super::node::{Fault, FetchRequest};
 use super::peers::PeerSettings;
 use super::replica::{Raft, State};
@@ -25,8 +25,14 @@ impl Raft {
     /// Why this node has not heard from a leader.
     pub fn obstacle(&self) -> String {
         let state = self.shared.state.lock();
-        let State { node, log, snapshots, membership, problems, .. } = &*state;
-        if node.withholds_vote(&MetadataLogView { log, snapshots, membership }) {
+        let State { node, membership, problems, .. } = &*state;
+        if node.is_repairing() {
+            return format!(
+                "this node has lost metadata to damage, and must fetch them from a leader. \
+                 {WITHOUT_LEADER}"
+            );
+        }
+        if node.withholds_vote(&state.view()) {
             return "this controller has started without its metadata log or quorum-state, so its \
                     vote could elect a leader that lacks committed records; start all other \
                     controllers of controller.quorum.bootstrap.servers, and name only existing \
@@ -58,7 +64,7 @@ impl Raft {
         let me = self.shared.me;
         let servers: Vec<_> = {
             let state = self.shared.state.lock();
-            if state.membership.voters().keys() != [me] {
+            if state.membership.voters().keys() != [me] || state.node.is_repairing() {
                 return Ok(());
             }
             state.membership.bootstrap_ids().filter_map(|id| state.address(id)).collect()

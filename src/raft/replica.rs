@@ -14,18 +14,20 @@ use tokio::sync::{Notify, mpsc, oneshot};
 use super::activity::ActivityMeter;
 use super::channel_traffic::{ChannelTraffic, Counted};
 use super::control::data_batch;
+use super::damage::Suspicion;
 use super::driver::{Driver, Input};
 use super::log_view::MetadataLogView;
 use super::membership::Membership;
 use super::metadata_log::{
-    Loaded, MetadataLog, MetadataLogOptions, OpenError, READ_BYTES, Sink, for_each_batch,
-    newest_snapshot, replay_batch,
+    Loaded, MetadataLog, MetadataLogOptions, OpenError, READ_BYTES, Sink, newest_snapshot,
+    replay_batch,
 };
 use super::node::{Event, Moment, Node, Output, Progress, Request, Role, Timeouts};
 use super::own_voter::keep_voter;
 use super::peers::{PeerSettings, Peers};
 use super::snapshot_file::{SnapshotError, SnapshotWriter, read_snapshot};
 use super::snapshots::{SnapshotFacts, SnapshotId, Snapshots, expired};
+use super::sync_mark::SyncMark;
 use super::voters::{ReplicaKey, Voter, VoterSet};
 use super::wire::{self, Address, Answer};
 use crate::log::{AppendError, Log, LogConfig, LogError};
@@ -41,6 +43,7 @@ use crate::protocol::messages::vote_request::VoteRequest;
 use crate::protocol::messages::vote_response::VoteResponse;
 use crate::protocol::{EncodeError, ErrorCode};
 use crate::records::append_plan::AppendOrigin;
+use crate::records::batch::batches;
 use crate::records::validate::AppendRules;
 use crate::sys::random::Random;
 use crate::sys::tasks::DiskTask;
@@ -189,6 +192,7 @@ pub(super) struct Shared {
     pub(super) work: Notify,
     /// Bytes of the log since the last snapshot.
     unsnapshotted_bytes: AtomicU64,
+    pub(super) damage_found: AtomicU64,
     pub(super) channel_traffic: Arc<Mutex<ChannelTraffic>>,
 }
 
@@ -199,6 +203,8 @@ pub(super) struct State {
     pub(super) log: Log,
     pub(super) snapshots: Snapshots,
     pub(super) membership: Membership,
+    pub(super) mark: SyncMark,
+    pub(super) suspicion: Suspicion,
     /// What the voters of the configuration have told the leader of this epoch about themselves.
     pub(super) described: VoterSet,
     /// The last epoch that this node has led.
@@ -247,6 +253,10 @@ impl State {
         node.step(at, event, &MetadataLogView { log, snapshots, membership })
     }
 
+    pub(super) fn view(&self) -> MetadataLogView<'_> {
+        MetadataLogView { log: &self.log, snapshots: &self.snapshots, membership: &self.membership }
+    }
+
     pub(super) fn standing(&self) -> Standing {
         let epoch = self.node.epoch();
         let leads = matches!(self.node.role(), Role::Leader(_));
@@ -291,6 +301,11 @@ impl Shared {
         format!("raft-client-{}", self.me.id)
     }
 
+    /// Makes a snapshot due with the next committed record.
+    pub(super) fn request_snapshot(&self) {
+        self.unsnapshotted_bytes.store(u64::MAX / 2, Ordering::Relaxed);
+    }
+
     /// Counts bytes that were appended.
     pub(super) fn grew(&self, bytes: usize) {
         self.unsnapshotted_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
@@ -300,7 +315,7 @@ impl Shared {
 impl Raft {
     /// Takes part in the quorum with a loaded log. A sole voter leads at once.
     pub fn start(metadata_log: MetadataLog, start: RaftStart) -> Result<Self, RaftError> {
-        let MetadataLog { options, dir, log, snapshots, membership, stored, loaded_bytes } =
+        let MetadataLog { options, dir, log, snapshots, membership, stored, mark, .. } =
             metadata_log;
         let RaftStart { me, timeouts, peers, random, auto_join } = start;
         let membership = membership.with_listener(&peers.listener);
@@ -316,6 +331,8 @@ impl Raft {
             log,
             snapshots,
             membership,
+            mark,
+            suspicion: Suspicion::default(),
             described: VoterSet::EMPTY,
             leading: None,
             leader_address: None,
@@ -340,7 +357,8 @@ impl Raft {
             rules,
             state: Mutex::new(state),
             work: Notify::new(),
-            unsnapshotted_bytes: AtomicU64::new(loaded_bytes),
+            unsnapshotted_bytes: AtomicU64::new(metadata_log.loaded_bytes),
+            damage_found: AtomicU64::new(metadata_log.damage_found),
             channel_traffic,
         });
         let (inputs, receiver) = mpsc::channel(QUEUED_INPUTS);
@@ -354,7 +372,8 @@ impl Raft {
             standing_sender,
             committed_sender,
         );
-        let driving = DiskTask::start("metadata-log", Priority::Normal, driver.run());
+        let driving =
+            DiskTask::start("metadata-log", Priority::Normal, driver.run(metadata_log.repair));
         let driving = Mutex::new(Some(driving.map_err(RaftError::Thread)?));
         if !shared.peers.endpoints.is_empty() {
             let keeping = keep_voter(Arc::clone(&shared), standing.clone(), period, auto_join);
@@ -499,8 +518,8 @@ impl Raft {
     }
 
     /// Passes the committed records from `from` on to `sink`, and returns the offset after the last
-    /// one. If the log starts later, the newest snapshot replaces the records before its end. Waits
-    /// for the disk.
+    /// one. If the log starts later, the newest snapshot replaces the records before its end. It stops
+    /// early at damage, until [`Self::committed`] changes. Waits for the disk.
     pub fn replay(&self, from: Offset, sink: &mut Sink<'_>) -> Result<Offset, OpenError> {
         self.replay_until(from, || *self.committed.borrow(), sink)
     }
@@ -525,9 +544,17 @@ impl Raft {
             from = id.end_offset;
         }
         let end = end();
-        let read = |from| self.shared.state.lock().log.read(from, end, READ_BYTES, true);
-        for_each_batch(from, end, &self.shared.dir, read, |batch| replay_batch(batch, sink))?;
-        Ok(from.max(end))
+        while from < end {
+            let Some(bytes) = self.shared.read_sound(from, end, READ_BYTES)? else {
+                self.shared.suspect_at_replay(from);
+                break;
+            };
+            for batch in batches(&bytes).flatten() {
+                replay_batch(&batch, sink)?;
+                from = batch.header().next_offset();
+            }
+        }
+        Ok(from)
     }
 
     fn replay_snapshot(&self, id: SnapshotId, sink: &mut Sink<'_>) -> Result<(), OpenError> {
@@ -557,7 +584,7 @@ impl Raft {
     ) -> Result<SnapshotWriter, SnapshotError> {
         let state = self.shared.state.lock();
         let log_start = state.log.log_start_offset();
-        let high_watermark = state.node.high_watermark();
+        let high_watermark = state.node.high_watermark().min(state.log.log_end_offset());
         if id.end_offset > high_watermark || id.end_offset < log_start {
             return Err(SnapshotError::NotCommitted { id, log_start, high_watermark });
         }
@@ -697,10 +724,12 @@ impl Raft {
     pub fn close(&self) {
         self.stop_driving();
         let mut state = self.shared.state.lock();
-        if state.log.check_online().is_ok()
-            && let Err(error) = state.log.close_clean()
-        {
-            tracing::error!(%error, "cannot close the metadata log cleanly");
+        let State { log, mark, .. } = &mut *state;
+        if log.check_online().is_ok() {
+            match log.close_clean() {
+                Ok(()) => mark.raise(&**self.shared.options.files.disk(), log),
+                Err(error) => tracing::error!(%error, "cannot close the metadata log cleanly"),
+            }
         }
     }
 

@@ -312,26 +312,6 @@ pub fn read_snapshot<E: From<SnapshotError>>(
     Ok(control)
 }
 
-/// The time of the last record in a snapshot, from its header.
-pub fn snapshot_timestamp(
-    disk: &dyn Disk,
-    dir: &Path,
-    id: SnapshotId,
-) -> Result<Timestamp, SnapshotError> {
-    let path = dir.join(id.file_name());
-    let failed = |source| SnapshotError::Disk { path: path.clone(), source };
-    let file = disk.open(&path, Open::Read).map_err(failed)?;
-    let bytes = read_batch(&*file, &path, 0, file.len().map_err(failed)?)?;
-    let position = 0;
-    let no_batch = |error| SnapshotError::Batch { path: path.clone(), position, error };
-    let batch = BatchView::parse(&bytes).map_err(no_batch)?;
-    let first = batch.records().ok().and_then(|mut records| records.next()?.ok());
-    match first.as_ref().map(Control::read) {
-        Some(Ok(Control::SnapshotHeader(timestamp))) => Ok(timestamp),
-        _ => Err(SnapshotError::NoHeader { path }),
-    }
-}
-
 /// Reads one batch. Never allocates more than the size of the file.
 fn read_batch(
     file: &dyn DiskFile,

@@ -28,30 +28,30 @@ use crate::sys::memory_disk::{Fault, MemoryDisk};
 use crate::sys::random::Random;
 use crate::types::{BrokerId, DirectoryId, LeaderEpoch, Offset, Timestamp};
 
-const DIR: &str = "/data";
-const ME: ReplicaKey =
+pub(super) const DIR: &str = "/data";
+pub(super) const ME: ReplicaKey =
     ReplicaKey { id: BrokerId(1), directory: Some(DirectoryId::from_u128(0xd1_0000)) };
 
-fn endpoints(port: u16) -> Vec<VoterEndpoint> {
+pub(super) fn endpoints(port: u16) -> Vec<VoterEndpoint> {
     vec![VoterEndpoint { name: "CONTROLLER".into(), host: "localhost".into(), port }]
 }
 
-fn voter(port: u16) -> Voter {
+pub(super) fn voter(port: u16) -> Voter {
     Voter { key: ME, endpoints: endpoints(port), kraft_versions: (0, 1) }
 }
 
-struct Rig {
-    disk: MemoryDisk,
-    clock: Arc<ManualClock>,
+pub(super) struct Rig {
+    pub(super) disk: MemoryDisk,
+    pub(super) clock: Arc<ManualClock>,
 }
 
 impl Rig {
     /// A formatted directory whose only voter is this node.
-    fn new() -> Self {
+    pub(super) fn new() -> Self {
         Self::with([voter(9093)])
     }
 
-    fn with(voters: impl IntoIterator<Item = Voter>) -> Self {
+    pub(super) fn with(voters: impl IntoIterator<Item = Voter>) -> Self {
         let rig =
             Self { disk: MemoryDisk::new(), clock: ManualClock::starting_at(Timestamp(1_000)) };
         let records = [Bytes::from_static(b"bootstrap")];
@@ -70,13 +70,13 @@ impl Rig {
         self.disk.shared()
     }
 
-    fn options(&self) -> MetadataLogOptions {
+    pub(super) fn options(&self) -> MetadataLogOptions {
         let clock = Arc::clone(&self.clock) as Arc<dyn Clock>;
         MetadataLogOptions::new(Path::new(DIR), self.disk(), clock)
     }
 
     /// Opens and loads the log. Returns a line for each record in it.
-    fn open(&self) -> (MetadataLog, String) {
+    pub(super) fn open(&self) -> (MetadataLog, String) {
         let mut log = MetadataLog::open(self.options()).unwrap();
         assert_eq!(log.load().unwrap().records, [b"bootstrap"]);
         let lines = lines(&log);
@@ -89,7 +89,7 @@ impl Rig {
 }
 
 /// What a node replays that starts with this log, if all of it is committed.
-fn lines(log: &MetadataLog) -> String {
+pub(super) fn lines(log: &MetadataLog) -> String {
     let mut lines = String::new();
     let text = |value: &[u8]| String::from_utf8_lossy(value).into_owned();
     let mut from = Offset::ZERO;
@@ -115,9 +115,9 @@ fn lines(log: &MetadataLog) -> String {
 }
 
 /// The leader of an epoch.
-struct Leader {
+pub(super) struct Leader {
     raft: Raft,
-    epoch: LeaderEpoch,
+    pub(super) epoch: LeaderEpoch,
 }
 
 impl std::ops::Deref for Leader {
@@ -129,12 +129,16 @@ impl std::ops::Deref for Leader {
 }
 
 impl Leader {
-    fn append(&self, values: &[Bytes], now: Timestamp) -> Result<Offset, RaftError> {
+    pub(super) fn append(&self, values: &[Bytes], now: Timestamp) -> Result<Offset, RaftError> {
         self.raft.append(self.epoch, values, now)
     }
 }
 
-fn start(log: MetadataLog, me: ReplicaKey, endpoints: Vec<VoterEndpoint>) -> Option<Raft> {
+pub(super) fn start(
+    log: MetadataLog,
+    me: ReplicaKey,
+    endpoints: Vec<VoterEndpoint>,
+) -> Option<Raft> {
     let peers = PeerSettings {
         transport: Arc::new(Tcp),
         runtime: tokio::runtime::Handle::current(),
@@ -151,18 +155,22 @@ fn start(log: MetadataLog, me: ReplicaKey, endpoints: Vec<VoterEndpoint>) -> Opt
 }
 
 /// Starts the sole voter and waits until it leads; `None` if its disk fails.
-async fn lead(log: MetadataLog, me: ReplicaKey, endpoints: Vec<VoterEndpoint>) -> Option<Leader> {
+pub(super) async fn lead(
+    log: MetadataLog,
+    me: ReplicaKey,
+    endpoints: Vec<VoterEndpoint>,
+) -> Option<Leader> {
     let raft = start(log, me, endpoints)?;
     let mut standing = raft.standing();
     let epoch = standing.wait_for(|standing| standing.leads_from.is_some()).await.ok()?.epoch;
     Some(Leader { raft, epoch })
 }
 
-fn values(values: &[&'static str]) -> Vec<Bytes> {
+pub(super) fn values(values: &[&'static str]) -> Vec<Bytes> {
     values.iter().map(|value| Bytes::from_static(value.as_bytes())).collect()
 }
 
-async fn committed(raft: &Raft, up_to: i64) {
+pub(super) async fn committed(raft: &Raft, up_to: i64) {
     raft.committed().wait_for(|high_watermark| *high_watermark >= Offset(up_to)).await.unwrap();
 }
 
@@ -224,7 +232,7 @@ async fn a_disk_error_ends_leadership() {
     assert!(raft.append(&values(&["b"]), Timestamp(5)).is_err());
 }
 
-fn snapshot(raft: &Leader, end: i64, records: &[&'static str]) -> SnapshotId {
+pub(super) fn snapshot(raft: &Leader, end: i64, records: &[&'static str]) -> SnapshotId {
     let id = SnapshotId { end_offset: Offset(end), epoch: raft.epoch };
     let mut writer = raft.begin_snapshot(id, Timestamp(7)).unwrap();
     for value in values(records) {
@@ -457,7 +465,7 @@ async fn a_late_request_of_a_leader_does_not_redirect_fetches() {
 }
 
 /// A second voter, and its port, where nobody answers.
-async fn silent_voter() -> (Voter, TcpListener) {
+pub(super) async fn silent_voter() -> (Voter, TcpListener) {
     let port = TcpListener::bind("localhost:0").await.unwrap();
     let key = ReplicaKey { id: BrokerId(2), directory: None };
     (Voter { key, ..voter(port.local_addr().unwrap().port()) }, port)

@@ -57,6 +57,9 @@ impl Node {
     /// only if a majority would, so a node that was disconnected does not disturb the others when
     /// it returns.
     pub(super) fn stand(&mut self, turn: &mut Turn<'_>) {
+        if self.is_repairing() {
+            return;
+        }
         let deadline = turn.election_deadline(&self.timeouts);
         self.enter(Role::Prospective(Ballot::new(deadline, self.me.id)), turn);
         self.look_at_votes(turn);

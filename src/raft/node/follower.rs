@@ -62,6 +62,10 @@ impl Node {
         // While the logs differ, the leader's offsets do not apply to this log.
         let is_same_log = matches!(found, Found::Nothing | Found::Records(_));
         follower.leaders_high_watermark = if is_same_log { high_watermark } else { Offset::NONE };
+        // While they differ, it may also count records that this node has confirmed and lost.
+        if let Some(repair) = self.repair.as_mut().filter(|_| is_same_log) {
+            repair.target = repair.target.max(high_watermark);
+        }
         match found {
             Found::Nothing => self.follow_high_watermark(turn),
             Found::Records(_) => {
@@ -116,6 +120,14 @@ impl Node {
         }
     }
 
+    /// The copy of the snapshot is damaged. The next fetch leads to another one.
+    pub(super) fn snapshot_refused(&mut self) {
+        if let Role::Follower(follower) = &mut self.role {
+            follower.is_writing = false;
+            follower.leaders_high_watermark = Offset::NONE;
+        }
+    }
+
     /// The follower's log is durable in its current state.
     pub(super) fn follower_synced(&mut self, turn: &mut Turn<'_>) {
         if let Role::Follower(follower) = &mut self.role {
@@ -132,6 +144,7 @@ impl Node {
         {
             self.persist(turn);
         }
+        self.repair.take_if(|repair| (Offset::ZERO..=committed).contains(&repair.target));
         self.commit(committed, turn);
     }
 

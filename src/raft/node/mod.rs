@@ -13,6 +13,7 @@ mod follower;
 mod leader;
 mod messages;
 mod recovery;
+mod repair;
 #[cfg(test)]
 mod tests;
 
@@ -25,6 +26,7 @@ use self::follower::Follower;
 pub use self::leader::{Leader, Progress, VotersFixed};
 pub use self::messages::{Body, FetchRequest, Found, Request, Response, VoteRequest};
 use self::recovery::Recovery;
+use self::repair::Repair;
 use crate::protocol::ErrorCode;
 use crate::raft::{ReplicaKey, SnapshotId, VoterSet};
 use crate::types::{BrokerId, LeaderEpoch, Offset};
@@ -44,6 +46,9 @@ impl ElectionState {
     /// The state of a new node.
     pub const NONE: Self = Self { epoch: LeaderEpoch(0), leader: None, voted: None };
 }
+
+/// The last epoch and the end of a log. Elections prefer the greater one.
+pub type Position = (LeaderEpoch, Offset);
 
 /// The current state of the log.
 pub trait LogView {
@@ -130,6 +135,11 @@ pub enum Event {
     Appended,
     /// The log is durable up to this offset, and its last change is complete.
     Synced(Offset),
+    /// The log was cut because of damage, and ended here before. After a restart this is the first
+    /// event, until the node has caught up.
+    Damaged(Position),
+    /// The snapshot that was to be installed is damaged, and the log is unchanged.
+    SnapshotRefused,
     /// The node is about to stop and ends its leadership.
     Resign,
 }
@@ -236,6 +246,8 @@ pub struct Node {
     leaders_high_watermark: Offset,
     /// Present while the node may have forgotten votes and records.
     recovery: Option<Recovery>,
+    /// Present while the node lacks records that damage has taken.
+    repair: Option<Repair>,
     early: Early,
     /// Number of requests that have looked for the leader.
     searches: usize,
@@ -311,6 +323,7 @@ impl Node {
             high_watermark: Offset::NONE,
             leaders_high_watermark: Offset::NONE,
             recovery: (stored == ElectionState::NONE).then(Recovery::default),
+            repair: None,
             early: Early::default(),
             searches: 0,
             stored,
@@ -377,6 +390,8 @@ impl Node {
             Event::Ended(node) => self.ended(node, &turn),
             Event::Appended => self.appended(&mut turn),
             Event::Synced(end) => self.synced(end, &mut turn),
+            Event::Damaged(former) => self.damaged(former, &mut turn),
+            Event::SnapshotRefused => self.snapshot_refused(),
             Event::Resign => self.resign(&mut turn),
         }
         self.run_timers(&mut turn);
@@ -403,7 +418,8 @@ impl Node {
 
     /// A node that fetches its log again passes the time when it was the only voter.
     fn is_sole_voter(&self, log: &dyn LogView) -> bool {
-        self.is_voter(log) && log.voters().len() == 1 && log.end() >= self.leaders_high_watermark
+        let is_complete = self.repair.is_none() && log.end() >= self.leaders_high_watermark;
+        self.is_voter(log) && log.voters().len() == 1 && is_complete
     }
 
     /// True if this node is a quorum of its own, and a request takes it for the voter of another one.
@@ -418,7 +434,8 @@ impl Node {
     fn may_stand(&self, log: &dyn LogView) -> bool {
         let newest = log.voters_offset();
         let was_voter = || log.voters_before(newest).contains(self.me);
-        self.is_voter(log) || (self.high_watermark <= newest && was_voter())
+        self.repair.is_none()
+            && (self.is_voter(log) || (self.high_watermark <= newest && was_voter()))
     }
 
     // ── time ────────────────────────────────────────────────────────────────

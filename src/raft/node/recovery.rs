@@ -13,14 +13,11 @@
 
 use std::collections::BTreeMap;
 
-use super::{LogView, Node, VoteRequest};
+use super::{LogView, Node, Position, VoteRequest};
 use crate::types::{BrokerId, LeaderEpoch, Offset};
 
 /// Maximum number of candidates whose logs are remembered; more than any quorum has voters.
 const MAX_CANDIDATES: usize = 100;
-
-/// The last epoch and the end of a log. Elections prefer the greater one.
-type Position = (LeaderEpoch, Offset);
 
 /// What a recovering node has learned about the logs of others.
 #[derive(Clone, Debug, Default)]
@@ -51,6 +48,9 @@ impl Recovery {
 impl Node {
     /// False if this node may have lost committed records that a log at `position` lacks.
     pub(super) fn may_support(&self, position: Position, log: &dyn LogView) -> bool {
+        if self.repair.is_some_and(|repair| position < repair.former) {
+            return false;
+        }
         let Some(recovery) = &self.recovery else { return true };
         position.1 >= self.leaders_high_watermark
             && recovery.positions.values().all(|other| position >= *other)

@@ -449,3 +449,30 @@ fn a_voter_without_a_leader_stands_soon_when_a_shorter_log_asks() {
     node.step(at(later + Duration::from_millis(50)), Event::Tick, &log);
     assert!(matches!(node.role(), Role::Prospective(_)));
 }
+
+#[test]
+fn a_damaged_voter_does_not_stand_and_supports_no_shorter_log_until_it_has_caught_up() {
+    // What is left of its log is from a time when it was the only voter.
+    let mut log = log(&[1], &[1]);
+    let mut node = start(&log, state(2, None, Some(1)));
+    let mut outputs = node.step(at(NOW), Event::Damaged((LeaderEpoch(2), Offset(3))), &log);
+    outputs.extend(node.step(at(NOW), Event::Started, &log));
+    outputs.extend(node.step(at(NOW * 2), Event::Tick, &log));
+    assert!(outputs.is_empty() && matches!(node.role(), Role::Unattached { .. }), "{outputs:?}");
+    for (log_end, pre_vote) in [(2, true), (3, true), (2, false), (3, false)] {
+        let outputs = node.step(at(NOW * 2), vote(2, 3, 2, log_end, pre_vote), &log);
+        assert_eq!(response(&outputs).body, Body::Vote(log_end == 3));
+    }
+    let (leader, epoch) = (BrokerId(2), LeaderEpoch(3));
+    let begins = Event::Request(1, Request::BeginEpoch { leader, epoch, voter: key(1) });
+    node.step(at(NOW * 2), begins, &log);
+    for (call, high_watermark, is_repairing) in [(1, -1, true), (2, 4, true), (3, 4, false)] {
+        let found = Found::Records(log.end());
+        let body = Body::Fetch { high_watermark: Offset(high_watermark), found };
+        let response = Response { error: ErrorCode::None, epoch, leader: Some(leader), body };
+        node.step(at(NOW * 2), Event::Response(leader, call, response), &log);
+        log.append(Entry { epoch, value: Value::LeaderChange });
+        node.step(at(NOW * 2), Event::Synced(log.end()), &log);
+        assert_eq!(node.is_repairing(), is_repairing);
+    }
+}

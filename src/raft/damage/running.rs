@@ -1,0 +1,184 @@
+//! Damage that a running node meets: it checks all that it serves, replays or fetches. A bad read is
+//! a suspicion, which the driver settles by examining the files as a start does.
+
+use std::io;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use bytes::Bytes;
+use tracing::{error, warn};
+
+use super::Examination;
+use super::segments::{controls, may_follow};
+use crate::log::{Log, LogError, ReadError};
+use crate::raft::metadata_log::{OpenError, open_log};
+use crate::raft::node::{LogView as _, Position};
+use crate::raft::replica::{Raft, Shared, State};
+use crate::raft::sync_mark::SyncMark;
+use crate::records::batch::{BatchView, MAGIC_V2, batches};
+use crate::types::Offset;
+
+/// Minimum time between examinations, which read all files.
+const PAUSE: Duration = Duration::from_secs(1);
+
+/// Bad reads of this node's own files.
+#[derive(Debug, Default)]
+pub(in crate::raft) struct Suspicion {
+    /// What the last one since the last examination has found.
+    pending: Option<String>,
+    /// This node cannot apply the metadata until that is settled.
+    stops_replay: bool,
+    not_before: Duration,
+    /// The damage that a sole voter has reported and could not set aside.
+    reported: Vec<String>,
+}
+
+impl Raft {
+    /// How many damaged files and ranges of the metadata log this process has found.
+    pub fn damage_found(&self) -> u64 {
+        self.shared.damage_found.load(Ordering::Relaxed)
+    }
+}
+
+impl Shared {
+    /// Lets the driver examine the files.
+    pub(in crate::raft) fn suspect(&self, problem: &dyn std::fmt::Display) {
+        self.state.lock().suspicion.pending = Some(problem.to_string());
+        self.work.notify_one();
+    }
+
+    /// A replay has stopped at `offset`.
+    pub(in crate::raft) fn suspect_at_replay(&self, offset: Offset) {
+        let mut state = self.state.lock();
+        // Otherwise the damage is known, and was cut off.
+        if offset < state.log.log_end_offset() {
+            state.suspicion.pending = Some(format!("offset {offset} cannot be replayed"));
+            state.suspicion.stops_replay = true;
+            self.work.notify_one();
+        }
+    }
+
+    /// Reads at least the batch with the offset `from`, which must be before `end`. `None` if the
+    /// batches are damaged, or were cut off because they are.
+    pub(in crate::raft) fn read_sound(
+        &self,
+        from: Offset,
+        end: Offset,
+        max_bytes: usize,
+    ) -> Result<Option<Bytes>, OpenError> {
+        let state = self.state.lock();
+        if from >= state.log.log_end_offset() {
+            return Ok(None);
+        }
+        let slice = state.log.read(from, end, max_bytes, true);
+        drop(state);
+        let bytes = match slice.map(|slice| slice.read()) {
+            Ok(Ok(bytes)) => Some(bytes),
+            Ok(Err(error)) if error.kind() == io::ErrorKind::UnexpectedEof => None,
+            Ok(Err(source)) => return Err(OpenError::Disk { path: self.dir.clone(), source }),
+            Err(ReadError::Log(LogError::Corrupt { .. })) => None,
+            Err(error) => return Err(error.into()),
+        };
+        let bytes = bytes.filter(|bytes| is_sequence(bytes, from));
+        Ok(bytes.filter(|bytes| has_epochs_of(&self.state.lock().log, bytes)))
+    }
+
+    /// True if a suspicion should be settled now.
+    pub(in crate::raft) fn is_examination_due(&self) -> bool {
+        let suspicion = &self.state.lock().suspicion;
+        suspicion.pending.is_some() && self.options.clock.monotonic() >= suspicion.not_before
+    }
+
+    /// Sets damage aside and opens the log again, which also rebuilds its indexes. If that cuts the
+    /// log, returns where it ended.
+    pub(in crate::raft) fn examine(
+        &self,
+        state: &mut State,
+    ) -> Result<Option<Position>, OpenError> {
+        let disk = &**self.options.files.disk();
+        let failed = |source| OpenError::Disk { path: self.dir.clone(), source };
+        let problem = state.suspicion.pending.take().unwrap_or_default();
+        let stops_replay = std::mem::take(&mut state.suspicion.stops_replay);
+        state.suspicion.not_before = self.options.clock.monotonic() + PAUSE;
+        let former = (state.view().last_epoch(), state.log.log_end_offset());
+        state.log.flush(former.1)?;
+        let mut found = Examination::of(disk, &self.dir, former.1).map_err(failed)?;
+        let reported = std::mem::take(&mut state.suspicion.reported);
+        let new = found.findings.iter().filter(|it| !reported.contains(it)).count();
+        self.damage_found.fetch_add(new as u64, Ordering::Relaxed);
+        if let Err(error) = found.check_repairable(&self.options) {
+            if stops_replay {
+                return Err(error);
+            }
+            if new > 0 {
+                error!(
+                    "The metadata log is damaged: {}. Do not stop this node before it has replaced \
+                     these records with a snapshot of the metadata in its memory",
+                    found.findings.join("; ")
+                );
+            }
+            state.suspicion.reported = found.findings;
+            self.request_snapshot();
+            return Ok(None);
+        }
+        if found.findings.is_empty() {
+            warn!("The indexes of the metadata log are rebuilt, because {problem}");
+        }
+        if let Some(loss) = &mut found.loss {
+            loss.former = former;
+        }
+        state.log.retire();
+        found.set_aside(disk).map_err(failed)?;
+        state.log = open_log(&self.options, &self.dir, &found.snapshots)?;
+        state.mark = SyncMark::find(&disk.list(&self.dir).map_err(failed)?);
+        state.membership.truncate(state.log.log_end_offset());
+        state.snapshots = found.snapshots;
+        Ok(found.loss.map(|loss| loss.former))
+    }
+}
+
+fn is_sound(batch: &BatchView<'_>) -> bool {
+    batch.header().magic == MAGIC_V2 && batch.check_crc().is_ok()
+}
+
+/// True for sound batches without gaps, the first of which has the offset `from`.
+fn is_sequence(bytes: &[u8], from: Offset) -> bool {
+    let mut next = None;
+    let all = batches(bytes).all(|batch| {
+        let Some(batch) = batch.ok().filter(is_sound) else { return false };
+        let offsets = batch.header().base_offset..batch.header().next_offset();
+        next.replace(offsets.end).map_or(offsets.contains(&from), |next| next == offsets.start)
+    });
+    all && next.is_some()
+}
+
+/// True if the batches have the epochs that the log remembers.
+fn has_epochs_of(log: &Log, bytes: &[u8]) -> bool {
+    let entries = log.epochs().entries();
+    batches(bytes).flatten().all(|batch| {
+        let header = batch.header();
+        let later = entries.partition_point(|entry| entry.start_offset <= header.last_offset());
+        let entry = later.checked_sub(1).and_then(|at| entries.get(at));
+        entry.is_some_and(|entry| entry.epoch == header.leader_epoch)
+    })
+}
+
+/// The length of the first batches in a leader's response that are sound and continue the log.
+pub(in crate::raft) fn sound_prefix(log: &Log, bytes: &[u8]) -> usize {
+    let mut next = log.log_end_offset();
+    let mut epoch = log.epochs().latest().map(|entry| entry.epoch);
+    let mut len = 0;
+    for batch in batches(bytes) {
+        let continues = |batch: &BatchView<'_>| {
+            is_sound(batch)
+                && batch.header().base_offset == next
+                && epoch
+                    .is_none_or(|it| may_follow(it, batch.header().leader_epoch, &controls(batch)))
+        };
+        let Some(batch) = batch.ok().filter(continues) else { break };
+        next = batch.header().next_offset();
+        epoch = Some(batch.header().leader_epoch);
+        len += batch.bytes().len();
+    }
+    len
+}
