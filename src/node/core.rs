@@ -22,7 +22,7 @@ use super::lifecycle::{BrokerState, LifecycleHandle, Registered, Request};
 use super::storage::{self, Platform};
 use super::{
     StartError, added_directories, broker_watch, follow, lost_replicas, moves, parts, quorum,
-    register, replication, topics_at_start,
+    register, replication, topics_at_start, unsupported,
 };
 use crate::broker::BrokerParts;
 use crate::cluster::ClusterImage;
@@ -126,7 +126,9 @@ impl Core {
         }
         let timeout = wanted.millis(keys::INITIAL_BROKER_REGISTRATION_TIMEOUT_MS);
         self.quorum.find_leader(timeout).await.map_err(StartError::Unregistered)?;
-        self.quorum.caught_up(&parts.controller).await?;
+        let image = self.quorum.caught_up(&parts.controller).await?;
+        // Before the registration, so that this broker gets no replicas.
+        unsupported::check_image(&image)?;
         self.authorizer.iter().for_each(|authorizer| authorizer.complete_initial_load());
         added_directories::confirm(
             store,
@@ -137,6 +139,7 @@ impl Core {
         let registered = register(parts, endpoints).await?;
         let image = within(timeout, self.image_with_registration()).await;
         let image = image.ok_or(StartError::StaysFenced)??;
+        unsupported::check_cluster(wanted.node(), &image, &*platform.disk)?;
         storage::load(store, &wanted, &image)?;
         let marked = lost_replicas::start(parts, registered.is_clean, control);
         let follower = follow(parts, Some(marked), platform, admissions, failure, control)?;

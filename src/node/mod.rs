@@ -45,6 +45,7 @@ mod tests;
 mod tls_tests;
 mod topics_at_start;
 pub mod transports;
+mod unsupported;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -295,8 +296,9 @@ async fn abort_start(
     cause
 }
 
-/// Formats new directories if the node may, and opens all of them.
+/// Formats new directories if the node may, and opens all of them, unless that would damage them.
 pub fn open_storage(config: &Config, platform: &Platform) -> Result<Arc<LogStore>, StartError> {
+    unsupported::check_stored(config.node(), &*platform.disk)?;
     let (mut added, mut formatted) = (Vec::new(), Ok(()));
     if config.formats_itself() {
         added = added_directories::find(config.node(), &*platform.disk);
@@ -530,11 +532,15 @@ fn follow(
     };
     cordon(parts);
     let mut ignored = IgnoredMetadata::default();
+    let mut guard = unsupported::Guard::new(failure.clone());
     let descriptors = platform.descriptors;
     let apply = move |delta: &ClusterDelta, image: &ClusterImage| {
         if image.broker(node).is_some() && !is_registered(image) {
             // This process would lead and acknowledge records in the name of the other one.
             return failure.report(format!("another process has registered with node.id={node}"));
+        }
+        if !guard.admits(delta, image) {
+            return;
         }
         let _tasks_go_there = runtime.enter();
         if apply_settings(&following.config, following.node_id, delta, image) {

@@ -39,6 +39,7 @@ mod simulation;
 mod snapshot_file;
 mod snapshots;
 mod status;
+mod stored;
 mod sync_mark;
 #[cfg(test)]
 mod tests;
@@ -60,6 +61,7 @@ pub use self::replica::{
 pub use self::snapshot_file::SnapshotError;
 pub use self::snapshots::{Retention, SnapshotId};
 pub use self::status::QuorumStatus;
+pub use self::stored::read_stored;
 pub use self::voters::{ReplicaKey, Voter, VoterEndpoint, VoterSet};
 use crate::types::TopicId;
 

@@ -252,12 +252,13 @@ fn the_tests_of_known_failures_exist() {
 #[test]
 fn the_keys_without_effect_are_those_that_no_code_reads() {
     // These validate, describe or send settings, which is no effect.
-    const NOT_READERS: [&str; 7] = [
+    const NOT_READERS: [&str; 8] = [
         "config/keys.rs",
         "config/checks.rs",
         "config/ignored.rs",
         "controller/setting_rules.rs",
         "handlers/configs",
+        "node/unsupported",
         "command_line",
         "protocol",
     ];

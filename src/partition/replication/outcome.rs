@@ -60,3 +60,21 @@ pub fn of_replica(changed: Result<Position, PartitionError>) -> Outcome {
         Outcome::Stop(error.into())
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::log::LogConfig;
+    use crate::partition::follower_tests::{lead, replica};
+    use crate::types::LeaderEpoch;
+
+    /// Starting over at the leader's first local offset would lose epochs and producers.
+    #[test]
+    fn a_follower_keeps_its_log_when_the_leader_has_moved_its_offset_to_tiered_storage() {
+        let replicas = [1, 2].map(|id| replica(id, LogConfig::default()));
+        lead(replicas.each_ref(), 1, 0);
+        let asked = replicas[1].begin_to_follow(LeaderEpoch(0)).unwrap();
+        let outcome = apply(&replicas[1], &asked, Err(ErrorCode::OffsetMovedToTieredStorage));
+        assert!(matches!(outcome, Outcome::Retry(_)), "{outcome:?}");
+    }
+}
