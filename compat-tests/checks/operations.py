@@ -16,6 +16,7 @@ from pathlib import Path
 from checks.transactions import CONFLUENT_KAFKA
 from checks.verifiable import PARTITIONS, TOPIC, Program, consumer, judge, last_offsets
 from rig import software
+from rig.broker import free_ports
 from rig.cluster import Cluster
 from rig.steps import expect, run_steps, until
 
@@ -118,6 +119,12 @@ def wait_until_healthy(manual, load):
     load.goes_on()
 
 
+def is_in_sync(manual, node):
+    with contextlib.suppress(RuntimeError):
+        return manual("healthcheck --in-sync", node)
+    return False
+
+
 def stop(node):
     if node.stop() != 0:
         raise RuntimeError(f"node {node.number} did not stop cleanly:\n{node.tail()}")
@@ -128,7 +135,8 @@ def upgrade_node_by_node(cluster, manual, load):
         stop(node)
         load.goes_on()
         node.binary = manual.binary
-        node.start()
+        node.configure(f"ottla.http.listener=127.0.0.1:{free_ports(1)[0]}").start()
+        until("it is in sync", lambda node=node: is_in_sync(manual, node))
         wait_until_healthy(manual, load)
 
 

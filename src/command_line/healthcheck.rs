@@ -4,6 +4,9 @@
 //! client sees: the broker is healthy when it answers on a client listener and is a member of the
 //! cluster that it describes. If all listeners are secured and no client settings are given, it asks
 //! `/ready`; without an HTTP listener, it logs in as the node does at other brokers.
+//!
+//! A node whose login other nodes refuse serves clients, but cannot replicate. So where nodes log in
+//! to each other, `/ready` must succeed, too; without an HTTP listener, the command tries that login.
 
 use std::io::{self, Write};
 use std::path::PathBuf;
@@ -18,9 +21,11 @@ use super::tools::client_security;
 use super::{CommandError, Settings};
 use crate::config::listeners::{Endpoint, SecurityProtocol, parse_address};
 use crate::config::{Config, keys};
-use crate::network::client::{CallError, NodeClient, SecureTransport, Security, Tcp, Transport};
+use crate::network::client::{
+    CallError, LoginStatus, NodeClient, SecureTransport, Security, Tcp, Transport, try_login,
+};
 use crate::network::exchange::ResponseError;
-use crate::node::transports::own_security;
+use crate::node::transports::{own_security, security_for_brokers};
 use crate::protocol::messages::metadata_request::MetadataRequest;
 use crate::protocol::messages::metadata_response::MetadataResponse;
 use crate::sys::clock::{SystemClock, within};
@@ -28,7 +33,7 @@ use crate::sys::clock::{SystemClock, within};
 /// The client id, for the broker's log.
 const CLIENT_ID: &str = "ottla-healthcheck";
 
-/// So much of the response to `/ready` is read.
+/// So much of the response to an HTTP request is read.
 const MAX_HTTP_RESPONSE: u64 = 4096;
 
 #[derive(Debug, Args)]
@@ -36,6 +41,9 @@ pub struct Arguments {
     /// Connect to this address instead of the first listener in the settings.
     #[arg(long, value_name = "HOST:PORT", value_parser = host_and_port)]
     bootstrap_server: Option<Address>,
+    /// Succeed only if the node is also in the ISR of all its partitions. Needs ottla.http.listener.
+    #[arg(long, conflicts_with = "bootstrap_server")]
+    in_sync: bool,
     /// Seconds after which a broker that has not answered counts as unhealthy.
     #[arg(long, value_name = "SECONDS", default_value_t = 3)]
     timeout: u16,
@@ -63,21 +71,26 @@ fn host_and_port(text: &str) -> Result<Address, String> {
 enum Probe {
     /// Metadata, which must have the node with this id, or any.
     Metadata(Security, Option<i32>),
-    /// `/ready` of the HTTP server.
-    Ready,
+    /// This path of the HTTP server.
+    Http(&'static str),
+    /// The login of the node with this id at the other brokers. The first credentials are for its own
+    /// inter-broker listener, which has their addresses.
+    Login(Box<[Security; 2]>, i32),
 }
 
 /// Returns 0 and writes a line to `out` when the broker serves requests; otherwise an error that
 /// says why it does not.
 pub fn run(arguments: Arguments, out: &mut dyn Write) -> Result<u8, CommandError> {
     let seconds = arguments.timeout;
-    let (address, probe) = target(arguments)?;
+    let ((address, probe), of_login) = targets(arguments)?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let check = async {
-        match probe {
-            Probe::Metadata(security, node) => check_metadata(&address, security, node).await,
-            Probe::Ready => check_ready(&address).await,
+        let Healthy { details, is_alone } = probe.run(&address).await?;
+        // A single broker needs no credentials that work.
+        if let Some((address, probe)) = of_login.filter(|_| !is_alone) {
+            probe.run(&address).await?;
         }
+        Ok::<_, Failure>(details)
     };
     let answer =
         runtime.block_on(async { within(Duration::from_secs(seconds.into()), check).await });
@@ -94,8 +107,13 @@ pub fn run(arguments: Arguments, out: &mut dyn Write) -> Result<u8, CommandError
     Err(CommandError::Refused(format!("not serving at {}:{}: {failure}", address.0, address.1)))
 }
 
-fn target(arguments: Arguments) -> Result<(Address, Probe), CommandError> {
-    let Arguments { bootstrap_server, command_config, command_property, settings, .. } = arguments;
+/// Where and how to ask.
+type Target = (Address, Probe);
+
+/// The probe of whether the node serves, and that of its login if the first does not cover it.
+fn targets(arguments: Arguments) -> Result<(Target, Option<Target>), CommandError> {
+    let Arguments { bootstrap_server, command_config, command_property, settings, in_sync, .. } =
+        arguments;
     // No certificate is made for the local address of a listener.
     let local = ("ssl.endpoint.identification.algorithm".to_owned(), String::new());
     let defaults = Vec::from_iter(bootstrap_server.is_none().then_some(local));
@@ -103,28 +121,67 @@ fn target(arguments: Arguments) -> Result<(Address, Probe), CommandError> {
         client_security(defaults, command_config.as_deref(), &command_property)
             .map_err(CommandError::Refused)?;
     if let Some(address) = bootstrap_server {
-        return Ok((address, Probe::Metadata(security, None)));
+        return Ok(((address, Probe::Metadata(security, None)), None));
     }
     let config: Config = settings.load()?;
+    if in_sync {
+        let missing = || CommandError::Refused("--in-sync needs ottla.http.listener".to_owned());
+        return Ok((http_target(&config, "/in-sync").ok_or_else(missing)?, None));
+    }
+    let first = target(&config, protocol, security)?;
+    let of_login = if matches!(first.1, Probe::Http(_)) { None } else { login_target(&config) };
+    Ok((first, of_login))
+}
+
+fn target(
+    config: &Config,
+    protocol: SecurityProtocol,
+    security: Security,
+) -> Result<Target, CommandError> {
     let node = config.node();
     if let Some(listener) = node.listeners.iter().find(|it| it.protocol == protocol) {
         return Ok((address_of(listener)?, Probe::Metadata(security, Some(node.id))));
     }
-    let between_brokers =
-        node.listeners.iter().find(|it| it.listener == node.inter_broker_listener);
-    let Some(listener) = between_brokers.filter(|_| protocol == SecurityProtocol::Plaintext) else {
+    let has_no_settings = protocol == SecurityProtocol::Plaintext;
+    if has_no_settings && let Some(target) = http_target(config, "/ready") {
+        return Ok(target);
+    }
+    let Some(listener) = between_brokers(config).filter(|_| has_no_settings) else {
         let kind = if node.listeners.is_empty() { "clients" } else { protocol.name() };
         return Err(CommandError::Refused(format!("the settings have no listener for {kind}")));
     };
-    let http = config.get(keys::OTTLA_HTTP_LISTENER).unwrap_or_default();
-    if let Some((host, port @ 1..)) = parse_address(&http) {
-        return Ok(((local_host(host), port), Probe::Ready));
-    }
-    let security = own_security(&config).map_err(|cause| {
+    let security = own_security(config).map_err(|cause| {
         let advice = "use --command-config, or set ottla.http.listener";
         CommandError::Refused(format!("cannot log in as the broker ({advice}): {cause}"))
     })?;
     Ok((address_of(listener)?, Probe::Metadata(security, Some(node.id))))
+}
+
+/// `None` if nodes do not log in to each other, or this user cannot read the node's credentials.
+fn login_target(config: &Config) -> Option<Target> {
+    let (node, listener) = (config.node(), between_brokers(config)?);
+    let of_controllers =
+        node.controller_listener_names.first().and_then(|it| node.protocols.get(it));
+    let is_secured = |protocol: &SecurityProtocol| *protocol != SecurityProtocol::Plaintext;
+    if (is_secured(&listener.protocol) || of_controllers.is_some_and(is_secured))
+        && let Some(target) = http_target(config, "/ready")
+    {
+        return Some(target);
+    }
+    let address = address_of(listener).ok().filter(|_| is_secured(&listener.protocol))?;
+    let both = [own_security(config).ok()?, security_for_brokers(config).ok()?];
+    Some((address, Probe::Login(Box::new(both), node.id)))
+}
+
+fn http_target(config: &Config, path: &'static str) -> Option<Target> {
+    let http = config.get(keys::OTTLA_HTTP_LISTENER)?;
+    let (host, port) = parse_address(&http).filter(|(_, port)| *port != 0)?;
+    Some(((local_host(host), port), Probe::Http(path)))
+}
+
+fn between_brokers(config: &Config) -> Option<&Endpoint> {
+    let node = config.node();
+    node.listeners.iter().find(|it| it.listener == node.inter_broker_listener)
 }
 
 /// The address at which a client on this computer reaches a listener.
@@ -160,8 +217,10 @@ enum Failure {
     Absent(i32),
     #[error("there is no broker in the cluster (yet)")]
     Empty,
-    #[error("/ready answers {0:?}")]
-    NotReady(String),
+    #[error("{0} answers {1:?}")]
+    NotReady(&'static str, String),
+    #[error("the login at other brokers fails: {0}")]
+    Login(String),
 }
 
 impl From<CallError> for Failure {
@@ -179,43 +238,92 @@ impl From<CallError> for Failure {
     }
 }
 
-/// Returns a description of the broker if it is healthy.
-async fn check_metadata(
-    (host, port): &Address,
-    security: Security,
-    node: Option<i32>,
-) -> Result<String, Failure> {
-    let has_login = security.login.is_some();
-    let transport: Arc<dyn Transport> = match security {
+/// What a probe that succeeds has found.
+#[derive(Default)]
+struct Healthy {
+    details: String,
+    /// The cluster is known to have no other broker.
+    is_alone: bool,
+}
+
+impl Probe {
+    async fn run(self, address: &Address) -> Result<Healthy, Failure> {
+        match self {
+            Self::Metadata(security, node) => check_metadata(address, security, node).await,
+            Self::Http(path) => {
+                Ok(Healthy { details: check_http(address, path).await?, is_alone: false })
+            }
+            Self::Login(both, node) => check_login(address, *both, node).await,
+        }
+    }
+}
+
+fn transport(security: Security) -> Arc<dyn Transport> {
+    match security {
         Security { tls: None, login: None } => Arc::new(Tcp),
         security => Arc::new(SecureTransport::new("", Ok(security), SystemClock::shared())),
-    };
+    }
+}
+
+async fn metadata((host, port): &Address, security: Security) -> Result<MetadataResponse, Failure> {
+    let has_login = security.login.is_some();
     let mut client =
-        NodeClient::new(transport, CLIENT_ID.into(), host.clone(), *port, Duration::MAX);
+        NodeClient::new(transport(security), CLIENT_ID.into(), host.clone(), *port, Duration::MAX);
     let no_topics = MetadataRequest { topics: Some(Vec::new()), ..Default::default() };
-    let metadata: MetadataResponse = match client.call(None, &no_topics).await {
+    match client.call(None, &no_topics).await {
         // It has answered ApiVersions, which needs no login.
         Err(error @ CallError::Lost(_)) if client.connections() > 0 && !has_login => {
-            return Err(Failure::Dropped(error));
+            Err(Failure::Dropped(error))
         }
-        called => called?,
+        called => Ok(called?),
+    }
+}
+
+async fn check_login(
+    address: &Address,
+    [own, for_others]: [Security; 2],
+    node: i32,
+) -> Result<Healthy, Failure> {
+    let brokers = match metadata(address, own).await {
+        Err(Failure::Call(CallError::Handshake(cause))) => return Err(Failure::Login(cause.0)),
+        described => described?.brokers,
     };
+    let others = brokers.iter().filter(|broker| broker.node_id != node);
+    let others = others.filter_map(|it| Some((it.host.to_string(), u16::try_from(it.port).ok()?)));
+    match try_login(&*transport(for_others), others.collect()).await {
+        LoginStatus::Refused(cause) => Err(Failure::Login(cause)),
+        LoginStatus::Accepted | LoginStatus::Unknown => Ok(Healthy::default()),
+    }
+}
+
+async fn check_metadata(
+    address: &Address,
+    security: Security,
+    node: Option<i32>,
+) -> Result<Healthy, Failure> {
+    let metadata = metadata(address, security).await?;
     let known = |id| metadata.brokers.iter().any(|broker| broker.node_id == id);
     match node {
         Some(id) if !known(id) => Err(Failure::Absent(id)),
         None if metadata.brokers.is_empty() => Err(Failure::Empty),
-        _ => Ok(format!("in cluster {}", metadata.cluster_id.as_deref().unwrap_or("unknown"))),
+        _ => Ok(Healthy {
+            details: format!("in cluster {}", metadata.cluster_id.as_deref().unwrap_or("unknown")),
+            is_alone: metadata.brokers.len() == 1,
+        }),
     }
 }
 
-async fn check_ready((host, port): &Address) -> Result<String, Failure> {
+async fn check_http((host, port): &Address, path: &'static str) -> Result<String, Failure> {
     let mut stream = TcpStream::connect((host.as_str(), *port)).await?;
-    stream.write_all(b"GET /ready HTTP/1.0\r\n\r\n").await?;
+    stream.write_all(format!("GET {path} HTTP/1.0\r\n\r\n").as_bytes()).await?;
     let mut response = String::new();
     stream.take(MAX_HTTP_RESPONSE).read_to_string(&mut response).await?;
+    let (_, body) = response.split_once("\r\n\r\n").unwrap_or_default();
+    let body = body.lines().collect::<Vec<_>>().join("; ");
     match response.split(' ').nth(1) {
-        Some("200") => Ok("according to /ready".to_owned()),
-        _ => Err(Failure::NotReady(response.lines().next_back().unwrap_or_default().to_owned())),
+        Some("200") if path == "/ready" => Ok("according to /ready".to_owned()),
+        Some("200") => Ok(body),
+        _ => Err(Failure::NotReady(path, body)),
     }
 }
 
@@ -259,6 +367,17 @@ mod tests {
         let (code, _, err) = check(&["--override", &setting, "--override", "node.id=7"]);
         assert_eq!(code, 1);
         assert_eq!(err, format!("not serving at {address}: node 7 is not in the cluster (yet)\n"));
+    }
+
+    #[test]
+    fn in_sync_asks_the_http_listener() {
+        let node = Node::start(&[("ottla.http.listener", "127.0.0.1:0")]);
+        let setting = format!("ottla.http.listener={}", node.http_address());
+        let (code, out, err) = check(&["--in-sync", "--timeout", "60", "--override", &setting]);
+        assert_eq!((code, err.as_str()), (0, ""));
+        assert!(out.ends_with(" in sync in 0 partitions\n"), "{out}");
+        let (code, _, err) = check(&["--in-sync"]);
+        assert_eq!((code, err.as_str()), (1, "--in-sync needs ottla.http.listener\n"));
     }
 
     #[test]

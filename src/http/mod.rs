@@ -1,12 +1,12 @@
 //! Health, metrics and a page for people over HTTP, on `ottla.http.listener`.
 //!
-//! `/health` succeeds when the process runs, `/ready` when the broker serves clients, reaches the
-//! active controller and has loaded its groups, `/metrics` returns the text format of Prometheus, and
-//! `/` is the page of [`view`]. `/faults/` has the API of [`faults`]. The server has a thread of its
+//! `/health` succeeds when the process runs, `/ready` when the broker serves clients, and `/in-sync`
+//! when it also has all its records: see [`readiness`]. `/metrics` returns the text format of
+//! Prometheus, and `/` is the page of [`view`]. `/faults/` has the API of [`faults`]. The server has a thread of its
 //! own, so a scrape of thousands of partitions delays no clients.
 //!
 //! On a secured broker the page needs a [`login`], and so can the metrics. With TLS, the port still
-//! answers `/health` and `/ready` in plain text, so that probes need no certificates.
+//! answers the three probes in plain text, so that they need no certificates.
 //!
 //! Requests for metrics and for data of the page can need much time and memory. They move to
 //! [`Slots`] of their own, so that they and the probes of a supervisor cannot displace each other.
@@ -23,6 +23,7 @@ mod groups;
 mod lag;
 mod login;
 mod rates;
+mod readiness;
 mod slots;
 #[cfg(test)]
 mod tests;
@@ -52,11 +53,13 @@ use tracing::{debug, info};
 use self::figures::Collector;
 pub use self::login::HttpSecurity;
 use self::login::{LoginFailure, Logins, Peer};
+use self::readiness::BrokerLogin;
 use self::slots::{Slot, Slots};
 use self::view::View;
 use crate::broker::BrokerParts;
 use crate::broker::authorizer::{CLUSTER_NAME, Operation, ResourceType};
 use crate::config::keys;
+use crate::network::client::SecureTransport;
 use crate::network::{Admissions, Authenticator, Listener};
 use crate::raft::QuorumStatus;
 use crate::security::tls::{ServerTls, explain_io};
@@ -93,6 +96,10 @@ pub struct Started {
     pub admissions: Arc<Admissions>,
     /// The SASL sides of its listeners.
     pub authenticators: Vec<Arc<Authenticator>>,
+    /// Its connections to other brokers, if they need TLS or a login.
+    pub to_brokers: Option<SecureTransport>,
+    /// The same for controllers.
+    pub to_controllers: Option<SecureTransport>,
     /// Kafka's name of its state.
     pub state: Box<dyn Fn() -> &'static str + Send + Sync>,
     /// The runtimes that serve its connections, with one thread each.
@@ -125,6 +132,7 @@ struct HttpState {
     started: OnceLock<Arc<Started>>,
     tls: OnceLock<Arc<ServerTls>>,
     logins: Logins,
+    broker_login: BrokerLogin,
     collector: Collector,
     view: View,
 }
@@ -138,7 +146,9 @@ impl std::fmt::Debug for HttpState {
 /// Maximum size of a form of the page, in bytes.
 const FORM: usize = 256 << 10;
 
-const USE_HTTPS: &str = "use https; only /health and /ready do not\n";
+const USE_HTTPS: &str = "use https; only /health, /ready and /in-sync do not\n";
+
+const ROUTES: &str = "there are /, /health, /ready, /in-sync and /metrics\n";
 
 type Answer = Response<Full<Bytes>>;
 
@@ -178,7 +188,10 @@ impl Http {
         let (node, broker) = (Arc::clone(&self.node), Arc::new(broker));
         node.collector.samples.take(&broker);
         let _ = node.started.set(Arc::clone(&broker));
-        self.thread.first().spawn(async move { node.collector.samples.keep_taking(&broker).await });
+        self.thread.first().spawn(async move {
+            let samples = node.collector.samples.keep_taking(&broker);
+            tokio::join!(biased; samples, node.broker_login.keep_trying(&broker));
+        });
     }
 
     /// The address of the listener.
@@ -301,15 +314,13 @@ impl HttpState {
         }
         match (request.uri.path(), peer) {
             ("/health", _) => text(StatusCode::OK, format!("{}\n", self.state())),
-            ("/ready", _) => match self.ready().await {
-                Ok(()) => text(StatusCode::OK, "ready\n"),
-                Err(reason) => text(StatusCode::SERVICE_UNAVAILABLE, format!("{reason}\n")),
-            },
+            ("/ready", _) => probed(self.ready().await.map(|_| "ready".to_owned())),
+            ("/in-sync", _) => probed(self.in_sync(peer).await),
             (_, None) => text(StatusCode::FORBIDDEN, USE_HTTPS),
             ("/metrics", Some(peer)) => self.metrics(peer, &request.headers).await,
             (_, Some(peer)) => match self.view.answer(self, peer, &request, form).await {
                 Some(answer) => answer,
-                None => text(StatusCode::NOT_FOUND, "there are /, /health, /ready and /metrics\n"),
+                None => text(StatusCode::NOT_FOUND, ROUTES),
             },
         }
     }
@@ -318,19 +329,21 @@ impl HttpState {
         self.started.get().map_or("STARTING", |broker| (broker.state)())
     }
 
-    /// Succeeds if the broker serves clients, reaches the controller, and has loaded its groups.
-    async fn ready(&self) -> Result<(), String> {
+    /// The broker, if it is ready.
+    async fn ready(&self) -> Result<&Started, String> {
         let state = self.state();
         let Some(broker) = self.started.get().filter(|_| state == "RUNNING") else {
             return Err(format!("the broker is in state {state}"));
         };
-        if broker.active_controller().is_none() {
-            return Err("no active controller: this node finds no leader of the quorum".to_owned());
-        }
-        match broker.parts.groups.list().await {
-            Ok(_) => Ok(()),
-            Err(error) => Err(format!("the group coordinator answers {error}")),
-        }
+        readiness::ready(broker, &self.broker_login).await?;
+        Ok(broker)
+    }
+
+    /// A probe has no login, so it gets the names of topics only where the metrics show them to it.
+    async fn in_sync(&self, peer: Option<&Peer>) -> Result<String, String> {
+        let broker = self.ready().await?;
+        let needs_login = broker.parts.config.current().get(keys::OTTLA_HTTP_METRICS_LOGIN_ENABLE);
+        readiness::in_sync(broker, peer.is_some() && !needs_login)
     }
 
     async fn metrics(&self, peer: &Peer, headers: &HeaderMap) -> Answer {
@@ -354,6 +367,14 @@ impl HttpState {
             Ok(metrics) => text(StatusCode::OK, metrics),
             Err(error) => text(StatusCode::INTERNAL_SERVER_ERROR, format!("{error}\n")),
         }
+    }
+}
+
+/// The response to a probe.
+fn probed(result: Result<String, String>) -> Answer {
+    match result {
+        Ok(state) => text(StatusCode::OK, state + "\n"),
+        Err(reason) => text(StatusCode::SERVICE_UNAVAILABLE, reason + "\n"),
     }
 }
 

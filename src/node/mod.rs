@@ -181,15 +181,10 @@ impl Broker {
             Err(error) => return Err(abort_start(error, core, http, [runtimes, control]).await),
         };
         if let Some(http) = &http {
-            http.started(for_http(
-                parts,
-                address,
-                security,
-                &admissions,
-                logins,
-                &membership,
-                &runtimes,
-            ));
+            let started =
+                for_http(parts, address, security, &admissions, logins, &membership, &runtimes);
+            let SecureTransports { brokers, controllers } = platform.secure.clone();
+            http.started(Started { to_brokers: brokers, to_controllers: controllers, ..started });
         }
         info!("[KafkaServer id={}] started", parts.node_id);
         Ok(Self { core, membership, clients, controllers, http, admissions, runtimes, control })
@@ -447,6 +442,8 @@ fn for_http(
         security,
         admissions: Arc::clone(admissions),
         authenticators,
+        to_brokers: None,
+        to_controllers: None,
         state: Box::new(move || state.borrow().name()),
         request_threads: runtimes.handles(),
     }

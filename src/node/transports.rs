@@ -20,8 +20,8 @@ const CONTROLLER_MECHANISM: &str = "sasl.mechanism.controller.protocol";
 /// The transports to listeners that are not PLAINTEXT.
 #[derive(Clone, Default)]
 pub struct SecureTransports {
-    brokers: Option<SecureTransport>,
-    controllers: Option<SecureTransport>,
+    pub(super) brokers: Option<SecureTransport>,
+    pub(super) controllers: Option<SecureTransport>,
 }
 
 impl SecureTransports {
@@ -86,6 +86,13 @@ pub fn own_security(config: &Config) -> Result<Security, String> {
         _ => settings.text(key),
     };
     let stores = || ClientTls::new(&lookup).map(Arc::new).map_err(|error| error.to_string());
+    security(config, listener, BROKER_MECHANISM, stores)
+}
+
+/// The node's credentials for the inter-broker listeners of others, from its static settings.
+pub fn security_for_brokers(config: &Config) -> Result<Security, String> {
+    let listener = &config.node().inter_broker_listener;
+    let stores = || Tls::default().client(config, listener).map_err(|error| error.to_string());
     security(config, listener, BROKER_MECHANISM, stores)
 }
 

@@ -9,6 +9,7 @@
 //! not arrived yet, see [`Recovery`].
 
 mod framed;
+mod login_status;
 #[cfg(test)]
 pub mod mock;
 mod pool;
@@ -27,6 +28,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
+pub use self::login_status::{LoginStatus, try_login};
 pub use self::pool::NodeClients;
 pub use self::secure::{HandshakeFailure, SecureTransport, Security};
 pub use self::tcp::Tcp;

@@ -29,6 +29,10 @@ const BACKOFF: RangeInclusive<Duration> = Duration::from_millis(50)..=Duration::
 /// The failures of an address are forgotten when it has not been tried for so long.
 const FAILURE_RETENTION: Duration = Duration::from_secs(600);
 
+/// The cause of a handshake without a response.
+const ENDED: &str = "the connection ended during the handshake; the node has stopped, or its \
+                     listener has another security protocol";
+
 /// What a client needs to connect to a listener. The default is PLAINTEXT.
 #[derive(Clone, Debug, Default)]
 pub struct Security {
@@ -42,6 +46,13 @@ pub struct Security {
 #[derive(Clone, Debug, thiserror::Error)]
 #[error("{0}")]
 pub struct HandshakeFailure(pub String);
+
+impl HandshakeFailure {
+    /// False if the connection has only ended, as it does when the other node stops.
+    pub fn is_refusal(&self) -> bool {
+        self.0 != ENDED
+    }
+}
 
 /// Opens authenticated connections over TCP.
 #[derive(Clone, Debug)]
@@ -69,6 +80,14 @@ impl SecureTransport {
     pub fn new(listener: &str, security: Result<Security, String>, clock: Arc<dyn Clock>) -> Self {
         let (listener, failures) = (listener.to_owned(), Mutex::default());
         Self(Arc::new(Shared { listener, security, clock, failures }))
+    }
+
+    /// The address and cause of the newest refusal, among the addresses whose last login has failed.
+    pub fn last_refusal(&self) -> Option<String> {
+        let failures = self.0.failures.lock();
+        let refusals = failures.iter().filter(|(_, failure)| failure.cause != ENDED);
+        let ((host, port), failure) = refusals.max_by_key(|(_, failure)| failure.retry_at)?;
+        Some(format!("{host}:{port}: {}", failure.cause))
     }
 
     /// Its credentials, if they can be used.
@@ -146,11 +165,7 @@ impl Shared {
 fn explain(error: &io::Error) -> String {
     match error.kind() {
         io::ErrorKind::InvalidData => tls::explain_io(error),
-        _ => {
-            "the connection ended during the handshake; the node has stopped, or its listener has \
-              another security protocol"
-                .to_owned()
-        }
+        _ => ENDED.to_owned(),
     }
 }
 
