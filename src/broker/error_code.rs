@@ -36,6 +36,7 @@ pub fn partition_error(error: &PartitionError) -> ErrorCode {
         PartitionError::OffsetOutOfRange => ErrorCode::OffsetOutOfRange,
         PartitionError::NotEnoughReplicas { .. } => ErrorCode::NotEnoughReplicas,
         PartitionError::PolicyViolation => ErrorCode::PolicyViolation,
+        PartitionError::UnderRepair(_) => ErrorCode::KafkaStorageError,
         PartitionError::Append(error) => append_error(error),
         PartitionError::Log(error) => log_error(error),
     }

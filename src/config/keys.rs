@@ -267,6 +267,8 @@ keys! {
     OTTLA_HTTP_SSL_ENABLE: bool = "ottla.http.ssl.enable",
     OTTLA_HTTP_VIEW_ENABLE: bool = "ottla.http.view.enable",
     OTTLA_HTTP_VIEW_WRITE_ENABLE: bool = "ottla.http.view.write.enable",
+    OTTLA_LOG_VERIFY_BYTES_PER_SECOND: i64 = "ottla.log.verify.bytes.per.second",
+    OTTLA_LOG_VERIFY_INTERVAL_MS: i64 = "ottla.log.verify.interval.ms",
     OTTLA_MAX_BROKER_PARTITIONS: i32 = "ottla.max.broker.partitions",
     OTTLA_MAX_PARTITIONS: i32 = "ottla.max.partitions",
     OTTLA_UNCLEAN_RECOVERY_TIMEOUT_MS: i64 = "ottla.unclean.recovery.timeout.ms",

@@ -40,6 +40,9 @@ pub enum LoadError {
     /// A batch is damaged.
     #[error(transparent)]
     Batch(#[from] BatchError),
+    /// The offsets of a batch, which its checksum does not cover, are wrong.
+    #[error("the batch at offset {0} is out of order")]
+    OutOfOrder(Offset),
     /// A record is damaged.
     #[error(transparent)]
     Record(#[from] RecordError),
@@ -62,14 +65,39 @@ pub async fn replay<M: ShardMachine>(
         let mut loading = Loading::into(machine);
         loading.machine.committed(partition.offsets().high_watermark);
         let mut next = partition.offsets().log_start;
+        let mut doubted = None;
         while let Some(slice) = read(&partition, epoch, next)? {
-            loading.replay(&slice.read()?, next)?;
+            let bytes = slice.read()?;
+            if let Err(damaged) = check(&bytes, next, slice.end_offset) {
+                // If the log confirms it, the next read fails until the repair.
+                partition.check_around(next).map_err(PartitionError::from)?;
+                if doubted.replace(next) == Some(next) {
+                    return Err(damaged);
+                }
+                continue;
+            }
+            loading.replay(&bytes, next)?;
             next = slice.end_offset;
         }
         loading.log_gaps(&partition.name().to_string());
         Ok((loading.machine, next))
     };
     tasks::blocking(work).await.map_err(|_| LoadError::Interrupted)?
+}
+
+/// Checks the batches that were read for the offsets from `from` to before `end`.
+fn check(bytes: &[u8], from: Offset, end: Offset) -> Result<(), LoadError> {
+    let mut next = None;
+    for batch in batches(bytes) {
+        let batch = batch?;
+        batch.check_crc()?;
+        let (first, last) = (batch.header().base_offset, batch.header().last_offset());
+        if next.is_some_and(|next| first < next) || !(from..end).contains(&last) {
+            return Err(LoadError::OutOfOrder(next.unwrap_or(from)));
+        }
+        next = Some(last + 1);
+    }
+    Ok(())
 }
 
 fn read(

@@ -157,6 +157,16 @@ fn broker(families: &mut Families<'_>, figures: &Figures) -> fmt::Result {
         "Log directories that have failed.",
         figures.offline_directories,
     )?;
+    families.counter(
+        "ottla_log_damage_found",
+        "How often damage was found in the files of a partition or of the metadata log.",
+        [(Vec::new(), figures.damage_found)],
+    )?;
+    families.single(
+        "ottla_log_damaged_replicas",
+        "Replicas here with damage that is not repaired.",
+        figures.partitions.iter().filter(|partition| partition.is_damaged).count(),
+    )?;
     let waiting = [("Produce", figures.waiting_produces), ("Fetch", figures.waiting_fetches)];
     families.gauge(
         "kafka_server_delayedoperationpurgatory_purgatorysize",

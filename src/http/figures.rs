@@ -55,6 +55,8 @@ pub struct Figures {
     pub offline_replicas: usize,
     /// Number of log directories that have failed.
     pub offline_directories: usize,
+    /// How often damage was found in logs since the start.
+    pub damage_found: u64,
     /// The traffic of all topics since the start, including deleted ones.
     pub traffic: Traffic,
     /// The traffic of each topic.
@@ -131,6 +133,12 @@ impl Collector {
             partitions,
             offline_replicas: not_opened + failed.len(),
             offline_directories: store.directories().len() - store.online().count(),
+            damage_found: store
+                .directories()
+                .iter()
+                .map(|it| it.health().damage_found())
+                .sum::<u64>()
+                + parts.controller.damage_found(),
             traffic,
             topics,
             recent,

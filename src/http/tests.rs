@@ -267,11 +267,16 @@ fn only_unexpected_errors_count_as_failed_requests() {
     let segment = directory.path().join("orders-0/00000000000000000000.log");
     let segment = std::fs::File::options().write(true).open(segment).unwrap();
     segment.write_all_at(&[0xff; 20], 0).unwrap();
-    assert_eq!(fetch(0), ErrorCode::CorruptMessage.code());
+    // The error is retriable until the broker knows that there is no other copy.
+    let retries = attempts().position(|()| fetch(0) == ErrorCode::CorruptMessage.code()).unwrap();
+    let failed = 1.0 + retries as f64;
     let names = ["totalproduce", "failedproduce", "totalfetch", "failedfetch"].map(|name| {
         format!("kafka_server_brokertopicmetrics_{name}requests_total{{topic=\"orders\"}}")
     });
-    assert_eq!(values(&node, names.each_ref().map(String::as_str)), [4.0, 1.0, 2.0, 1.0]);
+    assert_eq!(
+        values(&node, names.each_ref().map(String::as_str)),
+        [4.0, 1.0, 1.0 + failed, failed]
+    );
 }
 
 #[test]

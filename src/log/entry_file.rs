@@ -72,6 +72,20 @@ impl<E: IndexEntry> EntryFile<E> {
         self.first_recent + self.recent.len()
     }
 
+    /// Number of entries in the file.
+    pub fn written(&self) -> usize {
+        self.written
+    }
+
+    /// The entries in the file.
+    pub fn stored(&self) -> io::Result<Vec<E>> {
+        let mut bytes = vec![0; self.written * E::LEN];
+        if self.written > 0 {
+            self.slot.existing()?.read_exact_at(&mut bytes, 0)?;
+        }
+        Ok(bytes.chunks_exact(E::LEN).map(E::read).collect())
+    }
+
     /// The entry with index `at`; `None` after the end.
     fn get(&self, at: usize, on_miss: OnMiss) -> io::Result<Option<E>> {
         if let Some(index) = at.checked_sub(self.first_recent) {

@@ -104,7 +104,6 @@ impl Epochs {
     }
 
     /// The epoch of an offset; `None` before the first.
-    #[cfg(test)]
     pub fn epoch_for_offset(&self, offset: Offset) -> Option<LeaderEpoch> {
         let above = self.entries.partition_point(|entry| entry.start_offset <= offset);
         above.checked_sub(1).and_then(|at| self.entries.get(at)).map(|entry| entry.epoch)

@@ -2,10 +2,11 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use parking_lot::Mutex;
+use tokio::sync::Notify;
 
 use crate::sys::disk::is_exhaustion;
 use crate::types::{Offset, TopicId};
@@ -79,6 +80,8 @@ pub enum ReadError {
 pub struct DirectoryHealth {
     offline: AtomicBool,
     failure: Mutex<Failure>,
+    damage_found: AtomicU64,
+    repairs: OnceLock<Arc<Notify>>,
 }
 
 #[derive(Default)]
@@ -137,6 +140,27 @@ impl DirectoryHealth {
     /// The first error.
     pub fn first_failure(&self) -> Option<String> {
         self.failure.lock().first.clone()
+    }
+
+    /// Logs and counts damage in the log at `path`. It does not take the directory offline.
+    pub fn note_damage(&self, path: &Path, what: impl std::fmt::Display) {
+        tracing::error!("Damage in {}: {what}", path.display());
+        self.damage_found.fetch_add(1, Ordering::Relaxed);
+    }
+
+    /// How often damage was found since the start.
+    pub fn damage_found(&self) -> u64 {
+        self.damage_found.load(Ordering::Relaxed)
+    }
+
+    /// From now on `wanted` is notified when a log needs a repair or a check.
+    pub fn report_repairs(&self, wanted: &Arc<Notify>) {
+        self.repairs.get_or_init(|| Arc::clone(wanted));
+    }
+
+    /// Wakes whoever repairs logs.
+    pub fn request_repair(&self) {
+        self.repairs.get().into_iter().for_each(|wanted| wanted.notify_one());
     }
 
     /// For tests: the disk works again.

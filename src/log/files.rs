@@ -134,6 +134,11 @@ impl FileSlot {
         self.phase = phase;
     }
 
+    /// Its directory.
+    pub fn folder(&self) -> &Folder {
+        &self.folder
+    }
+
     /// Its path.
     pub fn path(&self) -> PathBuf {
         self.path_in(self.phase)

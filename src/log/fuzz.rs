@@ -124,6 +124,7 @@ fn compact(batch: &BatchView<'_>) {
         producers: &HashMap::default(),
         high_watermark: batch.header().next_offset(),
         now: NOW,
+        expiry_time: NOW,
         delete_retention_ms: 1000,
         counts: FilterCounts::default(),
     };

@@ -15,6 +15,7 @@ use super::file_names::{
 use super::files::Folder;
 use super::producer_files::ProducerFiles;
 use super::recovery::RecoveryReport;
+use super::repair::{REPAIR_MARKER, RepairMarker};
 use super::segment::{Segment, SegmentFiles};
 use super::side_files::{EpochFile, TopicIdFile, read_topic_id};
 use super::{Log, LogError, LogKind, LogMarks, LogOptions};
@@ -30,6 +31,14 @@ pub(super) struct Loader {
     pub(super) epochs: EpochFile,
     pub(super) producers: ProducerFiles,
     pub(super) report: RecoveryReport,
+    /// Other replicas may have what a crash has taken.
+    pub(super) has_replicas: bool,
+    /// The last process has left the log with holes.
+    pub(super) marker: Option<RepairMarker>,
+    /// A segment with a hole has transactions.
+    pub(super) has_transactions: bool,
+    /// The base offset of the batch that was checked last.
+    pub(super) last_batch: Offset,
 }
 
 impl Log {
@@ -39,6 +48,16 @@ impl Log {
     /// The directory belongs to another topic, cannot be read or written, or its contents cannot be
     /// recovered.
     pub fn open(dir: &Path, options: LogOptions) -> Result<(Self, RecoveryReport), LogError> {
+        Self::open_replica(dir, options, false)
+    }
+
+    /// As [`Self::open`]. A log that `has_replicas` keeps the records after a hole that a crash has
+    /// left: see [`Self::first_torn`].
+    pub fn open_replica(
+        dir: &Path,
+        options: LogOptions,
+        has_replicas: bool,
+    ) -> Result<(Self, RecoveryReport), LogError> {
         let folder = Folder::new(&options.files, dir.to_owned());
         let health = options.health.clone();
         if !health.is_online() {
@@ -61,7 +80,7 @@ impl Log {
             let found = *found;
             return Err(LogError::InconsistentTopicId { path: dir.to_owned(), expected, found });
         }
-        Loader::load(folder, options, found, &entries).map_err(explain)
+        Loader::load(folder, options, found, &entries, has_replicas).map_err(explain)
     }
 }
 
@@ -71,6 +90,7 @@ impl Loader {
         options: LogOptions,
         topic_id: io::Result<Option<TopicId>>,
         entries: &[Entry],
+        has_replicas: bool,
     ) -> io::Result<(Log, RecoveryReport)> {
         let files = remove_leftovers(&folder, entries)?;
         let (segments, snapshots) = sort_files(&folder, files, &options)?;
@@ -101,7 +121,20 @@ impl Loader {
         let tracked = options.kind == LogKind::Partition;
         let producers =
             ProducerFiles::new(&folder, snapshots, tracked, options.producer_expiration_ms);
-        let mut loader = Self { folder, options, segments, epochs, producers, report };
+        let marker =
+            lists(entries, REPAIR_MARKER).then(|| RepairMarker::read(&folder)).transpose()?;
+        let mut loader = Self {
+            folder,
+            options,
+            segments,
+            epochs,
+            producers,
+            report,
+            has_replicas,
+            marker,
+            has_transactions: false,
+            last_batch: Offset::NONE,
+        };
         loader.rebuild_epochs()?;
         let log_end = loader.recover()?;
         loader.into_log(log_end, topic_id)
@@ -158,12 +191,15 @@ impl Loader {
             dir_is_new: self.report.created || topic_id_file == TopicIdFile::Noted,
             names_synced: 0,
             retired: false,
+            incomplete: None,
+            following: None,
         };
         log.publish_marks();
         if let Some(offset) = cleaned_to.filter(|offset| *offset <= log_end) {
             log.marks.set_cleaned_to(offset);
         }
         log.high_watermark_advanced(self.options.high_watermark.min(log_end).max(log_start));
+        log.note_recovered_damage(self.marker, self.has_transactions)?;
         if is_unknown && !log.closed.is_empty() && log_end > log.recovery_point {
             // Without a recovery point, recovery accepts gaps between segments. The first one that is
             // written must be behind them, or the next recovery would delete what follows.
@@ -217,7 +253,7 @@ fn remove_leftovers(folder: &Folder, entries: &[Entry]) -> io::Result<BTreeMap<S
     Ok(files)
 }
 
-fn segment_files(entries: &[Entry]) -> BTreeMap<SegmentFile, u64> {
+pub(super) fn segment_files(entries: &[Entry]) -> BTreeMap<SegmentFile, u64> {
     let files = entries.iter().filter(|entry| !entry.is_dir);
     files.filter_map(|entry| Some((SegmentFile::parse(&entry.name)?, entry.len))).collect()
 }
@@ -280,6 +316,25 @@ fn sort_files(
     files: BTreeMap<SegmentFile, u64>,
     options: &LogOptions,
 ) -> io::Result<Sorted> {
+    let (found, snapshots) = group_files(files);
+    let now = options.clock.wall();
+    let mut segments = BTreeMap::new();
+    for (base, (has_log, lens)) in found {
+        let mut segment = Segment::open(folder, base, &lens, now);
+        if has_log {
+            segments.insert(base, segment);
+        } else {
+            tracing::warn!(dir = %folder.path.display(), %base, "removing index files without a log");
+            segment.remove()?;
+        }
+    }
+    Ok((segments, snapshots))
+}
+
+/// For each base offset whether it has a log file, and the sizes; and the offsets of snapshots.
+pub(super) fn group_files(
+    files: BTreeMap<SegmentFile, u64>,
+) -> (BTreeMap<Offset, (bool, SegmentFiles)>, Vec<Offset>) {
     let mut found = BTreeMap::<Offset, (bool, SegmentFiles)>::new();
     let mut snapshots = Vec::new();
     for (file, len) in files {
@@ -298,16 +353,5 @@ fn sort_files(
             FileKind::ProducerSnapshot => {}
         }
     }
-    let now = options.clock.wall();
-    let mut segments = BTreeMap::new();
-    for (base, (has_log, lens)) in found {
-        let mut segment = Segment::open(folder, base, &lens, now);
-        if has_log {
-            segments.insert(base, segment);
-        } else {
-            tracing::warn!(dir = %folder.path.display(), %base, "removing index files without a log");
-            segment.remove()?;
-        }
-    }
-    Ok((segments, snapshots))
+    (found, snapshots)
 }

@@ -26,6 +26,7 @@ pub struct LogMarks {
     cleaned_to: AtomicI64,
     compacted: AtomicBool,
     uncleanable: AtomicBool,
+    damaged: AtomicBool,
     /// The flags of the log's directory, if it has one.
     pending_jobs: OnceLock<Arc<PendingJobs>>,
 }
@@ -46,6 +47,7 @@ impl Default for LogMarks {
             cleaned_to: AtomicI64::new(-1),
             compacted: AtomicBool::new(false),
             uncleanable: AtomicBool::new(false),
+            damaged: AtomicBool::new(false),
             pending_jobs: OnceLock::new(),
         }
     }
@@ -134,6 +136,7 @@ impl LogMarks {
     pub fn may_need_cleaning(&self) -> bool {
         self.compacted.load(Ordering::Acquire)
             && !self.uncleanable.load(Ordering::Acquire)
+            && !self.is_damaged()
             && self.cleaned_to().is_none_or(|offset| offset < self.active_base())
     }
 
@@ -141,8 +144,17 @@ impl LogMarks {
         self.compacted.store(compacted, Ordering::Release);
     }
 
-    pub fn set_uncleanable(&self) {
-        self.uncleanable.store(true, Ordering::Release);
+    pub fn set_uncleanable(&self, uncleanable: bool) {
+        self.uncleanable.store(uncleanable, Ordering::Release);
+    }
+
+    /// False if the log knows of no damage.
+    pub fn is_damaged(&self) -> bool {
+        self.damaged.load(Ordering::Acquire)
+    }
+
+    pub(super) fn set_damaged(&self, damaged: bool) {
+        self.damaged.store(damaged, Ordering::Release);
     }
 
     pub(super) fn set_flush_ms(&self, flush_ms: i64) {

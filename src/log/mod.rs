@@ -12,14 +12,18 @@
 //! replaces whole segments; a batch is in indexes, epochs and producer state only after it was
 //! written to the file.
 
+mod abort_check;
 mod append;
 mod batch_list;
+pub mod check;
 pub mod checkpoint_text;
 pub mod compaction;
 mod config;
+pub mod damage;
 mod entry_file;
 pub mod epochs;
 mod error;
+mod expiry;
 pub mod file_names;
 pub mod files;
 pub mod flush;
@@ -27,6 +31,7 @@ pub mod flush;
 mod fuzz;
 mod loading;
 mod marks;
+pub mod offline;
 pub mod offset_index;
 pub mod pending_jobs;
 mod producer_entry;
@@ -34,6 +39,7 @@ mod producer_files;
 pub mod producers;
 mod read;
 mod recovery;
+pub mod repair;
 pub mod retention;
 mod scan;
 pub mod segment;
@@ -163,6 +169,9 @@ pub struct Log {
     /// All files are as a clean shutdown requires.
     settled: bool,
     retired: bool,
+    incomplete: Option<Box<repair::RepairMarker>>,
+    /// `None` unless its replica follows.
+    following: Option<expiry::LastSeen>,
 }
 
 impl Log {
@@ -221,7 +230,7 @@ impl Log {
     /// Removes producers without batches for `expiration_ms`, the current
     /// `producer.id.expiration.ms`.
     pub fn remove_expired_producers(&mut self, expiration_ms: i64) {
-        self.producers.remove_expired(self.clock.wall(), expiration_ms);
+        self.producers.remove_expired(self.expiry_time(), expiration_ms);
     }
 
     /// Applies a new high watermark: transactions that ended before it no longer hold back the last

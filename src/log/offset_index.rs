@@ -4,6 +4,7 @@
 //! The offset is the *last* one of a batch, and the position is where that batch starts. A lookup
 //! returns a position at or before the requested batch.
 
+use std::collections::VecDeque;
 use std::io;
 use std::sync::Arc;
 
@@ -67,6 +68,16 @@ impl OffsetIndex {
     /// Number of entries.
     pub fn len(&self) -> usize {
         self.entries.len()
+    }
+
+    /// Size of the entries in the file.
+    pub fn stored_size(&self) -> u64 {
+        self.entries.written() as u64 * ENTRY_LEN
+    }
+
+    /// The entries in the file.
+    pub fn stored(&self) -> io::Result<VecDeque<OffsetPosition>> {
+        Ok(self.entries.stored()?.into_iter().map(|entry| self.place(Some(entry))).collect())
     }
 
     /// The file.

@@ -254,7 +254,7 @@ impl ProducerFiles {
 
     /// Loads the snapshot at `offset`. Returns false, and forgets it, if it cannot be used.
     fn load_at(&mut self, offset: Offset, now: Timestamp) -> io::Result<bool> {
-        match self.read(offset) {
+        match read_snapshot(&self.folder, offset) {
             Ok(Some(entries)) => {
                 self.producers.load(&entries, offset, now, self.expiration_ms);
                 return Ok(true);
@@ -283,15 +283,22 @@ impl ProducerFiles {
         self.take_snapshot()
     }
 
-    fn read(&self, offset: Offset) -> io::Result<Option<Vec<snapshot::SnapshotEntry>>> {
-        let disk = self.folder.files.disk();
-        let bytes = read_small_file(&**disk, &self.path(offset), SIZE_LIMIT)?;
-        bytes
-            .map(|bytes| {
-                snapshot::decode(&bytes)
-                    .map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))
-            })
-            .transpose()
+    /// An empty state with the same snapshots, to replay a part of the log.
+    pub(super) fn scratch(&self) -> Self {
+        let snapshots = self.snapshots.iter().copied().collect();
+        let new = Self::new(&self.folder, snapshots, self.tracked, self.expiration_ms);
+        Self { unsynced: self.unsynced.clone(), ..new }
+    }
+
+    /// Takes over what a [scratch](Self::scratch) state has written and removed.
+    pub(super) fn adopt_snapshots(&mut self, scratch: Self) {
+        (self.snapshots, self.unsynced) = (scratch.snapshots, scratch.unsynced);
+    }
+
+    /// Removes the snapshots after `offset`.
+    pub(super) fn forget_snapshots_after(&mut self, offset: Offset) -> io::Result<()> {
+        let later = self.snapshots.range(offset + 1..).copied().collect::<Vec<_>>();
+        later.into_iter().try_for_each(|later| self.forget_snapshot(later))
     }
 
     /// Resets the state, because the log is empty and continues at `offset`.
@@ -304,6 +311,17 @@ impl ProducerFiles {
         self.producers.reset(offset);
         Ok(())
     }
+}
+
+/// The snapshot at `offset`; `None` if there is none, `InvalidData` if it is damaged.
+pub(super) fn read_snapshot(
+    folder: &Folder,
+    offset: Offset,
+) -> io::Result<Option<Vec<snapshot::SnapshotEntry>>> {
+    let path = folder.path.join(segment_file(offset, FileKind::ProducerSnapshot));
+    let bytes = read_small_file(&**folder.files.disk(), &path, SIZE_LIMIT)?;
+    let invalid = |error| io::Error::new(io::ErrorKind::InvalidData, error);
+    bytes.map(|bytes| snapshot::decode(&bytes).map_err(invalid)).transpose()
 }
 
 fn remove_if_there(removed: io::Result<()>) -> io::Result<()> {

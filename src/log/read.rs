@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+use super::damage::{Trust, unreadable};
 use super::error::ReadError;
 use super::segment::Segment;
 use super::txn_index::AbortedTransaction;
@@ -43,11 +44,13 @@ pub struct LogSlice {
     pub first_offset: Offset,
     /// The offset for the next read. All offsets in the slice are lower.
     pub end_offset: Offset,
+    /// The next offset that exists, if the requested one does not.
+    pub skips_to: Option<Offset>,
 }
 
 impl LogSlice {
-    fn empty(at: Offset) -> Self {
-        Self { regions: Vec::new(), first_offset: at, end_offset: at }
+    fn empty(at: Offset, skips_to: Option<Offset>) -> Self {
+        Self { regions: Vec::new(), first_offset: at, end_offset: at, skips_to }
     }
 
     /// Number of bytes.
@@ -135,17 +138,28 @@ impl Log {
         on_miss: OnMiss,
     ) -> io::Result<LogSlice> {
         let up_to = up_to.min(self.log_end);
+        let mut skips_to = None;
         for (segment, next_base) in self.segments_from(from) {
             if segment.base() >= up_to {
                 break;
             }
+            let first = segment.position_of(from, on_miss)?;
+            let hole = segment.holes().find(|hole| hole.offsets.end > from);
+            if let Some(hole) = hole.filter(|it| first.is_none_or(|at| at.end > it.bytes.start)) {
+                return Err(unreadable(hole));
+            }
+            skips_to = Some(first.map_or(next_base, |at| at.base_offset)).filter(|it| *it > from);
             // After compaction, the next batch can be in a later segment.
-            let Some(first) = segment.position_of(from, on_miss)? else { continue };
+            let Some(first) = first else { continue };
+            let (size, next_base) = hole.map_or_else(
+                || (segment.size(), next_base),
+                |it| (it.bytes.start, it.offsets.start),
+            );
             let end = if next_base <= up_to {
-                segment.size()
+                size
             } else {
                 let beyond = segment.position_of(up_to, on_miss)?;
-                beyond.map_or_else(|| segment.size(), |at| at.position)
+                beyond.map_or(size, |at| at.position.min(size))
             };
             let least = if at_least_one_batch { first.end - first.position } else { 0 };
             let limit = first.position.saturating_add(least.max(max_bytes as u64));
@@ -161,9 +175,9 @@ impl Log {
             let len = usize::try_from(end - first.position).unwrap_or(usize::MAX);
             let region = FileSlice { file: segment.file()?, position: first.position, len };
             let first_offset = first.base_offset;
-            return Ok(LogSlice { regions: vec![region], first_offset, end_offset });
+            return Ok(LogSlice { regions: vec![region], first_offset, end_offset, skips_to });
         }
-        Ok(LogSlice::empty(from))
+        Ok(LogSlice::empty(from, skips_to))
     }
 
     /// The segment with `offset` and all later ones, each with the base offset of the next one (for
@@ -181,14 +195,24 @@ impl Log {
 
     /// The aborted transactions with records from `from` up to below `upper`, and possibly some
     /// others. The inner error is as for [`Self::try_read`].
-    pub fn aborted_transactions(
+    ///
+    /// They do not count if `unchecked` is set, to a segment whose index must be checked first.
+    pub fn find_aborted(
         &self,
-        from: Offset,
-        upper: Offset,
+        (from, upper): (Offset, Offset),
         on_miss: OnMiss,
+        unchecked: &mut Option<Offset>,
     ) -> Result<Result<Vec<AbortedTransaction>, CacheMiss>, LogError> {
+        if self.incomplete.as_ref().is_some_and(|marker| marker.has_transactions)
+            && let Some(hole) = self.damage().find(|damage| damage.is_unreadable())
+        {
+            return Err(self.explain(unreadable(hole)));
+        }
         let mut aborted = Vec::new();
         for (segment, _) in self.segments_from(from) {
+            if segment.trust() == Trust::Unchecked && !segment.aborted().is_empty() {
+                unchecked.get_or_insert(segment.base());
+            }
             let complete = segment.aborted().collect(from, upper, on_miss, &mut aborted);
             match self.or_miss(complete)? {
                 Ok(true) => break,
@@ -197,5 +221,16 @@ impl Log {
             }
         }
         Ok(Ok(aborted))
+    }
+
+    /// As [`Self::find_aborted`], from the indexes as they are.
+    #[cfg(test)]
+    pub fn aborted_transactions(
+        &self,
+        from: Offset,
+        upper: Offset,
+        on_miss: OnMiss,
+    ) -> Result<Result<Vec<AbortedTransaction>, CacheMiss>, LogError> {
+        self.find_aborted((from, upper), on_miss, &mut None)
     }
 }

@@ -1,20 +1,26 @@
 //! Recovery after a shutdown that was not clean: truncates torn batches, and rebuilds indexes,
 //! epochs and producer state from the others.
 //!
-//! The result has no holes. A power failure can take the unsynced end of a segment and leave the
-//! next one, which is deleted then, as all segments after a truncated one: a follower fetches the
-//! records again, and a leader must not serve a log in which acknowledged records are missing
-//! between others.
+//! A power failure can take the unsynced end of a segment and leave the next one. Without other
+//! replicas the log ends at such a hole, because a leader must not serve a log in which acknowledged
+//! records are missing between others. Damage in what was synced, and any hole in a log with other
+//! replicas, stays for `repair.rs`.
 
 use std::io::{self, IoSlice};
+use std::ops::{ControlFlow, Range};
 
+use super::damage::{Damage, DamageKind, Trust};
+use super::epochs::Epochs;
 use super::file_names::Phase;
 use super::loading::Loader;
-use super::scan::{HeaderScan, SoundBatch, walk_sound};
+use super::producer_files::ProducerFiles;
+use super::scan::{BatchAt, walk_sound};
 use super::segment::{Appended, IndexRules, Segment};
+use super::side_files::EpochFile;
+use super::walk::{DamagedRange, SegmentWalk, WalkedBatch};
 use super::{LogKind, LogOptions};
 use crate::records::append_plan::BatchFacts;
-use crate::records::batch::{BatchView, MAGIC_V2};
+use crate::records::batch::{BatchHeader, BatchView, MAGIC_V2};
 use crate::sys::disk::DiskFile;
 use crate::sys::page_cache::OnMiss;
 use crate::types::Offset;
@@ -28,7 +34,7 @@ pub struct RecoveryReport {
     pub segments_deleted: usize,
     /// Number of bytes that were truncated.
     pub bytes_truncated: u64,
-    /// A segment has lost its end, and later ones were kept.
+    /// Records are damaged or missing, and later ones were kept.
     pub has_hole: bool,
     /// The file with leader epochs was damaged and has been rebuilt.
     pub epochs_rebuilt: bool,
@@ -51,22 +57,7 @@ impl Loader {
         if !self.report.epochs_rebuilt {
             return Ok(());
         }
-        for segment in self.segments.values() {
-            let file = segment.file()?;
-            let mut scan = HeaderScan::new(&file, OnMiss::Wait, 0, segment.size());
-            loop {
-                match scan.next() {
-                    Ok(Some(at)) if at.header.magic == MAGIC_V2 => {
-                        self.epochs.note(at.header.leader_epoch, at.header.base_offset);
-                    }
-                    Ok(Some(_)) => {}
-                    Ok(None) => break,
-                    // A torn batch at the end, which recovery truncates.
-                    Err(error) if error.kind() == io::ErrorKind::InvalidData => break,
-                    Err(error) => return Err(error),
-                }
-            }
-        }
+        self.segments.values().try_for_each(|segment| note_epochs(segment, &mut self.epochs))?;
         self.epochs.write()
     }
 
@@ -82,10 +73,17 @@ impl Loader {
             let holding = self.segments.range(..=recovery_point).next_back();
             holding.map_or(recovery_point, |(base, _)| *base)
         };
+        let last = self.segments.keys().next_back().copied().unwrap_or(Offset::ZERO);
+        // A log gets a recovery point before its second segment.
+        let torn_from =
+            if clean { Offset(i64::MAX) } else { self.options.recovery_point.unwrap_or(last) };
+        let torn_from = self.marker.map_or(torn_from, |marker| marker.torn_from.min(torn_from));
         // The file with the epochs can be older or newer than the batches that follow.
         let epochs_before = self.epochs.clone();
         self.epochs.truncate_from_end(unsynced);
-        let mut doubtful = unsynced;
+        let marked = self.marker.map(|marker| self.segments.range(..=marker.from).next_back());
+        let marked = marked.map(|found| found.map_or(Offset::ZERO, |(base, _)| *base));
+        let mut doubtful = marked.map_or(unsynced, |from| from.min(unsynced));
         let mut next = Offset(i64::MIN);
         while let Some((base, segment)) = self.segments.range(next..).next() {
             let base = *base;
@@ -95,7 +93,7 @@ impl Loader {
             // The last sync may have ended with this segment before its indexes were complete.
             let is_last_synced = base < unsynced && following == Some(unsynced);
             let fault = match segment.index_fault(newest)? {
-                None if newest => unreadable(segment)?,
+                None if newest => unreadable(segment, recovery_point)?,
                 None if is_last_synced => segment.time_index_fault()?,
                 fault => fault,
             };
@@ -109,12 +107,8 @@ impl Loader {
                 self.report.segments_checked += 1;
                 break;
             }
-            match self.check_segment(base)? {
-                Checked::Sound => {}
-                // Later segments were synced: only this one is damaged.
-                Checked::Incomplete if base < unsynced || self.options.recovery_point.is_none() => {
-                    self.report.has_hole |= following.is_some();
-                }
+            match self.check_segment(base, torn_from, epochs_before.get())? {
+                Checked::Kept => {}
                 Checked::Incomplete => {
                     self.delete_after(base)?;
                     break;
@@ -144,8 +138,13 @@ impl Loader {
         last.is_some_and(|(last, segment)| *last == base && segment.is_blank())
     }
 
-    /// Reads all batches of a segment and rebuilds its indexes.
-    fn check_segment(&mut self, base: Offset) -> io::Result<Checked> {
+    /// Reads all batches of a segment and rebuilds its indexes. `known` are the epochs in their file.
+    fn check_segment(
+        &mut self,
+        base: Offset,
+        torn_from: Offset,
+        known: &Epochs,
+    ) -> io::Result<Checked> {
         let now = self.options.clock.wall();
         let log_start = self.options.log_start;
         if self.producers.end() != base || self.report.segments_checked == 0 {
@@ -153,60 +152,98 @@ impl Loader {
             self.producers.load_before(first, log_start, base, now)?;
             self.replay_producers(base, base)?;
         }
-        let rules = self.index_rules();
         let following = self.segments.range(base + 1..).next().map(|(base, _)| *base);
-        let Some(segment) = self.segments.get_mut(&base) else { return Ok(Checked::Sound) };
+        let stops_from = if self.has_replicas { Offset(i64::MAX) } else { torn_from };
+        let rebuild = Rebuild { rules: self.index_rules(), stops_from };
+        let Some(segment) = self.segments.get_mut(&base) else { return Ok(Checked::Kept) };
         let size = segment.size();
-        let file = segment.file()?;
-        if overflows(&*file, size, base, following)? {
+        if overflows(&*segment.file()?, size, base, following)? {
             return Ok(Checked::Overflows);
         }
-        segment.start_rebuild()?;
-        let (epochs, producers) = (&mut self.epochs, &mut self.producers);
-        let mut accept = |batch: &BatchFacts| {
-            let header = &batch.header;
-            segment.rebuild_with(header, &rules)?;
-            if header.magic == MAGIC_V2
-                && epochs.get().latest().is_none_or(|l| header.leader_epoch > l.epoch)
-            {
-                epochs.note(header.leader_epoch, header.base_offset);
-            }
-            producers.replay(batch, Some(segment.aborted_mut()))
-        };
-        let mut order = Order::new(base, following);
-        walk_sound(&*file, 0, size, |batch| {
-            let judged = order.next(facts(batch));
-            judged.accepted.as_ref().map_or(Ok(()), &mut accept)?;
-            Ok(judged.goes_on)
+        let mut walk = segment.walk(following)?;
+        walk.unsynced_from = torn_from;
+        let is_compacted =
+            self.options.config.cleanup_policy.compact || self.options.cleaned_to.is_some();
+        walk.distrusts_last_gap =
+            self.has_replicas && following.is_none() && !is_compacted && self.marker.is_none();
+        let (mut next, before) = (base, &mut self.last_batch);
+        let has_transactions = rebuild.run(segment, &mut walk, &mut self.producers, |header| {
+            note_epoch(&mut self.epochs, known, header, *before, next);
+            (*before, next) = (header.base_offset, header.next_offset());
         })?;
-        order.last().as_ref().map_or(Ok(()), &mut accept)?;
-        segment.finish_rebuild()?;
-        let (end, next) = (segment.size(), order.reached);
-        if end < size {
+        let mut holes = walk.damaged().to_vec();
+        let is_cut = |hole: &DamagedRange| {
+            hole.offsets.start >= stops_from || following.is_none() && hole.bytes.end == size
+        };
+        let cut = holes.iter().position(is_cut).and_then(|at| holes.drain(at..).next());
+        if let Some(cut) = &cut {
+            let is_torn_end = cut.bytes.end == size && cut.offsets.start >= torn_from;
+            if !is_torn_end && self.options.kind == LogKind::Partition {
+                segment.set_aside(cut.bytes.start..size)?;
+                let what = Damage::new(DamageKind::Corrupt, base, cut.clone());
+                self.options
+                    .health
+                    .note_damage(&self.folder.path, format_args!("{what}. The log ends there"));
+            }
+            let cut = size - cut.bytes.start;
+            tracing::warn!(dir = %self.folder.path.display(), %base, cut, %next, "truncated a damaged segment");
+            self.report.bytes_truncated += cut;
+        }
+        segment.finish_rebuild(cut.as_ref().map_or(size, |cut| cut.bytes.start))?;
+        if cut.is_some() || self.marker.is_some() {
             // Otherwise another power failure could bring the rest back, after other batches.
-            segment.sync_batches()?;
+            segment.seal_durably()?;
         }
         self.producers.finish_segment(now)?;
         self.report.segments_checked += 1;
-        let cut = size - end;
-        if cut > 0 {
-            tracing::warn!(dir = %self.folder.path.display(), %base, cut, %next, "truncated a damaged segment");
-            self.report.bytes_truncated += cut;
-            return Ok(Checked::Incomplete);
+        let reached = holes.last().map_or(next, |hole| hole.offsets.end.max(next));
+        let gap = following.filter(|following| cut.is_none() && *following > reached);
+        self.has_transactions |= has_transactions && (gap.is_some() || !holes.is_empty());
+        Ok(match self.note_holes(base, holes, gap.map(|end| reached..end), torn_from) {
+            Checked::Kept if cut.is_none() => Checked::Kept,
+            _ => Checked::Incomplete,
+        })
+    }
+
+    /// Notes the damage that stays in a segment, and decides about a gap after it.
+    fn note_holes(
+        &mut self,
+        base: Offset,
+        mut holes: Vec<DamagedRange>,
+        gap: Option<Range<Offset>>,
+        torn_from: Offset,
+    ) -> Checked {
+        // The check of a segment decides about any other gap, with the help of the other replicas.
+        let trust = if gap.is_some() { Trust::Unchecked } else { Trust::Dense };
+        let missing = gap.filter(|gap| self.is_missing(base, gap.start, gap.end, torn_from));
+        let Some(segment) = self.segments.get_mut(&base) else { return Checked::Kept };
+        let mut checked = Checked::Kept;
+        if let Some(offsets) = missing {
+            tracing::warn!(dir = %self.folder.path.display(), %base, next = %offsets.start, "the end of a segment is missing");
+            if offsets.start < torn_from {
+                self.report.has_hole = true;
+            } else if self.has_replicas {
+                holes.push(DamagedRange { bytes: segment.size()..segment.size(), offsets });
+            } else {
+                checked = Checked::Incomplete;
+            }
         }
-        if following.is_some_and(|following| self.is_missing(base, next, following)) {
-            tracing::warn!(dir = %self.folder.path.display(), %base, %next, "the end of a segment is missing");
-            return Ok(Checked::Incomplete);
-        }
-        Ok(Checked::Sound)
+        self.report.has_hole |= !holes.is_empty();
+        let damage = holes.into_iter().map(|hole| {
+            let is_torn = hole.offsets.start >= torn_from;
+            Damage::new(if is_torn { DamageKind::Torn } else { DamageKind::Corrupt }, base, hole)
+        });
+        segment.add_damage(damage.collect());
+        segment.set_trust(trust);
+        checked
     }
 
     /// True if a power failure has taken the unsynced end of the segment at `base`, which ends at
     /// `next` now: the `following` one began where it ended. Only compaction leaves gaps between
     /// segments, in records that were synced before, and gaps that are too large for a segment.
-    fn is_missing(&self, base: Offset, next: Offset, following: Offset) -> bool {
+    fn is_missing(&self, base: Offset, next: Offset, following: Offset, torn_from: Offset) -> bool {
         let LogOptions { recovery_point, log_start, cleaned_to, .. } = self.options;
-        let synced = recovery_point.unwrap_or(Offset(i64::MAX));
+        let synced = recovery_point.map_or(Offset(i64::MAX), |synced| synced.min(torn_from));
         let known = synced.max(log_start).max(cleaned_to.unwrap_or(Offset::ZERO));
         following > next.max(known) && following - base <= i64::from(i32::MAX)
     }
@@ -225,13 +262,13 @@ impl Loader {
         let (now, rules) = (self.options.clock.wall(), self.index_rules());
         let mut parts = Vec::<Segment>::new();
         walk_sound(&*segment.file()?, 0, segment.size(), |batch| {
-            let header = &batch.at.header;
+            let header = &batch.header;
             if parts.last().is_none_or(|part| !part.fits(header.last_offset())) {
                 let base = if parts.is_empty() { base } else { header.base_offset };
                 parts.push(Segment::create_cleaned(&self.folder, base, now)?);
             }
             let mut bytes = vec![0; header.total_len];
-            segment.file()?.read_exact_at(&mut bytes, batch.at.position)?;
+            segment.file()?.read_exact_at(&mut bytes, batch.position)?;
             let Some(part) = parts.last_mut() else { return Ok(false) };
             part.append(&mut [IoSlice::new(&bytes)], [Appended::from(header)], &rules)?;
             Ok(true)
@@ -255,6 +292,9 @@ impl Loader {
         let after = self.segments.split_off(&(base + 1));
         for (base, mut segment) in after.into_iter().rev() {
             tracing::warn!(dir = %self.folder.path.display(), %base, "deleting a segment, because records before it are missing");
+            if self.options.kind == LogKind::Partition {
+                segment.set_aside(0..segment.size())?;
+            }
             segment.remove()?;
             self.producers.forget_snapshot(base)?;
             self.report.segments_deleted += 1;
@@ -313,7 +353,7 @@ impl Loader {
 /// Applies the batches of a segment that are before `end` and not in the producer state yet.
 pub(super) fn replay_segment(
     segment: &Segment,
-    producers: &mut super::producer_files::ProducerFiles,
+    producers: &mut ProducerFiles,
     end: Offset,
 ) -> io::Result<()> {
     match replay_batches(segment, producers, end) {
@@ -325,36 +365,78 @@ pub(super) fn replay_segment(
     }
 }
 
-fn replay_batches(
-    segment: &Segment,
-    producers: &mut super::producer_files::ProducerFiles,
-    end: Offset,
-) -> io::Result<()> {
+fn replay_batches(segment: &Segment, producers: &mut ProducerFiles, end: Offset) -> io::Result<()> {
     let from = producers.end().max(segment.base());
     let Some(first) = segment.find(from, OnMiss::Wait)? else { return Ok(()) };
     let file = segment.file()?;
-    let mut scan = HeaderScan::new(&file, OnMiss::Wait, first.position, segment.size());
-    while let Some(at) = scan.next()? {
-        if at.header.base_offset >= end {
-            break;
-        }
-        let control;
-        let batch = if at.header.attributes.is_control() && at.header.magic == MAGIC_V2 {
+    let mut replay = |at: &BatchAt| {
+        let mut facts = BatchFacts { header: at.header, marker: None };
+        if at.header.attributes.is_control() && at.header.magic == MAGIC_V2 {
             let mut bytes = vec![0; at.header.total_len];
             file.read_exact_at(&mut bytes, at.position)?;
-            control = bytes;
-            SoundBatch { at, bytes: Some(&control) }
-        } else {
-            SoundBatch { at, bytes: None }
-        };
-        producers.replay(&facts(&batch), None)?;
-    }
-    Ok(())
+            facts = BatchView::parse(&bytes).map_or(facts, |batch| BatchFacts::of(&batch));
+        }
+        producers.replay(&facts, None)
+    };
+    let mut replayed = Ok(());
+    segment.scan(first.position, OnMiss::Wait, |at| {
+        if at.header.base_offset < end {
+            replayed = replay(at);
+        }
+        let goes_on = at.header.base_offset < end && replayed.is_ok();
+        if goes_on { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+    })?;
+    replayed
 }
 
-/// The error that prevents finding the end of a segment, if any.
-fn unreadable(segment: &Segment) -> io::Result<Option<&'static str>> {
+/// Adds the epoch of a batch, and those of `known` that begin in a hole before it. The previous batch
+/// has the offsets from `before` to below `next`.
+fn note_epoch(
+    epochs: &mut EpochFile,
+    known: &Epochs,
+    header: &BatchHeader,
+    before: Offset,
+    next: Offset,
+) {
+    let (epoch, first) = (header.leader_epoch, header.base_offset);
+    if header.magic != MAGIC_V2 {
+        return;
+    }
+    // The walk cannot see that the epoch of the last batch in a segment is too high.
+    if epochs.get().latest().is_some_and(|it| it.start_offset == before && it.epoch > epoch) {
+        epochs.truncate_from_end(before);
+    }
+    let skipped = if first > next { known.entries() } else { &[] };
+    let skipped =
+        skipped.iter().filter(|it| (next..first).contains(&it.start_offset) && it.epoch <= epoch);
+    for (epoch, start) in skipped.map(|it| (it.epoch, it.start_offset)).chain([(epoch, first)]) {
+        if epochs.get().latest().is_none_or(|latest| epoch > latest.epoch) {
+            epochs.note(epoch, start);
+        }
+    }
+}
+
+/// Adds the epochs of a segment's batches, as far as their headers can be read.
+pub(super) fn note_epochs(segment: &Segment, epochs: &mut EpochFile) -> io::Result<()> {
+    let scanned = segment.scan(0, OnMiss::Wait, |at| {
+        if at.header.magic == MAGIC_V2 {
+            epochs.note(at.header.leader_epoch, at.header.base_offset);
+        }
+        ControlFlow::Continue(())
+    });
+    match scanned {
+        // Such as a torn batch at the end, which recovery truncates.
+        Err(error) if error.kind() == io::ErrorKind::InvalidData => Ok(()),
+        other => other,
+    }
+}
+
+/// Why the last segment must be checked after a clean shutdown at `closed_at`, if it must.
+fn unreadable(segment: &Segment, closed_at: Offset) -> io::Result<Option<&'static str>> {
     match segment.read_next_offset() {
+        Ok(next) if closed_at > Offset::ZERO && next != closed_at => {
+            Ok(Some("the log does not end at its recovery point"))
+        }
         Ok(next) if next == segment.base() || segment.fits(next + -1) => Ok(None),
         Ok(_) => Ok(Some("the last offset does not belong into the segment")),
         Err(error) if error.kind() == io::ErrorKind::InvalidData => Ok(Some("batches are damaged")),
@@ -362,81 +444,45 @@ fn unreadable(segment: &Segment) -> io::Result<Option<&'static str>> {
     }
 }
 
-/// The header of a batch, and its transaction marker.
-fn facts(batch: &SoundBatch<'_>) -> BatchFacts {
-    match batch.bytes.filter(|_| batch.at.header.attributes.is_control()) {
-        Some(bytes) => match BatchView::parse(bytes) {
-            Ok(view) => BatchFacts::of(&view),
-            Err(_) => BatchFacts { header: batch.at.header, marker: None },
-        },
-        None => BatchFacts { header: batch.at.header, marker: None },
-    }
-}
-
 /// The result of checking a segment.
 enum Checked {
-    /// All of it is valid.
-    Sound,
-    /// Its last records are missing: they were truncated, or a power failure has taken them.
+    /// The log goes on after it.
+    Kept,
+    /// The log ends with it: its last records were truncated, or a power failure has taken them.
     Incomplete,
     /// Unchanged; it must be split.
     Overflows,
 }
 
-/// Accepts batches as long as their offsets are plausible. Base offsets are not covered by
-/// checksums, so that of an otherwise valid batch can be wrong.
-struct Order {
-    base: Offset,
-    /// First offset of the next segment.
-    following: Option<Offset>,
-    /// End of the last accepted batch.
-    reached: Offset,
-    /// Accepted unless the next batch contradicts it.
-    held: Option<BatchFacts>,
+/// How the indexes of a segment are derived from its batches.
+pub(super) struct Rebuild {
+    pub(super) rules: IndexRules,
+    /// Batches after damage at this offset or later are left out.
+    pub(super) stops_from: Offset,
 }
 
-/// A batch to apply, and whether more can follow.
-struct Judged {
-    accepted: Option<BatchFacts>,
-    goes_on: bool,
-}
-
-impl Order {
-    fn new(base: Offset, following: Option<Offset>) -> Self {
-        Self { base, following, reached: base, held: None }
-    }
-
-    fn next(&mut self, batch: BatchFacts) -> Judged {
-        let header = &batch.header;
-        let before = self.held.as_ref().map_or(self.reached, |held| held.header.next_offset());
-        if self.fits(&batch) && header.base_offset >= before {
-            let accepted = self.last();
-            self.held = Some(batch);
-            return Judged { accepted, goes_on: true };
+impl Rebuild {
+    /// Also advances `producers`, and passes each batch to `visit`. True if there are transactions.
+    pub(super) fn run(
+        &self,
+        segment: &mut Segment,
+        walk: &mut SegmentWalk,
+        producers: &mut ProducerFiles,
+        mut visit: impl FnMut(&BatchHeader),
+    ) -> io::Result<bool> {
+        let mut has_transactions =
+            !segment.aborted().is_empty() || producers.get().first_undecided_offset().is_some();
+        segment.start_rebuild()?;
+        while let Some(WalkedBatch { position, facts }) = walk.next()? {
+            if walk.damaged().last().is_some_and(|hole| hole.offsets.start >= self.stops_from) {
+                break;
+            }
+            segment.rebuild_with(position, &facts.header, &self.rules)?;
+            producers.replay(&facts, Some(segment.aborted_mut()))?;
+            has_transactions |= facts.header.attributes.is_transactional();
+            visit(&facts.header);
         }
-        // The previous batch left a gap, and without it this one continues the log: so the previous
-        // offset is wrong.
-        if self.fits(&batch)
-            && header.base_offset >= self.reached
-            && self.held.as_ref().is_some_and(|held| held.header.base_offset > self.reached)
-        {
-            self.held = None;
-        }
-        Judged { accepted: None, goes_on: false }
-    }
-
-    /// The batch that was held back, since nothing contradicts it.
-    fn last(&mut self) -> Option<BatchFacts> {
-        let held = self.held.take();
-        self.reached = held.as_ref().map_or(self.reached, |held| held.header.next_offset());
-        held
-    }
-
-    fn fits(&self, batch: &BatchFacts) -> bool {
-        let (first, last) = (batch.header.base_offset, batch.header.last_offset());
-        (self.base..=last).contains(&first)
-            && last - self.base <= i64::from(i32::MAX)
-            && self.following.is_none_or(|following| last < following)
+        Ok(has_transactions)
     }
 }
 
@@ -453,10 +499,10 @@ fn overflows(
     };
     let (mut next, mut far) = (base, false);
     let end = walk_sound(file, 0, size, |batch| {
-        let (first, last) = (batch.at.header.base_offset, batch.at.header.last_offset());
+        let (first, last) = (batch.header.base_offset, batch.header.last_offset());
         far |= last - base > i64::from(i32::MAX);
         let in_order = next <= first && first <= last && last < following;
-        next = batch.at.header.next_offset();
+        next = batch.header.next_offset();
         Ok(in_order)
     })?;
     Ok(far && end == size)

@@ -96,15 +96,6 @@ impl<'f> HeaderScan<'f> {
     }
 }
 
-/// A batch with a valid checksum, for [`walk_sound`].
-#[derive(Debug)]
-pub struct SoundBatch<'b> {
-    /// Position and header.
-    pub at: BatchAt,
-    /// All its bytes, if they fit into the buffer (small ones always do).
-    pub bytes: Option<&'b [u8]>,
-}
-
 /// Passes the batches from `start` to `end` to `visit`, as long as structure and checksum are valid
 /// and `visit` accepts them. Returns the end of the last one.
 ///
@@ -113,7 +104,7 @@ pub fn walk_sound(
     file: &dyn DiskFile,
     start: u64,
     end: u64,
-    mut visit: impl FnMut(&SoundBatch<'_>) -> io::Result<bool>,
+    mut visit: impl FnMut(&BatchAt) -> io::Result<bool>,
 ) -> io::Result<u64> {
     let mut page = vec![0; WHOLE_PAGE.min(usize::try_from(end.saturating_sub(start)).unwrap_or(0))];
     let (mut page_start, mut page_len) = (start, 0);
@@ -136,7 +127,7 @@ pub fn walk_sound(
             Some(bytes) => is_sound(&header, bytes),
             None => is_sound_in_pieces(file, &at)?,
         };
-        if !sound || !visit(&SoundBatch { at, bytes })? {
+        if !sound || !visit(&at)? {
             break;
         }
         position = at.end();

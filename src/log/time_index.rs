@@ -4,6 +4,7 @@
 //! i32. It means that the timestamp is the largest one up to the batch that ends with this offset,
 //! where it occurs first.
 
+use std::collections::VecDeque;
 use std::io;
 use std::sync::Arc;
 
@@ -70,6 +71,16 @@ impl TimeIndex {
     /// Number of entries.
     pub fn len(&self) -> usize {
         self.entries.len()
+    }
+
+    /// Size of the entries in the file.
+    pub fn stored_size(&self) -> u64 {
+        self.entries.written() as u64 * ENTRY_LEN
+    }
+
+    /// The entries in the file.
+    pub fn stored(&self) -> io::Result<VecDeque<TimestampOffset>> {
+        Ok(self.entries.stored()?.into_iter().map(|entry| self.place(Some(entry))).collect())
     }
 
     /// The file.

@@ -2,6 +2,7 @@
 
 use std::io;
 
+use super::damage::{Damage, Trust};
 use super::recovery::replay_segment;
 use super::retention::{DeletionReason, LogPosition, RetentionPolicy, SegmentSummary, deletable};
 use super::segment::Segment;
@@ -20,11 +21,19 @@ impl Log {
     /// Removes all batches with offsets of `offset` or higher; false if there are none.
     pub fn truncate_to(&mut self, offset: Offset) -> Result<bool, LogError> {
         self.check_online()?;
+        // A log does not end with a hole.
+        let is_before = |hole: &&Damage| hole.offsets.start < offset && offset <= hole.offsets.end;
+        let holes = self.segments_from(offset + -1).take(1).flat_map(|(it, _)| it.holes());
+        let hole = holes.filter(|_| offset < self.log_end).find(is_before);
+        if let Some(start) = hole.map(|hole| hole.offsets.start) {
+            return self.truncate_to(start);
+        }
         // The same lookup follows below. If it fails, nothing has changed yet.
         if let Some((segment, _)) = self.segments_from(offset).next() {
             segment.find(offset, OnMiss::Wait).map_err(|error| self.explain(error))?;
         }
-        let truncated = self.truncate_files(offset);
+        let truncated =
+            self.truncate_files(offset).and_then(|cut| self.settle_damage().map(|()| cut));
         self.publish_marks();
         truncated.map_err(|error| self.broken(error))
     }
@@ -63,7 +72,7 @@ impl Log {
     /// later, and for the metadata log after a snapshot.
     pub fn truncate_fully_and_start_at(&mut self, offset: Offset) -> Result<(), LogError> {
         self.check_online()?;
-        let restarted = self.restart_files(offset);
+        let restarted = self.restart_files(offset).and_then(|()| self.settle_damage());
         self.publish_marks();
         restarted.map_err(|error| self.broken(error))
     }
@@ -89,7 +98,7 @@ impl Log {
     }
 
     /// Makes the names of the log's files durable, so that removed segments do not return.
-    fn sync_names(&mut self) -> io::Result<()> {
+    pub(super) fn sync_names(&mut self) -> io::Result<()> {
         let changes = self.folder.changes();
         self.folder.files.disk().sync_dir(&self.folder.path)?;
         self.names_synced = changes;
@@ -154,6 +163,23 @@ impl Log {
         self.or_miss(gone)
     }
 
+    /// The first segment that retention would delete for its age or size, and that was not checked.
+    /// Its time index may be wrong, or the segment after it may be missing.
+    pub fn unchecked_deletable(
+        &self,
+        on_miss: OnMiss,
+    ) -> Result<Result<Option<Offset>, CacheMiss>, LogError> {
+        self.check_online()?;
+        let found = self.find_deletable(self.marks.high_watermark(), on_miss).map(|reasons| {
+            let mut deletable = self.segments().zip(reasons);
+            let is_due = |(segment, reason): &(&Segment, DeletionReason)| {
+                segment.trust() == Trust::Unchecked && *reason != DeletionReason::LogStart
+            };
+            deletable.find(is_due).map(|(segment, _)| segment.base())
+        });
+        self.or_miss(found)
+    }
+
     fn find_deletable(
         &self,
         high_watermark: Offset,
@@ -166,12 +192,17 @@ impl Log {
             retention_bytes: self.config.retention_bytes,
         };
         let by_age = policy.delete && policy.retention_ms >= 0;
+        // The missing records can be younger than the others, and followers adopt the log start.
+        let pending = self.damage().find(|damage| damage.is_unreadable() && !damage.has_no_copy);
+        let high_watermark = pending.map_or(high_watermark, |it| high_watermark.min(it.base));
         let position =
             LogPosition { log_start: self.log_start, log_end: self.log_end, high_watermark };
         let mut summaries = Vec::new();
-        for segment in self.segments() {
+        for (segment, end) in self.segments_from(self.first_base()) {
             // Determined only if needed, because it may have to be read.
             let closed = segment.base() != self.active.base();
+            // A follower's clock decides nothing: it waits until the leader's log start has passed.
+            let by_age = by_age && (self.following.is_none() || end <= self.log_start);
             let largest = if by_age && (closed || segment.size() > 0) {
                 segment.largest_or_modified(on_miss)?
             } else {

@@ -35,6 +35,12 @@ pub struct AbortedTransaction {
 }
 
 impl AbortedTransaction {
+    /// No transaction that ends later begins before it. The field can be higher, which no check can
+    /// tell from damage.
+    pub fn stable_offset(&self) -> Offset {
+        self.last_stable_offset.min(self.last_offset + 1)
+    }
+
     fn write(&self) -> [u8; ENTRY_LEN] {
         let mut bytes = [0; ENTRY_LEN];
         let fields = [self.producer_id.0, self.first_offset.0, self.last_offset.0];
@@ -110,6 +116,16 @@ impl TransactionIndex {
         if sound { Ok(()) } else { Err(damaged("an entry lies before the segment")) }
     }
 
+    /// All entries.
+    pub fn entries(&self) -> io::Result<Vec<AbortedTransaction>> {
+        let mut entries = Vec::new();
+        self.walk(OnMiss::Wait, |_, entry| {
+            entries.push(*entry);
+            true
+        })?;
+        Ok(entries)
+    }
+
     /// Adds an entry at the end.
     pub fn append(&mut self, entry: &AbortedTransaction) -> io::Result<()> {
         let file = self.slot.created()?;
@@ -135,7 +151,7 @@ impl TransactionIndex {
             if entry.last_offset >= from && entry.first_offset < upper {
                 into.push(*entry);
             }
-            complete = entry.last_stable_offset >= upper;
+            complete = entry.stable_offset() >= upper;
             !complete
         })?;
         Ok(complete)

@@ -102,11 +102,6 @@ impl SegmentWalk {
         &self.damaged
     }
 
-    /// The offset after the batch that was returned last.
-    pub fn reached(&self) -> Offset {
-        self.reached
-    }
-
     /// The next sound batch; `None` at the end.
     pub fn next(&mut self) -> io::Result<Option<WalkedBatch>> {
         while self.position < self.size {

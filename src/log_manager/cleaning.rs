@@ -4,9 +4,11 @@ use std::io;
 
 use super::LogStore;
 use crate::log::LogMarks;
+use crate::log::check::check_segment;
 use crate::log::compaction::cleaner::{CleanerLimits, CleaningError, CleaningReport, Pace, clean};
 use crate::log::compaction::job::CleaningJob;
 use crate::log::compaction::plan::{Candidate, SegmentSizes};
+use crate::log::damage::Trust;
 use crate::log::segment::Segment;
 use crate::types::TopicPartition;
 
@@ -27,13 +29,15 @@ impl LogStore {
         limits: &CleanerLimits,
         pace: &mut dyn Pace,
     ) -> bool {
+        // Compaction believes the indexes of aborted transactions, and hides a missing segment.
+        self.check_segments(&name, |it| it.trust() == Trust::Unchecked || !it.aborted().is_empty());
         // A record must be durable before it replaces another one, and so must the sequence numbers
         // of producers whose batches are removed.
         self.flush_up_to(&name, candidate.first_uncleanable);
         let mut job = None;
         self.with_log(&name, |log| {
             let is_durable = log.is_durable(candidate.first_uncleanable);
-            job = is_durable.then(|| log.begin_cleaning(candidate));
+            job = (is_durable && !log.marks().is_damaged()).then(|| log.begin_cleaning(candidate));
         });
         let Some(job) = job else { return false };
         // After a crash, gaps beyond the recovery point mean that records were lost.
@@ -63,6 +67,16 @@ impl LogStore {
             Err(error) => return self.not_cleaned(&name, &job, error),
         }
         true
+    }
+
+    /// Checks the segments of a log for which `is_due` holds.
+    fn check_segments(&self, name: &TopicPartition, is_due: fn(&Segment) -> bool) {
+        let mut bases = Vec::new();
+        self.with_log(name, |log| bases.extend(log.segments().map(Segment::base)));
+        let check = |base| check_segment(&|act| self.with_log(name, act), base, is_due);
+        if let Err(error) = bases.into_iter().try_for_each(check) {
+            tracing::error!(partition = %name, %error, "cannot check the log");
+        }
     }
 
     fn dirtiest(&self) -> Option<(TopicPartition, Candidate)> {
@@ -136,15 +150,16 @@ impl LogStore {
                         .map_or_else(|| source.kind().into(), io::Error::from_raw_os_error);
                     log.health().explain(log.dir(), source);
                 }
-                CleaningError::Damaged(_) => log.marks().set_uncleanable(),
+                CleaningError::Damaged(_) => log.marks().set_uncleanable(true),
                 _ => {}
             }
         });
         match error {
             CleaningError::Damaged(reason) if is_there => {
                 tracing::error!(
-                    "Compaction of log {name} failed and is disabled until the next start: {reason}"
+                    "Compaction of log {name} failed and is disabled until its repair or the next start: {reason}"
                 );
+                self.check_segments(name, |_| true);
                 true
             }
             error => {

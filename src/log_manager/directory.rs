@@ -157,20 +157,9 @@ impl LogDirectory {
 
     // ── checkpoints ─────────────────────────────────────────────────────────
 
-    /// Reads an offset checkpoint; `None` if there is none, `InvalidData` if it is damaged.
-    pub(super) fn read_offsets(&self, name: &str) -> io::Result<Option<Offsets>> {
-        let Some(bytes) = read_small_file(&*self.disk, &self.path.join(name), SIZE_LIMIT)? else {
-            return Ok(None);
-        };
-        let invalid = |text: String| io::Error::new(io::ErrorKind::InvalidData, text);
-        let text = String::from_utf8(bytes).map_err(|_| invalid(format!("{name}: not UTF-8")))?;
-        let entries = decode_offsets(&text).map_err(|error| invalid(format!("{name}: {error}")))?;
-        Ok(Some(entries.into_iter().collect()))
-    }
-
-    /// As [`Self::read_offsets`], but a damaged checkpoint counts as missing, with a warning.
+    /// As [`read_offsets`], but a damaged checkpoint counts as missing, with a warning.
     pub(super) fn read_offsets_leniently(&self, name: &str) -> io::Result<Option<Offsets>> {
-        match self.read_offsets(name) {
+        match read_offsets(&*self.disk, &self.path, name) {
             Err(error) if error.kind() == io::ErrorKind::InvalidData => {
                 tracing::warn!(dir = %self.path.display(), %error, "ignoring an invalid checkpoint");
                 Ok(None)
@@ -337,4 +326,15 @@ impl Rewound for LogDirectory {
     fn ensure_recovery_point(&self) -> io::Result<()> {
         self.write_missing_recovery_points()
     }
+}
+
+/// Reads an offset checkpoint in `dir`; `None` if there is none, `InvalidData` if it is damaged.
+pub(super) fn read_offsets(disk: &dyn Disk, dir: &Path, name: &str) -> io::Result<Option<Offsets>> {
+    let Some(bytes) = read_small_file(disk, &dir.join(name), SIZE_LIMIT)? else {
+        return Ok(None);
+    };
+    let invalid = |text: String| io::Error::new(io::ErrorKind::InvalidData, text);
+    let text = String::from_utf8(bytes).map_err(|_| invalid(format!("{name}: not UTF-8")))?;
+    let entries = decode_offsets(&text).map_err(|error| invalid(format!("{name}: {error}")))?;
+    Ok(Some(entries.into_iter().collect()))
 }

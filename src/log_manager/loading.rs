@@ -54,6 +54,15 @@ pub(super) struct DirectoryContents {
 /// Returns the directory of a log according to the metadata.
 pub type DirectoryOf<'c> = dyn Fn(&TopicPartition) -> Option<DirectoryId> + Sync + 'c;
 
+/// What the metadata say about the logs.
+pub struct Known<'k> {
+    pub config_of: &'k ConfigOf<'k>,
+    pub topic_of: &'k TopicOf<'k>,
+    pub directory_of: &'k DirectoryOf<'k>,
+    /// True if a log can be repaired from other replicas before it leads.
+    pub has_replicas: &'k (dyn Fn(&TopicPartition) -> bool + Sync),
+}
+
 /// The checkpoints of a directory.
 struct Checkpoints {
     clean: bool,
@@ -80,18 +89,25 @@ impl Checkpoints {
 }
 
 impl LogStore {
-    /// Opens all logs. Those without a topic according to `topic_of` are stray and are renamed. If
-    /// a directory fails, it goes offline and the others are loaded.
-    ///
-    /// # Errors
-    /// A directory contains something that is not a partition; two contain the same partition; all
-    /// have failed.
+    /// As [`Self::load_replicas`], for logs without other replicas.
+    #[cfg(test)]
     pub fn load(
         &self,
         config_of: &ConfigOf<'_>,
         topic_of: &TopicOf<'_>,
         directory_of: &DirectoryOf<'_>,
     ) -> Result<LoadReport, StoreError> {
+        self.load_replicas(&Known { config_of, topic_of, directory_of, has_replicas: &|_| false })
+    }
+
+    /// Opens all logs. Those without a topic according to `topic_of` are stray and are renamed. If
+    /// a directory fails, it goes offline and the others are loaded.
+    ///
+    /// # Errors
+    /// A directory contains something that is not a partition; two contain the same partition; all
+    /// have failed.
+    pub fn load_replicas(&self, known: &Known<'_>) -> Result<LoadReport, StoreError> {
+        let Known { topic_of, directory_of, .. } = *known;
         let start = self.options.clock.monotonic();
         let mut lists = Vec::new();
         for directory in self.online() {
@@ -112,7 +128,7 @@ impl LogStore {
             for (directory, found, checkpoints) in &readable {
                 let report = &report;
                 spawn_scoped(scope, move || {
-                    self.load_directory(directory, found, checkpoints, config_of, topic_of, report)
+                    self.load_directory(directory, found, checkpoints, known, report)
                 });
             }
         });
@@ -172,10 +188,10 @@ impl LogStore {
         directory: &Arc<LogDirectory>,
         found: &DirectoryContents,
         checkpoints: &Checkpoints,
-        config_of: &ConfigOf<'_>,
-        topic_of: &TopicOf<'_>,
+        known: &Known<'_>,
         report: &Mutex<LoadReport>,
     ) {
+        let Known { config_of, topic_of, has_replicas, .. } = *known;
         let next = AtomicUsize::new(0);
         let current = &found.current;
         let work = || {
@@ -185,7 +201,7 @@ impl LogStore {
                 }
                 let options = self.options_for(directory, checkpoints, name, config_of);
                 let path = directory.path().join(name.to_string());
-                let opened = Log::open(&path, options);
+                let opened = Log::open_replica(&path, options, has_replicas(name));
                 if opened.as_ref().is_ok_and(|(log, it)| checkpoints.show_loss(name, log, it)) {
                     self.incomplete.lock().insert(name.clone());
                 }

@@ -9,6 +9,7 @@ use parking_lot::Mutex;
 
 use super::directory::LogDirectory;
 use super::{LogStore, Owner};
+use crate::log::check::check_segment;
 use crate::log::flush::Flush;
 use crate::log::pending_jobs::PeriodicJob;
 use crate::log::{Log, LogError, LogMarks};
@@ -40,11 +41,16 @@ impl LogStore {
 
     pub(super) fn run_retention_of(&self, name: &TopicPartition) -> Result<(), LogError> {
         let mut misses = CacheMisses::with_retries(RETENTION_RETRIES);
-        let mut outcome = Ok(());
+        let (mut outcome, mut checked) = (Ok(()), None);
         loop {
+            let mut unchecked = None;
             self.with_log(name, |log| {
                 let high_watermark = log.marks().high_watermark();
-                match log.try_retention(high_watermark, misses.on_miss()) {
+                let gone = match log.unchecked_deletable(misses.on_miss()) {
+                    Ok(Ok(None)) => log.try_retention(high_watermark, misses.on_miss()),
+                    found => found.map(|found| found.map(|base| unchecked = base).map(|()| 0)),
+                };
+                match gone {
                     Ok(Ok(0)) => {}
                     Ok(Ok(gone)) => {
                         tracing::info!(partition = %name, gone, "retention deleted segments");
@@ -53,10 +59,15 @@ impl LogStore {
                     Err(error) => outcome = Err(error),
                 }
             });
-            if misses.is_empty() {
+            // A check has no effect if the log was truncated meanwhile. The next run repeats it.
+            if let Some(base) = unchecked.filter(|_| unchecked != checked) {
+                checked = unchecked;
+                check_segment(&|act| self.with_log(name, act), base, |_| true)?;
+            } else if misses.is_empty() {
                 return outcome;
+            } else {
+                misses.load();
             }
-            misses.load();
         }
     }
 

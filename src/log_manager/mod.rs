@@ -22,6 +22,7 @@ mod moving;
 mod on_demand;
 #[cfg(test)]
 mod tests;
+pub mod verify;
 
 use crate::sys::hash::{HashMap, HashSet};
 use std::io;
@@ -31,6 +32,7 @@ use std::sync::{Arc, OnceLock, Weak};
 use parking_lot::Mutex;
 
 use self::directory::LogDirectory;
+pub use self::loading::Known;
 use self::meta_properties::{MetaProperties, MetaPropertiesError};
 pub use self::moving::{FutureLog, may_move};
 use crate::log::file_names::{DirectoryState, LOCK, METADATA_LOG, PartitionDirectory};

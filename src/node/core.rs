@@ -19,6 +19,7 @@ use super::cleaner::LogCleaner;
 use super::failure::Failure;
 use super::follower::Follower;
 use super::lifecycle::{BrokerState, LifecycleHandle, Registered, Request};
+use super::repair::Repairs;
 use super::storage::{self, Platform};
 use super::{
     StartError, added_directories, broker_watch, follow, lost_replicas, moves, parts, quorum,
@@ -122,7 +123,13 @@ impl Core {
         if !wanted.node().is_broker {
             self.load_acls_later();
             let follower = follow(parts, None, platform, admissions, failure, control)?;
-            return Ok(Membership { lifecycle: None, follower, background: None, cleaner: None });
+            return Ok(Membership {
+                lifecycle: None,
+                follower,
+                background: None,
+                cleaner: None,
+                repairs: None,
+            });
         }
         let timeout = wanted.millis(keys::INITIAL_BROKER_REGISTRATION_TIMEOUT_MS);
         self.quorum.find_leader(timeout).await.map_err(StartError::Unregistered)?;
@@ -144,9 +151,9 @@ impl Core {
         let marked = lost_replicas::start(parts, registered.is_clean, control);
         let follower = follow(parts, Some(marked), platform, admissions, failure, control)?;
         match self.become_active(registered, &wanted, &follower.applied, clients, platform).await {
-            Ok((lifecycle, background, cleaner)) => {
+            Ok((lifecycle, background, cleaner, repairs)) => {
                 let (lifecycle, background) = (Some(lifecycle), Some(background));
-                Ok(Membership { lifecycle, follower, background, cleaner })
+                Ok(Membership { lifecycle, follower, background, cleaner, repairs: Some(repairs) })
             }
             Err(error) => {
                 self.stop_replication(follower);
@@ -163,7 +170,7 @@ impl Core {
         applied: &watch::Receiver<Offset>,
         clients: &[Listener],
         platform: &Platform,
-    ) -> Result<(LifecycleHandle, Background, Option<LogCleaner>), StartError> {
+    ) -> Result<(LifecycleHandle, Background, Option<LogCleaner>, Repairs), StartError> {
         let Self { parts, failure, control, .. } = self;
         let store = &parts.log_store;
         control.spawn(replication::serve_isr_requests(parts.clone()));
@@ -190,7 +197,8 @@ impl Core {
         let cleaner =
             LogCleaner::start(parts.config.clone(), store.clone(), platform.clock.clone())
                 .map_err(StartError::Thread)?;
-        Ok((lifecycle, background, cleaner))
+        let repairs = Repairs::start(parts.clone()).map_err(StartError::Thread)?;
+        Ok((lifecycle, background, cleaner, repairs))
     }
 
     /// Ends the threads that follow the metadata and copy records.
@@ -227,7 +235,10 @@ impl Core {
 
     /// Ends the work in the background and closes the logs, after clients were shut out.
     pub fn close_logs(&self, membership: Membership) {
-        let Membership { lifecycle, follower, background, cleaner } = membership;
+        let Membership { lifecycle, follower, background, cleaner, repairs } = membership;
+        if let Some(repairs) = repairs {
+            repairs.stop();
+        }
         if let Some(background) = background {
             background.stop();
         }
@@ -254,6 +265,7 @@ pub struct Membership {
     pub follower: Follower,
     background: Option<Background>,
     cleaner: Option<LogCleaner>,
+    repairs: Option<Repairs>,
 }
 
 impl Membership {

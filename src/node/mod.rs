@@ -29,6 +29,7 @@ pub mod quorum;
 mod quorum_servers;
 #[cfg(test)]
 mod quorum_tests;
+mod repair;
 pub mod replication;
 #[cfg(test)]
 mod replication_tests;

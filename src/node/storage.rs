@@ -7,10 +7,11 @@ use tracing::{info, warn};
 
 use super::background::Job;
 use super::transports::SecureTransports;
+use crate::cluster::records::level;
 use crate::cluster::{ClusterImage, ConfigResource};
 use crate::config::{Config, RuntimeConfig, keys, topic};
 use crate::log::LogConfig;
-use crate::log_manager::{LogStore, StoreError, StoreOptions};
+use crate::log_manager::{Known, LogStore, StoreError, StoreOptions};
 use crate::network::client::Transport;
 use crate::sys::clock::Clock;
 use crate::sys::disk::Disk;
@@ -79,7 +80,18 @@ pub fn load(store: &LogStore, config: &Config, image: &ClusterImage) -> Result<(
     let directory_of = |name: &TopicPartition| {
         image.partition(&name.topic, name.partition).and_then(|told| told.directory_of(node))
     };
-    let report = store.load(&config_of, &topic_of, &directory_of)?;
+    // Without the mark `LOST`, a log with holes could be elected.
+    let has_marks = image.metadata_version() >= level::DIRECTORY_ASSIGNMENT;
+    let has_replicas = |name: &TopicPartition| {
+        let known = image.partition(&name.topic, name.partition);
+        has_marks && known.is_some_and(|known| known.replicas.len() > 1)
+    };
+    let report = store.load_replicas(&Known {
+        config_of: &config_of,
+        topic_of: &topic_of,
+        directory_of: &directory_of,
+        has_replicas: &has_replicas,
+    })?;
     for (name, reason) in &report.unusable {
         warn!("Cannot use the log of {name}: {reason}");
     }

@@ -48,12 +48,21 @@ impl Partition {
             let high_watermark = state.high_watermark;
             state.truncate(high_watermark)?;
         }
+        // No checksum covers the epoch of the last batch, and no leader knows one from the future.
+        if let Some(last) = state.log.epochs().latest().filter(|last| last.epoch > epoch)
+            && let end = state.log.log_end_offset()
+            && state.log.read(last.start_offset, end, 1, true).is_ok_and(|it| it.end_offset == end)
+        {
+            state.truncate(last.start_offset)?;
+        }
         Ok(state.position())
     }
 
-    /// True once this replica has had all records that a leader knew to be committed.
+    /// True once this replica has had all records that a leader knew to be committed, except while
+    /// some of them are being repaired.
     pub fn has_caught_up(&self) -> bool {
-        self.state.lock().has_caught_up
+        let state = self.state.lock();
+        state.has_caught_up && !state.log.is_under_repair()
     }
 
     /// Stores the answer to a fetch at `asked`, and returns what to fetch next. Waits for the disk
@@ -118,6 +127,20 @@ impl Partition {
     }
 }
 
+/// The length of the batches that continue a log at `next` without a gap; of all, if they begin with
+/// one. No checksum covers their offsets, and a leader checks only a gap at the start of a response.
+fn until_gap(records: &[u8], mut next: Offset) -> usize {
+    let mut len = 0;
+    for batch in batches(records).map_while(Result::ok) {
+        let header = batch.header();
+        if header.base_offset != next {
+            return if len == 0 { records.len() } else { len };
+        }
+        (next, len) = (header.next_offset(), len + header.total_len);
+    }
+    records.len()
+}
+
 impl PartitionState {
     fn check_follows(&self, epoch: LeaderEpoch) -> Result<(), PartitionError> {
         self.serves_in(epoch)?;
@@ -169,7 +192,7 @@ impl PartitionState {
     }
 
     /// Readers look at the log again, and no offset is beyond its end.
-    fn truncated(&mut self) {
+    pub(super) fn truncated(&mut self) {
         let high = self.high_watermark.min(self.log.log_end_offset());
         self.high_watermark = high.max(self.log.log_start_offset());
         self.log.high_watermark_advanced(self.high_watermark);
@@ -184,8 +207,13 @@ impl PartitionState {
         epoch: LeaderEpoch,
     ) -> Result<(), PartitionError> {
         let limit = usize::try_from(self.log.config().segment_bytes).unwrap_or(usize::MAX);
+        let records = &records.slice(..until_gap(records, self.log.log_end_offset()));
         if records.len() <= limit {
-            return self.append_together(records, epoch);
+            match self.append_together(records, epoch) {
+                // The next fetch then begins at the damaged batch, and shows the leader where it is.
+                Err(PartitionError::Append(AppendError::Invalid(_))) => {}
+                appended => return appended,
+            }
         }
         let mut at = 0;
         for batch in batches(records) {

@@ -13,6 +13,7 @@
 
 mod append;
 mod byte_marks;
+mod damage;
 pub mod fetch_queue;
 pub mod follower;
 #[cfg(test)]
@@ -33,7 +34,7 @@ mod tests;
 pub mod traffic;
 pub mod waiters;
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use arc_swap::ArcSwap;
 use parking_lot::Mutex;
@@ -44,7 +45,7 @@ pub use self::read::{
     Reader, until_cached,
 };
 use self::replicas::Replicas;
-use self::role::{PartitionState, min_in_sync};
+use self::role::{PartitionState, Role, min_in_sync};
 pub use self::shared_read::BatchList;
 use self::traffic::{Traffic, TrafficCounter};
 use crate::log::{AppendError, Log, LogConfig, LogError, ReadError};
@@ -63,6 +64,9 @@ pub struct Partition {
     config: ArcSwap<LogConfig>,
     state: Mutex<PartitionState>,
     traffic: TrafficCounter,
+    this: Weak<Self>,
+    /// Held while a segment is checked, and taken before `state`.
+    checking: Mutex<()>,
 }
 
 /// The values of a partition's metrics.
@@ -78,6 +82,8 @@ pub struct PartitionFigures {
     pub segments: usize,
     /// False if its log directory has failed.
     pub is_online: bool,
+    /// True if its log has damage that is not repaired.
+    pub is_damaged: bool,
     /// True if this broker leads it.
     pub is_leader: bool,
     /// The end of what consumers can read. `None` on a follower, and on a new leader whose high
@@ -122,6 +128,9 @@ pub enum PartitionError {
     /// Records of a compacted topic cannot be deleted by offset.
     #[error("records of a topic without delete policy cannot be deleted")]
     PolicyViolation,
+    /// The records are damaged here, and another replica may have them.
+    #[error(transparent)]
+    UnderRepair(LogError),
     /// The batch is invalid.
     #[error(transparent)]
     Append(#[from] AppendError),
@@ -135,6 +144,7 @@ impl PartitionError {
     pub fn is_temporary(&self) -> bool {
         match self {
             Self::Append(AppendError::Log(error)) | Self::Log(error) => error.is_temporary(),
+            Self::UnderRepair(_) => true,
             _ => false,
         }
     }
@@ -144,6 +154,7 @@ impl From<ReadError> for PartitionError {
     fn from(error: ReadError) -> Self {
         match error {
             ReadError::OffsetOutOfRange { .. } => Self::OffsetOutOfRange,
+            ReadError::Log(error) if error.is_under_repair() => Self::UnderRepair(error),
             ReadError::Log(error) => Self::Log(error),
         }
     }
@@ -160,7 +171,17 @@ impl Partition {
         let config = ArcSwap::new(Arc::clone(log.config()));
         let state = Mutex::new(PartitionState::new(log));
         let traffic = TrafficCounter::default();
-        Arc::new(Self { name, local, clock, config, state, traffic })
+        let checking = Mutex::default();
+        Arc::new_cyclic(|this| Self {
+            name,
+            local,
+            clock,
+            config,
+            state,
+            traffic,
+            this: this.clone(),
+            checking,
+        })
     }
 
     /// Topic and index.
@@ -190,6 +211,7 @@ impl Partition {
             size: state.log.size(),
             segments: state.log.segments().count(),
             is_online: state.log.check_online().is_ok(),
+            is_damaged: state.log.marks().is_damaged(),
             is_leader: leader.is_some(),
             committed_end: leader
                 .filter(|replicas| replicas.epoch_start() <= state.high_watermark)
@@ -216,6 +238,8 @@ impl LogHolder for Partition {
     fn with_log(&self, act: &mut dyn FnMut(&mut Log)) {
         let mut state = self.state.lock();
         let before = state.log.log_start_offset();
+        let follows = matches!(state.role, Role::Follower);
+        state.log.set_following(follows);
         act(&mut state.log);
         if state.log.log_start_offset() != before {
             state.log_start_moved();

@@ -8,7 +8,8 @@ use bytes::Bytes;
 use super::move_plan::{Copied, Source, Step, change, next_step, restart_at};
 use super::role::{PartitionState, Role};
 use super::{Partition, PartitionError};
-use crate::log::{Log, LogSlice};
+use crate::log::damage::Trust;
+use crate::log::{AppendError, Log, LogSlice};
 use crate::log_manager::{FutureLog, LogStore};
 use crate::types::{DirectoryId, LeaderEpoch, Offset, TopicId};
 
@@ -113,6 +114,7 @@ impl Piece {
         let start = self.log_start.min(end);
         if start > copy.log_start_offset() {
             copy.delete_records_before(start)?;
+            copy.set_following(true);
             copy.run_retention(self.high_watermark.min(end))?;
         }
         copy.remove_deleted()?;
@@ -162,8 +164,18 @@ impl Partition {
             state.next_piece(&mut future.lock(), max_bytes)?
         };
         let Some(piece) = piece else { return Ok(Progress { bytes: 0, caught_up: true }) };
+        // In the copy, a missing segment would look like compaction.
+        let gap = self.state.lock().log.unexplained_gap(piece.from, &piece.slice, false);
+        if let Some(base) = gap {
+            self.check(base, Trust::Unchecked)?;
+            return Ok(Progress { bytes: 0, caught_up: false });
+        }
         let bytes = piece.slice.read().map_err(|error| self.unreadable(error))?;
-        piece.add_to(&mut future.lock(), bytes)
+        let added = piece.add_to(&mut future.lock(), bytes);
+        if let Err(PartitionError::Append(AppendError::Invalid(_))) = added {
+            self.check_around(piece.from)?;
+        }
+        added
     }
 
     fn unreadable(&self, error: std::io::Error) -> PartitionError {

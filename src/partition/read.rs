@@ -44,6 +44,12 @@ pub struct Reader {
     pub follower: Option<FetchingReplica>,
 }
 
+impl Reader {
+    fn is_debugger(&self) -> bool {
+        self.isolation == Isolation::LogEnd && !self.leader_only
+    }
+}
+
 /// A replica on another broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FetchingReplica {
@@ -294,7 +300,7 @@ impl Partition {
         limits: Limits,
         misses: &mut CacheMisses,
     ) -> Result<Option<Readable>, PartitionError> {
-        let state = self.state.lock();
+        let mut state = self.state.lock();
         state.check_readable(position.current_leader_epoch, reader.leader_only)?;
         if let Some(replica) = reader.follower
             && !state.leader()?.is_follower(replica.broker)
@@ -328,29 +334,21 @@ impl Partition {
         if limits.max_bytes == 0 && !limits.at_least_one {
             return Ok(Some(Readable { undrained: true, ..nothing }));
         }
-        let Limits { max_bytes, at_least_one } = limits;
-        let on_miss = misses.on_miss();
-        let read = state.log.try_read(from, end, max_bytes, at_least_one, on_miss);
-        let slice = match read.map_err(|error| self.traffic.read_failed(error))? {
-            Ok(slice) => slice,
-            Err(miss) => {
-                misses.add(miss);
-                return Ok(None);
-            }
+        let limits = (limits.max_bytes, limits.at_least_one);
+        let slice = match self.find_batches(&state, (from, end), limits, misses) {
+            // A replica that repairs itself must learn that this one has no copy, and not wait for it.
+            Err(PartitionError::UnderRepair(error)) if reader.is_debugger() => Err(error.into()),
+            found => found,
         };
+        let Some(slice) = slice? else { return Ok(None) };
         let aborted = match reader.isolation {
-            Isolation::LastStable => {
-                let read = state.log.aborted_transactions(from, slice.end_offset, on_miss);
-                match read.map_err(|error| self.traffic.read_failed(error.into()))? {
-                    Ok(aborted) => aborted,
-                    Err(miss) => {
-                        misses.add(miss);
-                        return Ok(None);
-                    }
-                }
-            }
-            _ => Vec::new(),
+            Isolation::LastStable => self.find_aborted(&state, (from, slice.end_offset), misses)?,
+            _ => Some(Vec::new()),
         };
+        let Some(aborted) = aborted else { return Ok(None) };
+        if let Some(replica) = reader.follower.filter(|_| !slice.regions.is_empty()) {
+            state.sent_to(replica.broker, from);
+        }
         Ok(Some(Readable { slice: Some(slice), aborted, undrained: true, ..nothing }))
     }
 
@@ -479,6 +477,13 @@ impl Partition {
         let state = self.state.lock();
         state.check_readable(question.current_leader_epoch, question.leader_only)?;
         if question.spec == OffsetSpec::Latest {
+            // The log may yet end at a hole, so it cannot be compared with others.
+            if state.log.marks().is_damaged()
+                && state.log.first_torn().is_some()
+                && state.leader().is_err()
+            {
+                return Err(LookupError::OffsetNotAvailable);
+            }
             let (end, lags) = state.end_for(question);
             let epoch = match state.role {
                 // Only a debugger gets here. Brokers compare logs by this: `node/lost_replicas/`.

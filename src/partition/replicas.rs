@@ -38,6 +38,8 @@ pub struct Follower {
     last_fetch: Duration,
     /// Last time at which it was known to have all records of the leader; `None` before the first.
     last_caught_up: Option<Duration>,
+    /// The offset of the records that it got last, and how often in a row.
+    sent: (Offset, u32),
 }
 
 /// A follower's fetch, as the leader saw it before it read its own log.
@@ -180,6 +182,18 @@ impl Replicas {
         }
     }
 
+    /// Notes that a follower gets the records at `from`. True, less and less often, if it has got
+    /// them before: it may have refused them.
+    pub fn sends_again(&mut self, broker: BrokerId, from: Offset) -> bool {
+        let follower = self.followers.iter_mut().find(|follower| follower.broker == broker);
+        let Some((offset, times)) = follower.map(|follower| &mut follower.sent) else {
+            return false;
+        };
+        *times = if *offset == from { times.wrapping_add(1) } else { 1 };
+        *offset = from;
+        *times > 2 && times.is_power_of_two()
+    }
+
     /// Advances the high watermark as far as the replicas allow, and returns it if it has changed.
     /// `leader_end` is this broker's log end.
     pub fn advance(
@@ -290,6 +304,7 @@ impl Follower {
             leader_end_at_fetch: Offset::ZERO,
             last_fetch: Duration::ZERO,
             last_caught_up: caught_up,
+            sent: (Offset::NONE, 0),
         }
     }
 

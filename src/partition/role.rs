@@ -46,6 +46,8 @@ pub(super) struct PartitionState {
     pub(super) high_watermark: Offset,
     /// It has reached the high watermark of a leader at some time since the start.
     pub(super) has_caught_up: bool,
+    /// Where a follower may have met damage; -1 for nowhere.
+    pub(super) suspect: Offset,
     pub(super) marks: ByteMarks,
     pub(super) watchers: Watchers,
     /// Producers and coordinators that wait for the high watermark.
@@ -78,6 +80,7 @@ impl PartitionState {
             partition_epoch: -1,
             high_watermark,
             has_caught_up: false,
+            suspect: Offset::NONE,
             marks: ByteMarks::default(),
             watchers: Watchers::default(),
             committed: OffsetWaiters::default(),
@@ -329,6 +332,8 @@ impl PartitionState {
         leadership: &Leadership,
         now: Duration,
     ) -> Result<(), LogError> {
+        // It was elected without a comparison of the logs.
+        self.cut_at_torn()?;
         let end = self.log.log_end_offset();
         // Written even if no record follows, because a later leader must find the start of this
         // epoch (KIP-101).

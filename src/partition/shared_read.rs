@@ -89,7 +89,7 @@ impl Partition {
             if from < state.log.log_start_offset() {
                 return Err(PartitionError::OffsetOutOfRange);
             }
-            aborted = note(state.log.aborted_transactions(from, end, on_miss)?, misses);
+            aborted = self.find_aborted(&state, (from, end), misses)?;
         }
         Ok(aborted.map(|aborted| BatchList { slice, batches, aborted }))
     }
@@ -107,8 +107,7 @@ impl Partition {
         if from >= end {
             return Ok(None);
         }
-        let read = state.log.try_read(from, end, usize::MAX, true, misses.on_miss());
-        let slice = note(read.map_err(|error| self.traffic.read_failed(error))?, misses);
+        let slice = self.find_batches(&state, (from, end), (usize::MAX, true), misses)?;
         Ok(slice.and_then(|mut slice| Some((slice.regions.pop()?, slice.end_offset >= end))))
     }
 }

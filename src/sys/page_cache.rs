@@ -31,13 +31,21 @@ pub enum OnMiss {
     Fail,
 }
 
-/// Bytes of a file that are not in memory.
-#[derive(Clone, Debug, thiserror::Error)]
-#[error("byte {position} of {file:?} is not in memory")]
-pub struct CacheMiss {
-    file: Arc<dyn DiskFile>,
-    position: u64,
-    len: usize,
+/// What a read needs, and cannot get without waiting for the disk.
+#[derive(thiserror::Error)]
+pub enum CacheMiss {
+    /// Bytes of a file that are not in memory.
+    #[error("byte {position} of {file:?} is not in memory")]
+    Bytes { file: Arc<dyn DiskFile>, position: u64, len: usize },
+    /// Work that reads files, such as a check of what the read depends on.
+    #[error("the read must wait for other work")]
+    Work(Box<dyn Fn() -> io::Result<()> + Send + Sync>),
+}
+
+impl std::fmt::Debug for CacheMiss {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        std::fmt::Display::fmt(self, f)
+    }
 }
 
 impl OnMiss {
@@ -55,7 +63,7 @@ impl OnMiss {
                     return error;
                 }
                 let (file, len) = (Arc::clone(file), into.len());
-                io::Error::new(error.kind(), CacheMiss { file, position, len })
+                io::Error::new(error.kind(), CacheMiss::Bytes { file, position, len })
             }),
         }
     }
@@ -82,9 +90,14 @@ impl CacheMiss {
 
     /// Reads the missing bytes and their surroundings into memory. Waits for the disk.
     pub fn load(&self) -> io::Result<()> {
-        let before = (self.position % SURROUNDINGS as u64) as usize;
-        let len = (before + self.len).next_multiple_of(SURROUNDINGS);
-        load(&*self.file, self.position - before as u64, len)
+        match self {
+            Self::Bytes { file, position, len } => {
+                let before = (position % SURROUNDINGS as u64) as usize;
+                let len = (before + len).next_multiple_of(SURROUNDINGS);
+                load(&**file, position - before as u64, len)
+            }
+            Self::Work(work) => work(),
+        }
     }
 }
 

@@ -1,7 +1,8 @@
 //! `kafka-storage`: formats and inspects the log directories of a node.
 
-use std::io::Write;
+use std::io::{self, Write};
 use std::path::PathBuf;
+use std::sync::Arc;
 
 use clap::{Parser, Subcommand};
 
@@ -10,6 +11,8 @@ use super::format::{self, Platform, directories};
 use super::{Console, Failure, Given, Syntax, Tool};
 use crate::config::{Config, Sources};
 use crate::log_manager::meta_properties::MetaProperties;
+use crate::log_manager::verify::verify;
+use crate::raft;
 use crate::sys::clock::SystemClock;
 use crate::sys::disk::Disk;
 use crate::sys::random::Random;
@@ -33,6 +36,15 @@ enum Command {
     },
     /// Format the log directories of a node.
     Format(format::Arguments),
+    /// Check the logs of a stopped node for damage; the exit code is 1 if there is any.
+    Verify {
+        /// Properties file of the node.
+        #[arg(short, long)]
+        config: Option<PathBuf>,
+        /// Give up damaged records of partitions: their bytes move to *.damaged files.
+        #[arg(long)]
+        discard_damaged: bool,
+    },
     /// Shows the levels of all features that belong to a release.
     VersionMapping {
         /// A release, such as 4.0 or 4.0-IV1; the latest if it is missing.
@@ -63,6 +75,9 @@ impl Tool for Options {
                     now: SystemClock::shared().wall(),
                 };
                 format::run(&arguments, &config, &platform, console.out)
+            }
+            Command::Verify { config, discard_damaged } => {
+                check(&load(config)?, &RealDisk::shared(), discard_damaged, console.out)
             }
             Command::VersionMapping { release_version } => {
                 print_mapping(release_version.as_deref(), console.out)
@@ -116,6 +131,45 @@ fn info(config: &Config, disk: &dyn Disk, out: &mut dyn Write) -> Result<(), Fai
         let all = first.assignments();
         let all: Vec<_> = all.iter().map(|(key, value)| format!("{key}={value}")).collect();
         writeln!(out, "Found metadata: {{{}}}\n", all.join(", "))?;
+    }
+    match problems.is_empty() {
+        true => Ok(()),
+        false => Err(Failure::Printed(list("Found problem:", "Found problems:", &problems))),
+    }
+}
+
+fn check(
+    config: &Config,
+    disk: &Arc<dyn Disk>,
+    discards: bool,
+    out: &mut dyn Write,
+) -> Result<(), Failure> {
+    let (mut problems, mut discarded) = (Vec::new(), Vec::new());
+    for dir in directories(config) {
+        let name = dir.display();
+        match verify(disk, &dir, discards) {
+            Ok(report) => {
+                writeln!(
+                    out,
+                    "Checked {} segments with {} bytes in {name}",
+                    report.segments, report.bytes
+                )?;
+                (if discards { &mut discarded } else { &mut problems }).extend(report.findings);
+            }
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
+                return Err(Failure::Told(format!("{name} is in use: stop the node first.")));
+            }
+            Err(error) => problems.push(format!("{name} cannot be checked: {error}")),
+        }
+        let metadata = raft::verify(&**disk, &dir);
+        problems.extend(
+            metadata.unwrap_or_else(|it| {
+                vec![format!("The metadata in {name} cannot be checked: {it}")]
+            }),
+        );
+    }
+    if !discarded.is_empty() {
+        writeln!(out, "{}", list("Given up:", "Given up:", &discarded))?;
     }
     match problems.is_empty() {
         true => Ok(()),

@@ -200,6 +200,7 @@ impl Work<'_> {
             producers: &job.producers,
             high_watermark: job.high_watermark,
             now: job.now,
+            expiry_time: job.expiry_time,
             delete_retention_ms: config.delete_retention_ms,
             counts: FilterCounts::default(),
         };

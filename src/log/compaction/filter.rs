@@ -64,6 +64,8 @@ pub struct Filter<'m> {
     pub high_watermark: Offset,
     /// The time of this compaction.
     pub now: Timestamp,
+    /// Tombstones and markers whose horizon is before it are removed.
+    pub expiry_time: Timestamp,
     /// `delete.retention.ms`
     pub delete_retention_ms: i64,
     /// The numbers so far.
@@ -87,7 +89,7 @@ impl Filter<'_> {
         }
         if header.attributes.is_control() {
             let marker = self.transactions.on_control(header, kind_of(batch));
-            let due = header.delete_horizon().is_some_and(|horizon| horizon <= self.now);
+            let due = header.delete_horizon().is_some_and(|horizon| horizon <= self.expiry_time);
             let fate = self.filter(batch, marker.is_last_trace && due, marker.is_last_trace)?;
             return Ok((fate, marker.aborts));
         }
@@ -144,7 +146,8 @@ impl Filter<'_> {
             return false;
         };
         let is_last = record.offset >= self.map.get(key);
-        let keeps_tombstones = header.delete_horizon().is_none_or(|horizon| self.now < horizon);
+        let keeps_tombstones =
+            header.delete_horizon().is_none_or(|horizon| self.expiry_time < horizon);
         is_last && (record.value.is_some() || keeps_tombstones)
     }
 

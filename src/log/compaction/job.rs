@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use super::filter::LastOfProducer;
 use super::plan::{Candidate, LogOffsets, SegmentSizes, first_too_young, is_overdue};
+use crate::log::damage::Trust;
 use crate::log::file_names::Phase;
 use crate::log::files::Folder;
 use crate::log::segment::Segment;
@@ -37,6 +38,8 @@ pub struct CleaningJob {
     pub(super) high_watermark: Offset,
     /// The time of the compaction.
     pub(super) now: Timestamp,
+    /// See [`Log::expiry_time`].
+    pub(super) expiry_time: Timestamp,
 }
 
 impl CleaningJob {
@@ -66,7 +69,7 @@ impl Log {
     }
 
     fn measure(&self, offsets: &LogOffsets) -> io::Result<Option<Candidate>> {
-        let (now, config) = (self.clock.wall(), &self.config);
+        let (now, config) = (self.expiry_time(), &self.config);
         let first_dirty = offsets.first_dirty();
         let dirty_base = self.closed.range(..=first_dirty).next_back();
         let dirty_base = dirty_base.map_or(first_dirty, |(base, _)| *base);
@@ -116,6 +119,7 @@ impl Log {
             producers: producers.collect(),
             high_watermark: self.marks.high_watermark(),
             now,
+            expiry_time: self.expiry_time(),
         }
     }
 
@@ -131,6 +135,7 @@ impl Log {
         let unchanged = job.is_of(self)
             && self.health.is_online()
             && self.config.cleanup_policy.compact
+            && !self.marks.is_damaged()
             && originals.iter().all(|original| {
                 let known = self.closed.get(&original.base);
                 known.is_some_and(|known| known.size() == original.size)
@@ -140,13 +145,18 @@ impl Log {
             compacted.iter_mut().for_each(|segment| drop(segment.remove()));
             return Ok(false);
         }
+        compacted.iter_mut().for_each(|segment| segment.set_trust(Trust::Sparse));
         let replaced = self.swap(compacted, originals);
         self.publish_marks();
         replaced.map(|()| true).map_err(|error| self.explain(error))
     }
 
     /// Loading relies on the order of the renames: see `loading.rs`.
-    fn swap(&mut self, mut compacted: Vec<Segment>, originals: &[SegmentSizes]) -> io::Result<()> {
+    pub(in crate::log) fn swap(
+        &mut self,
+        mut compacted: Vec<Segment>,
+        originals: &[SegmentSizes],
+    ) -> io::Result<()> {
         for segment in compacted.iter_mut().rev() {
             segment.rename(Phase::Swap)?;
         }

@@ -1,6 +1,7 @@
 //! Tests of a log with its files, on a disk that can fail.
 
 mod basics;
+mod checking;
 pub(crate) mod compacting;
 mod crashes;
 mod damage;

@@ -130,8 +130,9 @@ fn segments_after_damage_in_a_synced_segment_are_kept() {
     bench.disk.tamper(&bench.path(&format!("{:020}.log", bases[0])), |bytes| bytes[150] ^= 1);
     let (log, report) = bench.open_clean();
     assert_eq!((report.segments_checked, report.segments_deleted), (bases.len(), 0));
-    let expected = values(0..1).into_iter().chain(values(bases[1]..60)).collect::<Vec<_>>();
-    assert_eq!(read_all(&log), expected);
+    assert!(report.has_hole && log.read(Offset(1), Offset(60), 1, true).is_err());
+    assert_eq!(log.read(Offset(0), Offset(60), 1000, true).unwrap().end_offset, Offset(1));
+    assert_eq!(read_from(&log, Offset(2)), values(2..60));
 }
 
 #[test]

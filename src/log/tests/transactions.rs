@@ -9,17 +9,21 @@ use crate::sys::random::Random;
 
 /// A producer with transactions.
 #[derive(Clone, Copy, Debug, Default)]
-struct Producer {
+pub(super) struct Producer {
     epoch: i16,
     sequence: i32,
-    is_open: bool,
+    pub(super) is_open: bool,
 }
 
 fn bench() -> Bench {
     Bench::new(LogConfig { segment_bytes: 900, index_interval_bytes: 100, ..LogConfig::default() })
 }
 
-fn produce(log: &mut Log, id: usize, producer: &mut Producer) -> Result<(), AppendError> {
+pub(super) fn produce(
+    log: &mut Log,
+    id: usize,
+    producer: &mut Producer,
+) -> Result<(), AppendError> {
     let options = BatchOptions {
         producer_id: ProducerId(id as i64),
         producer_epoch: ProducerEpoch(producer.epoch),
@@ -40,7 +44,7 @@ fn produce(log: &mut Log, id: usize, producer: &mut Producer) -> Result<(), Appe
 }
 
 /// Ends a transaction in version 2 (the marker has the next epoch) or before.
-fn end(
+pub(super) fn end(
     log: &mut Log,
     id: usize,
     producer: &mut Producer,

@@ -76,13 +76,13 @@ fn a_disk_error_during_compaction_takes_the_directory_offline() {
     // A damaged log is skipped, so that others are compacted.
     assert!(store.clean_dirtiest(&limits, &mut Unhurried));
     assert!(!store.clean_dirtiest(&limits, &mut Unhurried));
-    assert!(store.online().count() == 1);
+    assert!(store.online().count() == 1 && held.0.lock().is_under_repair());
     site.disk.tamper(Path::new(&path), |bytes| bytes[80] ^= 1);
-    assert_eq!(read_all(&held.0.lock()), before);
     drop(held);
     drop(store);
     let (store, _) = site.loaded();
     let held = take(&store, 0);
+    assert_eq!(read_all(&held.0.lock()), before);
     let config = held.0.lock().config().clone();
     held.0.lock().set_config(Arc::new(LogConfig {
         cleanup_policy: CleanupPolicy { delete: false, compact: true },

@@ -51,7 +51,8 @@ struct State {
     by_time: Vec<Option<Offset>>,
     epochs: Vec<EpochEntry>,
     producers: Vec<SnapshotEntry>,
-    aborted: Vec<AbortedTransaction>,
+    /// `None` while a hole leaves open which transactions are aborted.
+    aborted: Option<Vec<AbortedTransaction>>,
 }
 
 fn timestamp(offset: i64) -> Timestamp {
@@ -170,7 +171,7 @@ fn state(log: &Log) -> State {
         by_time: (0..END).map(find).collect(),
         epochs: log.epochs().entries().to_vec(),
         producers: log.producers().to_snapshot(),
-        aborted: log.aborted_transactions(start, end, OnMiss::Wait).unwrap().unwrap(),
+        aborted: log.aborted_transactions(start, end, OnMiss::Wait).ok().map(Result::unwrap),
     }
 }
 
@@ -280,7 +281,8 @@ impl Cell<'_> {
         site.disk.process_killed();
         let (store, held, recovered) = open(&site, what);
         assert_eq!(state(&held.0.lock()), left, "{what}");
-        assert_eq!((recovered, store.previous_broker_epoch()), (0, 8), "{what}");
+        let has_hole = held.0.lock().marks().is_damaged();
+        assert_eq!((recovered, store.previous_broker_epoch()), (has_hole.into(), 8), "{what}");
         self.check_survivors(&held.0.lock());
     }
 
@@ -317,7 +319,7 @@ impl Cell<'_> {
         }
         if gone.ends_with(".txnindex") {
             // Segments without aborted transactions have no such file.
-            expected.aborted.clear();
+            expected.aborted = Some(Vec::new());
         }
         expected
     }

@@ -17,11 +17,11 @@ use crate::records::batch::batches;
 use crate::types::{BrokerId, LeaderEpoch, Offset, TopicPartition};
 
 /// The replica id with which followers can be read, too.
-const DEBUGGING_REPLICA: i32 = -2;
+pub const DEBUGGING_REPLICA: i32 = -2;
 /// The timestamp that stands for the end of a log.
 const LATEST: i64 = -1;
 /// The last version of Fetch with topic names.
-const FETCH_VERSION: i16 = 12;
+pub const FETCH_VERSION: i16 = 12;
 /// Maximum size of a response with last batches, unless the first one is larger.
 const FETCH_BYTES: i32 = 4 << 20;
 /// Maximum number of partitions in one request.

@@ -388,7 +388,7 @@ impl Fetcher {
                 }
                 let outcome = outcome::apply(partition, &asked, answer.as_ref().map_err(|e| *e));
                 if let (Ok(fetched), Outcome::Continue(next)) = (&answer, &outcome) {
-                    if fetched.diverging.is_some() && !partition.has_caught_up() {
+                    if fetched.diverging.is_some() && !partition.has_matched_leader() {
                         // This high watermark did not count, and a session does not repeat it.
                         self.plan.lost();
                     }
@@ -412,7 +412,10 @@ impl Fetcher {
         match outcome {
             Outcome::Continue(position) => self.plan.advance(id, position),
             Outcome::Retry(reason) => {
-                if self.plan.keeps_failing(id) {
+                let keeps_failing = self.plan.keeps_failing(id);
+                if keeps_failing && reason.is_damage() {
+                    tracing::warn!(partition = name(), leader = %self.leader, %reason, "the leader's records are damaged; will fetch again");
+                } else if keeps_failing {
                     tracing::info!(partition = name(), leader = %self.leader, %reason, "will fetch again");
                 }
                 self.plan.pause(id, self.now());

@@ -30,6 +30,18 @@ pub enum Reason {
     Replica(#[from] PartitionError),
 }
 
+impl Reason {
+    /// True if the leader's batches are damaged.
+    pub fn is_damage(&self) -> bool {
+        use AppendError::{Invalid, UnexpectedOffset};
+        matches!(
+            self,
+            Self::Leader(ErrorCode::CorruptMessage)
+                | Self::Replica(PartitionError::Append(Invalid(_) | UnexpectedOffset { .. }))
+        )
+    }
+}
+
 /// Stores a leader's answer to a fetch at `asked`, or evaluates its error.
 pub fn apply(
     partition: &Partition,
@@ -52,12 +64,12 @@ pub fn of_replica(changed: Result<Position, PartitionError>) -> Outcome {
         Ok(position) => return Outcome::Continue(position),
         Err(error) => error,
     };
+    let reason = Reason::Replica(error);
     // Batches that arrived damaged may arrive intact the next time.
-    let is_damaged = matches!(&error, PartitionError::Append(AppendError::Invalid(_)));
-    if is_damaged || error.is_temporary() {
-        Outcome::Retry(error.into())
+    if reason.is_damage() || matches!(&reason, Reason::Replica(error) if error.is_temporary()) {
+        Outcome::Retry(reason)
     } else {
-        Outcome::Stop(error.into())
+        Outcome::Stop(reason)
     }
 }
 

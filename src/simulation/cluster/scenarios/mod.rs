@@ -1,6 +1,7 @@
 //! Single events in a simulated cluster that is otherwise undisturbed.
 
 mod crashes;
+mod damage;
 mod damaged_metadata;
 mod lost_replicas;
 mod proxies;

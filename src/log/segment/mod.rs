@@ -3,11 +3,14 @@
 //! Only the last segment of a log grows. A segment knows neither leaders nor producers nor what can
 //! be read. It finds batches by offset and time, appends encoded batches, and truncates.
 
+mod damage;
+
 use std::io::{self, IoSlice};
 use std::ops::ControlFlow;
 use std::sync::{Arc, OnceLock};
 
 use super::compaction::plan::SegmentSizes;
+use super::damage::{Damage, Trust};
 use super::file_names::{FileKind, Phase};
 use super::files::{FileSlot, Folder};
 use super::offset_index::{self, OffsetIndex, OffsetPosition};
@@ -116,6 +119,9 @@ pub struct Segment {
     created: Timestamp,
     index_missing: bool,
     index_implausible: bool,
+    trust: Trust,
+    /// In order. Searches pass over it.
+    damage: Box<[Damage]>,
 }
 
 impl Segment {
@@ -142,6 +148,8 @@ impl Segment {
                 || !time_len.is_multiple_of(time_index::ENTRY_LEN)
                 || index_len / offset_index::ENTRY_LEN > most
                 || time_len / time_index::ENTRY_LEN > most,
+            trust: Trust::Unchecked,
+            damage: Box::default(),
         }
     }
 
@@ -157,8 +165,9 @@ impl Segment {
 
     /// As [`Self::create`], for a new directory without files.
     pub fn create_first(folder: &Arc<Folder>, base: Offset, now: Timestamp) -> io::Result<Self> {
-        let segment = Self::open(folder, base, &SegmentFiles::default(), now);
+        let mut segment = Self::open(folder, base, &SegmentFiles::default(), now);
         segment.log.create_new()?;
+        segment.trust = Trust::Dense;
         Ok(segment)
     }
 
@@ -175,6 +184,7 @@ impl Segment {
             slot.remove()?;
         }
         segment.index_missing = false;
+        segment.trust = Trust::Dense;
         Ok(segment)
     }
 
@@ -465,9 +475,10 @@ impl Segment {
         Ok(if trusted { entry.position } else { 0 })
     }
 
-    fn scan(
+    /// Passes the headers from a position on to `visit`, without those in known damage.
+    pub fn scan(
         &self,
-        from: u64,
+        mut from: u64,
         on_miss: OnMiss,
         mut visit: impl FnMut(&BatchAt) -> ControlFlow<()>,
     ) -> io::Result<()> {
@@ -475,11 +486,15 @@ impl Segment {
             return Ok(());
         }
         let file = self.file()?;
-        let mut scan = HeaderScan::new(&file, on_miss, from, self.size);
-        while let Some(at) = scan.next()? {
-            if visit(&at).is_break() {
-                break;
+        let holes = self.holes().map(|hole| (hole.bytes.start, hole.bytes.end));
+        for (end, next) in holes.chain([(self.size, self.size)]) {
+            let mut scan = HeaderScan::new(&file, on_miss, from, end);
+            while let Some(at) = scan.next()? {
+                if visit(&at).is_break() {
+                    return Ok(());
+                }
             }
+            from = from.max(next);
         }
         Ok(())
     }
@@ -549,13 +564,17 @@ impl Segment {
 
     /// The offset after the last batch, or the base offset without batches.
     pub fn read_next_offset(&self) -> io::Result<Offset> {
+        if let Some(newest) = self.newest.filter(|newest| newest.end == self.size) {
+            return Ok(newest.last_offset + 1);
+        }
         let mut next = self.base;
         let start = self.start_for(self.offsets.last(OnMiss::Wait)?.offset, OnMiss::Wait)?;
         self.scan(start, OnMiss::Wait, |at| {
             next = at.header.next_offset();
             ControlFlow::Continue(())
         })?;
-        Ok(next)
+        let last_hole = self.holes().last().filter(|hole| !hole.bytes.is_empty());
+        Ok(last_hole.map_or(next, |hole| hole.offsets.end.max(next)))
     }
 
     /// The largest timestamp of the first batch; `None` in an empty segment.
@@ -602,10 +621,12 @@ impl Segment {
 
     /// Removes the batch with `offset` and all later ones. Returns the number of bytes removed.
     pub fn truncate_to(&mut self, offset: Offset, now: Timestamp) -> io::Result<u64> {
-        let Some(at) = self.find(offset, OnMiss::Wait)? else { return Ok(0) };
-        let cut = self.size - at.position;
-        self.log.existing()?.set_len(at.position)?;
-        self.size = at.position;
+        let found = self.find(offset, OnMiss::Wait)?.map(|at| at.position);
+        let hole = self.forget_damage_from(offset);
+        let Some(position) = found.into_iter().chain(hole).min() else { return Ok(0) };
+        let cut = self.size - position;
+        self.log.existing()?.set_len(position)?;
+        self.size = position;
         self.newest = None;
         self.offsets.truncate_to(offset)?;
         self.times.truncate_to(offset)?;
@@ -652,7 +673,13 @@ impl Segment {
 
     /// Adds the next valid batch during a rebuild. The caller has checked that offsets increase,
     /// and that the last one [`Self::fits`].
-    pub fn rebuild_with(&mut self, header: &BatchHeader, rules: &IndexRules) -> io::Result<()> {
+    pub fn rebuild_with(
+        &mut self,
+        position: u64,
+        header: &BatchHeader,
+        rules: &IndexRules,
+    ) -> io::Result<()> {
+        self.size = position;
         self.note(&Appended::from(header), rules)
     }
 
@@ -661,8 +688,9 @@ impl Segment {
         self.offsets.fits(offset)
     }
 
-    /// Ends a rebuild: removes all bytes after the last valid batch, and writes the indexes.
-    pub fn finish_rebuild(&mut self) -> io::Result<()> {
+    /// Ends a rebuild: removes all bytes after `size`, and writes the indexes.
+    pub fn finish_rebuild(&mut self, size: u64) -> io::Result<()> {
+        self.size = size;
         let file = self.log.existing()?;
         if file.len()? > self.size {
             file.set_len(self.size)?;

@@ -1,0 +1,338 @@
+//! Checks a segment against its checksums, and its indexes against its batches.
+//!
+//! [`Log::begin_check`] takes the job, [`SegmentCheck::step`] reads without the log's lock, and
+//! [`Log::finish_check`] rebuilds wrong indexes and notes damage.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::io;
+use std::sync::Arc;
+
+use super::abort_check::AbortCheck;
+use super::damage::{Damage, DamageKind, Trust};
+use super::epochs::Epochs;
+use super::file_names::{FileKind, segment_file};
+use super::files::Folder;
+use super::offset_index::OffsetPosition;
+use super::producer_files::read_snapshot;
+use super::segment::Segment;
+use super::time_index::TimestampOffset;
+use super::walk::{DamagedRange, PAGE, SegmentWalk, WalkedBatch};
+use super::{Log, LogError};
+use crate::records::batch::MAGIC_V2;
+use crate::sys::disk::is_exhaustion;
+use crate::sys::page_cache::OnMiss;
+use crate::types::{LeaderEpoch, Offset, ProducerId, Timestamp};
+
+/// Calls its argument with a log, while holding the log's lock.
+pub type WithLog<'w> = dyn Fn(&mut dyn FnMut(&mut Log)) + 'w;
+
+/// What a check must know of a segment's log.
+#[derive(Clone, Debug)]
+pub struct Surroundings {
+    /// The base offset of the next segment, or the end of the log if that is known.
+    pub end: Option<Offset>,
+    /// The segment is the last one.
+    pub is_active: bool,
+    pub log_start: Offset,
+    /// Gaps before it come from compaction.
+    pub cleaned_to: Offset,
+    pub epochs: Epochs,
+}
+
+/// The result of a check.
+#[derive(Clone, Debug, Default)]
+pub struct Findings {
+    pub damage: Vec<Damage>,
+    /// The indexes that contradict the batches. Not determined where batches are damaged.
+    pub wrong_indexes: Vec<FileKind>,
+    /// The offset after the last sound batch.
+    pub end: Offset,
+    /// Records are missing within the segment, as after compaction.
+    is_sparse: bool,
+    largest: Option<TimestampOffset>,
+}
+
+impl Findings {
+    /// True if nothing is wrong.
+    pub fn is_empty(&self) -> bool {
+        self.damage.is_empty() && self.wrong_indexes.is_empty()
+    }
+}
+
+/// The check of one segment.
+#[derive(Debug)]
+pub struct SegmentCheck {
+    folder: Arc<Folder>,
+    /// With file handles of its own.
+    segment: Segment,
+    around: Surroundings,
+    rewinds: u64,
+    reading: Option<Box<Reading>>,
+    findings: Findings,
+}
+
+/// A check after its first step.
+#[derive(Debug)]
+struct Reading {
+    walk: SegmentWalk,
+    /// The entries that no batch has matched yet; `None` if an index is wrong.
+    offsets: Option<VecDeque<OffsetPosition>>,
+    times: Option<VecDeque<TimestampOffset>>,
+    aborts: Option<AbortCheck>,
+    /// The timestamp of the last entry of the time index that has matched.
+    indexed: Timestamp,
+    largest: TimestampOffset,
+    next: Offset,
+    epoch: LeaderEpoch,
+    /// The first batch with another epoch than the log has for it.
+    other_epoch: Option<DamagedRange>,
+    has_ordered_epochs: bool,
+}
+
+impl SegmentCheck {
+    pub(super) fn new(folder: &Arc<Folder>, segment: Segment, around: Surroundings) -> Self {
+        let (folder, findings) = (Arc::clone(folder), Findings::default());
+        Self { folder, segment, around, rewinds: 0, reading: None, findings }
+    }
+
+    /// The base offset of the segment.
+    pub fn base(&self) -> Offset {
+        self.segment.base()
+    }
+
+    /// Reads about a megabyte, and returns the number of bytes; `None` when the check is complete.
+    pub fn step(&mut self) -> io::Result<Option<u64>> {
+        if self.findings.largest.is_some() {
+            return Ok(None);
+        }
+        let mut reading = match self.reading.take() {
+            Some(reading) => reading,
+            None => self.begin()?,
+        };
+        let mut read = 0;
+        while read < PAGE as u64 {
+            let Some(batch) = reading.walk.next()? else {
+                self.conclude(&reading);
+                return Ok(Some(read));
+            };
+            let header = &batch.facts.header;
+            let offsets = i64::from(header.record_count);
+            self.findings.is_sparse |= header.next_offset() - reading.next != offsets;
+            reading.see(&batch, &self.around.epochs);
+            read += header.total_len as u64;
+        }
+        self.reading = Some(reading);
+        Ok(Some(read))
+    }
+
+    /// Does all steps.
+    pub fn run(&mut self) -> io::Result<&Findings> {
+        while self.step()?.is_some() {}
+        Ok(&self.findings)
+    }
+
+    fn begin(&self) -> io::Result<Box<Reading>> {
+        let (segment, base) = (&self.segment, self.base());
+        let mut walk = SegmentWalk::new(segment.file()?, segment.size(), base, self.around.end);
+        walk.spares_cache = true;
+        let start = self.open_transactions()?.map(|open| (base, open));
+        let aborts = unless_damaged(segment.aborted().entries())?;
+        Ok(Box::new(Reading {
+            walk,
+            offsets: unless_damaged(segment.offset_entries())?,
+            times: unless_damaged(segment.time_entries())?,
+            aborts: aborts.map(|entries| AbortCheck::new(entries, start, self.around.log_start)),
+            indexed: Timestamp::NONE,
+            largest: TimestampOffset { timestamp: Timestamp::NONE, offset: base },
+            next: base,
+            epoch: LeaderEpoch::NONE,
+            other_epoch: None,
+            has_ordered_epochs: true,
+        }))
+    }
+
+    /// The transactions that were open at the start of the segment; `None` if that is unknown, or if
+    /// compaction may have removed their markers.
+    fn open_transactions(&self) -> io::Result<Option<BTreeMap<ProducerId, Offset>>> {
+        if self.base() < self.around.cleaned_to {
+            return Ok(None);
+        }
+        let entries = unless_damaged(read_snapshot(&self.folder, self.base()))?.flatten();
+        let entries = entries.or_else(|| (self.base() == Offset::ZERO).then(Vec::new));
+        Ok(entries.map(|entries| {
+            entries.iter().filter_map(|it| Some((it.producer_id, it.transaction_start?))).collect()
+        }))
+    }
+
+    fn conclude(&mut self, reading: &Reading) {
+        let (base, size, findings) = (self.base(), self.segment.size(), &mut self.findings);
+        (findings.largest, findings.end) = (Some(reading.largest), reading.next);
+        let corrupt = reading.walk.damaged().iter().cloned();
+        findings.damage.extend(corrupt.map(|range| Damage::new(DamageKind::Corrupt, base, range)));
+        let is_whole = findings.damage.is_empty();
+        let reached = findings.damage.last().map_or(base, |damage| damage.offsets.end);
+        let reached = reached.max(reading.next);
+        let Surroundings { end, is_active, log_start, cleaned_to, .. } = self.around;
+        if let Some(end) = end.filter(|end| reached < *end) {
+            let missing = reached.max(cleaned_to)..end;
+            // The gaps of a copy of a compacted log are within its segments, too.
+            let is_explained = findings.is_sparse && is_whole || end <= log_start.max(cleaned_to);
+            if is_active || is_explained || end - base > i64::from(i32::MAX) {
+                findings.is_sparse = true;
+            } else {
+                let range = DamagedRange { bytes: size..size, offsets: missing };
+                findings.damage.push(Damage::new(DamageKind::Gap, base, range));
+            }
+        }
+        if !is_whole {
+            return;
+        }
+        if let Some(range) = reading.other_epoch.clone().filter(|_| reading.has_ordered_epochs) {
+            findings.damage.insert(0, Damage::new(DamageKind::Epoch, base, range));
+        }
+        let has_largest = is_active || reading.indexed == reading.largest.timestamp;
+        let right = [
+            (FileKind::OffsetIndex, reading.offsets.as_ref().is_some_and(VecDeque::is_empty)),
+            (
+                FileKind::TimeIndex,
+                reading.times.as_ref().is_some_and(|it| it.is_empty() && has_largest),
+            ),
+            (FileKind::TxnIndex, reading.aborts.as_ref().is_some_and(AbortCheck::is_right)),
+        ];
+        findings.wrong_indexes.extend(right.iter().filter(|it| !it.1).map(|it| it.0));
+    }
+}
+
+impl Reading {
+    fn see(&mut self, batch: &WalkedBatch, epochs: &Epochs) {
+        let header = &batch.facts.header;
+        let (first, last) = (header.base_offset, header.last_offset());
+        if header.max_timestamp > self.largest.timestamp {
+            self.largest = TimestampOffset { timestamp: header.max_timestamp, offset: last };
+        }
+        // Before Kafka 4.0, entries had the last offset of a whole append.
+        if let Some(offsets) = &mut self.offsets {
+            offsets.pop_front_if(|entry| entry.position == batch.position && entry.offset >= first);
+        }
+        let largest = self.largest.timestamp;
+        if let Some(times) = &mut self.times
+            && let Some(entry) = times.pop_front_if(|entry| entry.offset <= last)
+        {
+            self.indexed = entry.timestamp;
+            self.times.take_if(|_| entry.timestamp != largest);
+        }
+        self.aborts.iter_mut().for_each(|aborts| aborts.see(&batch.facts));
+        self.has_ordered_epochs &=
+            header.magic == MAGIC_V2 && header.leader_epoch >= self.epoch.max(LeaderEpoch(0));
+        if epochs.epoch_for_offset(first).is_some_and(|epoch| epoch != header.leader_epoch) {
+            let bytes = batch.position..batch.position + header.total_len as u64;
+            self.other_epoch.get_or_insert(DamagedRange { bytes, offsets: first..last + 1 });
+        }
+        (self.next, self.epoch) = (last + 1, header.leader_epoch);
+    }
+}
+
+/// `None` if a file is missing, too short, or has invalid contents.
+fn unless_damaged<T>(read: io::Result<T>) -> io::Result<Option<T>> {
+    use io::ErrorKind::{InvalidData, NotFound, UnexpectedEof};
+    match read {
+        Err(error) if matches!(error.kind(), InvalidData | NotFound | UnexpectedEof) => Ok(None),
+        other => other.map(Some),
+    }
+}
+
+impl Log {
+    /// The check of the first segment at or after `base`; `None` if there is none.
+    pub fn begin_check(&self, base: Offset) -> Option<SegmentCheck> {
+        self.check_online().ok()?;
+        let (segment, end) = self.segments_from(base).find(|(it, _)| it.base() >= base)?;
+        let around = Surroundings {
+            end: Some(end),
+            is_active: segment.base() == self.active.base(),
+            log_start: self.log_start,
+            cleaned_to: self.marks.cleaned_to().unwrap_or(Offset::ZERO),
+            epochs: self.epochs().clone(),
+        };
+        let view = segment.stored_view(&self.folder, self.clock.wall());
+        Some(SegmentCheck {
+            rewinds: self.rewinds,
+            ..SegmentCheck::new(&self.folder, view, around)
+        })
+    }
+
+    /// True if the files of a check have not been replaced or truncated since it began.
+    pub fn is_current(&self, check: &SegmentCheck) -> bool {
+        let size = self.segment(check.base()).map(Segment::size);
+        let has_size = |size| size == check.segment.size() || check.around.is_active;
+        Arc::ptr_eq(&self.folder, &check.folder)
+            && self.check_online().is_ok()
+            && self.rewinds == check.rewinds
+            && size.is_some_and(has_size)
+    }
+
+    /// Logs that the check of the segment at `base` has failed.
+    pub fn note_unreadable(&self, base: Offset, error: &io::Error) {
+        if !is_exhaustion(error) {
+            let file = segment_file(base, FileKind::Log);
+            self.health
+                .note_damage(&self.folder.path, format_args!("{file} cannot be read: {error}"));
+        }
+    }
+
+    /// Applies a complete check, unless the segment has changed.
+    pub fn finish_check(&mut self, check: &SegmentCheck) -> Result<(), LogError> {
+        let (base, mut findings) = (check.base(), check.findings.clone());
+        if !self.is_current(check) {
+            return Ok(());
+        }
+        let Some(segment) = self.segment_mut(base) else { return Ok(()) };
+        let is_sparse = segment.trust() == Trust::Sparse;
+        findings.damage.retain(|damage| damage.kind != DamageKind::Gap || !is_sparse);
+        let known = unless_damaged(segment.largest(OnMiss::Wait)).ok().flatten();
+        if let Some(largest) = findings.largest
+            && known.is_none_or(|known| known.timestamp < largest.timestamp)
+        {
+            segment.set_largest(largest);
+        }
+        segment.set_trust(if is_sparse || findings.is_sparse {
+            Trust::Sparse
+        } else {
+            Trust::Dense
+        });
+        for damage in segment.add_damage(findings.damage) {
+            self.report(&damage);
+        }
+        if findings.wrong_indexes.is_empty() {
+            return Ok(());
+        }
+        for kind in findings.wrong_indexes {
+            let index = segment_file(base, kind);
+            let text = format_args!("{index} does not match its segment, and is rebuilt");
+            self.health.note_damage(&self.folder.path, text);
+        }
+        self.rebuild_indexes(base, base).map_err(|error| self.broken(error))
+    }
+}
+
+/// Checks the segment at `base` now, if `is_due` says so. Waits for the disk, without the lock.
+pub fn check_segment(
+    with_log: &WithLog<'_>,
+    base: Offset,
+    is_due: impl Fn(&Segment) -> bool,
+) -> Result<(), LogError> {
+    let mut check = None;
+    with_log(&mut |log| {
+        check = log.segment(base).filter(|it| is_due(it)).and_then(|_| log.begin_check(base))
+    });
+    let Some(mut check) = check else { return Ok(()) };
+    let mut failure = check.run().err();
+    let mut outcome = Ok(());
+    with_log(&mut |log| {
+        outcome = match failure.take() {
+            Some(error) if log.is_current(&check) => Err(log.explain(error)),
+            Some(_) => Ok(()),
+            None => log.finish_check(&check),
+        };
+    });
+    outcome
+}

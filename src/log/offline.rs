@@ -1,0 +1,121 @@
+//! Checks the log of a stopped node without opening it, which would recover it.
+
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+
+use super::check::{SegmentCheck, Surroundings};
+use super::damage::{Damage, DamageKind};
+use super::file_names::{FileKind, Phase, segment_file};
+use super::files::{Folder, OpenFiles};
+use super::loading::{group_files, segment_files};
+use super::repair::RepairMarker;
+use super::segment::Segment;
+use super::side_files::EpochFile;
+use crate::types::{Offset, Timestamp};
+
+/// What the checkpoints of its directory say about a log.
+#[derive(Clone, Copy, Debug)]
+pub struct Checkpointed {
+    /// The recovery point.
+    pub synced: Offset,
+    /// The node has stopped cleanly.
+    pub is_clean: bool,
+    pub log_start: Offset,
+    pub cleaned_to: Offset,
+}
+
+/// The result of a check.
+#[derive(Debug, Default)]
+pub struct OfflineReport {
+    pub segments: usize,
+    pub bytes: u64,
+    /// Each names a file, and offsets if batches are damaged.
+    pub findings: Vec<String>,
+}
+
+/// Checks the log in `dir`. With `discards`, damaged bytes are set aside, and the next start rebuilds
+/// the indexes from the first finding on.
+pub fn check_folder(
+    files: &Arc<OpenFiles>,
+    dir: &Path,
+    known: Checkpointed,
+    discards: bool,
+) -> io::Result<OfflineReport> {
+    let folder = Folder::new(files, dir.to_owned());
+    let mut listed = segment_files(&files.disk().list(dir)?);
+    // The next start completes an interrupted compaction, whose originals may be gone already.
+    let is_swapping = listed.keys().any(|file| file.phase == Phase::Swap);
+    listed.retain(|file, _| file.phase == Phase::Live);
+    let found: Vec<_> = group_files(listed).0.into_iter().filter(|(_, it)| it.0).collect();
+    let epochs = EpochFile::load(&folder).map(|file| file.get().clone()).unwrap_or_default();
+    let mut report = OfflineReport { segments: found.len(), ..OfflineReport::default() };
+    let mut is_marked = false;
+    for (at, (base, (_, lens))) in found.iter().enumerate() {
+        let end = found.get(at + 1).map(|(next, _)| *next);
+        let is_unsynced = !known.is_clean && end.is_none_or(|end| known.synced <= end);
+        let around = Surroundings {
+            end,
+            is_active: end.is_none(),
+            log_start: known.log_start,
+            cleaned_to: if is_swapping { Offset(i64::MAX) } else { known.cleaned_to },
+            epochs: epochs.clone(),
+        };
+        let open = || Segment::open(&folder, *base, lens, Timestamp::NONE);
+        let mut findings = SegmentCheck::new(&folder, open(), around).run()?.clone();
+        // Recovery rebuilds these indexes and epochs, and removes an interrupted write.
+        if is_unsynced || lens.time_index.is_none() {
+            findings.wrong_indexes.clear();
+            findings.damage.retain(|it| it.kind != DamageKind::Epoch);
+        }
+        let is_torn_end = |it: &Damage| {
+            let is_unsynced = !known.is_clean && known.synced <= it.offsets.start;
+            is_unsynced && end.is_none() && it.bytes.end == lens.log
+        };
+        findings.damage.retain(|it| !is_torn_end(it) && it.offsets.end >= known.log_start);
+        let is_short = end.is_none() && findings.end < known.synced && findings.damage.is_empty();
+        if is_short {
+            let (file, synced) = (segment_file(*base, FileKind::Log), known.synced + -1);
+            report
+                .findings
+                .push(format!("{file}: offsets {} to {synced} are missing after it", findings.end));
+        }
+        let is_first = !is_marked && !findings.is_empty();
+        is_marked |= is_first;
+        report.bytes += lens.log;
+        report.findings.extend(findings.damage.iter().map(Damage::to_string));
+        let indexes = findings.wrong_indexes.iter().map(|kind| segment_file(*base, *kind));
+        report.findings.extend(indexes.map(|name| format!("{name} does not match its segment")));
+        if discards && is_first {
+            RepairMarker::of_holes_from(*base).write(&folder)?;
+        }
+        findings.damage.retain(|it| it.kind == DamageKind::Corrupt);
+        if discards && !findings.damage.is_empty() {
+            discard(&folder, &open(), &findings.damage)?;
+        }
+    }
+    Ok(report)
+}
+
+/// Replaces a segment by one without its damaged bytes.
+fn discard(folder: &Arc<Folder>, original: &Segment, damage: &[Damage]) -> io::Result<()> {
+    let mut copy = Segment::create_cleaned(folder, original.base(), Timestamp::NONE)?;
+    let mut position = 0;
+    let end = original.size()..original.size();
+    for bytes in damage.iter().map(|damage| &damage.bytes).chain([&end]) {
+        original.read_pages(position..bytes.start, |page| copy.append_unindexed(page))?;
+        original.set_aside(bytes.clone())?;
+        position = bytes.end;
+    }
+    copy.sync_batches()?;
+    let disk = folder.files.disk();
+    // Without them, Kafka rebuilds the indexes, too.
+    for kind in [FileKind::OffsetIndex, FileKind::TimeIndex] {
+        let index = folder.path.join(segment_file(original.base(), kind));
+        if disk.exists(&index) {
+            disk.remove_file(&index)?;
+        }
+    }
+    copy.rename(Phase::Live)?;
+    disk.sync_dir(&folder.path)
+}

@@ -1,0 +1,379 @@
+//! Replaces damage in a log by batches of other replicas.
+//!
+//! A [`Rewrite`] copies a segment without the log's lock and takes fetched batches in place of the
+//! damaged bytes. It replaces the segment as a compaction does, so the own copy stays until then.
+//!
+//! Producer state and indexes of aborted transactions that recovery has derived from a log with
+//! holes are incomplete. The file [`RepairMarker`] says so until they are derived again.
+
+use std::io;
+use std::ops::Range;
+use std::sync::Arc;
+
+use super::damage::{Damage, DamageKind, Trust};
+use super::epochs::Epochs;
+use super::files::Folder;
+use super::producer_files::ProducerFiles;
+use super::recovery::{Rebuild, note_epochs, replay_segment};
+use super::segment::Segment;
+use super::walk::PAGE;
+use super::{Log, LogError};
+use crate::records::batch::BatchView;
+use crate::sys::disk::{read_small_file, replace_file};
+use crate::types::{Offset, Timestamp};
+
+/// The name of the marker's file, which Kafka ignores.
+pub(super) const REPAIR_MARKER: &str = "repair-checkpoint";
+
+/// Recovery has kept a log with holes. Its file has the two offsets, on a line each.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct RepairMarker {
+    /// The first segment with a hole. Each start checks the log from there on.
+    pub(super) from: Offset,
+    /// Holes from this offset on are torn, however far the log has been synced since.
+    pub(super) torn_from: Offset,
+    /// The log has transactions, so the holes can decide which records are committed.
+    pub(super) has_transactions: bool,
+}
+
+impl RepairMarker {
+    /// For holes that are not torn.
+    pub(super) fn of_holes_from(from: Offset) -> Self {
+        Self { from, torn_from: Offset(i64::MAX), has_transactions: false }
+    }
+
+    /// One that cannot be understood has the whole log checked.
+    pub(super) fn read(folder: &Folder) -> io::Result<Self> {
+        let path = folder.path.join(REPAIR_MARKER);
+        let bytes = read_small_file(&**folder.files.disk(), &path, PAGE)?.unwrap_or_default();
+        let text = String::from_utf8_lossy(&bytes);
+        let mut offsets = text.lines().map(|line| line.parse().ok().map(Offset));
+        let from = offsets.next().flatten().unwrap_or(Offset::ZERO);
+        let torn_from = offsets.next().flatten().unwrap_or(Offset(i64::MAX));
+        Ok(Self { from, torn_from, has_transactions: false })
+    }
+
+    pub(super) fn write(&self, folder: &Folder) -> io::Result<()> {
+        let text = format!("{}\n{}\n", self.from, self.torn_from);
+        replace_file(&**folder.files.disk(), &folder.path.join(REPAIR_MARKER), text.as_bytes())
+    }
+}
+
+/// A copy of a segment in which damage is replaced.
+#[derive(Debug)]
+pub struct Rewrite {
+    folder: Arc<Folder>,
+    original: Segment,
+    rewinds: u64,
+    now: Timestamp,
+    /// Fetched batches that would exceed it begin another segment.
+    segment_bytes: u64,
+    /// The epochs of the log, by which batches of another history are recognized.
+    pub epochs: Epochs,
+    /// The segment's damage, in order.
+    pub damage: Vec<Damage>,
+    /// The position in the original up to which it is copied or replaced.
+    copied: u64,
+    written: Vec<Segment>,
+    /// The number of segments and the size of the last one before the present patch.
+    before_patch: (usize, u64),
+    /// The damage that was replaced.
+    pub replaced: Vec<Damage>,
+}
+
+impl Rewrite {
+    /// Takes the next fetched batch for `damage`.
+    pub fn patch(&mut self, damage: &Damage, batch: &BatchView<'_>) -> io::Result<()> {
+        self.copy_until(damage.bytes.start)?;
+        let (header, size) = (batch.header(), self.written.last().map_or(0, Segment::size));
+        let is_at_end = damage.bytes.end == self.original.size();
+        if is_at_end && size > 0 && size + header.total_len as u64 > self.segment_bytes {
+            self.written.push(Segment::create_cleaned(&self.folder, header.base_offset, self.now)?);
+        }
+        self.written.last_mut().map_or(Ok(()), |last| last.append_unindexed(batch.bytes()))
+    }
+
+    /// The batches since the last patch replace `damage`.
+    pub fn commit_patch(&mut self, damage: &Damage) -> io::Result<()> {
+        self.copy_until(damage.bytes.start)?;
+        self.copied = damage.bytes.end;
+        self.replaced.push(damage.clone());
+        self.note_end();
+        Ok(())
+    }
+
+    /// The batches since the last patch are dropped, and the damaged bytes stay.
+    pub fn undo_patch(&mut self) -> io::Result<()> {
+        let (count, size) = self.before_patch;
+        self.written.drain(count..).try_for_each(|mut segment| segment.remove())?;
+        self.written.last_mut().map_or(Ok(()), |last| last.cut_unindexed(size))
+    }
+
+    /// Keeps a copy of the bytes of `damage` beside the log.
+    pub fn set_aside(&self, damage: &Damage) -> io::Result<()> {
+        self.original.set_aside(damage.bytes.clone())
+    }
+
+    /// Copies the rest, and makes the new files durable.
+    pub fn finish(&mut self) -> io::Result<()> {
+        self.copy_until(self.original.size())?;
+        let modified = self.original.file()?.modified()?;
+        self.written.iter().try_for_each(|segment| {
+            segment.file()?.set_modified(modified)?;
+            segment.sync_batches()
+        })
+    }
+
+    fn copy_until(&mut self, end: u64) -> io::Result<()> {
+        if self.written.is_empty() {
+            let base = self.original.base();
+            self.written.push(Segment::create_cleaned(&self.folder, base, self.now)?);
+            self.note_end();
+        }
+        if let Some(last) = self.written.last_mut().filter(|_| self.copied < end) {
+            self.original.read_pages(self.copied..end, |page| last.append_unindexed(page))?;
+            self.copied = end;
+            self.note_end();
+        }
+        Ok(())
+    }
+
+    fn note_end(&mut self) {
+        self.before_patch = (self.written.len(), self.written.last().map_or(0, Segment::size));
+    }
+}
+
+impl Drop for Rewrite {
+    fn drop(&mut self) {
+        // Files that cannot be removed are removed at the next start.
+        self.written.iter_mut().for_each(|segment| drop(segment.remove()));
+    }
+}
+
+impl Log {
+    /// Begins to rewrite the first segment at or after `base` with damage; `None` if there is none.
+    pub fn begin_rewrite(&mut self, base: Offset) -> Result<Option<Rewrite>, LogError> {
+        self.check_online()?;
+        let Some(base) = self.damage().map(|damage| damage.base).find(|it| *it >= base) else {
+            // The log start may have passed the last hole.
+            self.settle_damage().map_err(|error| self.broken(error))?;
+            return Ok(None);
+        };
+        if base == self.active.base() {
+            self.roll_to(self.log_end).map_err(|error| self.explain(error))?;
+        }
+        let Some(segment) = self.segment(base) else { return Ok(None) };
+        let now = self.clock.wall();
+        Ok(Some(Rewrite {
+            folder: Arc::clone(&self.folder),
+            original: segment.view(&self.folder, now),
+            rewinds: self.rewinds,
+            now,
+            segment_bytes: self.config.segment_bytes.min(i32::MAX as u64),
+            epochs: self.epochs().clone(),
+            damage: self.damage().filter(|damage| damage.base == base).cloned().collect(),
+            copied: 0,
+            written: Vec::new(),
+            before_patch: (0, 0),
+            replaced: Vec::new(),
+        }))
+    }
+
+    /// True if the segment of `rewrite` is as it was when that began.
+    pub fn awaits(&self, rewrite: &Rewrite) -> bool {
+        let size = self.closed.get(&rewrite.original.base()).map(|segment| segment.size());
+        Arc::ptr_eq(&self.folder, &rewrite.folder)
+            && self.check_online().is_ok()
+            && self.rewinds == rewrite.rewinds
+            && size == Some(rewrite.original.size())
+    }
+
+    /// Replaces a segment by its finished rewrite, which the log [awaits](Self::awaits).
+    pub fn finish_rewrite(&mut self, rewrite: &mut Rewrite) -> Result<(), LogError> {
+        let replaced = self.replace_by(rewrite);
+        self.publish_marks();
+        replaced.map_err(|error| self.broken(error))
+    }
+
+    fn replace_by(&mut self, rewrite: &mut Rewrite) -> io::Result<()> {
+        let (original, written) = (rewrite.original.sizes(), std::mem::take(&mut rewrite.written));
+        let last = written.last().map_or(original.base, Segment::base);
+        let left = self.segment(original.base).map_or(&[][..], Segment::damage).iter();
+        let left = left.filter(|it| it.is_unreadable() && !rewrite.replaced.contains(it));
+        let mut left: Vec<_> = left.cloned().collect();
+        let is_whole = left.is_empty();
+        self.swap(written, &[original])?;
+        self.sync_names()?;
+        if let Some(segment) = self.segment_mut(original.base) {
+            // The rebuild finds the new positions of the others.
+            let gaps = left.iter_mut().filter(|it| it.bytes.is_empty());
+            gaps.for_each(|gap| gap.bytes = segment.size()..segment.size());
+            segment.add_damage(left);
+        }
+        self.rebuild_indexes(original.base, last)?;
+        let next = self.segments_from(last).next().map(|(_, next)| next);
+        if let Some(segment) = self.segment_mut(last).filter(|_| is_whole)
+            && Some(segment.read_next_offset()?) < next
+        {
+            // The other replicas have this gap, too.
+            segment.set_trust(Trust::Sparse);
+        }
+        self.marks.set_uncleanable(false);
+        self.settle_damage()
+    }
+
+    /// Applies that no replica has the batches for `damage`. A gap is accepted, wrong epochs are
+    /// rebuilt from the batches, and a torn hole becomes lasting damage.
+    pub fn give_up(&mut self, damage: &Damage) -> Result<(), LogError> {
+        let Some(segment) = self.segment_mut(damage.base) else { return Ok(()) };
+        segment.give_up(damage);
+        let settled = if damage.kind == DamageKind::Epoch { self.rebuild_epochs() } else { Ok(()) };
+        settled.and_then(|()| self.settle_damage()).map_err(|error| self.broken(error))
+    }
+
+    /// Ends the log at its first torn hole, as recovery does without other replicas. What follows is
+    /// set aside. False if there is no such hole.
+    pub fn cut_at_torn(&mut self) -> Result<bool, LogError> {
+        let Some(torn) = self.first_torn().cloned() else { return Ok(false) };
+        tracing::warn!(dir = %self.folder.path.display(), "No replica has what a crash has taken, so the log ends there: {torn}");
+        for (segment, _) in self.segments_from(torn.base) {
+            let start = if segment.base() == torn.base { torn.bytes.start } else { 0 };
+            segment.set_aside(start..segment.size()).map_err(|error| self.explain(error))?;
+        }
+        self.truncate_to(torn.offsets.start)
+    }
+
+    /// Reports the holes that recovery has kept, and writes or removes the marker.
+    pub(super) fn note_recovered_damage(
+        &mut self,
+        marker: Option<RepairMarker>,
+        has_transactions: bool,
+    ) -> io::Result<()> {
+        self.damage().for_each(|damage| self.report(damage));
+        self.incomplete = marker.map(Box::new);
+        let Some(from) = self.damage().next().map(|damage| damage.base) else {
+            return self.settle_damage();
+        };
+        self.mark_incomplete(from)?;
+        self.incomplete.iter_mut().for_each(|marker| marker.has_transactions = has_transactions);
+        Ok(())
+    }
+
+    /// Writes the marker for the present holes, of which one is in the segment at `base`.
+    fn mark_incomplete(&mut self, base: Offset) -> io::Result<()> {
+        let known = self.incomplete.as_deref();
+        let marker = RepairMarker {
+            from: known.map_or(base, |known| known.from.min(base)),
+            torn_from: self.torn_from(),
+            has_transactions: known.is_some_and(|known| known.has_transactions),
+        };
+        self.incomplete = Some(Box::new(marker));
+        marker.write(&self.folder)
+    }
+
+    fn torn_from(&self) -> Offset {
+        self.first_torn().map_or(Offset(i64::MAX), |torn| torn.offsets.start)
+    }
+
+    /// Derives again what was derived from a log with holes, once the last one is gone.
+    pub(super) fn settle_damage(&mut self) -> io::Result<()> {
+        let has_holes = self.damage().any(Damage::is_unreadable);
+        self.marks.set_damaged(self.damage().next().is_some());
+        let Some(marker) = self.incomplete.as_deref().copied() else { return Ok(()) };
+        if has_holes {
+            let is_current = marker.torn_from == self.torn_from();
+            return if is_current { Ok(()) } else { self.mark_incomplete(marker.from) };
+        }
+        self.incomplete = None;
+        let from = self.base_for(marker.from);
+        self.producers.forget_snapshots_after(from)?;
+        self.producers = self.rebuild_indexes_of(from..Offset(i64::MAX))?;
+        self.producers.move_end(self.log_end);
+        self.producers.get_mut().on_high_watermark(self.marks.high_watermark());
+        self.rebuild_epochs()?;
+        if self.damage().any(Damage::is_unreadable) {
+            return self.mark_incomplete(from);
+        }
+        self.remove_repair_marker()
+    }
+
+    /// First syncs what was rebuilt below the recovery point, which no flush would do.
+    fn remove_repair_marker(&mut self) -> io::Result<()> {
+        let mut files = Vec::new();
+        self.producers.files_to_sync(&mut files)?;
+        self.epochs.file_to_sync(&mut files)?;
+        files.iter().try_for_each(|file| file.sync())?;
+        self.sync_names()?;
+        let removed = self.folder.files.disk().remove_file(&self.folder.path.join(REPAIR_MARKER));
+        self.folder.changed(removed)
+    }
+
+    /// Rebuilds the indexes of the segments from `first` to `last`. This reads them under the lock.
+    pub(super) fn rebuild_indexes(&mut self, first: Offset, last: Offset) -> io::Result<()> {
+        // A crash must not leave an index that is half written.
+        let is_marked = self.incomplete.is_some();
+        self.mark_incomplete(first)?;
+        let scratch = self.rebuild_indexes_of(first..last + 1)?;
+        self.producers.adopt_snapshots(scratch);
+        let is_corrupt = |damage: &Damage| damage.is_unreadable() && !damage.bytes.is_empty();
+        if is_marked || self.damage().any(|it| (first..=last).contains(&it.base) && is_corrupt(it))
+        {
+            return Ok(());
+        }
+        self.incomplete = None;
+        self.remove_repair_marker()
+    }
+
+    /// Returns the producer state after these segments.
+    fn rebuild_indexes_of(&mut self, bases: Range<Offset>) -> io::Result<ProducerFiles> {
+        self.rewinds += 1;
+        self.settled = false;
+        let (now, rules) = (self.clock.wall(), self.index_rules());
+        let mut producers = self.producers.scratch();
+        producers.load_before(self.first_base(), self.log_start, bases.start, now)?;
+        for (segment, _) in self.segments_from(producers.end()) {
+            if segment.base() < bases.start {
+                replay_segment(segment, &mut producers, bases.start)?;
+            }
+        }
+        let ends = self.segments_from(bases.start).map(|(segment, end)| (segment.base(), end));
+        for (base, end) in ends.filter(|(base, _)| bases.contains(base)).collect::<Vec<_>>() {
+            let is_active = base == self.active.base();
+            let Some(segment) = self.segment_mut(base) else { continue };
+            let (mut walk, size) = (segment.walk(Some(end))?, segment.size());
+            producers.move_end(base);
+            let rebuild = Rebuild { rules, stops_from: Offset(i64::MAX) };
+            let has_transactions = rebuild.run(segment, &mut walk, &mut producers, |_| ())?;
+            segment.finish_rebuild(size)?;
+            segment.seal_durably()?;
+            let corrupt = walk.damaged().iter().cloned();
+            let found = corrupt.map(|range| Damage::new(DamageKind::Corrupt, base, range));
+            segment.add_damage(found.collect()).iter().for_each(|damage| self.report(damage));
+            if let Some(marker) = self.incomplete.as_mut().filter(|_| !walk.damaged().is_empty()) {
+                marker.has_transactions |= has_transactions;
+            }
+            if !is_active {
+                producers.move_end(end);
+                producers.finish_segment(now)?;
+            }
+        }
+        Ok(producers)
+    }
+
+    /// Takes the leader epochs from the batches. Later ones, which have no records yet, stay.
+    fn rebuild_epochs(&mut self) -> io::Result<()> {
+        let mut epochs = self.epochs.clone();
+        epochs.clear();
+        self.segments().try_for_each(|segment| note_epochs(segment, &mut epochs))?;
+        let latest = epochs.get().latest().map(|entry| entry.epoch);
+        for entry in self.epochs().entries() {
+            if entry.start_offset >= self.log_end && Some(entry.epoch) > latest {
+                epochs.note(entry.epoch, entry.start_offset);
+            }
+        }
+        epochs.truncate_from_start(self.log_start);
+        self.epochs = epochs;
+        self.settled = false;
+        self.epochs.write()
+    }
+}

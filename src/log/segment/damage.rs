@@ -1,0 +1,166 @@
+//! A segment's part in checks and repairs.
+
+use std::collections::VecDeque;
+use std::io;
+use std::ops::Range;
+use std::sync::{Arc, OnceLock};
+
+use super::{Segment, SegmentFiles};
+use crate::log::damage::{Damage, DamageKind, Trust};
+use crate::log::files::Folder;
+use crate::log::offset_index::OffsetPosition;
+use crate::log::time_index::TimestampOffset;
+use crate::log::walk::{PAGE, SegmentWalk};
+use crate::sys::disk::Open;
+use crate::types::{Offset, Timestamp};
+
+impl Segment {
+    /// How far it is known to be sound.
+    pub fn trust(&self) -> Trust {
+        self.trust
+    }
+
+    pub fn set_trust(&mut self, trust: Trust) {
+        self.trust = trust;
+    }
+
+    /// Its known damage, in order.
+    pub fn damage(&self) -> &[Damage] {
+        &self.damage
+    }
+
+    /// The damage that reads must not pass over.
+    pub fn holes(&self) -> impl Iterator<Item = &Damage> {
+        self.damage.iter().filter(|damage| damage.is_unreadable())
+    }
+
+    /// Adds the results of a check, and returns those that were unknown.
+    pub fn add_damage(&mut self, found: Vec<Damage>) -> Vec<Damage> {
+        let mut known = std::mem::take(&mut self.damage).into_vec();
+        let mut new = Vec::new();
+        for mut damage in found {
+            let is_same = |it: &&mut Damage| {
+                it.offsets == damage.offsets && it.is_unreadable() == damage.is_unreadable()
+            };
+            if let Some(same) = known.iter_mut().find(is_same) {
+                same.bytes = damage.bytes;
+                continue;
+            }
+            let Range { start, end } = damage.offsets;
+            for grown in known.extract_if(.., |it| it.offsets.start < end && start < it.offsets.end)
+            {
+                if grown.kind == DamageKind::Torn {
+                    damage.kind = DamageKind::Torn;
+                }
+            }
+            known.push(damage.clone());
+            new.push(damage);
+        }
+        known.sort_by_key(|damage| damage.offsets.start);
+        self.newest.take_if(|_| !new.is_empty());
+        self.damage = known.into();
+        new
+    }
+
+    /// See [`crate::log::Log::give_up`].
+    pub fn give_up(&mut self, damage: &Damage) {
+        let mut known = std::mem::take(&mut self.damage).into_vec();
+        known.retain_mut(|it| {
+            if it != damage {
+                return true;
+            }
+            if it.kind == DamageKind::Gap {
+                self.trust = Trust::Sparse;
+            }
+            let stays = matches!(it.kind, DamageKind::Corrupt | DamageKind::Torn);
+            (it.kind, it.has_no_copy) = (DamageKind::Corrupt, true);
+            stays
+        });
+        self.damage = known.into();
+    }
+
+    /// Forgets what a truncation to `offset` removes, and returns where its first hole begins.
+    pub(super) fn forget_damage_from(&mut self, offset: Offset) -> Option<u64> {
+        let first = self.holes().find(|it| it.offsets.start >= offset).map(|it| it.bytes.start);
+        let kept = self.damage.iter().filter(|damage| damage.offsets.start < offset);
+        self.damage = kept.cloned().collect();
+        first
+    }
+
+    /// Sets the largest timestamp, which a check has read from the batches.
+    pub fn set_largest(&mut self, largest: TimestampOffset) {
+        self.largest = OnceLock::from(largest);
+    }
+
+    /// A walk over its batches, whose offsets are below `following`.
+    pub fn walk(&self, following: Option<Offset>) -> io::Result<SegmentWalk> {
+        Ok(SegmentWalk::new(self.file()?, self.size, self.base, following))
+    }
+
+    /// As [`Self::view`], without the index entries that are only in memory. The segment may grow.
+    pub fn stored_view(&self, folder: &Arc<Folder>, now: Timestamp) -> Self {
+        let files = SegmentFiles {
+            log: self.size,
+            index: Some(self.offsets.stored_size()),
+            time_index: Some(self.times.stored_size()),
+            txn_index: Some(self.aborted.size()),
+        };
+        Self::open(folder, self.base, &files, now)
+    }
+
+    /// The entries in the file of its offset index.
+    pub fn offset_entries(&self) -> io::Result<VecDeque<OffsetPosition>> {
+        self.offsets.stored()
+    }
+
+    /// The entries in the file of its time index.
+    pub fn time_entries(&self) -> io::Result<VecDeque<TimestampOffset>> {
+        self.times.stored()
+    }
+
+    /// Adds bytes to the file. The indexes must be rebuilt afterwards.
+    pub fn append_unindexed(&mut self, bytes: &[u8]) -> io::Result<()> {
+        self.file()?.write_at(bytes, self.size)?;
+        self.size += bytes.len() as u64;
+        Ok(())
+    }
+
+    /// Takes back such bytes.
+    pub fn cut_unindexed(&mut self, size: u64) -> io::Result<()> {
+        self.size = size;
+        self.file()?.set_len(size)
+    }
+
+    /// Passes bytes of the file to `visit` in pieces, as far as the file has them.
+    pub fn read_pages(
+        &self,
+        bytes: Range<u64>,
+        mut visit: impl FnMut(&[u8]) -> io::Result<()>,
+    ) -> io::Result<()> {
+        let file = self.file()?;
+        bytes.clone().step_by(PAGE).try_for_each(|position| {
+            let left = usize::try_from(bytes.end - position).unwrap_or(PAGE);
+            visit(&file.read_to_end_at(position, left.min(PAGE))?)
+        })
+    }
+
+    /// Copies bytes that the log gives up to `NAME.log.POSITION.damaged`, which nothing loads or
+    /// deletes.
+    pub fn set_aside(&self, bytes: Range<u64>) -> io::Result<()> {
+        if bytes.is_empty() {
+            return Ok(());
+        }
+        let folder = self.log.folder();
+        let mut path = self.log.path().into_os_string();
+        path.push(format!(".{}.damaged", bytes.start));
+        let copy = folder.changed(folder.files.disk().open(path.as_ref(), Open::Create))?;
+        // After what an earlier crash has left at the same position.
+        let mut position = copy.len()?;
+        self.read_pages(bytes, |page| {
+            copy.write_at(page, position)?;
+            position += page.len() as u64;
+            Ok(())
+        })?;
+        copy.sync()
+    }
+}

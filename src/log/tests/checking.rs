@@ -1,0 +1,251 @@
+//! Checks and repairs: every flipped bit is found or harmless, and sound logs raise no alarm.
+
+use std::cell::RefCell;
+
+use super::transactions::{Producer, end, produce};
+use super::*;
+use crate::log::check::check_segment;
+use crate::log::damage::DamageKind;
+use crate::sys::memory_disk::Fault;
+use crate::sys::random::Random;
+
+/// A closed log of some segments with growing timestamps, two epochs and interleaved transactions.
+fn written(seed: u64) -> Bench {
+    let config =
+        LogConfig { segment_bytes: 700, index_interval_bytes: 100, ..LogConfig::default() };
+    let (bench, random) = (Bench::new(config), Random::from_seed(seed));
+    let (mut log, _) = bench.open();
+    let mut producers = [Producer::default(); 2];
+    for step in 0..24 {
+        let id = random.below(2) as usize;
+        match random.below(5) {
+            0 => drop(append(&mut log, batch_at(Timestamp(START.0 + step), &["a", "b"])).unwrap()),
+            1 | 2 if producers[id].is_open => {
+                end(&mut log, id, &mut producers[id], step % 3 == 0, 2).unwrap()
+            }
+            _ => produce(&mut log, id, &mut producers[id]).unwrap(),
+        }
+    }
+    produce(&mut log, 0, &mut producers[0]).unwrap();
+    end(&mut log, 0, &mut producers[0], false, 2).unwrap();
+    for _ in 0..3 {
+        append_in(&mut log, batch(&["later"]), LeaderEpoch(4)).unwrap();
+    }
+    log.close_clean().unwrap();
+    bench.checkpoint.write();
+    bench
+}
+
+fn checked(log: Log) -> Log {
+    let bases: Vec<_> = log.segments().map(Segment::base).collect();
+    let log = RefCell::new(log);
+    for base in bases {
+        check_segment(&|act| act(&mut log.borrow_mut()), base, |_| true).unwrap();
+    }
+    log.into_inner()
+}
+
+fn files(bench: &Bench, suffix: &str) -> Vec<(PathBuf, Vec<u8>)> {
+    let names = bench.names().into_iter().filter(|name| name.ends_with(suffix));
+    names
+        .map(|name| bench.path(&name))
+        .map(|path| (path.clone(), bench.disk.bytes(&path)))
+        .collect()
+}
+
+fn all_batches(bench: &Bench) -> Vec<u8> {
+    files(bench, ".log").into_iter().flat_map(|(_, bytes)| bytes).collect()
+}
+
+/// Replaces all damage by the batches in `sound`.
+fn repair(log: &mut Log, sound: &[u8]) -> Result<(), Box<dyn std::error::Error>> {
+    while let Some(mut rewrite) = log.begin_rewrite(Offset::ZERO)? {
+        for damage in rewrite.damage.clone() {
+            for batch in batches(sound).map(Result::unwrap) {
+                if damage.offsets.contains(&batch.header().base_offset) {
+                    rewrite.patch(&damage, &batch)?;
+                }
+            }
+            rewrite.commit_patch(&damage)?;
+        }
+        rewrite.finish()?;
+        assert!(log.awaits(&rewrite));
+        log.finish_rewrite(&mut rewrite)?;
+    }
+    Ok(())
+}
+
+/// For each batch, whether a reader with `read_committed` that begins there skips it.
+fn hidden(log: &Log, sound: &[u8]) -> Vec<bool> {
+    let is_hidden = |header: &BatchHeader| {
+        let (from, upper) = (header.base_offset, header.next_offset());
+        let aborted = log.aborted_transactions(from, upper, OnMiss::Wait).unwrap().unwrap();
+        !header.attributes.is_control()
+            && aborted.iter().any(|it| it.producer_id == header.producer_id)
+    };
+    headers(sound).iter().map(is_hidden).collect()
+}
+
+/// What a log derives from its batches.
+fn derived(log: &Log, sound: &[u8]) -> impl PartialEq + std::fmt::Debug + use<> {
+    let largest = |segment: &Segment| segment.largest(OnMiss::Wait).unwrap().timestamp;
+    let by_time = |step| offset_for(log, OffsetSpec::Timestamp(Timestamp(START.0 + step)));
+    (
+        (hidden(log, sound), log.producers().to_snapshot(), log.epochs().clone()),
+        (log.segments().map(largest).collect::<Vec<_>>(), (0..24).map(by_time).collect::<Vec<_>>()),
+    )
+}
+
+#[test]
+fn a_sound_log_raises_no_alarm() {
+    for seed in 0..30 {
+        let bench = written(seed);
+        for clean in [true, false] {
+            let (log, _) = bench.open_with(LogOptions { clean, ..bench.options() }).unwrap();
+            assert_eq!(checked(log).health().damage_found(), 0, "{seed}");
+        }
+    }
+}
+
+#[test]
+fn a_bit_in_an_index_is_found_or_harmless() {
+    let bench = written(1);
+    let sound = all_batches(&bench);
+    let expected = derived(&bench.open_clean().0, &sound);
+    assert!(hidden(&bench.open_clean().0, &sound).contains(&true));
+    let indexes = files(&bench, "index");
+    for (path, bytes) in &indexes {
+        for (at, bit) in (0..bytes.len()).flat_map(|at| [(at, 0x01), (at, 0x04), (at, 0x80)]) {
+            bench.disk.tamper(path, |bytes| bytes[at] ^= bit);
+            let log = checked(bench.open_clean().0);
+            assert_eq!(derived(&log, &sound), expected, "{path:?} {at} {bit}");
+            for (path, sound) in &indexes {
+                bench.disk.tamper(path, |bytes| bytes.clone_from(sound));
+            }
+        }
+    }
+}
+
+#[test]
+fn a_bit_in_a_segment_costs_only_its_batch_until_the_repair() {
+    let bench = written(1);
+    let (sound, segments) = (all_batches(&bench), files(&bench, ".log"));
+    let expected = derived(&bench.open_clean().0, &sound);
+    let (path, bytes) = &segments[1];
+    let places = (0..bytes.len()).filter(|at| *at < 150 || at % 7 == 0);
+    for (at, is_crash) in places.flat_map(|at| [(at, false), (at, true)]) {
+        let what = format!("byte {at}, crash: {is_crash}");
+        bench.disk.tamper(path, |bytes| bytes[at] ^= 1 << (at % 8));
+        let options = match is_crash {
+            true => LogOptions { recovery_point: Some(Offset::ZERO), ..bench.options() },
+            false => LogOptions { clean: true, ..bench.options() },
+        };
+        let mut log = checked(Log::open_replica(&bench.dir(), options, true).unwrap().0);
+        let [damage] = &log.damage().cloned().collect::<Vec<_>>()[..] else { panic!("{what}") };
+        assert!(
+            damage.bytes.contains(&(at as u64)) && damage.offsets.end - damage.offsets.start <= 4,
+            "{what}: {damage}"
+        );
+        for header in headers(&sound) {
+            let read = log.read(header.base_offset, log.log_end_offset(), 1 << 20, true);
+            if damage.offsets.contains(&header.base_offset) && damage.kind != DamageKind::Epoch {
+                assert!(
+                    matches!(read, Err(ReadError::Log(error)) if error.is_under_repair()),
+                    "{what}"
+                );
+            } else if damage.kind != DamageKind::Epoch {
+                let bytes = read.unwrap().read().unwrap();
+                assert_eq!(headers(&bytes)[0], header, "{what}");
+                assert!(batches(&bytes).all(|batch| batch.unwrap().check_crc().is_ok()), "{what}");
+            }
+        }
+        repair(&mut log, &sound).unwrap();
+        assert_eq!(
+            (files(&bench, ".log"), derived(&log, &sound)),
+            (segments.clone(), derived(&bench.open_clean().0, &sound)),
+            "{what}"
+        );
+        assert_eq!(derived(&log, &sound), expected, "{what}");
+        assert!(
+            !log.marks().is_damaged() && !bench.names().contains(&"repair-checkpoint".to_owned())
+        );
+    }
+}
+
+#[test]
+fn a_missing_segment_is_found_and_restored() {
+    let bench = written(1);
+    let (sound, segments) = (all_batches(&bench), files(&bench, ".log"));
+    let expected = derived(&bench.open_clean().0, &sound);
+    let stem = segments[1].0.file_stem().unwrap().to_str().unwrap();
+    for name in bench.names().iter().filter(|name| name.starts_with(stem)) {
+        bench.disk.shared().remove_file(&bench.path(name)).unwrap();
+    }
+    let (log, _) = bench.open_clean();
+    let first = Offset(stem.parse().unwrap());
+    let slice = log.read(first, log.log_end_offset(), 100, true).unwrap();
+    assert_eq!(log.unexplained_gap(first, &slice, false), Some(Offset::ZERO));
+    let mut log = checked(log);
+    assert!(log.read(first, log.log_end_offset(), 100, true).is_err());
+    repair(&mut log, &sound).unwrap();
+    assert_eq!((files(&bench, ".log"), derived(&log, &sound)), (segments, expected));
+}
+
+#[test]
+fn a_repair_can_be_interrupted_anywhere() {
+    for point in 0.. {
+        let bench = written(1);
+        let (sound, segments) = (all_batches(&bench), files(&bench, ".log"));
+        let expected = derived(&bench.open_clean().0, &sound);
+        bench.disk.tamper(&segments[1].0, |bytes| bytes[100] ^= 1);
+        let unknown = LogOptions { recovery_point: None, ..bench.options() };
+        let (mut log, _) = bench.open_with(unknown).unwrap();
+        bench.disk.break_with(Fault::stop(point));
+        let is_done = repair(&mut log, &sound).is_ok();
+        drop(log);
+        bench.disk.power_lost(&Random::from_seed(point));
+        let mut log = checked(bench.open().0);
+        repair(&mut log, &sound).unwrap();
+        assert_eq!((all_batches(&bench), derived(&log, &sound)), (sound, expected), "{point}");
+        if is_done {
+            return assert!(point > 20);
+        }
+    }
+}
+
+#[test]
+fn a_torn_hole_stays_torn_until_the_log_is_cut_there() {
+    let bench = Bench::small();
+    let (mut log, _) = bench.open();
+    fill(&mut log, 40);
+    let second = log.segments().nth(1).unwrap().base();
+    drop(log);
+    let path = bench.path(&format!("{:020}.log", second.0));
+    bench.disk.tamper(&path, |bytes| bytes.truncate(10));
+    let (mut log, report) = Log::open_replica(&bench.dir(), bench.options(), true).unwrap();
+    assert!(report.has_hole && log.log_end_offset() == Offset(40));
+    log.close_clean().unwrap();
+    let options = LogOptions { clean: true, recovery_point: Some(Offset(40)), ..bench.options() };
+    let (mut log, _) = Log::open_replica(&bench.dir(), options, true).unwrap();
+    assert_eq!(log.first_torn().unwrap().offsets.start, second);
+    assert!(log.cut_at_torn().unwrap());
+    assert_eq!((read_all(&log), log.log_end_offset()), (values(0..second.0), second));
+    assert!(files(&bench, ".damaged").len() >= 3 && !log.marks().is_damaged());
+}
+
+#[test]
+fn a_followers_clock_deletes_nothing() {
+    let bench = Bench::small();
+    let (mut log, _) = bench.open();
+    fill(&mut log, 40);
+    append(&mut log, produced(5, 0, 0, &["x"])).unwrap();
+    log.set_following(true);
+    bench.clock.jump(std::time::Duration::from_hours(8 * 24));
+    log.remove_expired_producers(86_400_000);
+    assert_eq!(log.run_retention(Offset(41)).unwrap(), 0);
+    assert!(log.producers().get(ProducerId(5)).is_some());
+    // Its leader has deleted them.
+    log.delete_records_before(Offset(41)).unwrap();
+    log.run_retention(Offset(41)).unwrap();
+    assert_eq!(log.size(), 0);
+}

@@ -1,0 +1,233 @@
+//! Fetches the batches for a damaged range from the other replicas.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use super::with_log;
+use crate::broker::BrokerParts;
+use crate::cluster::{ClusterImage, PartitionRegistration};
+use crate::log::damage::{Damage, DamageKind};
+use crate::log::epochs::Epochs;
+use crate::log::repair::Rewrite;
+use crate::network::client::NodeClient;
+use crate::node::lost_replicas::log_ends::{DEBUGGING_REPLICA, FETCH_VERSION, client};
+use crate::partition::Partition;
+use crate::protocol::ErrorCode;
+use crate::protocol::messages::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
+use crate::protocol::messages::fetch_response::FetchResponse;
+use crate::records::batch::{BatchHeader, BatchView, MAGIC_V2, batches};
+use crate::types::{BrokerId, Offset, TopicPartition};
+
+/// Maximum size of a response, unless its first batch is larger.
+const FETCH_BYTES: i32 = 1 << 20;
+
+/// The result of a search for a range of offsets.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Search {
+    /// All of it was found.
+    Complete,
+    /// Every replica has responded, and some batch is on none.
+    Nowhere,
+    /// A replica that may have it is not available.
+    Unanswered,
+}
+
+/// The other brokers, for one round of repairs.
+pub struct Sources<'a> {
+    parts: &'a BrokerParts,
+    image: Arc<ClusterImage>,
+    /// `None` after a failure, so that a silent broker costs only one timeout.
+    clients: BTreeMap<BrokerId, Option<NodeClient>>,
+}
+
+/// What is searched, and what counts as found.
+struct Wanted<'a> {
+    name: &'a TopicPartition,
+    damage: &'a Damage,
+    epochs: &'a Epochs,
+    /// Any replica may lack offsets that others have.
+    is_compacted: bool,
+}
+
+impl<'a> Sources<'a> {
+    /// Connects when a broker is first asked.
+    pub fn new(parts: &'a BrokerParts) -> Self {
+        Self { parts, image: parts.controller.image(), clients: BTreeMap::new() }
+    }
+
+    fn registration(&self, partition: &Partition) -> Option<&PartitionRegistration> {
+        let topic = self.image.topic_by_id(partition.topic_id_if_usable()?)?;
+        topic.partition(partition.name().partition)
+    }
+
+    /// False if the partition has no leader.
+    pub fn has_leader(&self, partition: &Partition) -> bool {
+        self.registration(partition).is_none_or(|state| state.leader.is_some())
+    }
+
+    /// Passes the batches for `damage` to `rewrite`, each from the first replica that has it.
+    pub async fn fetch(
+        &mut self,
+        partition: &Partition,
+        damage: &Damage,
+        rewrite: &mut Rewrite,
+    ) -> io::Result<Search> {
+        let of_log = with_log(partition, |log| {
+            (log.log_start_offset(), log.config().cleanup_policy.compact)
+        });
+        let (Some(state), Some((log_start, is_compacted))) = (self.registration(partition), of_log)
+        else {
+            return Ok(Search::Unanswered);
+        };
+        let is_other =
+            |id: &BrokerId| *id != self.parts.node_id && self.image.broker(*id).is_some();
+        let mut others: Vec<_> = state.replicas.iter().copied().filter(is_other).collect();
+        others.sort_by_key(|id| (state.leader != Some(*id), !state.isr.contains(id)));
+        let epochs = rewrite.epochs.clone();
+        let wanted = Wanted { name: partition.name(), damage, epochs: &epochs, is_compacted };
+        let (first, end) = (damage.offsets.start.max(log_start), damage.offsets.end);
+        let (mut next, mut has_batches, mut has_gaps) = (first, false, false);
+        while next < end {
+            let (records, is_after_gap) = match self.best(&others, &wanted, next).await {
+                Ok(found) => found,
+                // A gap in a compacted log is no reason to stop its readers for long.
+                Err(_) if damage.kind == DamageKind::Gap && is_compacted => {
+                    return Ok(Search::Nowhere);
+                }
+                Err(search) => return Ok(search),
+            };
+            has_gaps |= is_after_gap;
+            for batch in batches(&records).flatten() {
+                if batch.header().base_offset < end {
+                    rewrite.patch(damage, &batch)?;
+                    has_batches = true;
+                }
+                next = batch.header().next_offset();
+            }
+        }
+        if !has_batches && matches!(damage.kind, DamageKind::Gap | DamageKind::Epoch) {
+            return Ok(Search::Nowhere);
+        }
+        if has_gaps && !is_compacted {
+            rewrite.set_aside(damage)?;
+        }
+        Ok(Search::Complete)
+    }
+
+    /// The batches that continue best at `from`, and whether they begin later.
+    async fn best(
+        &mut self,
+        others: &[BrokerId],
+        wanted: &Wanted<'_>,
+        from: Offset,
+    ) -> Result<(Bytes, bool), Search> {
+        let (mut nearest, mut is_answered) = (None::<(Offset, Bytes)>, true);
+        for broker in others {
+            let Some(records) = self.usable(*broker, wanted, from).await else {
+                is_answered = false;
+                continue;
+            };
+            let Some(first) = first_header(&records).map(|header| header.base_offset) else {
+                continue;
+            };
+            if first <= from {
+                return Ok((records, false));
+            }
+            if nearest.as_ref().is_none_or(|(known, _)| first < *known) {
+                nearest = Some((first, records));
+            }
+        }
+        match nearest {
+            Some((_, records)) if is_answered || wanted.is_compacted => Ok((records, true)),
+            _ if is_answered => Err(Search::Nowhere),
+            _ => Err(Search::Unanswered),
+        }
+    }
+
+    /// The batches of a broker from `from` on that belong to this log; `None` if it cannot say.
+    async fn usable(
+        &mut self,
+        broker: BrokerId,
+        wanted: &Wanted<'_>,
+        from: Offset,
+    ) -> Option<Bytes> {
+        let records = self.read(broker, wanted.name, from, FETCH_BYTES).await?;
+        let known = wanted.usable(&records, from, false);
+        let all = wanted.usable(&records, from, true);
+        if known.len() == all.len() || wanted.damage.kind == DamageKind::Epoch {
+            return Some(known);
+        }
+        // A crash can also have taken the start of an epoch from the file. Two logs with the same
+        // batch after the hole have the same ones in it.
+        let end = wanted.damage.offsets.end;
+        let after = first_header(&self.read(broker, wanted.name, end, 1).await?);
+        let is_same = after.is_some_and(|it| it.base_offset == end && wanted.has_epoch_of(&it));
+        Some(if is_same { all } else { known })
+    }
+
+    /// Empty if the replica does not have the offset, or is damaged there itself.
+    async fn read(
+        &mut self,
+        broker: BrokerId,
+        name: &TopicPartition,
+        from: Offset,
+        max_bytes: i32,
+    ) -> Option<Bytes> {
+        let connect = || client(self.parts, &self.image, broker);
+        let known = self.clients.entry(broker).or_insert_with(connect);
+        let partitions = vec![FetchPartition {
+            partition: name.partition,
+            fetch_offset: from.0,
+            partition_max_bytes: max_bytes,
+            ..Default::default()
+        }];
+        let topic = FetchTopic { topic: (&name.topic).into(), partitions, ..Default::default() };
+        let (replica_id, topics) = (DEBUGGING_REPLICA, vec![topic]);
+        let request = FetchRequest { replica_id, topics, max_bytes, ..Default::default() };
+        let response = known.as_mut()?.call(Some(FETCH_VERSION), &request).await;
+        let response: FetchResponse = response.inspect_err(|_| *known = None).ok()?;
+        let data = response.responses.into_iter().next()?.partitions.into_iter().next()?;
+        let lacks = [ErrorCode::OffsetOutOfRange, ErrorCode::CorruptMessage].map(ErrorCode::code);
+        let records = data.records.and_then(|records| records.bytes().cloned());
+        (data.error_code == 0 || lacks.contains(&data.error_code))
+            .then(|| records.unwrap_or_default())
+    }
+}
+
+fn first_header(records: &[u8]) -> Option<BatchHeader> {
+    Some(*batches(records).next()?.ok()?.header())
+}
+
+impl Wanted<'_> {
+    /// The first batches of a response that can stand in the hole, and possibly one after it, which
+    /// shows that no more are missing.
+    fn usable(&self, records: &Bytes, from: Offset, trusts_epochs: bool) -> Bytes {
+        let (offsets, mut next, mut len) = (&self.damage.offsets, from, 0);
+        let is_sound = |batch: &BatchView<'_>| batch.check_crc().is_ok();
+        for batch in batches(records).map_while(|batch| batch.ok().filter(is_sound)) {
+            let header = batch.header();
+            let first = header.base_offset;
+            let is_in_order = match len {
+                // The log can start within its first batch.
+                0 => first >= offsets.start && header.last_offset() >= from,
+                _ => first == next || first > next && self.is_compacted,
+            };
+            let fits = header.next_offset() <= offsets.end || first >= offsets.end;
+            let has_epoch = trusts_epochs || self.has_epoch_of(header);
+            if next >= offsets.end || !(is_in_order && fits && has_epoch) {
+                break;
+            }
+            (next, len) = (header.next_offset(), len + header.total_len);
+        }
+        records.slice(..len)
+    }
+
+    /// Batches with the same offset and epoch are the same (KIP-101).
+    fn has_epoch_of(&self, header: &BatchHeader) -> bool {
+        header.magic < MAGIC_V2
+            || self.epochs.epoch_for_offset(header.base_offset) == Some(header.leader_epoch)
+    }
+}

@@ -1,0 +1,144 @@
+//! The replica's part in finding damage: reads that must wait for a check, and followers that do not
+//! get past a batch. `log/damage.rs` explains the rest.
+
+use std::io;
+
+use super::role::{PartitionState, Role};
+use super::{CacheMisses, Partition, PartitionError};
+use crate::log::check::check_segment;
+use crate::log::damage::Trust;
+use crate::log::{AbortedTransaction, LogError, LogSlice, ReadError};
+use crate::log_manager::LogHolder;
+use crate::records::batch::batches;
+use crate::sys::page_cache::{CacheMiss, OnMiss};
+use crate::types::Offset;
+
+/// Number of bytes that are examined where a follower is stuck. It asks for as many by default.
+const SUSPECT_BYTES: usize = 1 << 20;
+
+impl Partition {
+    /// Finds batches as [`crate::log::Log::read`] does. `None` if something was added to `misses`,
+    /// which can be the check of a segment that the read does not trust.
+    pub(super) fn find_batches(
+        &self,
+        state: &PartitionState,
+        (from, end): (Offset, Offset),
+        (max_bytes, at_least_one): (usize, bool),
+        misses: &mut CacheMisses,
+    ) -> Result<Option<LogSlice>, PartitionError> {
+        let (log, on_miss) = (&state.log, misses.on_miss());
+        let may_retry = on_miss == OnMiss::Fail;
+        let miss = match log.try_read(from, end, max_bytes, at_least_one, on_miss) {
+            Ok(Ok(slice)) => match log.unexplained_gap(from, &slice, may_retry) {
+                None => return Ok(Some(slice)),
+                Some(base) => self.check_later(base, Trust::Dense),
+            },
+            Ok(Err(miss)) => miss,
+            Err(ReadError::Log(error)) if error.is_new_damage() && may_retry => {
+                self.check_later(log.base_for(from), Trust::Sparse)
+            }
+            Err(error) => return Err(self.traffic.read_failed(error).into()),
+        };
+        misses.add(miss);
+        Ok(None)
+    }
+
+    /// The aborted transactions between two offsets; `None` as for [`Self::find_batches`].
+    pub(super) fn find_aborted(
+        &self,
+        state: &PartitionState,
+        range: (Offset, Offset),
+        misses: &mut CacheMisses,
+    ) -> Result<Option<Vec<AbortedTransaction>>, PartitionError> {
+        let mut unchecked = None;
+        let found = state.log.find_aborted(range, misses.on_miss(), &mut unchecked);
+        let miss = match (found, unchecked) {
+            (Err(error), _) if unchecked.is_none() || !error.is_new_damage() => {
+                return Err(self.traffic.read_failed(error.into()).into());
+            }
+            (_, Some(base)) => self.check_later(base, Trust::Unchecked),
+            (found, None) => match found? {
+                Ok(aborted) => return Ok(Some(aborted)),
+                Err(miss) => miss,
+            },
+        };
+        misses.add(miss);
+        Ok(None)
+    }
+
+    fn check_later(&self, base: Offset, up_to: Trust) -> CacheMiss {
+        let partition = self.this.clone();
+        CacheMiss::Work(Box::new(move || match partition.upgrade() {
+            Some(partition) => partition.check(base, up_to).map_err(io::Error::other),
+            None => Ok(()),
+        }))
+    }
+
+    /// Checks the segment at `base`, unless it is trusted more than `up_to`. Waits for the disk.
+    pub(super) fn check(&self, base: Offset, up_to: Trust) -> Result<(), LogError> {
+        // Of many readers, only the first must do it.
+        let _alone = self.checking.lock();
+        check_segment(&|act| self.with_log(act), base, |segment| segment.trust() <= up_to)
+    }
+
+    /// Checks the segment with `offset`, in which a reader has met damage. Waits for the disk.
+    pub fn check_around(&self, offset: Offset) -> Result<(), LogError> {
+        let base = self.state.lock().log.base_for(offset);
+        self.check(base, Trust::Sparse)
+    }
+
+    /// True if [`Self::check_suspect`] or a repair has work here.
+    pub fn needs_repair(&self) -> bool {
+        let state = self.state.lock();
+        state.suspect != Offset::NONE || state.log.marks().is_damaged()
+    }
+
+    /// Looks for damage where a follower has asked for the same records again and again. It cannot
+    /// say that they were damaged. Waits for the disk.
+    pub fn check_suspect(&self) -> Result<(), LogError> {
+        let mut state = self.state.lock();
+        let from = std::mem::replace(&mut state.suspect, Offset::NONE);
+        let (end, epochs) = (state.log.log_end_offset(), state.log.epochs().clone());
+        let Ok(slice) = state.log.read(from, end, SUSPECT_BYTES, true) else { return Ok(()) };
+        drop(state);
+        let (bytes, mut next) = (slice.read().unwrap_or_default(), from);
+        let is_sound = batches(&bytes).all(|batch| {
+            batch.is_ok_and(|batch| {
+                let header = batch.header();
+                std::mem::replace(&mut next, header.next_offset()) <= header.base_offset
+                    && epochs.epoch_for_offset(header.base_offset) == Some(header.leader_epoch)
+                    && batch.check_crc().is_ok()
+            })
+        });
+        if is_sound { Ok(()) } else { self.check_around(from) }
+    }
+
+    /// True once this replica has matched a leader's log. A hole in it is then no reason to end it.
+    pub fn has_matched_leader(&self) -> bool {
+        self.state.lock().has_caught_up
+    }
+
+    /// Ends the log at a hole that a crash has left and that no replica can fill.
+    pub fn cut_at_torn(&self) -> Result<(), LogError> {
+        self.state.lock().cut_at_torn()
+    }
+}
+
+impl PartitionState {
+    pub(super) fn cut_at_torn(&mut self) -> Result<(), LogError> {
+        if !self.has_caught_up && self.log.marks().is_damaged() && self.log.cut_at_torn()? {
+            self.truncated();
+        }
+        Ok(())
+    }
+
+    /// Notes that a follower gets the records at `from`.
+    pub(super) fn sent_to(&mut self, follower: crate::types::BrokerId, from: Offset) {
+        if let Role::Leader(replicas) = &mut self.role
+            && replicas.sends_again(follower, from)
+        {
+            self.suspect = from;
+            self.log.health().request_repair();
+        }
+    }
+}

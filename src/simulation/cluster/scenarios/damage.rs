@@ -1,0 +1,228 @@
+//! Damaged files of partitions, and their repair from other replicas.
+
+use std::path::PathBuf;
+
+use super::replicas::TOPIC;
+use super::*;
+use crate::log_manager::LogHolder;
+use crate::partition::waiters::Isolation;
+use crate::partition::{Limits, Position, Reader};
+use crate::records::batch::batches;
+use crate::types::{LeaderEpoch, Offset};
+
+const RECORDS: i64 = 70;
+const ALL: [i32; 3] = [1, 2, 3];
+
+/// 70 records in four segments, on `replicas`, of which the first leads. Nothing checks them.
+fn filled(replicas: &[i32]) -> World {
+    let mut world = World::idle();
+    world.create_copied(1, replicas, replicas.len().min(2));
+    for count in [17, 17, 17, 19] {
+        world.fill_copied(0, count, 10);
+        for id in replicas.iter().filter(|_| count == 17) {
+            let replica = world.parts(*id).partitions.get(TOPIC, 0).unwrap();
+            replica.with_log(&mut |log| log.roll_to(log.log_end_offset()).unwrap());
+        }
+    }
+    world.run(Duration::from_secs(6));
+    world
+}
+
+fn file(base: i64, suffix: &str) -> PathBuf {
+    format!("/data/{TOPIC}-0/{base:020}{suffix}").into()
+}
+
+impl World {
+    fn stop_and_wait(&mut self, id: i32) {
+        self.host(id).stop();
+        self.expect_within(15_000, |world| world.process(id).is_none());
+    }
+
+    /// Changes a value in a segment.
+    fn flip_value(&mut self, id: i32, base: i64, batch: usize) {
+        self.history.may_have_lost_records(id);
+        self.host(id).disk.tamper(&file(base, ".log"), |bytes| bytes[batch * 78 + 70] ^= 1);
+    }
+
+    fn delete_segment(&mut self, id: i32, base: i64) {
+        for suffix in [".log", ".index", ".timeindex", ".snapshot"] {
+            self.host(id).disk.shared().remove_file(&file(base, suffix)).unwrap();
+        }
+    }
+
+    fn change_copied(&mut self, replicas: &[i32]) {
+        let (active, topic) = (self.controller(), TOPIC.into());
+        let controller = self.parts(active).controller.clone();
+        let replicas = Some(replicas.iter().copied().map(BrokerId).collect());
+        let change = Reassignment { at: PartitionRef { topic, partition: 0 }, replicas };
+        self.on(active, async move { controller.alter_reassignments(vec![change], true).await })
+            .unwrap();
+    }
+
+    /// The end of what a consumer reads from a replica before its first error. It must miss nothing.
+    fn readable(&self, id: i32) -> i64 {
+        let Ok(replica) = self.parts(id).partitions.get(TOPIC, 0) else { return 0 };
+        let reader =
+            Reader { isolation: Isolation::HighWatermark, leader_only: false, follower: None };
+        let mut position = Position {
+            fetch_offset: Offset::ZERO,
+            current_leader_epoch: LeaderEpoch::NONE,
+            last_fetched_epoch: LeaderEpoch::NONE,
+            log_start: Offset::NONE,
+        };
+        let limits = Limits { max_bytes: 1, at_least_one: true };
+        while let Some(slice) =
+            replica.read(&reader, &position, limits).ok().and_then(|it| it.slice)
+        {
+            let bytes = slice.read().unwrap();
+            let batch = batches(&bytes).next().unwrap().unwrap();
+            if batch.check_crc().is_err() {
+                break;
+            }
+            assert_eq!(batch.header().base_offset, position.fetch_offset, "a gap on {id}");
+            position.fetch_offset = batch.header().next_offset();
+        }
+        position.fetch_offset.0
+    }
+
+    #[track_caller]
+    fn expect_all_readable(&mut self, millis: u64) {
+        let replicas = |world: &Self| world.copied(0).replicas;
+        self.expect_within(millis, |world| {
+            world.copied(0).isr.len() == replicas(world).len()
+                && replicas(world).iter().all(|id| world.readable(id.0) == RECORDS)
+        });
+    }
+
+    fn damage_found(&self, id: i32) -> u64 {
+        self.parts(id).log_store.directories()[0].health().damage_found()
+    }
+}
+
+#[test]
+fn a_replica_does_not_lead_with_a_hole() {
+    let mut world = filled(&ALL);
+    world.kill(1);
+    world.flip_value(1, 17, 3);
+    world
+        .host(1)
+        .disk
+        .shared()
+        .remove_file("/data/recovery-point-offset-checkpoint".as_ref())
+        .unwrap();
+    world.expect_within(15_000, |world| world.copied(0).isr.len() == 2);
+    world.start(1);
+    world.expect_within(15_000, |world| world.copied(0).isr.len() == 3);
+    assert_eq!((world.readable(1), world.damage_found(1)), (RECORDS, 1));
+}
+
+#[test]
+fn replicas_that_are_damaged_in_different_places_repair_each_other() {
+    for is_crash in [false, true] {
+        let mut world = filled(&ALL);
+        if is_crash {
+            ALL.into_iter().for_each(|id| world.kill(id));
+        }
+        for (id, base, batch) in
+            [(1, 17, 3), (1, 17, 9), (2, 17, 3), (2, 51, 2), (3, 17, 9), (3, 0, 0)]
+        {
+            world.flip_value(id, base, batch);
+        }
+        ALL.into_iter().for_each(|id| world.start(id));
+        // Without a crash, only the background check finds it.
+        world.expect_all_readable(if is_crash { 3000 } else { 70_000 });
+    }
+}
+
+#[test]
+fn a_new_replica_gets_past_damage_on_its_leader() {
+    // The value, the base offset, the length and the leader epoch of a batch.
+    for (at, bit) in [(70, 1), (7, 1), (7, 4), (6, 1), (11, 2), (15, 1)] {
+        let mut world = filled(&[1, 2]);
+        world.host(1).disk.tamper(&file(17, ".log"), |bytes| bytes[3 * 78 + at] ^= bit);
+        world.change_copied(&ALL);
+        world.expect_within(10_000, |world| {
+            world.copied(0).isr.len() == 3 && world.damage_found(1) > 0
+        });
+        world.expect_all_readable(10_000);
+        assert_eq!(world.copied(0).leader, Some(BrokerId(2)), "{at}");
+    }
+}
+
+#[test]
+fn a_missing_segment_is_neither_skipped_nor_copied() {
+    let mut world = filled(&[1, 2]);
+    world.stop_and_wait(2);
+    world.stop_and_wait(1);
+    world.delete_segment(1, 17);
+    world.start(1);
+    world.expect_within(15_000, |world| world.copied(0).leader == Some(BrokerId(1)));
+    world.change_copied(&ALL);
+    world.run(Duration::from_secs(5));
+    assert_eq!((world.readable(1), world.readable(3)), (17, 17));
+    world.start(2);
+    world.expect_all_readable(10_000);
+}
+
+#[test]
+fn retention_does_not_believe_a_time_index() {
+    let mut world = filled(&[1, 2]);
+    world.stop_and_wait(2);
+    world.stop_and_wait(1);
+    // The highest bit that is set in a timestamp.
+    world.host(1).disk.tamper(&file(0, ".timeindex"), |bytes| bytes[2] ^= 1);
+    world.start(1);
+    world.expect_within(15_000, |world| world.damage_found(1) == 1);
+    world.start(2);
+    world.run(Duration::from_secs(10));
+    world.expect_all_readable(0);
+}
+
+#[test]
+fn a_follower_with_a_wrong_clock_keeps_its_log() {
+    let mut world = filled(&ALL);
+    world.host(2).set_clock_forward(Duration::from_hours(8 * 24));
+    world.run(Duration::from_secs(7));
+    world.expect_all_readable(0);
+}
+
+#[test]
+fn without_a_sound_copy_the_files_stay_and_the_partition_works() {
+    let mut world = filled(&ALL);
+    ALL.into_iter().for_each(|id| world.flip_value(id, 17, 3));
+    let before = world.host(1).disk.bytes(&file(17, ".log"));
+    world.run(Duration::from_secs(70));
+    assert_eq!(ALL.map(|id| (world.readable(id), world.damage_found(id))), [(20, 1); 3]);
+    assert_eq!(world.copied(0).isr.len(), 3);
+    assert!(world.host(1).disk.bytes(&file(17, ".log")) == before);
+    // From a backup.
+    world.stop_and_wait(3);
+    world.flip_value(3, 17, 3);
+    world.start(3);
+    world.expect_all_readable(40_000);
+}
+
+#[test]
+fn a_hole_that_a_power_failure_has_left_everywhere_ends_the_log() {
+    let mut world = filled(&ALL);
+    ALL.into_iter().for_each(|id| world.kill(id));
+    world.history = History::new(2);
+    for (id, batches) in [(1, 2), (2, 9), (3, 5)] {
+        world.host(id).disk.tamper(&file(34, ".log"), |bytes| bytes.truncate(batches * 78 + 5));
+        let synced = format!("0\n1\n{TOPIC} 0 17\n").into_bytes();
+        world
+            .host(id)
+            .disk
+            .tamper("/data/recovery-point-offset-checkpoint".as_ref(), |it| *it = synced);
+        let _ = world
+            .host(id)
+            .disk
+            .shared()
+            .remove_file("/data/replication-offset-checkpoint".as_ref());
+        world.start(id);
+    }
+    world.run(Duration::from_secs(3));
+    let end = |id| world.parts(id).partitions.get(TOPIC, 0).unwrap().offsets().log_end.0;
+    assert_eq!(ALL.map(|id| (world.readable(id), end(id))), [(43, 43); 3]);
+    assert_eq!(world.copied(0).isr.len(), 3);
+}
