@@ -162,11 +162,33 @@ def a_node_gets_an_older_snapshot_of_its_volume(binary: str) -> None:
         expect_records(cluster, 20)
 
 
+def a_replica_with_a_hole_is_the_preferred_leader(binary: str) -> None:
+    with with_records(binary, 0) as cluster:
+        node = cluster.nodes[0]
+        software.sh([binary, "configs", "--bootstrap-server", node.address, "--alter", "--entity-type", "topics", "--entity-name", TOPIC,
+                     "--add-config", "internal.segment.bytes=3600"], timeout=60)
+        produce(cluster, range(70))
+        kill(node)
+        second = segments(node)[1]
+        damaged = bytearray(second.read_bytes())
+        damaged[len(damaged) // 4 + 100] ^= 1
+        second.write_bytes(damaged)
+        (node.data / "recovery-point-offset-checkpoint").unlink()
+        node.start()
+
+        def leads() -> bool:
+            cluster.ask(wire.elect_preferred_leaders())
+            return leaders(cluster) == [(1, 3)]
+
+        until("the preferred replica leads", leads, 20)
+        expect_records(cluster, 70)
+
+
 def options(parser: ArgumentParser) -> None:
     parser.add_argument("--binary", help="this program instead of building one")
 
 
 def run(arguments: Namespace) -> tuple[int, ...]:
     return tuple(run_steps([the_last_node_back_has_lost_records, the_followers_are_killed_and_the_leader_loses_power,
-                            an_absent_replica_is_waited_for_until_a_limit_is_set, a_node_gets_an_older_snapshot_of_its_volume],
-                           arguments.binary or software.ottla()))
+                            an_absent_replica_is_waited_for_until_a_limit_is_set, a_node_gets_an_older_snapshot_of_its_volume,
+                            a_replica_with_a_hole_is_the_preferred_leader], arguments.binary or software.ottla()))
