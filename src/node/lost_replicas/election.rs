@@ -73,7 +73,8 @@ pub async fn run(parts: &BrokerParts) {
         }
         let case = |(replica, partition): (_, _)| {
             let key = key(replica, partition);
-            let begun = *since.entry(key).or_insert(before.get(&key).copied().unwrap_or(now));
+            let begun =
+                *since.entry(key).or_insert_with(|| before.get(&key).copied().unwrap_or(now));
             let limit = limit(parts, image, replica, partition);
             Case { replica, partition, waited: now.saturating_sub(begun), limit }
         };

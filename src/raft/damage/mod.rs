@@ -184,7 +184,7 @@ impl Examination {
             match read {
                 Ok((timestamp, voters)) => {
                     self.snapshots.insert(id, SnapshotFacts { size, timestamp });
-                    self.voters = voters.or(self.voters.take());
+                    self.voters = voters.or_else(|| self.voters.take());
                 }
                 Err(SnapshotError::Disk { source, .. }) => return Err(source),
                 Err(error) => {

@@ -147,7 +147,8 @@ fn is_sequence(bytes: &[u8], from: Offset) -> bool {
     let all = batches(bytes).all(|batch| {
         let Some(batch) = batch.ok().filter(is_sound) else { return false };
         let offsets = batch.header().base_offset..batch.header().next_offset();
-        next.replace(offsets.end).map_or(offsets.contains(&from), |next| next == offsets.start)
+        next.replace(offsets.end)
+            .map_or_else(|| offsets.contains(&from), |next| next == offsets.start)
     });
     all && next.is_some()
 }
