@@ -59,7 +59,10 @@ impl Node {
 
     /// Whether this node may vote for itself. An epoch above 0 shows that the quorum is not new.
     pub(super) fn may_support_itself(&self, log: &dyn LogView) -> bool {
-        let Some(recovery) = &self.recovery else { return true };
+        // A vote ends the recovery, but the log can still end where this node was the only voter.
+        let Some(recovery) = &self.recovery else {
+            return log.voters().len() > 1 || log.end() >= self.leaders_high_watermark;
+        };
         self.may_support((log.last_epoch(), log.end()), log)
             && (self.epoch == LeaderEpoch(0) || recovery.knows_all(self.me.id, log))
     }

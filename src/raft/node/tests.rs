@@ -345,8 +345,17 @@ fn two_empty_voters_elect_each_other_only_in_a_new_quorum() {
 
 #[test]
 fn a_founder_that_fetches_its_log_again_does_not_lead_halfway() {
+    expect_no_election_halfway(ElectionState::NONE);
+}
+
+#[test]
+fn a_founder_that_has_voted_without_its_log_does_not_lead_halfway() {
+    expect_no_election_halfway(state(3, None, Some(2)));
+}
+
+fn expect_no_election_halfway(stored: ElectionState) {
     let (lost, beginning) = (log(&[], &[]), log(&[1], &[1]));
-    let mut node = start(&lost, ElectionState::NONE);
+    let mut node = start(&lost, stored);
     let (leader, epoch) = (BrokerId(2), LeaderEpoch(3));
     let begins = Request::BeginEpoch { leader, epoch, voter: key(1) };
     let outputs = node.step(at(NOW), Event::Request(1, begins), &lost);
