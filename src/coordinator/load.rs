@@ -77,7 +77,10 @@ pub async fn replay<M: ShardMachine>(
                 continue;
             }
             loading.replay(&bytes, next)?;
-            next = slice.end_offset;
+            // The slice can end where the next segment begins. Only a read of the offsets before
+            // that finds out whether a segment is missing.
+            let last = batches(&bytes).flatten().last();
+            next = last.map_or(slice.end_offset, |batch| batch.header().next_offset());
         }
         loading.log_gaps(&partition.name().to_string());
         Ok((loading.machine, next))
