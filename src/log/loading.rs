@@ -119,8 +119,8 @@ impl Loader {
             other => other?,
         };
         let tracked = options.kind == LogKind::Partition;
-        let producers =
-            ProducerFiles::new(&folder, snapshots, tracked, options.producer_expiration_ms);
+        let expiration_ms = (!has_replicas).then_some(options.producer_expiration_ms);
+        let producers = ProducerFiles::new(&folder, snapshots, tracked, expiration_ms);
         let marker =
             lists(entries, REPAIR_MARKER).then(|| RepairMarker::read(&folder)).transpose()?;
         let mut loader = Self {

@@ -32,7 +32,9 @@ pub(super) struct ProducerFiles {
     unsynced: BTreeSet<Offset>,
     /// False for the metadata log, which has no producers.
     tracked: bool,
-    expiration_ms: i64,
+    /// Applied when a snapshot is loaded. `None` if the log has other replicas: it may be a follower,
+    /// whose clock is not trusted, so only the periodic job removes producers.
+    expiration_ms: Option<i64>,
 }
 
 impl ProducerFiles {
@@ -41,7 +43,7 @@ impl ProducerFiles {
         folder: &Arc<Folder>,
         snapshots: Vec<Offset>,
         tracked: bool,
-        expiration_ms: i64,
+        expiration_ms: Option<i64>,
     ) -> Self {
         Self {
             folder: folder.clone(),
@@ -148,7 +150,7 @@ impl ProducerFiles {
 
     /// Removes producers without batches for `expiration_ms`, and uses that value from now on.
     pub(super) fn remove_expired(&mut self, now: Timestamp, expiration_ms: i64) {
-        self.expiration_ms = expiration_ms;
+        self.expiration_ms = self.expiration_ms.and(Some(expiration_ms));
         self.producers.remove_expired(now, expiration_ms);
     }
 
@@ -248,7 +250,7 @@ impl ProducerFiles {
                 return Ok(());
             }
         }
-        self.producers.load(&[], log_start.min(end), now, self.expiration_ms);
+        self.producers.load(&[], log_start.min(end), now, i64::MAX);
         Ok(())
     }
 
@@ -256,7 +258,7 @@ impl ProducerFiles {
     fn load_at(&mut self, offset: Offset, now: Timestamp) -> io::Result<bool> {
         match read_snapshot(&self.folder, offset) {
             Ok(Some(entries)) => {
-                self.producers.load(&entries, offset, now, self.expiration_ms);
+                self.producers.load(&entries, offset, now, self.expiration_ms.unwrap_or(i64::MAX));
                 return Ok(true);
             }
             Ok(None) => {
