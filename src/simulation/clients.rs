@@ -92,6 +92,11 @@ impl Producer {
         Self { number, ..Self::default() }
     }
 
+    /// The application starts again, and asks for another id.
+    pub fn restart(&mut self) {
+        (self.id, self.pending) = (None, None);
+    }
+
     fn new_batch(&mut self, random: &Random, now: Timestamp) -> Batch {
         let place = any_place(random);
         let (sequence, number) = self.next.entry(place).or_default();
@@ -188,8 +193,7 @@ pub async fn produce(producer: Arc<Mutex<Producer>>, connection: Connection, aro
             Some(ErrorCode::OutOfOrderSequenceNumber)
                 if around.model.lock().may_be_forgotten(place, records.0) =>
             {
-                let mut producer = producer.lock();
-                (producer.id, producer.pending) = (None, None);
+                producer.lock().restart();
             }
             Some(ErrorCode::OutOfOrderSequenceNumber | ErrorCode::InvalidProducerEpoch) => {
                 let what = format!("{place:?} does not take {batch:?}: {error:?}");

@@ -49,6 +49,11 @@ pub type Answering = Pin<Box<dyn Future<Output = Option<Bytes>> + Send>>;
 pub trait Route: Send + Sync {
     /// Sends a frame to the broker that is in charge, and returns the answer without its size.
     fn exchange(&self, subject: Subject, frame: Bytes) -> Answering;
+
+    /// Whether files were damaged, so that a broker can send batches that are not sound.
+    fn has_damage(&self) -> bool {
+        false
+    }
 }
 
 /// A connection to the brokers, as a client library has it.
@@ -210,11 +215,21 @@ impl Connection {
             let kind = Kind::ALL.into_iter().find(|kind| *kind.topic() == *topic.topic)?;
             for data in topic.partitions.into_iter().filter(|data| data.error_code == 0) {
                 let place = (kind, data.partition_index);
+                if self.route.has_damage() && !is_sound(&data) {
+                    continue;
+                }
                 all.insert(place, Fetched::of(&data, *from.get(&place)?));
             }
         }
         Some(all)
     }
+}
+
+/// False if a client would report an error or fetch again: a checksum is wrong, or no batch is whole.
+fn is_sound(data: &PartitionData) -> bool {
+    let bytes = data.records.as_ref().and_then(Records::bytes).cloned().unwrap_or_default();
+    let mut whole = batches(&bytes).map_while(Result::ok).peekable();
+    bytes.is_empty() || whole.peek().is_some() && whole.all(|batch| batch.check_crc().is_ok())
 }
 
 /// What a fetch brought.

@@ -199,6 +199,11 @@ impl Model {
         }
     }
 
+    /// No replica has the batch at this offset any more, so the log may end there.
+    pub fn forget_from(&mut self, place: Place, offset: i64) {
+        self.partitions.entry(place).or_default().acknowledged.split_off(&offset);
+    }
+
     /// Whether a leader can have forgotten the last sequence number of a producer, as in Kafka.
     pub fn may_be_forgotten(&self, place: Place, producer: usize) -> bool {
         self.partitions.get(&place).is_some_and(|it| {

@@ -112,7 +112,12 @@ impl TimerClock {
 
     /// Sets the wall clock.
     pub fn jump(&self, by: Duration) {
-        self.wall.lock().0 += by.as_millis() as i64;
+        self.shift(by.as_millis() as i64);
+    }
+
+    /// Sets the wall clock forward or back.
+    pub fn shift(&self, millis: i64) {
+        self.wall.lock().0 += millis;
     }
 }
 

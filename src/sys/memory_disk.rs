@@ -33,6 +33,10 @@ pub struct MemoryDisk {
     resumed: Arc<Condvar>,
 }
 
+/// The files of a disk at an earlier time.
+#[derive(Debug)]
+pub struct Snapshot(BTreeMap<PathBuf, Directory>);
+
 /// A failure of the disk.
 #[derive(Clone, Debug)]
 pub struct Fault {
@@ -104,7 +108,7 @@ struct Directory {
 /// A name in a directory, and its file if there is one.
 type Name = (String, Option<Arc<Mutex<Contents>>>);
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 struct Contents {
     now: Vec<u8>,
     synced: Vec<u8>,
@@ -227,6 +231,59 @@ impl MemoryDisk {
         let contents = self.volume.lock().file(path).unwrap();
         contents.lock().now.clone()
     }
+
+    /// The paths of all files below a directory, in order.
+    pub fn files(&self, under: &Path) -> Vec<PathBuf> {
+        let volume = self.volume.lock();
+        let directories = volume.directories.iter().filter(|(at, _)| at.starts_with(under));
+        directories.flat_map(|(at, it)| it.files.keys().map(|name| at.join(name))).collect()
+    }
+
+    /// Flips bits of one byte, in memory and on the medium. Nothing is synced by that.
+    pub fn flip(&self, path: &Path, position: usize, bits: u8) {
+        let contents = self.volume.lock().file(path).unwrap();
+        let Contents { now, synced, .. } = &mut *contents.lock();
+        if synced.get(position) == Some(&now[position]) {
+            synced[position] ^= bits;
+        }
+        now[position] ^= bits;
+    }
+
+    /// Removes a file for good, without the knowledge of the tested code.
+    pub fn lose(&self, path: &Path) {
+        let (parent, name) = split(path).unwrap();
+        let mut volume = self.volume.lock();
+        let directory = volume.directory(&parent).unwrap();
+        directory.set((name, None));
+        directory.history.clear();
+    }
+
+    /// The operating system writes everything below a directory to the medium.
+    pub fn write_back(&self, under: &Path) {
+        self.volume.lock().sync_below(under);
+    }
+
+    /// A copy of all files as the process sees them.
+    pub fn snapshot(&self) -> Snapshot {
+        let copy = |(name, contents): (&String, &Arc<Mutex<Contents>>)| {
+            let mut contents = contents.lock().clone();
+            contents.sync();
+            (name.clone(), Arc::new(Mutex::new(contents)))
+        };
+        let volume = self.volume.lock();
+        let directories = volume.directories.iter().map(|(at, directory)| {
+            let files = directory.files.iter().map(copy).collect();
+            (at.clone(), Directory { files, history: Vec::new() })
+        });
+        Snapshot(directories.collect())
+    }
+
+    /// Replaces everything below a directory with what the snapshot has there.
+    pub fn restore(&self, snapshot: Snapshot, under: &Path) {
+        let directories = &mut self.volume.lock().directories;
+        directories.retain(|at, _| !at.starts_with(under));
+        directories.extend(snapshot.0.into_iter().filter(|(at, _)| at.starts_with(under)));
+    }
 }
 
 impl Directory {
@@ -324,6 +381,15 @@ impl Volume {
 
     fn directory(&mut self, path: &Path) -> io::Result<&mut Directory> {
         self.directories.get_mut(path).ok_or_else(|| io::ErrorKind::NotFound.into())
+    }
+
+    fn sync_below(&mut self, directory: &Path) {
+        for (at, below) in &mut self.directories {
+            if at.starts_with(directory) {
+                below.history.clear();
+                below.files.values().for_each(|contents| contents.lock().sync());
+            }
+        }
     }
 
     fn has_subdirectories(&self, path: &Path) -> bool {
@@ -513,12 +579,7 @@ impl DiskLock for MemoryLock {
         let broken = volume.fault.as_ref().map(|fault| fault.under.clone());
         let broken = broken.filter(|under| under.starts_with(directory));
         volume.mutate_name(broken.as_deref().unwrap_or(directory))?;
-        for (at, below) in &mut volume.directories {
-            if at.starts_with(directory) {
-                below.history.clear();
-                below.files.values().for_each(|contents| contents.lock().sync());
-            }
-        }
+        volume.sync_below(directory);
         Ok(())
     }
 }

@@ -49,12 +49,22 @@ impl World {
         self.applications.tasks.lock().spawn_on(client, self.clients.runtime.handle());
     }
 
-    pub(super) fn spawn_clients(&self) {
-        let Applications { producers, members, transactional, .. } = &self.applications;
-        let (connection, around) = (|| self.connection(), || self.around.clone());
-        for producer in producers {
-            self.spawn(produce(producer.clone(), connection(), around()));
+    pub(super) fn spawn_producers(&self) {
+        for producer in &self.applications.producers {
+            self.spawn(produce(producer.clone(), self.connection(), self.around.clone()));
         }
+    }
+
+    /// Reassigns these partitions and elects their leaders, again and again.
+    pub(super) fn spawn_moves(&self, moved: Vec<(&'static str, i32)>) {
+        let removes = !self.deployment.hazards.outages;
+        self.spawn(move_replicas(moved, removes, self.connection(), self.around.clone()));
+    }
+
+    pub(super) fn spawn_clients(&self) {
+        let Applications { members, transactional, .. } = &self.applications;
+        let (connection, around) = (|| self.connection(), || self.around.clone());
+        self.spawn_producers();
         for member in members {
             self.spawn(consume(member.clone(), connection(), around()));
         }
@@ -67,7 +77,7 @@ impl World {
         self.spawn(change_topics(connection(), around(), topics, brokers));
         let moved = places().map(|(kind, number)| (kind.topic(), number));
         let moved = moved.chain([(GROUP_TOPIC, 0), (TRANSACTION_TOPIC, 0)]).collect();
-        self.spawn(move_replicas(moved, connection(), around()));
+        self.spawn_moves(moved);
     }
 
     /// Many instances of an application begin transactions and die. Long ids make the coordinator

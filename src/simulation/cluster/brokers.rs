@@ -7,6 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use parking_lot::Mutex;
 
+use super::damage::Flips;
 use super::host::NODES;
 use super::network::BROKER_PORT;
 use crate::cluster::ClusterImage;
@@ -56,6 +57,7 @@ pub struct Brokers {
     /// The broker that gets all requests, if there is one.
     only: Option<i32>,
     transactional_id: Arc<str>,
+    flips: Arc<Mutex<Flips>>,
 }
 
 /// What was seen of active controllers.
@@ -67,11 +69,11 @@ struct Controllers {
 }
 
 impl Brokers {
-    pub fn new(transport: Arc<dyn Transport>, random: Random) -> Self {
+    pub fn new(transport: Arc<dyn Transport>, random: Random, flips: Arc<Mutex<Flips>>) -> Self {
         let image = Arc::new(Mutex::new(Arc::new(ClusterImage::empty(""))));
         let (controllers, transactional_id) = (Arc::default(), Arc::default());
         let applied = Arc::default();
-        Self { transport, random, image, applied, controllers, only: None, transactional_id }
+        Self { transport, random, image, applied, controllers, only: None, transactional_id, flips }
     }
 
     /// The way to one broker.
@@ -139,6 +141,10 @@ impl Route for Brokers {
         };
         Box::pin(self.clone().exchange_about(partition, frame))
     }
+
+    fn has_damage(&self) -> bool {
+        !self.flips.lock().is_empty()
+    }
 }
 
 impl Brokers {
@@ -156,11 +162,18 @@ impl Brokers {
         let node = self.only.unwrap_or(node);
         let host = self.image().broker(BrokerId(node))?.endpoints[0].host.to_string();
         let [key, version] = [4, 6].map(|at| i16::from_be_bytes([frame[at], frame[at + 1]]));
+        let misleads = || {
+            let log = partition.filter(|_| key == Api::Fetch.key());
+            log.is_some_and(|(topic, at)| {
+                self.flips.lock().misleads(node, &format!("{topic}-{at}"))
+            })
+        };
+        let has_misled = misleads();
         let answer = within(PATIENCE, async {
             let connecting = self.transport.connect(host, BROKER_PORT);
             connecting.await.ok()?.exchange(frame).await.ok()
         });
-        let answer = answer.await.flatten()?;
+        let answer = answer.await.flatten().filter(|_| !has_misled && !misleads())?;
         // As with Apache Kafka, a leader that does not know yet that it was replaced refuses batches
         // by its old sequence numbers. What it acknowledges counts.
         if key == Api::Produce.key() && leader != Some(BrokerId(node)) {
@@ -293,9 +306,11 @@ pub async fn delete(connection: &Connection, name: &str) -> Option<ErrorCode> {
     ErrorCode::from_code(response.responses.first()?.error_code)
 }
 
-/// Reassigns partitions to two or three brokers, cancels that, and elects preferred leaders.
+/// Reassigns partitions to two or three brokers, cancels that, and elects preferred leaders. Unless it
+/// `removes` replicas, it only reassigns to all three.
 pub async fn move_replicas(
     all: Vec<(&'static str, i32)>,
+    removes: bool,
     connection: Connection,
     around: Surroundings,
 ) {
@@ -309,8 +324,9 @@ pub async fn move_replicas(
         }
         let &(name, partition_index) = pick(random, &all);
         let brokers = (1..=NODES).cycle().skip(random.below(NODES as u64) as usize);
-        let replicas = pick(random, &[None, Some(2), Some(2), Some(3), Some(3)])
-            .map(|count| brokers.take(count).collect());
+        let count = *pick(random, &[None, Some(2), Some(2), Some(3), Some(3)]);
+        let replicas =
+            if removes { count } else { Some(3) }.map(|count| brokers.take(count).collect());
         let partitions =
             vec![ReassignablePartition { partition_index, replicas, ..Default::default() }];
         let topics =

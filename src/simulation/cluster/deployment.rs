@@ -33,6 +33,25 @@ pub struct NodeSettings {
     pub metadata_dir: String,
 }
 
+/// The faults that only some seeds have.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Hazards {
+    /// Clocks of single nodes are wrong, and proxies restart.
+    pub surroundings: bool,
+    /// See `damage.rs`.
+    pub damage: bool,
+    /// See `outages.rs`. No reassignment removes a replica, which could have the last copy of a batch.
+    pub outages: bool,
+    /// In the end, power failures take committed records from all nodes.
+    pub losses: bool,
+}
+
+impl Hazards {
+    pub fn destroy_copies(self) -> bool {
+        self.damage || self.outages
+    }
+}
+
 #[derive(Clone, Debug)]
 pub struct Deployment {
     /// By id, from 1. The last three are controllers. The others are brokers, or else these three.
@@ -43,6 +62,7 @@ pub struct Deployment {
     /// What differs from the files in `config/cluster`.
     pub settings: Settings,
     pub planted: Planted,
+    pub hazards: Hazards,
     /// How far the processes run before they exchange messages: the least latency of the network.
     pub quantum: Duration,
 }
@@ -61,6 +81,7 @@ impl Deployment {
             uses_format_tool: true,
             settings: Settings::new(),
             planted: Planted::Nothing,
+            hazards: Hazards::default(),
             quantum: QUANTUM,
         }
     }
@@ -90,6 +111,17 @@ impl Deployment {
         deployment.uses_format_tool = random.below(2) == 0;
         deployment.quantum *= *pick(random, &[1, 2, 3, 3, 4, 4]);
         if seed.is_multiple_of(3) { deployment } else { deployment.with_drawn_settings(random) }
+    }
+
+    /// Of five seeds, one has damage, one outages, and one both. Every fourth has losses.
+    pub fn with_hazards(mut self, seed: u64) -> Self {
+        let (damage, outages) = (matches!(seed % 5, 0 | 3), matches!(seed % 5, 2 | 3));
+        self.hazards = Hazards { surroundings: true, damage, outages, losses: seed % 4 == 2 };
+        if self.hazards.destroy_copies() {
+            self.settings.insert("ottla.log.verify.interval.ms".into(), "10000".into());
+            self.settings.insert("ottla.log.verify.bytes.per.second".into(), "100000000".into());
+        }
+        self
     }
 
     /// Draws the settings, the kind of quorum and the directories.

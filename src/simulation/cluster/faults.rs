@@ -1,19 +1,40 @@
 //! What goes wrong at random in a simulated cluster: processes are killed, stop, stand still and lose
-//! their power; disks fill up; the time is corrected; messages are late, connections break or are
-//! closed, names do not resolve, and nodes are cut off in one or both directions.
+//! their power; disks fill up; clocks are wrong or corrected; messages are late, connections break or
+//! are closed, proxies restart, names do not resolve, and nodes are cut off in one or both directions.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use super::World;
 use super::admin::throttle;
-use super::host::{Host, NODES};
-use crate::simulation::host::End;
+use super::deployment::Hazards;
+use super::host::{Host, NODES, Process};
+use super::network::{BROKER_PORT, CONTROLLER_PORT};
+use crate::cluster::ClusterImage;
 use crate::sys::memory_disk::Fault;
 use crate::testing::fuzz::pick;
 use crate::types::BrokerId;
 
 impl World {
     pub(super) fn disturb(&mut self) {
+        let Hazards { surroundings, damage, outages, .. } = self.deployment.hazards;
+        if damage || outages {
+            self.voters_are_sound = self.voters_are_sound
+                || self.all_voters_agree() && !self.flips.lock().are_in_metadata();
+        }
+        if outages {
+            self.back_up();
+        }
+        match if surroundings { self.random.below(24) } else { u64::MAX } {
+            0 => self.disturb_proxies(),
+            1 | 2 => self.skew_clock(),
+            3..9 if damage => self.damage(),
+            9..12 if outages => self.outage(),
+            _ => self.disturb_process_or_network(),
+        }
+    }
+
+    fn disturb_process_or_network(&mut self) {
         let id = match self.random.below(4) {
             0 => self.controller(),
             _ => self.any_node(),
@@ -61,6 +82,61 @@ impl World {
         self.ahead += by;
         self.clients.clock.jump(by);
         self.hosts.iter().for_each(|host| host.set_clock_forward(by));
+    }
+
+    /// Sets the clock of a node that leads nothing days ahead or back. A leader's clock decides what
+    /// expires, as in Kafka.
+    fn skew_clock(&mut self) {
+        let idle: Vec<_> = self.deployment.ids().filter(|id| !self.leads_anything(*id)).collect();
+        if self.skewed.is_none() && !idle.is_empty() {
+            let (id, days) = (*pick(&self.random, &idle), *pick(&self.random, &[-8, 2, 8, 400]));
+            self.note(format!("the clock of {id} is {days} days ahead"));
+            self.host(id).set_skew(days * 86_400_000);
+            self.skewed = Some((id, self.now + self.up_to(30_000)));
+        }
+    }
+
+    /// Corrects the wrong clock when its time is over, or before its node learns that it leads.
+    pub(super) fn correct_clock(&mut self) {
+        if let Some((id, until)) = self.skewed
+            && (self.now >= until || self.leads_anything(id))
+        {
+            self.note(format!("the clock of {id} is right again"));
+            self.host(id).set_skew(0);
+            self.skewed = None;
+        }
+    }
+
+    fn leads_anything(&self, id: i32) -> bool {
+        let leads = |image: Arc<ClusterImage>| {
+            let mut partitions = image.topics.values().flat_map(|topic| &topic.partitions);
+            partitions.any(|partition| partition.leader == Some(BrokerId(id)))
+        };
+        let is_leader = |it: &Process| {
+            it.parts.controller.is_active() || leads(it.parts.image.borrow().clone())
+        };
+        leads(self.brokers.image()) || self.process(id).is_some_and(is_leader)
+    }
+
+    /// The proxies of one node restart, or those of all.
+    fn disturb_proxies(&self) {
+        let (id, until) = (self.any_node(), self.now + self.up_to(5000));
+        let ports = [&[BROKER_PORT][..], &[CONTROLLER_PORT], &[BROKER_PORT, CONTROLLER_PORT]];
+        let ports = *pick(&self.random, &ports);
+        for id in pick(&self.random, &[id..=id, self.deployment.ids()]).clone() {
+            ports.iter().for_each(|port| self.restart_proxy(id, *port, until));
+        }
+    }
+
+    pub(super) fn restart_proxy(&self, id: i32, port: u16, until: Duration) {
+        self.note(format!("the proxy for port {port} of {id} is away until {until:?}"));
+        self.network.restart_proxy(id, port, until);
+    }
+
+    /// Ends the faults of the network and of clocks.
+    pub(super) fn heal(&mut self) {
+        self.network.heal();
+        self.skewed = self.skewed.map(|(id, _)| (id, self.now));
     }
 
     /// All directories of a node fill up, or one of them.
@@ -114,11 +190,8 @@ impl World {
         if self.host(id).process.is_none() || self.loses_power && !self.may_lose_records(id) {
             return;
         }
-        let (network, random) = (self.network.clone(), self.random.clone());
         if self.loses_power {
-            self.note(format!("{id} loses its power"));
-            self.host(id).end(End::PowerLost, &network, Some(&random));
-            self.history.may_have_lost_records(id);
+            self.cut_power(id);
         } else {
             self.kill(id);
         }

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -29,9 +30,9 @@ use crate::protocol::apis::{Api, ListenerKind};
 use crate::simulation::connection::{answer, info, info_of};
 use crate::simulation::host::{End, START, platform, terminate};
 use crate::sys::clock::{Clock as _, TimerClock, sleep};
-use crate::sys::memory_disk::{Fault, MemoryDisk};
+use crate::sys::memory_disk::{Fault, MemoryDisk, Snapshot};
 use crate::sys::random::Random;
-use crate::types::{DirectoryId, Timestamp};
+use crate::types::{DirectoryId, Offset, Timestamp};
 
 /// An error that the simulation must find.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -193,6 +194,11 @@ pub struct Host {
     pub unexplained_failures: Vec<String>,
     /// The metadata of a process that has ended within a step, before anybody has seen them.
     pub last_image: Option<Arc<ClusterImage>>,
+    /// Log start and high watermark of the replicas of processes that have ended.
+    last_offsets: Vec<(String, Range<Offset>)>,
+    /// By how many milliseconds the wall clock is ahead of the others.
+    skew: i64,
+    pub backup: Option<Snapshot>,
     pub process: Option<Process>,
 }
 
@@ -212,6 +218,9 @@ impl Host {
             has_disk_fault,
             unexplained_failures,
             last_image: None,
+            last_offsets: Vec::new(),
+            skew: 0,
+            backup: None,
             process: None,
         }
     }
@@ -241,6 +250,7 @@ impl Host {
         (self.has_power, self.life) = (true, self.life + 1);
         self.has_disk_fault = false;
         let timeline = Timeline::new(now, ahead);
+        timeline.clock.shift(self.skew);
         let platform = Platform {
             transport: network.of((self.id, self.life)),
             ..platform(&self.disk, timeline.clock.clone(), random)
@@ -286,6 +296,28 @@ impl Host {
         }
     }
 
+    /// The wall clock is wrong by so many milliseconds from now on.
+    pub fn set_skew(&mut self, millis: i64) {
+        let before = std::mem::replace(&mut self.skew, millis);
+        if let Some(process) = &self.process {
+            process.timeline.clock.shift(millis - before);
+        }
+    }
+
+    /// Log start and high watermark of each replica: now, and when processes have ended since the last
+    /// call.
+    pub fn take_offsets(&mut self) -> Vec<(String, Range<Offset>)> {
+        self.note_offsets();
+        std::mem::take(&mut self.last_offsets)
+    }
+
+    fn note_offsets(&mut self) {
+        for replica in self.process.iter().flat_map(|it| it.parts.partitions.online()) {
+            let it = replica.offsets();
+            self.last_offsets.push((replica.name().to_string(), it.log_start..it.high_watermark));
+        }
+    }
+
     /// The process stands still until then.
     pub fn pause(&mut self, until: Duration) {
         if let Some(process) = &mut self.process {
@@ -313,6 +345,7 @@ impl Host {
 
     /// The process ends at once. A power failure loses what was not synced, at random.
     pub fn end(&mut self, how: End, network: &Network, random: Option<&Random>) {
+        self.note_offsets();
         terminate(self.process.take(), &self.disk, random);
         self.has_power = how != End::PowerLost;
         if self.has_power {

@@ -1,7 +1,7 @@
 //! What must hold inside of the nodes at any time, and between their replicas in the end. What
 //! clients may see is in `../model.rs`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use crate::broker::BrokerParts;
@@ -29,6 +29,8 @@ pub struct History {
     replicas: BTreeMap<(BrokerId, TopicId, i32), Replica>,
     /// `min.insync.replicas`
     min_isr: usize,
+    /// Logs whose followers may truncate by damaged leader epochs.
+    pub wrong_epochs: BTreeSet<String>,
     /// How often a broker was fenced.
     pub fencings: usize,
 }
@@ -52,6 +54,12 @@ impl History {
         for (_, replica) in self.replicas.iter_mut().filter(|(key, _)| key.0 == BrokerId(id)) {
             *replica = Replica { assigned_at: replica.assigned_at, ..Replica::default() };
         }
+    }
+
+    /// All replicas of a partition have lost the batch at this offset.
+    pub fn forget_from(&mut self, image: &ClusterImage, topic: &str, number: i32, offset: Offset) {
+        let committed = self.committed.entry((image.topic(topic).unwrap().id, number)).or_default();
+        *committed = offset.min(*committed);
     }
 
     /// Checks a change of the committed metadata, and notes which replicas it assigns and removes.
@@ -100,11 +108,17 @@ impl History {
                 let (name, it) = (replica.name(), replica.offsets());
                 let order = [it.log_start, it.last_stable, it.high_watermark, it.log_end];
                 assert!(order.is_sorted(), "{name} on {id}: {it:?}");
+                // A log with a hole takes its high watermark from a checkpoint, and may yet be cut.
+                let is_excused = replica.needs_repair()
+                    || !self.wrong_epochs.is_empty()
+                        && self.wrong_epochs.contains(&name.to_string());
                 let committed = self.committed.entry((topic.id, number)).or_default();
-                *committed = it.high_watermark.max(*committed);
+                if !is_excused {
+                    *committed = it.high_watermark.max(*committed);
+                }
                 let is_candidate = candidates(partition).any(|candidate| *candidate == id);
                 assert!(
-                    !is_candidate || it.log_end >= *committed,
+                    is_excused || !is_candidate || it.log_end >= *committed,
                     "{name} on {id} lacks records before {committed}: {it:?} {partition:?}"
                 );
                 let expired = self.expired.entry((topic.id, number)).or_default();
@@ -113,13 +127,16 @@ impl History {
                 let Some(seen) = seen.filter(|seen| seen.assigned_at <= applied) else { continue };
                 // A follower deletes a log that has wholly expired, and can end in the middle of that.
                 assert!(
-                    it.log_end.max(*expired) >= seen.high_watermark,
+                    is_excused || it.log_end.max(*expired) >= seen.high_watermark,
                     "{name} on {id} had {seen:?}: {it:?}"
                 );
                 if it.log_start > seen.log_end && *topic.name == *Kind::Expiring.topic() {
                     model.may_forget_producers((Kind::Expiring, number), it.log_start.0);
                 }
-                seen.high_watermark = seen.high_watermark.max(it.high_watermark);
+                // A lost replica can have a missing segment that nobody has noticed yet.
+                if !is_excused && !partition.is_lost(id) {
+                    seen.high_watermark = seen.high_watermark.max(it.high_watermark);
+                }
                 seen.log_end = it.log_end;
             }
         }
@@ -179,7 +196,7 @@ pub fn has_uncommitted_internal_records(nodes: &[Arc<BrokerParts>]) -> bool {
 }
 
 /// When nothing happens any more, the assigned brokers have equal replicas, and others have none.
-pub fn compare_replicas(nodes: &[Arc<BrokerParts>], image: &ClusterImage) {
+pub fn compare_replicas(nodes: &[Arc<BrokerParts>], image: &ClusterImage, history: &History) {
     for (name, topic) in image.topics.iter() {
         for (number, partition) in (0..).zip(&topic.partitions) {
             let mut all = Vec::new();
@@ -195,15 +212,19 @@ pub fn compare_replicas(nodes: &[Arc<BrokerParts>], image: &ClusterImage) {
                 assert_eq!(offsets.last_stable, offsets.log_end, "{name}-{number} on {id} hangs");
                 // Each replica deletes and compacts for itself.
                 let is_whole = [Kind::Kept.topic(), Kind::Recreated.topic()].contains(&&**name);
-                all.push((offsets.log_end, is_whole.then(|| (log(&replica), producers(&replica)))));
+                let has_wrong_epochs = history.wrong_epochs.contains(&replica.name().to_string());
+                let whole =
+                    is_whole.then(|| (log(&replica, has_wrong_epochs), producers(&replica)));
+                all.push((offsets.log_end, whole));
             }
             assert!(all.iter().all(|it| *it == all[0]), "{name}-{number} differs: {all:?}");
         }
     }
 }
 
-/// All bytes of a log. Checks that its leader epochs agree with its batches.
-fn log(replica: &Partition) -> Vec<u8> {
+/// All bytes of a log. Checks that its leader epochs agree with its batches. After damage the first
+/// epochs can be missing, which looks like the work of retention.
+fn log(replica: &Partition, has_wrong_epochs: bool) -> Vec<u8> {
     let reader = Reader { isolation: Isolation::LogEnd, leader_only: false, follower: None };
     let limits = Limits { max_bytes: 1 << 24, at_least_one: true };
     let mut position = Position {
@@ -220,6 +241,7 @@ fn log(replica: &Partition) -> Vec<u8> {
             let (name, header) = (replica.name(), batch.header());
             replica.with_log(&mut |log| {
                 let known = log.epochs().epoch_for_offset(header.base_offset);
+                let known = known.or_else(|| has_wrong_epochs.then_some(header.leader_epoch));
                 assert_eq!(known, Some(header.leader_epoch), "{name} at {}", header.base_offset);
             });
             position.fetch_offset = header.next_offset();

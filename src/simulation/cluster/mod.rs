@@ -19,6 +19,8 @@
 mod admin;
 mod applications;
 mod brokers;
+mod copies;
+mod damage;
 mod deployment;
 mod faults;
 mod groups;
@@ -26,6 +28,7 @@ mod host;
 mod invariants;
 mod network;
 mod operator;
+mod outages;
 mod progress;
 mod scale;
 mod scenarios;
@@ -39,6 +42,8 @@ use tokio::task::JoinHandle;
 
 use self::applications::Applications;
 use self::brokers::{Brokers, Topics, check_records, create_topics, places};
+use self::copies::Committed;
+use self::damage::Flips;
 use self::deployment::Deployment;
 use self::host::{Host, Planted, Process, Timeline};
 use self::invariants::{History, compare_replicas, has_uncommitted_internal_records};
@@ -48,6 +53,7 @@ use super::connection::Connection;
 use crate::broker::BrokerParts;
 use crate::cluster::ClusterDelta;
 use crate::config::keys;
+use crate::sys::memory_disk::MemoryDisk;
 use crate::sys::random::Random;
 use crate::sys::tasks::simulated::{SlowDisk, simulate};
 use crate::testing::fuzz::{each_seed, expect_the_same_in_another_process};
@@ -75,6 +81,12 @@ struct World {
     brokers: Arc<Brokers>,
     around: Surroundings,
     history: History,
+    committed: Committed,
+    flips: Arc<Mutex<Flips>>,
+    /// All controllers were voters with the same log after the last loss or damage of metadata.
+    voters_are_sound: bool,
+    /// The node whose clock is wrong, and until when at most.
+    skewed: Option<(i32, Duration)>,
     /// Topics that were created and deleted while nodes were disturbed.
     topics: Arc<Mutex<Topics>>,
     /// Processes are not killed, but their computers lose their power.
@@ -91,7 +103,7 @@ impl World {
 
     /// A set-up that the seed draws.
     fn of_seed(seed: u64) -> Self {
-        Self::deploy(seed, Deployment::of_seed(seed, &Random::from_seed(!seed)))
+        Self::deploy(seed, Deployment::of_seed(seed, &Random::from_seed(!seed)).with_hazards(seed))
     }
 
     fn deploy(seed: u64, deployment: Deployment) -> Self {
@@ -100,8 +112,9 @@ impl World {
         let max_idle = deployment.config(1).millis(keys::CONNECTIONS_MAX_IDLE_MS);
         let network = Network::new(next(), max_idle);
         simulate(Some(SlowDisk { random: next(), longest: DISK }));
+        let flips = Arc::<Mutex<Flips>>::default();
         let mut world = Self {
-            brokers: Arc::new(Brokers::new(network.of(CLIENTS), next())),
+            brokers: Arc::new(Brokers::new(network.of(CLIENTS), next(), flips.clone())),
             network,
             now: Duration::ZERO,
             ahead: Duration::ZERO,
@@ -111,8 +124,14 @@ impl World {
             clients: Timeline::new(Duration::ZERO, Duration::ZERO),
             around: Surroundings { model: Arc::default(), random: next() },
             history: History::new(deployment.min_isr()),
+            committed: Committed::default(),
+            flips,
+            voters_are_sound: false,
+            skewed: None,
             topics: Arc::default(),
-            loses_power: seed % 2 == 1 && deployment.min_isr() > 1,
+            loses_power: seed % 2 == 1
+                && deployment.min_isr() > 1
+                && !deployment.hazards.destroy_copies(),
             has_only_groups: false,
             deployment,
             random,
@@ -151,6 +170,10 @@ impl World {
 
     fn processes(&self) -> impl Iterator<Item = &Process> {
         self.hosts.iter().filter_map(|host| host.process.as_ref())
+    }
+
+    fn disk(&self, id: i32) -> &MemoryDisk {
+        &self.hosts[id as usize - 1].disk
     }
 
     fn host(&mut self, id: i32) -> &mut Host {
@@ -208,6 +231,7 @@ impl World {
                 self.history.check_replicas(&process.parts, newest, model);
             }
         }
+        self.correct_clock();
         let violations = std::mem::take(&mut self.around.model.lock().violations);
         assert!(violations.is_empty(), "{violations:#?}");
     }
@@ -249,6 +273,10 @@ impl World {
         let (network, random) = (self.network.clone(), self.random.clone());
         if self.host(id).process.is_none() {
             self.note(format!("{id} starts"));
+            // The start cuts off a damaged end of a log.
+            if self.flips.lock().are_in_segments(id) {
+                self.history.may_have_lost_records(id);
+            }
             let config = self.deployment.config(id);
             self.host(id).start(config, now, ahead, &network, &random);
         }
@@ -290,12 +318,13 @@ impl World {
             }
         }
         self.note("everything is repaired");
-        self.network.heal();
+        self.heal();
         self.expect_progress();
         self.settle();
-        let minutes = match self.random.below(250) {
+        self.expect_repairs();
+        let minutes = match self.random.below(1000) {
             0 => 125,
-            1..8 => 11,
+            1..16 => 11,
             _ => 0,
         };
         self.rest(Duration::from_mins(minutes));
@@ -305,6 +334,10 @@ impl World {
             self.settle();
         }
         self.compare();
+        if self.deployment.hazards.losses {
+            self.lose_records();
+            self.compare();
+        }
     }
 
     fn expect_no_failure(&self) {
@@ -314,6 +347,7 @@ impl World {
     }
 
     fn compare(&mut self) {
+        self.expect_repairs();
         self.expect_no_failure();
         let (connection, around) = (self.connection(), self.around.clone());
         self.finish("all records are read", async move {
@@ -352,7 +386,7 @@ impl World {
             let has_log = |parts: &Arc<BrokerParts>| parts.partitions.get(name, 0).is_ok();
             assert!(!parts.iter().any(has_log), "{name} was deleted and has a log");
         }
-        compare_replicas(&parts, &image);
+        compare_replicas(&parts, &image, &self.history);
     }
 }
 

@@ -3,7 +3,7 @@
 //! Messages take a random time. A cut delays them in one direction until it ends, as TCP sends them
 //! again. Connections break when a process at one end has ended, and sometimes without a reason. The
 //! computer of a process that was killed refuses connections; one without power says nothing.
-//! Servers close connections that are idle, and names can change or fail to resolve.
+//! Servers close connections that are idle, proxies restart, and names can change or fail to resolve.
 
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
@@ -299,6 +299,7 @@ impl Network {
         let mut state = self.state.lock();
         state.cuts.clear();
         state.lookups_fail.clear();
+        state.refusing.clear();
         (state.latency, state.breaks) = (5, 0);
         let now = state.now;
         for envelope in std::mem::take(&mut state.messages).into_values() {
@@ -463,7 +464,9 @@ impl Channel for Connection {
             match answering.await.map_err(io::Error::other)?? {
                 Answer::Frame(response) => {
                     let state = &mut *network.state.lock();
-                    state.links.insert(*link, Link::IdleSince(state.now));
+                    if state.links.get(link) != Some(&Link::Closed) {
+                        state.links.insert(*link, Link::IdleSince(state.now));
+                    }
                     if *port == CONTROLLER_PORT {
                         let api = i16::from_be_bytes([frame[4], frame[5]]);
                         let traffic = state.controller_traffic.entry((from.0, api)).or_default();

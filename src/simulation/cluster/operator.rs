@@ -24,6 +24,8 @@ impl World {
         self.note("the operator waits for a healthy cluster");
         self.network.heal();
         self.wait_until(Self::check_health);
+        self.discard_backups();
+        self.voters_are_sound = false;
         let (node, broker) = (self.any_node(), 1 + self.random.below(NODES as u64) as i32);
         let has_two_dirs = self.deployment.node(broker).log_dirs.len() > 1;
         match self.random.below(12) {
@@ -47,10 +49,23 @@ impl World {
             self.shut_down(&[id]);
             self.step_until("the other voters have the same log", Self::voters_agree);
         }
+        if self.deployment.hazards.destroy_copies() {
+            self.note_committed();
+            if !self.last_copies(id).is_empty() || self.flips.lock().are_in_metadata() {
+                return self
+                    .note(format!("{id} may have what others have lost, and is left alone"));
+            }
+        }
         action(self, id);
     }
 
-    fn voters_agree(&self) -> bool {
+    /// All controllers run, are voters, and have the same log.
+    pub(super) fn all_voters_agree(&self) -> bool {
+        let all_run = self.deployment.controllers().all(|id| self.process(id).is_some());
+        all_run && self.check_voters().is_ok() && self.voters_agree()
+    }
+
+    pub(super) fn voters_agree(&self) -> bool {
         self.quorum().is_some_and(|quorum| {
             let running = self.deployment.controllers().filter_map(|id| self.process(id));
             let mut logs = running.filter_map(|process| process.parts.controller.raft());
@@ -74,7 +89,7 @@ impl World {
         self.host(id).end(End::Killed, &network, None);
     }
 
-    fn start_in_any_order(&mut self) {
+    pub(super) fn start_in_any_order(&mut self) {
         let mut stopped: Vec<i32> =
             self.deployment.ids().filter(|id| self.process(*id).is_none()).collect();
         while !stopped.is_empty() {
@@ -87,7 +102,7 @@ impl World {
 
     pub(super) fn replace_disk(&mut self, id: i32) {
         self.note(format!("{id} gets a new disk"));
-        self.host(id).disk = MemoryDisk::new();
+        self.disk(id).restore(MemoryDisk::new().snapshot(), Path::new("/"));
         self.history.may_have_lost_records(id);
         self.format(id, self.deployment.format_flags());
     }

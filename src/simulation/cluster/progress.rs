@@ -6,6 +6,7 @@ use super::admin::open_transactions;
 use super::brokers::create;
 use super::deployment::Quorum;
 use super::host::NODES;
+use super::network::BROKER_PORT;
 use super::{RECOVERY, World};
 use crate::coordinator::transaction::TRANSACTION_TOPIC;
 use crate::coordinator::{GROUP_TOPIC, shard_of};
@@ -139,6 +140,22 @@ impl World {
         }
     }
 
+    /// Waits until all replicas have what was damaged or lost.
+    pub(super) fn expect_repairs(&mut self) {
+        if self.deployment.hazards.destroy_copies() || self.deployment.hazards.losses {
+            let end = self.now + RECOVERY;
+            loop {
+                self.note_committed();
+                let Err(missing) = self.check_copies().and_then(|()| self.check_health()) else {
+                    return;
+                };
+                assert!(self.now < end, "after {RECOVERY:?} without faults, {missing}");
+                self.repair_nodes();
+                self.run_idle(Duration::from_secs(2));
+            }
+        }
+    }
+
     /// Runs in longer steps where that delays no message.
     fn run_idle(&mut self, time: Duration) {
         let end = self.now + time;
@@ -152,7 +169,8 @@ impl World {
     }
 
     /// Nobody uses the cluster. Idle connections are closed, at the latest in the end, when names do
-    /// not resolve for a moment. No broker is fenced, and the first requests afterwards succeed.
+    /// not resolve for a moment. Then the brokers' proxies restart, while their heartbeats arrive. No
+    /// broker is fenced, and the first requests afterwards succeed.
     pub(super) fn rest(&mut self, time: Duration) {
         self.note(format!("the cluster rests for {time:?}"));
         let before = (self.history.fencings, self.quorum().map(|quorum| quorum.epoch));
@@ -160,6 +178,11 @@ impl World {
         self.network.fail_lookups(self.deployment.ids(), self.now + Duration::from_secs(1));
         self.network.close_idle(Duration::from_secs(5));
         self.run_idle(Duration::from_secs(2));
+        if self.deployment.hazards.surroundings {
+            let until = self.now + self.up_to(2000);
+            self.deployment.brokers().for_each(|id| self.restart_proxy(id, BROKER_PORT, until));
+            self.run_idle(Duration::from_secs(3));
+        }
         let after = (self.history.fencings, self.quorum().map(|quorum| quorum.epoch));
         assert_eq!(before, after, "fencings and elections at rest");
         self.expect_first_requests_to_succeed();

@@ -24,7 +24,6 @@ use std::time::Duration;
 use self::client::Client;
 use self::model::Group;
 use self::settings::{Planted, Rules};
-use super::brokers::move_replicas;
 use super::deployment::Deployment;
 use super::{RECOVERY, World};
 use crate::coordinator::GROUP_TOPIC;
@@ -46,7 +45,8 @@ struct Run {
 
 impl Run {
     fn of_seed(seed: u64) -> Self {
-        Self::start(seed, settings::draw(&Random::from_seed(!seed)), Planted::Nothing, &Group::ALL)
+        let deployment = settings::draw(&Random::from_seed(!seed)).with_hazards(seed);
+        Self::start(seed, deployment, Planted::Nothing, &Group::ALL)
     }
 
     fn start(seed: u64, deployment: Deployment, planted: Planted, groups: &[Group]) -> Self {
@@ -86,7 +86,7 @@ impl Run {
     fn disturb(&mut self) {
         let world = &mut self.world;
         let moved = [GROUP_TOPIC, SHARE_TOPIC, topics::LEFT, topics::RIGHT].map(|it| (it, 0));
-        world.spawn(move_replicas(moved.into(), world.connection(), world.around.clone()));
+        world.spawn_moves(moved.into());
         let mut trouble = Duration::ZERO;
         while trouble < TROUBLE {
             let pause = world.up_to(4000);
@@ -103,7 +103,7 @@ impl Run {
     fn recover(&mut self) {
         let Self { world, client } = self;
         world.note("everything is repaired");
-        world.network.heal();
+        world.heal();
         client.model.lock().is_calm = true;
         world.wait_until(World::check_health);
         let since = client.now();
@@ -125,6 +125,7 @@ impl Run {
         // A reassignment or election can still be on its way to the controller.
         world.run(Duration::from_secs(2));
         world.wait_until(World::check_health);
+        world.expect_repairs();
         world.expect_no_failure();
         world.compare_nodes();
     }
@@ -137,6 +138,7 @@ impl World {
         self.network.heal();
         self.wait_until(Self::check_health);
         self.run(Duration::from_secs(1));
+        self.discard_backups();
         self.set_clocks_forward(settings::DELETE_RETENTION);
         self.run(Duration::from_secs(3));
     }

@@ -187,6 +187,20 @@ fn a_follower_with_a_wrong_clock_keeps_its_log() {
 }
 
 #[test]
+fn a_follower_that_starts_with_a_wrong_clock_keeps_its_producers() {
+    let mut world = World::idle();
+    world.spawn_producers();
+    world.run(Duration::from_secs(10));
+    world.applications.stop(&world.around);
+    world.stop_and_wait(2);
+    world.host(2).set_skew(8 * 86_400_000);
+    world.start(2);
+    world.wait_until(World::check_health);
+    world.run(Duration::from_secs(1));
+    world.compare_nodes();
+}
+
+#[test]
 fn without_a_sound_copy_the_files_stay_and_the_partition_works() {
     let mut world = filled(&ALL);
     ALL.into_iter().for_each(|id| world.flip_value(id, 17, 3));
