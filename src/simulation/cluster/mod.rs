@@ -8,8 +8,9 @@
 //! `../model.rs`. Metadata and replicas keep the rules of `invariants.rs`. When the faults
 //! end, everything recovers in the times that `progress.rs` checks.
 //!
-//! A power failure can lose records on one node at a time, and others must have them: more is not
-//! promised with two in-sync replicas as the minimum. Any number of processes can be killed.
+//! Any number of processes can be killed. Some seeds also damage files (`damage.rs`), or fail the power
+//! of any nodes and restore old volumes (`outages.rs`). An acknowledged record must survive as long as
+//! any replica has it intact, which `copies.rs` finds out from the disks.
 //!
 //! `groups/` runs consumer, share and streams groups on the same cluster, with the same faults.
 //!
