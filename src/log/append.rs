@@ -236,6 +236,7 @@ impl Log {
     /// Updates everything besides the segment after batches were written.
     fn appended(&mut self, update: ProducersUpdate, outline: &Outline) -> io::Result<()> {
         self.settled = false;
+        self.unconfirmed_epoch = LeaderEpoch::NONE;
         self.log_end = outline.last_offset + 1;
         self.marks.appended(self.log_end, outline.len as u64);
         self.producers.apply(update, self.log_end, self.active.aborted_mut())?;
@@ -296,6 +297,7 @@ impl Log {
             checkpoints.ensure_recovery_point()?;
         }
         self.active.seal()?;
+        self.active.set_open_end(self.producers.get().first_undecided_offset().is_some());
         let new = Segment::create(&self.folder, base, now)?;
         let old = std::mem::replace(&mut self.active, new);
         tracing::debug!(dir = %self.folder.path.display(), %base, "rolled a new segment");

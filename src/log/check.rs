@@ -12,6 +12,7 @@ use super::damage::{Damage, DamageKind, Trust};
 use super::epochs::Epochs;
 use super::file_names::{FileKind, segment_file};
 use super::files::Folder;
+use super::gaps::KnownGaps;
 use super::offset_index::OffsetPosition;
 use super::producer_files::read_snapshot;
 use super::segment::Segment;
@@ -36,6 +37,7 @@ pub struct Surroundings {
     pub log_start: Offset,
     /// Gaps before it come from compaction.
     pub cleaned_to: Offset,
+    pub gaps: KnownGaps,
     pub epochs: Epochs,
 }
 
@@ -67,6 +69,8 @@ pub struct SegmentCheck {
     segment: Segment,
     around: Surroundings,
     rewinds: u64,
+    /// It reads from the disk itself, and leaves the page cache as it is.
+    pub bypasses_cache: bool,
     reading: Option<Box<Reading>>,
     findings: Findings,
 }
@@ -92,7 +96,7 @@ struct Reading {
 impl SegmentCheck {
     pub(super) fn new(folder: &Arc<Folder>, segment: Segment, around: Surroundings) -> Self {
         let (folder, findings) = (Arc::clone(folder), Findings::default());
-        Self { folder, segment, around, rewinds: 0, reading: None, findings }
+        Self { folder, segment, around, rewinds: 0, bypasses_cache: false, reading: None, findings }
     }
 
     /// The base offset of the segment.
@@ -134,7 +138,7 @@ impl SegmentCheck {
     fn begin(&self) -> io::Result<Box<Reading>> {
         let (segment, base) = (&self.segment, self.base());
         let mut walk = SegmentWalk::new(segment.file()?, segment.size(), base, self.around.end);
-        walk.spares_cache = true;
+        walk.bypasses_cache = self.bypasses_cache;
         let start = self.open_transactions()?.map(|open| (base, open));
         let aborts = unless_damaged(segment.aborted().entries())?;
         Ok(Box::new(Reading {
@@ -176,7 +180,9 @@ impl SegmentCheck {
         if let Some(end) = end.filter(|end| reached < *end) {
             let missing = reached.max(cleaned_to)..end;
             // The gaps of a copy of a compacted log are within its segments, too.
-            let is_explained = findings.is_sparse && is_whole || end <= log_start.max(cleaned_to);
+            let is_explained = findings.is_sparse && is_whole
+                || end <= log_start.max(cleaned_to)
+                || self.around.gaps.explain(&missing);
             if is_active || is_explained || end - base > i64::from(i32::MAX) {
                 findings.is_sparse = true;
             } else {
@@ -250,7 +256,8 @@ impl Log {
             end: Some(end),
             is_active: segment.base() == self.active.base(),
             log_start: self.log_start,
-            cleaned_to: self.marks.cleaned_to().unwrap_or(Offset::ZERO),
+            cleaned_to: self.compacted_before(),
+            gaps: self.gaps.clone(),
             epochs: self.epochs().clone(),
         };
         let view = segment.stored_view(&self.folder, self.clock.wall());

@@ -145,7 +145,7 @@ impl Log {
         doubts_checked: bool,
     ) -> Option<Offset> {
         let until = slice.skips_to?;
-        let from = from.max(self.marks.cleaned_to().unwrap_or(from));
+        let from = from.max(self.compacted_before());
         let passed = self.segments_from(from).map(|(segment, _)| segment);
         let is_due = |it: &&Segment| {
             it.trust() == Trust::Unchecked || it.trust() == Trust::Dense && doubts_checked
@@ -162,6 +162,9 @@ impl Log {
 
     /// Logs and counts what was found, and wakes whoever repairs it.
     pub(super) fn report(&self, damage: &Damage) {
+        if damage.offsets.end <= self.log_start {
+            return;
+        }
         if self.is_loss(damage) || damage.kind == DamageKind::Epoch {
             self.health.note_damage(&self.folder.path, damage);
         }

@@ -13,6 +13,7 @@ use super::file_names::{
     FileKind, LEADER_EPOCH_CHECKPOINT, PARTITION_METADATA, Phase, SegmentFile,
 };
 use super::files::Folder;
+use super::gaps::{GAP_CHECKPOINT, KnownGaps};
 use super::producer_files::ProducerFiles;
 use super::recovery::RecoveryReport;
 use super::repair::{REPAIR_MARKER, RepairMarker};
@@ -21,7 +22,7 @@ use super::side_files::{EpochFile, TopicIdFile, read_topic_id};
 use super::{Log, LogError, LogKind, LogMarks, LogOptions};
 use crate::sys::disk::{Entry, Open};
 use crate::sys::page_cache::OnMiss;
-use crate::types::{Offset, TopicId};
+use crate::types::{LeaderEpoch, Offset, TopicId};
 
 /// A log while it is loaded.
 pub(super) struct Loader {
@@ -39,6 +40,9 @@ pub(super) struct Loader {
     pub(super) has_transactions: bool,
     /// The base offset of the batch that was checked last.
     pub(super) last_batch: Offset,
+    /// See [`Log::confirmed_epoch`].
+    pub(super) unconfirmed_epoch: LeaderEpoch,
+    gaps: KnownGaps,
 }
 
 impl Log {
@@ -123,6 +127,8 @@ impl Loader {
         let producers = ProducerFiles::new(&folder, snapshots, tracked, expiration_ms);
         let marker =
             lists(entries, REPAIR_MARKER).then(|| RepairMarker::read(&folder)).transpose()?;
+        let gaps = lists(entries, GAP_CHECKPOINT).then(|| KnownGaps::read(&folder)).transpose()?;
+        let gaps = gaps.unwrap_or_default();
         let mut loader = Self {
             folder,
             options,
@@ -134,6 +140,8 @@ impl Loader {
             marker,
             has_transactions: false,
             last_batch: Offset::NONE,
+            unconfirmed_epoch: LeaderEpoch::NONE,
+            gaps,
         };
         loader.rebuild_epochs()?;
         let log_end = loader.recover()?;
@@ -192,6 +200,8 @@ impl Loader {
             names_synced: 0,
             retired: false,
             incomplete: None,
+            gaps: self.gaps,
+            unconfirmed_epoch: self.unconfirmed_epoch,
             following: None,
         };
         log.publish_marks();

@@ -29,6 +29,7 @@ pub mod files;
 pub mod flush;
 #[cfg(test)]
 mod fuzz;
+mod gaps;
 mod loading;
 mod marks;
 pub mod offline;
@@ -170,6 +171,9 @@ pub struct Log {
     settled: bool,
     retired: bool,
     incomplete: Option<Box<repair::RepairMarker>>,
+    gaps: gaps::KnownGaps,
+    /// An epoch that only the header of the last batch has, which no checksum covers; else -1.
+    unconfirmed_epoch: LeaderEpoch,
     /// `None` unless its replica follows.
     following: Option<expiry::LastSeen>,
 }
@@ -193,6 +197,12 @@ impl Log {
     /// The start offsets of leader epochs.
     pub fn epochs(&self) -> &Epochs {
         self.epochs.get()
+    }
+
+    /// The newest epoch by which this log may win a comparison with others.
+    pub fn confirmed_epoch(&self) -> LeaderEpoch {
+        let mut epochs = self.epochs().entries().iter().rev().map(|entry| entry.epoch);
+        epochs.find(|epoch| *epoch != self.unconfirmed_epoch).unwrap_or(LeaderEpoch::NONE)
     }
 
     /// The newest epoch with records here that is not above `epoch`, and its end; `None` if unknown

@@ -8,6 +8,7 @@ use super::check::{SegmentCheck, Surroundings};
 use super::damage::{Damage, DamageKind};
 use super::file_names::{FileKind, Phase, segment_file};
 use super::files::{Folder, OpenFiles};
+use super::gaps::KnownGaps;
 use super::loading::{group_files, segment_files};
 use super::repair::RepairMarker;
 use super::segment::Segment;
@@ -50,7 +51,7 @@ pub fn check_folder(
     let found: Vec<_> = group_files(listed).0.into_iter().filter(|(_, it)| it.0).collect();
     let epochs = EpochFile::load(&folder).map(|file| file.get().clone()).unwrap_or_default();
     let mut report = OfflineReport { segments: found.len(), ..OfflineReport::default() };
-    let mut is_marked = false;
+    let (mut gaps, mut is_marked) = (KnownGaps::read(&folder)?, false);
     for (at, (base, (_, lens))) in found.iter().enumerate() {
         let end = found.get(at + 1).map(|(next, _)| *next);
         let is_unsynced = !known.is_clean && end.is_none_or(|end| known.synced <= end);
@@ -58,7 +59,12 @@ pub fn check_folder(
             end,
             is_active: end.is_none(),
             log_start: known.log_start,
-            cleaned_to: if is_swapping { Offset(i64::MAX) } else { known.cleaned_to },
+            cleaned_to: if is_swapping {
+                Offset(i64::MAX)
+            } else {
+                gaps.cleaned_to(known.cleaned_to)
+            },
+            gaps: gaps.clone(),
             epochs: epochs.clone(),
         };
         let open = || Segment::open(&folder, *base, lens, Timestamp::NONE);
@@ -72,7 +78,9 @@ pub fn check_folder(
             let is_unsynced = !known.is_clean && known.synced <= it.offsets.start;
             is_unsynced && end.is_none() && it.bytes.end == lens.log
         };
-        findings.damage.retain(|it| !is_torn_end(it) && it.offsets.end >= known.log_start);
+        findings.damage.retain(|it| {
+            !is_torn_end(it) && it.offsets.end.max(it.offsets.start + 1) > known.log_start
+        });
         let is_short = end.is_none() && findings.end < known.synced && findings.damage.is_empty();
         if is_short {
             let (file, synced) = (segment_file(*base, FileKind::Log), known.synced + -1);
@@ -88,6 +96,11 @@ pub fn check_folder(
         report.findings.extend(indexes.map(|name| format!("{name} does not match its segment")));
         if discards && is_first {
             RepairMarker::of_holes_from(*base).write(&folder)?;
+        }
+        for last in findings.damage.iter().filter(|it| discards && it.bytes.end == lens.log) {
+            if last.is_unreadable() && end.is_some() {
+                gaps.add(&folder, last.offsets.clone())?;
+            }
         }
         findings.damage.retain(|it| it.kind == DamageKind::Corrupt);
         if discards && !findings.damage.is_empty() {

@@ -209,10 +209,23 @@ impl Log {
             return Err(self.explain(unreadable(hole)));
         }
         let mut aborted = Vec::new();
-        for (segment, _) in self.segments_from(from) {
-            if segment.trust() == Trust::Unchecked && !segment.aborted().is_empty() {
+        // An abort is in the index of the segment with its marker. That can be any later one, up to
+        // the first at whose end no transaction is open.
+        let (mut is_relevant, mut is_continued) = (true, false);
+        for (segment, end) in self.segments_from(from) {
+            let goes_on =
+                is_relevant && segment.base() != self.active.base() && segment.has_open_end(end);
+            let has_aborts = !segment.aborted().is_empty();
+            if segment.trust() == Trust::Unchecked && (has_aborts || is_continued || goes_on) {
                 unchecked.get_or_insert(segment.base());
             }
+            if let Some(hole) = segment.holes().find(|hole| hole.offsets.end > from)
+                && (is_relevant && has_aborts || is_continued || goes_on)
+            {
+                return Err(self.explain(unreadable(hole)));
+            }
+            is_continued = goes_on;
+            is_relevant = goes_on || end < upper;
             let complete = segment.aborted().collect(from, upper, on_miss, &mut aborted);
             match self.or_miss(complete)? {
                 Ok(true) => break,

@@ -123,6 +123,13 @@ impl Loader {
         }
         let log_end = self.drop_if_before(log_start)?;
         self.finish_producers(log_end)?;
+        // The file gets an epoch before its first batch is written.
+        if let Some(last) =
+            self.epochs.get().latest().filter(|it| it.start_offset == self.last_batch)
+            && epochs_before.get().entries().iter().all(|known| known.epoch != last.epoch)
+        {
+            self.unconfirmed_epoch = last.epoch;
+        }
         if self.epochs.get() == epochs_before.get() {
             // Nothing to write.
             self.epochs = epochs_before;

@@ -10,15 +10,16 @@ use std::io;
 use std::ops::Range;
 use std::sync::Arc;
 
-use super::damage::{Damage, DamageKind, Trust};
+use super::compaction::plan::SegmentSizes;
+use super::damage::{Damage, DamageKind};
 use super::epochs::Epochs;
 use super::files::Folder;
 use super::producer_files::ProducerFiles;
 use super::recovery::{Rebuild, note_epochs, replay_segment};
 use super::segment::Segment;
-use super::walk::PAGE;
+use super::walk::{DamagedRange, PAGE};
 use super::{Log, LogError};
-use crate::records::batch::BatchView;
+use crate::records::batch::{BatchHeader, BatchView, HEADER_LEN};
 use crate::sys::disk::{read_small_file, replace_file};
 use crate::types::{Offset, Timestamp};
 
@@ -63,7 +64,11 @@ impl RepairMarker {
 #[derive(Debug)]
 pub struct Rewrite {
     folder: Arc<Folder>,
+    /// The last of the segments that it replaces.
     original: Segment,
+    originals: Vec<SegmentSizes>,
+    /// It replaces all closed segments, and copies nothing from them.
+    pub is_whole: bool,
     rewinds: u64,
     now: Timestamp,
     /// Fetched batches that would exceed it begin another segment.
@@ -79,17 +84,27 @@ pub struct Rewrite {
     before_patch: (usize, u64),
     /// The damage that was replaced.
     pub replaced: Vec<Damage>,
+    /// The damage whose first batches were found. Its bytes stay behind them.
+    pub shortened: Vec<Damage>,
+    /// The end of the last fetched batch.
+    patched_to: Offset,
 }
 
 impl Rewrite {
     /// Takes the next fetched batch for `damage`.
     pub fn patch(&mut self, damage: &Damage, batch: &BatchView<'_>) -> io::Result<()> {
         self.copy_until(damage.bytes.start)?;
-        let (header, size) = (batch.header(), self.written.last().map_or(0, Segment::size));
-        let is_at_end = damage.bytes.end == self.original.size();
-        if is_at_end && size > 0 && size + header.total_len as u64 > self.segment_bytes {
-            self.written.push(Segment::create_cleaned(&self.folder, header.base_offset, self.now)?);
+        let (header, last) = (batch.header(), self.written.last());
+        let size = last.map_or(0, Segment::size);
+        let is_full = size > 0 && size + header.total_len as u64 > self.segment_bytes;
+        let is_far = last.is_some_and(|last| !last.fits(header.last_offset()));
+        if damage.bytes.end == self.original.size() && (is_full || is_far) {
+            // As in a roll, the new segment begins where the last one ends.
+            let end = self.patched_to.max(damage.offsets.start).min(header.base_offset);
+            let base = if is_far { header.base_offset } else { end };
+            self.written.push(Segment::create_cleaned(&self.folder, base, self.now)?);
         }
+        self.patched_to = header.next_offset();
         self.written.last_mut().map_or(Ok(()), |last| last.append_unindexed(batch.bytes()))
     }
 
@@ -102,9 +117,22 @@ impl Rewrite {
         Ok(())
     }
 
+    /// The batches since the last patch are the first ones of `damage`.
+    pub fn commit_prefix(&mut self, damage: &Damage) {
+        self.shortened.push(damage.clone());
+        self.note_end();
+    }
+
+    /// The header in the damaged bytes, any field of which can be wrong.
+    pub fn damaged_header(&self, damage: &Damage) -> io::Result<Option<BatchHeader>> {
+        let bytes = self.original.file()?.read_to_end_at(damage.bytes.start, HEADER_LEN)?;
+        Ok(BatchHeader::parse(&bytes).ok())
+    }
+
     /// The batches since the last patch are dropped, and the damaged bytes stay.
     pub fn undo_patch(&mut self) -> io::Result<()> {
         let (count, size) = self.before_patch;
+        self.patched_to = Offset::ZERO;
         self.written.drain(count..).try_for_each(|mut segment| segment.remove())?;
         self.written.last_mut().map_or(Ok(()), |last| last.cut_unindexed(size))
     }
@@ -124,9 +152,13 @@ impl Rewrite {
         })
     }
 
+    fn base(&self) -> Offset {
+        self.originals.first().map_or_else(|| self.original.base(), |first| first.base)
+    }
+
     fn copy_until(&mut self, end: u64) -> io::Result<()> {
         if self.written.is_empty() {
-            let base = self.original.base();
+            let base = self.base();
             self.written.push(Segment::create_cleaned(&self.folder, base, self.now)?);
             self.note_end();
         }
@@ -162,30 +194,49 @@ impl Log {
         if base == self.active.base() {
             self.roll_to(self.log_end).map_err(|error| self.explain(error))?;
         }
-        let Some(segment) = self.segment(base) else { return Ok(None) };
+        let damage = self.damage().filter(|damage| damage.base == base).cloned().collect();
+        Ok(self.segment(base).map(|segment| self.rewrite_of(segment, damage)))
+    }
+
+    /// Begins to replace all closed segments. Its one damage stands for all their offsets.
+    pub fn begin_whole_rewrite(&self) -> Option<Rewrite> {
+        let last = self.closed.values().next_back()?;
+        let (bytes, offsets) = (last.size()..last.size(), self.first_base()..self.active.base());
+        let all = Damage::new(DamageKind::Corrupt, offsets.start, DamagedRange { bytes, offsets });
+        let mut rewrite = self.rewrite_of(last, vec![all]);
+        rewrite.originals = self.closed.values().map(|segment| segment.sizes()).collect();
+        (rewrite.is_whole, rewrite.copied) = (true, last.size());
+        Some(rewrite)
+    }
+
+    fn rewrite_of(&self, segment: &Segment, damage: Vec<Damage>) -> Rewrite {
         let now = self.clock.wall();
-        Ok(Some(Rewrite {
+        Rewrite {
             folder: Arc::clone(&self.folder),
             original: segment.view(&self.folder, now),
+            originals: vec![segment.sizes()],
+            is_whole: false,
             rewinds: self.rewinds,
             now,
             segment_bytes: self.config.segment_bytes.min(i32::MAX as u64),
             epochs: self.epochs().clone(),
-            damage: self.damage().filter(|damage| damage.base == base).cloned().collect(),
+            damage,
             copied: 0,
             written: Vec::new(),
             before_patch: (0, 0),
             replaced: Vec::new(),
-        }))
+            shortened: Vec::new(),
+            patched_to: Offset::ZERO,
+        }
     }
 
-    /// True if the segment of `rewrite` is as it was when that began.
+    /// True if the segments of `rewrite` are as they were when that began.
     pub fn awaits(&self, rewrite: &Rewrite) -> bool {
-        let size = self.closed.get(&rewrite.original.base()).map(|segment| segment.size());
+        let size = |base| self.closed.get(&base).map(|segment| segment.size());
         Arc::ptr_eq(&self.folder, &rewrite.folder)
             && self.check_online().is_ok()
             && self.rewinds == rewrite.rewinds
-            && size == Some(rewrite.original.size())
+            && rewrite.originals.iter().all(|original| size(original.base) == Some(original.size))
     }
 
     /// Replaces a segment by its finished rewrite, which the log [awaits](Self::awaits).
@@ -196,27 +247,45 @@ impl Log {
     }
 
     fn replace_by(&mut self, rewrite: &mut Rewrite) -> io::Result<()> {
-        let (original, written) = (rewrite.original.sizes(), std::mem::take(&mut rewrite.written));
-        let last = written.last().map_or(original.base, Segment::base);
-        let left = self.segment(original.base).map_or(&[][..], Segment::damage).iter();
-        let left = left.filter(|it| it.is_unreadable() && !rewrite.replaced.contains(it));
-        let mut left: Vec<_> = left.cloned().collect();
-        let is_whole = left.is_empty();
-        self.swap(written, &[original])?;
+        let (first, written) = (rewrite.base(), std::mem::take(&mut rewrite.written));
+        let last = written.last().map_or(first, Segment::base);
+        let end = self.segments_from(rewrite.original.base()).next().map_or(last, |(_, end)| end);
+        let is_left = |it: &&Damage| {
+            !rewrite.is_whole && !rewrite.replaced.contains(it) && !rewrite.shortened.contains(it)
+        };
+        let mut left: Vec<_> =
+            self.segment(first).iter().flat_map(|it| it.holes()).filter(is_left).cloned().collect();
+        if rewrite.is_whole {
+            // The source may have compacted less than this replica, or more.
+            self.gaps.add(&self.folder, Offset::ZERO..end)?;
+            self.marks.cut_at(self.log_start);
+            self.rewound.iter().try_for_each(|checkpoints| checkpoints.recovery_point_rewound())?;
+        }
+        self.swap(written, &rewrite.originals)?;
         self.sync_names()?;
-        if let Some(segment) = self.segment_mut(original.base) {
+        if let Some(segment) = self.segment_mut(first) {
             // The rebuild finds the new positions of the others.
             let gaps = left.iter_mut().filter(|it| it.bytes.is_empty());
             gaps.for_each(|gap| gap.bytes = segment.size()..segment.size());
             segment.add_damage(left);
         }
-        self.rebuild_indexes(original.base, last)?;
-        let next = self.segments_from(last).next().map(|(_, next)| next);
-        if let Some(segment) = self.segment_mut(last).filter(|_| is_whole)
-            && Some(segment.read_next_offset()?) < next
+        self.rebuild_indexes(first, last)?;
+        if let Some(segment) =
+            self.segment(last).filter(|it| it.holes().all(|hole| hole.offsets.end < end))
         {
-            // The other replicas have this gap, too.
-            segment.set_trust(Trust::Sparse);
+            let reached = segment.read_next_offset()?;
+            if rewrite.shortened.iter().any(|it| it.bytes.is_empty()) {
+                let rest =
+                    DamagedRange { bytes: segment.size()..segment.size(), offsets: reached..end };
+                let rest = Damage::new(DamageKind::Gap, last, rest);
+                self.segment_mut(last).map(|segment| segment.add_damage(vec![rest]));
+            } else if reached < end {
+                // The other replicas have this gap, too.
+                self.gaps.add(&self.folder, reached..end)?;
+            }
+        }
+        if rewrite.is_whole {
+            self.rebuild_epochs()?;
         }
         self.marks.set_uncleanable(false);
         self.settle_damage()
@@ -227,7 +296,11 @@ impl Log {
     pub fn give_up(&mut self, damage: &Damage) -> Result<(), LogError> {
         let Some(segment) = self.segment_mut(damage.base) else { return Ok(()) };
         segment.give_up(damage);
-        let settled = if damage.kind == DamageKind::Epoch { self.rebuild_epochs() } else { Ok(()) };
+        let settled = match damage.kind {
+            DamageKind::Epoch => self.rebuild_epochs(),
+            DamageKind::Gap => self.gaps.add(&self.folder, damage.offsets.clone()),
+            DamageKind::Corrupt | DamageKind::Torn => Ok(()),
+        };
         settled.and_then(|()| self.settle_damage()).map_err(|error| self.broken(error))
     }
 

@@ -111,6 +111,7 @@ impl Log {
     fn rewind(&mut self, offset: Offset) -> io::Result<()> {
         self.rewinds += 1;
         self.marks.cut_at(offset);
+        self.gaps.retain(&self.folder, |gap| gap.start < offset)?;
         self.settled = false;
         let is_in_checkpoints = offset < self.recovery_point.max(self.log_start);
         self.log_start = self.log_start.min(offset);

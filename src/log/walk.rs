@@ -51,8 +51,8 @@ pub struct SegmentWalk {
     pub unsynced_from: Offset,
     /// A last batch after a gap counts as damaged, because nothing confirms its offset.
     pub distrusts_last_gap: bool,
-    /// What was not in the page cache is removed from it again.
-    pub spares_cache: bool,
+    /// It reads from the disk itself, and leaves the page cache as it is.
+    pub bypasses_cache: bool,
     file: Arc<dyn DiskFile>,
     size: u64,
     base: Offset,
@@ -81,7 +81,7 @@ impl SegmentWalk {
         Self {
             unsynced_from: Offset(i64::MAX),
             distrusts_last_gap: false,
-            spares_cache: false,
+            bypasses_cache: false,
             file,
             size,
             base,
@@ -286,8 +286,8 @@ impl SegmentWalk {
         let page_end = self.page_start + self.page.len() as u64;
         if position < self.page_start || position + least.min(left) as u64 > page_end {
             self.page.resize(left.min(PAGE), 0);
-            let read = match self.spares_cache {
-                true => page_cache::read_without_caching(&*self.file, &mut self.page, position)?,
+            let read = match self.bypasses_cache {
+                true => page_cache::read_past_cache(&*self.file, &mut self.page, position)?,
                 false => self.file.read_at(&mut self.page, position)?,
             };
             self.page.truncate(read);

@@ -37,7 +37,10 @@ impl LogStore {
         let mut job = None;
         self.with_log(&name, |log| {
             let is_durable = log.is_durable(candidate.first_uncleanable);
-            job = (is_durable && !log.marks().is_damaged()).then(|| log.begin_cleaning(candidate));
+            let is_ready = is_durable
+                && !log.marks().is_damaged()
+                && log.expect_gaps_before(candidate.first_uncleanable).is_ok();
+            job = is_ready.then(|| log.begin_cleaning(candidate));
         });
         let Some(job) = job else { return false };
         // After a crash, gaps beyond the recovery point mean that records were lost.
@@ -113,7 +116,11 @@ impl LogStore {
         });
         if is_there && let Some(directory) = self.directory(name) {
             // An error takes the directory offline, which is reported.
-            let _ = directory.attempt(|| directory.write_cleaned());
+            if directory.attempt(|| directory.write_cleaned()).is_ok() {
+                self.with_log(name, |log| {
+                    let _ = job.is_of(log).then(|| log.forget_gaps_before(report.end));
+                });
+            }
         }
         let from = job.candidate().first_dirty;
         tracing::info!(

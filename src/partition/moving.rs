@@ -174,6 +174,9 @@ impl Partition {
         let added = piece.add_to(&mut future.lock(), bytes);
         if let Err(PartitionError::Append(AppendError::Invalid(_))) = added {
             self.check_around(piece.from)?;
+            if self.state.lock().log.is_under_repair() {
+                return Ok(Progress { bytes: 0, caught_up: false });
+            }
         }
         added
     }

@@ -467,6 +467,20 @@ impl Partition {
         }
     }
 
+    /// The end of the log and its epoch, as another broker gets them that compares logs in `epoch`.
+    pub fn compared_end(&self, epoch: LeaderEpoch) -> Option<TimestampAndOffset> {
+        let question = OffsetQuestion {
+            spec: OffsetSpec::Latest,
+            isolation: None,
+            current_leader_epoch: epoch,
+            leader_only: false,
+        };
+        match self.locate(&question, OnMiss::Fail) {
+            Ok(OffsetFor::Known(end)) => end,
+            _ => None,
+        }
+    }
+
     /// The offset, or what is left to do before it is known: a load from the disk and then the
     /// same again, or a search and then [`Self::check_found`].
     pub(super) fn locate(
@@ -487,9 +501,7 @@ impl Partition {
             let (end, lags) = state.end_for(question);
             let epoch = match state.role {
                 // Only a debugger gets here. Brokers compare logs by this: `node/lost_replicas/`.
-                Role::Follower => {
-                    state.log.epochs().latest().map_or(LeaderEpoch::NONE, |it| it.epoch)
-                }
+                Role::Follower => state.log.confirmed_epoch(),
                 _ => state.leader_epoch,
             };
             return match lags {

@@ -185,24 +185,15 @@ pub fn load(file: &dyn DiskFile, position: u64, len: usize) -> io::Result<()> {
     Ok(())
 }
 
-/// Reads like [`DiskFile::read_at`], and leaves the page cache as it was. The file must have been
-/// opened for such reads alone.
-pub fn read_without_caching(
-    file: &dyn DiskFile,
-    into: &mut [u8],
-    position: u64,
-) -> io::Result<usize> {
-    let Some(descriptor) = file.descriptor() else { return file.read_at(into, position) };
-    os::stop_read_ahead(descriptor);
-    match file.try_read_at(into, position) {
-        Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
-        cached => return cached,
+/// Reads like [`DiskFile::read_at`], but from the disk itself where the system can, and leaves the
+/// page cache as it is. The file must have been opened for such reads alone.
+pub fn read_past_cache(file: &dyn DiskFile, into: &mut [u8], position: u64) -> io::Result<usize> {
+    match file.descriptor().map(|descriptor| os::read_direct(descriptor, into, position)) {
+        Some(Err(error)) if error.kind() == io::ErrorKind::Unsupported => {}
+        Some(read) => return read,
+        None => {}
     }
-    let read = file.read_at(into, position)?;
-    // The system keeps pages that a range covers only in part.
-    let before = position % PIECE as u64;
-    os::drop_cached(descriptor, position - before, before + read as u64);
-    Ok(read)
+    file.read_at(into, position)
 }
 
 /// Runs work that waits for disks on one of the runtime's few blocking threads (see

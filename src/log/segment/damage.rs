@@ -9,6 +9,7 @@ use super::{Segment, SegmentFiles};
 use crate::log::damage::{Damage, DamageKind, Trust};
 use crate::log::files::Folder;
 use crate::log::offset_index::OffsetPosition;
+use crate::log::producer_files::read_snapshot;
 use crate::log::time_index::TimestampOffset;
 use crate::log::walk::{PAGE, SegmentWalk};
 use crate::sys::disk::Open;
@@ -22,6 +23,22 @@ impl Segment {
 
     pub fn set_trust(&mut self, trust: Trust) {
         self.trust = trust;
+    }
+
+    /// False if the producer snapshot at `end`, where the next segment begins, shows that no
+    /// transaction goes on there. Waits for the disk the first time.
+    pub fn has_open_end(&self, end: Offset) -> bool {
+        *self.has_open_end.get_or_init(|| {
+            let entries = read_snapshot(self.log.folder(), end).ok().flatten();
+            // After a missing segment, the snapshot says nothing about the end of this one.
+            let entries = entries.filter(|_| self.read_next_offset().is_ok_and(|next| next == end));
+            entries.is_none_or(|all| all.iter().any(|entry| entry.transaction_start.is_some()))
+        })
+    }
+
+    /// Sets that when the segment is closed.
+    pub fn set_open_end(&mut self, is_open: bool) {
+        self.has_open_end = OnceLock::from(is_open);
     }
 
     /// Its known damage, in order.

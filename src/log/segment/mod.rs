@@ -120,6 +120,8 @@ pub struct Segment {
     index_missing: bool,
     index_implausible: bool,
     trust: Trust,
+    /// A transaction may be open at its end; determined on first use.
+    has_open_end: OnceLock<bool>,
     /// In order. Searches pass over it.
     damage: Box<[Damage]>,
 }
@@ -149,6 +151,7 @@ impl Segment {
                 || index_len / offset_index::ENTRY_LEN > most
                 || time_len / time_index::ENTRY_LEN > most,
             trust: Trust::Unchecked,
+            has_open_end: OnceLock::new(),
             damage: Box::default(),
         }
     }

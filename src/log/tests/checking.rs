@@ -177,12 +177,8 @@ fn a_missing_segment_is_found_and_restored() {
     let bench = written(1);
     let (sound, segments) = (all_batches(&bench), files(&bench, ".log"));
     let expected = derived(&bench.open_clean().0, &sound);
-    let stem = segments[1].0.file_stem().unwrap().to_str().unwrap();
-    for name in bench.names().iter().filter(|name| name.starts_with(stem)) {
-        bench.disk.shared().remove_file(&bench.path(name)).unwrap();
-    }
+    let first = remove_second_segment(&bench);
     let (log, _) = bench.open_clean();
-    let first = Offset(stem.parse().unwrap());
     let slice = log.read(first, log.log_end_offset(), 100, true).unwrap();
     assert_eq!(log.unexplained_gap(first, &slice, false), Some(Offset::ZERO));
     let mut log = checked(log);
@@ -248,4 +244,56 @@ fn a_followers_clock_deletes_nothing() {
     log.delete_records_before(Offset(41)).unwrap();
     log.run_retention(Offset(41)).unwrap();
     assert_eq!(log.size(), 0);
+}
+
+fn remove_second_segment(bench: &Bench) -> Offset {
+    let segments = files(bench, ".log");
+    let stem = segments[1].0.file_stem().unwrap().to_str().unwrap();
+    for name in bench.names().iter().filter(|name| name.starts_with(stem)) {
+        bench.disk.shared().remove_file(&bench.path(name)).unwrap();
+    }
+    Offset(stem.parse().unwrap())
+}
+
+#[test]
+fn an_open_transaction_is_not_read_past_a_missing_segment() {
+    let (bench, mut producer) = (Bench::small(), Producer::default());
+    let (mut log, _) = bench.open();
+    produce(&mut log, 1, &mut producer).unwrap();
+    fill(&mut log, 15);
+    end(&mut log, 1, &mut producer, false, 2).unwrap();
+    fill(&mut log, 40);
+    log.close_clean().unwrap();
+    remove_second_segment(&bench);
+    let ((log, _), mut unchecked) = (bench.open_clean(), None);
+    let _ = log.find_aborted((Offset(0), Offset(1)), OnMiss::Wait, &mut unchecked);
+    assert_eq!(unchecked, Some(Offset::ZERO));
+    let found = checked(log).aborted_transactions(Offset(0), Offset(1), OnMiss::Wait);
+    assert!(found.is_err_and(|error| error.is_under_repair()));
+}
+
+#[test]
+fn a_gap_that_nobody_can_fill_is_reported_once() {
+    let bench = written(1);
+    let first = remove_second_segment(&bench);
+    let mut log = checked(bench.open_clean().0);
+    let gap = log.damage().next().unwrap().clone();
+    log.give_up(&gap).unwrap();
+    let log = checked(bench.open_clean().0);
+    assert_eq!(log.health().damage_found(), 0);
+    assert_eq!(
+        log.read(first, log.log_end_offset(), 1, true).unwrap().first_offset,
+        gap.offsets.end
+    );
+}
+
+#[test]
+fn an_epoch_that_only_the_last_batch_has_wins_no_comparison() {
+    let bench = Bench::small();
+    let (mut log, _) = bench.open();
+    fill(&mut log, 3);
+    append_in(&mut log, batch(&["first of its epoch"]), LeaderEpoch(2)).unwrap();
+    assert_eq!(bench.open().0.confirmed_epoch(), LeaderEpoch(2));
+    bench.disk.tamper(&files(&bench, ".log")[0].0, |bytes| bytes[3 * 78 + 15] ^= 1);
+    assert_eq!(bench.open().0.confirmed_epoch(), LeaderEpoch(0));
 }

@@ -116,7 +116,16 @@ impl Case<'_> {
     /// The replicas on registered brokers that are active, or those that are not.
     fn replicas(&self, image: &ClusterImage, active: bool) -> Vec<BrokerId> {
         let registered = self.partition.replicas.iter().filter_map(|id| image.broker(*id));
-        registered.filter(|it| it.is_active() == active).map(|it| it.id).collect()
+        // The operator has taken back the reassignment that added it.
+        let is_withdrawn = |id| {
+            !active
+                && self.partition.adding_replicas.contains(id)
+                && self.partition.removing_replicas.contains(id)
+        };
+        registered
+            .filter(|it| it.is_active() == active && !is_withdrawn(&it.id))
+            .map(|it| it.id)
+            .collect()
     }
 
     /// One comparison is enough. Only the replica that the partition waits for can also lead without
@@ -193,10 +202,13 @@ async fn ask_all(
             questions.entry(id).or_default().push(question);
         }
     }
+    // A broker may not reach itself at the address that it advertises.
+    let own =
+        questions.remove(&parts.node_id).map(|own| (parts.node_id, log_ends::own(parts, own)));
     let tasks = questions.into_iter().filter_map(|(id, questions)| {
         Some((id, tokio::spawn(log_ends::ask(log_ends::client(parts, image, id)?, questions))))
     });
-    let mut answers = BTreeMap::new();
+    let mut answers = BTreeMap::from_iter(own);
     for (id, task) in tasks.collect::<Vec<_>>() {
         answers.insert(id, task.await.unwrap_or_default());
     }

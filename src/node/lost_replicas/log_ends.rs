@@ -63,6 +63,17 @@ pub async fn ask(mut client: NodeClient, questions: Vec<Question>) -> LogEnds {
     all
 }
 
+/// The same for this broker.
+pub fn own(parts: &BrokerParts, questions: Vec<Question>) -> LogEnds {
+    let end = |(name, current): Question| {
+        let found =
+            parts.partitions.get(&name.topic, name.partition).ok()?.compared_end(current)?;
+        let epoch = found.leader_epoch.filter(|epoch| (0..current.0).contains(&epoch.0));
+        Some((name, LogEnd { offset: found.offset, epoch }))
+    };
+    questions.into_iter().filter_map(end).collect()
+}
+
 async fn ask_some(client: &mut NodeClient, questions: &[Question]) -> Result<LogEnds, CallError> {
     let mut ends = list_offsets(client, questions).await?;
     // Kafka and older versions of Ottla return the partition's epoch instead of that of the log.

@@ -28,13 +28,15 @@ use crate::partition::Partition;
 use crate::sys::clock::within;
 use crate::sys::tasks::DiskTask;
 use crate::sys::thread::Priority;
-use crate::types::Offset;
+use crate::types::{BrokerId, Offset};
 
 /// The first pause before a repair is tried again. It doubles up to the longest.
 const FIRST_PAUSE: Duration = Duration::from_millis(20);
 const LONGEST_PAUSE: Duration = Duration::from_secs(1);
 /// Interval between searches for batches that no replica had. One may have been restored.
 const SEARCH_INTERVAL: Duration = Duration::from_secs(30);
+/// A repair that takes less is not worth a warning.
+const FIRST_WARNING: Duration = Duration::from_secs(5);
 /// A repair does not wait longer for the controller.
 const MARK_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -77,17 +79,24 @@ async fn repair_all(parts: &BrokerParts) {
     let wanted = Arc::new(Notify::new());
     parts.log_store.directories().iter().for_each(|it| it.health().report_repairs(&wanted));
     let (mut damaged, mut is_new, mut pause) = (Vec::new(), true, FIRST_PAUSE);
+    let mut next_warning = parts.clock.monotonic() + FIRST_WARNING;
     loop {
         if is_new {
+            if damaged.is_empty() {
+                next_warning = parts.clock.monotonic() + FIRST_WARNING;
+            }
             (damaged, pause) = (parts.partitions.online(), FIRST_PAUSE);
         }
         damaged.retain(|partition| partition.needs_repair());
         let checked = damaged.iter().try_for_each(|partition| partition.check_suspect());
         checked.unwrap_or_else(|error| warn!("Cannot check a log: {error}"));
-        step_aside(parts, &damaged).await;
+        // In boxes, so that an idle broker has no memory for these large futures.
+        if !damaged.is_empty() {
+            Box::pin(step_aside(parts, &damaged)).await;
+        }
         let (mut sources, mut is_pending) = (Sources::new(parts), false);
         for partition in &damaged {
-            if let Err(error) = repair(partition, &mut sources).await {
+            if let Err(error) = Box::pin(repair(partition, &mut sources)).await {
                 warn!("Cannot repair {} now: {error}", partition.name());
             }
             let is_open = |log: &mut Log| {
@@ -96,6 +105,14 @@ async fn repair_all(parts: &BrokerParts) {
             is_pending |= with_log(partition, is_open) == Some(true);
         }
         drop(sources);
+        let now = parts.clock.monotonic();
+        if let Some(first) = damaged.first().filter(|_| is_pending && now >= next_warning) {
+            next_warning = now + SEARCH_INTERVAL;
+            warn!(
+                "The repair of {} waits until its other replicas run and have the records",
+                first.name()
+            );
+        }
         damaged.retain(|it| it.needs_repair() && it.topic_id_if_usable().is_some());
         let wait = if is_pending { pause } else { SEARCH_INTERVAL };
         pause = (pause * 2).min(LONGEST_PAUSE);
@@ -112,7 +129,9 @@ async fn step_aside(parts: &BrokerParts, damaged: &[Arc<Partition>]) {
         with_log(partition, is_sure).filter(|is_sure| *is_sure)?;
         let (topic_id, number) = (partition.topic_id_if_usable()?, partition.name().partition);
         let state = image.topic_by_id(topic_id)?.partition(number)?;
-        let has_other = state.isr.iter().any(|id| *id != node && !state.is_lost(*id));
+        // A follower stays if producers need it.
+        let is_needed = state.leader != Some(node) && state.isr.len() <= partition.min_in_sync();
+        let has_other = !is_needed && state.isr.iter().any(|id| *id != node && !state.is_lost(*id));
         let mark = DirectoryAssignment { topic_id, partition: number, directory: directory::LOST };
         (has_other && !state.is_lost(node)).then_some(mark)
     });
@@ -131,43 +150,77 @@ enum RepairError {
 
 /// Asks the other replicas once for all that is damaged in a log.
 async fn repair(partition: &Partition, sources: &mut Sources<'_>) -> Result<(), RepairError> {
+    let Some(others) = sources.others(partition) else { return Ok(()) };
     let mut next = Offset(i64::MIN);
     while let Some(mut rewrite) =
         with_log(partition, |log| log.begin_rewrite(next)).transpose()?.flatten()
     {
-        let mut missing = Vec::new();
+        let (mut missing, mut different) = (Vec::new(), Vec::new());
         for damage in rewrite.damage.clone() {
             next = damage.base + 1;
-            match sources.fetch(partition, &damage, &mut rewrite).await? {
+            match sources.fetch((partition, &others), &damage, &mut rewrite).await? {
                 Search::Complete => rewrite.commit_patch(&damage)?,
+                Search::Partly => rewrite.commit_prefix(&damage),
                 search => {
                     rewrite.undo_patch()?;
-                    missing.extend((search == Search::Nowhere).then_some(damage));
+                    missing.extend((search == Search::Nowhere).then(|| damage.clone()));
+                    different.extend((search == Search::Different).then_some(damage));
                 }
             }
         }
-        if rewrite.replaced.is_empty() {
-            let is_current = with_log(partition, |log| log.awaits(&rewrite)) == Some(true);
-            let first = missing.iter().find(|it| is_current && !it.has_no_copy);
-            if let Some(damage) = first {
-                give_up(partition, damage, sources.has_leader(partition))?;
-            }
-        } else {
-            replace(partition, &mut rewrite)?;
+        if !(rewrite.replaced.is_empty() && rewrite.shortened.is_empty()) {
+            let repaired = rewrite.replaced.clone();
+            replace(partition, &mut rewrite, &repaired)?;
+            continue;
+        }
+        if !different.is_empty() && copy_whole(partition, sources, &others, &different).await? {
+            return Ok(());
+        }
+        // A gap is not accepted while another replica has records in it.
+        missing.extend(different.into_iter().filter(|damage| damage.kind != DamageKind::Gap));
+        let is_current = with_log(partition, |log| log.awaits(&rewrite)) == Some(true);
+        if let Some(damage) = missing.iter().find(|it| is_current && !it.has_no_copy) {
+            give_up(partition, damage, sources.has_leader(partition))?;
         }
     }
     Ok(())
 }
 
-fn replace(partition: &Partition, rewrite: &mut Rewrite) -> Result<(), RepairError> {
+/// Replaces all closed segments of a compacted log by those of one other replica; false if none has
+/// them all.
+async fn copy_whole(
+    partition: &Partition,
+    sources: &mut Sources<'_>,
+    others: &[BrokerId],
+    damage: &[Damage],
+) -> Result<bool, RepairError> {
+    for source in others.chunks(1) {
+        let Some(mut rewrite) = with_log(partition, |log| log.begin_whole_rewrite()).flatten()
+        else {
+            break;
+        };
+        let Some(all) = rewrite.damage.first().cloned() else { break };
+        if sources.fetch((partition, source), &all, &mut rewrite).await? == Search::Complete {
+            rewrite.commit_patch(&all)?;
+            return replace(partition, &mut rewrite, damage).map(|()| true);
+        }
+    }
+    Ok(false)
+}
+
+fn replace(
+    partition: &Partition,
+    rewrite: &mut Rewrite,
+    repaired: &[Damage],
+) -> Result<(), RepairError> {
     rewrite.finish()?;
     let replace = |log: &mut Log| {
         if log.awaits(rewrite) {
-            let unreported = rewrite.replaced.iter().filter(|damage| !log.is_loss(damage));
-            let unreported = unreported.filter(|damage| damage.kind == DamageKind::Gap);
+            let unreported =
+                repaired.iter().filter(|it| it.kind == DamageKind::Gap && !log.is_loss(it));
             unreported.for_each(|damage| log.health().note_damage(log.dir(), damage));
             log.finish_rewrite(rewrite)?;
-            for damage in &rewrite.replaced {
+            for damage in repaired {
                 warn!("Repaired {} from other replicas: {damage}", log.dir().display());
             }
         }
@@ -188,7 +241,12 @@ fn give_up(partition: &Partition, damage: &Damage, has_leader: bool) -> Result<(
             DamageKind::Gap if log.is_loss(damage) => {
                 error!("No replica has what is missing in {dir}, so consumers skip it: {damage}");
             }
-            DamageKind::Gap | DamageKind::Epoch => {}
+            DamageKind::Gap => {
+                warn!(
+                    "No replica has what is missing in {dir}, so it counts as compacted: {damage}"
+                );
+            }
+            DamageKind::Epoch => {}
             DamageKind::Corrupt | DamageKind::Torn => error!(
                 "No replica has a sound copy of what is damaged in {dir}: {damage}. The files stay, \
                  and consumers and new replicas stop there. Restore the file, let consumers go on at \

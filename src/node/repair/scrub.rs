@@ -51,6 +51,7 @@ async fn check_log(partition: &Partition, pace: &mut Pace) {
     let begin = |log: &mut Log, base| log.begin_check(base).filter(|_| log.marks().size() > 0);
     while let Some(mut check) = with_log(partition, |log| begin(log, next)).flatten() {
         next = check.base() + 1;
+        check.bypasses_cache = true;
         let failure = read(&mut check, pace).await.err();
         with_log(partition, |log| match failure {
             // Only a failed request takes a log directory offline.

@@ -31,6 +31,11 @@ pub enum Search {
     Complete,
     /// Every replica has responded, and some batch is on none.
     Nowhere,
+    /// The same, but the first batches were found.
+    Partly,
+    /// The others have compacted this range differently, so that their batches do not fit in: they
+    /// could lack a tombstone or a marker, or bring back what one has removed.
+    Different,
     /// A replica that may have it is not available.
     Unanswered,
 }
@@ -50,6 +55,8 @@ struct Wanted<'a> {
     epochs: &'a Epochs,
     /// Any replica may lack offsets that others have.
     is_compacted: bool,
+    /// All replicas have the same history of these offsets.
+    is_committed: bool,
 }
 
 impl<'a> Sources<'a> {
@@ -68,48 +75,72 @@ impl<'a> Sources<'a> {
         self.registration(partition).is_none_or(|state| state.leader.is_some())
     }
 
-    /// Passes the batches for `damage` to `rewrite`, each from the first replica that has it.
-    pub async fn fetch(
-        &mut self,
-        partition: &Partition,
-        damage: &Damage,
-        rewrite: &mut Rewrite,
-    ) -> io::Result<Search> {
-        let of_log = with_log(partition, |log| {
-            (log.log_start_offset(), log.config().cleanup_policy.compact)
-        });
-        let (Some(state), Some((log_start, is_compacted))) = (self.registration(partition), of_log)
-        else {
-            return Ok(Search::Unanswered);
-        };
+    /// The other replicas on registered brokers, the best first.
+    pub fn others(&self, partition: &Partition) -> Option<Vec<BrokerId>> {
+        let state = self.registration(partition)?;
         let is_other =
             |id: &BrokerId| *id != self.parts.node_id && self.image.broker(*id).is_some();
         let mut others: Vec<_> = state.replicas.iter().copied().filter(is_other).collect();
         others.sort_by_key(|id| (state.leader != Some(*id), !state.isr.contains(id)));
-        let epochs = rewrite.epochs.clone();
-        let wanted = Wanted { name: partition.name(), damage, epochs: &epochs, is_compacted };
-        let (first, end) = (damage.offsets.start.max(log_start), damage.offsets.end);
-        let (mut next, mut has_batches, mut has_gaps) = (first, false, false);
+        Some(others)
+    }
+
+    /// Passes the batches for `damage` to `rewrite`, each from the first of `others` that has it.
+    pub async fn fetch(
+        &mut self,
+        (partition, others): (&Partition, &[BrokerId]),
+        damage: &Damage,
+        rewrite: &mut Rewrite,
+    ) -> io::Result<Search> {
+        let of_log = with_log(partition, |log| (log.log_start_offset(), log.may_be_compacted()));
+        let Some((log_start, is_compacted)) = of_log else { return Ok(Search::Unanswered) };
+        let (epochs, own) = (rewrite.epochs.clone(), rewrite.damaged_header(damage)?);
+        let is_committed =
+            rewrite.is_whole && damage.offsets.end <= partition.offsets().high_watermark;
+        let wanted =
+            Wanted { name: partition.name(), damage, epochs: &epochs, is_compacted, is_committed };
+        let (end, size) = (damage.offsets.end, damage.bytes.end - damage.bytes.start);
+        let (mut next, mut bytes, mut has_gaps) = (damage.offsets.start.max(log_start), 0, false);
         while next < end {
-            let (records, is_after_gap) = match self.best(&others, &wanted, next).await {
-                Ok(found) => found,
-                // A gap in a compacted log is no reason to stop its readers for long.
-                Err(_) if damage.kind == DamageKind::Gap && is_compacted => {
-                    return Ok(Search::Nowhere);
+            let records = match self.best(others, &wanted, next).await {
+                Ok(records) => records,
+                Err(Search::Nowhere)
+                    if bytes > 0
+                        && !has_gaps
+                        && !is_compacted
+                        && matches!(damage.kind, DamageKind::Corrupt | DamageKind::Gap) =>
+                {
+                    return Ok(Search::Partly);
                 }
                 Err(search) => return Ok(search),
             };
-            has_gaps |= is_after_gap;
             for batch in batches(&records).flatten() {
-                if batch.header().base_offset < end {
-                    rewrite.patch(damage, &batch)?;
-                    has_batches = true;
+                let (header, len) = (batch.header(), batch.header().total_len as u64);
+                has_gaps |= header.base_offset > next
+                    || header.record_count <= header.last_offset_delta && header.magic == MAGIC_V2;
+                next = header.next_offset();
+                if header.base_offset >= end {
+                    break;
                 }
-                next = batch.header().next_offset();
+                // The range also has the gaps around the damaged batch, which the source may not have.
+                let is_own = |own: BatchHeader| {
+                    own.base_offset == header.base_offset || own.crc == header.crc
+                };
+                if is_compacted && len == size && own.is_some_and(is_own) {
+                    rewrite.undo_patch()?;
+                    return rewrite.patch(damage, &batch).map(|()| Search::Complete);
+                }
+                rewrite.patch(damage, &batch)?;
+                bytes += len;
             }
         }
-        if !has_batches && matches!(damage.kind, DamageKind::Gap | DamageKind::Epoch) {
+        if bytes == 0 && matches!(damage.kind, DamageKind::Gap | DamageKind::Epoch) {
             return Ok(Search::Nowhere);
+        }
+        // What a crash has taken was not compacted here.
+        let is_same = bytes == size || damage.kind == DamageKind::Torn && !has_gaps;
+        if is_compacted && !is_same && !rewrite.is_whole {
+            return Ok(Search::Different);
         }
         if has_gaps && !is_compacted {
             rewrite.set_aside(damage)?;
@@ -117,13 +148,13 @@ impl<'a> Sources<'a> {
         Ok(Search::Complete)
     }
 
-    /// The batches that continue best at `from`, and whether they begin later.
+    /// The batches that continue best at `from`.
     async fn best(
         &mut self,
         others: &[BrokerId],
         wanted: &Wanted<'_>,
         from: Offset,
-    ) -> Result<(Bytes, bool), Search> {
+    ) -> Result<Bytes, Search> {
         let (mut nearest, mut is_answered) = (None::<(Offset, Bytes)>, true);
         for broker in others {
             let Some(records) = self.usable(*broker, wanted, from).await else {
@@ -134,14 +165,18 @@ impl<'a> Sources<'a> {
                 continue;
             };
             if first <= from {
-                return Ok((records, false));
+                return Ok(records);
             }
             if nearest.as_ref().is_none_or(|(known, _)| first < *known) {
                 nearest = Some((first, records));
             }
         }
         match nearest {
-            Some((_, records)) if is_answered || wanted.is_compacted => Ok((records, true)),
+            Some((_, records))
+                if is_answered || wanted.is_compacted && wanted.damage.kind != DamageKind::Gap =>
+            {
+                Ok(records)
+            }
             _ if is_answered => Err(Search::Nowhere),
             _ => Err(Search::Unanswered),
         }
@@ -159,6 +194,9 @@ impl<'a> Sources<'a> {
         let all = wanted.usable(&records, from, true);
         if known.len() == all.len() || wanted.damage.kind == DamageKind::Epoch {
             return Some(known);
+        }
+        if wanted.is_committed {
+            return Some(all);
         }
         // A crash can also have taken the start of an epoch from the file. Two logs with the same
         // batch after the hole have the same ones in it.
@@ -216,13 +254,22 @@ impl Wanted<'_> {
                 _ => first == next || first > next && self.is_compacted,
             };
             let fits = header.next_offset() <= offsets.end || first >= offsets.end;
-            let has_epoch = trusts_epochs || self.has_epoch_of(header);
+            let has_epoch =
+                self.has_epoch_of(header) || trusts_epochs && self.has_possible_epoch(header);
             if next >= offsets.end || !(is_in_order && fits && has_epoch) {
                 break;
             }
             (next, len) = (header.next_offset(), len + header.total_len);
         }
         records.slice(..len)
+    }
+
+    /// True if the epoch of a batch, which no checksum covers, lies between those around the hole.
+    fn has_possible_epoch(&self, header: &BatchHeader) -> bool {
+        let [before, after] = [self.damage.offsets.start + -1, self.damage.offsets.end];
+        let epoch = Some(header.leader_epoch);
+        self.epochs.epoch_for_offset(before) <= epoch
+            && epoch <= self.epochs.epoch_for_offset(after)
     }
 
     /// Batches with the same offset and epoch are the same (KIP-101).

@@ -5,7 +5,8 @@ use std::io::{self, IoSlice, IoSliceMut};
 use std::os::fd::BorrowedFd;
 
 use memmap2::{Advice, MmapMut};
-use rustix::io::{Errno, ReadWriteFlags, preadv2};
+use rustix::fs::{OFlags, fcntl_getfl, fcntl_setfl};
+use rustix::io::{Errno, ReadWriteFlags, pread, preadv2, retry_on_intr};
 use rustix::net::{SendAncillaryBuffer, SendFlags, sendmsg};
 use rustix::process::Signal;
 
@@ -60,14 +61,21 @@ pub fn read_cached(file: &File, into: &mut [u8], position: u64) -> io::Result<us
     }
 }
 
-pub fn stop_read_ahead(file: BorrowedFd<'_>) {
-    let _ = rustix::fs::fadvise(file, 0, None, rustix::fs::Advice::Random);
-}
-
-pub fn drop_cached(file: BorrowedFd<'_>, position: u64, len: u64) {
-    if let Some(len) = std::num::NonZero::new(len) {
-        let _ = rustix::fs::fadvise(file, position, Some(len), rustix::fs::Advice::DontNeed);
-    }
+/// `O_DIRECT` needs a buffer, a position and a length that are multiples of the disk's blocks.
+pub fn read_direct(file: BorrowedFd<'_>, into: &mut [u8], position: u64) -> io::Result<usize> {
+    const BLOCK: usize = 4096;
+    let before = (position % BLOCK as u64) as usize;
+    let mut blocks = MmapMut::map_anon((before + into.len()).next_multiple_of(BLOCK).max(BLOCK))?;
+    let flags = fcntl_getfl(file)?;
+    let read = fcntl_setfl(file, flags | OFlags::DIRECT)
+        .and_then(|()| retry_on_intr(|| pread(file, &mut *blocks, position - before as u64)));
+    fcntl_setfl(file, flags)?;
+    let read = match read {
+        Err(Errno::INVAL) => return Err(io::ErrorKind::Unsupported.into()),
+        read => read?.saturating_sub(before).min(into.len()),
+    };
+    into[..read].copy_from_slice(&blocks[before..before + read]);
+    Ok(read)
 }
 
 pub fn can_sync_file_system() -> bool {

@@ -71,11 +71,9 @@ per_system! {
     /// the system or the file system cannot tell.
     fn read_cached(file: &File, into: &mut [u8], position: u64) -> io::Result<usize>;
 
-    /// Reads through this descriptor load nothing but what they ask for.
-    fn stop_read_ahead(file: BorrowedFd<'_>);
-
-    /// Asks the system to drop the clean pages of a range from the page cache.
-    fn drop_cached(file: BorrowedFd<'_>, position: u64, len: u64);
+    /// Reads up to the end of the file without the page cache; `Unsupported` if the system or the
+    /// file system cannot.
+    fn read_direct(file: BorrowedFd<'_>, into: &mut [u8], position: u64) -> io::Result<usize>;
 
     /// False if [`sync_file_system`] is `Unsupported`.
     fn can_sync_file_system() -> bool;

@@ -70,9 +70,9 @@ pub fn read_cached(_: &File, _: &mut [u8], _: u64) -> io::Result<usize> {
 }
 
 /// `sync` is no substitute: it may return early, and reports no errors.
-pub fn stop_read_ahead(_: BorrowedFd<'_>) {}
-
-pub fn drop_cached(_: BorrowedFd<'_>, _: u64, _: u64) {}
+pub fn read_direct(_: BorrowedFd<'_>, _: &mut [u8], _: u64) -> io::Result<usize> {
+    Err(io::ErrorKind::Unsupported.into())
+}
 
 pub fn can_sync_file_system() -> bool {
     false

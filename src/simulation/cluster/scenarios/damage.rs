@@ -4,10 +4,15 @@ use std::path::PathBuf;
 
 use super::replicas::TOPIC;
 use super::*;
+use crate::log::compaction::cleaner::CleanerLimits;
+use crate::log::{CleanupPolicy, LogConfig, ProducerContext};
 use crate::log_manager::LogHolder;
 use crate::partition::waiters::Isolation;
-use crate::partition::{Limits, Position, Reader};
+use crate::partition::{Acks, Limits, Position, Reader};
+use crate::records::append_plan::AppendOrigin;
 use crate::records::batch::batches;
+use crate::records::batch_builder::{BatchBuilder, BatchOptions};
+use crate::sys::clock::Clock as _;
 use crate::types::{LeaderEpoch, Offset};
 
 const RECORDS: i64 = 70;
@@ -239,4 +244,85 @@ fn a_hole_that_a_power_failure_has_left_everywhere_ends_the_log() {
     let end = |id| world.parts(id).partitions.get(TOPIC, 0).unwrap().offsets().log_end.0;
     assert_eq!(ALL.map(|id| (world.readable(id), end(id))), [(43, 43); 3]);
     assert_eq!(world.copied(0).isr.len(), 3);
+}
+
+#[test]
+fn the_part_of_a_hole_that_another_replica_has_is_restored() {
+    let mut world = filled(&[1, 2]);
+    (3..7).for_each(|batch| world.flip_value(1, 17, batch));
+    world.flip_value(2, 17, 6);
+    world.run(Duration::from_secs(70));
+    assert_eq!([1, 2].map(|id| world.readable(id)), [23; 2]);
+}
+
+#[test]
+fn a_broker_that_cannot_reach_itself_compares_logs() {
+    let mut world = filled(&ALL);
+    for id in ALL {
+        world.kill(id);
+        world.network.cut(id, id, world.now + Duration::from_secs(60));
+    }
+    ALL.into_iter().for_each(|id| world.start(id));
+    world.run(Duration::from_secs(2));
+    world.expect_all_readable(10_000);
+}
+
+/// The keys in the closed segments of a replica, each with whether it has a value.
+fn keys(world: &mut World, id: i32) -> Vec<(u8, bool)> {
+    let mut keys = Vec::new();
+    world.parts(id).partitions.get(TOPIC, 0).unwrap().with_log(&mut |log| {
+        for segment in log.segments() {
+            let bytes = segment.file().unwrap().read_to_end_at(0, usize::MAX).unwrap();
+            for batch in batches(&bytes).map(Result::unwrap) {
+                batch.check_crc().unwrap();
+                let records = batch.records().unwrap().map(Result::unwrap);
+                keys.extend(records.map(|it| (it.key.unwrap()[0], it.value.is_some())));
+            }
+        }
+    });
+    keys
+}
+
+#[test]
+fn replicas_that_have_compacted_differently_are_not_mixed() {
+    // Node 1 has removed the value of `x` and its tombstone, and node 2 has both.
+    for (damaged, batch) in [(1, 1), (2, 3)] {
+        let mut world = World::idle();
+        world.create_copied(1, &[1, 2], 2);
+        let replicas = [1, 2].map(|id| world.parts(id).partitions.get(TOPIC, 0).unwrap());
+        world.expect_within(1000, |_| replicas[0].is_leader());
+        for (key, has_value) in
+            [(b'a', true), (b'x', true), (b'b', true), (b'x', false), (b'c', true)]
+        {
+            let mut builder = BatchBuilder::new(BatchOptions::default());
+            builder.append(
+                world.clients.clock.wall(),
+                Some(&[key]),
+                has_value.then_some(b"123456789"),
+            );
+            let (leader, records) = (replicas[0].clone(), builder.build().unwrap());
+            world.on(1, async move {
+                let origin = ProducerContext::of(AppendOrigin::Client);
+                let appended = leader.append_in(LeaderEpoch::NONE, &records, &origin, Acks::All);
+                leader.committed(appended.unwrap().required).await.unwrap();
+            });
+        }
+        let compacted = LogConfig {
+            cleanup_policy: CleanupPolicy { delete: false, compact: true },
+            delete_retention_ms: 0,
+            min_cleanable_dirty_ratio: 1.0,
+            ..LogConfig::default()
+        };
+        replicas.iter().for_each(|replica| replica.set_config(Arc::new(compacted.clone())));
+        let limits = CleanerLimits { map_bytes: 1 << 20, load_factor: 0.9, buffer_bytes: 1000 };
+        for _ in 0..2 {
+            world.run(Duration::from_secs(1));
+            world.parts(1).log_store.compact_now(replicas[0].name(), &limits).unwrap();
+        }
+        let live = [(b'a', true), (b'b', true), (b'c', true)];
+        assert_eq!(keys(&mut world, 1), live);
+        world.host(damaged).disk.tamper(&file(0, ".log"), |bytes| bytes[batch * 78 + 65] ^= 1);
+        world.run(Duration::from_secs(70));
+        assert_eq!((keys(&mut world, damaged), world.damage_found(damaged)), (live.into(), 1));
+    }
 }

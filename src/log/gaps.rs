@@ -1,0 +1,101 @@
+//! Gaps between segments that are known to be no damage: those that no replica could fill, and those
+//! of a compaction that `cleaner-offset-checkpoint` does not show yet. The file has a range of offsets
+//! on each line, and exists only while there are any.
+
+use std::io;
+use std::ops::Range;
+
+use super::files::Folder;
+use super::{Log, LogError};
+use crate::sys::disk::{read_small_file, replace_file};
+use crate::types::Offset;
+
+/// The name of the file, which Kafka ignores.
+pub(super) const GAP_CHECKPOINT: &str = "gap-checkpoint";
+const SIZE_LIMIT: usize = 16 << 20;
+
+/// The ranges; see the module.
+#[derive(Clone, Debug, Default)]
+pub struct KnownGaps(Box<[Range<Offset>]>);
+
+impl KnownGaps {
+    /// Lines that cannot be understood are left out, so that their gaps are examined again.
+    pub(super) fn read(folder: &Folder) -> io::Result<Self> {
+        let path = folder.path.join(GAP_CHECKPOINT);
+        let bytes = read_small_file(&**folder.files.disk(), &path, SIZE_LIMIT)?.unwrap_or_default();
+        let range = |line: &str| {
+            let (start, end) = line.split_once(' ')?;
+            Some(Offset(start.parse().ok()?)..Offset(end.parse().ok()?))
+        };
+        Ok(Self(String::from_utf8_lossy(&bytes).lines().filter_map(range).collect()))
+    }
+
+    /// True if one of them covers `gap`.
+    pub(super) fn explain(&self, gap: &Range<Offset>) -> bool {
+        self.0.iter().any(|known| known.start <= gap.start && gap.end <= known.end)
+    }
+
+    /// The offset before which any gap is known, given that it is so before `cleaned_to`.
+    pub(super) fn cleaned_to(&self, cleaned_to: Offset) -> Offset {
+        let from_start = self.0.iter().filter(|known| known.start <= Offset::ZERO);
+        from_start.map(|known| known.end).fold(cleaned_to, Offset::max)
+    }
+
+    /// Adds a range durably.
+    pub(super) fn add(&mut self, folder: &Folder, gap: Range<Offset>) -> io::Result<()> {
+        if self.explain(&gap) {
+            return Ok(());
+        }
+        let others = self.0.iter().filter(|known| known.start < gap.start || gap.end < known.end);
+        self.replace(folder, others.cloned().chain([gap.clone()]).collect())
+    }
+
+    /// Keeps only the ranges for which `is_needed` holds.
+    pub(super) fn retain(
+        &mut self,
+        folder: &Folder,
+        is_needed: impl Fn(&Range<Offset>) -> bool,
+    ) -> io::Result<()> {
+        if self.0.iter().all(&is_needed) {
+            return Ok(());
+        }
+        self.replace(folder, self.0.iter().filter(|known| is_needed(known)).cloned().collect())
+    }
+
+    fn replace(&mut self, folder: &Folder, all: Box<[Range<Offset>]>) -> io::Result<()> {
+        let (disk, path) = (&**folder.files.disk(), folder.path.join(GAP_CHECKPOINT));
+        let text: String = all.iter().map(|gap| format!("{} {}\n", gap.start, gap.end)).collect();
+        if !all.is_empty() {
+            replace_file(disk, &path, text.as_bytes())?;
+        } else if disk.exists(&path) {
+            disk.remove_file(&path)?;
+        }
+        self.0 = all;
+        Ok(())
+    }
+}
+
+impl Log {
+    /// Before a compaction up to `end`: a crash may come before its checkpoint is written.
+    pub fn expect_gaps_before(&mut self, end: Offset) -> Result<(), LogError> {
+        self.check_online()?;
+        self.gaps.add(&self.folder, Offset::ZERO..end).map_err(|error| self.explain(error))
+    }
+
+    /// After the cleaner's checkpoint has been written with `cleaned_to`.
+    pub fn forget_gaps_before(&mut self, cleaned_to: Offset) -> Result<(), LogError> {
+        self.check_online()?;
+        let kept = self.gaps.retain(&self.folder, |gap| gap.end > cleaned_to);
+        kept.map_err(|error| self.explain(error))
+    }
+
+    /// Gaps before this offset can come from compaction.
+    pub(super) fn compacted_before(&self) -> Offset {
+        self.gaps.cleaned_to(self.marks.cleaned_to().unwrap_or(Offset::ZERO))
+    }
+
+    /// True if its replicas can differ, because each compacts for itself.
+    pub fn may_be_compacted(&self) -> bool {
+        self.config.cleanup_policy.compact || self.compacted_before() > self.log_start
+    }
+}
