@@ -135,8 +135,16 @@ impl Flips {
         flips.map(|it| folder_name(&it.file).to_owned()).collect()
     }
 
-    pub fn are_in_segments(&self, node: i32) -> bool {
-        self.0.iter().any(|it| it.node == node && it.is_in(".log") && it.remains())
+    /// Whether the next start of a node may cut off the end of a log, or set a log aside.
+    pub fn cost_records(&self, node: i32) -> bool {
+        let flips = self.0.iter().filter(|it| it.node == node);
+        flips.filter(|it| it.is_in(".log") || it.is_in(PARTITION_METADATA)).any(Flip::remains)
+    }
+
+    /// The background check has seen all files. A flip that it has left in a transaction index must be
+    /// harmless, as a lower stable offset is, so clients no longer ignore that log.
+    pub fn trust_indexes(&mut self) {
+        self.0.retain(|it| !it.is_in(".txnindex"));
     }
 
     pub fn are_in_metadata(&self) -> bool {

@@ -274,8 +274,7 @@ impl World {
         let (network, random) = (self.network.clone(), self.random.clone());
         if self.host(id).process.is_none() {
             self.note(format!("{id} starts"));
-            // The start cuts off a damaged end of a log.
-            if self.flips.lock().are_in_segments(id) {
+            if self.flips.lock().cost_records(id) {
                 self.history.may_have_lost_records(id);
             }
             let config = self.deployment.config(id);
@@ -349,6 +348,7 @@ impl World {
 
     fn compare(&mut self) {
         self.expect_repairs();
+        self.flips.lock().trust_indexes();
         self.expect_no_failure();
         let (connection, around) = (self.connection(), self.around.clone());
         self.finish("all records are read", async move {
