@@ -102,7 +102,11 @@ impl Deployment {
             ("metadata.max.retention.bytes", "1"),
         ];
         let settings = settings.map(|(key, value)| (key.to_owned(), value.to_owned())).into();
-        Self { quorum: Quorum::InitialControllers, settings, planted, ..Self::shipped(NODES) }
+        // The others restore the metadata of a single voter.
+        let outages = planted == Planted::MetadataNotSynced;
+        let hazards = Hazards { surroundings: outages, outages, ..Hazards::default() };
+        let quorum = Quorum::InitialControllers;
+        Self { quorum, settings, planted, hazards, ..Self::shipped(NODES) }
     }
 
     /// Every third seed keeps the shipped settings.
