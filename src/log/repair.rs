@@ -19,7 +19,7 @@ use super::recovery::{Rebuild, note_epochs, replay_segment};
 use super::segment::Segment;
 use super::walk::{DamagedRange, PAGE};
 use super::{Log, LogError};
-use crate::records::batch::{BatchHeader, BatchView, HEADER_LEN};
+use crate::records::batch::BatchView;
 use crate::sys::disk::{read_small_file, replace_file};
 use crate::types::{Offset, Timestamp};
 
@@ -123,10 +123,10 @@ impl Rewrite {
         self.note_end();
     }
 
-    /// The header in the damaged bytes, any field of which can be wrong.
-    pub fn damaged_header(&self, damage: &Damage) -> io::Result<Option<BatchHeader>> {
-        let bytes = self.original.file()?.read_to_end_at(damage.bytes.start, HEADER_LEN)?;
-        Ok(BatchHeader::parse(&bytes).ok())
+    /// The first of the damaged bytes, at most `limit`.
+    pub fn damaged_bytes(&self, damage: &Damage, limit: usize) -> io::Result<Vec<u8>> {
+        let len = usize::try_from(damage.bytes.end - damage.bytes.start).unwrap_or(limit);
+        self.original.file()?.read_to_end_at(damage.bytes.start, len.min(limit))
     }
 
     /// The batches since the last patch are dropped, and the damaged bytes stay.

@@ -24,6 +24,9 @@ use crate::types::{BrokerId, Offset, TopicPartition};
 /// Maximum size of a response, unless its first batch is larger.
 const FETCH_BYTES: i32 = 1 << 20;
 
+/// Damage up to this size is recognized in another replica.
+const COMPARED_BYTES: usize = 16 << 20;
+
 /// The result of a search for a range of offsets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Search {
@@ -52,6 +55,8 @@ pub struct Sources<'a> {
 struct Wanted<'a> {
     name: &'a TopicPartition,
     damage: &'a Damage,
+    /// The first of the damaged bytes.
+    damaged: &'a [u8],
     epochs: &'a Epochs,
     /// Any replica may lack offsets that others have.
     is_compacted: bool,
@@ -94,11 +99,19 @@ impl<'a> Sources<'a> {
     ) -> io::Result<Search> {
         let of_log = with_log(partition, |log| (log.log_start_offset(), log.may_be_compacted()));
         let Some((log_start, is_compacted)) = of_log else { return Ok(Search::Unanswered) };
-        let (epochs, own) = (rewrite.epochs.clone(), rewrite.damaged_header(damage)?);
+        let (epochs, damaged) =
+            (rewrite.epochs.clone(), rewrite.damaged_bytes(damage, COMPARED_BYTES)?);
+        let own = BatchHeader::parse(&damaged).ok();
         let is_committed =
             rewrite.is_whole && damage.offsets.end <= partition.offsets().high_watermark;
-        let wanted =
-            Wanted { name: partition.name(), damage, epochs: &epochs, is_compacted, is_committed };
+        let wanted = Wanted {
+            name: partition.name(),
+            damage,
+            damaged: &damaged,
+            epochs: &epochs,
+            is_compacted,
+            is_committed,
+        };
         let (end, size) = (damage.offsets.end, damage.bytes.end - damage.bytes.start);
         let (mut next, mut bytes, mut has_gaps) = (damage.offsets.start.max(log_start), 0, false);
         while next < end {
@@ -244,7 +257,9 @@ impl Wanted<'_> {
     /// shows that no more are missing.
     fn usable(&self, records: &Bytes, from: Offset, trusts_epochs: bool) -> Bytes {
         let (offsets, mut next, mut len) = (&self.damage.offsets, from, 0);
-        let is_sound = |batch: &BatchView<'_>| batch.check_crc().is_ok();
+        // A wrong epoch may have been copied from the very replica that is asked.
+        let is_sound =
+            |batch: &BatchView<'_>| batch.check_crc().is_ok() && batch.bytes() != self.damaged;
         for batch in batches(records).map_while(|batch| batch.ok().filter(is_sound)) {
             let header = batch.header();
             let first = header.base_offset;
