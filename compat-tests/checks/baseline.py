@@ -1,4 +1,4 @@
-"""The commands, flags, settings and HTTP routes of an earlier version still exist, and a data directory that it wrote opens.
+"""The commands, flags, settings and HTTP routes of earlier releases still exist, and data directories that they wrote open.
 
 The files in baseline/ have one fact a line. New facts pass; one that is gone or changed fails. tests/public_api does the same for the Rust API."""
 
@@ -11,13 +11,14 @@ import tarfile
 import tempfile
 from pathlib import Path
 
-from checks.operations import EARLIER_COMMIT, earlier_ottla
+from checks.operations import earlier_ottla
 from rig import software
 from rig.broker import Broker, free_ports
 from rig.steps import run_steps, until
 
 BASELINE = software.HERE / "baseline"
-DATA = BASELINE / "data.tar.xz"
+LAST_RELEASE = "6d301f9"
+DATA = BASELINE / f"data-{LAST_RELEASE}.tar.xz"
 # Nothing expires, and the files stay small.
 SETTINGS = ["log.retention.ms=-1", f"offsets.retention.minutes={2**31 - 1}", "offsets.topic.num.partitions=2", "transaction.state.log.num.partitions=2",
             "log.index.size.max.bytes=4096", "group.initial.rebalance.delay.ms=0", "ottla.http.view.write.enable=true"]
@@ -135,9 +136,9 @@ def http_facts(port):
 def compare(name, facts, arguments):
     file, facts = BASELINE / name, dict.fromkeys(facts)
     if arguments.record:
-        file.write_text("".join(f"{fact}\n" for fact in facts))
+        file.write_text("".join(f"{fact}\n" for fact in dict.fromkeys([*file.read_text().splitlines(), *facts])))
     if gone := [fact for fact in file.read_text().splitlines() if fact not in facts]:
-        raise RuntimeError("\n      ".join([f"gone or changed since {EARLIER_COMMIT}:", *gone]))
+        raise RuntimeError("\n      ".join([f"gone or changed since {LAST_RELEASE}:", *gone]))
 
 
 def client(action, broker):
@@ -163,10 +164,15 @@ def settings_are_kept(arguments):
 
 
 def data_and_http_routes_are_kept(arguments):
+    for data in sorted(BASELINE.glob("data-*.tar.xz")):
+        open_data(data, arguments)
+
+
+def open_data(data, arguments):
     *ports, port = free_ports(3)
     settings = [*SETTINGS, f"ottla.http.listener=127.0.0.1:{port}"]
     with tempfile.TemporaryDirectory() as directory, Broker(directory, binary=arguments.binary, ports=ports, settings=settings) as broker:
-        with tarfile.open(DATA) as archive:
+        with tarfile.open(data) as archive:
             archive.extraction_filter = getattr(tarfile, "data_filter", None)
             archive.extractall(directory)
         client("verify", broker.start())
@@ -177,11 +183,11 @@ def data_and_http_routes_are_kept(arguments):
 
 def options(parser):
     parser.add_argument("--binary", type=Path, help="this program instead of building one")
-    parser.add_argument("--record", action="store_true", help=f"write the files in baseline/ again, with a build of {EARLIER_COMMIT}")
+    parser.add_argument("--record", action="store_true", help=f"add to the files in baseline/, with a build of {LAST_RELEASE}")
 
 
 def run(arguments):
-    arguments.binary = (arguments.binary or (earlier_ottla() if arguments.record else software.ottla())).resolve()
+    arguments.binary = (arguments.binary or (earlier_ottla(LAST_RELEASE) if arguments.record else software.ottla())).resolve()
     if arguments.record:
         record_data(arguments.binary)
     return run_steps([flags_are_kept, settings_are_kept, data_and_http_routes_are_kept], arguments)

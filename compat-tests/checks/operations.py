@@ -28,16 +28,16 @@ BALLAST = 20_000
 THROTTLE = 1_000_000
 
 
-def earlier_ottla():
-    directory = software.WORK / f"ottla-{EARLIER_COMMIT}"
+def earlier_ottla(commit=EARLIER_COMMIT):
+    directory = software.WORK / f"ottla-{commit}"
 
     def build():
         with tempfile.TemporaryDirectory() as sources:
-            software.sh(["git", "archive", "--output", f"{sources}/all.tar", EARLIER_COMMIT], cwd=software.REPOSITORY)
+            software.sh(["git", "archive", "--output", f"{sources}/all.tar", commit], cwd=software.REPOSITORY)
             software.sh(["tar", "xf", "all.tar"], cwd=sources)
             software.sh(["cargo", "build", "--locked", "--bin", "ottla", "--target-dir", "target"], cwd=sources, quiet=False)
             shutil.copy(f"{sources}/target/debug/ottla", directory)
-    return software.once(directory, EARLIER_COMMIT, build) / "ottla"
+    return software.once(directory, commit, build) / "ottla"
 
 
 class Manual:
