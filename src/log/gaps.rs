@@ -5,7 +5,11 @@
 use std::io;
 use std::ops::Range;
 
+use super::damage::{Damage, DamageKind};
+use super::file_names::{FileKind, Phase};
 use super::files::Folder;
+use super::loading::segment_files;
+use super::walk::DamagedRange;
 use super::{Log, LogError};
 use crate::sys::disk::{read_small_file, replace_file};
 use crate::types::Offset;
@@ -87,6 +91,41 @@ impl Log {
         self.check_online()?;
         let kept = self.gaps.retain(&self.folder, |gap| gap.end > cleaned_to);
         kept.map_err(|error| self.explain(error))
+    }
+
+    /// Notes a gap where only the indexes of the segment at `base` are left. In a compacted log nothing
+    /// else shows it, so they stay until it is filled or accepted.
+    pub(super) fn note_missing_segment(&mut self, base: Offset) -> io::Result<()> {
+        let before =
+            self.segments_from(base).next().filter(|(it, _)| it.base() != self.active.base());
+        let before = before.filter(|(it, _)| {
+            it.read_next_offset().is_ok_and(|next| it.base() < base && next <= base)
+        });
+        let Some((segment, end)) = before.filter(|(_, end)| *end > self.log_start) else {
+            return self.remove_orphans(base..base + 1, false);
+        };
+        if segment.holes().any(|hole| hole.offsets.contains(&base)) {
+            return Ok(());
+        }
+        let range = DamagedRange { bytes: segment.size()..segment.size(), offsets: base..end };
+        let gap = Damage::new(DamageKind::Gap, segment.base(), range);
+        self.report(&gap);
+        self.segment_mut(gap.base).map(|segment| segment.add_damage(vec![gap]));
+        Ok(())
+    }
+
+    /// Removes the indexes of missing segments with these base offsets. If the segments there are
+    /// `all_new`, they have none of their own yet.
+    pub(super) fn remove_orphans(&self, bases: Range<Offset>, all_new: bool) -> io::Result<()> {
+        let disk = self.folder.files.disk();
+        for file in segment_files(&disk.list(&self.folder.path)?).into_keys() {
+            let is_index = !matches!(file.kind, FileKind::Log | FileKind::ProducerSnapshot);
+            let is_orphan = all_new || self.segment(file.offset).is_none();
+            if is_index && is_orphan && file.phase == Phase::Live && bases.contains(&file.offset) {
+                self.folder.changed(disk.remove_file(&self.folder.path.join(file.name())))?;
+            }
+        }
+        Ok(())
     }
 
     /// Gaps before this offset can come from compaction.

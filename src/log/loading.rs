@@ -97,7 +97,8 @@ impl Loader {
         has_replicas: bool,
     ) -> io::Result<(Log, RecoveryReport)> {
         let files = remove_leftovers(&folder, entries)?;
-        let (segments, snapshots) = sort_files(&folder, files, &options)?;
+        let missing = missing_segments(entries, options.kind);
+        let (segments, snapshots) = sort_files(&folder, files, &missing, &options)?;
         let topic_id = match topic_id {
             // The owner of the log determines its topic.
             Err(error) if is_damage(&error) => {
@@ -145,7 +146,9 @@ impl Loader {
         };
         loader.rebuild_epochs()?;
         let log_end = loader.recover()?;
-        loader.into_log(log_end, topic_id)
+        let (mut log, report) = loader.into_log(log_end, topic_id)?;
+        missing.into_iter().try_for_each(|base| log.note_missing_segment(base))?;
+        Ok((log, report))
     }
 
     fn into_log(
@@ -317,13 +320,34 @@ fn swapped_range(
     Ok(range)
 }
 
+/// The segments of which only indexes are left, although no deletion or compaction was under way.
+fn missing_segments(entries: &[Entry], kind: LogKind) -> Vec<Offset> {
+    let files = segment_files(entries);
+    if kind != LogKind::Partition || files.keys().any(|file| file.phase == Phase::Swap) {
+        return Vec::new();
+    }
+    let has = |offset, kind, phase| files.contains_key(&SegmentFile { offset, kind, phase });
+    // A deletion renames the log file first. Files of a compacted original have the same base offset.
+    let is_half_deleted = |base| {
+        has(base, FileKind::Log, Phase::Deleted)
+            && !has(base, FileKind::OffsetIndex, Phase::Deleted)
+    };
+    let indexes =
+        files.keys().filter(|it| it.kind == FileKind::OffsetIndex && it.phase == Phase::Live);
+    let bases = indexes.map(|index| index.offset);
+    bases
+        .filter(|base| !has(*base, FileKind::Log, Phase::Live) && !is_half_deleted(*base))
+        .collect()
+}
+
 type Sorted = (BTreeMap<Offset, Segment>, Vec<Offset>);
 
 /// Creates the segments from their files, and returns the offsets of producer snapshots. Removes
-/// indexes without a log file.
+/// indexes without a log file, except those of `missing` segments.
 fn sort_files(
     folder: &Arc<Folder>,
     files: BTreeMap<SegmentFile, u64>,
+    missing: &[Offset],
     options: &LogOptions,
 ) -> io::Result<Sorted> {
     let (found, snapshots) = group_files(files);
@@ -333,7 +357,7 @@ fn sort_files(
         let mut segment = Segment::open(folder, base, &lens, now);
         if has_log {
             segments.insert(base, segment);
-        } else {
+        } else if !missing.contains(&base) {
             tracing::warn!(dir = %folder.path.display(), %base, "removing index files without a log");
             segment.remove()?;
         }

@@ -262,6 +262,8 @@ impl Log {
             self.rewound.iter().try_for_each(|checkpoints| checkpoints.recovery_point_rewound())?;
         }
         self.swap(written, &rewrite.originals)?;
+        let open_gap = left.iter().find(|it| it.bytes.is_empty()).map(|gap| gap.offsets.start);
+        self.remove_orphans(first..open_gap.unwrap_or(end), true)?;
         self.sync_names()?;
         if let Some(segment) = self.segment_mut(first) {
             // The rebuild finds the new positions of the others.
@@ -298,7 +300,12 @@ impl Log {
         segment.give_up(damage);
         let settled = match damage.kind {
             DamageKind::Epoch => self.rebuild_epochs(),
-            DamageKind::Gap => self.gaps.add(&self.folder, damage.offsets.clone()),
+            DamageKind::Gap => {
+                let gap = damage.offsets.clone();
+                self.gaps
+                    .add(&self.folder, gap.clone())
+                    .and_then(|()| self.remove_orphans(gap, false))
+            }
             DamageKind::Corrupt | DamageKind::Torn => Ok(()),
         };
         settled.and_then(|()| self.settle_damage()).map_err(|error| self.broken(error))

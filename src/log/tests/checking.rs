@@ -297,3 +297,17 @@ fn an_epoch_that_only_the_last_batch_has_wins_no_comparison() {
     bench.disk.tamper(&files(&bench, ".log")[0].0, |bytes| bytes[3 * 78 + 15] ^= 1);
     assert_eq!(bench.open().0.confirmed_epoch(), LeaderEpoch(0));
 }
+
+#[test]
+fn an_index_without_its_segment_shows_a_gap_among_compacted_ones() {
+    let bench = written(1);
+    let (sound, segments) = (all_batches(&bench), files(&bench, ".log"));
+    bench.disk.shared().remove_file(&segments[1].0).unwrap();
+    let open = || {
+        let options = LogOptions { clean: true, cleaned_to: Some(Offset(25)), ..bench.options() };
+        bench.open_with(options).unwrap().0
+    };
+    assert!(open().is_under_repair() && open().is_under_repair());
+    repair(&mut open(), &sound).unwrap();
+    assert_eq!((checked(open()).health().damage_found(), all_batches(&bench)), (0, sound));
+}
