@@ -40,7 +40,7 @@ class Site:
         self.cluster.ask(wire.create_topics(TOPIC, 3, 3))
 
     def leaders(self) -> dict[tuple[str, int], tuple[int, int]]:
-        return dict(wire.leaders(self.cluster.ask(wire.metadata([TOPIC]))))
+        return dict(wire.leaders(self.cluster.ask(wire.metadata([TOPIC]), seconds=2)))
 
     def settle(self) -> None:
         until("all replicas are in sync", lambda: [size for _, size in self.leaders().values()] == [3] * 3, 20)
