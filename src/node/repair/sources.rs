@@ -215,7 +215,14 @@ impl<'a> Sources<'a> {
         // batch after the hole have the same ones in it.
         let end = wanted.damage.offsets.end;
         let after = first_header(&self.read(broker, wanted.name, end, 1).await?);
-        let is_same = after.is_some_and(|it| it.base_offset == end && wanted.has_epoch_of(&it));
+        let mut is_same = after.is_some_and(|it| it.base_offset == end && wanted.has_epoch_of(&it));
+        if !is_same {
+            // So has one that reaches that batch's epoch. One that just ends there would lead instead.
+            let last = first_header(&self.read(broker, wanted.name, end + -1, 1).await?);
+            is_same = last.filter(|last| last.next_offset() == end).is_some_and(|last| {
+                after.is_none() || wanted.epochs.epoch_for_offset(end) == Some(last.leader_epoch)
+            });
+        }
         Some(if is_same { all } else { known })
     }
 

@@ -326,3 +326,21 @@ fn replicas_that_have_compacted_differently_are_not_mixed() {
         assert_eq!((keys(&mut world, damaged), world.damage_found(damaged)), (live.into(), 1));
     }
 }
+
+#[test]
+fn a_torn_hole_is_filled_from_a_replica_that_lacks_what_follows() {
+    let mut world = filled(&[1, 2]);
+    [1, 2].into_iter().for_each(|id| world.kill(id));
+    world.history = History::new(2);
+    for (id, emptied) in [(1, 51), (2, 0), (2, 17), (2, 34)] {
+        world.host(id).disk.tamper(&file(emptied, ".log"), Vec::clear);
+    }
+    for id in [1, 2] {
+        let (disk, nothing) = (world.host(id).disk.clone(), format!("0\n1\n{TOPIC} 0 0\n"));
+        disk.tamper("/data/recovery-point-offset-checkpoint".as_ref(), |it| *it = nothing.into());
+        disk.tamper(format!("/data/{TOPIC}-0/leader-epoch-checkpoint").as_ref(), Vec::clear);
+        world.start(id);
+    }
+    world.run(Duration::from_secs(3));
+    world.expect_all_readable(15_000);
+}
