@@ -670,6 +670,8 @@ OUT = [
     (r"(?ms)^(Option .*?Description|Usage: ).*", ""),
     (r"(?m)^\s*Suppressed: .*", ""),
     (r"\b\d{13}\b", "TIME"),
+    # Ottla's own command of `storage`.
+    (r"'verify',(?='version-mapping')", ""),
     (r"(?m)^.*(The consumer rebalance protocol \(KIP-848\)|console-consumer-\d+).*\n?", ""),
 ]
 EXIT = re.compile(r"\Aexit \d+")
