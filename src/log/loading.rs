@@ -145,7 +145,20 @@ impl Loader {
             gaps,
         };
         loader.rebuild_epochs()?;
-        let log_end = loader.recover()?;
+        let mut log_end = loader.recover()?;
+        if let Some(from) =
+            loader.producers.fell_back_to.filter(|_| has_replicas && marker.is_none())
+            && loader
+                .options
+                .recovery_point
+                .is_some_and(|synced| loader.options.clean || from < synced)
+        {
+            // Damage in the replayed segments that nobody notices would leave the state wrong for good.
+            let marker = RepairMarker::of_holes_from(from);
+            marker.write(&loader.folder)?;
+            loader.marker = Some(marker);
+            log_end = loader.recover()?;
+        }
         let (mut log, report) = loader.into_log(log_end, topic_id)?;
         missing.into_iter().try_for_each(|base| log.note_missing_segment(base))?;
         Ok((log, report))

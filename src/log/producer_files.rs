@@ -32,6 +32,8 @@ pub(super) struct ProducerFiles {
     unsynced: BTreeSet<Offset>,
     /// False for the metadata log, which has no producers.
     tracked: bool,
+    /// Where the replay began instead, if a snapshot was damaged or gone.
+    pub(super) fell_back_to: Option<Offset>,
     /// Applied when a snapshot is loaded. `None` if the log has other replicas: it may be a follower,
     /// whose clock is not trusted, so only the periodic job removes producers.
     expiration_ms: Option<i64>,
@@ -51,6 +53,7 @@ impl ProducerFiles {
             snapshots: snapshots.into_iter().collect(),
             unsynced: BTreeSet::new(),
             tracked,
+            fell_back_to: None,
             expiration_ms,
         }
     }
@@ -245,12 +248,17 @@ impl ProducerFiles {
         end: Offset,
         now: Timestamp,
     ) -> io::Result<()> {
-        while let Some(offset) = self.snapshots.range(first.min(end)..=end).next_back().copied() {
-            if self.load_at(offset, now)? {
-                return Ok(());
+        let mut has_failed = false;
+        loop {
+            match self.snapshots.range(first.min(end)..=end).next_back().copied() {
+                Some(offset) if !self.load_at(offset, now)? => has_failed = true,
+                Some(_) => break,
+                None => break self.producers.load(&[], log_start.min(end), now, i64::MAX),
             }
         }
-        self.producers.load(&[], log_start.min(end), now, i64::MAX);
+        if has_failed {
+            self.fell_back_to.get_or_insert_with(|| self.producers.end_offset());
+        }
         Ok(())
     }
 

@@ -84,9 +84,6 @@ impl Loader {
         let marked = self.marker.map(|marker| self.segments.range(..=marker.from).next_back());
         let marked = marked.map(|found| found.map_or(Offset::ZERO, |(base, _)| *base));
         let mut doubtful = marked.map_or(unsynced, |from| from.min(unsynced));
-        if self.has_replicas && !clean {
-            doubtful = self.first_replayed(doubtful)?;
-        }
         let mut next = Offset(i64::MIN);
         while let Some((base, segment)) = self.segments.range(next..).next() {
             let base = *base;
@@ -139,18 +136,6 @@ impl Loader {
         }
         self.epochs.write()?;
         Ok(log_end)
-    }
-
-    /// The segment from which the producer state at `base` must be replayed. Without a snapshot that is
-    /// an earlier one, in which damage that nobody notices would leave the state wrong for good.
-    fn first_replayed(&mut self, base: Offset) -> io::Result<Offset> {
-        let Some(first) = self.segments.keys().next().copied().filter(|first| *first < base) else {
-            return Ok(base);
-        };
-        let now = self.options.clock.wall();
-        self.producers.load_before(first, self.options.log_start, base, now)?;
-        let holding = self.segments.range(..=self.producers.end()).next_back();
-        Ok(holding.map_or(first, |(base, _)| *base))
     }
 
     /// True for an empty last segment, of which there can be very many. It is left without index

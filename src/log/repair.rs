@@ -77,6 +77,8 @@ pub struct Rewrite {
     pub epochs: Epochs,
     /// The segment's damage, in order.
     pub damage: Vec<Damage>,
+    /// The holes that follow its last one without a batch in between.
+    next_holes: Range<Offset>,
     /// The position in the original up to which it is copied or replaced.
     copied: u64,
     written: Vec<Segment>,
@@ -121,6 +123,12 @@ impl Rewrite {
     pub fn commit_prefix(&mut self, damage: &Damage) {
         self.shortened.push(damage.clone());
         self.note_end();
+    }
+
+    /// The offset of the first sound batch after `damage`.
+    pub fn anchor(&self, damage: &Damage) -> Offset {
+        let end = damage.offsets.end;
+        if end == self.next_holes.start { self.next_holes.end } else { end }
     }
 
     /// The first of the damaged bytes, at most `limit`.
@@ -211,7 +219,11 @@ impl Log {
 
     fn rewrite_of(&self, segment: &Segment, damage: Vec<Damage>) -> Rewrite {
         let now = self.clock.wall();
+        let end = damage.last().map_or(Offset::NONE, |last| last.offsets.end);
+        let extend =
+            |end, hole: &Damage| if hole.offsets.start == end { hole.offsets.end } else { end };
         Rewrite {
+            next_holes: end..self.segments().flat_map(Segment::holes).fold(end, extend),
             folder: Arc::clone(&self.folder),
             original: segment.view(&self.folder, now),
             originals: vec![segment.sizes()],

@@ -55,6 +55,8 @@ pub struct Sources<'a> {
 struct Wanted<'a> {
     name: &'a TopicPartition,
     damage: &'a Damage,
+    /// The offset of the first sound batch after it.
+    anchor: Offset,
     /// The first of the damaged bytes.
     damaged: &'a [u8],
     epochs: &'a Epochs,
@@ -107,6 +109,7 @@ impl<'a> Sources<'a> {
         let wanted = Wanted {
             name: partition.name(),
             damage,
+            anchor: rewrite.anchor(damage),
             damaged: &damaged,
             epochs: &epochs,
             is_compacted,
@@ -213,7 +216,7 @@ impl<'a> Sources<'a> {
         }
         // A crash can also have taken the start of an epoch from the file. Two logs with the same
         // batch after the hole have the same ones in it.
-        let end = wanted.damage.offsets.end;
+        let end = wanted.anchor;
         let after = first_header(&self.read(broker, wanted.name, end, 1).await?);
         let mut is_same = after.is_some_and(|it| it.base_offset == end && wanted.has_epoch_of(&it));
         if !is_same {
@@ -288,7 +291,7 @@ impl Wanted<'_> {
 
     /// True if the epoch of a batch, which no checksum covers, lies between those around the hole.
     fn has_possible_epoch(&self, header: &BatchHeader) -> bool {
-        let [before, after] = [self.damage.offsets.start + -1, self.damage.offsets.end];
+        let [before, after] = [self.damage.offsets.start + -1, self.anchor];
         let epoch = Some(header.leader_epoch);
         self.epochs.epoch_for_offset(before) <= epoch
             && epoch <= self.epochs.epoch_for_offset(after)
