@@ -14,6 +14,8 @@ pub const CLEAN_SHUTDOWN: &str = ".kafka_cleanshutdown";
 pub const RECOVERY_POINT_CHECKPOINT: &str = "recovery-point-offset-checkpoint";
 /// For each partition: the log start offset.
 pub const LOG_START_CHECKPOINT: &str = "log-start-offset-checkpoint";
+/// Ottla's own copy of [`LOG_START_CHECKPOINT`].
+pub const LOG_START_COPY: &str = "log-start-offset-checkpoint.copy";
 /// For each partition: the high watermark.
 pub const HIGH_WATERMARK_CHECKPOINT: &str = "replication-offset-checkpoint";
 /// For each partition: up to where it is compacted.

@@ -1,7 +1,7 @@
 //! The files with a log's leader epochs and topic id.
 
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::checkpoint_text::{decode_partition_metadata, encode_partition_metadata};
@@ -9,7 +9,9 @@ use super::epochs::Epochs;
 use super::file_names::{FileKind, LEADER_EPOCH_CHECKPOINT, PARTITION_METADATA, segment_file};
 use super::files::Folder;
 use super::{Log, snapshot};
-use crate::sys::disk::{DiskFile, Open, read_small_file, replace_file, replace_file_unsynced};
+use crate::sys::disk::{
+    Disk, DiskFile, Open, read_small_file, replace_file, replace_file_unsynced,
+};
 use crate::types::{LeaderEpoch, Offset, TopicId};
 
 /// Maximum size of these files.
@@ -62,8 +64,15 @@ impl EpochFile {
             Some(text) if !text.ends_with('\n') || text.lines().count() < 2 => {
                 return Err(invalid(format!("{LEADER_EPOCH_CHECKPOINT} is incomplete")));
             }
-            Some(text) => Epochs::decode(&text)
-                .map_err(|error| invalid(format!("{LEADER_EPOCH_CHECKPOINT}: {error}")))?,
+            Some(text) => {
+                let epochs = Epochs::decode(&text)
+                    .map_err(|error| invalid(format!("{LEADER_EPOCH_CHECKPOINT}: {error}")))?;
+                // One wrong digit can make an entry replace right ones.
+                if epochs.entries().len() + 2 != text.lines().count() {
+                    return Err(invalid(format!("{LEADER_EPOCH_CHECKPOINT} is out of order")));
+                }
+                epochs
+            }
             None => Epochs::default(),
         };
         Ok(Self { epochs, written: 1, ..Self::new(folder) })
@@ -141,6 +150,13 @@ impl EpochFile {
     fn path(&self) -> PathBuf {
         self.folder.path.join(LEADER_EPOCH_CHECKPOINT)
     }
+}
+
+/// Where the first leader epoch of the log in `dir` begins; `None` if its file does not say.
+pub fn stored_epochs_start(disk: &dyn Disk, dir: &Path) -> io::Result<Option<Offset>> {
+    let bytes = read_small_file(disk, &dir.join(LEADER_EPOCH_CHECKPOINT), SIZE_LIMIT)?;
+    let epochs = bytes.and_then(|bytes| Epochs::decode(str::from_utf8(&bytes).ok()?).ok());
+    Ok(epochs.and_then(|epochs| epochs.earliest()).map(|first| first.start_offset))
 }
 
 /// Writes the epochs of another log, without a sync.

@@ -137,6 +137,7 @@ impl Log {
     fn move_log_start(&mut self, offset: Offset) {
         if offset > self.log_start {
             self.log_start = offset;
+            self.settled = false;
             self.epochs.truncate_from_start(offset);
             self.producers.log_start_moved(offset);
             self.publish_marks();

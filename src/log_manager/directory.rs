@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use crate::log::checkpoint_text::{decode_offsets, encode_offsets};
 use crate::log::file_names::{
     CLEAN_SHUTDOWN, CLEANER_CHECKPOINT, HIGH_WATERMARK_CHECKPOINT, LOG_START_CHECKPOINT,
-    RECOVERY_POINT_CHECKPOINT,
+    LOG_START_COPY, RECOVERY_POINT_CHECKPOINT,
 };
 use crate::log::pending_jobs::PendingJobs;
 use crate::log::{DirectoryHealth, LogMarks, Rewound};
@@ -168,6 +168,14 @@ impl LogDirectory {
         }
     }
 
+    /// The confirmed log starts, and the logs for which the checkpoint has a higher one.
+    pub(super) fn read_log_starts(&self) -> io::Result<(Offsets, Vec<TopicPartition>)> {
+        let mut starts = self.read_offsets_leniently(LOG_START_CHECKPOINT)?.unwrap_or_default();
+        let lowered = super::log_starts::confirm(&*self.disk, &self.path, &mut starts)?;
+        lowered.iter().for_each(|(_, message)| self.health.note_damage(&self.path, message));
+        Ok((starts, lowered.into_iter().map(|(name, _)| name).collect()))
+    }
+
     fn write_offsets(
         &self,
         name: &'static str,
@@ -188,6 +196,13 @@ impl LogDirectory {
             fingerprint
         };
         let text = encode_offsets(entries.iter().map(|(name, offset)| (name, *offset)));
+        if name == LOG_START_CHECKPOINT {
+            // See `log_starts.rs`.
+            let copy = self.path.join(LOG_START_COPY);
+            if !entries.is_empty() || self.disk.exists(&copy) {
+                replace_file(&*self.disk, &copy, text.as_bytes())?;
+            }
+        }
         replace_file(&*self.disk, &self.path.join(name), text.as_bytes())?;
         // An offset that has changed in between is newer in the file than in the hash; the next run
         // then writes once too often.

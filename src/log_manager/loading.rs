@@ -9,8 +9,8 @@ use parking_lot::Mutex;
 use super::directory::{LogDirectory, Offsets};
 use super::{DeletedDirectory, LogStore, Owner, StoreError};
 use crate::log::file_names::{
-    CLEANER_CHECKPOINT, DirectoryState, HIGH_WATERMARK_CHECKPOINT, LOG_START_CHECKPOINT,
-    METADATA_LOG, PartitionDirectory, RECOVERY_POINT_CHECKPOINT, REMOTE_LOG_INDEX_CACHE,
+    CLEANER_CHECKPOINT, DirectoryState, HIGH_WATERMARK_CHECKPOINT, METADATA_LOG,
+    PartitionDirectory, RECOVERY_POINT_CHECKPOINT, REMOTE_LOG_INDEX_CACHE,
 };
 use crate::log::{Log, LogConfig, LogError, LogOptions, RecoveryReport};
 use crate::sys::hash::HashSet;
@@ -68,6 +68,8 @@ struct Checkpoints {
     clean: bool,
     recovery_points: Offsets,
     log_starts: Offsets,
+    /// The logs that may have kept deleted records, which a leader must decide.
+    unconfirmed_starts: Vec<TopicPartition>,
     high_watermarks: Offsets,
     cleaned: Offsets,
 }
@@ -78,13 +80,14 @@ impl Checkpoints {
         all.into_iter().flat_map(Offsets::keys)
     }
 
-    /// True if records of a log are gone that were synced or committed.
+    /// True if records of a log are gone that were synced or committed, or its start is in doubt.
     fn show_loss(&self, name: &TopicPartition, log: &Log, recovery: &RecoveryReport) -> bool {
         let reached = [&self.recovery_points, &self.high_watermarks].into_iter();
         let mut reached = reached.filter_map(|offsets| offsets.get(name));
         reached.any(|offset| *offset > log.log_end_offset())
             || self.clean && recovery.bytes_truncated > 0
             || recovery.has_hole
+            || self.unconfirmed_starts.contains(name)
     }
 }
 
@@ -339,10 +342,12 @@ fn check_duplicates(lists: &[(&Arc<LogDirectory>, DirectoryContents)]) -> Result
 fn read_checkpoints(directory: &LogDirectory) -> std::io::Result<Checkpoints> {
     let clean = directory.clean_shutdown()?.is_some();
     let read = |name| directory.read_offsets_leniently(name).map(Option::unwrap_or_default);
+    let (log_starts, unconfirmed_starts) = directory.read_log_starts()?;
     let checkpoints = Checkpoints {
         clean,
         recovery_points: read(RECOVERY_POINT_CHECKPOINT)?,
-        log_starts: read(LOG_START_CHECKPOINT)?,
+        log_starts,
+        unconfirmed_starts,
         high_watermarks: read(HIGH_WATERMARK_CHECKPOINT)?,
         cleaned: read(CLEANER_CHECKPOINT)?,
     };

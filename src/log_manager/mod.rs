@@ -16,6 +16,7 @@ mod directory;
 mod duplicates;
 mod letter_case;
 mod loading;
+mod log_starts;
 mod maintenance;
 pub mod meta_properties;
 mod moving;

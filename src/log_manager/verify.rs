@@ -35,8 +35,10 @@ pub fn verify(disk: &Arc<dyn Disk>, path: &Path, discards: bool) -> io::Result<O
         }
         other => other.map(Option::unwrap_or_default),
     };
-    let (synced, starts) = (read(RECOVERY_POINT_CHECKPOINT)?, read(LOG_START_CHECKPOINT)?);
+    let (synced, mut starts) = (read(RECOVERY_POINT_CHECKPOINT)?, read(LOG_START_CHECKPOINT)?);
     let (cleaned, _) = (read(CLEANER_CHECKPOINT)?, read(HIGH_WATERMARK_CHECKPOINT)?);
+    let lowered = super::log_starts::confirm(&**disk, path, &mut starts)?;
+    all.findings.extend(lowered.iter().map(|(_, it)| format!("{}: {it}", path.display())));
     let is_clean = disk.exists(&path.join(CLEAN_SHUTDOWN));
     let files = OpenFiles::new(Arc::clone(disk), OPEN_FILES);
     let mut entries = disk.list(path)?;

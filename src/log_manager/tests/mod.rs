@@ -655,6 +655,53 @@ fn the_log_start_offset_is_restored_from_the_checkpoint() {
     assert_eq!(take(&store, 0).0.lock().log_start_offset(), Offset(7));
 }
 
+/// The start of a log of 20 records that started at 7, after `change` of its files; and whether it
+/// must catch up before it leads.
+fn log_start_after(change: impl Fn(&dyn Fn(&str, &str))) -> (i64, bool) {
+    let site = Site::new(&["/a"]);
+    let (store, _) = site.loaded();
+    let held = take(&store, 0);
+    fill(&mut held.0.lock(), 20);
+    held.0.lock().high_watermark_advanced(Offset(20));
+    held.0.lock().delete_records_before(Offset(7)).unwrap();
+    store.close_clean(1);
+    drop((held, store));
+    change(&|file, entry| {
+        let text = format!("0\n1\n{entry}\n").into_bytes();
+        site.disk.tamper(&Path::new("/a").join(file), |bytes| *bytes = text);
+    });
+    let (store, _) = site.loaded();
+    let is_doubted = store.may_be_incomplete(&name(0));
+    let held = take(&store, 0);
+    let log = held.0.lock();
+    assert_eq!(log.log_end_offset(), Offset(20));
+    (log.log_start_offset().0, is_doubted)
+}
+
+#[test]
+fn a_wrong_number_in_the_log_start_checkpoint_deletes_nothing() {
+    for entry in ["t 0 9", "t 0 17", "t 0 70"] {
+        assert_eq!(log_start_after(|put| put("log-start-offset-checkpoint", entry)), (7, true));
+    }
+}
+
+#[test]
+fn a_wrong_copy_of_the_log_starts_brings_nothing_back() {
+    for entry in ["t 0 3", "t 0 9", "u 0 7", "t 0"] {
+        let start = log_start_after(|put| put("log-start-offset-checkpoint.copy", entry));
+        assert_eq!(start, (7, false));
+    }
+}
+
+#[test]
+fn a_log_start_that_kafka_has_advanced_is_kept() {
+    let start = log_start_after(|put| {
+        put("log-start-offset-checkpoint", "t 0 9");
+        put("t-0/leader-epoch-checkpoint", "0 9");
+    });
+    assert_eq!(start, (9, false));
+}
+
 #[test]
 fn the_expiration_of_producers_can_change() {
     let site = Site::new(&["/a"]);
