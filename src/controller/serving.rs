@@ -94,16 +94,17 @@ impl MetadataTask {
 
     fn replay(&mut self) -> Result<(), String> {
         let (image, log_start) = (&mut self.image, self.raft.log_start());
-        let mut is_snapshot = false;
+        let (empty, mut snapshot) = (ClusterImage::empty(Arc::clone(&image.cluster_id)), None);
         let next = self.raft.replay(self.next, &mut |loaded| {
             match loaded {
                 Loaded::Snapshot(id, value) => {
-                    if !std::mem::replace(&mut is_snapshot, true) {
-                        *image = ClusterImage::empty(Arc::clone(&image.cluster_id));
-                    }
-                    image.replay(id.end_offset + -1, &MetadataRecord::decode(value)?)?;
+                    let partial = snapshot.get_or_insert_with(|| empty.clone());
+                    partial.replay(id.end_offset + -1, &MetadataRecord::decode(value)?)?;
                 }
                 Loaded::SnapshotEnd(id, at) => {
+                    if let Some(complete) = snapshot.take() {
+                        *image = complete;
+                    }
                     image.offset = id.end_offset + -1;
                     (image.epoch, image.timestamp) = (id.epoch, at);
                 }

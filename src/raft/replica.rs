@@ -519,7 +519,8 @@ impl Raft {
 
     /// Passes the committed records from `from` on to `sink`, and returns the offset after the last
     /// one. If the log starts later, the newest snapshot replaces the records before its end. It stops
-    /// early at damage, until [`Self::committed`] changes. Waits for the disk.
+    /// early at damage, until [`Self::committed`] changes; the records of a snapshot count only after
+    /// its end. Waits for the disk.
     pub fn replay(&self, from: Offset, sink: &mut Sink<'_>) -> Result<Offset, OpenError> {
         self.replay_until(from, || *self.committed.borrow(), sink)
     }
@@ -540,7 +541,12 @@ impl Raft {
             (newest_snapshot(&state.snapshots), state.log.log_start_offset())
         };
         if let Some(id) = snapshot.filter(|_| from == Offset::ZERO || from < log_start) {
-            self.replay_snapshot(id, sink)?;
+            match self.replay_snapshot(id, sink) {
+                Err(OpenError::Snapshot(error)) if self.shared.suspect_snapshot(id, &error) => {
+                    return Ok(from);
+                }
+                replayed => replayed?,
+            }
             from = id.end_offset;
         }
         let end = end();

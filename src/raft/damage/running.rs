@@ -11,10 +11,11 @@ use tracing::{error, warn};
 use super::Examination;
 use super::segments::{controls, may_follow};
 use crate::log::{Log, LogError, ReadError};
-use crate::raft::metadata_log::{OpenError, open_log};
+use crate::raft::metadata_log::{OpenError, newest_snapshot, open_log};
 use crate::raft::node::{LogView as _, Position};
 use crate::raft::replica::{Raft, Shared, State};
 use crate::raft::sync_mark::SyncMark;
+use crate::raft::{SnapshotError, SnapshotId};
 use crate::records::batch::{BatchView, MAGIC_V2, batches};
 use crate::types::Offset;
 
@@ -56,6 +57,22 @@ impl Shared {
             state.suspicion.stops_replay = true;
             self.work.notify_one();
         }
+    }
+
+    /// A replay has failed in a snapshot. False if the cause is no damage.
+    pub(in crate::raft) fn suspect_snapshot(&self, id: SnapshotId, error: &SnapshotError) -> bool {
+        let mut state = self.state.lock();
+        if !state.snapshots.contains_key(&id) {
+            // It was set aside meanwhile, unless a newer one has replaced it.
+            return newest_snapshot(&state.snapshots).is_none_or(|newest| newest < id);
+        }
+        if matches!(error, SnapshotError::Disk { .. }) {
+            return false;
+        }
+        state.suspicion.pending = Some(error.to_string());
+        state.suspicion.stops_replay = true;
+        self.work.notify_one();
+        true
     }
 
     /// Reads at least the batch with the offset `from`, which must be before `end`. `None` if the

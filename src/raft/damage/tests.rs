@@ -312,6 +312,21 @@ async fn a_sole_voter_replays_no_damage() {
     assert!(raft.failure().unwrap().contains(&segments::name(second)));
 }
 
+#[tokio::test]
+async fn a_replay_stops_at_a_damaged_snapshot_and_goes_on_with_the_log() {
+    let rig = Rig::of(&history(false).await);
+    let raft = rig.lead_with_small_segments().await;
+    committed(&raft, 30).await;
+    let id = snapshot(&raft, 30, &["all"]);
+    rig.flip(&id.file_name(), 70);
+    let replay = || raft.replay(Offset::ZERO, &mut |_: Loaded<'_>| Ok(())).unwrap();
+    assert_eq!(replay(), Offset::ZERO);
+    while raft.damage_found() == 0 {
+        sleep(Duration::from_millis(1)).await;
+    }
+    assert_eq!((replay(), raft.failure()), (Offset(30), None));
+}
+
 /// Lets a new follower get these responses of its leader, one after another.
 async fn follow(responses: Vec<(Body, Bytes)>) -> Raft {
     let (second, port) = silent_voter().await;
