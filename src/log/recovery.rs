@@ -169,10 +169,12 @@ impl Loader {
         }
         let mut walk = segment.walk(following)?;
         walk.unsynced_from = torn_from;
-        let is_compacted =
-            self.options.config.cleanup_policy.compact || self.options.cleaned_to.is_some();
-        walk.distrusts_last_gap =
-            self.has_replicas && following.is_none() && !is_compacted && self.marker.is_none();
+        if self.has_replicas && following.is_none() && self.marker.is_none() {
+            // A copy of a compacted log can end after a gap. The checkpoints show that within seconds.
+            let LogOptions { recovery_point, high_watermark, cleaned_to, .. } = self.options;
+            walk.confirmed_end =
+                [recovery_point, cleaned_to].into_iter().flatten().fold(high_watermark, Ord::max);
+        }
         let (mut next, before) = (base, &mut self.last_batch);
         let has_transactions = rebuild.run(segment, &mut walk, &mut self.producers, |header| {
             note_epoch(&mut self.epochs, known, header, *before, next);

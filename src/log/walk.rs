@@ -49,8 +49,8 @@ pub struct SegmentWalk {
     /// Damage from this offset on may be an interrupted write. The bytes after it are not searched
     /// for batches, because the value of a record can look like one.
     pub unsynced_from: Offset,
-    /// A last batch after a gap counts as damaged, because nothing confirms its offset.
-    pub distrusts_last_gap: bool,
+    /// A last batch after a gap counts as damaged if it ends later, because nothing confirms its offset.
+    pub confirmed_end: Offset,
     /// It reads from the disk itself, and leaves the page cache as it is.
     pub bypasses_cache: bool,
     file: Arc<dyn DiskFile>,
@@ -80,7 +80,7 @@ impl SegmentWalk {
     ) -> Self {
         Self {
             unsynced_from: Offset(i64::MAX),
-            distrusts_last_gap: false,
+            confirmed_end: Offset(i64::MAX),
             bypasses_cache: false,
             file,
             size,
@@ -122,7 +122,8 @@ impl SegmentWalk {
                 return Ok(sound);
             }
         }
-        if self.distrusts_last_gap && self.broken_at.is_none() && self.has_gap() {
+        let end = self.held.as_ref().map(|held| held.facts.header.next_offset());
+        if end > Some(self.confirmed_end) && self.broken_at.is_none() && self.has_gap() {
             self.reject_held();
         }
         if let Some(last) = self.accept_held() {

@@ -299,6 +299,19 @@ fn an_epoch_that_only_the_last_batch_has_wins_no_comparison() {
 }
 
 #[test]
+fn a_last_batch_after_a_gap_needs_a_checkpoint_even_in_a_compacted_log() {
+    for (high_watermark, end) in [(4, 3), (260, 260)] {
+        let cleanup_policy = CleanupPolicy { delete: false, compact: true };
+        let bench = Bench::new(LogConfig { cleanup_policy, ..LogConfig::default() });
+        fill(&mut bench.open().0, 4);
+        bench.disk.tamper(&files(&bench, ".log")[0].0, |bytes| bytes[3 * 78 + 6] ^= 1);
+        let options = LogOptions { high_watermark: Offset(high_watermark), ..bench.options() };
+        let (log, _) = Log::open_replica(&bench.dir(), options, true).unwrap();
+        assert_eq!(log.log_end_offset(), Offset(end));
+    }
+}
+
+#[test]
 fn an_index_without_its_segment_shows_a_gap_among_compacted_ones() {
     let bench = written(1);
     let (sound, segments) = (all_batches(&bench), files(&bench, ".log"));
