@@ -239,7 +239,7 @@ impl Reading {
 }
 
 /// `None` if a file is missing, too short, or has invalid contents.
-fn unless_damaged<T>(read: io::Result<T>) -> io::Result<Option<T>> {
+pub(super) fn unless_damaged<T>(read: io::Result<T>) -> io::Result<Option<T>> {
     use io::ErrorKind::{InvalidData, NotFound, UnexpectedEof};
     match read {
         Err(error) if matches!(error.kind(), InvalidData | NotFound | UnexpectedEof) => Ok(None),

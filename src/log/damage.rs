@@ -17,10 +17,13 @@ use std::fmt;
 use std::io;
 use std::ops::Range;
 
+use super::check::unless_damaged;
 use super::file_names::{FileKind, segment_file};
 use super::segment::Segment;
 use super::walk::DamagedRange;
 use super::{Log, LogError, LogSlice};
+use crate::records::batch::MAGIC_V2;
+use crate::sys::page_cache::OnMiss;
 use crate::types::Offset;
 
 /// What is wrong with a range of offsets.
@@ -151,6 +154,40 @@ impl Log {
             it.trust() == Trust::Unchecked || it.trust() == Trust::Dense && doubts_checked
         };
         passed.take_while(|it| it.base().max(from) < until).find(is_due).map(Segment::base)
+    }
+
+    /// Compares the leader epochs with the batches at these offsets, before a replica is truncated on
+    /// their word: no checksum covers either. The result is known damage, or a reason for a check.
+    pub fn contradicted_epoch(
+        &self,
+        offsets: &[Offset],
+        on_miss: OnMiss,
+    ) -> io::Result<Option<Damage>> {
+        for offset in offsets.iter().filter(|it| (self.log_start..self.log_end).contains(it)) {
+            let Some((segment, _)) = self.segments_from(*offset).next() else { continue };
+            if let Some(known) = segment.damage().iter().find(|it| it.kind == DamageKind::Epoch) {
+                return Ok(Some(known.clone()));
+            }
+            if segment.trust() != Trust::Unchecked {
+                continue;
+            }
+            let Some(at) = unless_damaged(segment.find(*offset, on_miss))?.flatten() else {
+                continue;
+            };
+            let first = at.header.base_offset.max(self.log_start);
+            let known = self.epochs().epoch_for_offset(first);
+            if at.header.magic == MAGIC_V2 && known.is_some_and(|it| it != at.header.leader_epoch) {
+                let bytes = at.position..at.position + at.header.total_len as u64;
+                let range = DamagedRange { bytes, offsets: first..at.header.next_offset() };
+                return Ok(Some(Damage::new(DamageKind::Epoch, segment.base(), range)));
+            }
+        }
+        Ok(None)
+    }
+
+    /// The error for a request that must wait for the repair of `damage`.
+    pub fn error_for(&self, damage: &Damage) -> LogError {
+        self.explain(unreadable(damage))
     }
 
     /// True if the log lacks records. A gap in a compacted log is likely to be harmless, and counts

@@ -132,6 +132,24 @@ impl PartitionState {
         Ok(())
     }
 
+    /// Fails until a repair if the leader epochs are wrong at one of these offsets, which decide where
+    /// a follower is truncated. The inner error is what is not in memory.
+    pub(super) fn confirm_epochs(
+        &mut self,
+        offsets: &[Offset],
+        on_miss: OnMiss,
+    ) -> Result<Result<(), CacheMiss>, PartitionError> {
+        let damage = match self.log.or_miss(self.log.contradicted_epoch(offsets, on_miss))? {
+            Ok(Some(damage)) => damage,
+            other => return Ok(other.map(drop)),
+        };
+        if self.log.damage().all(|known| *known != damage) {
+            self.suspect = damage.offsets.start;
+            self.log.health().request_repair();
+        }
+        Err(PartitionError::UnderRepair(self.log.error_for(&damage)))
+    }
+
     /// Notes that a follower gets the records at `from`.
     pub(super) fn sent_to(&mut self, follower: crate::types::BrokerId, from: Offset) {
         if let Role::Leader(replicas) = &mut self.role

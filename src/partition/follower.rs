@@ -11,6 +11,7 @@ use super::role::{PartitionState, Role};
 use super::{Partition, PartitionError, Position};
 use crate::log::AppendError;
 use crate::records::batch::batches;
+use crate::sys::page_cache::OnMiss;
 use crate::types::{LeaderEpoch, Offset};
 
 /// What a leader has answered to a fetch of one partition.
@@ -52,6 +53,7 @@ impl Partition {
         if let Some(last) = state.log.epochs().latest().filter(|last| last.epoch > epoch)
             && let end = state.log.log_end_offset()
             && state.log.read(last.start_offset, end, 1, true).is_ok_and(|it| it.end_offset == end)
+            && state.confirm_epochs(&[last.start_offset], OnMiss::Wait).is_ok()
         {
             state.truncate(last.start_offset)?;
         }
@@ -83,7 +85,10 @@ impl Partition {
             return Ok(state.position());
         }
         if let Some((epoch, end)) = fetched.diverging {
-            state.truncate_to_shared(epoch, end)?;
+            // Otherwise a repair has corrected the epoch that the leader has compared.
+            if state.position().last_fetched_epoch == asked.last_fetched_epoch {
+                state.truncate_to_shared(epoch, end)?;
+            }
             return Ok(state.position());
         }
         let stable = state.last_stable();
@@ -174,6 +179,9 @@ impl PartitionState {
             Some((_, own_end)) => own_end,
             None => end,
         };
+        let last = self.log.log_end_offset() + -1;
+        // No miss is returned when it waits for the disk.
+        drop(self.confirm_epochs(&[to + -1, to, last], OnMiss::Wait)?);
         self.truncate(to)
     }
 

@@ -321,6 +321,11 @@ impl Partition {
             undrained: false,
         };
         if let Some(diverging) = state.divergence(position, offsets.log_start)? {
+            let end = diverging.1;
+            if let Err(miss) = state.confirm_epochs(&[end + -1, end], misses.on_miss())? {
+                misses.add(miss);
+                return Ok(None);
+            }
             return Ok(Some(Readable { diverging: Some(diverging), ..nothing }));
         }
         let from = position.fetch_offset;

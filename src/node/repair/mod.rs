@@ -88,8 +88,11 @@ async fn repair_all(parts: &BrokerParts) {
             (damaged, pause) = (parts.partitions.online(), FIRST_PAUSE);
         }
         damaged.retain(|partition| partition.needs_repair());
-        let checked = damaged.iter().try_for_each(|partition| partition.check_suspect());
-        checked.unwrap_or_else(|error| warn!("Cannot check a log: {error}"));
+        for partition in &damaged {
+            if let Err(error) = partition.check_suspect() {
+                warn!("Cannot check {}: {error}", partition.name());
+            }
+        }
         // In boxes, so that an idle broker has no memory for these large futures.
         if !damaged.is_empty() {
             Box::pin(step_aside(parts, &damaged)).await;

@@ -8,8 +8,8 @@
 //! No checksum covers the base offset and leader epoch of a batch, or the transaction index. Clients
 //! cannot notice these flips, so what a broker sends of such a log is ignored until it is repaired.
 //!
-//! A wrong leader epoch can make a follower truncate committed records and fetch them again, and it stays
-//! in the ISR meanwhile. So `invariants.rs` excuses such a log; what clients see is checked as usual.
+//! Recovery believes the leader epoch of a log's last batch, so a wrong one can cost that replica the batch
+//! while it is in the ISR. `invariants.rs` excuses such a log; what clients see is checked as usual.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -135,6 +135,12 @@ impl Flips {
         flips.map(|it| folder_name(&it.file).to_owned()).collect()
     }
 
+    /// The logs in which a batch has a wrong base offset or leader epoch, or has had one.
+    pub fn forged_logs(&self) -> BTreeSet<String> {
+        let flips = self.0.iter().filter(|it| it.is_forgery);
+        flips.map(|it| folder_name(&it.file).to_owned()).collect()
+    }
+
     /// Whether the next start of a node may cut off the end of a log, or set a log aside.
     pub fn cost_records(&self, node: i32) -> bool {
         let flips = self.0.iter().filter(|it| it.node == node);
@@ -145,6 +151,11 @@ impl Flips {
     /// harmless, as a lower stable offset is, so clients no longer ignore that log.
     pub fn trust_indexes(&mut self) {
         self.0.retain(|it| !it.is_in(".txnindex"));
+    }
+
+    /// A node no longer uses this directory.
+    pub fn forget_under(&mut self, node: i32, dir: &Path) {
+        self.0.retain(|it| it.node != node || !it.file.starts_with(dir) || it.is_in_metadata());
     }
 
     pub fn are_in_metadata(&self) -> bool {
@@ -216,13 +227,14 @@ impl World {
         }
         self.history.may_have_lost_records(id);
         self.history.wrong_epochs = self.flips.lock().logs_with_wrong_epochs();
+        self.history.forged = self.flips.lock().forged_logs();
         Some(())
     }
 
     fn checkpoints(&self, id: i32, suffix: &str) -> Vec<PathBuf> {
         let dirs = self.deployment.node(id).log_dirs.iter();
         let files = dirs.flat_map(|dir| self.disk(id).files(Path::new(dir)));
-        files.filter(|it| file_name(it).ends_with(suffix)).collect()
+        files.filter(|it| file_name(it).trim_end_matches(".copy").ends_with(suffix)).collect()
     }
 
     fn any_of<T>(&self, mut all: Vec<T>) -> Option<T> {

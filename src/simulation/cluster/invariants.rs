@@ -29,8 +29,10 @@ pub struct History {
     replicas: BTreeMap<(BrokerId, TopicId, i32), Replica>,
     /// `min.insync.replicas`
     min_isr: usize,
-    /// Logs whose followers may truncate by damaged leader epochs.
+    /// Logs whose leader epochs were damaged.
     pub wrong_epochs: BTreeSet<String>,
+    /// Logs whose followers may truncate a batch with a damaged header.
+    pub forged: BTreeSet<String>,
     /// How often a broker was fenced.
     pub fencings: usize,
 }
@@ -110,8 +112,7 @@ impl History {
                 assert!(order.is_sorted(), "{name} on {id}: {it:?}");
                 // A log with a hole takes its high watermark from a checkpoint, and may yet be cut.
                 let is_excused = replica.needs_repair()
-                    || !self.wrong_epochs.is_empty()
-                        && self.wrong_epochs.contains(&name.to_string());
+                    || !self.forged.is_empty() && self.forged.contains(&name.to_string());
                 let committed = self.committed.entry((topic.id, number)).or_default();
                 if !is_excused {
                     *committed = it.high_watermark.max(*committed);
@@ -182,17 +183,10 @@ fn check_change(before: &ClusterImage, after: &ClusterImage, delta: &ClusterDelt
     }
 }
 
-/// True if a replica of a coordinator's partition has records above its high watermark.
-pub fn has_uncommitted_internal_records(nodes: &[Arc<BrokerParts>]) -> bool {
-    nodes.iter().any(|node| {
-        let image = node.controller.image();
-        let mut internal = image.topics.iter().filter(|(name, _)| name.starts_with("__"));
-        internal.any(|(name, topic)| {
-            let numbers = (0..).take(topic.partitions.len());
-            let replicas = numbers.filter_map(|number| node.partitions.get(name, number).ok());
-            replicas.map(|replica| replica.offsets()).any(|it| it.high_watermark < it.log_end)
-        })
-    })
+/// True if a replica has records above its high watermark.
+pub fn has_uncommitted_records(nodes: &[Arc<BrokerParts>]) -> bool {
+    let mut replicas = nodes.iter().flat_map(|node| node.partitions.online());
+    replicas.any(|replica| replica.offsets().high_watermark < replica.offsets().log_end)
 }
 
 /// When nothing happens any more, the assigned brokers have equal replicas, and others have none.

@@ -47,7 +47,7 @@ use self::copies::Committed;
 use self::damage::Flips;
 use self::deployment::Deployment;
 use self::host::{Host, Planted, Process, Timeline};
-use self::invariants::{History, compare_replicas, has_uncommitted_internal_records};
+use self::invariants::{History, compare_replicas, has_uncommitted_records};
 use self::network::{CLIENTS, Message, Network};
 use super::clients::Surroundings;
 use super::connection::Connection;
@@ -350,6 +350,7 @@ impl World {
         self.expect_repairs();
         self.flips.lock().trust_indexes();
         self.expect_no_failure();
+        self.wait_for_commits();
         let (connection, around) = (self.connection(), self.around.clone());
         self.finish("all records are read", async move {
             for place in places() {
@@ -361,14 +362,15 @@ impl World {
         self.compare_nodes();
     }
 
-    fn compare_nodes(&mut self) {
+    /// Even without clients, records can be on their way: those that show that the controller lives,
+    /// and those of a coordinator whose groups or transactions expire. After a restart, a replica also
+    /// needs a moment to learn what was committed. Returns all nodes.
+    fn wait_for_commits(&mut self) -> Vec<Arc<BrokerParts>> {
         let parts: Vec<_> =
             self.hosts.iter().map(|host| host.process.as_ref().unwrap().parts.clone()).collect();
-        // Even without clients, records can be on their way: those that show that the controller
-        // lives, and those of a coordinator whose groups or transactions expire.
         let offsets = || parts.iter().map(|parts| parts.controller.image().offset);
         let end = self.now + Duration::from_secs(10);
-        while offsets().min() != offsets().max() || has_uncommitted_internal_records(&parts) {
+        while offsets().min() != offsets().max() || has_uncommitted_records(&parts) {
             self.step();
             let offsets = || offsets().collect::<Vec<_>>();
             assert!(
@@ -377,6 +379,11 @@ impl World {
                 offsets()
             );
         }
+        parts
+    }
+
+    fn compare_nodes(&mut self) {
+        let parts = self.wait_for_commits();
         let image = parts[0].controller.image();
         let topics = self.topics.lock();
         for name in &topics.created {

@@ -123,6 +123,7 @@ impl World {
     fn remove_log_dir(&mut self, id: i32) {
         let dir = self.deployment.node_mut(id).log_dirs.pop().unwrap();
         self.note(format!("{id} loses {dir}"));
+        self.flips.lock().forget_under(id, Path::new(&dir));
         self.history.may_have_lost_records(id);
     }
 

@@ -184,6 +184,39 @@ fn retention_does_not_believe_a_time_index() {
 }
 
 #[test]
+fn a_wrong_log_start_on_one_replica_deletes_nothing() {
+    let mut world = filled(&ALL);
+    for id in ALL {
+        let replica = world.parts(id).partitions.get(TOPIC, 0).unwrap();
+        replica.with_log(&mut |log| log.delete_records_before(Offset(12)).unwrap());
+    }
+    [3, 2, 1].into_iter().for_each(|id| world.stop_and_wait(id));
+    let wrong = format!("0\n1\n{TOPIC} 0 52\n").into_bytes();
+    world.host(1).disk.tamper("/data/log-start-offset-checkpoint".as_ref(), |it| *it = wrong);
+    ALL.into_iter().for_each(|id| world.start(id));
+    world.run(Duration::from_secs(10));
+    let start = |id| world.parts(id).partitions.get(TOPIC, 0).unwrap().offsets().log_start.0;
+    assert_eq!((ALL.map(start), world.copied(0).isr.len()), ([12; 3], 3));
+    assert_eq!(world.damage_found(1), 1);
+}
+
+/// The invariants fail if a replica truncates what was committed.
+#[test]
+fn wrong_leader_epochs_truncate_no_replica() {
+    for damaged in [1, 2] {
+        let mut world = filled(&[1, 2]);
+        [2, 1].into_iter().for_each(|id| world.stop_and_wait(id));
+        let path = format!("/data/{TOPIC}-0/leader-epoch-checkpoint");
+        let wrong = b"0\n2\n0 0\n1 30\n".to_vec();
+        world.host(damaged).disk.tamper(path.as_ref(), |it| *it = wrong);
+        [1, 2].into_iter().for_each(|id| world.start(id));
+        world.run(Duration::from_secs(1));
+        world.expect_all_readable(10_000);
+        assert_eq!(world.damage_found(damaged), 1);
+    }
+}
+
+#[test]
 fn a_follower_with_a_wrong_clock_keeps_its_log() {
     let mut world = filled(&ALL);
     world.host(2).set_clock_forward(Duration::from_hours(8 * 24));
