@@ -1,4 +1,4 @@
-"""Proxies in front of the brokers restart: no broker is fenced. One that is killed still is, without a timeout."""
+"""Proxies in front of the nodes restart: no broker is fenced. One that is killed still is, without a timeout."""
 
 import argparse
 import contextlib
@@ -65,6 +65,10 @@ def the_proxies_of_the_brokers_restart(site: Site) -> None:
     site.restart(site.of_brokers)
 
 
+def all_proxies_restart(site: Site) -> None:
+    site.restart(site.of_brokers + site.of_controllers)
+
+
 def a_broker_that_ends_with_its_proxies_is_replaced(site: Site) -> None:
     site.settle()
     place = site.cluster.active_controller() % 3
@@ -82,5 +86,5 @@ def options(parser: argparse.ArgumentParser) -> None:
 
 def run(arguments: argparse.Namespace) -> tuple[int, ...]:
     with contextlib.ExitStack() as stack:
-        steps = [the_proxies_of_the_brokers_restart, a_broker_that_ends_with_its_proxies_is_replaced]
+        steps = [the_proxies_of_the_brokers_restart, all_proxies_restart, a_broker_that_ends_with_its_proxies_is_replaced]
         return tuple(run_steps(steps, Site(stack, arguments.binary)))

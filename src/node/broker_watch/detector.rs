@@ -69,16 +69,16 @@ pub enum Contact {
     Isolated,
 }
 
-/// Waits until one of these listeners accepts a connection. Each is tried once.
-pub async fn any_accepts(transport: &dyn Transport, endpoints: &[Endpoint]) {
+/// True as soon as one of these listeners accepts a connection. Each is tried once.
+pub async fn any_accepts(transport: &dyn Transport, endpoints: &[Endpoint]) -> bool {
     let connect = |endpoint: &Endpoint| transport.connect(endpoint.host.to_string(), endpoint.port);
     let mut attempts: JoinSet<_> = endpoints.iter().map(connect).collect();
     while let Some(attempt) = attempts.join_next().await {
         if matches!(attempt, Ok(Ok(_))) {
-            return;
+            return true;
         }
     }
-    pending().await
+    false
 }
 
 /// True if all of these listeners are on the computer from which `peer` has connected.

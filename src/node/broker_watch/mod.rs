@@ -162,13 +162,14 @@ impl Watcher {
 
     /// A standby has no connections of the broker that could end, so its alarm may be about a proxy.
     /// It holds if the broker neither connects nor listens after the takeover. The last active
-    /// controller gets no time for that if the quorum has noticed its end, too.
+    /// controller gets no time to connect if the quorum has noticed its end, too.
     async fn is_confirmed(&self, id: BrokerId, epoch: i64, endpoints: &[Endpoint]) -> bool {
         let search = SEARCH.saturating_sub(self.active_for().unwrap_or_default());
-        if !search.is_zero()
-            && !self.has_left_quorum(id)
-            && within(search, any_accepts(&*self.transport, endpoints)).await.is_some()
-        {
+        let is_alive = async {
+            any_accepts(&*self.transport, endpoints).await
+                || !self.has_left_quorum(id) && pending().await
+        };
+        if !search.is_zero() && within(search, is_alive).await == Some(true) {
             return false;
         }
         matches!(self.contact(id, epoch, Duration::ZERO), Contact::Ended { .. })

@@ -34,6 +34,20 @@ fn a_controller_that_loses_all_connections_fences_nobody() {
     }
 }
 
+/// The others elect a new controller, which remembers that the old one has refused connections.
+#[test]
+fn a_controller_whose_proxy_returns_last_is_not_fenced() {
+    let mut world = World::healthy(0, NODES);
+    let (old, now) = (world.controller(), world.now);
+    for id in 1..=NODES {
+        world.restart_proxy(id, BROKER_PORT, now + SECOND);
+        world.restart_proxy(id, CONTROLLER_PORT, now + if id == old { 3 * SECOND } else { SECOND });
+    }
+    world.run(8 * SECOND);
+    assert_ne!(world.controller(), old);
+    assert_eq!(world.history.fencings, 0);
+}
+
 /// As a standby, it had no connections of the brokers that could contradict the refusals.
 #[test]
 fn a_new_controller_does_not_fence_brokers_for_their_proxies() {
