@@ -16,7 +16,7 @@ use tokio::sync::{mpsc, oneshot};
 use tracing::{error, info, warn};
 
 use super::control::{Control, control_batch};
-use super::damage::{end_repair, sound_prefix};
+use super::damage::{begin_repair, end_repair, sound_prefix};
 use super::metadata_log::learn_control;
 use super::node::{
     Body, CallId, ElectionState, Event, Fault, Found, Moment, Output, Position, Request, Response,
@@ -309,6 +309,11 @@ impl Driver {
     fn carry_out(&mut self, output: Output, data: &Bytes) -> Result<(), DriveError> {
         match output {
             Output::Persist(election) => Ok(self.persist(&election)?),
+            Output::BeginRepair(former) => {
+                let Shared { options, dir, .. } = &*self.shared;
+                let noted = begin_repair(&**options.files.disk(), dir, former);
+                Ok(noted.map_err(|source| self.sync_error(source))?)
+            }
             Output::Send(to, call, request) => {
                 if let Request::Fetch(fetch) = &request
                     && fetch.offset > self.synced

@@ -28,7 +28,7 @@ impl Raft {
         let State { node, membership, problems, .. } = &*state;
         if node.is_repairing() {
             return format!(
-                "this node has lost metadata to damage, and must fetch them from a leader. \
+                "this node has lost metadata, and must fetch them from a leader. \
                  {WITHOUT_LEADER}"
             );
         }

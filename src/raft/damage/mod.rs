@@ -23,7 +23,7 @@ use std::path::{Path, PathBuf};
 
 pub(super) use self::running::{Suspicion, sound_prefix};
 use self::segments::{Gap, Place, Survey};
-pub(super) use self::set_aside::{end_repair, repair_in_progress};
+pub(super) use self::set_aside::{begin_repair, end_repair, repair_in_progress};
 use super::metadata_log::{MetadataLogOptions, OpenError, newest_snapshot};
 use super::node::{ElectionState, Position};
 use super::snapshot_file::{SnapshotError, read_snapshot};

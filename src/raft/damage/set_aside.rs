@@ -29,10 +29,7 @@ impl Examination {
         self.report();
         let dir = &self.dir;
         if let Some(loss) = self.loss {
-            let (epoch, end) = loss.former;
-            let marker = dir.join(format!("{:020}-{:010}{REPAIR}", end.0, epoch.0));
-            disk.open(&marker, Open::Create)?.sync()?;
-            disk.sync_dir(dir)?;
+            begin_repair(disk, dir, loss.former)?;
             SyncMark::find(&disk.list(dir)?).lower(disk, dir, Offset::ZERO)?;
             loss.place.map_or(Ok(()), |place| cut_end(disk, dir, place))?;
         }
@@ -59,6 +56,17 @@ impl Examination {
             ),
         }
     }
+}
+
+/// Notes durably that the node lacks records of a log that ended at this position.
+pub(in crate::raft) fn begin_repair(
+    disk: &dyn Disk,
+    dir: &Path,
+    (epoch, end): Position,
+) -> io::Result<()> {
+    let marker = dir.join(format!("{:020}-{:010}{REPAIR}", end.0, epoch.0));
+    disk.open(&marker, Open::Create)?.sync()?;
+    disk.sync_dir(dir)
 }
 
 /// Where the log ended before it was cut, if it has not caught up since.

@@ -175,6 +175,7 @@ impl Node {
         };
         let granted = may_vote && granted;
         if granted && self.voted.is_none() {
+            self.remember_lost_records((last_epoch, log_end), turn);
             self.voted = Some(candidate);
             self.persist(turn);
             if let Role::Unattached { deadline } = &mut self.role {

@@ -149,6 +149,9 @@ pub enum Event {
 pub enum Output {
     /// Write this to disk before executing the following actions.
     Persist(ElectionState),
+    /// The same for the position that [`Event::Damaged`] must name at each start, until the node has
+    /// caught up.
+    BeginRepair(Position),
     /// Send a request. Its result is [`Event::Response`] or [`Event::Lost`].
     Send(BrokerId, CallId, Request),
     /// Answer a request.

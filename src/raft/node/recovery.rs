@@ -8,12 +8,13 @@
 //! - for an empty log while it knows of no other: the quorum is new.
 //!
 //! It stores no election state before it has caught up or voted, so a restart does not end this.
+//! After a vote for a longer log it counts as damaged (`repair.rs`), since that leader may end, too.
 //! The part of the log that it has fetched by then can end at a time with fewer voters, even with
 //! this node as the only one. So it also waits for as many others as its settings name.
 
 use std::collections::BTreeMap;
 
-use super::{LogView, Node, Position, VoteRequest};
+use super::{LogView, Node, Output, Position, Turn, VoteRequest};
 use crate::types::{BrokerId, LeaderEpoch, Offset};
 
 /// Maximum number of candidates whose logs are remembered; more than any quorum has voters.
@@ -55,6 +56,14 @@ impl Node {
         position.1 >= self.leaders_high_watermark
             && recovery.positions.values().all(|other| position >= *other)
             && (position.1 == Offset::ZERO || recovery.knows_all(self.me.id, log))
+    }
+
+    /// Before a vote for the log at `best`, which has all that this node may have confirmed and lost.
+    pub(super) fn remember_lost_records(&mut self, best: Position, turn: &mut Turn<'_>) {
+        if self.recovery.is_some() && best > (turn.log.last_epoch(), turn.log.end()) {
+            self.begin_repair(best);
+            turn.out.push(Output::BeginRepair(best));
+        }
     }
 
     /// Whether this node may vote for itself. An epoch above 0 shows that the quorum is not new.

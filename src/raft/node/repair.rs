@@ -21,8 +21,7 @@ pub(super) struct Repair {
 impl Node {
     /// The log ended at `former` before it was cut.
     pub(super) fn damaged(&mut self, former: Position, turn: &mut Turn<'_>) {
-        let former = self.repair.map_or(former, |repair| repair.former.max(former));
-        self.repair = Some(Repair { former, target: Offset::NONE });
+        self.begin_repair(former);
         let role = match self.role {
             Role::Leader(_) => return self.resign(turn),
             Role::Resigned { .. } => return,
@@ -30,6 +29,11 @@ impl Node {
             _ => Role::Unattached { deadline: turn.election_deadline(&self.timeouts) },
         };
         self.enter(role, turn);
+    }
+
+    pub(super) fn begin_repair(&mut self, former: Position) {
+        let former = self.repair.map_or(former, |repair| repair.former.max(former));
+        self.repair = Some(Repair { former, target: Offset::NONE });
     }
 
     /// True from damage until this node has caught up with a leader.

@@ -325,6 +325,9 @@ fn a_voter_that_has_lost_its_log_votes_only_for_the_best_of_all_others() {
     assert_eq!(grants(vote(3, 2, 1, 9, true)), (true, false));
     assert_eq!(grants(vote(2, 2, 1, 5, true)), (false, false));
     assert_eq!(grants(vote(3, 3, 1, 9, false)), (true, true));
+    // Node 3 ends before this node has fetched anything.
+    assert_eq!(grants(vote(2, 3, 1, 5, true)), (false, false));
+    assert_eq!(grants(vote(2, 4, 1, 5, false)), (false, true));
 }
 
 #[test]

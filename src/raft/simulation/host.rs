@@ -7,8 +7,8 @@ use super::log::{Entry, SimulatedLog, Snapshot, Value};
 use super::{Message, Planted};
 use crate::protocol::ErrorCode;
 use crate::raft::node::{
-    Body, ElectionState, Event, Found, LogView, Moment, Node, Output, Response, Role, Ticket,
-    Timeouts,
+    Body, ElectionState, Event, Found, LogView, Moment, Node, Output, Position, Response, Role,
+    Ticket, Timeouts,
 };
 use crate::raft::quorum::majority_end;
 use crate::raft::{ReplicaKey, Voter, VoterSet};
@@ -48,6 +48,7 @@ pub struct Host {
     /// Prints each event with its results.
     pub is_traced: bool,
     stored: ElectionState,
+    repair: Option<Position>,
     owed: BTreeMap<Ticket, Return>,
     next_ticket: Ticket,
 }
@@ -73,6 +74,7 @@ impl Host {
             may_crash: true,
             is_traced: false,
             stored: ElectionState::NONE,
+            repair: None,
             owed: BTreeMap::new(),
             next_ticket: 0,
         }
@@ -143,7 +145,11 @@ impl Host {
         let Some(node) = &mut self.node else { return done };
         let at = Moment { now, random: dice.next_u64() };
         let shown = self.is_traced.then(|| format!("{event:?}"));
-        let outputs = node.step(at, event, &self.log);
+        // The first event after a start.
+        let damage = self.repair.filter(|_| !node.is_repairing()).map(Event::Damaged);
+        let events = damage.into_iter().chain([event]);
+        let outputs: Vec<_> = events.flat_map(|event| node.step(at, event, &self.log)).collect();
+        self.repair.take_if(|_| !node.is_repairing());
         if let Some(event) = shown.filter(|event| event != "Tick" || !outputs.is_empty()) {
             eprintln!("{now:?} {}: {event} => {outputs:?}", self.key.id);
         }
@@ -174,6 +180,10 @@ impl Host {
                     self.stored = state.clone();
                 }
                 done.stored = Some(state);
+                return true;
+            }
+            Output::BeginRepair(former) => {
+                self.repair = Some(former);
                 return true;
             }
             Output::Send(to, call, request) => {
