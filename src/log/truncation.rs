@@ -282,7 +282,7 @@ impl Log {
         self.producers.reload(self.log_start, end, self.clock.wall())?;
         if !none && self.producers.end() < end {
             let from = self.producers.end();
-            let first = self.closed.range(..=from).next_back().map_or(from, |(base, _)| *base);
+            let first = self.base_for(from);
             let closed = self.closed.range(first..).map(|(_, segment)| &**segment);
             for segment in closed.chain([&self.active]) {
                 replay_segment(segment, &mut self.producers, end)?;

@@ -312,6 +312,19 @@ fn a_last_batch_after_a_gap_needs_a_checkpoint_even_in_a_compacted_log() {
 }
 
 #[test]
+fn a_truncation_takes_no_producer_state_from_before_its_snapshot() {
+    let bench = Bench::new(LogConfig::default());
+    let (mut log, _) = bench.open();
+    append(&mut log, produced(5, 0, 0, &["a"])).unwrap();
+    log.roll_to(Offset(1)).unwrap();
+    (1..3).for_each(|sequence| drop(append(&mut log, produced(5, 0, sequence, &["a"])).unwrap()));
+    // The first batch claims 17 offsets.
+    bench.disk.tamper(&files(&bench, ".log")[0].0, |bytes| bytes[26] ^= 0x10);
+    log.truncate_to(Offset(2)).unwrap();
+    assert_eq!(log.producers().iter().next().unwrap().1.last_sequence(), 1);
+}
+
+#[test]
 fn an_index_without_its_segment_shows_a_gap_among_compacted_ones() {
     let bench = written(1);
     let (sound, segments) = (all_batches(&bench), files(&bench, ".log"));
