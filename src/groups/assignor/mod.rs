@@ -1,6 +1,8 @@
 //! Server-side assignors: which member of a consumer group gets which partition. `[P]`
 
 mod assignment;
+#[cfg(test)]
+pub(crate) mod histories;
 mod range;
 #[cfg(test)]
 mod tests;

@@ -2,15 +2,13 @@
 
 use std::collections::BTreeSet;
 
+use indexmap::IndexSet;
 use proptest::collection::{btree_set, vec};
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 
+use super::histories::{Group, Shape, Target, score, to_assignment, to_target, topic_id};
 use super::*;
-
-fn topic_id(topic: usize) -> Uuid {
-    Uuid::from_u128(topic as u128 + 1)
-}
 
 /// A group with one member for each entry of `members`, which names its subscription.
 fn group(partitions: &[i32], subscriptions: Vec<Vec<usize>>, members: &[usize]) -> GroupSpec {
@@ -154,9 +152,47 @@ fn uniform_balances_a_thousand_different_subscriptions() {
     let newcomer = group.members.pop().unwrap();
     reassign(Assignor::Uniform, &mut group);
     group.members.push(newcomer);
-    assert!(reassign(Assignor::Uniform, &mut group) <= 20);
+    // The newcomer gets ten, and each of those that gave one is refilled by way of a third member.
+    assert!(reassign(Assignor::Uniform, &mut group) <= 30);
+    assert!(group.members.iter().filter(|member| member.target.len() != 10).count() <= 2);
+    assert_eq!(reassign(Assignor::Uniform, &mut group), 0);
     assert_each_partition_has_one_subscriber(&group);
     assert_no_move_helps(&group);
+}
+
+fn assign_in_history(assignor: Assignor, history: &Group) -> Vec<Target> {
+    let partitions = Vec::from_iter(history.topics.iter().map(|(partitions, _)| *partitions));
+    let mut subscriptions = IndexSet::new();
+    let members = history.members.iter().map(|it| subscriptions.insert_full(it.topics.clone()).0);
+    let members = Vec::from_iter(members);
+    let mut group = group(&partitions, Vec::from_iter(subscriptions), &members);
+    for (member, known) in group.members.iter_mut().zip(&history.members) {
+        member.target = to_assignment(&known.target);
+    }
+    assignor.assign(&group).iter().map(to_target).collect()
+}
+
+#[test]
+fn uniform_and_range_are_as_good_as_kafkas() {
+    for (assignor, shape, kafka) in [
+        (Assignor::Uniform, Shape::EqualSubscriptions, [828, 828, 14873, 5325, 0, 0]),
+        (Assignor::Uniform, Shape::MixedSubscriptions, [2374, 2374, 10652, 5442, 0, 0]),
+        (Assignor::Range, Shape::EqualSubscriptions, [2509, 2509, 0, 14945, 0, 0]),
+        (Assignor::Range, Shape::MixedSubscriptions, [9413, 9413, 0, 9683, 0, 0]),
+    ] {
+        score(shape, 40, &mut |group| assign_in_history(assignor, group)).assert_within(kafka);
+    }
+}
+
+#[test]
+fn uniform_evens_out_members_that_share_no_topic() {
+    let mut group = group(&[4, 2], vec![vec![0], vec![0, 1], vec![1]], &[0, 1, 2]);
+    let had = [vec![(0, 0), (0, 1), (0, 2)], vec![(0, 3), (1, 0)], vec![(1, 1)]];
+    for (member, had) in group.members.iter_mut().zip(had) {
+        member.target = had.into_iter().map(|(topic, index)| (topic_id(topic), index)).collect();
+    }
+    assert_eq!(reassign(Assignor::Uniform, &mut group), 2);
+    assert!(group.members.iter().all(|member| member.target.len() == 2));
 }
 
 #[test]

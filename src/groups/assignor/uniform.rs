@@ -3,16 +3,18 @@
 //! Members keep the partitions that they may keep. The others go to the subscribers that have the
 //! fewest. Then partitions move, one at a time, to a subscriber that has at least two fewer than
 //! their owner. With equal subscriptions this gives an even assignment with the fewest moves.
+//! With different ones, a partition can also move by way of a third member.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
+use std::iter;
 
 use indexmap::IndexMap;
 
 use super::{Assignment, GroupSpec};
 
 /// Bounds the work for subscriptions that overlap in long chains, which even out slowly. Equal
-/// subscriptions need one pass.
+/// subscriptions need one pass for each gap.
 const MAX_PASSES: usize = 32;
 
 /// A partition's index, and then its topic as an index into [`GroupSpec::topics`]. In this order a
@@ -39,9 +41,12 @@ pub fn assign(group: &GroupSpec) -> Vec<Assignment> {
     for pool in &mut pools {
         pool.fill(&mut loads);
     }
-    for _ in 0..MAX_PASSES {
-        let moves: usize = pools.iter_mut().map(|pool| pool.balance(&mut loads)).sum();
-        if moves == 0 {
+    // The widest gaps close first. Otherwise one pool hands out what the next one takes back.
+    let widest = loads.iter().max().zip(loads.iter().min()).map_or(0, |(most, least)| most - least);
+    let gaps = iter::successors(Some(widest / 2), |gap| Some(gap / 2)).take_while(|gap| *gap > 1);
+    for gap in gaps.chain([1; MAX_PASSES]) {
+        let moves: usize = pools.iter_mut().map(|pool| pool.balance(&mut loads, gap)).sum();
+        if moves == 0 && gap == 1 && !relay(&mut pools, &mut loads) {
             break;
         }
     }
@@ -51,6 +56,41 @@ pub fn assign(group: &GroupSpec) -> Vec<Assignment> {
         assignments[member].extend(partitions);
     }
     assignments.into_iter().map(Assignment::from).collect()
+}
+
+/// Evens out members that share no pool: one between them takes a partition from the first and gives
+/// another to the second. Returns whether any has moved.
+fn relay(pools: &mut [Pool], loads: &mut [usize]) -> bool {
+    // For each pool its least loaded subscribers, and for each member a pool in which it can give.
+    let mut lightest = Vec::new();
+    let mut outlets = vec![None; loads.len()];
+    for (at, pool) in pools.iter().enumerate() {
+        let least = pool.subscribers.iter().map(|member| loads[*member]).min().unwrap_or_default();
+        lightest.push(Vec::from_iter(
+            pool.subscribers.iter().copied().filter(|it| loads[*it] == least),
+        ));
+        pool.holders().filter(|it| loads[*it] > least).for_each(|it| outlets[it] = Some(at));
+    }
+    let mut has_moved = false;
+    for at in 0..pools.len() {
+        let mut givers = Vec::from_iter(pools[at].holders());
+        for middle in lightest[at].clone() {
+            let load = loads[middle];
+            let Some(outlet) = outlets[middle].filter(|outlet| *outlet != at) else { continue };
+            while givers.pop_if(|it| loads[*it] <= load).is_some() {}
+            while lightest[outlet].pop_if(|it| loads[*it] >= load).is_some() {}
+            if let Some(&taker) = lightest[outlet].last()
+                && let Some(giver) = givers.pop()
+                && pools[outlet].pass(middle, taker)
+            {
+                pools[at].pass(giver, middle);
+                loads[giver] -= 1;
+                loads[taker] += 1;
+                has_moved = true;
+            }
+        }
+    }
+    has_moved
 }
 
 /// The pools of a group, with what remains valid of the previous assignment.
@@ -108,6 +148,17 @@ impl Pool {
         self.subscribers.iter().map(|member| Reverse((loads[*member], *member))).collect()
     }
 
+    fn holders(&self) -> impl Iterator<Item = usize> {
+        self.held.iter().filter(|(_, held)| !held.is_empty()).map(|(member, _)| *member)
+    }
+
+    /// Moves a partition, and returns whether the giver had one.
+    fn pass(&mut self, giver: usize, taker: usize) -> bool {
+        let Some(partition) = self.held.get_mut(&giver).and_then(Vec::pop) else { return false };
+        self.held.entry(taker).or_default().push(partition);
+        true
+    }
+
     fn fill(&mut self, loads: &mut [usize]) {
         if self.unassigned.is_empty() {
             return;
@@ -122,13 +173,13 @@ impl Pool {
         }
     }
 
-    /// Moves partitions until no move within this pool helps, and returns their number.
-    fn balance(&mut self, loads: &mut [usize]) -> usize {
+    /// Moves partitions to subscribers that have more than `gap` fewer, and returns their number.
+    fn balance(&mut self, loads: &mut [usize], gap: usize) -> usize {
         let least = self.subscribers.iter().map(|member| loads[*member]).min().unwrap_or_default();
         let mut givers: BinaryHeap<(usize, usize)> = self
             .held
             .iter()
-            .filter(|(member, held)| !held.is_empty() && loads[**member] > least + 1)
+            .filter(|(member, held)| !held.is_empty() && loads[**member] > least + gap)
             .map(|(member, _)| (loads[*member], *member))
             .collect();
         if givers.is_empty() {
@@ -142,11 +193,12 @@ impl Pool {
             && let Some(mut top) = takers.peek_mut()
         {
             let Reverse((least, taker)) = &mut *top;
-            if most <= *least + 1 {
+            if most <= *least + gap {
                 break;
             }
-            let Some(partition) = self.held.get_mut(&giver).and_then(Vec::pop) else { continue };
-            self.held.entry(*taker).or_default().push(partition);
+            if !self.pass(giver, *taker) {
+                continue;
+            }
             *least += 1;
             (loads[*taker], loads[giver]) = (*least, most - 1);
             givers.push((most - 1, giver));
