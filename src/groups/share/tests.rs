@@ -15,6 +15,7 @@ use super::assignor::Spec;
 use super::state::{Operation, SharePartitionKey, StateStore, StateSummary};
 use super::{Heartbeat, ShareGroup, StateChange};
 use crate::assignor::Assignment;
+use crate::assignor::histories::{self, Group, Shape, Target, to_assignment, to_target, topic_id};
 use crate::{Client, Context, Entry, Error, Job, ModernGroup, Outcome, Settings, Topic, Topics};
 
 struct World {
@@ -322,22 +323,52 @@ proptest! {
     }
 
     #[test]
-    fn the_assignor_is_balanced_and_sticky(sizes in prop::collection::vec((1..25_usize, 1..25), 1..5)) {
-        let mut targets: Vec<Assignment> = Vec::new();
-        for (members, partitions) in sizes {
-            let assign = |previous: &[Assignment]| Spec {
-                topics: [("t".into(), (TopicId::nil(), (0..partitions).collect()))].into(),
-                members: previous.iter().map(|it| (["t".into()].into(), it.clone())).collect(),
-            }.assign();
-            targets.resize(members, Assignment::default());
-            targets = assign(&targets);
-            let sizes: BTreeSet<_> = targets.iter().map(Assignment::len).collect();
-            prop_assert!(sizes.first() > Some(&0) && sizes.last().unwrap() - sizes.first().unwrap() <= 1);
-            for index in 0..partitions {
-                let sharing = targets.iter().filter(|it| it.contains(TopicId::nil(), index)).count();
-                prop_assert_eq!(sharing, members.div_ceil(usize::try_from(partitions).unwrap()));
+    fn the_assignor_is_balanced_and_sticky(
+        sizes in prop::collection::vec((1..25_usize, prop::collection::vec(0..9, 1..4)), 1..5),
+    ) {
+        let mut group = Group::default();
+        for (members, mut partitions) in sizes {
+            partitions[0] += 1;
+            group.topics = partitions.iter().map(|count| (*count, false)).collect();
+            group.members.resize(members, histories::Member::default());
+            group.members.iter_mut().for_each(|it| it.topics = (0..partitions.len()).collect());
+            let targets = assign_in_history(&group);
+            let is_even = |counts: BTreeSet<usize>| counts.last().unwrap() - counts.first().unwrap() <= 1;
+            prop_assert!(is_even(targets.iter().map(|[it, _]| it.len()).collect()));
+            let sharing = members.div_ceil(usize::try_from(partitions.iter().sum::<i32>()).unwrap());
+            for (topic, count) in partitions.into_iter().enumerate() {
+                let counts = targets.iter().map(|[it, _]| it.range((topic, 0)..(topic + 1, 0)).count());
+                prop_assert!(is_even(counts.collect()));
+                for index in 0..count {
+                    let holders = targets.iter().filter(|[it, _]| it.contains(&(topic, index)));
+                    prop_assert_eq!(holders.count(), sharing);
+                }
             }
-            prop_assert_eq!(&assign(&targets), &targets);
+            group.members.iter_mut().zip(&targets).for_each(|(it, new)| it.target = new.clone());
+            prop_assert_eq!(assign_in_history(&group), targets);
         }
+    }
+}
+
+fn assign_in_history(group: &Group) -> Vec<Target> {
+    let name = |topic: &usize| Arc::from(topic.to_string());
+    let topics = group.members.iter().flat_map(|member| &member.topics);
+    let topics = topics.map(|it| (name(it), (topic_id(*it), (0..group.topics[*it].0).collect())));
+    let members = group.members.iter();
+    let members =
+        members.map(|it| (it.topics.iter().map(name).collect(), to_assignment(&it.target)));
+    let spec = Spec { topics: topics.collect(), members: members.collect() };
+    spec.assign().iter().map(to_target).collect()
+}
+
+#[test]
+fn the_assignor_spreads_each_topic_and_is_as_good_as_kafkas() {
+    for (shape, kafka) in [
+        (Shape::EqualSubscriptions, [829, 829, 9174, 5573, 0, 0]),
+        (Shape::MixedSubscriptions, [9175, 9175, 131, 4745, 0, 0]),
+    ] {
+        let score = histories::score(shape, 40, &mut assign_in_history);
+        score.assert_within(kafka);
+        assert_eq!(score.clumps, 0);
     }
 }
