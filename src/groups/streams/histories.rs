@@ -12,9 +12,10 @@ use proptest::test_runner::RngSeed;
 use super::assignor::{Candidate, assign};
 use super::configuration::TaskCount;
 use super::member::Member;
-use super::tasks::{Role, Tasks};
+use super::tasks::{Role, TaskId, Tasks};
 use super::testing::*;
 use crate::ModernGroup;
+use crate::assignor::histories::{Group, History, Parts, Shape, Target, score};
 
 const THREADS: usize = 6;
 const PROCESSES: usize = 3;
@@ -196,6 +197,63 @@ fn active(tasks: &Tasks) -> BTreeSet<(&str, i32)> {
     active.map(|(task, _)| (&*task.subtopology, task.partition)).collect()
 }
 
+fn assign_in_history(group: &Group) -> Vec<Target> {
+    const ROLES: [Role; 2] = [Role::Active, Role::Standby];
+    let ids: Vec<Arc<str>> = (0..group.topics.len()).map(|it| it.to_string().into()).collect();
+    let task =
+        |(subtopology, partition): &(usize, i32)| TaskId::new(&ids[*subtopology], *partition);
+    let members = group.members.iter().map(|known| {
+        let mut member = Member::new(known.id.as_str().into());
+        Arc::make_mut(&mut member.profile).process = known.process.to_string().into();
+        let roles = known.target.iter().zip(ROLES);
+        let tasks = roles.flat_map(|(all, role)| all.iter().map(move |it| (task(it), role.into())));
+        member.progress.assigned = Arc::new(Tasks(tasks.collect()));
+        (member, Some(Arc::new(known.on_disk.iter().map(|it| (task(it), 100)).collect())))
+    });
+    let counts = group.topics.iter().map(|&(count, is_stateful)| TaskCount { count, is_stateful });
+    let parts = ids.iter().cloned().zip(counts).collect();
+    let with_role = |tasks: &Tasks, role| {
+        let tasks = tasks.0.iter().filter(|(_, grant)| grant.role == role);
+        tasks.map(|(task, _)| (task.subtopology.parse().unwrap(), task.partition)).collect()
+    };
+    let targets = assign(&Vec::from_iter(members), &parts, group.standbys);
+    targets.iter().map(|tasks| ROLES.map(|role| with_role(tasks, role))).collect()
+}
+
+#[test]
+fn the_tasks_of_a_process_that_leaves_go_to_their_standbys() {
+    let mut cold = 0;
+    for (processes, threads) in [(4, 1), (4, 2), (6, 1), (6, 2)] {
+        for standbys in [1, 2] {
+            let group = Group { topics: vec![(12, true); 3], standbys, members: Vec::new() };
+            let mut assign = assign_in_history;
+            let mut history = History::new(1, group, &mut assign);
+            (0..processes).for_each(|it| history.join(it, threads, &[0, 1, 2], &Parts::new()));
+            history.leave(0);
+            cold += history.score.cold_takeovers;
+        }
+    }
+    // Of 62 tasks. Kafka has 13.
+    assert!(cold <= 4, "{cold}");
+}
+
+#[test]
+fn the_assignor_is_as_good_as_kafkas() {
+    for (standbys, threads, mut kafka) in [
+        (0, 4, [1003, 1003, 5495, 5413, 2206, 6716]),
+        (1, 1, [881, 1157, 5153, 5550, 271, 11780]),
+        (1, 4, [1026, 2085, 5485, 5419, 281, 11538]),
+        (2, 1, [881, 2867, 4989, 5550, 139, 14892]),
+        (2, 4, [1028, 4544, 5557, 5419, 168, 15117]),
+    ] {
+        // Chance moves these two by a percent either way: which process had the stateful tasks
+        // decides about takeovers without standbys, and most restores are forced.
+        kafka[4..].iter_mut().for_each(|bound| *bound += *bound / 50);
+        score(Shape::Streams { standbys, threads }, 40, &mut assign_in_history)
+            .assert_within(kafka);
+    }
+}
+
 fn any_subtopology() -> impl Strategy<Value = Subtopology> {
     let names = |names: &'static [&'static str]| vec(prop::sample::select(names), 0..3);
     let inputs = names(&["x", "y", "r1", "r2", "r3"]);
@@ -260,7 +318,7 @@ proptest! {
         let moved = old.iter().zip(&new).map(|(old, new)| (&active(old) - &active(new)).len());
         prop_assert_eq!(moved.sum::<usize>(), each);
         let again = assign(&candidates(&processes, &new), &parts, standbys);
-        prop_assert!(again.iter().map(active).eq(new.iter().map(active)));
+        prop_assert_eq!(again, new);
     }
 
     #[test]
