@@ -51,6 +51,8 @@ pub struct Findings {
     pub end: Offset,
     /// Records are missing within the segment, as after compaction.
     is_sparse: bool,
+    /// Several batches agree on other epochs than the log has, so its file is wrong.
+    has_wrong_epochs: bool,
     largest: Option<TimestampOffset>,
 }
 
@@ -90,6 +92,7 @@ struct Reading {
     epoch: LeaderEpoch,
     /// The first batch with another epoch than the log has for it.
     other_epoch: Option<DamagedRange>,
+    has_more_other_epochs: bool,
     has_ordered_epochs: bool,
 }
 
@@ -151,6 +154,7 @@ impl SegmentCheck {
             next: base,
             epoch: LeaderEpoch::NONE,
             other_epoch: None,
+            has_more_other_epochs: false,
             has_ordered_epochs: true,
         }))
     }
@@ -195,6 +199,7 @@ impl SegmentCheck {
         }
         if let Some(range) = reading.other_epoch.clone().filter(|_| reading.has_ordered_epochs) {
             findings.damage.insert(0, Damage::new(DamageKind::Epoch, base, range));
+            findings.has_wrong_epochs = reading.has_more_other_epochs;
         }
         let has_largest = is_active || reading.indexed == reading.largest.timestamp;
         let right = [
@@ -232,6 +237,7 @@ impl Reading {
             header.magic == MAGIC_V2 && header.leader_epoch >= self.epoch.max(LeaderEpoch(0));
         if epochs.epoch_for_offset(first).is_some_and(|epoch| epoch != header.leader_epoch) {
             let bytes = batch.position..batch.position + header.total_len as u64;
+            self.has_more_other_epochs = self.other_epoch.is_some();
             self.other_epoch.get_or_insert(DamagedRange { bytes, offsets: first..last + 1 });
         }
         (self.next, self.epoch) = (last + 1, header.leader_epoch);
@@ -292,6 +298,13 @@ impl Log {
         if !self.is_current(check) {
             return Ok(());
         }
+        // Another check may have corrected the epochs meanwhile.
+        let epochs = (&check.around.epochs, self.epochs());
+        findings.damage.retain(|it| {
+            let at = it.offsets.start;
+            it.kind != DamageKind::Epoch
+                || epochs.0.epoch_for_offset(at) == epochs.1.epoch_for_offset(at)
+        });
         let Some(segment) = self.segment_mut(base) else { return Ok(()) };
         let is_sparse = segment.trust() == Trust::Sparse;
         findings.damage.retain(|damage| damage.kind != DamageKind::Gap || !is_sparse);
@@ -308,6 +321,9 @@ impl Log {
         });
         for damage in segment.add_damage(findings.damage) {
             self.report(&damage);
+            if damage.kind == DamageKind::Epoch && findings.has_wrong_epochs {
+                self.give_up(&damage)?;
+            }
         }
         if findings.wrong_indexes.is_empty() {
             return Ok(());

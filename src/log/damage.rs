@@ -165,7 +165,9 @@ impl Log {
     ) -> io::Result<Option<Damage>> {
         for offset in offsets.iter().filter(|it| (self.log_start..self.log_end).contains(it)) {
             let Some((segment, _)) = self.segments_from(*offset).next() else { continue };
-            if let Some(known) = segment.damage().iter().find(|it| it.kind == DamageKind::Epoch) {
+            let is_open =
+                |it: &&Damage| it.kind == DamageKind::Epoch && it.offsets.end > self.log_start;
+            if let Some(known) = segment.damage().iter().find(is_open) {
                 return Ok(Some(known.clone()));
             }
             if segment.trust() != Trust::Unchecked {

@@ -110,6 +110,9 @@ impl Log {
         let range = DamagedRange { bytes: segment.size()..segment.size(), offsets: base..end };
         let gap = Damage::new(DamageKind::Gap, segment.base(), range);
         self.report(&gap);
+        if !self.is_loss(&gap) {
+            tracing::error!("Damage in {}: {gap}", self.folder.path.display());
+        }
         self.segment_mut(gap.base).map(|segment| segment.add_damage(vec![gap]));
         Ok(())
     }
@@ -129,7 +132,7 @@ impl Log {
     }
 
     /// Gaps before this offset can come from compaction.
-    pub(super) fn compacted_before(&self) -> Offset {
+    pub fn compacted_before(&self) -> Offset {
         self.gaps.cleaned_to(self.marks.cleaned_to().unwrap_or(Offset::ZERO))
     }
 

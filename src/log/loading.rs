@@ -42,7 +42,7 @@ pub(super) struct Loader {
     pub(super) last_batch: Offset,
     /// See [`Log::confirmed_epoch`].
     pub(super) unconfirmed_epoch: LeaderEpoch,
-    gaps: KnownGaps,
+    pub(super) gaps: KnownGaps,
 }
 
 impl Log {
@@ -109,7 +109,8 @@ impl Loader {
         };
         let mut report = RecoveryReport::default();
         let loaded = if lists(entries, LEADER_EPOCH_CHECKPOINT) {
-            EpochFile::load(&folder)
+            let end = options.recovery_point.filter(|end| options.clean && *end > Offset::ZERO);
+            EpochFile::load(&folder).and_then(|file| file.within(end))
         } else if segments.values().any(|segment| segment.size() > 0) {
             Err(io::Error::new(io::ErrorKind::InvalidData, "leader-epoch-checkpoint is missing"))
         } else {
@@ -334,7 +335,7 @@ fn swapped_range(
 }
 
 /// The segments of which only indexes are left, although no deletion or compaction was under way.
-fn missing_segments(entries: &[Entry], kind: LogKind) -> Vec<Offset> {
+pub(super) fn missing_segments(entries: &[Entry], kind: LogKind) -> Vec<Offset> {
     let files = segment_files(entries);
     if kind != LogKind::Partition || files.keys().any(|file| file.phase == Phase::Swap) {
         return Vec::new();

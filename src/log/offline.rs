@@ -4,15 +4,17 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-use super::check::{SegmentCheck, Surroundings};
+use super::LogKind;
+use super::check::{Findings, SegmentCheck, Surroundings};
 use super::damage::{Damage, DamageKind};
 use super::file_names::{FileKind, Phase, segment_file};
 use super::files::{Folder, OpenFiles};
 use super::gaps::KnownGaps;
-use super::loading::{group_files, segment_files};
+use super::loading::{group_files, missing_segments, segment_files};
 use super::repair::RepairMarker;
 use super::segment::Segment;
 use super::side_files::EpochFile;
+use super::walk::DamagedRange;
 use crate::types::{Offset, Timestamp};
 
 /// What the checkpoints of its directory say about a log.
@@ -44,7 +46,8 @@ pub fn check_folder(
     discards: bool,
 ) -> io::Result<OfflineReport> {
     let folder = Folder::new(files, dir.to_owned());
-    let mut listed = segment_files(&files.disk().list(dir)?);
+    let (disk, entries) = (files.disk(), files.disk().list(dir)?);
+    let mut listed = segment_files(&entries);
     // The next start completes an interrupted compaction, whose originals may be gone already.
     let is_swapping = listed.keys().any(|file| file.phase == Phase::Swap);
     listed.retain(|file, _| file.phase == Phase::Live);
@@ -52,6 +55,7 @@ pub fn check_folder(
     let epochs = EpochFile::load(&folder).map(|file| file.get().clone()).unwrap_or_default();
     let mut report = OfflineReport { segments: found.len(), ..OfflineReport::default() };
     let (mut gaps, mut is_marked) = (KnownGaps::read(&folder)?, false);
+    let missing = missing_segments(&entries, LogKind::Partition);
     for (at, (base, (_, lens))) in found.iter().enumerate() {
         let end = found.get(at + 1).map(|(next, _)| *next);
         let is_unsynced = !known.is_clean && end.is_none_or(|end| known.synced <= end);
@@ -88,6 +92,9 @@ pub fn check_folder(
                 .findings
                 .push(format!("{file}: offsets {} to {synced} are missing after it", findings.end));
         }
+        let is_after = |it: &&Offset| base < *it && Some(**it) < end && end > Some(known.log_start);
+        let missing: Vec<_> = missing.iter().filter(is_after).copied().collect();
+        add_missing(&mut findings, *base, lens.log, missing.first().copied().zip(end));
         let is_first = !is_marked && !findings.is_empty();
         is_marked |= is_first;
         report.bytes += lens.log;
@@ -102,12 +109,25 @@ pub fn check_folder(
                 gaps.add(&folder, last.offsets.clone())?;
             }
         }
+        let index = |lost: &Offset| dir.join(segment_file(*lost, FileKind::OffsetIndex));
+        missing.iter().filter(|_| discards).try_for_each(|it| disk.remove_file(&index(it)))?;
         findings.damage.retain(|it| it.kind == DamageKind::Corrupt);
         if discards && !findings.damage.is_empty() {
             discard(&folder, &open(), &findings.damage)?;
         }
     }
     Ok(report)
+}
+
+/// Adds the offsets of a segment of which only indexes are left after the one at `base`. Compaction
+/// explains other gaps, but leaves no indexes.
+fn add_missing(findings: &mut Findings, base: Offset, size: u64, gap: Option<(Offset, Offset)>) {
+    if let Some((first, end)) = gap.filter(|(first, _)| findings.end <= *first)
+        && findings.damage.iter().all(|it| it.kind != DamageKind::Gap)
+    {
+        let range = DamagedRange { bytes: size..size, offsets: first..end };
+        findings.damage.push(Damage::new(DamageKind::Gap, base, range));
+    }
 }
 
 /// Replaces a segment by one without its damaged bytes.

@@ -170,10 +170,10 @@ impl Loader {
         let mut walk = segment.walk(following)?;
         walk.unsynced_from = torn_from;
         if self.has_replicas && following.is_none() && self.marker.is_none() {
-            // A copy of a compacted log can end after a gap. The checkpoints show that within seconds.
+            // A copy of a compacted log can end after a gap.
             let LogOptions { recovery_point, high_watermark, cleaned_to, .. } = self.options;
-            walk.confirmed_end =
-                [recovery_point, cleaned_to].into_iter().flatten().fold(high_watermark, Ord::max);
+            let reached = [recovery_point, cleaned_to].into_iter().flatten();
+            walk.confirmed_end = self.gaps.cleaned_to(reached.fold(high_watermark, Ord::max));
         }
         let (mut next, before) = (base, &mut self.last_batch);
         let has_transactions = rebuild.run(segment, &mut walk, &mut self.producers, |header| {

@@ -78,6 +78,16 @@ impl EpochFile {
         Ok(Self { epochs, written: 1, ..Self::new(folder) })
     }
 
+    /// `InvalidData` if an epoch begins after `end`, where the log is known to end.
+    pub fn within(self, end: Option<Offset>) -> io::Result<Self> {
+        match self.epochs.latest().zip(end) {
+            Some((last, end)) if last.start_offset > end => {
+                Err(invalid(format!("{LEADER_EPOCH_CHECKPOINT} has an epoch after the log")))
+            }
+            _ => Ok(self),
+        }
+    }
+
     /// No entries, whatever the file contains.
     pub fn empty(folder: &Arc<Folder>) -> Self {
         Self { stale: true, ..Self::new(folder) }
@@ -152,11 +162,13 @@ impl EpochFile {
     }
 }
 
-/// Where the first leader epoch of the log in `dir` begins; `None` if its file does not say.
+/// Where the first leader epoch of the log in `dir` begins, which is after all offsets if it has none.
+/// `None` if its file does not say.
 pub fn stored_epochs_start(disk: &dyn Disk, dir: &Path) -> io::Result<Option<Offset>> {
     let bytes = read_small_file(disk, &dir.join(LEADER_EPOCH_CHECKPOINT), SIZE_LIMIT)?;
-    let epochs = bytes.and_then(|bytes| Epochs::decode(str::from_utf8(&bytes).ok()?).ok());
-    Ok(epochs.and_then(|epochs| epochs.earliest()).map(|first| first.start_offset))
+    let complete = bytes.filter(|bytes| bytes.len() >= "0\n0\n".len());
+    let epochs = complete.and_then(|bytes| Epochs::decode(str::from_utf8(&bytes).ok()?).ok());
+    Ok(epochs.map(|epochs| epochs.earliest().map_or(Offset(i64::MAX), |first| first.start_offset)))
 }
 
 /// Writes the epochs of another log, without a sync.

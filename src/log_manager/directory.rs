@@ -173,6 +173,13 @@ impl LogDirectory {
         let mut starts = self.read_offsets_leniently(LOG_START_CHECKPOINT)?.unwrap_or_default();
         let lowered = super::log_starts::confirm(&*self.disk, &self.path, &mut starts)?;
         lowered.iter().for_each(|(_, message)| self.health.note_damage(&self.path, message));
+        // Recovery can rewrite the epochs that have confirmed what another program has written.
+        if !starts.is_empty()
+            && self.read_offsets_leniently(LOG_START_COPY)?.is_some_and(|copy| copy != starts)
+        {
+            let text = encode_offsets(starts.iter().map(|(name, offset)| (name, *offset)));
+            replace_file(&*self.disk, &self.path.join(LOG_START_COPY), text.as_bytes())?;
+        }
         Ok((starts, lowered.into_iter().map(|(name, _)| name).collect()))
     }
 

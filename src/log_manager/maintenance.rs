@@ -33,8 +33,10 @@ impl LogStore {
     /// logs are not held while the age of a segment is read from the disk.
     pub fn run_retention(&self) {
         for name in self.names_where(|_| true) {
-            if let Err(error) = self.run_retention_of(&name) {
-                tracing::error!(partition = %name, %error, "retention failed");
+            match self.run_retention_of(&name) {
+                // The log was removed meanwhile, or its directory has failed, which is reported.
+                Ok(()) | Err(LogError::Offline { .. }) => {}
+                Err(error) => tracing::error!(partition = %name, %error, "retention failed"),
             }
         }
     }

@@ -87,6 +87,20 @@ impl Partition {
         self.check(base, Trust::Sparse)
     }
 
+    /// Checks the last segment if records there may not be committed and contradict the leader epochs.
+    /// A leader could take them for its own. Waits for the disk.
+    pub(super) fn check_last_epoch(&self) -> Result<(), LogError> {
+        let state = self.state.lock();
+        let last = state.log.log_end_offset() + -1;
+        let found = (last >= state.high_watermark)
+            .then(|| state.log.contradicted_epoch(&[last], OnMiss::Wait));
+        drop(state);
+        match found {
+            Some(Ok(Some(damage))) => self.check(damage.base, Trust::Unchecked),
+            _ => Ok(()),
+        }
+    }
+
     /// True if [`Self::check_suspect`] or a repair has work here.
     pub fn needs_repair(&self) -> bool {
         let state = self.state.lock();

@@ -43,6 +43,7 @@ impl Partition {
     /// Without leader epochs, which only old record formats lack, nothing shows where the logs
     /// diverge. Then the log is truncated to the high watermark.
     pub fn begin_to_follow(&self, epoch: LeaderEpoch) -> Result<Position, PartitionError> {
+        self.check_last_epoch()?;
         let mut state = self.state.lock();
         state.check_follows(epoch)?;
         if state.log.epochs().is_empty() && state.log.log_end_offset() > state.high_watermark {
@@ -93,6 +94,7 @@ impl Partition {
         }
         let stable = state.last_stable();
         if !fetched.records.is_empty() {
+            state.note_last_gap(fetched)?;
             state.append_fetched(&fetched.records, asked.current_leader_epoch)?;
         }
         state.adopt(fetched, stable)?;
@@ -205,6 +207,23 @@ impl PartitionState {
         self.high_watermark = high.max(self.log.log_start_offset());
         self.log.high_watermark_advanced(self.high_watermark);
         self.fail_waiters();
+    }
+
+    /// Recovery distrusts a last batch after a gap. If the committed part of a compacted log ends so, the
+    /// gap is noted before this replica can count as complete.
+    fn note_last_gap(&mut self, fetched: &Fetched) -> Result<(), PartitionError> {
+        if !self.log.config().cleanup_policy.compact {
+            return Ok(());
+        }
+        let mut next = self.log.log_end_offset();
+        let ends_after_gap = batches(&fetched.records).map_while(Result::ok).any(|batch| {
+            let before = std::mem::replace(&mut next, batch.header().next_offset());
+            next == fetched.high_watermark && batch.header().base_offset > before
+        });
+        if ends_after_gap {
+            self.log.expect_gaps_before(fetched.high_watermark)?;
+        }
+        Ok(())
     }
 
     /// Appends batches as they are. Those that do not fit into one segment together are appended

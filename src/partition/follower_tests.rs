@@ -12,7 +12,7 @@ use super::role::Leadership;
 use super::waiters::Isolation;
 use super::*;
 use crate::log::files::OpenFiles;
-use crate::log::{DirectoryHealth, LogKind, LogOptions, ProducerContext};
+use crate::log::{CleanupPolicy, DirectoryHealth, LogKind, LogOptions, ProducerContext};
 use crate::records::append_plan::AppendOrigin;
 use crate::records::batch_builder::{BatchBuilder, BatchOptions};
 use crate::sys::clock::ManualClock;
@@ -307,4 +307,27 @@ fn records_are_acknowledged_after_the_sync_that_flush_messages_requires() {
     let next = two.replicate(&position, &fetch(&one, &position).unwrap()).unwrap();
     assert_eq!(next.fetch_offset, Offset(1));
     assert_eq!(two.state.lock().log.recovery_point(), Offset(1));
+}
+
+/// Recovery would take the batch for one with a damaged offset.
+#[test]
+fn a_follower_notes_a_gap_before_the_last_committed_batch_of_a_compacted_log() {
+    for (high_watermark, noted) in [(10, 10), (11, 0)] {
+        let cleanup_policy = CleanupPolicy { delete: false, compact: true };
+        let replicas =
+            [1, 2].map(|id| replica(id, LogConfig { cleanup_policy, ..LogConfig::default() }));
+        lead(replicas.each_ref(), 1, 0);
+        let options = BatchOptions {
+            base_offset: Offset(9),
+            leader_epoch: LeaderEpoch(0),
+            ..BatchOptions::default()
+        };
+        let mut builder = BatchBuilder::new(options);
+        builder.append(Timestamp(1_000), Some(b"key"), None);
+        let (high_watermark, records) = (Offset(high_watermark), builder.build().unwrap());
+        let fetched = Fetched { high_watermark, log_start: Offset::ZERO, diverging: None, records };
+        let asked = replicas[1].begin_to_follow(LeaderEpoch(0)).unwrap();
+        assert_eq!(replicas[1].replicate(&asked, &fetched).unwrap().fetch_offset, Offset(10));
+        assert_eq!(replicas[1].state.lock().log.compacted_before(), Offset(noted));
+    }
 }

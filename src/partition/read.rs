@@ -320,15 +320,20 @@ impl Partition {
             diverging: None,
             undrained: false,
         };
-        if let Some(diverging) = state.divergence(position, offsets.log_start)? {
-            let end = diverging.1;
-            if let Err(miss) = state.confirm_epochs(&[end + -1, end], misses.on_miss())? {
-                misses.add(miss);
-                return Ok(None);
-            }
-            return Ok(Some(Readable { diverging: Some(diverging), ..nothing }));
+        let (from, diverging) =
+            (position.fetch_offset, state.divergence(position, offsets.log_start)?);
+        // A wrong epoch can also hide that the logs diverge. A follower that keeps up is not affected.
+        let is_behind = from < offsets.log_end
+            && (LeaderEpoch(0)..offsets.leader_epoch).contains(&position.last_fetched_epoch);
+        if let Some(end) = diverging.map(|(_, end)| end).or_else(|| is_behind.then_some(from))
+            && let Err(miss) = state.confirm_epochs(&[end + -1, end], misses.on_miss())?
+        {
+            misses.add(miss);
+            return Ok(None);
         }
-        let from = position.fetch_offset;
+        if diverging.is_some() {
+            return Ok(Some(Readable { diverging, ..nothing }));
+        }
         if from < offsets.log_start || from > offsets.log_end {
             return Err(PartitionError::OffsetOutOfRange);
         }

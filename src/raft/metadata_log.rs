@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::control::{Control, ControlError};
-use super::damage::{Examination, repair_in_progress};
+use super::damage::{Examination, end_repair, repair_in_progress};
 use super::membership::Membership;
 use super::node::{ElectionState, Position};
 use super::snapshot_file::{SnapshotControl, SnapshotError, read_snapshot};
@@ -205,6 +205,12 @@ impl MetadataLog {
         let stored = vote_file::read(&*disk, &dir).map_err(failed)?;
         let membership = Membership::new(options.static_voters.clone())
             .with_bootstrap_servers(&options.bootstrap_servers);
+        let mut repair = repair_in_progress(&entries);
+        let reached = log.epochs().latest().map(|last| (last.epoch, log.log_end_offset()));
+        // Kafka leaves the marker when it catches up.
+        if repair.take_if(|former| Some(*former) < reached).is_some() {
+            end_repair(&*disk, &dir).map_err(failed)?;
+        }
         Ok(Self {
             options,
             dir,
@@ -214,7 +220,7 @@ impl MetadataLog {
             stored,
             loaded_bytes: 0,
             mark: SyncMark::find(&entries),
-            repair: repair_in_progress(&entries),
+            repair,
             damage_found,
         })
     }

@@ -6,6 +6,7 @@ use super::transactions::{Producer, end, produce};
 use super::*;
 use crate::log::check::check_segment;
 use crate::log::damage::DamageKind;
+use crate::log::offline::{Checkpointed, check_folder};
 use crate::sys::memory_disk::Fault;
 use crate::sys::random::Random;
 
@@ -317,7 +318,9 @@ fn a_truncation_takes_no_producer_state_from_before_its_snapshot() {
     let (mut log, _) = bench.open();
     append(&mut log, produced(5, 0, 0, &["a"])).unwrap();
     log.roll_to(Offset(1)).unwrap();
-    (1..3).for_each(|sequence| drop(append(&mut log, produced(5, 0, sequence, &["a"])).unwrap()));
+    for sequence in 1..3 {
+        append(&mut log, produced(5, 0, sequence, &["a"])).unwrap();
+    }
     // The first batch claims 17 offsets.
     bench.disk.tamper(&files(&bench, ".log")[0].0, |bytes| bytes[26] ^= 0x10);
     log.truncate_to(Offset(2)).unwrap();
@@ -334,6 +337,10 @@ fn an_index_without_its_segment_shows_a_gap_among_compacted_ones() {
         bench.open_with(options).unwrap().0
     };
     assert!(open().is_under_repair() && open().is_under_repair());
+    let (synced, cleaned_to) = (Offset::ZERO, Offset(25));
+    let known = Checkpointed { synced, is_clean: true, log_start: Offset::ZERO, cleaned_to };
+    let report = check_folder(&bench.options().files, &bench.dir(), known, false).unwrap();
+    assert!(report.findings[0].ends_with("are missing after it"), "{report:?}");
     repair(&mut open(), &sound).unwrap();
     assert_eq!((checked(open()).health().damage_found(), all_batches(&bench)), (0, sound));
 }

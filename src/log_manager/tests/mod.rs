@@ -672,10 +672,16 @@ fn log_start_after(change: impl Fn(&dyn Fn(&str, &str))) -> (i64, bool) {
     });
     let (store, _) = site.loaded();
     let is_doubted = store.may_be_incomplete(&name(0));
-    let held = take(&store, 0);
-    let log = held.0.lock();
-    assert_eq!(log.log_end_offset(), Offset(20));
-    (log.log_start_offset().0, is_doubted)
+    let mut store = Some(store);
+    // Crashes before the next checkpoint change nothing.
+    let ranges = [(); 3].map(|()| {
+        let store = store.take().unwrap_or_else(|| site.loaded().0);
+        let held = take(&store, 0);
+        let log = held.0.lock();
+        (log.log_start_offset().0, log.log_end_offset().0)
+    });
+    assert_eq!(ranges, [(ranges[0].0, 20); 3]);
+    (ranges[0].0, is_doubted)
 }
 
 #[test]

@@ -112,7 +112,8 @@ async fn repair_all(parts: &BrokerParts) {
         if let Some(first) = damaged.first().filter(|_| is_pending && now >= next_warning) {
             next_warning = now + SEARCH_INTERVAL;
             warn!(
-                "The repair of {} waits until its other replicas run and have the records",
+                "The repair of {} waits until its other replicas run and have the records. If all run, \
+                 see \"Without a sound copy\" in docs/storage.md",
                 first.name()
             );
         }

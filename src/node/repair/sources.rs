@@ -99,8 +99,12 @@ impl<'a> Sources<'a> {
         damage: &Damage,
         rewrite: &mut Rewrite,
     ) -> io::Result<Search> {
-        let of_log = with_log(partition, |log| (log.log_start_offset(), log.may_be_compacted()));
-        let Some((log_start, is_compacted)) = of_log else { return Ok(Search::Unanswered) };
+        let of_log = with_log(partition, |log| {
+            (log.log_start_offset(), log.may_be_compacted(), log.compacted_before())
+        });
+        let Some((log_start, is_compacted, compacted_before)) = of_log else {
+            return Ok(Search::Unanswered);
+        };
         let (epochs, damaged) =
             (rewrite.epochs.clone(), rewrite.damaged_bytes(damage, COMPARED_BYTES)?);
         let own = BatchHeader::parse(&damaged).ok();
@@ -154,7 +158,9 @@ impl<'a> Sources<'a> {
             return Ok(Search::Nowhere);
         }
         // What a crash has taken was not compacted here.
-        let is_same = bytes == size || damage.kind == DamageKind::Torn && !has_gaps;
+        let was_whole = damage.kind == DamageKind::Torn
+            || damage.kind == DamageKind::Gap && compacted_before <= damage.offsets.start;
+        let is_same = bytes == size || was_whole && !has_gaps;
         if is_compacted && !is_same && !rewrite.is_whole {
             return Ok(Search::Different);
         }

@@ -216,6 +216,37 @@ fn wrong_leader_epochs_truncate_no_replica() {
     }
 }
 
+/// Node 2 has five records of epoch 0 where node 1 has others of a later one.
+#[test]
+fn wrong_leader_epochs_hide_no_divergence_even_with_a_replica_down() {
+    for damaged in [1, 2] {
+        let mut world = filled(&[2, 1, 3]);
+        [3, 2].into_iter().for_each(|id| world.stop_and_wait(id));
+        world.start(3);
+        world.expect_within(15_000, |world| world.copied(0).isr.len() == 2);
+        world.fill_copied(0, 10, 10);
+        [3, 1].into_iter().for_each(|id| world.stop_and_wait(id));
+        let (last, disk) = (file(51, ".log"), world.disk(2).clone());
+        disk.tamper(&last, |bytes| {
+            for offset in RECORDS..RECORDS + 5 {
+                let batch = [&offset.to_be_bytes(), &bytes[8..78]].concat();
+                bytes.extend(batch);
+            }
+        });
+        let synced = format!("0\n1\n{TOPIC} 0 75\n").into_bytes();
+        disk.tamper("/data/recovery-point-offset-checkpoint".as_ref(), |it| *it = synced);
+        let epochs = last.with_file_name("leader-epoch-checkpoint");
+        let right = String::from_utf8(world.disk(1).bytes(&epochs)).unwrap();
+        let wrong = if damaged == 1 { right.replace(" 70", " 78") } else { right.clone() };
+        world.disk(damaged).tamper(&epochs, |it| *it = wrong.into());
+        [1, 2].into_iter().for_each(|id| world.start(id));
+        world.expect_within(15_000, |world| {
+            world.copied(0).isr.len() == 2 && world.readable(2) == 80
+        });
+        assert!(world.disk(1).bytes(&last) == disk.bytes(&last), "{damaged}");
+    }
+}
+
 #[test]
 fn a_follower_with_a_wrong_clock_keeps_its_log() {
     let mut world = filled(&ALL);
