@@ -4,6 +4,7 @@
 //! cannot delay them. The buffer has a limit. Lines that exceed it or cannot be written are lost;
 //! their number is logged when writing works again.
 
+use std::borrow::Cow;
 use std::io::{self, Write};
 use std::mem;
 use std::sync::Arc;
@@ -81,20 +82,70 @@ impl Output {
     }
 }
 
+/// A line in which no text of a client can begin another line or control a terminal. The escapes are
+/// JSON's, so they fit both formats.
+fn escaped(line: &[u8]) -> Cow<'_, [u8]> {
+    let text = line.strip_suffix(b"\n").unwrap_or(line);
+    if text.iter().all(|byte| (b' '..=b'~').contains(byte)) {
+        return line.into();
+    }
+    let mut safe = String::with_capacity(line.len());
+    for character in String::from_utf8_lossy(text).chars() {
+        match character {
+            '\n' | '\r' | '\t' => safe.extend(character.escape_default()),
+            // Besides controls: separators of lines and paragraphs, and changes of direction.
+            '\0'..' ' | '\u{7f}'..='\u{9f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}' => {
+                safe += &format!("\\u{:04x}", u32::from(character));
+            }
+            _ => safe.push(character),
+        }
+    }
+    safe.push('\n');
+    safe.into_bytes().into()
+}
+
 /// Each call writes one line.
 impl Write for &Output {
-    fn write(&mut self, line: &[u8]) -> io::Result<usize> {
+    fn write(&mut self, raw: &[u8]) -> io::Result<usize> {
+        let line = escaped(raw);
         let mut pending = self.pending.lock();
         if pending.lines.len() + line.len() > LIMIT {
             pending.lost += 1;
         } else {
-            pending.lines.extend_from_slice(line);
+            pending.lines.extend_from_slice(&line);
             self.added.notify_one();
         }
-        Ok(line.len())
+        Ok(raw.len())
     }
 
     fn flush(&mut self) -> io::Result<()> {
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn written(line: &str) -> String {
+        let output = Output::default();
+        (&output).write_all(line.as_bytes()).unwrap();
+        String::from_utf8(output.next().0).unwrap()
+    }
+
+    #[test]
+    fn a_clients_text_stays_within_its_line() {
+        assert_eq!(
+            written("client a\r\n[2026] INFO forged\n"),
+            "client a\\r\\n[2026] INFO forged\n"
+        );
+        assert_eq!(written("\u{1b}[2J \u{85}\u{2028} Zoë\n"), "\\u001b[2J \\u0085\\u2028 Zoë\n");
+    }
+
+    #[test]
+    fn a_line_of_json_keeps_its_meaning() {
+        let value = serde_json::json!({"message": "a\n\\\u{7f}\u{85}\u{202e}\"ë"});
+        let line = written(&format!("{value}\n"));
+        assert_eq!(serde_json::from_str::<serde_json::Value>(&line).unwrap(), value);
     }
 }
