@@ -3,15 +3,19 @@
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
+use std::time::Duration;
 
 use tempfile::TempDir;
 use tokio::runtime::Runtime;
 
 use super::attempts;
 use super::certificates::Authority;
+use crate::client::{Client, ClientSettings};
 use crate::command_line::{self, Action};
 use crate::config::{Config, Sources};
+use crate::node::transports::own_security;
 use crate::node::{Broker, StartError};
+use crate::sys::clock::SystemClock;
 
 const PLAIN: &str = "org.apache.kafka.common.security.plain.PlainLoginModule required";
 
@@ -100,6 +104,20 @@ impl SecuredCluster {
     /// The address of node 2, which must forward requests to the controller.
     pub fn address(&self) -> SocketAddr {
         self.nodes.last().unwrap().addresses()[0]
+    }
+
+    /// A client that logs in as node 1 does, as `admin`.
+    pub fn client(&self) -> Client {
+        let settings = ClientSettings {
+            bootstrap_servers: vec![(self.address().ip().to_string(), self.address().port())],
+            controllers: false,
+            client_id: "test".to_owned(),
+            request_timeout: Duration::from_secs(60),
+            api_timeout: Duration::from_secs(60),
+            security: own_security(&self.node(1).parts().config.current()).unwrap(),
+            local: None,
+        };
+        Client::new(settings, SystemClock::shared(), Box::new(|_| {}))
     }
 
     /// A file with the settings of this user's client, and then `more`.

@@ -13,7 +13,7 @@ use crate::client::groups::{self, Group, GroupMember, GroupType};
 use crate::client::leaders::by_topic;
 use crate::client::offsets::LATEST;
 use crate::client::share_groups::{StartOffset, start_offsets};
-use crate::client::streams_groups::Tasks;
+use crate::client::streams_groups::{self, Tasks};
 use crate::protocol::ErrorCode;
 use crate::protocol::messages::list_groups_response::ListedGroup;
 use crate::types::TopicPartition;
@@ -97,13 +97,34 @@ fn visible(source: &mut Source<'_>) -> Result<Vec<ListedGroup>, ClientError> {
     Ok(listed)
 }
 
-/// Takes the partitions that the user may not describe from the members.
-fn hide_topics(source: &Source<'_>, mut group: Group) -> Group {
+/// Takes the partitions that the user may not describe from the members of a classic group. Others are
+/// refused, as their coordinator would do if it knew the user.
+fn hide_topics(
+    source: &mut Source<'_>,
+    name: &str,
+    mut group: Group,
+) -> Result<Group, ClientError> {
+    let is_allowed = match group.kind {
+        GroupType::Classic => true,
+        GroupType::Consumer | GroupType::Share => {
+            let mut all = group.members.iter().flat_map(|it| it.assigned.iter().chain(&it.target));
+            all.all(|partition| source.may_describe_topic(&partition.topic))
+        }
+        GroupType::Streams => {
+            let group = streams_groups::describe(&mut source.client, name, false)?;
+            let sinks = group.subtopologies.iter().flat_map(|it| &it.repartition_sink_topics);
+            let others = group.input_topics().into_iter().chain(group.internal_topics());
+            others.chain(sinks.map(|it| it.as_str())).all(|topic| source.may_describe_topic(topic))
+        }
+    };
+    if !is_allowed {
+        return Err(ErrorCode::TopicAuthorizationFailed.into());
+    }
     for member in &mut group.members {
         member.assigned.retain(|name| source.may_describe_topic(&name.topic));
         member.target.retain(|name| source.may_describe_topic(&name.topic));
     }
-    group
+    Ok(group)
 }
 
 /// The offsets of a group in the topics that the user may describe.
@@ -141,13 +162,14 @@ pub fn list(source: &mut Source<'_>, query: &ListQuery) -> Result<List, Refusal>
 fn look_up(source: &mut Source<'_>, group: ListedGroup) -> Result<Found, Refusal> {
     let (name, kind) = (&group.group_id, type_of(&group));
     // The group may have been deleted meanwhile, or may not be one of consumers.
-    let described = groups::describe_as(&mut source.client, name, kind).unwrap_or_default();
+    let described = groups::describe_as(&mut source.client, name, kind);
+    let described = described.and_then(|it| hide_topics(source, name, it)).unwrap_or_default();
     // An error here must not look like a group without lag.
     let progress = match progress(source, name, kind) {
         Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) => BTreeMap::new(),
         progress => progress?,
     };
-    Ok((group, hide_topics(source, described), progress))
+    Ok((group, described, progress))
 }
 
 #[derive(Serialize)]
@@ -251,7 +273,8 @@ struct Partition {
 pub fn describe(source: &mut Source<'_>, query: &Query) -> Result<Description, Refusal> {
     source.require(Operation::Describe, ResourceType::Group, &query.name)?;
     let group = groups::describe_any(&mut source.client, &query.name)?;
-    let Group { kind, state, assignor, coordinator, members, epochs } = hide_topics(source, group);
+    let Group { kind, state, assignor, coordinator, members, epochs } =
+        hide_topics(source, &query.name, group)?;
     let progress = progress(source, &query.name, kind)?;
     let mut readers = BTreeMap::<_, Vec<_>>::new();
     for member in &members {

@@ -8,6 +8,8 @@ use base64::engine::general_purpose::STANDARD;
 use rustls::{ClientConnection, StreamOwned};
 use serde_json::Value;
 
+use crate::protocol::messages::consumer_group_heartbeat_request::ConsumerGroupHeartbeatRequest;
+use crate::protocol::messages::consumer_group_heartbeat_response::ConsumerGroupHeartbeatResponse;
 use crate::security::tls::{ClientTls, server_name};
 use crate::testing::attempts;
 use crate::testing::certificates::{Authority, lookup};
@@ -107,6 +109,33 @@ fn a_user_has_only_their_own_rights_also_on_other_brokers() {
     for group in ["a", "b"] {
         assert_eq!(ask("alice", &format!("reset-offsets name={group}&to=latest")).0, 403);
         data("alice", &format!("reset-offsets name={group}&topic=open&to=latest"));
+    }
+}
+
+#[test]
+fn members_that_read_a_hidden_topic_are_hidden_whichever_broker_coordinates() {
+    let cluster = SecuredCluster::start(&[]);
+    cluster.administer("topics --create --topic hidden");
+    cluster.administer("acls --add --allow-principal User:alice --operation Describe --group *");
+    let (mut client, page) = (cluster.client(), cluster.node(2).http_address().unwrap());
+    // One on each broker.
+    for group in ["a", "b"] {
+        let join = ConsumerGroupHeartbeatRequest {
+            group_id: group.into(),
+            member_id: "member".into(),
+            rebalance_timeout_ms: 60_000,
+            subscribed_topic_names: Some(vec!["hidden".into()]),
+            topic_partitions: Some(Vec::new()),
+            ..Default::default()
+        };
+        assert!(attempts().any(|()| {
+            let coordinator = client.retry(|client| client.coordinator(group)).unwrap();
+            let response: ConsumerGroupHeartbeatResponse =
+                client.call_broker(coordinator, &join).unwrap();
+            response.assignment.is_some_and(|it| !it.topic_partitions.is_empty())
+        }));
+        let ask = |login| plain(page, login, &format!("/api/group?name={group}")).0;
+        assert_eq!(["admin:admin-secret", "alice:alice-secret"].map(ask), [200, 403], "{group}");
     }
 }
 
