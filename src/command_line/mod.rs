@@ -14,6 +14,7 @@ use std::ffi::OsString;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
+use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{Args, Parser, Subcommand};
 
 #[cfg(test)]
@@ -108,7 +109,14 @@ pub fn run(
     }
     let arguments = match Arguments::try_parse_from(arguments) {
         Ok(arguments) => arguments,
-        Err(refusal) => {
+        Err(mut refusal) => {
+            let argument = refusal.get(ContextKind::InvalidArg).map(ToString::to_string);
+            if refusal.kind() == ErrorKind::ValueValidation
+                && argument.is_some_and(|it| it.starts_with("--override"))
+            {
+                // It can be a secret with a mistyped `=`.
+                refusal.insert(ContextKind::InvalidValue, ContextValue::String("[hidden]".into()));
+            }
             // For clap, help and version are errors, too, but belong to the standard output.
             let _ = match refusal.use_stderr() {
                 true => write!(err, "{}", refusal.render()),
@@ -192,6 +200,15 @@ mod tests {
         let all = std::iter::once("ottla").chain(arguments.iter().copied()).map(OsString::from);
         let action = run(all, &mut out, &mut err);
         (action, String::from_utf8(out).unwrap(), String::from_utf8(err).unwrap())
+    }
+
+    #[test]
+    fn a_malformed_override_is_not_repeated() {
+        for command in [&[][..], &["config"], &["cluster"]] {
+            let (_, _, error) =
+                ottla(&[command, &["--override", "ssl.key.password:s3cret"]].concat());
+            assert!(error.contains("KEY=VALUE") && !error.contains("s3cret"), "{error}");
+        }
     }
 
     fn code(action: &Action) -> Option<u8> {
