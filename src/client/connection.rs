@@ -10,7 +10,6 @@ use super::socket::Socket;
 use super::{Address, ClientError, ClientSettings};
 use crate::network::client::Security;
 use crate::network::exchange::{Exchange, Handshake, HandshakeError, USES_TLS, is_tls_alert};
-use crate::network::refresh_token_blocking;
 use crate::protocol::apis::Api;
 use crate::protocol::messages::api_versions_response::ApiVersionsResponse;
 use crate::protocol::{Message, Reader};
@@ -80,7 +79,11 @@ impl Connection {
         let address = self.address.clone();
         let failed = |error| ClientError::of_handshake(&address, error);
         if let Some(login) = &self.settings.security.login {
-            refresh_token_blocking(login).map_err(|error| failed(error.into()))?;
+            self.settings
+                .security
+                .tokens
+                .ready_blocking(login)
+                .map_err(|error| failed(error.into()))?;
         }
         self.logged_in = wall_now();
         let (mut handshake, first) = started.map_err(failed)?;

@@ -260,7 +260,7 @@ impl Probe {
 
 fn transport(security: Security) -> Arc<dyn Transport> {
     match security {
-        Security { tls: None, login: None } => Arc::new(Tcp),
+        Security { tls: None, login: None, .. } => Arc::new(Tcp),
         security => Arc::new(SecureTransport::new("", Ok(security), SystemClock::shared())),
     }
 }

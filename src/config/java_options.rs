@@ -21,7 +21,7 @@ const VARIABLES: [&str; 9] = [
     "_JAVA_OPTIONS",
 ];
 
-/// All options by name.
+/// All options by name. Strimzi's classes also read theirs from variables: `OAUTH_SCOPE` is `oauth.scope`.
 pub fn properties(env: &[(String, String)]) -> BTreeMap<String, String> {
     let words = VARIABLES.iter().filter_map(|name| Variables(env).get(name));
     let option = |word: &str| {
@@ -32,7 +32,11 @@ pub fn properties(env: &[(String, String)]) -> BTreeMap<String, String> {
         let value = value.strip_prefix('=').filter(|_| name == JAAS_FILE).unwrap_or(value);
         Some((name.to_owned(), value.trim_start_matches(['"', '\'']).to_owned()))
     };
-    words.flat_map(str::split_whitespace).filter_map(option).collect()
+    let of_strimzi =
+        env.iter().filter(|(name, _)| name.starts_with("OAUTH_") || name.starts_with("oauth."));
+    let of_strimzi = of_strimzi
+        .map(|(name, value)| (name.to_ascii_lowercase().replace('_', "."), value.clone()));
+    of_strimzi.chain(words.flat_map(str::split_ascii_whitespace).filter_map(option)).collect()
 }
 
 /// The value of one option.
@@ -50,10 +54,12 @@ mod tests {
             ("KAFKA_OPTS", "\"-Xmx1g -Da=1\n  -Db=x=y -Djava.security.auth.login.config==/j\""),
             ("JAVA_TOOL_OPTIONS", "-Da=0 -Dc='z' -Dd"),
             ("OTHER", "-De=1"),
+            ("OAUTH_CLIENT_ID", "kafka"),
         ];
         let env = env.map(|(name, value)| (name.to_owned(), value.to_owned()));
         let values = ["a", "b", "c", "d", JAAS_FILE].map(|name| property(&env, name).unwrap());
         assert_eq!(values, ["1", "x=y", "z", "", "/j"]);
         assert_eq!(property(&env, "e"), None);
+        assert_eq!(property(&env, "oauth.client.id").unwrap(), "kafka");
     }
 }

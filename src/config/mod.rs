@@ -42,6 +42,7 @@ pub mod value;
 mod without_file;
 
 use crate::sys::hash::HashMap;
+use crate::types::JavaTrim;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -324,7 +325,9 @@ impl Config {
     pub(crate) fn other(&self, name: &str) -> Option<&str> {
         let dynamic = self.dynamic_listeners.iter().rev().find_map(|all| all.get(name));
         let dynamic = dynamic.map(AsRef::as_ref);
-        dynamic.or_else(|| self.others.get(name).map(|given| given.text.as_str())).map(str::trim)
+        dynamic
+            .or_else(|| self.others.get(name).map(|given| given.text.as_str()))
+            .map(JavaTrim::java_trim)
     }
 
     /// What is set under exactly this name, with passwords in clear text. Defaults do not count.

@@ -12,6 +12,7 @@ use regex_lite::Regex;
 
 use super::{java_options, keys};
 use crate::properties;
+use crate::types::JavaTrim as _;
 
 /// The beginning of the keys that define providers.
 pub const PREFIX: &str = "config.providers.";
@@ -50,8 +51,8 @@ impl AllowedPaths {
             true => std::fs::canonicalize(path).map_err(|error| format!("{path}: {error}")),
             false => Err(format!("{path} is not absolute")),
         };
-        let paths = text.filter(|text| !text.trim().is_empty());
-        let paths = paths.map(|text| text.split(',').map(|path| real(path.trim())).collect());
+        let paths = text.filter(|text| !text.java_trim().is_empty());
+        let paths = paths.map(|text| text.split(',').map(|path| real(path.java_trim())).collect());
         paths.transpose().map(Self).map_err(|reason| format!("allowed.paths: {reason}"))
     }
 
@@ -76,7 +77,7 @@ impl Provider {
         let parameter = |key: &str| setting(&format!("{PREFIX}{name}.param.{key}"));
         let paths = || AllowedPaths::parse(parameter("allowed.paths"));
         let key = format!("{PREFIX}{name}.class");
-        let class = setting(&key).ok_or_else(|| format!("{key} is not set"))?.trim();
+        let class = setting(&key).ok_or_else(|| format!("{key} is not set"))?.java_trim();
         let allowed = java_options::property(env, ALLOWED_CLASSES);
         if allowed.is_some_and(|allowed| !allowed.split(',').any(|one| one == class)) {
             return Err(format!("{class} is not in the Java option {ALLOWED_CLASSES}"));
@@ -85,7 +86,7 @@ impl Provider {
             Some("FileConfigProvider") => paths().map(Self::File),
             Some("DirectoryConfigProvider") => paths().map(Self::Directory),
             Some("EnvVarConfigProvider") => {
-                let pattern = parameter("allowlist.pattern").unwrap_or(".*").trim();
+                let pattern = parameter("allowlist.pattern").unwrap_or(".*").java_trim();
                 let pattern = Regex::new(&format!("^(?:{pattern})$"));
                 pattern
                     .map(Self::Environment)
@@ -151,7 +152,7 @@ fn references(text: &str) -> impl Iterator<Item = Reference<'_>> {
 
 /// True if the value refers to one of the providers in this value of `config.providers`.
 pub fn refers_to(text: &str, names: &str) -> bool {
-    references(text).any(|it| names.split(',').any(|name| name.trim() == it.provider))
+    references(text).any(|it| names.split(',').any(|name| name.java_trim() == it.provider))
 }
 
 /// The providers that settings define. One that cannot work fails only where it is used.
@@ -163,7 +164,7 @@ pub struct Providers<'e> {
 impl<'e> Providers<'e> {
     pub fn new<'s>(setting: &dyn Fn(&str) -> Option<&'s str>, env: &'e [(String, String)]) -> Self {
         let names = setting(keys::CONFIG_PROVIDERS.name).unwrap_or_default().split(',');
-        let names = names.map(str::trim).filter(|name| !name.is_empty());
+        let names = names.map(str::java_trim).filter(|name| !name.is_empty());
         let by_name =
             names.map(|name| (name.to_owned(), Provider::new(name, setting, env))).collect();
         Self { by_name, env }

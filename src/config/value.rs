@@ -1,6 +1,7 @@
 //! Values of configuration keys, parsed and printed as in Java. `[P]`
 
 use crate::sys::hash::HashSet;
+use crate::types::JavaTrim as _;
 use std::fmt;
 
 /// The type of a key, with Kafka's names.
@@ -108,7 +109,7 @@ impl Value {
 
     /// Parses a value as in a properties file, or returns the reason why it is invalid.
     pub fn parse(kind: Type, text: &str) -> Result<Self, String> {
-        let text = trim(text);
+        let text = text.java_trim();
         let number = || format!("Not a number of type {}", kind.name());
         Ok(match kind {
             Type::Boolean if text.eq_ignore_ascii_case("true") => Self::Boolean(true),
@@ -121,7 +122,9 @@ impl Value {
             Type::String | Type::Class => Self::String(text.to_owned()),
             Type::Password => Self::Password(text.to_owned()),
             Type::List if text.is_empty() => Self::List(Vec::new()),
-            Type::List => Self::List(text.split(',').map(|part| trim(part).to_owned()).collect()),
+            Type::List => {
+                Self::List(text.split(',').map(|part| part.java_trim().to_owned()).collect())
+            }
         })
     }
 
@@ -155,11 +158,6 @@ impl fmt::Display for Value {
             Self::Password(_) => f.write_str("[hidden]"),
         }
     }
-}
-
-/// Java's `String.trim`, which removes all characters up to the space.
-fn trim(text: &str) -> &str {
-    text.trim_matches(|c: char| c <= ' ')
 }
 
 /// Java's notation of a double: `inf` and `nan` are invalid, a suffix `d` or `f` is allowed.

@@ -33,6 +33,7 @@ mod stream;
 #[cfg(test)]
 mod tests;
 mod tls;
+mod tokens;
 
 use std::fmt;
 use std::future::Future;
@@ -55,8 +56,8 @@ pub use self::connection::ConnectionSettings;
 pub use self::connection_rates::RateLimits;
 pub use self::frame::UNCOUNTED_BYTES;
 pub use self::listener::{BindError, Listener, Serving, Shared, SocketSettings};
-pub use self::oauth::{refresh_token, refresh_token_blocking};
 pub use self::tls::TlsAcceptor;
+pub use self::tokens::TokenRefresher;
 pub use crate::security::Principal;
 
 /// The listener that accepted a connection.

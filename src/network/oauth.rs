@@ -7,14 +7,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http_body_util::{BodyExt as _, Full, Limited};
-use hyper::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, HOST};
+use hyper::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, HOST, USER_AGENT};
 use hyper::http::request::Builder;
 use hyper::{Method, Request, Uri};
 use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
-use tracing::warn;
 
 use crate::security::sasl::{ClientLogin, Endpoint, LoginError, MAX_DOCUMENT_BYTES, TokenRequest};
 use crate::security::tls::{self, ClientTls};
@@ -24,38 +23,20 @@ use crate::sys::tasks::blocking;
 /// The status and body of a response.
 type Response = (u16, Bytes);
 
-/// Gets a new token from the token endpoint, if the login uses one and a token is due.
-pub async fn refresh_token(login: &ClientLogin) -> Result<(), LoginError> {
-    let Some(request) = login.token_request(wall_now().0) else { return Ok(()) };
+/// Asks the token endpoint, and gives the token to `login`.
+pub(super) async fn fetch_token(
+    login: &ClientLogin,
+    request: TokenRequest,
+) -> Result<(), LoginError> {
     let TokenRequest { endpoint, authorization, form, timeout } = request;
     let head = Request::builder()
         .method(Method::POST)
         .header(AUTHORIZATION, authorization)
         .header(CONTENT_TYPE, "application/x-www-form-urlencoded");
-    let received = match Box::pin(request_within(&endpoint, head, form, timeout)).await {
+    match request_within(&endpoint, head, form, timeout).await {
         Ok((status, body)) => login.token_received(status, &body, wall_now().0),
         Err(reason) => Err(LoginError(format!("cannot get a token from {endpoint}: {reason}"))),
-    };
-    match received {
-        Err(error) if login.has_fetched_token(wall_now().0) => {
-            warn!("The last token is used until it expires: {error}");
-            Ok(())
-        }
-        other => other,
     }
-}
-
-/// As [`refresh_token`], for a thread without a runtime.
-pub fn refresh_token_blocking(login: &ClientLogin) -> Result<(), LoginError> {
-    if login.token_request(wall_now().0).is_none() {
-        return Ok(());
-    }
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let runtime = runtime.map_err(|error| LoginError(format!("cannot get a token: {error}")))?;
-    let result = runtime.block_on(refresh_token(login));
-    // A name lookup that hangs must not outlast the timeout.
-    runtime.shutdown_background();
-    result
 }
 
 /// Sends a GET request.
@@ -80,6 +61,8 @@ async fn request(endpoint: &Endpoint, head: Builder, body: String) -> Result<Res
     let authority = url.port_u16().map_or_else(|| host.to_owned(), |port| format!("{host}:{port}"));
     let head = head.uri(url.path_and_query().map_or("/", |path| path.as_str()));
     let head = head.header(HOST, authority).header(ACCEPT, "application/json");
+    // Common web firewalls refuse requests without it.
+    let head = head.header(USER_AGENT, concat!("ottla/", env!("CARGO_PKG_VERSION")));
     let request = head.body(Full::from(body)).map_err(|_| MALFORMED)?;
     let port = url.port_u16().unwrap_or(if is_plain { 80 } else { 443 });
     let socket = TcpStream::connect((host.trim_matches(['[', ']']), port)).await;

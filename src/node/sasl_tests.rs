@@ -3,12 +3,17 @@
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::{SocketAddr, TcpListener};
 use std::sync::mpsc;
+use std::time::Duration;
 
 use super::Broker;
 use crate::config::{Config, Sources};
-use crate::network::refresh_token_blocking;
+use crate::network::TokenRefresher;
 use crate::protocol::messages::api_versions_request::ApiVersionsRequest;
 use crate::protocol::messages::api_versions_response::ApiVersionsResponse;
+use crate::protocol::messages::incremental_alter_configs_request::{
+    AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
+};
+use crate::protocol::messages::incremental_alter_configs_response::IncrementalAlterConfigsResponse;
 use crate::protocol::messages::metadata_request::MetadataRequest;
 use crate::protocol::messages::metadata_response::MetadataResponse;
 use crate::protocol::messages::sasl_authenticate_request::SaslAuthenticateRequest;
@@ -16,6 +21,7 @@ use crate::protocol::messages::sasl_authenticate_response::SaslAuthenticateRespo
 use crate::protocol::messages::sasl_handshake_request::SaslHandshakeRequest;
 use crate::protocol::messages::sasl_handshake_response::SaslHandshakeResponse;
 use crate::security::sasl::ClientLogin;
+use crate::sys::clock::{wall_now, within};
 use crate::sys::thread::{self, Priority};
 use crate::testing::attempts;
 use crate::testing::client::Client;
@@ -100,7 +106,7 @@ fn frames_before_a_login_are_small() {
         let mut client = node.client();
         assert!(!has_begun || handshake(&mut client, 1) == 0);
         client.send_bytes(&size.to_be_bytes());
-        assert!(client.is_ready(std::time::Duration::from_secs(25)) && client.is_closed());
+        assert!(client.is_ready(Duration::from_secs(25)) && client.is_closed());
     }
     let mut client = node.client();
     handshake(&mut client, 1);
@@ -194,22 +200,80 @@ async fn a_node_does_not_start_without_the_keys_of_its_tokens() {
     }
 }
 
-#[test]
-fn a_client_asks_the_token_endpoint_once() {
-    let (address, heads) =
-        provider(vec![(200, r#"{"access_token": "abc", "expires_in": 900}"#.into())]);
+fn login_at(address: SocketAddr) -> ClientLogin {
     let url = format!("http://{address}/token?realm=a");
     let settings = |key: &str| match key {
         "sasl.mechanism" => Some("OAUTHBEARER".to_owned()),
         "sasl.oauthbearer.token.endpoint.url" | ALLOWED_URLS => Some(url.clone()),
         _ => key.strip_prefix("sasl.oauthbearer.client.credentials.client.").map(str::to_owned),
     };
-    let login = ClientLogin::for_client(&settings, &settings).unwrap();
-    assert_eq!((refresh_token_blocking(&login), refresh_token_blocking(&login)), (Ok(()), Ok(())));
+    ClientLogin::for_client(&settings, &settings).unwrap()
+}
+
+const TOKEN: &str = r#"{"access_token": "abc", "expires_in": 900}"#;
+
+#[test]
+fn a_client_asks_the_token_endpoint_once() {
+    let (address, heads) = provider(vec![(200, TOKEN.into())]);
+    let (login, tokens) = (login_at(address), TokenRefresher::default());
+    assert_eq!((tokens.ready_blocking(&login), tokens.ready_blocking(&login)), (Ok(()), Ok(())));
     let head = heads.recv().unwrap();
-    assert!(
-        head.starts_with("POST /token?realm=a ") && head.contains("Basic aWQ6c2VjcmV0"),
-        "{head}"
-    );
+    let parts = ["POST /token?realm=a ", "Basic aWQ6c2VjcmV0", "user-agent: ottla/"];
+    assert!(parts.iter().all(|part| head.contains(part)), "{head}");
     assert_eq!(login.start(0).unwrap().1, b"n,,\x01auth=Bearer abc\x01\x01");
+}
+
+#[tokio::test]
+async fn a_request_for_a_token_outlasts_the_connections_that_wait_for_it() {
+    let issuer = TcpListener::bind("127.0.0.1:0").unwrap();
+    let (login, tokens) = (login_at(issuer.local_addr().unwrap()), TokenRefresher::default());
+    for _ in 0..3 {
+        assert_eq!(within(Duration::from_millis(1), tokens.ready(&login)).await, None);
+    }
+    let mut socket = issuer.accept().unwrap().0;
+    assert!(socket.read(&mut [0; 1000]).unwrap() > 0);
+    write!(socket, "HTTP/1.1 200 OK\r\ncontent-length: {}\r\n\r\n{TOKEN}", TOKEN.len()).unwrap();
+    assert_eq!(tokens.ready(&login).await, Ok(()));
+    issuer.set_nonblocking(true).unwrap();
+    assert!(issuer.accept().is_err());
+}
+
+#[test]
+fn a_silent_issuer_does_not_hold_up_a_token_that_is_due_but_valid() {
+    let issuer = TcpListener::bind("127.0.0.1:0").unwrap();
+    let (login, tokens) = (login_at(issuer.local_addr().unwrap()), TokenRefresher::default());
+    login.token_received(200, TOKEN.as_bytes(), wall_now().0 - 800_000).unwrap();
+    assert_eq!(tokens.ready_blocking(&login), Ok(()));
+    // The refresh has begun, and gets no response.
+    let mut socket = issuer.accept().unwrap().0;
+    assert_eq!(tokens.ready_blocking(&login), Ok(()));
+    // It ends with its last user.
+    assert!(socket.read(&mut [0; 1000]).unwrap() > 0);
+    drop(tokens);
+    assert!(std::io::read_to_string(&mut socket).is_ok());
+}
+
+#[test]
+fn a_dynamic_setting_of_sasl_is_refused() {
+    let node = start(&[]);
+    let mut admin = node.client();
+    handshake(&mut admin, 1);
+    authenticate(&mut admin, "secret");
+    let without_alice = SETTINGS[4].1.replace("alice", "bob");
+    for (name, value) in
+        [(SETTINGS[4].0, &*without_alice), ("sasl.enabled.mechanisms", "SCRAM-SHA-256")]
+    {
+        let config =
+            AlterableConfig { name: name.into(), value: Some(value.into()), ..Default::default() };
+        let resources = vec![AlterConfigsResource {
+            resource_type: 4,
+            resource_name: "1".into(),
+            configs: vec![config],
+            ..Default::default()
+        }];
+        let request = IncrementalAlterConfigsRequest { resources, ..Default::default() };
+        let response: IncrementalAlterConfigsResponse = admin.call(1, &request);
+        let message = response.responses[0].error_message.as_deref().unwrap();
+        assert!(message.contains("restart") && !message.contains("bob"), "{message}");
+    }
 }

@@ -111,5 +111,6 @@ fn security(
     Ok(Security {
         tls: matches!(protocol, Ssl | SaslSsl).then(stores).transpose()?,
         login: matches!(protocol, SaslPlaintext | SaslSsl).then(login).transpose()?,
+        ..Security::default()
     })
 }

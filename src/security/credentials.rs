@@ -8,6 +8,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::PAD;
 use base64::engine::{DecodePaddingMode, GeneralPurpose};
 use ottla_protocol::messages::user_scram_credential_record::UserScramCredentialRecord;
+use ottla_types::JavaTrim as _;
 
 use crate::sasl::{ScramHash, random_salt};
 
@@ -49,7 +50,7 @@ pub fn from_password(user: &str, hash: ScramHash, password: &str) -> UserScramCr
 /// Reads a value of `--add-scram`, such as `SCRAM-SHA-256=[name=alice,password=secret]`.
 pub fn parse_argument(text: &str) -> Result<UserScramCredentialRecord, String> {
     let (mechanism, list) =
-        text.trim().split_once('=').ok_or("Failed to find equals sign in SCRAM argument")?;
+        text.java_trim().split_once('=').ok_or("Failed to find equals sign in SCRAM argument")?;
     let hash = ScramHash::from_name(mechanism)
         .ok_or("The add-scram mechanism must be SCRAM-SHA-256 or SCRAM-SHA-512.")?;
     let list = list.strip_prefix('[').ok_or("Expected configuration string to start with [")?;

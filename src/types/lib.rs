@@ -162,6 +162,19 @@ impl fmt::Display for TopicPartition {
     }
 }
 
+/// Java's `String.trim`, for names and secrets.
+pub trait JavaTrim {
+    /// Without the characters up to the space at both ends. [`str::trim`] also removes Unicode's other
+    /// blanks, so that two users who differ in Kafka would be the same.
+    fn java_trim(&self) -> &str;
+}
+
+impl JavaTrim for str {
+    fn java_trim(&self) -> &str {
+        self.trim_matches(|c: char| c <= ' ')
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

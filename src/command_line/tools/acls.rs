@@ -14,6 +14,7 @@ use crate::protocol::messages::delete_acls_request::{DeleteAclsFilter, DeleteAcl
 use crate::protocol::messages::delete_acls_response::DeleteAclsResponse;
 use crate::protocol::messages::describe_acls_request::DescribeAclsRequest;
 use crate::protocol::messages::describe_acls_response::DescribeAclsResponse;
+use crate::types::JavaTrim as _;
 
 /// This tool helps to manage acls on kafka.
 #[derive(Debug, Parser)]
@@ -143,7 +144,7 @@ fn name<const N: usize>(names: [&'static str; N], number: i8) -> &'static str {
 
 /// The number of a name in any case, with or without underscores.
 fn number<const N: usize>(names: [&str; N], text: &str) -> i8 {
-    let text = text.trim();
+    let text = text.java_trim();
     let fits = |name: &&str| {
         name.eq_ignore_ascii_case(text) || name.replace('_', "").eq_ignore_ascii_case(text)
     };
@@ -292,7 +293,7 @@ impl Options {
         let named = by_kind.into_iter().flat_map(|(kind, names)| {
             names.iter().map(move |name| Resource {
                 kind,
-                name: Some(name.trim().to_owned()),
+                name: Some(name.java_trim().to_owned()),
                 pattern,
             })
         });
@@ -314,7 +315,7 @@ impl Options {
                     for operation in operations {
                         entries.insert(Entry {
                             principal: checked(principal)?,
-                            host: host.trim().to_owned(),
+                            host: host.java_trim().to_owned(),
                             operation: *operation,
                             permission,
                         });
@@ -418,7 +419,7 @@ impl Options {
                 writeln!(console.out, "{question}")?;
                 let mut answer = String::new();
                 io::stdin().read_line(&mut answer)?;
-                if !answer.trim().eq_ignore_ascii_case("y") {
+                if !answer.java_trim().eq_ignore_ascii_case("y") {
                     continue;
                 }
             }
@@ -467,7 +468,7 @@ fn cluster_resource() -> Resource {
 
 /// A principal of the form `TYPE:NAME`.
 fn checked(principal: &str) -> Result<String, Failure> {
-    let principal = principal.trim();
+    let principal = principal.java_trim();
     match principal.contains(':') {
         true => Ok(principal.to_owned()),
         false => Err(Failure::Told(format!(

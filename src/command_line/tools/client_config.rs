@@ -25,6 +25,7 @@ use crate::records::compression::{Codec, Compression};
 use crate::security::sasl::ClientLogin;
 use crate::security::tls::ClientTls;
 use crate::sys::clock::SystemClock;
+use crate::types::JavaTrim as _;
 
 /// The value of `--bootstrap-server` if `ottla TOOL` is called without it. An empty value does not
 /// stand for the default, because a script with an unset variable must not reach another cluster.
@@ -61,7 +62,7 @@ fn invalid(key: &str, value: &str, reason: &str) -> Failure {
 
 /// The name of a Java class without its package.
 pub fn simple_name(class: &str) -> &str {
-    class.rsplit('.').next().unwrap_or_default().trim()
+    class.rsplit('.').next().unwrap_or_default().java_trim()
 }
 
 impl ClientConfig {
@@ -74,7 +75,7 @@ impl ClientConfig {
 
     fn text(&self, key: &str) -> Option<&str> {
         self.read.borrow_mut().insert(key.to_owned());
-        self.properties.get(key).map(|value| value.trim())
+        self.properties.get(key).map(|value| value.java_trim())
     }
 
     fn number<N: FromStr + PartialOrd + std::fmt::Display>(

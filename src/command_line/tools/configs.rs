@@ -22,6 +22,7 @@ use crate::protocol::messages::incremental_alter_configs_response::IncrementalAl
 use crate::protocol::messages::list_config_resources_request::ListConfigResourcesRequest;
 use crate::protocol::messages::list_config_resources_response::ListConfigResourcesResponse;
 use crate::protocol::{ErrorCode, Message, Str};
+use crate::types::JavaTrim as _;
 
 const SET: i8 = 0;
 const DELETE: i8 = 1;
@@ -439,7 +440,8 @@ impl Options {
         console: &mut Console<'_>,
     ) -> Result<(), Failure> {
         let added = self.added()?;
-        let deleted: Vec<_> = self.delete_config.iter().map(|key| key.trim().to_owned()).collect();
+        let deleted: Vec<_> =
+            self.delete_config.iter().map(|key| key.java_trim().to_owned()).collect();
         let (kind, name) = match (entities.kinds.first(), entities.names.first()) {
             (Some(kind), Some(name)) => (kind.as_str(), name.as_str()),
             _ => return Ok(()),
@@ -642,7 +644,7 @@ fn settings(text: &str) -> Result<Vec<(String, String)>, Failure> {
         }
     }
     let pair = |parts: Vec<String>| match &parts[..] {
-        [key, value] => Ok((key.trim().to_owned(), value.trim().to_owned())),
+        [key, value] => Ok((key.java_trim().to_owned(), value.java_trim().to_owned())),
         _ => Err(Failure::told(
             "Invalid entity config: all configs to be added must be in the format \"key=val\" or  \
              \"key=[val1,val2]\" to group values which contain commas.",

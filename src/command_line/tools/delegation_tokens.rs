@@ -23,6 +23,7 @@ use crate::protocol::messages::expire_delegation_token_request::ExpireDelegation
 use crate::protocol::messages::renew_delegation_token_request::RenewDelegationTokenRequest;
 use crate::security::Principal;
 use crate::security::credentials::BASE64;
+use crate::types::JavaTrim as _;
 
 /// This tool helps to create, renew, expire, or describe delegation tokens.
 #[derive(Debug, Parser)]
@@ -208,7 +209,7 @@ fn call<Q: Request>(
 }
 
 fn principals(texts: &[String]) -> Result<Vec<Principal>, Failure> {
-    let principal = |text: &String| match text.trim().split_once(':') {
+    let principal = |text: &String| match text.java_trim().split_once(':') {
         Some((kind, name)) => Ok(Principal { kind: kind.into(), ..Principal::user(name) }),
         None => Err(Failure::Told(format!(
             "expected a string in format principalType:principalName but got {text}"

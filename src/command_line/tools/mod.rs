@@ -74,6 +74,7 @@ use crate::client::{Client, ClientError};
 use crate::config::listeners::SecurityProtocol;
 use crate::network::client::Security;
 use crate::properties;
+use crate::types::JavaTrim as _;
 
 /// The release of Kafka whose tools are reimplemented.
 const KAFKA_VERSION: &str = "4.4.0";
@@ -234,7 +235,7 @@ fn stop_on_signals(client: &Client) -> io::Result<()> {
 }
 
 fn lookup<'p>(properties: &'p Properties, key: &str) -> Option<&'p str> {
-    properties.iter().rfind(|(name, _)| name == key).map(|(_, value)| value.trim())
+    properties.iter().rfind(|(name, _)| name == key).map(|(_, value)| value.java_trim())
 }
 
 impl Connect {

@@ -11,6 +11,7 @@ use crate::config::{Config, ConfigError, keys};
 use crate::protocol::messages::user_scram_credential_record::UserScramCredentialRecord;
 use crate::security::credentials;
 use crate::security::sasl::ScramHash;
+use crate::types::JavaTrim as _;
 
 /// The directory of the files that Apache's and Confluent's variables name.
 const SECRETS: &str = "/etc/kafka/secrets";
@@ -79,7 +80,7 @@ impl<'a> Translation<'a> {
     /// The content of a file that a variable names.
     pub fn read(&self, name: &str, path: &Path) -> Result<String, ConfigError> {
         let failed = |error| ConfigError::Conflict(format!("environment {name}: {error}"));
-        read_text(path).map(|text| text.trim().to_owned()).map_err(failed)
+        read_text(path).map(|text| text.java_trim().to_owned()).map_err(failed)
     }
 
     pub fn is_set(&self, key: &str) -> bool {

@@ -8,6 +8,7 @@ use crate::config::keys;
 use crate::config::listener_config::definition_of;
 use crate::config::sources::{Given, GivenSettings};
 use crate::properties;
+use crate::types::JavaTrim as _;
 
 /// Set by Ottla's image.
 const IMAGE: &str = "OTTLA_IMAGE";
@@ -48,7 +49,7 @@ pub struct Variables<'e>(pub &'e [(String, String)]);
 impl<'e> Variables<'e> {
     /// The value of a variable, unless it is blank.
     pub fn get(self, name: &str) -> Option<&'e str> {
-        self.untrimmed(name).map(str::trim).filter(|value| !value.is_empty())
+        self.untrimmed(name).map(str::java_trim).filter(|value| !value.is_empty())
     }
 
     fn untrimmed(self, name: &str) -> Option<&'e str> {
@@ -113,7 +114,8 @@ impl<'e> Variables<'e> {
                 Some(rest) => format!("KAFKA_{rest}"),
                 None => name.replacen("KAFKA_", "KAFKA_CFG_", 1),
             };
-            if all[index..].iter().any(|it| it.0 == other && it.1.trim() != value.trim()) {
+            if all[index..].iter().any(|it| it.0 == other && it.1.java_trim() != value.java_trim())
+            {
                 warnings
                     .push(format!("environment {name} has no effect: {other} takes precedence"));
             }
@@ -138,7 +140,7 @@ impl<'e> Variables<'e> {
             let former_name = settings.get(keys::BROKER_ID.name).filter(|_| key == "node.id");
             match settings.get(key).or(former_name) {
                 None => drop(settings.insert(key.to_owned(), Given { text: text.into(), origin })),
-                Some(other) if other.text.trim() == text => {}
+                Some(other) if other.text.java_trim() == text => {}
                 Some(other) => warnings
                     .push(format!("{origin} has no effect: {} takes precedence", other.origin)),
             }

@@ -7,7 +7,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::broker::BrokerParts;
-use crate::cluster::{ResourceType, Settings};
+use crate::cluster::{ConfigResource, ResourceType, Settings};
+use crate::config::listeners::{Endpoint, SecurityProtocol};
 use crate::config::{Config, ConfigError, Scope, Type, UpdateMode, Value, lists, table};
 use crate::controller::{ApiError, SettingChange};
 use crate::protocol::ErrorCode;
@@ -121,6 +122,11 @@ pub fn check_dynamic(
 ) -> Result<(), ApiError> {
     let config = broker.config.current();
     check_values(settings, is_default_of_all, &config)?;
+    let resource = match is_default_of_all {
+        true => ConfigResource::all_brokers(),
+        false => ConfigResource::broker(broker.node_id),
+    };
+    check_sasl(settings, broker.controller.image().settings(&resource), &config)?;
     let Some(tls) = broker.tls.get() else { return Ok(()) };
     let next = config.with_dynamic(settings, is_default_of_all);
     tls.check(&config, &next).or_else(|cause| {
@@ -128,6 +134,29 @@ pub fn check_dynamic(
             "Validation of dynamic config update of SSLFactory failed: {cause}"
         ))
     })
+}
+
+/// Logins keep their static settings, so a user who was removed here could still get in. Values that
+/// are stored already, and those for listeners without SASL, only get a warning.
+fn check_sasl(
+    settings: &BTreeMap<Arc<str>, Arc<str>>,
+    stored: Option<&Settings>,
+    config: &Config,
+) -> Result<(), ApiError> {
+    let node = config.node();
+    let applies = |name: &str, endpoint: &Endpoint| {
+        let own = format!("listener.name.{}.", endpoint.listener.to_lowercase());
+        matches!(endpoint.protocol, SecurityProtocol::SaslPlaintext | SecurityProtocol::SaslSsl)
+            && (name.starts_with("sasl.") || name.starts_with(&own) && name.contains(".sasl."))
+    };
+    let changed = settings.iter().filter(|(name, text)| {
+        stored.and_then(|stored| stored.get(&***name)) != Some(text)
+            && node.listeners.iter().chain(&node.controller_listeners).any(|it| applies(name, it))
+    });
+    refuse_names(
+        "SASL settings are read at the start; change these in the static configuration, and restart",
+        &changed.map(|(name, _)| &**name).collect::<Vec<_>>(),
+    )
 }
 
 fn check_values(

@@ -18,6 +18,7 @@ use crate::protocol::messages::find_coordinator_request::FindCoordinatorRequest;
 use crate::protocol::messages::find_coordinator_response::{Coordinator, FindCoordinatorResponse};
 use crate::protocol::{ErrorCode, Str};
 use crate::sys::clock;
+use crate::types::JavaTrim as _;
 use crate::types::parse_uuid;
 
 /// First version with several keys in one request (KIP-699).
@@ -98,7 +99,7 @@ fn is_share_key(key: &str) -> bool {
     let mut parts = key.rsplitn(3, ':');
     let partition = parts.next().is_some_and(|partition| partition.parse::<i32>().is_ok());
     let topic = parts.next().and_then(parse_uuid);
-    let group = parts.next().is_some_and(|group| !group.trim().is_empty());
+    let group = parts.next().is_some_and(|group| !group.java_trim().is_empty());
     partition && topic.is_some() && group
 }
 

@@ -22,6 +22,7 @@ use crate::config::ignored::SUPER_USERS;
 use crate::config::listeners::SecurityProtocol;
 use crate::config::{Config, keys};
 use crate::network::Principal;
+use crate::types::JavaTrim as _;
 
 /// Endings that do not exist in the public DNS.
 const PRIVATE_ENDINGS: [&str; 5] = [".localhost", ".local", ".internal", ".home.arpa", ".test"];
@@ -118,7 +119,8 @@ pub fn require_super_user(broker: &Started, user: &User) -> Result<(), Refusal> 
     let config = broker.parts.config.current();
     let setting = config.others().find(|(name, ..)| *name == SUPER_USERS);
     let mut users = setting.map_or("", |(_, text, _)| text).split(';');
-    if users.any(|it| it.trim().split_once(':') == Some((&*principal.kind, &*principal.name))) {
+    if users.any(|it| it.java_trim().split_once(':') == Some((&*principal.kind, &*principal.name)))
+    {
         return Ok(());
     }
     let reason = format!("Failures on demand need a user in {SUPER_USERS}; {principal} is none.");

@@ -18,8 +18,8 @@ use tracing::{info, warn};
 
 use super::framed::Framed;
 use super::{Channel, Pending, Transport, tcp};
+use crate::network::TokenRefresher;
 use crate::network::exchange::{Exchange, Handshake};
-use crate::network::refresh_token;
 use crate::security::sasl::ClientLogin;
 use crate::security::tls::{self, ClientTls};
 use crate::sys::clock::{Clock, sleep};
@@ -40,6 +40,8 @@ pub struct Security {
     pub tls: Option<Arc<ClientTls>>,
     /// For SASL_PLAINTEXT and SASL_SSL.
     pub login: Option<ClientLogin>,
+    /// Renews the token of `login`.
+    pub tokens: TokenRefresher,
 }
 
 /// The error of [`Transport::connect`] after the other side has accepted the connection.
@@ -114,9 +116,9 @@ impl Transport for SecureTransport {
 
 impl Shared {
     async fn handshake(&self, host: &str, socket: TcpStream) -> Result<Box<dyn Channel>, String> {
-        let Security { tls, login } = self.security.as_ref().map_err(Clone::clone)?;
+        let Security { tls, login, tokens } = self.security.as_ref().map_err(Clone::clone)?;
         if let Some(login) = login {
-            refresh_token(login).await.map_err(|error| error.to_string())?;
+            tokens.ready(login).await.map_err(|error| error.to_string())?;
         }
         let mut channel: Box<dyn Channel> = match tls {
             Some(tls) => {

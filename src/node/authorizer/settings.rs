@@ -6,6 +6,7 @@ use crate::config::{Config, keys};
 use crate::node::StartError;
 use crate::security::Principal;
 use crate::security::acl::Policy;
+use crate::types::JavaTrim as _;
 
 pub(super) const STANDARD_AUTHORIZER: &str =
     "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
@@ -23,6 +24,8 @@ const ACL_PROVIDERS: [&str; 4] = ["", "ACL", "ZK_ACL", "KRAFT_ACL"];
 
 const DEFAULT_PRINCIPAL_BUILDER: &str =
     "org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder";
+/// It names users as the default one does.
+const STRIMZI_PRINCIPAL_BUILDER: &str = "io.strimzi.kafka.oauth.server.OAuthKafkaPrincipalBuilder";
 
 /// What the settings say about the authorizer.
 #[derive(Debug)]
@@ -65,7 +68,7 @@ pub fn check_settings(config: &Config) -> Result<Option<AuthorizerSettings>, Sta
 }
 
 fn other<'a>(config: &'a Config, key: &str) -> &'a str {
-    config.others().find(|(name, ..)| *name == key).map_or("", |(_, text, _)| text.trim())
+    config.others().find(|(name, ..)| *name == key).map_or("", |(_, text, _)| text.java_trim())
 }
 
 fn check_classes(config: &Config, class: &str) -> Result<(), String> {
@@ -75,7 +78,7 @@ fn check_classes(config: &Config, class: &str) -> Result<(), String> {
              rules of {STANDARD_AUTHORIZER}"
         ));
     }
-    let mut providers = other(config, RULE_PROVIDERS).split(',').map(str::trim);
+    let mut providers = other(config, RULE_PROVIDERS).split(',').map(str::java_trim);
     if class.starts_with("io.confluent.")
         && let Some(provider) = providers.find(|name| !ACL_PROVIDERS.contains(name))
     {
@@ -91,7 +94,9 @@ pub fn check_principal_builder(config: &Config, endpoint: &Endpoint) -> Result<(
     let class = settings.get(key);
     let is_open = endpoint.protocol == SecurityProtocol::Plaintext
         && config.get(keys::AUTHORIZER_CLASS_NAME).is_empty();
-    if is_open || ["", DEFAULT_PRINCIPAL_BUILDER].contains(&class.trim()) {
+    if is_open
+        || ["", DEFAULT_PRINCIPAL_BUILDER, STRIMZI_PRINCIPAL_BUILDER].contains(&class.java_trim())
+    {
         return Ok(());
     }
     Err(StartError::Bind(format!(
@@ -104,7 +109,9 @@ pub fn check_principal_builder(config: &Config, endpoint: &Endpoint) -> Result<(
 /// What is invalid grants nothing.
 fn policy(config: &Config, warnings: &mut Vec<String>) -> Policy {
     let mut super_users = Vec::new();
-    for user in other(config, SUPER_USERS).split(';').map(str::trim).filter(|it| !it.is_empty()) {
+    for user in
+        other(config, SUPER_USERS).split(';').map(str::java_trim).filter(|it| !it.is_empty())
+    {
         match user.split_once(':') {
             Some((kind, name)) => {
                 super_users.push(Principal { kind: kind.into(), ..Principal::user(name) });

@@ -2,6 +2,7 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use ottla_types::JavaTrim as _;
 use serde_json::{Map, Value};
 
 use super::SettingsError;
@@ -105,7 +106,7 @@ impl<'a> Jws<'a> {
     /// The claim with the name of the principal.
     pub fn subject(&self, claim: &str) -> Result<&str, String> {
         let name = self.claims.get(claim).and_then(Value::as_str);
-        let name = name.filter(|name| !name.trim().is_empty());
+        let name = name.filter(|name| !name.java_trim().is_empty());
         // Forwarded requests and metadata records have no room for longer names.
         let name = name.filter(|name| i16::try_from(name.len()).is_ok());
         name.ok_or_else(|| format!("it has no user name in the claim {claim}"))

@@ -129,7 +129,12 @@ impl ClientLogin {
         }
     }
 
-    /// The request to send before [`Self::start`], if a new token is due.
+    /// When a new token is due, in milliseconds since the epoch; `None` if none comes from an endpoint.
+    pub fn token_due_ms(&self) -> Option<i64> {
+        self.tokens()?.due_ms()
+    }
+
+    /// The request for a new token, if one is due.
     pub fn token_request(&self, now_ms: i64) -> Option<TokenRequest> {
         self.tokens()?.request(now_ms)
     }

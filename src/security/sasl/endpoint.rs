@@ -11,7 +11,7 @@ use super::{Settings, SettingsError, entries, text};
 pub const MAX_DOCUMENT_BYTES: usize = 4 << 20;
 
 /// The system property with the URLs that settings may name.
-const ALLOWED_URLS: &str = "org.apache.kafka.sasl.oauthbearer.allowed.urls";
+pub(super) const ALLOWED_URLS: &str = "org.apache.kafka.sasl.oauthbearer.allowed.urls";
 
 /// An allowed `file:`, `http:` or `https:` URL.
 #[derive(Clone)]

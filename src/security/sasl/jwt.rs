@@ -8,12 +8,13 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use jsonwebtoken::jwk::Jwk;
 use jsonwebtoken::{Algorithm, AlgorithmFamily, DecodingKey, crypto};
+use ottla_types::JavaTrim as _;
 use serde_json::Value;
 
 use super::bearer::Jws;
 use super::login_modules::Options;
 use super::server::{Credentials, Identity};
-use super::{Endpoint, Settings, SettingsError, class, entries, is_true, number, text};
+use super::{Endpoint, Settings, SettingsError, class, entries, is_true, number, strimzi, text};
 
 /// Maximum number of keys in a set. A token without a key id is tried with each.
 const MAX_KEYS: usize = 256;
@@ -105,6 +106,8 @@ pub struct Validator {
     audiences: Vec<String>,
     subject_claim: String,
     skew_ms: i64,
+    /// Rules in place of those for `iat`, the audience and the subject.
+    pub strimzi: Option<strimzi::Claims>,
 }
 
 impl Validator {
@@ -144,6 +147,7 @@ impl Validator {
             audiences: entries(&audiences.unwrap_or_default()).map(str::to_owned).collect(),
             subject_claim: subject_claim.unwrap_or_else(|| "sub".to_owned()),
             skew_ms: i64::from(skew) * 1000,
+            strimzi: None,
         })
     }
 
@@ -156,19 +160,28 @@ impl Validator {
     ) -> Result<Identity, String> {
         check_signature(token, credentials)?;
         let end = token.expiry(now_ms, self.skew_ms)?;
-        token.time("iat")?.ok_or("it has no claim iat")?;
         if token.time("nbf")?.is_some_and(|start| start > now_ms.saturating_add(self.skew_ms)) {
             return Err("it is not valid yet".to_owned());
         }
         let issuer = token.claims.get("iss").and_then(Value::as_str);
         if self.issuer.is_some() && issuer != self.issuer.as_deref() {
-            return Err("its issuer is not sasl.oauthbearer.expected.issuer".to_owned());
+            return Err(format!(
+                "its issuer is not {}",
+                match self.strimzi {
+                    Some(_) => "oauth.valid.issuer.uri",
+                    None => "sasl.oauthbearer.expected.issuer",
+                }
+            ));
         }
+        if let Some(claims) = &self.strimzi {
+            return Ok(Identity { expires_ms: Some(end), ..Identity::user(&claims.user(token)?) });
+        }
+        token.time("iat")?.ok_or("it has no claim iat")?;
         let is_expected = |audience| self.audiences.iter().any(|expected| expected == audience);
         if !self.audiences.is_empty() && !token.strings("aud").any(is_expected) {
             return Err("its audience is not in sasl.oauthbearer.expected.audience".to_owned());
         }
-        let name = token.subject(&self.subject_claim)?.trim();
+        let name = token.subject(&self.subject_claim)?.java_trim();
         Ok(Identity { expires_ms: Some(end), ..Identity::user(name) })
     }
 }

@@ -15,6 +15,7 @@ mod scram;
 mod scram_keys;
 mod server;
 mod session;
+mod strimzi;
 #[cfg(test)]
 mod tests;
 mod token_source;
@@ -23,6 +24,7 @@ mod unsecured;
 use std::fmt;
 use std::str::FromStr;
 
+use ottla_types::JavaTrim as _;
 use thiserror::Error;
 
 pub use self::client::{ClientExchange, ClientLogin};
@@ -99,7 +101,7 @@ const GSSAPI: &str = "GSSAPI";
 
 /// A setting without surrounding blanks; `None` if nothing remains.
 fn text(settings: Settings<'_>, key: &str) -> Option<String> {
-    settings(key).map(|text| text.trim().to_owned()).filter(|text| !text.is_empty())
+    settings(key).map(|text| text.java_trim().to_owned()).filter(|text| !text.is_empty())
 }
 
 fn number<T: FromStr>(settings: Settings<'_>, key: &str, default: T) -> Result<T, SettingsError> {
@@ -113,7 +115,7 @@ fn is_true(settings: Settings<'_>, key: &str) -> bool {
 
 /// The entries of a list with commas.
 fn entries(list: &str) -> impl Iterator<Item = &str> {
-    list.split(',').map(str::trim).filter(|entry| !entry.is_empty())
+    list.split(',').map(str::java_trim).filter(|entry| !entry.is_empty())
 }
 
 /// The class of a setting, which must be one of `known` below Kafka's package for security.

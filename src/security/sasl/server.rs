@@ -11,7 +11,7 @@ use super::scram::Challenge;
 use super::scram_keys::random_text;
 use super::{
     GSSAPI, Mechanism, PACKAGE, ScramCredential, ScramHash, Settings, SettingsError, class, number,
-    plain, quoted, text, unsecured,
+    plain, quoted, strimzi, text, unsecured,
 };
 use crate::Principal;
 
@@ -202,6 +202,10 @@ impl Server {
         settings: Settings<'_>,
         java: Settings<'_>,
     ) -> Result<Validator, SettingsError> {
+        if text(settings, HANDLER).as_deref() == Some(strimzi::VALIDATOR) {
+            let options = modules.options(Mechanism::OAuthBearer).unwrap_or_default();
+            return strimzi::validator(&options, java, &mut self.warnings).map(Validator::Jwt);
+        }
         let handlers = [
             UNSECURED,
             "oauthbearer.OAuthBearerValidatorCallbackHandler",

@@ -5,15 +5,18 @@ use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use ottla_types::JavaTrim as _;
 use serde_json::Value;
 
 use super::bearer::{self, Jws};
 use super::login_modules::Options;
 use super::{
-    Endpoint, LoginError, Settings, SettingsError, class, is_true, number, text, unsecured,
+    Endpoint, LoginError, Settings, SettingsError, class, is_true, number, strimzi, text, unsecured,
 };
 
-const TOKEN_URL: &str = "sasl.oauthbearer.token.endpoint.url";
+/// The setting with the URL of the tokens.
+pub const TOKEN_URL: &str = "sasl.oauthbearer.token.endpoint.url";
+const HANDLER: &str = "sasl.login.callback.handler.class";
 const UNSECURED: &str = "oauthbearer.internals.unsecured.OAuthBearerUnsecuredLoginCallbackHandler";
 
 /// The lifetime of a token for which neither it nor its response states one.
@@ -58,12 +61,15 @@ impl TokenSource {
         settings: Settings<'_>,
         java: Settings<'_>,
     ) -> Result<Self, SettingsError> {
+        if text(settings, HANDLER).as_deref() == Some(strimzi::LOGIN) {
+            return strimzi::token_source(options, java);
+        }
         let handlers = [
             UNSECURED,
             "oauthbearer.OAuthBearerLoginCallbackHandler",
             "oauthbearer.secured.OAuthBearerLoginCallbackHandler",
         ];
-        let is_unsecured = match class(settings, "sasl.login.callback.handler.class", &handlers)? {
+        let is_unsecured = match class(settings, HANDLER, &handlers)? {
             Some(handler) => handler == UNSECURED,
             None => {
                 options.keys().any(|key| key.starts_with("unsecuredLogin"))
@@ -95,6 +101,19 @@ impl TokenSource {
         Ok(Self { origin, extensions: bearer::extensions(options, "extension_")? })
     }
 
+    /// Adds the parameter `audience` to the requests.
+    pub fn ask_for_audience(&mut self, audience: &str) {
+        if let Origin::Remote { request, .. } = &mut self.origin {
+            request.form += &format!("&audience={}", url_encoded(audience));
+        }
+    }
+
+    /// When [`Self::request`] has the next request; `None` without an endpoint.
+    pub fn due_ms(&self) -> Option<i64> {
+        let is_remote = matches!(self.origin, Origin::Remote { .. });
+        is_remote.then(|| self.fetched().map_or(0, |token| token.refresh_ms))
+    }
+
     /// The request for a new token, if one is due.
     pub fn request(&self, now_ms: i64) -> Option<TokenRequest> {
         let Origin::Remote { request, .. } = &self.origin else { return None };
@@ -117,7 +136,7 @@ impl TokenSource {
         }
         let body: Value = serde_json::from_slice(body).unwrap_or_default();
         let token = ["access_token", "id_token"].iter().find_map(|key| body[key].as_str());
-        let token = token.map(str::trim).filter(|token| bearer::is_token(token));
+        let token = token.map(str::java_trim).filter(|token| bearer::is_token(token));
         let token = token.ok_or_else(|| failed("returned no token"))?;
         let lifetime = body["expires_in"].as_i64().map(|seconds| seconds.saturating_mul(1000));
         let expires_ms = Jws::parse(token).and_then(|token| token.time("exp").ok()?);
@@ -142,7 +161,7 @@ impl TokenSource {
             Origin::File(endpoint) => {
                 let failed = |reason: &str| LoginError(format!("{TOKEN_URL} {endpoint}: {reason}"));
                 let file = endpoint.read_file().map_err(|reason| failed(&reason))?;
-                let token = str::from_utf8(&file).unwrap_or_default().trim();
+                let token = str::from_utf8(&file).unwrap_or_default().java_trim();
                 // Another file must not be sent to a broker by mistake.
                 if !bearer::is_token(token) || Jws::parse(token).is_none() {
                     return Err(failed("the file does not contain a JWT"));

@@ -1,5 +1,6 @@
 //! Tokens without a signature, for development: Kafka's default for OAUTHBEARER. `[P]`
 
+use ottla_types::JavaTrim as _;
 use serde_json::Value;
 
 use super::bearer::{self, Jws, Object};
@@ -24,7 +25,11 @@ impl Validator {
         Ok(Self {
             principal_claim: or("unsecuredValidatorPrincipalClaimName", "sub"),
             scope_claim: or("unsecuredValidatorScopeClaimName", "scope"),
-            required_scope: scope.split_whitespace().map(str::to_owned).collect(),
+            required_scope: scope
+                .split(' ')
+                .filter(|it| !it.is_empty())
+                .map(str::to_owned)
+                .collect(),
             skew_ms: number(&option, "unsecuredValidatorAllowableClockSkewMs", 0_u32)?.into(),
         })
     }
@@ -33,7 +38,8 @@ impl Validator {
     pub fn validate(&self, token: &Jws<'_>, now_ms: i64) -> Result<Identity, Rejection> {
         let identity =
             self.identity(token, now_ms).map_err(|why| Rejection::invalid_token(&why))?;
-        let has = |scope: &String| token.strings(&self.scope_claim).any(|own| own.trim() == scope);
+        let has =
+            |scope: &String| token.strings(&self.scope_claim).any(|own| own.java_trim() == scope);
         if self.required_scope.iter().all(has) {
             return Ok(identity);
         }

@@ -94,6 +94,9 @@ fn the_claims_of_a_signed_token_are_checked() {
     let check = |changes| server.check_token(&issuer.sign(&header, &changes), &cluster, NOW_MS);
     let alice = Identity { principal: Principal::user("alice"), expires_ms: Some(NOW_MS + 60_000) };
     assert_eq!(check(json!({})), Ok(alice));
+    for (subject, name) in [(" admin\t", "admin"), ("admin\u{a0}", "admin\u{a0}")] {
+        assert_eq!(check(json!({"sub": subject})).unwrap().principal, Principal::user(name));
+    }
     assert!(check(json!({"aud": "kafka", "exp": NOW - 29, "nbf": NOW + 29})).is_ok());
     for (changes, reason) in [
         (json!({"exp": NOW - 30}), "expired 30 s ago"),
@@ -227,4 +230,75 @@ fn a_token_from_an_endpoint_is_kept_for_most_of_its_lifetime() {
     assert_eq!(login.start(0).unwrap().1, b"n,,\x01auth=Bearer abc\x01pool=x\x01\x01");
     assert!(login.token_request(7999).is_none() && login.token_request(8000).is_some());
     assert!(login.has_fetched_token(9999) && !login.has_fetched_token(10_000));
+}
+
+const STRIMZI_KEYS: &str =
+    r#"oauth.jwks.endpoint.uri="https://idp/keys" oauth.valid.issuer.uri=idp"#;
+
+fn strimzi_server(options: &str, more: Pairs<'_>) -> Result<Server, SettingsError> {
+    let entry = format!("{OAUTH} {options};");
+    let own = [("sasl.server.callback.handler.class", strimzi::VALIDATOR), (JAAS, &entry)];
+    server("OAUTHBEARER", &[&own, more].concat())
+}
+
+#[test]
+fn strimzis_options_decide_which_tokens_count_and_whom_they_name() {
+    let issuer = Issuer::new();
+    let names = r#"oauth.username.claim=name oauth.fallback.username.claim=azp
+                   oauth.fallback.username.prefix="client-""#;
+    let audience = "oauth.check.audience=true oauth.client.id=kafka";
+    for (options, changes, expected) in [
+        ("", json!({"typ": "Bearer", "aud": null, "iat": null}), Ok("alice")),
+        ("", json!({"token_type": "Bearer", "sub": "alice "}), Ok("alice ")),
+        ("", json!({"typ": "ID"}), Err("typ")),
+        ("", json!({}), Err("typ")),
+        ("oauth.check.access.token.type=false", json!({}), Ok("alice")),
+        ("oauth.check.issuer=false", json!({"typ": "Bearer", "iss": "other"}), Err("issuer")),
+        ("", json!({"typ": "Bearer", "exp": NOW - 1}), Err("expired")),
+        (audience, json!({"typ": "Bearer"}), Err("audience")),
+        (audience, json!({"typ": "Bearer", "aud": "kafka"}), Ok("alice")),
+        (names, json!({"typ": "Bearer", "name": "ann", "azp": "app"}), Ok("ann")),
+        (names, json!({"typ": "Bearer", "azp": "app"}), Ok("client-app")),
+        (names, json!({"typ": "Bearer", "name": 7, "azp": "app"}), Err("no user name")),
+        (names, json!({"typ": "Bearer"}), Err("no user name")),
+    ] {
+        let server = strimzi_server(&format!("{STRIMZI_KEYS} {options}"), &[]).unwrap();
+        let token = issuer.sign(&json!({"alg": "ES256", "kid": "one"}), &changes);
+        match (server.check_token(&token, &issuer.cluster(), NOW_MS), expected) {
+            (Ok(identity), Ok(name)) => assert_eq!(identity.principal, Principal::user(name)),
+            (Err(rejection), Err(reason)) if rejection.reason.contains(reason) => {}
+            (found, _) => panic!("{options} {changes}: {found:?}"),
+        }
+    }
+}
+
+#[test]
+fn no_option_of_strimzi_is_ignored_silently() {
+    let error = |options: &str, more| strimzi_server(options, more).unwrap_err().0;
+    for option in ["custom.claim.check", "introspection.endpoint.uri", "check.audiense"] {
+        assert!(error(&format!("{STRIMZI_KEYS} oauth.{option}=x"), &[]).contains(option));
+    }
+    assert!(error(STRIMZI_KEYS, &[("oauth.custom.claim.check", "x")]).contains("not supported"));
+    assert!(error(STRIMZI_KEYS, &[("oauth.check.audience", "ture")]).contains("neither"));
+    assert!(error(r#"oauth.jwks.endpoint.uri="file:/k""#, &[]).contains("valid.issuer.uri"));
+    let server = strimzi_server(&format!("{STRIMZI_KEYS} oauth.enable.metrics=true"), &[]).unwrap();
+    assert_eq!(server.warnings(), ["oauth.enable.metrics has no effect"]);
+}
+
+#[test]
+fn strimzis_login_asks_its_token_endpoint() {
+    let entry = format!(
+        r#"{OAUTH} oauth.token.endpoint.uri="https://idp/token" oauth.client.id=id
+           oauth.client.secret=secret oauth.scope="a b" oauth.audience=kafka
+           oauth.ssl.truststore.location="/ca.pem";"#
+    );
+    let handler = ("sasl.login.callback.handler.class", strimzi::LOGIN);
+    let login = client(&[("sasl.mechanism", "OAUTHBEARER"), handler, (JAAS, &entry)]).unwrap();
+    let request = login.token_request(NOW_MS).unwrap();
+    assert_eq!(request.form, "grant_type=client_credentials&scope=a+b&audience=kafka");
+    assert_eq!(
+        (request.endpoint.url(), &*request.authorization),
+        ("https://idp/token", "Basic aWQ6c2VjcmV0")
+    );
+    assert_eq!(request.endpoint.tls_setting("ssl.truststore.location").unwrap(), "/ca.pem");
 }

@@ -1,0 +1,127 @@
+//! Keeps the OAuth token of a login fresh, on a thread of its own.
+//!
+//! Requests between nodes time out sooner than an issuer may take, so a connection never asks for a
+//! token itself. It waits only if there is no valid one.
+
+use std::convert::Infallible;
+use std::io;
+use std::ops::RangeInclusive;
+use std::pin::pin;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use tokio::runtime::{Builder, Runtime};
+use tokio::sync::watch;
+use tracing::{info, warn};
+
+use super::oauth::fetch_token;
+use crate::security::sasl::{ClientLogin, LoginError};
+use crate::sys::clock::{sleep, wall_now, within};
+use crate::sys::thread::{Priority, spawn};
+
+/// Pauses after failures; the defaults of Kafka's `sasl.login.retry.backoff.ms` and its maximum.
+const BACKOFF: RangeInclusive<Duration> = Duration::from_millis(100)..=Duration::from_secs(10);
+/// Pauses after a success. A token can be due at once, and the wall clock can jump.
+const PAUSE: RangeInclusive<Duration> = Duration::from_millis(250)..=Duration::from_secs(10);
+/// An issuer that holds up connections for longer gets a warning.
+const SLOW: Duration = Duration::from_secs(1);
+
+/// The result of the last request; `None` during one, unless that repeats a failed one.
+type Status = Option<Result<(), LoginError>>;
+
+/// The thread for one login. It begins with the first connection, and ends with the last clone.
+#[derive(Clone, Debug, Default)]
+pub struct TokenRefresher(Arc<OnceLock<Result<watch::Receiver<Status>, LoginError>>>);
+
+impl TokenRefresher {
+    /// Waits until `login` has a token, if it gets them from an endpoint.
+    pub async fn ready(&self, login: &ClientLogin) -> Result<(), LoginError> {
+        let Some(mut status) = self.pending(login)? else { return Ok(()) };
+        let result = status.wait_for(Option::is_some).await.map_err(io::Error::other);
+        result.map_err(cannot_run)?.clone().unwrap_or(Ok(()))
+    }
+
+    /// As [`Self::ready`], for a thread without a runtime.
+    pub fn ready_blocking(&self, login: &ClientLogin) -> Result<(), LoginError> {
+        if self.pending(login)?.is_none() {
+            return Ok(());
+        }
+        Builder::new_current_thread().build().map_err(cannot_run)?.block_on(self.ready(login))
+    }
+
+    /// `None` if there is nothing to wait for.
+    fn pending(&self, login: &ClientLogin) -> Result<Option<watch::Receiver<Status>>, LoginError> {
+        if login.token_due_ms().is_none() {
+            return Ok(None);
+        }
+        let status = self.0.get_or_init(|| start(login.clone()).map_err(cannot_run)).clone()?;
+        Ok((!login.has_fetched_token(wall_now().0)).then_some(status))
+    }
+}
+
+fn cannot_run(error: io::Error) -> LoginError {
+    LoginError(format!("cannot get a token: {error}"))
+}
+
+fn start(login: ClientLogin) -> io::Result<watch::Receiver<Status>> {
+    let (status, receiver) = watch::channel(None);
+    let run = move |runtime: Runtime| {
+        runtime.block_on(async {
+            tokio::select! {
+                biased;
+                () = status.closed() => {}
+                _ = keep_fresh(&login, &status) => {}
+            }
+        });
+        // A name lookup that hangs must not keep the thread.
+        runtime.shutdown_background();
+    };
+    // If this fails, the sender is dropped, which is reported.
+    spawn("oauth-token", Priority::Normal, move || {
+        drop(Builder::new_current_thread().enable_all().build().map(run));
+    })?;
+    Ok(receiver)
+}
+
+async fn keep_fresh(login: &ClientLogin, status: &watch::Sender<Status>) -> Infallible {
+    let mut backoff = Duration::ZERO;
+    loop {
+        let Some(request) = login.token_request(wall_now().0) else {
+            let left = login.token_due_ms().map_or(0, |due| due.saturating_sub(wall_now().0));
+            sleep(Duration::from_millis(left.try_into().unwrap_or(0)).min(*PAUSE.end())).await;
+            continue;
+        };
+        let (endpoint, failure) = (request.endpoint.clone(), status.borrow().clone());
+        let failure = failure.and_then(Result::err);
+        status.send_replace(failure.clone().map(Err));
+        let mut fetch = pin!(fetch_token(login, request));
+        let result = match within(SLOW, &mut fetch).await {
+            Some(result) => result,
+            None => {
+                if failure.is_none() && !login.has_fetched_token(wall_now().0) {
+                    warn!("Connections to other nodes wait for a token from {endpoint}");
+                }
+                fetch.await
+            }
+        };
+        match &result {
+            Ok(()) if failure.is_some() => info!("Got a token from {endpoint} again"),
+            Err(error) if failure.as_ref() != Some(error) => {
+                let has_token = login.has_fetched_token(wall_now().0);
+                let effect = if has_token {
+                    "The last one is used until it expires"
+                } else {
+                    "Nodes cannot log in"
+                };
+                warn!("No new OAuth token: {error}. {effect}");
+            }
+            _ => {}
+        }
+        let (shortest, longest) = BACKOFF.into_inner();
+        backoff =
+            if result.is_ok() { Duration::ZERO } else { (backoff * 2).clamp(shortest, longest) };
+        let pause = if result.is_ok() { *PAUSE.start() } else { backoff };
+        status.send_replace(Some(result));
+        sleep(pause).await;
+    }
+}
