@@ -2,25 +2,35 @@
 //!
 //! Signatures and names are compared as the bytes that were sent, so the fields are slices of them.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use rustls::CertificateError;
 use rustls::pki_types::UnixTime;
 use x509_cert::der::asn1::{AnyRef, BitStringRef, ObjectIdentifier};
-use x509_cert::der::{self, Decode as _, ErrorKind, Reader as _, SliceReader};
-use x509_cert::ext::pkix::BasicConstraints;
-use x509_cert::ext::{Extension, Extensions};
+use x509_cert::der::{self, Decode as _, Encode as _, ErrorKind, Length, Reader as _, SliceReader};
+use x509_cert::ext::Extensions;
+use x509_cert::ext::pkix::{BasicConstraints, PolicyConstraints};
 use x509_cert::time::Validity;
 
 const KEY_USAGE: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.5.29.15");
-const ALTERNATIVE_NAMES: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.5.29.17");
+pub const ALTERNATIVE_NAMES: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.5.29.17");
 const BASIC_CONSTRAINTS: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.5.29.19");
 const NAME_CONSTRAINTS: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.5.29.30");
 const EXTENDED_KEY_USAGE: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.5.29.37");
 const NETSCAPE_TYPE: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.16.840.1.113730.1.1");
 const SERVER_AUTH: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.3.6.1.5.5.7.3.1");
 const CLIENT_AUTH: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.3.6.1.5.5.7.3.2");
+const ANY_PURPOSE: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.5.29.37.0");
 const RSA: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.2.840.113549.1.1.1");
+
+const POLICIES: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.5.29.32");
+const ANY_POLICY: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.5.29.32.0");
+const POLICY_MAPPINGS: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.5.29.33");
+const POLICY_CONSTRAINTS: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.5.29.36");
+const INHIBIT_ANY_POLICY: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.5.29.54");
+pub const POLICY_EXTENSIONS: [ObjectIdentifier; 4] =
+    [POLICIES, POLICY_MAPPINGS, POLICY_CONSTRAINTS, INHIBIT_ANY_POLICY];
 
 /// Positions in the key usage extension.
 const DIGITAL_SIGNATURE: usize = 0;
@@ -28,7 +38,7 @@ const KEY_CERT_SIGN: usize = 5;
 
 /// Tags of the optional fields of a certificate.
 const VERSION_TAG: u8 = 0xa0;
-const EXTENSIONS_TAG: u8 = 0xa3;
+pub const EXTENSIONS_TAG: u8 = 0xa3;
 
 /// An RSA key of 2048 bits takes more bytes than this.
 const MIN_RSA_KEY_BYTES: usize = 256;
@@ -38,6 +48,13 @@ const MIN_RSA_KEY_BYTES: usize = 256;
 pub enum Role {
     Client,
     Server,
+}
+
+impl Role {
+    /// The extended key usages that allow it.
+    pub fn purposes(self) -> [ObjectIdentifier; 2] {
+        [if self == Self::Client { CLIENT_AUTH } else { SERVER_AUTH }, ANY_PURPOSE]
+    }
 }
 
 /// One DER value.
@@ -66,6 +83,22 @@ pub fn fields<const N: usize>(bytes: &[u8]) -> der::Result<[Element<'_>; N]> {
     elements(bytes)?.try_into().map_err(|_| ErrorKind::Failed.into())
 }
 
+/// The DER value with this tag and content.
+pub fn encode(tag: u8, content: &[u8]) -> der::Result<Vec<u8>> {
+    Ok([&[tag], &*Length::try_from(content.len())?.to_der()?, content].concat())
+}
+
+/// Whether all certificates of a path have a policy in common. Where RFC 5280 would count
+/// certificates or map policies, the answer is no.
+pub fn share_a_policy(path: &[&Certificate<'_>]) -> bool {
+    let has = |id| path.iter().any(|certificate| certificate.extension(id).is_some());
+    let (any, allows_any) = (ANY_POLICY, !has(INHIBIT_ANY_POLICY));
+    let lists = path.iter().map(|certificate| certificate.policies().unwrap_or_default());
+    let limiting = lists.filter(|list| !(allows_any && list.contains(any.as_bytes())));
+    let common = limiting.reduce(|common, list| &common & &list);
+    !has(POLICY_MAPPINGS) && common.is_none_or(|all| all.iter().any(|it| *it != any.as_bytes()))
+}
+
 #[derive(Debug)]
 pub struct Certificate<'a> {
     /// What the issuer has signed.
@@ -80,7 +113,7 @@ pub struct Certificate<'a> {
     pub is_v1: bool,
     not_before: Duration,
     not_after: Duration,
-    extensions: Extensions,
+    pub extensions: Extensions,
 }
 
 impl<'a> Certificate<'a> {
@@ -155,25 +188,50 @@ impl<'a> Certificate<'a> {
         self.is_ca() && self.has_bit_or_no_extension(KEY_USAGE, KEY_CERT_SIGN)
     }
 
+    /// The number of CAs that may follow it.
+    pub fn path_length(&self) -> Option<u8> {
+        BasicConstraints::from_der(self.extension(BASIC_CONSTRAINTS)?).ok()?.path_len_constraint
+    }
+
     /// Whether the stated usages, if any, let it sign handshakes in this role.
     pub fn may_act_as(&self, role: Role) -> bool {
-        let (purpose, netscape_bit) = match role {
-            Role::Client => (CLIENT_AUTH, 0),
-            Role::Server => (SERVER_AUTH, 1),
-        };
-        let has_purpose = self.extension(EXTENDED_KEY_USAGE).is_none_or(|value| {
-            Vec::<ObjectIdentifier>::from_der(value).is_ok_and(|all| all.contains(&purpose))
-        });
-        has_purpose
+        let netscape_bit = usize::from(role == Role::Server);
+        self.has_purpose(role)
             && self.has_bit_or_no_extension(KEY_USAGE, DIGITAL_SIGNATURE)
             && self.has_bit_or_no_extension(NETSCAPE_TYPE, netscape_bit)
     }
 
-    pub fn has_name_constraints(&self) -> bool {
-        self.extension(NAME_CONSTRAINTS).is_some()
+    /// Whether its extended key usage, if any, includes this role.
+    pub fn has_purpose(&self, role: Role) -> bool {
+        self.extension(EXTENDED_KEY_USAGE).is_none_or(|value| {
+            let all = Vec::<ObjectIdentifier>::from_der(value).unwrap_or_default();
+            role.purposes().iter().any(|purpose| all.contains(purpose))
+        })
     }
 
-    pub fn has_unknown_critical_extension(&self) -> bool {
+    /// Whether it demands a policy of a path in which `below` certificates follow it.
+    pub fn requires_policy(&self, below: usize) -> bool {
+        self.extension(POLICY_CONSTRAINTS).is_some_and(|value| {
+            let after = PolicyConstraints::from_der(value).map(|it| it.require_explicit_policy);
+            after.unwrap_or(Some(0)).is_some_and(|after| after as usize <= below)
+        })
+    }
+
+    fn policies(&self) -> Option<BTreeSet<&[u8]>> {
+        let [list] = fields(self.extension(POLICIES)?).ok()?;
+        let policies = elements(list.content).ok()?.into_iter();
+        policies.map(|policy| Some(elements(policy.content).ok()?.first()?.content)).collect()
+    }
+
+    /// The tags of the names in its name constraints. Only for messages.
+    pub fn constrained_kinds(&self) -> Vec<u8> {
+        let top = elements(self.extension(NAME_CONSTRAINTS).unwrap_or_default());
+        let lists = top.into_iter().flatten().flat_map(|it| elements(it.content)).flatten();
+        let subtrees = lists.flat_map(|it| elements(it.content)).flatten();
+        subtrees.filter_map(|it| it.content.first().copied()).collect()
+    }
+
+    pub fn unknown_critical_extension(&self) -> Option<ObjectIdentifier> {
         let known = [
             KEY_USAGE,
             ALTERNATIVE_NAMES,
@@ -182,8 +240,8 @@ impl<'a> Certificate<'a> {
             EXTENDED_KEY_USAGE,
             NETSCAPE_TYPE,
         ];
-        let is_unknown = |it: &Extension| it.critical && !known.contains(&it.extn_id);
-        self.extensions.iter().any(is_unknown)
+        let mut critical = self.extensions.iter().filter(|it| it.critical).map(|it| it.extn_id);
+        critical.find(|id| !known.contains(id) && !POLICY_EXTENSIONS.contains(id))
     }
 
     /// Its key is RSA with too few bits. Only for messages: no signature of such a key is accepted.

@@ -65,8 +65,8 @@ pub fn problem(error: &CertificateError) -> String {
         }
         CertificateError::UnknownIssuer => "is not signed by a CA of the truststore".into(),
         CertificateError::BadSignature => {
-            "has a wrong signature: it is from another CA of the same name, the peer has another \
-             key, or an RSA key has fewer than 2048 bits"
+            "has a wrong signature: it is from another CA of the same name, or the peer has \
+             another key"
                 .into()
         }
         CertificateError::InvalidPurpose => {
@@ -77,7 +77,6 @@ pub fn problem(error: &CertificateError) -> String {
              alternative names",
             expected.to_str()
         ),
-        CertificateError::UnhandledCriticalExtension => "has an unknown critical extension".into(),
         CertificateError::BadEncoding => "is malformed".into(),
         CertificateError::Other(other) => other.0.to_string(),
         other => format!("is invalid: {other}"),

@@ -88,7 +88,9 @@ impl<'a> Reader<'a> {
     }
 
     fn certificate(&mut self, version: u32) -> Option<CertificateDer<'static>> {
-        if version == 2 && self.text()? != b"X.509" {
+        // Java knows the type by two names, in any case; cert-manager writes the second.
+        let is_x509 = |name: &[u8]| matches!(&*name.to_ascii_uppercase(), b"X.509" | b"X509");
+        if version == 2 && !is_x509(self.text()?) {
             return None;
         }
         Some(self.bytes()?.to_vec().into())

@@ -5,6 +5,7 @@
 
 mod certificate;
 mod client;
+mod diagnosis;
 mod encryption;
 mod explain;
 mod jks;
@@ -13,6 +14,7 @@ mod names;
 mod pem;
 mod pkcs12;
 mod protocols;
+mod restated;
 mod server;
 mod stores;
 #[cfg(test)]

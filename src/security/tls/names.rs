@@ -7,7 +7,7 @@ use rustls::pki_types::{IpAddr, Ipv4Addr, Ipv6Addr, ServerName};
 use x509_cert::der::asn1::ObjectIdentifier;
 use x509_cert::der::{self, Decode as _};
 
-use super::certificate::{Certificate, Element, elements, fields};
+use super::certificate::{Certificate, Element, elements, encode, fields};
 
 /// The attributes that RFC 2253 has a keyword for.
 const KEYWORDS: [(&str, &str); 9] = [
@@ -22,6 +22,7 @@ const KEYWORDS: [(&str, &str); 9] = [
     ("0.9.2342.19200300.100.1.25", "DC"),
 ];
 const COMMON_NAME: &str = "2.5.4.3";
+const EMAIL_ADDRESS: &str = "1.2.840.113549.1.9.1";
 
 /// Tags of strings.
 const UTF8: u8 = 0x0c;
@@ -32,7 +33,11 @@ const GENERAL: u8 = 0x1b;
 const BMP: u8 = 0x1e;
 
 /// Tags of alternative names.
+pub const OTHER_NAME: u8 = 0xa0;
+pub const EMAIL: u8 = 0x81;
 const DNS_NAME: u8 = 0x82;
+pub const DIRECTORY_NAME: u8 = 0xa4;
+pub const URI: u8 = 0x86;
 const IP_ADDRESS: u8 = 0x87;
 
 /// The type of an attribute as a dotted OID, and its value.
@@ -106,22 +111,48 @@ fn escape(text: &str) -> String {
     escaped
 }
 
+/// The most specific one.
+fn common_name(subject: Element<'_>) -> der::Result<Option<String>> {
+    let found = parts(subject)?.into_iter().flatten().rfind(|(id, _)| id == COMMON_NAME);
+    Ok(found.and_then(|(_, value)| string(value)))
+}
+
+/// The parts of the subject that name constraints bind in Java, encoded as alternative names: a
+/// common name that is a host or an address, unless there is an alternative name of its kind, and
+/// e-mail addresses, unless there is any.
+pub fn names_in_subject(certificate: &Certificate<'_>) -> der::Result<Vec<u8>> {
+    let alternatives = certificate.alternative_names()?;
+    let is_of_host = |byte: u8| byte.is_ascii_alphanumeric() || b".-_*".contains(&byte);
+    let host = common_name(certificate.subject)?.and_then(|name| match name.parse() {
+        Ok(std::net::IpAddr::V4(address)) => Some((IP_ADDRESS, address.octets().to_vec())),
+        Ok(std::net::IpAddr::V6(address)) => Some((IP_ADDRESS, address.octets().to_vec())),
+        Err(_) => name.bytes().all(is_of_host).then(|| (DNS_NAME, name.into_bytes())),
+    });
+    let mut names = match host {
+        Some((tag, name)) if alternatives.iter().all(|it| it.tag != tag) => encode(tag, &name)?,
+        _ => Vec::new(),
+    };
+    for (id, value) in parts(certificate.subject)?.into_iter().flatten() {
+        if id == EMAIL_ADDRESS && alternatives.is_empty() {
+            names.extend(encode(EMAIL, value.content)?);
+        }
+    }
+    Ok(names)
+}
+
 /// Checks that a server's certificate is for `host`. The common name counts only where there is no
-/// DNS name among the alternative ones, never for an address, and only if `allow_common_name`.
+/// DNS name among the alternative ones, and never for an address.
 pub fn check_host(
     certificate: &Certificate<'_>,
     host: &ServerName<'_>,
-    allow_common_name: bool,
 ) -> Result<(), CertificateError> {
     let malformed = |_| CertificateError::BadEncoding;
     let alternatives = certificate.alternative_names().map_err(malformed)?;
     let of_kind = |tag| alternatives.iter().filter(move |name| name.tag == tag);
     let mut names: Vec<String> =
         of_kind(DNS_NAME).map(|name| String::from_utf8_lossy(name.content).into_owned()).collect();
-    if names.is_empty() && allow_common_name {
-        let attributes = parts(certificate.subject).map_err(malformed)?.into_iter().flatten();
-        let most_specific = attributes.rev().find(|(id, _)| id == COMMON_NAME);
-        names.extend(most_specific.and_then(|(_, value)| string(value)));
+    if names.is_empty() {
+        names.extend(common_name(certificate.subject).map_err(malformed)?);
     }
     let addresses: Vec<_> = of_kind(IP_ADDRESS).filter_map(|name| address(name.content)).collect();
     let is_valid = match host {

@@ -6,7 +6,8 @@
 //! 1. a certificate that is in the truststore, byte for byte;
 //! 2. one of version 1 or with `CA:TRUE` that a trust anchor has signed directly.
 //!
-//! Dates and key usages are checked for all of them.
+//! Dates and key usages are checked for all of them. webpki gets the copies of `restated.rs`, and
+//! `diagnosis.rs` says why a chain was refused.
 
 use std::sync::Arc;
 
@@ -17,14 +18,15 @@ use rustls::pki_types::{
     TrustAnchor, UnixTime,
 };
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
-use rustls::{
-    CertificateError, DigitallySignedStruct, DistinguishedName, Error, OtherError, SignatureScheme,
+use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
+use webpki::{
+    EndEntityCert, ExtendedKeyUsageValidator, KeyPurposeId, KeyPurposeIdIter, RawPublicKeyEntity,
 };
-use webpki::{EndEntityCert, KeyUsage, RawPublicKeyEntity};
 
-use super::TlsError;
-use super::certificate::{Certificate, Role};
-use super::names::check_host;
+use super::certificate::{Certificate, Role, share_a_policy};
+use super::diagnosis::{Refused, refusal, refusal_at};
+use super::names::{check_host, names_in_subject};
+use super::restated::{OnOriginals, Restated};
 
 /// Maximum size of the list of trusted subjects in a handshake; Java refuses messages above 32 KiB.
 const MAX_HINT_BYTES: usize = 30_000;
@@ -59,78 +61,79 @@ impl Trust {
         subjects.into_iter().map(DistinguishedName::from).collect()
     }
 
-    /// Verifies a chain. Returns whether name constraints may apply to it.
     fn verify(
         &self,
         leaf: &CertificateDer<'_>,
         intermediates: &[CertificateDer<'_>],
         role: Role,
         now: UnixTime,
-    ) -> Result<bool, CertificateError> {
+    ) -> Result<(), CertificateError> {
         let parsed = parse(leaf)?;
         parsed.check_dates(now)?;
         if !parsed.may_act_as(role) {
             return Err(CertificateError::InvalidPurpose);
         }
         if parsed.has_short_rsa_key() {
-            return Err(refusal("has an RSA key of fewer than 2048 bits"));
+            return Err(refusal(&parsed, "has an RSA key of fewer than 2048 bits"));
         }
         if self.certificates.iter().any(|trusted| trusted.as_ref() == leaf.as_ref()) {
-            return Ok(false);
+            return Ok(());
         }
-        if parsed.is_v1 || parsed.is_ca() {
-            return self.verify_directly_signed(&parsed, intermediates).map(|()| false);
+        let leaf = names_in_subject(&parsed).and_then(|names| Restated::new(parsed, &names));
+        let mut chain = vec![leaf.map_err(|_| CertificateError::BadEncoding)?];
+        let others = intermediates.iter().filter_map(|it| parse(it).ok());
+        chain.extend(others.filter_map(|it| Restated::new(it, &[]).ok()));
+        let (trusted, algorithms) = (&self.certificates, self.algorithms.all);
+        let refused = Refused { chain: &chain, trusted, algorithms, role, now };
+        let leaf = &chain[0].original;
+        if !leaf.is_v1 && !leaf.is_ca() {
+            let copies =
+                self.find_path(&chain, role, now).map_err(|it| refused.cause(Some(&it)))?;
+            let issuers = copies.iter().map(parse).collect::<Result<Vec<_>, _>>()?;
+            return check_policies(&[leaf].into_iter().chain(&issuers).collect::<Vec<_>>());
         }
+        if self.has_signed_directly(&chain[0]) {
+            return check_policies(&[leaf]);
+        }
+        let is_issuer = |it: &Certificate<'_>| it.subject.encoded == leaf.issuer.encoded;
+        let is_trusted = trusted.iter().any(|it| parse(it).is_ok_and(|it| is_issuer(&it)));
+        let mut sent = chain[1..].iter().map(|it| &it.original);
+        if !is_trusted && sent.any(|it| is_issuer(it) && !it.is_self_issued()) {
+            let reason =
+                "is X.509 v1 or says CA:TRUE, so its direct issuer must be in the truststore";
+            return Err(refusal(leaf, reason));
+        }
+        Err(refused.cause(None))
+    }
+
+    /// The copies of the CAs between the leaf, which is the first of `chain`, and an anchor.
+    fn find_path(
+        &self,
+        chain: &[Restated<'_>],
+        role: Role,
+        now: UnixTime,
+    ) -> Result<Vec<CertificateDer<'static>>, webpki::Error> {
         // webpki does not read the key usage of issuers.
-        let issuers: Vec<_> = intermediates.iter().filter(|it| may_issue(it)).cloned().collect();
-        let usage = match role {
-            Role::Client => KeyUsage::client_auth(),
-            Role::Server => KeyUsage::server_auth(),
-        };
-        let leaf = EndEntityCert::try_from(leaf).map_err(from_webpki)?;
-        let path = leaf
-            .verify_for_usage(self.algorithms.all, &self.anchors, &issuers, now, usage, None, None)
-            .map_err(from_webpki)?;
-        let constrains =
-            |it: &CertificateDer<'_>| parse(it).is_ok_and(|it| it.has_name_constraints());
-        Ok(path.anchor().name_constraints.is_some() || issuers.iter().any(constrains))
+        let issuers = chain[1..].iter().filter(|it| it.original.may_issue());
+        let issuers: Vec<_> = issuers.map(|it| it.copy.clone()).collect();
+        let algorithms = OnOriginals::all(self.algorithms.all, chain);
+        let algorithms: Vec<_> = algorithms.iter().map(|it| it as _).collect();
+        let leaf = EndEntityCert::try_from(&chain[0].copy)?;
+        let path =
+            leaf.verify_for_usage(&algorithms, &self.anchors, &issuers, now, role, None, None)?;
+        Ok(path.intermediate_certificates().map(|it| it.der().into_owned()).collect())
     }
 
     /// The second rule. It does not evaluate name constraints, so anchors with them do not count.
-    fn verify_directly_signed(
-        &self,
-        leaf: &Certificate<'_>,
-        intermediates: &[CertificateDer<'_>],
-    ) -> Result<(), CertificateError> {
-        if leaf.has_unknown_critical_extension() {
-            return Err(CertificateError::UnhandledCriticalExtension);
-        }
-        let is_named = |it: &&dyn SignatureVerificationAlgorithm| {
-            it.signature_alg_id().as_ref() == leaf.signature_algorithm
+    fn has_signed_directly(&self, leaf: &Restated<'_>) -> bool {
+        let has_signed = |anchor: &TrustAnchor<'_>| {
+            anchor.subject.as_ref() == leaf.original.issuer.content
+                && anchor.name_constraints.is_none()
+                && leaf
+                    .check_signature(&webpki::spki_for_anchor(anchor), self.algorithms.all)
+                    .is_ok()
         };
-        let algorithms: Vec<_> = self.algorithms.all.iter().copied().filter(is_named).collect();
-        let is_intermediate = |it: &CertificateDer<'_>| {
-            parse(it)
-                .is_ok_and(|it| it.subject.encoded == leaf.issuer.encoded && !it.is_self_issued())
-        };
-        let mut error = if intermediates.iter().any(is_intermediate) {
-            refusal("is X.509 v1 or says CA:TRUE, so its direct issuer must be in the truststore")
-        } else {
-            CertificateError::UnknownIssuer
-        };
-        for anchor in self.anchors.iter().filter(|it| it.subject.as_ref() == leaf.issuer.content) {
-            let key = webpki::spki_for_anchor(anchor);
-            error = if anchor.name_constraints.is_some() {
-                refusal("is X.509 v1 or says CA:TRUE, and its issuer has name constraints")
-            } else if algorithms.is_empty() {
-                weak_signature()
-            } else if is_signed(&key, &algorithms, leaf.signed, leaf.signature) {
-                return Ok(());
-            } else {
-                CertificateError::BadSignature
-            };
-        }
-        Err(error)
+        leaf.original.unknown_critical_extension().is_none() && self.anchors.iter().any(has_signed)
     }
 
     /// rustls's own check of handshake signatures refuses certificates of version 1.
@@ -179,30 +182,29 @@ fn is_signed(
     algorithms.iter().any(|algorithm| key.verify_signature(*algorithm, message, signature).is_ok())
 }
 
-/// `reason` continues "the certificate".
-fn refusal(reason: &str) -> CertificateError {
-    CertificateError::Other(OtherError(Arc::new(TlsError::new(reason))))
-}
-
-fn weak_signature() -> CertificateError {
-    refusal("is signed with an algorithm that is not accepted, such as SHA-1 or DSA")
-}
-
-fn from_webpki(error: webpki::Error) -> CertificateError {
-    use webpki::Error as Webpki;
-    match error {
-        Webpki::UnknownIssuer => CertificateError::UnknownIssuer,
-        Webpki::InvalidSignatureForPublicKey
-        | Webpki::UnsupportedSignatureAlgorithmForPublicKeyContext(_) => {
-            CertificateError::BadSignature
+/// As in Kafka, any policy is accepted, so policies matter only where a certificate requires one.
+/// `path` begins with the leaf, and lacks the anchor.
+fn check_policies(path: &[&Certificate<'_>]) -> Result<(), CertificateError> {
+    match (0..path.len()).find(|at| path[*at].requires_policy(*at)) {
+        Some(at) if !share_a_policy(path) => {
+            let reason = "requires a certificate policy, but the chain has none in common, or \
+                          depends on policyMappings or on an inhibited anyPolicy";
+            Err(refusal_at(path, at, reason))
         }
-        Webpki::UnsupportedSignatureAlgorithmContext(_) => weak_signature(),
-        // The leaf's own dates and usages were checked before.
-        Webpki::CertExpired { .. } => refusal("has an issuer whose certificate has expired"),
-        Webpki::CertNotValidYet { .. } => refusal("has an issuer that is not valid yet"),
-        Webpki::RequiredEkuNotFoundContext(_) => CertificateError::InvalidPurpose,
-        Webpki::UnsupportedCriticalExtension => CertificateError::UnhandledCriticalExtension,
-        other => refusal(&format!("has an invalid chain: {other}")),
+        _ => Ok(()),
+    }
+}
+
+/// webpki's own check does not know anyExtendedKeyUsage.
+impl ExtendedKeyUsageValidator for Role {
+    fn validate(&self, stated: KeyPurposeIdIter<'_, '_>) -> Result<(), webpki::Error> {
+        let stated = stated.collect::<Result<Vec<_>, _>>()?;
+        let purposes = self.purposes();
+        let mut allowing = purposes.iter().map(|id| KeyPurposeId::new(id.as_bytes()));
+        if stated.is_empty() || allowing.any(|id| stated.contains(&id)) {
+            return Ok(());
+        }
+        Err(webpki::Error::ExtensionValueInvalid)
     }
 }
 
@@ -279,10 +281,9 @@ impl ServerCertVerifier for ServerVerifier {
         _ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        let is_constrained = self.trust.verify(leaf, intermediates, Role::Server, now)?;
+        self.trust.verify(leaf, intermediates, Role::Server, now)?;
         if self.checks_host {
-            // webpki applies name constraints only to alternative names.
-            check_host(&parse(leaf)?, host, !is_constrained)?;
+            check_host(&parse(leaf)?, host)?;
         }
         Ok(ServerCertVerified::assertion())
     }

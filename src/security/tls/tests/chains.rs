@@ -7,15 +7,18 @@ use rcgen::{
     GeneralSubtree, IsCa, Issuer, KeyPair, KeyUsagePurpose, NameConstraints, SigningKey as _,
     date_time_ymd,
 };
-use rustls::pki_types::PrivateKeyDer;
+use rustls::pki_types::{PrivateKeyDer, UnixTime};
+use rustls::server::danger::ClientCertVerifier as _;
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{ClientConnection, ServerConnection};
 use x509_cert::der::asn1::AnyRef;
 use x509_cert::der::{Encode as _, Tag};
 
+use super::extensions::{ONE, POLICIES, add};
 use super::{Settings, assert_fails, client, connect, log_in, server, set};
 use crate::tls::certificate::{elements, fields};
 use crate::tls::server::handshake;
+use crate::tls::verifier::{ClientVerifier, Trust};
 use crate::tls::{explain, server_name};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -80,7 +83,7 @@ pub fn hosts(names: &[&str]) -> impl FnOnce(&mut CertificateParams) + use<> {
     |params| params.subject_alt_names = CertificateParams::new(names).unwrap().subject_alt_names
 }
 
-fn pem(der: &[u8]) -> String {
+pub fn pem(der: &[u8]) -> String {
     format!("-----BEGIN CERTIFICATE-----\n{}\n-----END CERTIFICATE-----\n", STANDARD.encode(der))
 }
 
@@ -133,7 +136,7 @@ fn an_issuer_must_be_allowed_to_sign_certificates() {
     for anchor in [&root, &middle] {
         assert_fails(
             log_in(&middle.issue("ann", Kind::Leaf).keys(), &anchor.trust()),
-            "not signed",
+            r#"the issuer "CN=middle", which may not sign certificates"#,
         );
     }
 }
@@ -179,8 +182,34 @@ fn unknown_critical_extensions_are_refused() {
             extension.set_criticality(true);
             params.custom_extensions.push(extension);
         });
-        assert_fails(log_in(&leaf.keys(), &root.trust()), "unknown critical extension");
+        assert_fails(log_in(&leaf.keys(), &root.trust()), "unknown critical extension 1.2.3.4");
     }
+}
+
+#[test]
+fn a_signature_covers_what_the_copy_for_webpki_changes() {
+    let root = Issued::root("root", Kind::Ca);
+    let middle = Issued::new("middle", Kind::Ca, Some(&root), |it| add(it, POLICIES, ONE, true));
+    let genuine = Issued::new("ann", Kind::Leaf, Some(&middle), |it| add(it, POLICIES, ONE, true));
+    let algorithms =
+        rustls::crypto::aws_lc_rs::default_provider().signature_verification_algorithms;
+    let verifier =
+        ClientVerifier::new(Trust::new(vec![root.chain[0].clone().into()], algorithms), true);
+    let verify = |leaf: &[u8], others: [&[u8]; 2]| {
+        verifier.verify_client_cert(&leaf.into(), &others.map(Into::into), UnixTime::now()).is_ok()
+    };
+    let [leaf, middle, root] = &genuine.chain[..] else { panic!() };
+    assert!(verify(leaf, [middle, root]));
+    // The same certificate but for its critical flag, so that both have the same copy.
+    let altered = |der: &[u8]| {
+        let flagged = [0x55, 0x1d, 32, 1, 1, 0xff];
+        let mut der = der.to_vec();
+        let at = der.windows(flagged.len()).position(|it| it == flagged).unwrap();
+        der[at + 5] = 0;
+        der
+    };
+    assert!(!verify(&altered(leaf), [leaf, middle]));
+    assert!(!verify(leaf, [&altered(middle), root]));
 }
 
 #[test]
@@ -240,6 +269,7 @@ fn name_constraints_cannot_be_evaded_by_a_common_name_or_an_old_version() {
     });
     let named = |kind, host| Issued::new("x", kind, Some(&root), hosts(&[host]));
     assert_eq!(reaches(&named(Kind::Leaf, "k.a.test"), &root, "k.a.test"), Ok(()));
+    assert_eq!(reaches(&root.issue("k.a.test", Kind::Leaf), &root, "k.a.test"), Ok(()));
     for kind in KINDS {
         assert!(reaches(&named(kind, "k.b.test"), &root, "k.b.test").is_err());
         assert!(reaches(&root.issue("k.b.test", kind), &root, "k.b.test").is_err());

@@ -30,6 +30,15 @@ openssl req -nodes -newkey ec -pkeyopt ec_paramgen_curve:P-256 -keyout leaf.key 
     -utf8 -subj '/C=CZ/ST=Praha/O=Acme, Inc./CN=Zoë/emailAddress=z@a.test'
 openssl x509 -req -in leaf.csr -CA ca.crt -CAkey ca.key -days 36500 -out leaf.crt
 openssl x509 -req -in leaf.csr -CA rsa.crt -CAkey rsa.key -days 36500 -sha1 -out sha1.crt
+pss() {
+    name=$1
+    shift
+    openssl x509 -req -in leaf.csr -CA rsa.crt -CAkey rsa.key -days 36500 \
+        -sigopt rsa_padding_mode:pss "$@" | cat leaf.key - >"$name"
+}
+echo basicConstraints=CA:false >extensions
+pss pss-longest.pem -sigopt rsa_pss_saltlen:max -extfile extensions
+pss pss-v1.pem -sigopt rsa_pss_saltlen:20 -sha384
 
 cp ca.crt ca.pem
 cat leaf.key leaf.crt >plain.pem

@@ -1,6 +1,7 @@
 //! Tests of whole handshakes in memory, and what they share.
 
 mod chains;
+mod extensions;
 mod settings;
 mod stores;
 

@@ -99,6 +99,33 @@ fn short_rsa_keys_and_sha1_are_refused_by_name() {
 }
 
 #[test]
+fn rsa_pss_may_have_a_salt_of_any_length() {
+    for name in ["pss-longest.pem", "pss-v1.pem"] {
+        assert_eq!(log_in(&keystore(name), &truststore("rsa.pem")).as_deref(), Ok(ZOE), "{name}");
+        let text = fs::read_to_string(path(name)).unwrap();
+        let mut der = pem::certificates(&text).unwrap()[0].to_vec();
+        let at = der.windows(5).position(|it| it == b"Praha").unwrap();
+        der[at] = b'B';
+        let chain = set("ssl.keystore.certificate.chain", &super::chains::pem(&der));
+        let altered = [set("ssl.keystore.key", &text), chain].concat();
+        assert_fails(log_in(&altered, &truststore("rsa.pem")), "wrong signature");
+    }
+}
+
+#[test]
+fn jks_may_name_the_type_of_its_certificates_as_cert_manager_does() {
+    let bytes = fs::read(path("trust.jks")).unwrap();
+    let at = bytes.windows(7).position(|it| it == b"\0\x05X.509").unwrap();
+    let with_type = |name: &[u8]| {
+        let contents = jks::read(&[&bytes[..at], name, &bytes[at + 7..]].concat(), None);
+        contents.map(|contents| contents.trusted.len())
+    };
+    assert_eq!(with_type(b"\0\x04X509"), Ok(1));
+    assert_eq!(with_type(b"\0\x05x.509"), Ok(1));
+    assert_fails(with_type(b"\0\x03PGP"), "damaged");
+}
+
+#[test]
 fn wrong_passwords_are_named_but_not_quoted() {
     for name in ["modern.p12", "legacy.p12", "keytool.jks"] {
         let wrong = set("ssl.keystore.password", "wrong-secret");
