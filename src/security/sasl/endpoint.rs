@@ -39,12 +39,8 @@ impl Endpoint {
             )));
         }
         endpoint.tls.retain(|key, _| key.starts_with("ssl."));
-        if endpoint.tls.is_empty() {
-            let names = [("location", "trustStore"), ("password", "trustStorePassword")];
-            endpoint.tls.extend(names.into_iter().filter_map(|(key, property)| {
-                Some((format!("ssl.truststore.{key}"), java(&format!("javax.net.ssl.{property}"))?))
-            }));
-        }
+        let has_settings = !endpoint.tls.is_empty();
+        endpoint.tls.extend(crate::tls::issuer_settings(java, has_settings));
         Ok(Some(endpoint))
     }
 
@@ -53,7 +49,7 @@ impl Endpoint {
         &self.url
     }
 
-    /// A setting `ssl.…` for `https:`: an option of the JAAS entry, or Java's default truststore.
+    /// A setting `ssl.…` for `https:`: an option of the JAAS entry, or one of Java's.
     pub fn tls_setting(&self, key: &str) -> Option<String> {
         self.tls.get(key).cloned()
     }

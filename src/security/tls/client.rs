@@ -9,7 +9,7 @@ use rustls::pki_types::ServerName;
 
 use super::certificate::Role;
 use super::protocols::Protocols;
-use super::stores::{Keys, load_trusted, system_roots};
+use super::stores::{Keys, load_javas_trusted, load_trusted, system_roots};
 use super::verifier::{ServerVerifier, Trust};
 use super::{Lookup, Reloadable, TlsError, non_blank};
 
@@ -23,13 +23,17 @@ struct Loaded {
 }
 
 impl ClientTls {
-    /// Reads the settings and their files. Without a truststore, the system's CAs are trusted.
+    /// Reads the settings and their files. Without Kafka's or Java's truststore, the system's CAs
+    /// are trusted.
     pub fn new(lookup: Lookup<'_>) -> Result<Self, TlsError> {
         let mut warnings = Vec::new();
         let Protocols { provider, versions } =
             Protocols::read(lookup, Role::Client, &mut warnings)?;
         let keys = Keys::load(lookup, &mut warnings)?;
-        let trusted = load_trusted(lookup, &mut warnings)?.unwrap_or_else(system_roots);
+        let trusted = match load_trusted(lookup, &mut warnings)? {
+            Some(trusted) => trusted,
+            None => load_javas_trusted(lookup, &mut warnings)?.unwrap_or_else(system_roots),
+        };
         let trust = Arc::new(Trust::new(trusted, provider.signature_verification_algorithms));
         let verifier = ServerVerifier { trust: trust.clone(), checks_host: checks_host(lookup)? };
         let builder = ClientConfig::builder_with_provider(provider)

@@ -5,10 +5,13 @@
 
 use regex_lite::{Captures, Regex};
 
-use super::TlsError;
+use super::{TlsError, trim};
 
 #[derive(Debug)]
-pub struct MappingRules(Vec<Rule>);
+pub struct MappingRules {
+    pub text: String,
+    rules: Vec<Rule>,
+}
 
 #[derive(Debug)]
 enum Rule {
@@ -34,9 +37,9 @@ impl MappingRules {
         let mut rules = Vec::new();
         let mut rest = text;
         loop {
-            let start = rest.trim_start_matches(|it: char| it == ',' || it.is_whitespace());
+            let start = rest.trim_start_matches(|it: char| it == ',' || it <= ' ');
             if start.is_empty() {
-                return Ok(Self(rules));
+                return Ok(Self { text: text.to_owned(), rules });
             }
             let invalid = || {
                 TlsError::new(format!("{start:?} is not DEFAULT or RULE:pattern/replacement/[LU]"))
@@ -56,7 +59,7 @@ impl MappingRules {
                 rules.push(Rule::new(pattern, replacement, case)?);
                 rest = after;
             }
-            if !matches!(rest.trim_start().chars().next(), None | Some(',')) {
+            if !matches!(trim(rest).chars().next(), None | Some(',')) {
                 return Err(invalid());
             }
         }
@@ -64,7 +67,7 @@ impl MappingRules {
 
     /// `None` if no rule applies.
     pub fn apply(&self, subject: &str) -> Option<String> {
-        self.0.iter().find_map(|rule| rule.apply(subject))
+        self.rules.iter().find_map(|rule| rule.apply(subject))
     }
 }
 
@@ -106,13 +109,21 @@ fn split_at_slash(text: &str) -> Option<(&str, &str)> {
     }
 }
 
-/// `\<` and `\>` are characters in Java, and word boundaries here.
+/// `\<` and `\>` are characters in Java, and word boundaries here. Java's `.` matches no kind of
+/// line end, unless the pattern has the flag `s`.
 fn translate(pattern: &str) -> String {
+    let has_flag =
+        |rest: &str| rest.chars().take_while(char::is_ascii_lowercase).any(|it| it == 's');
+    let dot_matches_all = pattern.split("(?").skip(1).any(has_flag);
+    let mut is_in_class = false;
     let mut translated = String::new();
     let mut characters = pattern.chars();
     while let Some(character) = characters.next() {
+        is_in_class = character == '[' || (is_in_class && character != ']');
         let escaped = if character == '\\' { characters.next() } else { None };
-        if !matches!(escaped, Some('<' | '>')) {
+        if character == '.' && !is_in_class && !dot_matches_all {
+            translated.push_str(r"[^\n\r\x{85}\x{2028}\x{2029}]");
+        } else if !matches!(escaped, Some('<' | '>')) {
             translated.push(character);
         }
         translated.extend(escaped);
@@ -197,6 +208,18 @@ mod tests {
         assert_eq!(map(rules, "CN=ann,O=acme,C=CZ").unwrap(), "CN=ann,O=acme,C=CZ");
         assert_eq!(map("RULE:CN=ann/admin/", "CN=anne"), None);
         assert_eq!(map("", "CN=ann"), None);
+    }
+
+    #[test]
+    fn blanks_and_line_ends_are_javas() {
+        let rule = "RULE:CN=([^,.]*),.*/$1/";
+        assert_eq!(map(rule, "CN=admin\u{a0},O=a").unwrap(), "admin\u{a0}");
+        for end in ['\n', '\r', '\u{85}', '\u{2028}', '\u{2029}'] {
+            let subject = format!("CN=admin,O=a{end}b");
+            assert_eq!(map(rule, &subject), None, "{end:?}");
+            assert_eq!(map("RULE:(?s)CN=(.*),.*/$1/", &subject).unwrap(), "admin");
+        }
+        assert!(MappingRules::parse("\u{a0}DEFAULT").is_err());
     }
 
     #[test]

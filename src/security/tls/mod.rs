@@ -8,6 +8,7 @@ mod client;
 mod diagnosis;
 mod encryption;
 mod explain;
+mod java;
 mod jks;
 mod mapping;
 mod names;
@@ -27,14 +28,18 @@ use thiserror::Error;
 
 pub use self::client::{ClientTls, server_name};
 pub use self::explain::{explain, explain_io};
+pub use self::java::{issuer_settings, java_option, java_warnings};
 pub use self::server::ServerTls;
+pub use self::stores::fingerprint;
 
 /// The value of a setting by its name without a listener's prefix; `None` for Kafka's default.
+/// It is also asked for Java's options: see [`java_option`].
 pub type Lookup<'a> = &'a dyn Fn(&str) -> Option<String>;
 
 /// The settings that are understood. The stores' types are among them, although the first bytes of
 /// a store decide how it is read.
 pub const SETTINGS: &[&str] = &[
+    "ottla.ssl.key.location",
     "ssl.cipher.suites",
     "ssl.client.auth",
     "ssl.enabled.protocols",
@@ -77,9 +82,14 @@ impl From<x509_cert::der::Error> for TlsError {
     }
 }
 
+/// Java's `String.trim`. Rust's also removes characters such as U+00A0.
+fn trim(text: &str) -> &str {
+    text.trim_matches(|character| character <= ' ')
+}
+
 /// The value of a setting, unless it is blank.
 fn non_blank(lookup: Lookup<'_>, name: &str) -> Option<String> {
-    lookup(name).map(|text| text.trim().to_owned()).filter(|text| !text.is_empty())
+    lookup(name).map(|text| trim(&text).to_owned()).filter(|text| !text.is_empty())
 }
 
 /// A value that is replaced as a whole by a reload.

@@ -123,9 +123,9 @@ fn common_name(subject: Element<'_>) -> der::Result<Option<String>> {
 pub fn names_in_subject(certificate: &Certificate<'_>) -> der::Result<Vec<u8>> {
     let alternatives = certificate.alternative_names()?;
     let is_of_host = |byte: u8| byte.is_ascii_alphanumeric() || b".-_*".contains(&byte);
-    let host = common_name(certificate.subject)?.and_then(|name| match name.parse() {
-        Ok(std::net::IpAddr::V4(address)) => Some((IP_ADDRESS, address.octets().to_vec())),
-        Ok(std::net::IpAddr::V6(address)) => Some((IP_ADDRESS, address.octets().to_vec())),
+    let host = common_name(certificate.subject)?.and_then(|name| match IpAddr::try_from(&*name) {
+        Ok(IpAddr::V4(address)) => Some((IP_ADDRESS, address.as_ref().to_vec())),
+        Ok(IpAddr::V6(address)) => Some((IP_ADDRESS, address.as_ref().to_vec())),
         Err(_) => name.bytes().all(is_of_host).then(|| (DNS_NAME, name.into_bytes())),
     });
     let mut names = match host {

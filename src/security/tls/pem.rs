@@ -25,6 +25,10 @@ pub fn certificates(text: &str) -> Result<Vec<CertificateDer<'static>>, TlsError
     Ok(found)
 }
 
+pub fn has_key(text: &str) -> bool {
+    text.contains("PRIVATE KEY")
+}
+
 /// The only private key.
 pub fn key(text: &str) -> Result<StoredKey, TlsError> {
     let mut blocks = blocks(text)?;
@@ -53,12 +57,12 @@ fn blocks(text: &str) -> Result<Vec<(String, &str)>, TlsError> {
     for block in text.split(BEGIN).skip(1) {
         let parts = block.split_once(END).and_then(|(inside, _)| inside.split_once(DASHES));
         let (label, body) = parts.ok_or_else(|| TlsError::new("a PEM block has no END line"))?;
-        blocks.push((label.split_whitespace().collect::<Vec<_>>().join(" "), body));
+        blocks.push((label.split_ascii_whitespace().collect::<Vec<_>>().join(" "), body));
     }
     Ok(blocks)
 }
 
 fn decode(body: &str) -> Result<Vec<u8>, TlsError> {
-    let compact: String = body.split_whitespace().collect();
+    let compact: String = body.split_ascii_whitespace().collect();
     STANDARD.decode(compact).map_err(|_| TlsError::new("a PEM block is not valid base64"))
 }

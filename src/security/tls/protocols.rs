@@ -7,13 +7,15 @@ use rustls::version::{TLS12, TLS13};
 use rustls::{SupportedCipherSuite, SupportedProtocolVersion};
 
 use super::certificate::Role;
-use super::{Lookup, TlsError, non_blank};
+use super::{Lookup, TlsError, java, non_blank, trim};
 
 /// Kafka's own engines; the second only adds to its log.
 const ENGINE_FACTORIES: [&str; 2] = [
     "org.apache.kafka.common.security.ssl.DefaultSslEngineFactory",
     "org.apache.kafka.common.security.ssl.CommonNameLoggingSslEngineFactory",
 ];
+
+const SUITES: &str = "ssl.cipher.suites";
 
 pub struct Protocols {
     pub provider: Arc<CryptoProvider>,
@@ -26,6 +28,7 @@ impl Protocols {
         role: Role,
         warnings: &mut Vec<String>,
     ) -> Result<Self, TlsError> {
+        java::check(lookup)?;
         if let Some(class) = non_blank(lookup, "ssl.engine.factory.class")
             && !ENGINE_FACTORIES.contains(&&*class)
         {
@@ -34,23 +37,27 @@ impl Protocols {
             return Err(TlsError::new(text));
         }
         let mut provider = aws_lc_rs::default_provider();
-        if let Some(names) = non_blank(lookup, "ssl.cipher.suites") {
-            provider.cipher_suites = cipher_suites(&names, &provider.cipher_suites, warnings);
+        let option = if role == Role::Client { java::CLIENT_SUITES } else { java::SERVER_SUITES };
+        let named =
+            [SUITES, option].into_iter().find_map(|key| Some((key, non_blank(lookup, key)?)));
+        if let Some((key, names)) = &named {
+            provider.cipher_suites = cipher_suites(key, names, &provider.cipher_suites, warnings);
         }
         let mut versions = versions(lookup, role, warnings)?;
         versions.retain(|version| provider.cipher_suites.iter().any(|it| it.version() == *version));
         if versions.is_empty() {
-            return Err(TlsError::new(
-                "ssl.cipher.suites has no supported suite for ssl.enabled.protocols; supported are \
-                 those of TLS 1.3, and ECDHE with AES-GCM or ChaCha20",
-            ));
+            return Err(TlsError::new(format!(
+                "{} has no supported suite for ssl.enabled.protocols; supported are those of TLS \
+                 1.3, and ECDHE with AES-GCM or ChaCha20",
+                named.map_or(SUITES, |(key, _)| key)
+            )));
         }
         Ok(Self { provider: Arc::new(provider), versions })
     }
 }
 
 fn items(list: &str) -> impl Iterator<Item = &str> {
-    list.split(',').map(str::trim).filter(|item| !item.is_empty())
+    list.split(',').map(trim).filter(|item| !item.is_empty())
 }
 
 fn versions(
@@ -74,6 +81,14 @@ fn versions(
     if versions.is_empty() {
         return Err(TlsError::new(format!("{ENABLED} must have TLSv1.2 or TLSv1.3")));
     }
+    let option = if role == Role::Client { java::CLIENT_PROTOCOLS } else { java::SERVER_PROTOCOLS };
+    if let Some(allowed) = non_blank(lookup, option) {
+        let name = |version| if version == &TLS13 { "TLSv1.3" } else { "TLSv1.2" };
+        versions.retain(|version| items(&allowed).any(|it| it == name(*version)));
+        if versions.is_empty() {
+            return Err(TlsError::new(format!("{option} has no supported version of {ENABLED}")));
+        }
+    }
     let preferred = non_blank(lookup, "ssl.protocol").unwrap_or_default();
     match &*preferred.to_ascii_uppercase() {
         "TLSV1.2" if role == Role::Client && versions.contains(&&TLS12) => versions = vec![&TLS12],
@@ -87,6 +102,7 @@ fn versions(
 
 /// The named suites, in the order of their names.
 fn cipher_suites(
+    key: &str,
     names: &str,
     supported: &[SupportedCipherSuite],
     warnings: &mut Vec<String>,
@@ -102,8 +118,7 @@ fn cipher_suites(
         }
     }
     if !unknown.is_empty() {
-        warnings
-            .push(format!("ssl.cipher.suites: {unknown:?} are not supported and stay disabled"));
+        warnings.push(format!("{key}: {unknown:?} are not supported and stay disabled"));
     }
     suites
 }

@@ -11,18 +11,20 @@ use super::explain::{explain, problem};
 use super::mapping::MappingRules;
 use super::names::distinguished_name;
 use super::protocols::Protocols;
-use super::stores::{Keys, load_trusted, system_roots};
+use super::stores::{Keys, load_javas_trusted, load_trusted, system_roots};
 use super::verifier::{ClientVerifier, Trust};
 use super::{ClientTls, Lookup, Reloadable, TlsError, non_blank, server_name};
 use crate::Principal;
 
 /// A listener's keys, and what it asks of its clients.
-pub struct ServerTls(Reloadable<Loaded>);
+pub struct ServerTls {
+    loaded: Reloadable<Loaded>,
+    rules: Reloadable<MappingRules>,
+}
 
 struct Loaded {
     config: Arc<ServerConfig>,
     keys: Arc<Keys>,
-    rules: MappingRules,
     client_auth: ClientAuth,
     has_truststore: bool,
     warnings: Vec<String>,
@@ -71,7 +73,11 @@ impl ServerTls {
         let builder = if client_auth == ClientAuth::None {
             builder.with_no_client_auth()
         } else {
-            if !has_truststore {
+            let trusted = match trusted {
+                None => load_javas_trusted(lookup, &mut warnings)?,
+                some => some,
+            };
+            if trusted.is_none() {
                 let text = "ssl.client.auth is set without a truststore: certificates of all CAs \
                             that the system trusts are accepted";
                 warnings.push(text.to_owned());
@@ -84,18 +90,18 @@ impl ServerTls {
         config.ignore_client_order = true;
         config.send_tls13_tickets = 1;
         let config = Arc::new(config);
-        let loaded = Loaded { config, keys, rules, client_auth, has_truststore, warnings };
-        Ok(Self(Reloadable::new(loaded)))
+        let loaded = Loaded { config, keys, client_auth, has_truststore, warnings };
+        Ok(Self { loaded: Reloadable::new(loaded), rules: Reloadable::new(rules) })
     }
 
     /// The configuration for the next connection.
     pub fn config(&self) -> Arc<ServerConfig> {
-        self.0.get().config.clone()
+        self.loaded.get().config.clone()
     }
 
     /// Whether only clients with a trusted certificate are let in.
     pub fn requires_certificate(&self) -> bool {
-        self.0.get().client_auth == ClientAuth::Required
+        self.loaded.get().client_auth == ClientAuth::Required
     }
 
     /// The principal of a client whose handshake has succeeded with these certificates. After an
@@ -108,7 +114,7 @@ impl ServerTls {
             TlsError::new(format!("the peer's certificate {}", problem(&error)))
         })?;
         let subject = distinguished_name(leaf.subject)?;
-        let name = self.0.get().rules.apply(&subject).ok_or_else(|| {
+        let name = self.rules.get().apply(&subject).ok_or_else(|| {
             TlsError::new(format!("no rule of ssl.principal.mapping.rules applies to {subject:?}"))
         })?;
         Ok(Principal::user(name))
@@ -116,21 +122,33 @@ impl ServerTls {
 
     /// Problems that do not prevent its use, one line each.
     pub fn warnings(&self) -> Vec<String> {
-        self.0.get().warnings.clone()
+        self.loaded.get().warnings.clone()
     }
 
-    /// Gives later connections the material of `new`. Earlier sessions cannot be resumed.
+    /// Gives later connections the material of `new`. Earlier sessions cannot be resumed. The
+    /// mapping rules stay.
     pub fn replace(&self, new: Self) {
-        self.0.set(new.0.get());
+        self.loaded.set(new.loaded.get());
+    }
+
+    /// Whether both have the same `ssl.principal.mapping.rules`.
+    pub fn has_rules_of(&self, other: &Self) -> bool {
+        self.rules.get().text == other.rules.get().text
+    }
+
+    /// Takes the mapping rules of `new`. That is for the start only, as in Kafka: other rules give
+    /// the same certificates other rights.
+    pub fn replace_rules(&self, new: &Self) {
+        self.rules.set(new.rules.get());
     }
 
     /// Kafka's conditions for a reload: the keys keep their subjects and alternative names, unless
     /// `ssl.allow.dn.changes` or `ssl.allow.san.changes` is set, and no truststore is added. Nor is
-    /// one removed that guards the listener, since the system's CAs would take its place.
+    /// one removed that guards the listener, since other CAs would take its place.
     pub fn check_replacement(&self, new: &Self, lookup: Lookup<'_>) -> Result<(), TlsError> {
         let allows =
             |name| non_blank(lookup, name).is_some_and(|it| it.eq_ignore_ascii_case("true"));
-        let (old, new) = (self.0.get(), new.0.get());
+        let (old, new) = (self.loaded.get(), new.loaded.get());
         if !old.has_truststore && new.has_truststore {
             return Err(TlsError::new("a truststore cannot be added to a running listener"));
         }

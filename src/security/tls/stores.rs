@@ -7,6 +7,7 @@ use std::fs::{self, File};
 use std::io::{self, Read as _};
 use std::sync::Arc;
 
+use aws_lc_rs::digest::{Context, SHA256};
 use rustls::SignatureScheme;
 use rustls::client::ResolvesClientCert;
 use rustls::crypto::aws_lc_rs::sign::any_supported_type;
@@ -17,10 +18,15 @@ use rustls::sign::CertifiedKey;
 use super::certificate::Certificate;
 use super::explain::problem;
 use super::names::distinguished_name;
-use super::{Lookup, TlsError, encryption, jks, non_blank, pem, pkcs12};
+use super::{Lookup, TlsError, encryption, java, jks, non_blank, pem, pkcs12};
 
 /// Maximum size of a store. All public CAs together take a twentieth of it.
 const MAX_FILE_BYTES: u64 = 4 << 20;
+
+const KEY_STORE: &str = "ssl.keystore.location";
+const KEY_FILE: &str = "ottla.ssl.key.location";
+const TRUSTSTORE: &str = "ssl.truststore.location";
+const TRUSTED: &str = "ssl.truststore.certificates";
 
 const JCEKS_MAGIC: [u8; 4] = [0xce; 4];
 
@@ -59,13 +65,16 @@ impl Keys {
     pub fn load(lookup: Lookup<'_>, warnings: &mut Vec<String>) -> Result<Option<Self>, TlsError> {
         const KEY: &str = "ssl.keystore.key";
         const CHAIN: &str = "ssl.keystore.certificate.chain";
-        const LOCATION: &str = "ssl.keystore.location";
         let store_password = lookup("ssl.keystore.password");
-        let (place, entries) = match [LOCATION, KEY, CHAIN].map(|name| non_blank(lookup, name)) {
-            [None, None, None] => return Ok(None),
+        let mut key_file = non_blank(lookup, KEY_FILE);
+        let (place, entries) = match [KEY_STORE, KEY, CHAIN].map(|name| non_blank(lookup, name)) {
+            [None, None, None] if key_file.is_none() => return Ok(None),
+            [None, None, None] => {
+                return Err(TlsError::new(format!("{KEY_FILE} needs certificates in {KEY_STORE}")));
+            }
             [Some(path), None, None] => {
-                let place = format!("{LOCATION} {path:?}");
-                let entries = key_entries(&path, store_password.as_deref());
+                let place = format!("{KEY_STORE} {path:?}");
+                let entries = key_entries(&path, store_password.as_deref(), &mut key_file);
                 (place.clone(), entries.map_err(|error| error.within(&place))?)
             }
             [None, Some(key), Some(chain)] => {
@@ -73,8 +82,12 @@ impl Keys {
                 let chain = pem::certificates(&chain).map_err(|error| error.within(CHAIN))?;
                 (KEY.to_owned(), vec![KeyEntry { key, chain }])
             }
-            _ => return Err(TlsError::new(format!("set either {LOCATION}, or {KEY} and {CHAIN}"))),
+            _ => {
+                return Err(TlsError::new(format!("set either {KEY_STORE}, or {KEY} and {CHAIN}")));
+            }
         };
+        // No error: one listener can have a store of its own, and inherit the key file of others.
+        warnings.extend(key_file.map(|_| format!("{KEY_FILE} has no effect: {place} has a key")));
         let password = lookup("ssl.key.password").or(store_password);
         let keys = entries.into_iter().map(|entry| certified(entry, password.as_deref()));
         let keys = Self(keys.collect::<Result<_, _>>().map_err(|error| error.within(&place))?);
@@ -120,10 +133,21 @@ impl ResolvesClientCert for Keys {
     }
 }
 
-fn key_entries(path: &str, password: Option<&str>) -> Result<Vec<KeyEntry>, TlsError> {
+/// Takes `key_file` if the store has only certificates.
+fn key_entries(
+    path: &str,
+    password: Option<&str>,
+    key_file: &mut Option<String>,
+) -> Result<Vec<KeyEntry>, TlsError> {
     let bytes = read_file(path)?;
     if let Some(text) = pem_text(&bytes) {
-        return Ok(vec![KeyEntry { key: pem::key(&text)?, chain: pem::certificates(&text)? }]);
+        let key = match key_file.take_if(|_| !pem::has_key(&text)) {
+            Some(path) => read_file(&path)
+                .and_then(|bytes| pem::key(&String::from_utf8_lossy(&bytes)))
+                .map_err(|error| error.within(&format!("{KEY_FILE} {path:?}")))?,
+            None => pem::key(&text)?,
+        };
+        return Ok(vec![KeyEntry { key, chain: pem::certificates(&text)? }]);
     }
     let keys = read_binary(&bytes, password)?.keys;
     if password.is_none() {
@@ -163,18 +187,36 @@ pub fn load_trusted(
     lookup: Lookup<'_>,
     warnings: &mut Vec<String>,
 ) -> Result<Option<Vec<CertificateDer<'static>>>, TlsError> {
-    const CERTIFICATES: &str = "ssl.truststore.certificates";
-    const LOCATION: &str = "ssl.truststore.location";
     let password = lookup("ssl.truststore.password");
-    let (place, trusted) = match [LOCATION, CERTIFICATES].map(|name| non_blank(lookup, name)) {
+    let (place, trusted) = match [TRUSTSTORE, TRUSTED].map(|name| non_blank(lookup, name)) {
         [None, None] => return Ok(None),
         [Some(path), None] => {
-            (format!("{LOCATION} {path:?}"), trusted_in_file(&path, password.as_deref()))
+            (format!("{TRUSTSTORE} {path:?}"), trusted_in_file(&path, password.as_deref()))
         }
-        [None, Some(text)] => (CERTIFICATES.to_owned(), pem::certificates(&text)),
-        _ => return Err(TlsError::new(format!("set either {LOCATION} or {CERTIFICATES}"))),
+        [None, Some(text)] => (TRUSTED.to_owned(), pem::certificates(&text)),
+        _ => return Err(TlsError::new(format!("set either {TRUSTSTORE} or {TRUSTED}"))),
     };
-    let trusted = trusted.map_err(|error| error.within(&place))?;
+    checked(&place, trusted, warnings).map(Some)
+}
+
+/// The certificates of Java's truststore, which counts if Kafka's is not set. Java replaces a file
+/// that it cannot read by its public CAs; here that is an error.
+pub fn load_javas_trusted(
+    lookup: Lookup<'_>,
+    warnings: &mut Vec<String>,
+) -> Result<Option<Vec<CertificateDer<'static>>>, TlsError> {
+    let Some(path) = lookup(java::TRUST_STORE) else { return Ok(None) };
+    let password = lookup(java::TRUST_STORE_PASSWORD).filter(|password| !password.is_empty());
+    let place = format!("{} {path:?}", java::TRUST_STORE);
+    checked(&place, trusted_in_file(&path, password.as_deref()), warnings).map(Some)
+}
+
+fn checked(
+    place: &str,
+    trusted: Result<Vec<CertificateDer<'static>>, TlsError>,
+    warnings: &mut Vec<String>,
+) -> Result<Vec<CertificateDer<'static>>, TlsError> {
+    let trusted = trusted.map_err(|error| error.within(place))?;
     let unreadable = trusted.iter().filter(|it| Certificate::parse(it).is_err()).count();
     if unreadable > 0 {
         warnings.push(format!("{place}: {unreadable} malformed certificates are not trusted"));
@@ -185,7 +227,23 @@ pub fn load_trusted(
              that were added by keytool"
         ));
     }
-    Ok(Some(trusted))
+    Ok(trusted)
+}
+
+/// A hash of the stores' files, which changes when one of them does; `None` if there is no file.
+pub fn fingerprint(lookup: Lookup<'_>) -> Option<Vec<u8>> {
+    let trust = match non_blank(lookup, TRUSTSTORE).or_else(|| non_blank(lookup, TRUSTED)) {
+        Some(_) => TRUSTSTORE,
+        None => java::TRUST_STORE,
+    };
+    let paths = [KEY_STORE, KEY_FILE, trust].map(|name| non_blank(lookup, name));
+    let mut hash = Context::new(&SHA256);
+    for path in paths.iter().flatten() {
+        let bytes = read_file(path).unwrap_or_default();
+        hash.update(&bytes.len().to_be_bytes());
+        hash.update(&bytes);
+    }
+    paths.iter().any(Option::is_some).then(|| hash.finish().as_ref().to_vec())
 }
 
 /// The CAs that the operating system trusts.
@@ -232,7 +290,7 @@ fn read_binary(bytes: &[u8], password: Option<&str>) -> Result<Contents, TlsErro
 }
 
 /// A client can name the path in AlterConfigs: a pipe or device must not block or flood the node.
-fn read_file(path: &str) -> Result<Vec<u8>, TlsError> {
+pub fn read_file(path: &str) -> Result<Vec<u8>, TlsError> {
     let read = || {
         let metadata = fs::metadata(path)?;
         if !metadata.is_file() {

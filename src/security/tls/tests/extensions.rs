@@ -162,3 +162,16 @@ fn a_refusal_names_the_issuer_that_causes_it() {
         assert_fails(log_in(&keys, &root.trust()), &expected);
     }
 }
+
+#[test]
+fn the_truststore_can_hold_the_ca_or_the_leaf_that_is_refused_otherwise() {
+    let root = Issued::root("root", Kind::Ca);
+    let middle = Issued::new("middle", Kind::Ca, Some(&root), |it| {
+        it.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
+        add(it, POLICY_CONSTRAINTS, &[0x30, 3, 0x80, 1, 0], true);
+    });
+    assert!(log_in(&middle.issue("ann", Kind::Leaf).keys(), &middle.trust()).is_ok());
+    let directory = permit(GeneralSubtree::DirectoryName(DistinguishedName::new()));
+    let leaf = Issued::new("middle", Kind::Ca, Some(&root), directory).issue("ann", Kind::Leaf);
+    assert_eq!([&root, &leaf].map(|it| log_in(&leaf.keys(), &it.trust()).is_ok()), [false, true]);
+}

@@ -25,6 +25,7 @@ encrypt() {
 self_signed ca -newkey ec -pkeyopt ec_paramgen_curve:P-256
 self_signed rsa -newkey rsa:2048
 self_signed rsa1024 -newkey rsa:1024
+self_signed pss -newkey rsa-pss
 self_signed ed25519 -newkey ed25519
 openssl req -nodes -newkey ec -pkeyopt ec_paramgen_curve:P-256 -keyout leaf.key -out leaf.csr \
     -utf8 -subj '/C=CZ/ST=Praha/O=Acme, Inc./CN=Zoë/emailAddress=z@a.test'
@@ -41,6 +42,8 @@ pss pss-longest.pem -sigopt rsa_pss_saltlen:max -extfile extensions
 pss pss-v1.pem -sigopt rsa_pss_saltlen:20 -sha384
 
 cp ca.crt ca.pem
+cp pss.crt pss-ca.pem
+openssl x509 -req -in leaf.csr -CA pss.crt -CAkey pss.key -days 36500 | cat leaf.key - >pss-key.pem
 cat leaf.key leaf.crt >plain.pem
 cat leaf.key sha1.crt >sha1.pem
 cat rsa.key rsa.crt >rsa.pem

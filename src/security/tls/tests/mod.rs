@@ -2,6 +2,7 @@
 
 mod chains;
 mod extensions;
+mod java;
 mod settings;
 mod stores;
 

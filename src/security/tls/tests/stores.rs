@@ -5,19 +5,19 @@ use std::fs;
 use proptest::prelude::*;
 use proptest::sample::{Index, select};
 
-use super::{Settings, assert_fails, log_in, seeded, server, set};
+use super::{Settings, assert_fails, log_in, lookup, seeded, server, set};
 use crate::tls::certificate::Certificate;
 use crate::tls::names::distinguished_name;
-use crate::tls::{jks, pem, pkcs12};
+use crate::tls::{fingerprint, jks, pem, pkcs12};
 
 /// Java's spelling of the subject of most fixtures, which are X.509 v1.
 const ZOE: &str = r"1.2.840.113549.1.9.1=#16087a40612e74657374,CN=Zoë,O=Acme\, Inc.,ST=Praha,C=CZ";
 
-fn path(name: &str) -> String {
+pub fn path(name: &str) -> String {
     format!("{}/tls/tests/fixtures/{name}", env!("CARGO_MANIFEST_DIR"))
 }
 
-fn keystore(name: &str) -> Settings {
+pub fn keystore(name: &str) -> Settings {
     let password = match name.rsplit('.').next() {
         Some("pem") => set("ssl.key.password", "key-secret"),
         Some("jks") => set("ssl.key.password", "klíč-secret"),
@@ -113,6 +113,12 @@ fn rsa_pss_may_have_a_salt_of_any_length() {
 }
 
 #[test]
+fn a_ca_with_a_key_of_the_type_rsa_pss_is_named() {
+    let result = log_in(&keystore("pss-key.pem"), &truststore("pss-ca.pem"));
+    assert_fails(result, r#""CN=pss", which has a type of key that is not supported"#);
+}
+
+#[test]
 fn jks_may_name_the_type_of_its_certificates_as_cert_manager_does() {
     let bytes = fs::read(path("trust.jks")).unwrap();
     let at = bytes.windows(7).position(|it| it == b"\0\x05X.509").unwrap();
@@ -123,6 +129,30 @@ fn jks_may_name_the_type_of_its_certificates_as_cert_manager_does() {
     assert_eq!(with_type(b"\0\x04X509"), Ok(1));
     assert_eq!(with_type(b"\0\x05x.509"), Ok(1));
     assert_fails(with_type(b"\0\x03PGP"), "damaged");
+}
+
+#[test]
+fn key_and_chain_may_be_separate_files() {
+    let directory = tempfile::tempdir().unwrap();
+    let text = fs::read_to_string(path("pbes2-aes.pem")).unwrap();
+    let (key, chain) = text.split_at(text.find("-----BEGIN CERTIFICATE").unwrap());
+    let file = |setting, text: &str| {
+        let path = directory.path().join(setting);
+        fs::write(&path, text).unwrap();
+        set(setting, path.to_str().unwrap())
+    };
+    let (key, chain) = (file("ottla.ssl.key.location", key), file("ssl.keystore.location", chain));
+    let keys = [key.clone(), chain, set("ssl.key.password", "key-secret")].concat();
+    assert_eq!(log_in(&keys, &truststore("ca.pem")).as_deref(), Ok(ZOE));
+    assert_fails(server(&[&key]), "needs certificates in ssl.keystore.location");
+    let warnings = server(&[&key, &keystore("modern.p12")]).unwrap().warnings();
+    assert!(warnings[0].starts_with("ottla.ssl.key.location has no effect"), "{warnings:?}");
+
+    let before = fingerprint(&lookup(&[&keys]));
+    file("ottla.ssl.key.location", "");
+    assert_fails(server(&[&keys]), "ottla.ssl.key.location\": expected one PEM block");
+    assert_ne!(fingerprint(&lookup(&[&keys])), before);
+    assert_eq!(fingerprint(&lookup(&[&set("ssl.keystore.key", &text)])), None);
 }
 
 #[test]
