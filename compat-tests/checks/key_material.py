@@ -101,6 +101,21 @@ def records_pass_with_each_type_of_store(binary: str) -> None:
                 raise RuntimeError(f"{kind}: other records came back\n{broker.tail()}")
 
 
+def javas_truststore_replaces_the_systems_for_listeners_and_tools(binary: str) -> None:
+    files = certificates.directory()
+    options = f"KAFKA_OPTS=-Djavax.net.ssl.trustStore={files / 'ca.p12'} -Djavax.net.ssl.trustStorePassword={certificates.PASSWORD}"
+    with node(binary, f"ssl.keystore.location={files / 'broker.both.pem'}") as (broker, port):
+        own = broker.directory
+        issue(own, "stranger", "leaf", issue(own, "public", "ca"))
+        broker.prefix = ("env", options, f"SSL_CERT_FILE={own / 'public.pem'}")
+        broker.start()
+        if is_served(port, own / "stranger.chain", own / "stranger.key"):
+            raise RuntimeError("a certificate from a CA of the system gets in")
+        (own / "client").write_text(f"security.protocol=SSL\nssl.keystore.location={files / 'client.both.pem'}\n")
+        tool = [binary, "topics", "--bootstrap-server", f"{HOST}:{port}", "--command-config", own / "client", "--list"]
+        software.sh([*broker.prefix, *tool], timeout=TIMEOUT)
+
+
 def a_store_that_cannot_be_opened_stops_the_start_with_one_line(binary: str) -> None:
     for setting, cause in (("ssl.keystore.password=hunter2", "ssl.keystore.location .*password is wrong"),
                            ("ssl.key.password=hunter2", "check ssl.key.password"),
@@ -130,5 +145,5 @@ def options(parser):
 
 def run(arguments):
     steps = [chains_are_judged_as_openssl_does, records_pass_with_each_type_of_store, a_store_that_cannot_be_opened_stops_the_start_with_one_line,
-             plain_text_gets_one_line_and_a_probe_none]
+             javas_truststore_replaces_the_systems_for_listeners_and_tools, plain_text_gets_one_line_and_a_probe_none]
     return run_steps(steps, arguments.binary or software.ottla())

@@ -1,7 +1,8 @@
 //! The keys and trusted certificates of the node's listeners, and their reload (KIP-226).
 //!
 //! Each change of the broker's own dynamic settings reads all stores again, even if it sets the
-//! same values: that is how Kafka is told that a file has changed.
+//! same values: that is how Kafka is told that a file has changed. Besides, a
+//! periodic job reloads the listeners whose files have changed.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,12 +12,14 @@ use thiserror::Error;
 use tracing::{error, info, warn};
 
 use crate::cluster::Settings;
-use crate::config::Config;
 use crate::config::listeners::SecurityProtocol;
-use crate::security::tls::{ClientTls, SETTINGS, ServerTls, TlsError};
+use crate::config::{Config, RuntimeConfig};
+use crate::security::tls::{ClientTls, SETTINGS, ServerTls, TlsError, fingerprint};
 
 /// Settings that relax the checks of a reload. Only their static values count.
 const ALLOWED_CHANGES: [&str; 2] = ["ssl.allow.dn.changes", "ssl.allow.san.changes"];
+
+const KEEPS_OLD: &str = "The listener keeps its keys and trusted certificates";
 
 /// Why a listener's settings cannot be used.
 #[derive(Debug, Error)]
@@ -42,6 +45,19 @@ struct Material {
     client: Option<Arc<ClientTls>>,
     has_sasl: bool,
     allowed_changes: BTreeMap<&'static str, String>,
+    /// Locked during a reload.
+    files: Arc<Mutex<Files>>,
+}
+
+/// Fingerprints of a listener's files; `None` if it has none.
+#[derive(Debug, Default)]
+struct Files {
+    /// Taken before the material in use was read, so that no later change is missed.
+    loaded: Option<Vec<u8>>,
+    /// At the last call of [`Tls::reload_changed`].
+    seen: Option<Vec<u8>>,
+    /// What was logged about the files that were seen.
+    error: Option<String>,
 }
 
 /// What replaces a [`Material`].
@@ -112,8 +128,8 @@ impl Tls {
         let is_start = before.is_none();
         if before.flatten().as_ref().map(Arc::as_ptr) != own.map(Arc::as_ptr) {
             for material in self.materials() {
-                if let Err(cause) = material.reload(config, is_start) {
-                    error!("{cause}. The listener keeps its keys and trusted certificates");
+                if let Err(cause) = material.reload(config, is_start, &mut material.files.lock()) {
+                    error!("{cause}. {KEEPS_OLD}");
                 }
             }
         }
@@ -128,6 +144,30 @@ impl Tls {
         }
     }
 
+    /// Whether any keys or trusted certificates are from a file.
+    pub fn has_files(&self) -> bool {
+        self.materials().iter().any(|material| material.files.lock().loaded.is_some())
+    }
+
+    /// Reloads the listeners whose files have changed, and are as they were at the last call: a file
+    /// that is half written can be valid, and a key and its chain are not replaced at once.
+    pub fn reload_changed(&self, settings: &RuntimeConfig) {
+        for material in self.materials() {
+            let mut files = material.files.lock();
+            // Under the lock, so that older settings cannot undo a reload by `follow`.
+            let config = settings.current();
+            let found = material.fingerprint(&config);
+            if found != files.seen {
+                (files.seen, files.error) = (found, None);
+            } else if found != files.loaded
+                && let Err(cause) = material.reload(&config, false, &mut files)
+                && files.error.replace(cause.to_string()) != files.error
+            {
+                error!("{cause}. {KEEPS_OLD}");
+            }
+        }
+    }
+
     fn materials(&self) -> Vec<Material> {
         self.listeners.lock().values().cloned().collect()
     }
@@ -138,7 +178,15 @@ impl Material {
         let value = |key| Some((key, config.listener(listener).text(key)?));
         let allowed_changes = ALLOWED_CHANGES.into_iter().filter_map(value).collect();
         let listener = listener.to_owned();
-        Self { listener, server: None, client: None, has_sasl: false, allowed_changes }
+        let files = Arc::default();
+        let new =
+            Self { listener, server: None, client: None, has_sasl: false, allowed_changes, files };
+        new.files.lock().loaded = new.fingerprint(config);
+        new
+    }
+
+    fn fingerprint(&self, config: &Config) -> Option<Vec<u8>> {
+        fingerprint(&|key| self.setting(config, key))
     }
 
     fn setting(&self, config: &Config, key: &str) -> Option<String> {
@@ -147,7 +195,7 @@ impl Material {
         if self.has_sasl && key == "ssl.client.auth" {
             return settings.own(key).map(str::to_owned);
         }
-        settings.text(key)
+        settings.of_tls(key)
     }
 
     fn load(&self, config: &Config) -> Result<Reloaded, ListenerTlsError> {
@@ -182,18 +230,33 @@ impl Material {
     }
 
     /// At the start, the stored settings were checked when they were set, against other material.
-    fn reload(&self, config: &Config, is_start: bool) -> Result<(), ListenerTlsError> {
+    fn reload(
+        &self,
+        config: &Config,
+        is_start: bool,
+        files: &mut Files,
+    ) -> Result<(), ListenerTlsError> {
+        let found = self.fingerprint(config);
         let new = self.load(config)?;
         if !is_start {
             self.check(&new, config)?;
         }
         let known = self.warnings();
         if let Some((old, new)) = self.server.as_ref().zip(new.server) {
+            if is_start {
+                old.replace_rules(&new);
+            } else if !old.has_rules_of(&new) {
+                let listener = &self.listener;
+                warn!(
+                    "TLS of listener {listener}: ssl.principal.mapping.rules change only at a start"
+                );
+            }
             old.replace(new);
         }
         if let Some((old, new)) = self.client.as_ref().zip(new.client) {
             old.replace(new);
         }
+        files.loaded = found;
         info!("Reloaded the keys and trusted certificates of listener {}", self.listener);
         self.log_warnings(&known);
         Ok(())

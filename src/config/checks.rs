@@ -10,6 +10,7 @@ pub fn check(config: &Config) -> Result<Vec<String>, ConfigError> {
     check_replication(config)?;
     check_connections(config)?;
     check_cordoned(config)?;
+    check_allowed_hosts(config)?;
     super::group::check(config)?;
     Ok(warnings(config))
 }
@@ -109,6 +110,15 @@ fn check_cordoned(config: &Config) -> Result<(), ConfigError> {
             missing.join(", ")
         ),
     )
+}
+
+fn check_allowed_hosts(config: &Config) -> Result<(), ConfigError> {
+    let key = keys::OTTLA_HTTP_ALLOWED_HOSTS;
+    let is_of_host = |byte: u8| byte.is_ascii_alphanumeric() || b".-_".contains(&byte);
+    if config.get(key).iter().all(|host| host.bytes().all(is_of_host)) {
+        return Ok(());
+    }
+    Err(config.refuse(key.name, "Host names must have no scheme, port or wildcard"))
 }
 
 fn warnings(config: &Config) -> Vec<String> {

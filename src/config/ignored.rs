@@ -7,6 +7,7 @@ use super::images::zookeeper;
 use super::listener_config::{ListenerKey, definition_of};
 use super::sources::Given;
 use super::{Config, Scope, UpdateMode, keys, nearest, providers, table, without_file};
+use crate::security::tls::java_warnings;
 
 /// Kafka's values of `group.share.persister.class.name`. All but the first store nothing.
 pub const PERSISTERS: [&str; 3] = [
@@ -56,6 +57,7 @@ pub fn warnings(config: &Config) -> Vec<String> {
     });
     let mut warnings: Vec<_> = known.chain(others).collect();
     warnings.dedup();
+    warnings.extend(java_warnings(config.java_properties.keys()));
     warnings
 }
 

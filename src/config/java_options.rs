@@ -9,11 +9,12 @@ use super::images::variables::Variables;
 pub const JAAS_FILE: &str = "java.security.auth.login.config";
 
 /// The variables with options; later ones take precedence.
-const VARIABLES: [&str; 9] = [
+const VARIABLES: [&str; 10] = [
     "JAVA_TOOL_OPTIONS",
     "JDK_JAVA_OPTIONS",
     "KAFKA_HEAP_OPTS",
     "KAFKA_JVM_PERFORMANCE_OPTS",
+    "KAFKA_GC_LOG_OPTS",
     "KAFKA_JMX_OPTS",
     "KAFKA_LOG4J_OPTS",
     "KAFKA_OPTS",
@@ -26,7 +27,14 @@ pub fn properties(env: &[(String, String)]) -> BTreeMap<String, String> {
     let words = VARIABLES.iter().filter_map(|name| Variables(env).get(name));
     let option = |word: &str| {
         // In a list of variables in a compose file, quotes are part of the value.
-        let option = word.trim_matches(['"', '\'']).strip_prefix("-D")?;
+        let word = word.trim_matches(['"', '\'']);
+        // A file with more options is not read. TLS refuses to start without knowing them.
+        if let Some(path) =
+            word.strip_prefix('@').or_else(|| word.strip_prefix("-XX:VMOptionsFile="))
+        {
+            return Some(("@".to_owned(), path.to_owned()));
+        }
+        let option = word.strip_prefix("-D")?;
         let (name, value) = option.split_once('=').unwrap_or((option, ""));
         // A second `=` tells Java to read no other JAAS file.
         let value = value.strip_prefix('=').filter(|_| name == JAAS_FILE).unwrap_or(value);

@@ -4,6 +4,7 @@
 //! that over `KEY`. Listener and mechanism are in lower case.
 
 use super::{Config, Definition, FromValue, Key, Scope, Value, keys, table};
+use crate::security::tls::java_option;
 
 const PREFIX: &str = "listener.name.";
 
@@ -35,6 +36,7 @@ impl<'a> ListenerKey<'a> {
     pub fn is_of_security(self) -> bool {
         self.is_of_sasl()
             || self.key.name.starts_with("ssl.")
+            || self.key.name == keys::OTTLA_SSL_KEY_LOCATION.name
             || self.key.name == keys::PRINCIPAL_BUILDER_CLASS.name
     }
 }
@@ -83,6 +85,14 @@ impl ListenerConfig<'_> {
         match self.config.lookup(key) {
             Some((_, value)) => (*value != Value::Null).then(|| value.to_config_text()),
             None => self.config.other(key).map(str::to_owned),
+        }
+    }
+
+    /// As [`Self::text`], and Java's options, for which TLS asks too.
+    pub fn of_tls(&self, key: &str) -> Option<String> {
+        match java_option(key) {
+            Some(name) => self.config.java_property(name).map(str::to_owned),
+            None => self.text(key),
         }
     }
 

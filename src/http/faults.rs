@@ -15,8 +15,8 @@ use serde_json::{Value, json};
 use super::login::Peer;
 use super::view::{Refusal, access, json_answer};
 use super::{Answer, HttpState};
+use crate::broker::BrokerParts;
 use crate::broker::faults::rule::unknown;
-use crate::cluster::ClusterImage;
 use crate::faults::json::{self as format, Fields};
 use crate::faults::{FaultError, Faults, RuleStatus};
 
@@ -42,11 +42,11 @@ pub fn owns(path: &str) -> bool {
     path == "/faults" || path.starts_with("/faults/")
 }
 
-/// Refuses what a page of another site can make a browser send. The brokers in `image` add the host
-/// names that they advertise to those that are accepted.
+/// Refuses what a page of another site can make a browser send. A `broker` adds the host names of
+/// its cluster and its settings to those that are accepted.
 pub fn check_site(
     request: &request::Parts,
-    image: Option<&ClusterImage>,
+    broker: Option<&BrokerParts>,
 ) -> Result<(), (StatusCode, &'static str)> {
     let headers = &request.headers;
     let site = headers.get("sec-fetch-site");
@@ -55,7 +55,7 @@ pub fn check_site(
     {
         return Err((StatusCode::FORBIDDEN, "Pages of other sites cannot use this API."));
     }
-    access::check_host(headers, image)?;
+    access::check_host(headers, broker)?;
     let kind = headers.get(CONTENT_TYPE).and_then(|kind| kind.to_str().ok()?.split(';').next());
     let is_json = kind.is_some_and(|kind| kind.trim().eq_ignore_ascii_case("application/json"));
     if request.method == Method::POST && !is_json {
@@ -137,7 +137,7 @@ async fn respond(
     let broker = node.started.get().ok_or_else(starting)?;
     let faults = Faults::of(&broker.parts)?;
     // Before the login, so that other sites cannot make a browser guess passwords.
-    let site = check_site(request, Some(&broker.parts.image.borrow()));
+    let site = check_site(request, Some(&broker.parts));
     site.map_err(|(status, reason)| Refusal::new(status, reason))?;
     let user = access::identify(broker, &node.logins, peer, &request.headers).await?;
     access::require_super_user(broker, &user)?;

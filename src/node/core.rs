@@ -14,7 +14,7 @@ use tokio::task::JoinHandle;
 use tracing::warn;
 
 use super::authorizer::{self, StandardAuthorizer};
-use super::background::Background;
+use super::background::{Background, Job};
 use super::cleaner::LogCleaner;
 use super::failure::Failure;
 use super::follower::Follower;
@@ -122,11 +122,14 @@ impl Core {
         }
         if !wanted.node().is_broker {
             self.load_acls_later();
+            let start = |job| Background::start(vec![job], platform.clock.clone());
+            let background = reload_of_stores(parts).map(start).transpose();
+            let background = background.map_err(StartError::Thread)?;
             let follower = follow(parts, None, platform, admissions, failure, control)?;
             return Ok(Membership {
                 lifecycle: None,
                 follower,
-                background: None,
+                background,
                 cleaner: None,
                 repairs: None,
             });
@@ -191,7 +194,8 @@ impl Core {
         // minutes that there was none.
         let running = parts.controller.image().offset;
         let _ = applied.clone().wait_for(|applied| *applied >= running).await;
-        let jobs = storage::jobs(&parts.config, store);
+        let mut jobs = storage::jobs(&parts.config, store);
+        jobs.extend(reload_of_stores(parts));
         let background =
             Background::start(jobs, platform.clock.clone()).map_err(StartError::Thread)?;
         let cleaner =
@@ -255,6 +259,14 @@ impl Core {
         self.controlling.abort();
         self.quorum.close();
     }
+}
+
+/// The job that looks for changed files of TLS. A node without any is not woken for it.
+fn reload_of_stores(parts: &BrokerParts) -> Option<Job> {
+    let settings = parts.config.clone();
+    let every = settings.current().millis(keys::OTTLA_SSL_RELOAD_INTERVAL_MS);
+    let tls = parts.tls.get().filter(|tls| !every.is_zero() && tls.has_files())?.clone();
+    Some(Job::new(every, move || tls.reload_changed(&settings)))
 }
 
 /// A node that follows the metadata, and usually is a broker that serves clients.

@@ -3,12 +3,16 @@
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
 use std::path::Path;
+use std::sync::Arc;
 
+use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject as _;
 use rustls::{ClientConnection, StreamOwned};
 
+use super::transports::{own_security, security_for_brokers};
 use crate::broker::tls::Tls;
-use crate::config::Config;
 use crate::config::listeners::SecurityProtocol;
+use crate::config::{Config, RuntimeConfig, Sources};
 use crate::protocol::messages::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
 };
@@ -104,7 +108,101 @@ fn keys_are_replaced_without_a_restart_and_bad_ones_change_nothing() {
     assert!(trusts(&node, &cas[2]));
 }
 
+#[test]
+fn a_node_notices_that_its_keystore_has_changed() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let [old, new] = [(); 2].map(|()| Authority::new());
+    write_keystore(file.path(), &old, "broker");
+    let often = [("ottla.ssl.reload.interval.ms", "1")];
+    let node = Node::start(&[&settings(file.path())[..], &often].concat());
+    assert!(is_served(&mut connect(&node, &old)));
+    write_keystore(file.path(), &new, "broker");
+    assert!(attempts().any(|()| is_served(&mut connect(&node, &new))));
+}
+
+#[test]
+fn changed_files_are_loaded_once_they_rest_and_pass_the_checks() {
+    let directory = tempfile::tempdir().unwrap();
+    let file = |key: &str| directory.path().join(key).to_str().unwrap().to_owned();
+    let (key, chain) = ("listener.name.ssl.ottla.ssl.key.location", "ssl.keystore.location");
+    let write = |ca: &Authority, name| {
+        let settings = ca.settings(name);
+        for (to, from) in [(key, "ssl.keystore.key"), (chain, "ssl.keystore.certificate.chain")] {
+            std::fs::write(file(to), lookup(&settings)(from).unwrap()).unwrap();
+        }
+    };
+    let [old, new] = [(); 2].map(|()| Authority::new());
+    write(&old, "broker");
+    let mut settings = [key, chain].map(|key| (key.to_owned(), file(key))).to_vec();
+    settings.push(("ssl.client.auth".into(), "none".into()));
+    let (tls, settings) = (Tls::default(), RuntimeConfig::new(config(&settings)));
+    assert!(settings.current().warnings().is_empty(), "{:?}", settings.current().warnings());
+    let server = tls.server(&settings.current(), "SSL", SecurityProtocol::Ssl).unwrap();
+    let client = ClientTls::new(&lookup(&new.trust())).unwrap();
+    let is_new_after_a_look = || {
+        tls.reload_changed(&settings);
+        server.check_connection(&client).is_ok()
+    };
+    write(&new, "another name");
+    assert_eq!([(); 3].map(|()| is_new_after_a_look()), [false; 3]);
+    write(&new, "broker");
+    assert_eq!([(); 2].map(|()| is_new_after_a_look()), [false, true]);
+
+    let loaded = server.config();
+    assert!(is_new_after_a_look());
+    std::fs::remove_file(file(key)).unwrap();
+    assert_eq!([(); 3].map(|()| is_new_after_a_look()), [true; 3]);
+    assert!(Arc::ptr_eq(&loaded, &server.config()));
+
+    let inline = Tls::default();
+    inline.server(&config(&old.settings("broker")), "SSL", SecurityProtocol::Ssl).unwrap();
+    assert!(tls.has_files() && !inline.has_files());
+}
+
+#[test]
+fn stored_mapping_rules_apply_only_at_the_start() {
+    let keys = Authority::new().settings("ann");
+    let chain = lookup(&keys)("ssl.keystore.certificate.chain").unwrap();
+    let chain = [CertificateDer::from_pem_slice(chain.as_bytes()).unwrap()];
+    let (tls, fixed) = (Tls::default(), config(&keys));
+    let server = tls.server(&fixed, "SSL", SecurityProtocol::Ssl).unwrap();
+    for rules in ["RULE:CN=(.*)/$1/", "RULE:CN=.*/admin/"] {
+        let key = "listener.name.ssl.ssl.principal.mapping.rules";
+        let stored = Arc::new([(key.into(), rules.into())].into());
+        tls.follow(&fixed.with_dynamic(&stored, false), Some(&stored));
+        assert_eq!(server.principal(Some(&chain)).unwrap().to_string(), "User:ann");
+    }
+}
+
+#[test]
+fn javas_options_apply_to_listeners_and_to_connections_between_nodes() {
+    let (ca, file) = (Authority::new(), tempfile::NamedTempFile::new().unwrap());
+    std::fs::write(file.path(), lookup(&ca.trust())("ssl.truststore.certificates").unwrap())
+        .unwrap();
+    let mut keys = ca.settings("broker");
+    keys.retain(|(key, _)| !key.contains("truststore"));
+    let with = |options: &str| {
+        let env = vec![("KAFKA_OPTS".to_owned(), options.to_owned())];
+        Config::load(Sources { env, ..sources(&keys) }).unwrap()
+    };
+    let path = file.path().display();
+    let config =
+        with(&format!("-Djavax.net.ssl.trustStore={path} -Djsse.enableSNIExtension=false"));
+    assert_eq!(config.warnings(), ["-Djsse.enableSNIExtension has no effect"]);
+    let server = Tls::default().server(&config, "SSL", SecurityProtocol::Ssl).unwrap();
+    for security in [own_security(&config), security_for_brokers(&config)] {
+        server.check_connection(&security.unwrap().tls.unwrap()).unwrap();
+    }
+    for options in ["-Dcom.sun.net.ssl.checkRevocation=true", "@/a", "-XX:VMOptionsFile=/a"] {
+        assert!(Tls::default().server(&with(options), "SSL", SecurityProtocol::Ssl).is_err());
+    }
+}
+
 fn config(settings: &[(String, String)]) -> Config {
+    Config::load(sources(settings)).unwrap()
+}
+
+fn sources(settings: &[(String, String)]) -> Sources {
     let mut all = vec![
         ("listeners", "SSL://:0,CONTROLLER://:0"),
         ("listener.security.protocol.map", "SSL:SSL,CONTROLLER:PLAINTEXT"),
@@ -112,7 +210,8 @@ fn config(settings: &[(String, String)]) -> Config {
         ("ssl.client.auth", "required"),
     ];
     all.extend(settings.iter().map(|(key, value)| (&**key, &**value)));
-    Config::from_overrides(&all).unwrap()
+    let overrides = all.iter().map(|(key, value)| ((*key).into(), (*value).into())).collect();
+    Sources { overrides, ..Sources::default() }
 }
 
 #[test]

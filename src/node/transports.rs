@@ -83,7 +83,7 @@ pub fn own_security(config: &Config) -> Result<Security, String> {
     let settings = config.listener(listener);
     let lookup = |key: &str| match key {
         "ssl.endpoint.identification.algorithm" => Some(String::new()),
-        _ => settings.text(key),
+        _ => settings.of_tls(key),
     };
     let stores = || ClientTls::new(&lookup).map(Arc::new).map_err(|error| error.to_string());
     security(config, listener, BROKER_MECHANISM, stores)

@@ -23,7 +23,7 @@ use crate::config::{Sources, java_options};
 use crate::network::client::Security;
 use crate::records::compression::{Codec, Compression};
 use crate::security::sasl::ClientLogin;
-use crate::security::tls::ClientTls;
+use crate::security::tls::{ClientTls, java_option, java_warnings};
 use crate::sys::clock::SystemClock;
 use crate::types::JavaTrim as _;
 
@@ -286,6 +286,11 @@ impl ClientConfig {
         let lookup = |key: &str| self.text(key).map(str::to_owned);
         let mut security = Security::default();
         if matches!(protocol, Ssl | SaslSsl) {
+            let env = Sources::from_process(None, Vec::new()).env;
+            let lookup = |key: &str| match java_option(key) {
+                Some(name) => java_options::property(&env, name),
+                None => lookup(key),
+            };
             let tls = ClientTls::new(&lookup).map_err(|error| Failure::Told(error.to_string()))?;
             security.tls = Some(Arc::new(tls));
             // Stores are recognised by their contents, but Kafka's tools need these.
@@ -333,7 +338,10 @@ impl ClientConfig {
     /// A client, which connects with its first call. Prints the warnings.
     pub fn client(mut self, servers: Servers<'_>, client_id: &str) -> Result<Client, Failure> {
         let settings = self.connection(servers, client_id)?;
-        self.warnings.extend(settings.security.tls.iter().flat_map(|tls| tls.warnings()));
+        if let Some(tls) = &settings.security.tls {
+            let java = java_options::properties(&Sources::from_process(None, Vec::new()).env);
+            self.warnings.extend(tls.warnings().into_iter().chain(java_warnings(java.keys())));
+        }
         let report = |line: &str| drop(writeln!(io::stderr(), "{line}"));
         self.into_warnings().iter().for_each(|warning| report(&format!("Warning: {warning}")));
         Ok(Client::new(settings, SystemClock::shared(), Box::new(report)))

@@ -227,6 +227,7 @@ fn is_store(name: &str) -> bool {
             | "ssl.keystore.location"
             | "ssl.keystore.password"
             | "ssl.key.password"
+            | "ottla.ssl.key.location"
             | "ssl.keystore.key"
             | "ssl.keystore.certificate.chain"
             | "ssl.truststore.type"

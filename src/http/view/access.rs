@@ -17,6 +17,7 @@ use hyper::http::uri::Authority;
 use super::super::Started;
 use super::super::login::{Logins, Peer};
 use super::Refusal;
+use crate::broker::BrokerParts;
 use crate::cluster::ClusterImage;
 use crate::config::ignored::SUPER_USERS;
 use crate::config::listeners::SecurityProtocol;
@@ -82,7 +83,7 @@ fn check_site(broker: &Started, headers: &HeaderMap) -> Result<(), Refusal> {
     if is_cross_origin(headers) || !headers.contains_key(HEADER) {
         return forbidden("Only the page of this broker can use this data.");
     }
-    let host = check_host(headers, Some(&broker.parts.image.borrow()));
+    let host = check_host(headers, Some(&broker.parts));
     host.map_err(|(status, reason)| Refusal::new(status, reason))
 }
 
@@ -98,17 +99,24 @@ pub fn is_cross_origin(headers: &HeaderMap) -> bool {
     })
 }
 
-/// Refuses a host name that another site could own.
+/// Refuses a host name that another site could own, unless the settings of `broker` allow it.
 pub fn check_host(
     headers: &HeaderMap,
-    image: Option<&ClusterImage>,
+    broker: Option<&BrokerParts>,
 ) -> Result<(), (StatusCode, &'static str)> {
+    let allowed = broker.map(|it| it.config.current().get(keys::OTTLA_HTTP_ALLOWED_HOSTS));
+    let is_allowed = |host: &str| {
+        let mut names = allowed.iter().flatten().map(|name| name.trim_end_matches('.'));
+        names.any(|name| name.eq_ignore_ascii_case(host.trim_end_matches('.')))
+    };
+    let image = broker.map(|it| it.image.borrow().clone());
     match host(headers).parse::<Authority>() {
-        Ok(host) if is_own(host.host(), image) => Ok(()),
+        Ok(host) if is_own(host.host(), image.as_deref()) || is_allowed(host.host()) => Ok(()),
         _ => Err((
             StatusCode::MISDIRECTED_REQUEST,
             "The broker does not know this host name, which could belong to another site. Use \
-             localhost, an IP address, or a name in advertised.listeners.",
+             localhost, an IP address, or a name in advertised.listeners or \
+             ottla.http.allowed.hosts.",
         )),
     }
 }

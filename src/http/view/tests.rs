@@ -143,7 +143,11 @@ fn a_batch_that_needs_too_much_memory_is_named() {
 
 #[test]
 fn data_are_only_for_the_page_itself() {
-    let node = node();
+    let key = "ottla.http.allowed.hosts";
+    for invalid in ["https://ui.example.com", "ui.example.com:443", "*"] {
+        assert!(crate::config::Config::from_overrides(&[(key, invalid)]).is_err(), "{invalid}");
+    }
+    let node = node_with(&[(key, "a.example.com, UI.example.com")]);
     let status = |headers: &str| {
         let answer = ask_with(&node, "GET /api/overview", headers);
         answer["HTTP/1.1 ".len()..].split(' ').next().unwrap().to_owned()
@@ -154,6 +158,9 @@ fn data_are_only_for_the_page_itself() {
     assert_eq!(status(&format!("{OWN}\r\nOrigin: http://example.com")), "403");
     assert_eq!(status(&format!("{OWN}\r\nOrigin: null")), "403");
     assert_eq!(status("Host: example.com\r\nottla-view: 1"), "421", "the name leads here");
+    let from = |host| status(&format!("Host: {host}\r\nOrigin: https://{host}\r\nottla-view: 1"));
+    assert_eq!(["ui.example.com", "ui.example.com:8443"].map(from), ["200"; 2]);
+    assert_eq!(["x.ui.example.com", "ui.example.com.org"].map(from), ["421"; 2]);
     let page = ask(&node, "GET /");
     assert!(
         page.contains("content-security-policy: default-src 'none'; script-src 'self'"),
