@@ -29,7 +29,10 @@ pub async fn handle(
             };
         }
     };
-    let found = matching_quotas(&context.image().security, &filter, request.strict);
+    let mut found =
+        Vec::from_iter(matching_quotas(&context.image().security, &filter, request.strict));
+    // Kafka's order is that of a hash table, but a client's test suite expects a user before its clients.
+    found.sort_by_key(|(entity, _)| entity.len());
     let entries = found.into_iter().map(|(entity, values)| EntryData {
         entity: (entity.iter())
             .map(|(kind, name)| EntityData {
@@ -118,6 +121,35 @@ fn refuse<T>(text: impl Into<String>) -> Result<T, ApiError> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::protocol::messages::alter_client_quotas_request as alter;
+    use crate::protocol::messages::alter_client_quotas_response::AlterClientQuotasResponse;
+    use crate::testing::attempts;
+    use crate::testing::node::Node;
+
+    #[test]
+    fn entities_with_fewer_parts_come_first() {
+        let node = Node::start(&[]);
+        let part = |kind: &&str| alter::EntityData {
+            entity_type: (*kind).into(),
+            entity_name: Some("a".into()),
+            ..Default::default()
+        };
+        let rate =
+            alter::OpData { key: "producer_byte_rate".into(), value: 1e6, ..Default::default() };
+        let entries = [&["user", "client-id"][..], &["user"], &["client-id"]].map(|kinds| {
+            let (entity, ops) = (kinds.iter().map(part).collect(), vec![rate.clone()]);
+            alter::EntryData { entity, ops, ..Default::default() }
+        });
+        let request =
+            alter::AlterClientQuotasRequest { entries: entries.into(), ..Default::default() };
+        let _: AlterClientQuotasResponse = node.client().call(1, &request);
+        let mut lengths = attempts().map(|()| {
+            let response: DescribeClientQuotasResponse =
+                node.client().call(1, &DescribeClientQuotasRequest::default());
+            Vec::from_iter(response.entries.unwrap().iter().map(|entry| entry.entity.len()))
+        });
+        assert_eq!(lengths.find(|all| all.len() == 3).unwrap(), [1, 1, 2]);
+    }
 
     #[test]
     fn invalid_filters_are_refused() {
