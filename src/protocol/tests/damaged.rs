@@ -99,6 +99,22 @@ fn counts_of_two_thousand_million_elements_are_refused() {
     }
 }
 
+/// The claims also fall on the lengths of strings, bytes and tagged fields. Where one falls on a plain
+/// number, the message is valid.
+#[test]
+fn a_huge_count_or_length_reserves_no_memory() {
+    let claims: [&[u8]; 3] = [b"\x7f\xff\xff\xff", b"\xff\xff\xff\xff\x0f", b"\x7f\xff"];
+    for ours in CATALOGUE {
+        for version in ours.versions.0..=ours.versions.1 {
+            for (claim, zeros) in claims.iter().flat_map(|it| (0..24).map(move |at| (it, at))) {
+                let bytes = Bytes::from([&vec![0; zeros], *claim, &[0; 8]].concat());
+                let (largest, _) = largest_piece(|| (ours.reencode)(bytes, version));
+                assert!(largest < MOST_FOR_SMALL, "{} {version}: {largest}", ours.name);
+            }
+        }
+    }
+}
+
 /// An element has two bytes in the message and seventy in memory: a hundred megabytes of them would
 /// need more than three gigabytes.
 #[test]

@@ -21,24 +21,6 @@ fn defaults_round_trip() {
     }
 }
 
-#[test]
-fn a_huge_count_is_refused_at_once() {
-    for entry in CATALOGUE {
-        for version in entry.versions.0..=entry.versions.1 {
-            for claim in
-                [&[0x7f, 0xff, 0xff, 0xff][..], &[0xff, 0xff, 0xff, 0xff, 0x0f], &[0x7f, 0xff]]
-            {
-                for zeros in 0..24 {
-                    let mut bytes = vec![0; zeros];
-                    bytes.extend_from_slice(claim);
-                    bytes.extend_from_slice(&[0; 8]);
-                    let _ = (entry.reencode)(Bytes::from(bytes), version);
-                }
-            }
-        }
-    }
-}
-
 proptest! {
     #![proptest_config(ProptestConfig { cases: 64, ..ProptestConfig::default() })]
 
