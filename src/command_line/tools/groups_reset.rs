@@ -1,6 +1,7 @@
 //! `--reset-offsets` of the tools for groups: finds the new offsets, and prints them.
 
 use std::collections::BTreeMap;
+use std::io;
 use std::path::PathBuf;
 
 use clap::Args;
@@ -103,10 +104,7 @@ impl ResetOptions {
             })
         });
         if self.export {
-            for [group, rest @ ..] in rows {
-                let group = if is_only { String::new() } else { group + "," };
-                writeln!(console.out, "{group}{}", rest.join(","))?;
-            }
+            export(rows, is_only, &mut console.out)?;
         } else if !plans.is_empty() {
             let (names, last) = match kind {
                 GroupType::Streams => (["GROUP", "TOPIC"].map(|name| Column::fixed(name, 30)), 15),
@@ -381,28 +379,53 @@ fn within_log(client: &mut Client, mut offsets: Offsets) -> Result<Offsets, Fail
     Ok(offsets)
 }
 
-/// Parses lines of `TOPIC,PARTITION,OFFSET` for one group, or of `GROUP,TOPIC,PARTITION,OFFSET`.
+/// Writes what [`from_file`] reads.
+fn export(
+    rows: impl Iterator<Item = [String; 4]>,
+    is_only: bool,
+    out: impl io::Write,
+) -> io::Result<()> {
+    let mut writer = csv::Writer::from_writer(out);
+    for row in rows {
+        writer.write_record(row.iter().skip(usize::from(is_only)))?;
+    }
+    writer.flush()
+}
+
+/// Parses lines of `TOPIC,PARTITION,OFFSET` for one group, or of `GROUP,TOPIC,PARTITION,OFFSET`. The
+/// first line decides, so that a stray comma does not pass for a line of another group.
 fn from_file(text: &str, group: &str, is_only: bool) -> Result<Offsets, Failure> {
-    let mut offsets = Offsets::new();
-    for (number, line) in (1..).zip(text.lines()).filter(|(_, line)| !line.trim().is_empty()) {
-        let cells: Vec<&str> = line.split(',').map(|cell| cell.trim().trim_matches('"')).collect();
-        let (of, rest) = match &cells[..] {
-            [_, _, _] if is_only => (group, &cells[..]),
-            [of, rest @ ..] => (*of, rest),
-            [] => continue,
-        };
-        let parsed = match rest {
+    let mut reader = csv::ReaderBuilder::new();
+    let reader = reader.has_headers(false).flexible(true).from_reader(text.as_bytes());
+    let (mut offsets, mut has_groups) = (Offsets::new(), None);
+    for record in reader.into_records() {
+        let record = record.map_err(|error| Failure::Client(unparseable(error.to_string())))?;
+        if record.as_slice().trim().is_empty() {
+            continue;
+        }
+        let has_groups = *has_groups.get_or_insert(!is_only || record.len() > 3);
+        let mut cells = record.iter();
+        let of = if has_groups { cells.next().unwrap_or_default() } else { group };
+        // After a space, quotes are part of the value in CSV. No topic or number has any.
+        let parsed = match Vec::from_iter(cells.map(|cell| cell.trim().trim_matches('"')))[..] {
             [topic, partition, offset] => partition.parse().ok().zip(offset.parse().ok()).map(
-                |(partition, offset): (i32, i64)| (TopicPartition::new(*topic, partition), offset),
+                |(partition, offset): (i32, i64)| (TopicPartition::new(topic, partition), offset),
             ),
             _ => None,
         };
         let (name, offset) = parsed.ok_or_else(|| {
+            // A record's position includes the line ends before it.
+            let start = record.position().map_or(0, csv::Position::byte);
+            let rest = text.get(usize::try_from(start).unwrap_or_default()..).unwrap_or_default();
+            let rest = rest.trim_start_matches(['\r', '\n']);
+            let number = 1 + text.matches('\n').count() - rest.matches('\n').count();
+            let (form, line) = (if has_groups { "GROUP," } else { "" }, rest.lines().next());
             Failure::Client(unparseable(format!(
-                "Line {number} is not [GROUP,]TOPIC,PARTITION,OFFSET: {line:?}"
+                "Line {number} is not {form}TOPIC,PARTITION,OFFSET: {:?}",
+                line.unwrap_or_default()
             )))
         })?;
-        if of == group {
+        if of == group || of.trim() == group {
             offsets.insert(name, offset);
         }
     }
@@ -421,5 +444,32 @@ mod tests {
         let both = from_file("shop,orders,1,7\naudit,orders,1,9", "audit", false).unwrap();
         assert_eq!(both, Offsets::from([(name, 9)]));
         assert!(from_file("orders,x,7", "shop", true).is_err());
+    }
+
+    #[test]
+    fn quotes_are_read_and_no_line_is_dropped() {
+        let quoted = from_file("\"a,\"\"b\",t, \"1\",\"7\"\n \nc,t,1,9", "a,\"b", true);
+        assert_eq!(quoted.unwrap(), Offsets::from([(TopicPartition::new("t", 1), 7)]));
+        for wrong in ["t,1,\"1,200\"", "t,1,1,200", "\"t,1,5\nt,2,5", "t,1"] {
+            let error = from_file(&format!("t,0,5\n{wrong}\n"), "g", true).unwrap_err();
+            assert!(format!("{error:?}").contains("Line 2 "), "{wrong}: {error:?}");
+        }
+        let error = from_file("t,0,5\r\n\r\nt,x,5\r\n", "g", true).unwrap_err();
+        assert!(format!("{error:?}").contains("Line 3 "), "{error:?}");
+    }
+
+    #[test]
+    fn an_export_is_read_back_whatever_the_name_of_its_group() {
+        let groups = ["plain", "a,b", "\"a\"", "a\nb", " c "];
+        let rows =
+            (0..).zip(groups).map(|(at, it)| [it, "t", "0", &format!("{at}")].map(String::from));
+        let mut text = Vec::new();
+        export(rows, false, &mut text).unwrap();
+        let text = String::from_utf8(text).unwrap();
+        assert!(text.starts_with("plain,t,0,0\n\"a,b\",t,0,1\n"), "{text}");
+        for (offset, group) in (0..).zip(groups) {
+            let expected = Offsets::from([(TopicPartition::new("t", 0), offset)]);
+            assert_eq!(from_file(&text, group, false).unwrap(), expected);
+        }
     }
 }
