@@ -21,6 +21,8 @@ pub struct ListedBatch {
     pub len: usize,
     /// The producer, if these are records of a transaction.
     pub transactional: Option<ProducerId>,
+    /// It has no records for applications: a control batch, or one that compaction has emptied.
+    pub is_empty: bool,
 }
 
 impl FileSlice {
@@ -58,6 +60,8 @@ impl FileSlice {
                 position: at.position,
                 len: header.total_len,
                 transactional: is_transactional.then_some(header.producer_id),
+                is_empty: header.magic >= MAGIC_V2
+                    && (header.attributes.is_control() || header.record_count == 0),
             });
             next = header.next_offset();
         }

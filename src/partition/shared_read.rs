@@ -30,6 +30,15 @@ impl BatchList {
 }
 
 impl Partition {
+    /// The first offset of this leader epoch, and the end of the log.
+    ///
+    /// # Errors
+    /// This broker does not lead.
+    pub fn epoch_start_and_log_end(&self) -> Result<(Offset, Offset), PartitionError> {
+        let state = self.state.lock();
+        Ok((state.leader()?.epoch_start(), state.offsets().log_end))
+    }
+
     /// Lets new records wake the queue while this broker leads. Returns the present leader epoch.
     ///
     /// # Errors

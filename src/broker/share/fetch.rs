@@ -49,7 +49,7 @@ impl Delivery {
     }
 }
 
-/// `None` for a partition that is loading, or has too many records in flight.
+/// `None` for a partition that is loading or being verified, or has too many records in flight.
 type Fetched = Option<Result<Delivery, ErrorCode>>;
 
 /// Returns a result for each partition, or none if the member's session has ended. `may_wait` is
@@ -153,7 +153,7 @@ impl Attempt<'_> {
             }
             let limits =
                 Limits { max_bytes: max_bytes.saturating_sub(bytes), at_least_one: bytes == 0 };
-            let fetched = partition.read(|state, isolation| {
+            let fetched = partition.read(self.now, |state, isolation| {
                 self.acquire(partition, state, isolation, &demand, limits)
             });
             let fetched = fetched.map_or_else(|error| Some(Err(error)), Option::flatten);
@@ -172,7 +172,7 @@ impl Attempt<'_> {
     fn has_min_bytes(&mut self, partitions: &[Arc<LedPartition>]) -> bool {
         let mut bytes = 0_usize;
         partitions.iter().any(|partition| {
-            let readable = partition.read(|state, isolation| {
+            let readable = partition.read(self.now, |state, isolation| {
                 let from = state.next_offset();
                 from.map_or(Ok(0), |from| {
                     partition.log.readable_bytes(from, isolation, self.misses)
@@ -229,6 +229,7 @@ fn deliver(
         first_offset: batch.first_offset,
         last_offset: batch.last_offset,
         is_aborted: list.is_aborted(batch),
+        is_empty: batch.is_empty,
     });
     let acquired = state.acquire(demand, &batches.collect::<Vec<_>>(), now);
     let (mut records, mut ranges) = (Vec::<FileSlice>::new(), acquired.iter().peekable());

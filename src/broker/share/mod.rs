@@ -6,7 +6,10 @@
 //!
 //! A share partition is loaded by its first fetch. It leaves memory with the leadership, when the
 //! coordinator fences it, or after the last session of its group, since only an empty group can be
-//! reset or deleted. Locks are taken in the order: registry, share partition, partition.
+//! reset or deleted. A session can outlast its member, though, and nobody tells a leader of a reset. So
+//! the state is verified at the share coordinator for each new reader and after each pause.
+//!
+//! Locks are taken in the order: registry, share partition, partition.
 
 mod dead_letter_batch;
 mod dead_letters;
@@ -83,9 +86,6 @@ struct Group {
     partitions: BTreeMap<PartitionId, Arc<LedPartition>>,
     /// With the metadata offset and the configuration that they were made from.
     settings: Option<(Offset, Arc<Config>, Arc<DeliverySettings>)>,
-    /// The connection of the last session, after that was closed. While it lasts, the group may
-    /// return, and keeps start offsets that are not stored yet.
-    kept_by: Option<ConnectionId>,
 }
 
 impl ShareManager {
@@ -112,7 +112,7 @@ impl ShareManager {
         let max = usize::try_from(config.get(keys::GROUP_SHARE_MAX_SHARE_SESSIONS)).unwrap_or(0);
         let mut registry = self.registry.lock();
         let partitions = registry.sessions.open(key, hook.id, partitions, max)?.partitions(0);
-        registry.groups.entry(Arc::clone(&key.group_id)).or_default().kept_by = None;
+        registry.groups.entry(Arc::clone(&key.group_id)).or_default();
         Ok(partitions)
     }
 
@@ -125,6 +125,11 @@ impl ShareManager {
         read: impl FnOnce(&Session) -> T,
     ) -> Result<T, ErrorCode> {
         self.registry.lock().sessions.advance(key, epoch, added, forgotten).map(read)
+    }
+
+    /// What `read` takes from the session of a member, if it has one.
+    pub fn read_session<T>(&self, key: &SessionKey, read: impl FnOnce(&Session) -> T) -> Option<T> {
+        self.registry.lock().sessions.get_mut(key).map(|session| read(session))
     }
 
     /// True if the member has a session.
@@ -153,11 +158,9 @@ impl ShareManager {
     /// Ends a session, and releases the records of its member.
     pub fn close_session(&self, key: &SessionKey) {
         let mut registry = self.registry.lock();
-        let Some(connection) = registry.sessions.close(key) else { return };
-        if let Some(group) = registry.groups.get_mut(&key.group_id) {
-            group.kept_by = Some(connection);
+        if registry.sessions.close(key).is_some() {
+            registry.release(key);
         }
-        registry.release(key);
     }
 
     /// The current settings of a group.
@@ -222,19 +225,12 @@ impl ShareManager {
             registry.sessions.close(&key);
             registry.release(&key);
         }
-        let kept = registry.groups.iter_mut().filter_map(|(id, group)| {
-            group.kept_by.take_if(|by| *by == connection).map(|_| Arc::clone(id))
-        });
-        for group_id in kept.collect::<Vec<_>>() {
-            registry.tidy(&group_id);
-        }
     }
 
     /// Removes a share partition if its group does not need it, and nothing is left to store.
     fn retire(&self, partition: &Arc<LedPartition>) -> bool {
         let (mut registry, group_id) = (self.registry.lock(), &partition.key.group_id);
-        let is_kept = registry.groups.get(group_id).is_some_and(|group| group.kept_by.is_some());
-        let is_retired = partition.retire(registry.sessions.has_group(group_id), is_kept);
+        let is_retired = partition.retire(registry.sessions.has_group(group_id));
         if is_retired {
             registry.remove(partition);
         }

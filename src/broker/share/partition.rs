@@ -19,6 +19,9 @@ use crate::partition::waiters::Isolation;
 use crate::protocol::ErrorCode;
 use crate::types::LeaderEpoch;
 
+/// After so long without a fetch, the group may have been empty, and then reset or deleted.
+const MAX_PAUSE: Duration = Duration::from_secs(1);
+
 pub(super) type Committer = oneshot::Sender<Result<(), StateError>>;
 
 /// An acknowledgement that has been applied. Dropping this does not undo it.
@@ -59,6 +62,18 @@ struct Inner {
     timer: Option<Duration>,
     /// The group may have no session any more.
     is_abandoned: bool,
+    /// The last time at which it was fetched from, loaded or verified.
+    used_at: Duration,
+    /// Nothing is acquired until the state has been verified.
+    is_unverified: bool,
+    /// Asks the task to verify the state. It is dropped when that has ended.
+    verification: Option<oneshot::Sender<()>>,
+}
+
+impl Inner {
+    fn needs_verification(&self, now: Duration) -> bool {
+        self.is_unverified || now >= self.used_at + MAX_PAUSE
+    }
 }
 
 #[derive(Debug)]
@@ -94,6 +109,9 @@ impl LedPartition {
                 committers,
                 timer: None,
                 is_abandoned: false,
+                used_at: Duration::ZERO,
+                is_unverified: false,
+                verification: None,
             }),
         }))
     }
@@ -108,6 +126,37 @@ impl LedPartition {
             }
             self.settle(&mut inner);
             self.offer(&mut inner);
+        }
+    }
+
+    /// Before a fetch: begins to verify the state, after a pause or for a reader that is new. The
+    /// result ends when that does.
+    pub fn begin_verification(&self, is_new: bool, now: Duration) -> Option<oneshot::Receiver<()>> {
+        let mut inner = self.inner.lock();
+        let may_begin = matches!(inner.stage, Stage::Active(_)) && inner.verification.is_none();
+        (may_begin && (is_new || inner.needs_verification(now))).then(|| {
+            let (verification, ended) = oneshot::channel();
+            (inner.is_unverified, inner.verification) = (true, Some(verification));
+            self.wake_writer.notify_one();
+            ended
+        })
+    }
+
+    /// True if a fetch has asked for a verification, or a write must not go without one.
+    pub(super) fn is_verification_due(&self, has_write: bool, now: Duration) -> bool {
+        let inner = self.inner.lock();
+        inner.verification.is_some() || (has_write && inner.needs_verification(now))
+    }
+
+    /// After a failure, the next fetch or write tries again.
+    pub(super) fn end_verification(&self, has_succeeded: bool, now: Duration) {
+        let mut inner = self.inner.lock();
+        inner.verification = None;
+        if has_succeeded {
+            inner.used_at = now;
+            if std::mem::take(&mut inner.is_unverified) {
+                self.offer(&mut inner);
+            }
         }
     }
 
@@ -141,14 +190,19 @@ impl LedPartition {
         Arc::clone(&self.inner.lock().settings)
     }
 
-    /// Lets a fetch use the state, and wakes no other fetch. `None` while it is loading.
+    /// Lets a fetch use the state, and wakes no other fetch. `None` while it is loading or
+    /// unverified.
     pub(super) fn read<T>(
         &self,
+        now: Duration,
         read: impl FnOnce(&mut SharePartition, Isolation) -> T,
     ) -> Result<Option<T>, ErrorCode> {
         let mut inner = self.inner.lock();
         let isolation = isolation(&inner.settings);
-        let result = self.active(&mut inner)?.map(|state| read(state, isolation));
+        let is_verified = !inner.is_unverified;
+        inner.used_at = inner.used_at.max(now);
+        let state = self.active(&mut inner)?.filter(|_| is_verified);
+        let result = state.map(|state| read(state, isolation));
         self.settle(&mut inner);
         Ok(result)
     }
@@ -171,8 +225,13 @@ impl LedPartition {
     }
 
     /// Begins to serve the state that `recover` makes for the current rules.
-    pub(super) fn activate(&self, recover: impl FnOnce(DeliveryRules) -> SharePartition) {
+    pub(super) fn activate(
+        &self,
+        now: Duration,
+        recover: impl FnOnce(DeliveryRules) -> SharePartition,
+    ) {
         let mut inner = self.inner.lock();
+        inner.used_at = now;
         inner.stage = Stage::Active(recover(rules(&inner.settings)));
         self.settle(&mut inner);
         self.queue.wake_all();
@@ -204,10 +263,10 @@ impl LedPartition {
     }
 
     /// Closes it unless it is needed or has work left. The caller holds the lock of the registry.
-    pub(super) fn retire(&self, has_sessions: bool, keeps_start: bool) -> bool {
+    pub(super) fn retire(&self, has_sessions: bool) -> bool {
         let inner = &mut *self.inner.lock();
         if let Stage::Active(state) = &inner.stage {
-            inner.is_abandoned = !(has_sessions || (keeps_start && state.is_start_volatile()));
+            inner.is_abandoned = !has_sessions;
             if !inner.is_abandoned || state.needs_write() || state.may_have_dead_letters() {
                 return false;
             }
@@ -220,6 +279,7 @@ impl LedPartition {
     pub(super) fn close(&self, error: ErrorCode) {
         let mut inner = self.inner.lock();
         inner.stage = Stage::Closed(error);
+        inner.verification = None;
         for committer in inner.committers.drain(..) {
             let _ = committer.send(Err(refusal(error)));
         }

@@ -4,7 +4,7 @@ use std::convert::Infallible;
 use std::sync::Arc;
 
 use ottla_groups::share::partition::SharePartition;
-use ottla_groups::share::state::StateError;
+use ottla_groups::share::state::{StateError, StateWrite};
 use ottla_groups::{OffsetReset, Quoted};
 use tracing::{debug, info, warn};
 
@@ -41,23 +41,45 @@ pub(super) async fn run(parts: Arc<BrokerParts>, partition: Arc<LedPartition>) {
 async fn load(parts: &BrokerParts, partition: &LedPartition) -> Result<(), ErrorCode> {
     let (group, name) = (Quoted(&partition.key.group_id), partition.log.name());
     let read = parts.share_state.read(&partition.key, partition.leader_epoch).await;
-    let mut stored = read.map_err(|error| {
+    let failed = |error: StateError| {
         match error.code {
             // Any client can name a group that has no state.
             ErrorCode::InvalidRequest => debug!("Share group {group} cannot read {name}: {error}"),
             _ => warn!("Failed to load the state of share group {group} for {name}: {error}"),
         }
         for_client(error.code)
-    })?;
-    let reset =
-        (stored.start_offset < Offset::ZERO).then(|| partition.settings().auto_offset_reset);
-    if let Some(reset) = reset {
+    };
+    let mut stored = read.map_err(failed)?;
+    let state_epoch = stored.state_epoch;
+    if stored.start_offset < Offset::ZERO {
+        let reset = partition.settings().auto_offset_reset;
         stored.start_offset = reset_offset(parts, partition, reset).await?;
+        // The next load would choose a later offset, and skip what arrives until then.
+        let write = StateWrite {
+            state_epoch,
+            leader_epoch: partition.leader_epoch,
+            start_offset: stored.start_offset,
+            // See `StateSummary::shown_start_offset`.
+            delivery_complete_count: if stored.start_offset == Offset::ZERO { -1 } else { 0 },
+            batches: Vec::new(),
+        };
+        parts.share_state.write(&partition.key, write).await.map_err(failed)?;
     }
-    partition.activate(|rules| {
+    let ends = partition.log.epoch_start_and_log_end();
+    let (epoch_start, log_end) = ends.map_err(|error| partition_error(&error))?;
+    let has_lost_records = stored.forget_lost_records(epoch_start, log_end);
+    if has_lost_records {
+        let start = stored.start_offset;
+        warn!(
+            "Share group {group} was beyond the end of {name} at offset {log_end}, as after an \
+             unclean election. It continues at offset {start}"
+        );
+        parts.share_state.initialize(&partition.key, state_epoch, start).await.map_err(failed)?;
+    }
+    partition.activate(parts.clock.monotonic(), |rules| {
         let mut state = SharePartition::recover(&stored, partition.leader_epoch, rules);
-        if reset.is_some_and(|reset| reset != OffsetReset::Earliest) {
-            state.store_start_on_delivery();
+        if has_lost_records {
+            state.store_again();
         }
         info!("Share group {group} reads {name} from offset {}", state.start_offset());
         state
@@ -100,7 +122,10 @@ async fn find(partition: &LedPartition, spec: OffsetSpec) -> Result<Option<Offse
 async fn write(parts: &BrokerParts, partition: &Arc<LedPartition>) -> ErrorCode {
     loop {
         let is_closed = partition.queue.is_closed();
-        let Some((write, committers)) = partition.take_write() else {
+        let (write, committers) = partition.take_write().unzip();
+        let has_write = write.is_some();
+        let verifies = partition.is_verification_due(has_write, parts.clock.monotonic());
+        if !has_write && !verifies {
             if is_closed || (partition.is_abandoned() && parts.shares.retire(partition)) {
                 return ErrorCode::NotLeaderOrFollower;
             }
@@ -110,16 +135,20 @@ async fn write(parts: &BrokerParts, partition: &Arc<LedPartition>) -> ErrorCode 
                 () = partition.queue.closed() => {}
             }
             continue;
-        };
-        let result = parts.share_state.write(&partition.key, write).await;
+        }
+        let mut result = if verifies { verify(parts, partition).await } else { Ok(()) };
+        if let Some(write) = write.filter(|_| result.is_ok()) {
+            result = parts.share_state.write(&partition.key, write).await;
+        }
         let fatal = result.as_ref().err().and_then(|error| report(partition, error));
         match fatal {
             // Before the members hear of it, so that their next fetch loads the state again.
             Some(_) => parts.shares.registry.lock().remove(partition),
-            None => drop(partition.change(|state| state.finish_write(result.is_ok()))),
+            None if has_write => drop(partition.change(|state| state.finish_write(result.is_ok()))),
+            None => {}
         }
         let result = result.map_err(|error| StateError { code: for_client(error.code), ..error });
-        for committer in committers {
+        for committer in committers.into_iter().flatten() {
             let _ = committer.send(result.clone());
         }
         if let Some(error) = fatal {
@@ -128,7 +157,21 @@ async fn write(parts: &BrokerParts, partition: &Arc<LedPartition>) -> ErrorCode 
     }
 }
 
-/// Logs a failed write. Returns an error if the state in memory is not valid any more.
+/// Fails unless the share coordinator still has the state that this one continues. It runs between
+/// writes, so that it knows what was stored.
+async fn verify(parts: &BrokerParts, partition: &LedPartition) -> Result<(), StateError> {
+    let read = parts.share_state.read(&partition.key, partition.leader_epoch).await;
+    let result = read.and_then(|stored| {
+        let is_valid = parts.share_state.stores_nothing
+            || partition.change(|state| state.follow_stored(&stored)) == Some(true);
+        let replaced = || StateError::new(ErrorCode::FencedStateEpoch, "It was initialized again.");
+        is_valid.then_some(()).ok_or_else(replaced)
+    });
+    partition.end_verification(result.is_ok(), parts.clock.monotonic());
+    result
+}
+
+/// Logs a failed write or verification. Returns an error if the state in memory is not valid any more.
 fn report(partition: &LedPartition, error: &StateError) -> Option<ErrorCode> {
     let (group, name) = (Quoted(&partition.key.group_id), partition.log.name());
     match error.code {
@@ -142,7 +185,7 @@ fn report(partition: &LedPartition, error: &StateError) -> Option<ErrorCode> {
             Some(for_client(error.code))
         }
         _ => {
-            warn!("Failed to write the state of share group {group} for {name}: {error}");
+            warn!("Failed to write or verify the state of share group {group} for {name}: {error}");
             None
         }
     }

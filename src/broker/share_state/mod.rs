@@ -29,7 +29,7 @@ use crate::coordinator::share::{
 use crate::protocol::ErrorCode;
 use crate::sys::clock::{Clock, sleep, within};
 use crate::sys::watch;
-use crate::types::{BrokerId, LeaderEpoch, TopicPartition};
+use crate::types::{BrokerId, LeaderEpoch, Offset, TopicPartition};
 
 /// No attempt starts later than this after the first. Kafka's five attempts take as long.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(15);
@@ -52,7 +52,7 @@ pub struct Persister {
     /// Held while the topic is being created.
     creation: Mutex<()>,
     /// All operations succeed without effect.
-    stores_nothing: bool,
+    pub stores_nothing: bool,
 }
 
 impl Persister {
@@ -109,6 +109,17 @@ impl Persister {
         write: StateWrite,
     ) -> Result<(), StateError> {
         self.execute(key, &Operation::Write(write), self.deadline()).await.map(drop)
+    }
+
+    /// Replaces the state by a start offset, which no write can lower.
+    pub async fn initialize(
+        &self,
+        key: &SharePartitionKey,
+        state_epoch: i32,
+        start_offset: Offset,
+    ) -> Result<(), StateError> {
+        let initialize = Operation::Initialize { state_epoch, start_offset };
+        self.execute(key, &initialize, self.deadline()).await.map(drop)
     }
 
     /// Executes operations concurrently, and returns their results in the same order.

@@ -56,6 +56,11 @@ impl Session {
         partitions
     }
 
+    /// True if the member fetches from this partition.
+    pub fn has(&self, partition: &PartitionId) -> bool {
+        self.partitions.contains_key(partition)
+    }
+
     /// True if a partition belongs into a response after the first: with records or an error, when
     /// it was added, and when its error has gone.
     pub fn report(&mut self, partition: PartitionId, has_records: bool, has_error: bool) -> bool {
@@ -128,13 +133,28 @@ impl Sessions {
         if epoch == INITIAL_EPOCH {
             return Err(ErrorCode::InvalidShareSessionEpoch);
         }
-        let session = self.sessions.get_mut(key).ok_or(ErrorCode::ShareSessionNotFound)?;
         if epoch == FINAL_EPOCH {
-            return Ok(session);
+            return self.sessions.get(key).ok_or(ErrorCode::ShareSessionNotFound);
         }
-        if epoch != session.epoch {
+        if self.sessions.get(key).is_some_and(|session| session.epoch != epoch) {
             return Err(ErrorCode::InvalidShareSessionEpoch);
         }
+        let session = self.change(key, added, forgotten)?;
+        session.epoch = next_epoch(epoch);
+        Ok(session)
+    }
+
+    /// Changes the partitions of a session, but not its epoch.
+    ///
+    /// # Errors
+    /// The session does not exist, or would have too many partitions.
+    pub fn change(
+        &mut self,
+        key: &SessionKey,
+        added: &[PartitionId],
+        forgotten: &[PartitionId],
+    ) -> Result<&mut Session, ErrorCode> {
+        let session = self.sessions.get_mut(key).ok_or(ErrorCode::ShareSessionNotFound)?;
         let others = self.partitions - session.partitions.len();
         let new = added.iter().filter(|it| !session.partitions.contains_key(*it)).count();
         if !fits(session.partitions.len() + new, others) {
@@ -150,7 +170,6 @@ impl Sessions {
             session.partitions.shrink_to_fit();
         }
         self.partitions = others + session.partitions.len();
-        session.epoch = next_epoch(epoch);
         Ok(session)
     }
 

@@ -122,7 +122,7 @@ async fn look_up(
             ResponsePartition { partition_index: name.partition, ..Default::default() };
         match ends.get(name).copied().transpose() {
             Ok(end) => {
-                result.start_offset = summary.start_offset.0;
+                result.start_offset = summary.shown_start_offset().0;
                 result.leader_epoch = summary.leader_epoch.0;
                 result.lag = end.and_then(|end| summary.lag(end)).unwrap_or(-1);
             }

@@ -13,7 +13,7 @@ fn call<Q: Request>(node: &Node, request: &Q) -> Q::Response {
     node.client().call(*Q::API.versions().end(), request)
 }
 
-fn add<T: Default>(list: &mut Vec<T>) -> &mut T {
+pub(super) fn add<T: Default>(list: &mut Vec<T>) -> &mut T {
     list.push(T::default());
     list.last_mut().unwrap()
 }
@@ -29,7 +29,7 @@ fn heartbeat(member_epoch: i32) -> requests::ShareGroupHeartbeat {
 }
 
 /// Start offset and lag of `t`, which the share coordinator has even without the group.
-fn offsets(node: &Node) -> (i64, i64) {
+pub(super) fn offsets(node: &Node) -> (i64, i64) {
     let mut request = requests::DescribeShareGroupOffsets::default();
     let group = add(&mut request.groups);
     group.group_id = "g".into();

@@ -27,7 +27,10 @@ use crate::protocol::messages::share_fetch_response::{
     ShareFetchableTopicResponse,
 };
 use crate::protocol::{ErrorCode, Records, Str};
-use crate::sys::clock::sleep;
+use crate::sys::clock::{sleep, within};
+
+/// Maximum time that a fetch waits for the verifications that it has begun, whatever its own limit.
+const VERIFICATION_TIMEOUT: Duration = Duration::from_secs(1);
 
 type Fetched = Vec<(PartitionId, Result<Delivery, ErrorCode>)>;
 
@@ -52,6 +55,8 @@ async fn serve(
     if epoch == INITIAL_EPOCH && !acknowledgements.is_empty() {
         return Err(ErrorCode::InvalidRequest);
     }
+    let is_new = epoch == INITIAL_EPOCH
+        || shares.read_session(&key, |it| !named(&request).all(|id| it.has(&id))) == Some(true);
     let (partitions, is_renewal) = (use_session(context, &request, &key), request.is_renew_ack);
     // Nothing of the frame is kept while the fetch waits.
     drop(request);
@@ -76,7 +81,7 @@ async fn serve(
     // A renewal must not wait while the locks run out again. Records for a client above its quota
     // would stay locked, so it is asked first.
     if !is_renewal && !partitions.is_empty() && context.meter.is_none_or(|it| it.admit_fetch(0)) {
-        fetched = fetch(context, &key, &settings, (partitions, size), &params).await;
+        fetched = fetch(context, &key, &settings, (partitions, size), is_new, &params).await;
         if let Some(meter) = context.meter {
             meter.admit_fetch(fetched.iter().flat_map(|(_, it)| it).map(Delivery::bytes).sum());
         }
@@ -136,6 +141,12 @@ fn acknowledgements(request: &ShareFetchRequest) -> Acknowledgements {
     parsed.collect()
 }
 
+fn named(request: &ShareFetchRequest) -> impl Iterator<Item = PartitionId> {
+    request.topics.iter().flat_map(|topic| {
+        topic.partitions.iter().map(|partition| (topic.topic_id, partition.partition_index))
+    })
+}
+
 /// Opens or advances the session, and returns the partitions to fetch from.
 fn use_session(
     context: &RequestContext<'_>,
@@ -143,10 +154,7 @@ fn use_session(
     key: &SessionKey,
 ) -> Result<Vec<PartitionId>, ErrorCode> {
     let (shares, epoch) = (&context.broker.shares, request.share_session_epoch);
-    let added = request.topics.iter().flat_map(|topic| {
-        topic.partitions.iter().map(|partition| (topic.topic_id, partition.partition_index))
-    });
-    let added: Vec<_> = added.collect();
+    let added: Vec<_> = named(request).collect();
     if epoch == INITIAL_EPOCH {
         return shares.open_session(
             &context.broker.config.current(),
@@ -166,12 +174,14 @@ fn use_session(
     })
 }
 
-/// `size` is the number of partitions that the request keeps in memory.
+/// `size` is the number of partitions that the request keeps in memory. With `is_new`, the session
+/// has partitions that it did not have before.
 async fn fetch(
     context: &RequestContext<'_>,
     key: &SessionKey,
     settings: &Arc<DeliverySettings>,
     (partitions, size): (Vec<PartitionId>, usize),
+    is_new: bool,
     params: &FetchParams<'_>,
 ) -> Fetched {
     let (broker, image) = (context.broker, context.image());
@@ -192,6 +202,18 @@ async fn fetch(
         }
     }
     drop(image);
+    let now = broker.clock.monotonic();
+    let verifications =
+        Vec::from_iter(led.iter().filter_map(|it| it.begin_verification(is_new, now)));
+    // Otherwise partitions whose share coordinator is quicker could fill every response.
+    if !verifications.is_empty() && context.begin_wait(size) {
+        let all = async {
+            for ended in verifications {
+                let _ = ended.await;
+            }
+        };
+        within(VERIFICATION_TIMEOUT, all).await;
+    }
     if !led.is_empty() {
         let (may_wait, has_session) =
             (|| context.begin_wait(size), || broker.shares.has_session(key));

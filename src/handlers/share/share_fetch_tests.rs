@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use ottla_groups::share::state::{Operation, SharePartitionKey, StateRequest};
+use ottla_groups::share::state::{
+    Operation, SharePartitionKey, StateBatch, StateRequest, StateWrite,
+};
 
 use crate::handlers::data_tests::{batch_of, create};
 use crate::protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
@@ -25,7 +27,7 @@ use crate::records::batch_builder::BatchOptions;
 use crate::testing::attempts;
 use crate::testing::client::Client;
 use crate::testing::node::Node;
-use crate::types::{Offset, TopicId};
+use crate::types::{LeaderEpoch, Offset, TopicId};
 
 const SETTINGS: &[(&str, &str)] = &[
     ("share.coordinator.state.topic.num.partitions", "1"),
@@ -54,8 +56,28 @@ impl Bench {
         bench
     }
 
+    fn key(&self) -> SharePartitionKey {
+        SharePartitionKey { group_id: "g".into(), topic_id: self.topic_id, partition: 0 }
+    }
+
+    /// What the deletion of the group and a new first member do.
+    fn create_again(&self, start: i64) {
+        let request = requests::DeleteShareGroupState::of(&[(&self.key(), &Operation::Delete)]);
+        assert_eq!(call(&self.node, &request).results[0].partitions[0].error_code, 0);
+        self.initialize(1, start);
+    }
+
+    /// The start offset and lag that tools see.
+    fn described(&self) -> (i64, i64) {
+        super::group_tests::offsets(&self.node)
+    }
+
+    fn await_unloaded(&self) {
+        assert!(attempts().any(|()| self.node.parts().shares.figures().partitions == 0));
+    }
+
     fn initialize(&self, state_epoch: i32, start: i64) {
-        let key = SharePartitionKey { group_id: "g".into(), topic_id: self.topic_id, partition: 0 };
+        let key = self.key();
         let coordinator_keys = vec![key.to_string().into()];
         let find =
             requests::FindCoordinator { key_type: 2, coordinator_keys, ..Default::default() };
@@ -138,6 +160,18 @@ impl Member {
     fn fetch(&mut self) -> Vec<(i64, i64, i16)> {
         self.send(|_| ());
         acquired(&self.receive())
+    }
+
+    /// Fetches without waiting until the partition is served. Clients also retry after an error.
+    fn poll(&mut self) -> Vec<(i64, i64, i16)> {
+        let mut responses = attempts().map(|()| {
+            self.send(|request| (request.share_session_epoch, request.max_wait_ms) = (0, 0));
+            self.epoch = 1;
+            self.receive()
+        });
+        acquired(
+            &responses.find(|it| !it.responses.is_empty() && only(it).error_code == 0).unwrap(),
+        )
     }
 
     fn acknowledge(&mut self, first_offset: i64, last_offset: i64, kind: i8) -> i16 {
@@ -302,6 +336,103 @@ fn fenced_state_is_loaded_again_and_a_deleted_topic_ends_the_wait() {
     assert_ne!(only(&a.receive()).error_code, 0);
     bench.catch_up();
     assert_eq!(a.acknowledge(7, 9, ACCEPT), ErrorCode::UnknownTopicId.code());
+}
+
+#[test]
+fn a_marker_that_is_never_acknowledged_holds_up_nothing() {
+    let bench = Bench::start();
+    bench.produce(2);
+    let mut a = bench.member("a");
+    a.fetch();
+    assert_eq!(a.acknowledge(0, 1, ACCEPT), 0);
+    let mut request = requests::WriteTxnMarkers::default();
+    let marker = super::group_tests::add(&mut request.markers);
+    marker.transaction_result = true;
+    let topic = super::group_tests::add(&mut marker.topics);
+    (topic.name, topic.partition_indexes) = ("t".into(), vec![0]);
+    let _: <requests::WriteTxnMarkers as Request>::Response = bench.node.client().call(1, &request);
+    assert_eq!(a.fetch(), [(2, 2, 1)]);
+    assert!(attempts().any(|()| bench.described() == (3, 0)));
+    // The Java client reports it as a gap.
+    assert_eq!(a.acknowledge(2, 2, 0), 0);
+}
+
+#[test]
+fn a_group_that_is_created_again_does_not_inherit_from_an_idle_session() {
+    for start in [-1, 0] {
+        let bench = Bench::start();
+        bench.configure("share.auto.offset.reset", "earliest");
+        bench.produce(20);
+        let mut old = bench.member("old");
+        old.fetch();
+        assert_eq!(old.acknowledge(0, 19, ACCEPT), 0);
+        bench.create_again(start);
+        bench.produce(5);
+        assert_eq!(bench.member("new").poll(), [(0, 24, 1)]);
+    }
+}
+
+#[test]
+fn a_lock_of_a_deleted_group_does_not_expire_into_its_successor() {
+    let bench = Bench::start();
+    bench.configure("share.record.lock.duration.ms", "1000");
+    bench.produce(20);
+    let mut old = bench.member("old");
+    old.fetch();
+    assert_eq!(old.acknowledge(0, 9, ACCEPT), 0);
+    bench.create_again(0);
+    // A slow machine lets the lock expire before the deletion, and then the next fetch finds out.
+    let figures = || bench.node.parts().shares.figures();
+    assert!(attempts().any(|()| figures().records.expired == 10));
+    assert_eq!(bench.member("new").poll(), [(0, 19, 1)]);
+}
+
+#[test]
+fn a_start_at_the_end_outlasts_the_connection_and_the_broker() {
+    for before in [0, 3] {
+        let mut bench = Bench::start();
+        bench.initialize(2, -1);
+        (0..before).for_each(|_| bench.produce(1));
+        assert_eq!(bench.member("a").poll(), []);
+        // As in Kafka, a group that waits for the first record of a partition shows no offset.
+        assert_eq!(bench.described(), if before == 0 { (-1, -1) } else { (3, 0) });
+        bench.await_unloaded();
+        bench.produce(2);
+        bench.node = bench.node.restart(SETTINGS);
+        assert_eq!(bench.member("a").poll(), [(before, before + 1, 1)]);
+    }
+}
+
+#[test]
+fn records_that_replace_lost_ones_are_delivered() {
+    let mut bench = Bench::start();
+    bench.produce(10);
+    // A previous leader has had 50 records, and the group has accepted all but the first five.
+    let (first_offset, last_offset) = (Offset(5), Offset(49));
+    let write = Operation::Write(StateWrite {
+        state_epoch: 1,
+        leader_epoch: LeaderEpoch(0),
+        start_offset: Offset(0),
+        delivery_complete_count: 45,
+        batches: vec![StateBatch {
+            first_offset,
+            last_offset,
+            delivery_state: 2,
+            delivery_count: 1,
+        }],
+    });
+    let request = requests::WriteShareGroupState::of(&[(&bench.key(), &write)]);
+    assert_eq!(call(&bench.node, &request).results[0].partitions[0].error_code, 0);
+    bench.node = bench.node.restart(SETTINGS);
+    bench.produce(3);
+    let mut a = bench.member("a");
+    assert_eq!(a.poll(), [(0, 4, 1), (10, 12, 1)]);
+    assert!(attempts().any(|()| bench.described() == (0, 8)));
+    assert_eq!((a.acknowledge(0, 4, ACCEPT), a.acknowledge(10, 12, ACCEPT)), (0, 0));
+    drop(a);
+    bench.await_unloaded();
+    bench.produce(1);
+    assert_eq!(bench.member("b").poll(), [(13, 13, 1)]);
 }
 
 #[test]

@@ -4,6 +4,10 @@
 //! [`SharePartition::wanted`], and passes the headers of those batches to
 //! [`SharePartition::acquire`]. Members take an acquired offset without a record for a gap, so
 //! nothing is acquired beyond the batches that were read.
+//!
+//! A batch without records, such as the marker of a transaction, is archived at once. librdkafka never
+//! acknowledges a response without records, so a lock would hold up the partition. The member is still
+//! told of its offsets, because the Java client's callbacks report them and Kafka's tests wait for that.
 
 use std::ops::{ControlFlow, RangeInclusive};
 use std::sync::Arc;
@@ -12,7 +16,7 @@ use std::time::Duration;
 use ottla_types::Offset;
 
 use super::SharePartition;
-use super::window::{Lock, Phase, RecordState, Span, count};
+use super::window::{Lock, Phase, RecordState, Saving, Span, count};
 
 /// Maximum number of further records that are acquired to finish a batch. Each can end in a state of
 /// its own, and the share coordinator stores only so many.
@@ -60,6 +64,8 @@ pub struct LogBatch {
     pub last_offset: Offset,
     /// Its transaction was aborted, and the group reads only committed records.
     pub is_aborted: bool,
+    /// It is a control batch, or compaction has left only its header.
+    pub is_empty: bool,
 }
 
 /// Consecutive offsets that a member has got.
@@ -132,11 +138,10 @@ impl SharePartition {
             taking.left = taking.left.min(room);
             self.acquire_new(&mut taking, self.window.end(), last_read);
         }
-        let acquired = self.without_aborted(taking.acquired, batches);
+        let acquired = self.archive_undeliverable(taking.acquired, batches);
         self.window.advance();
         if !acquired.is_empty() {
             self.expect_expiry(expires);
-            self.needs_write |= self.is_start_volatile;
             let records = acquired.iter().map(|it| count(it.first_offset, it.last_offset));
             self.counts.acquired += records.sum::<i64>().unsigned_abs();
         }
@@ -258,23 +263,30 @@ impl SharePartition {
         if is_throttled { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
     }
 
-    /// Archives the acquired records that were aborted, and returns the others.
-    fn without_aborted(
+    /// Archives the acquired offsets of aborted and empty batches, and returns all but the aborted.
+    fn archive_undeliverable(
         &mut self,
         acquired: Vec<AcquiredRecords>,
         batches: &[LogBatch],
     ) -> Vec<AcquiredRecords> {
-        if !batches.iter().any(|batch| batch.is_aborted) {
+        let is_undeliverable = |batch: &&LogBatch| batch.is_aborted || batch.is_empty;
+        if !batches.iter().any(|batch| is_undeliverable(&batch)) {
             return acquired;
         }
         let mut kept = Vec::new();
         for mut rest in acquired {
             let (first, last) = (rest.first_offset, rest.last_offset);
             let later = batches.iter().skip(batches.partition_point(|it| it.last_offset < first));
-            for batch in later.take_while(|it| it.first_offset <= last).filter(|it| it.is_aborted) {
+            for batch in later.take_while(|it| it.first_offset <= last).filter(is_undeliverable) {
                 let aborted = (batch.first_offset.max(first), batch.last_offset.min(last));
                 for (_, span) in self.window.range_mut(aborted.0, aborted.1) {
                     span.phase = Phase::Settled(RecordState::Archived);
+                    span.saving = Saving::Unsaved;
+                    // Acknowledgements may include offsets that count as never delivered.
+                    span.delivery_count = 0;
+                }
+                if !batch.is_aborted {
+                    continue;
                 }
                 if rest.first_offset < aborted.0 {
                     kept.push(AcquiredRecords { last_offset: aborted.0 + -1, ..rest });
@@ -285,6 +297,8 @@ impl SharePartition {
                 kept.push(rest);
             }
         }
+        // The end of any lock brings a write. Without one, these offsets would stay in the lag.
+        self.needs_write |= self.window.iter().all(|(_, span)| span.expiry().is_none());
         kept
     }
 }

@@ -32,6 +32,7 @@ use ottla_types::{LeaderEpoch, Offset};
 
 pub use self::acknowledge::{Acknowledged, Acknowledgement, AcknowledgementBatch};
 pub use self::acquire::{AcquireMode, AcquiredRecords, Demand, LogBatch};
+use self::storage::Extent;
 use self::window::{Lock, Phase, RecordState, Saving, Span, Window, count};
 
 /// The settings of a group that decide about deliveries.
@@ -113,8 +114,9 @@ pub struct SharePartition {
     /// No lock expires before it. Acknowledgements leave it alone, so that the timer rarely changes.
     deadline: Option<Duration>,
     needs_write: bool,
-    /// A new leader would choose a later start offset, so the first delivery stores this one.
-    is_start_volatile: bool,
+    /// What the share coordinator has at least, and what the last write adds if it succeeds.
+    stored: Extent,
+    written: Extent,
     /// Some records may be in the state Archiving.
     may_have_dead_letters: bool,
     counts: RecordCounts,

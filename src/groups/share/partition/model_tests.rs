@@ -65,7 +65,8 @@ impl World {
             next = first + 1 + world.below(9);
             let (first_offset, last_offset) = (Offset(first), Offset(next - 1));
             let is_aborted = world.below(7) == 0;
-            world.log.push(LogBatch { first_offset, last_offset, is_aborted });
+            let is_empty = world.below(7) == 0;
+            world.log.push(LogBatch { first_offset, last_offset, is_aborted, is_empty });
         }
         world
     }
@@ -125,6 +126,9 @@ impl World {
                 batch.is_none_or(|it| !it.is_aborted && batches.contains(it)),
                 "{offset} unread"
             );
+            if batch.is_some_and(|it| it.is_empty) {
+                continue;
+            }
             assert!(!self.finished.contains(&offset), "{offset} was finished");
             let mut committing =
                 self.unsent.iter().chain(self.in_flight.iter().flat_map(|it| &it.1));
@@ -186,6 +190,8 @@ impl World {
             }
         }
         self.state.finish_write(fate > 1);
+        // A false alarm would drop the locks.
+        assert!(self.state.follow_stored(&self.stored_state()), "its own state is refused");
         for ((member, offset, kind), expires) in said {
             if fate <= 1 {
                 self.held.insert(offset, (member, expires));
@@ -209,14 +215,17 @@ impl World {
         }
     }
 
-    fn change_leader(&mut self) {
+    fn stored_state(&self) -> PartitionState {
         let batches = self.stored.iter().map(|(&offset, &(delivery_count, delivery_state))| {
             let (first_offset, last_offset) = (Offset(offset), Offset(offset));
             StateBatch { first_offset, last_offset, delivery_state, delivery_count }
         });
         let (start_offset, batches) = (self.stored_start, batches.collect());
-        let stored = PartitionState { state_epoch: 0, start_offset, batches };
-        self.state = SharePartition::recover(&stored, LeaderEpoch(0), self.rules);
+        PartitionState { state_epoch: 0, start_offset, batches }
+    }
+
+    fn change_leader(&mut self) {
+        self.state = SharePartition::recover(&self.stored_state(), LeaderEpoch(0), self.rules);
         (self.unsent, self.in_flight) = (Vec::new(), None);
         self.held.clear();
         self.counts.clear();
@@ -242,7 +251,7 @@ impl World {
             }
         }
         assert_eq!(self.state.start_offset(), end);
-        for batch in self.log.iter().filter(|batch| !batch.is_aborted) {
+        for batch in self.log.iter().filter(|batch| !batch.is_aborted && !batch.is_empty) {
             for offset in batch.first_offset.0..=batch.last_offset.0 {
                 assert!(self.excused.contains(&offset), "{offset} is lost");
             }

@@ -13,6 +13,38 @@ const ACKNOWLEDGED: i8 = 2;
 const ARCHIVING: i8 = 3;
 const ARCHIVED: i8 = 4;
 
+/// How far stored state reaches. Writes lower neither offset; only an initialization does.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Extent {
+    start: Offset,
+    end: Offset,
+}
+
+impl Extent {
+    fn of(start: Offset, batches: &[StateBatch]) -> Self {
+        Self { start, end: batches.last().map_or(start, |last| start.max(last.last_offset + 1)) }
+    }
+}
+
+impl PartitionState {
+    /// Forgets what it says about records that the log has lost, as in an unclean election, because
+    /// new records get their offsets. True if there were any. The leader has appended the offsets
+    /// from `epoch_start` to `log_end` itself.
+    pub fn forget_lost_records(&mut self, epoch_start: Offset, log_end: Offset) -> bool {
+        if Extent::of(self.start_offset, &self.batches).end <= log_end {
+            return false;
+        }
+        // Without batches, an operator may have set the offset in order to skip all that is there.
+        let end = if self.batches.is_empty() { log_end } else { epoch_start };
+        self.start_offset = self.start_offset.min(end);
+        self.batches.retain(|batch| batch.first_offset < end);
+        if let Some(last) = self.batches.last_mut() {
+            last.last_offset = last.last_offset.min(end + -1);
+        }
+        true
+    }
+}
+
 impl SharePartition {
     /// Continues with the stored state, whose start offset must have been chosen. Records that it
     /// does not mention, or with an unknown state, are available.
@@ -46,6 +78,7 @@ impl SharePartition {
             window.put(first, Span::new(first, last, Phase::Settled(state), deliveries));
         }
         window.advance();
+        let extent = Extent::of(stored.start_offset, &stored.batches);
         Self {
             rules,
             state_epoch: stored.state_epoch,
@@ -53,21 +86,32 @@ impl SharePartition {
             window,
             deadline: None,
             needs_write: false,
-            is_start_volatile: false,
+            stored: extent,
+            written: extent,
             may_have_dead_letters: stored.batches.iter().any(|it| it.delivery_state == ARCHIVING),
             counts: RecordCounts::default(),
         }
     }
 
-    /// For a start offset that was chosen by the present time or end of the log: stores it with the
-    /// first delivery, so that the next leader does not skip records that were never acknowledged.
-    pub fn store_start_on_delivery(&mut self) {
-        self.is_start_volatile = true;
+    /// For a state of which the share coordinator has only the start offset: stores the rest.
+    pub fn store_again(&mut self) {
+        self.stored.end = self.stored.start;
+        self.window.iter_mut().for_each(|(_, span)| span.saving = Saving::Unsaved);
+        self.needs_write = true;
     }
 
-    /// True from [`Self::store_start_on_delivery`] until a write has succeeded.
-    pub fn is_start_volatile(&self) -> bool {
-        self.is_start_volatile
+    /// Compares with what the share coordinator has now. False if that was initialized again, so that
+    /// this state must be dropped. The epoch alone does not tell: a group that is deleted and created
+    /// again counts from the beginning.
+    pub fn follow_stored(&mut self, stored: &PartitionState) -> bool {
+        let Extent { start, end } = Extent::of(stored.start_offset, &stored.batches);
+        let is_continued = stored.state_epoch == self.state_epoch
+            && start >= self.stored.start
+            && end >= self.stored.end;
+        if is_continued {
+            self.window.truncate_before(start);
+        }
+        is_continued
     }
 
     /// True if [`Self::take_write`] has something.
@@ -94,6 +138,7 @@ impl SharePartition {
                 append(&mut batches, first, span.last, state, deliveries);
             }
         }
+        self.written = Extent::of(self.window.start(), &batches);
         Some(StateWrite {
             state_epoch: self.state_epoch,
             leader_epoch: self.leader_epoch,
@@ -118,7 +163,9 @@ impl SharePartition {
             };
         }
         self.deadline = deadline;
-        self.is_start_volatile &= !is_stored;
+        if is_stored {
+            self.stored = Extent { end: self.stored.end.max(self.written.end), ..self.written };
+        }
         self.window.advance();
     }
 }

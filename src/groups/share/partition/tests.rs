@@ -73,6 +73,7 @@ impl Bench {
             first_offset: Offset(first),
             last_offset: Offset(last),
             is_aborted: false,
+            is_empty: false,
         });
         let state = SharePartition::recover(&stored, LeaderEpoch(0), RULES);
         Self { state, log: log.collect(), now: Duration::ZERO }
@@ -275,13 +276,51 @@ fn dead_letters_keep_the_start_offset_until_they_are_written() {
 }
 
 #[test]
-fn a_start_at_the_end_of_the_log_is_stored_with_the_first_delivery() {
-    let mut bench = Bench::recover(&[], 7, &[]);
-    bench.state.store_start_on_delivery();
-    assert!(bench.fetch().is_empty() && !bench.state.needs_write());
-    bench.log = Bench::new(&[(7, 9)]).log;
+fn markers_are_never_locked_and_become_no_dead_letters() {
+    let mut bench = Bench::new(&[(0, 1), (2, 2), (3, 3), (4, 4), (5, 5)]);
+    bench.state.set_rules(DeliveryRules { has_dead_letters: true, ..RULES });
+    [1, 3, 4].into_iter().for_each(|at| bench.log[at].is_empty = true);
+    assert_eq!(bench.fetch_as("a", RecordLimit, (5, 500)), [(0, 4, 1)]);
+    assert!(!bench.state.needs_write());
+    bench.begin(&[(0, 4, &[RELEASE, ACCEPT, GAP, RELEASE, REJECT])]).unwrap();
+    bench.store();
+    assert_eq!(bench.fetch_as("a", RecordLimit, (2, 500)), [(0, 0, 2), (3, 3, 2)]);
+    bench.begin(&[(0, 0, &[ACCEPT]), (3, 3, &[ACCEPT])]).unwrap();
+    bench.store();
+    assert_eq!(bench.fetch(), [(5, 5, 1)]);
+    assert_eq!(bench.state.take_write().unwrap().start_offset.0, 6);
+    bench.wait(31);
+    assert!(bench.fetch().is_empty() && bench.state.dead_letters().is_empty());
+}
+
+fn stored(state_epoch: i32, start: i64, batches: &[(i64, i64, i8, i16)]) -> PartitionState {
+    let batches = batches.iter().copied().map(stored_batch).collect();
+    PartitionState { state_epoch, start_offset: Offset(start), batches }
+}
+
+#[test]
+fn state_that_was_initialized_again_is_told_from_its_own() {
+    let mut bench = Bench::recover(&[(5, 24)], 5, &[]);
     bench.fetch();
-    assert_eq!(bench.state.take_write().unwrap().start_offset.0, 7);
-    bench.state.finish_write(true);
-    assert!(!bench.state.is_start_volatile());
+    bench.acknowledge(5, 9, ACCEPT);
+    for other in [stored(1, -1, &[]), stored(1, 5, &[]), stored(1, 9, &[]), stored(2, 10, &[])] {
+        assert!(!bench.state.follow_stored(&other), "{other:?}");
+    }
+    assert!(bench.state.follow_stored(&stored(1, 5, &[(5, 9, 2, 1)])));
+    assert!(bench.state.follow_stored(&stored(1, 20, &[])));
+    bench.wait(31);
+    assert_eq!(bench.fetch(), [(20, 24, 2)]);
+}
+
+#[test]
+fn state_beyond_the_end_of_the_log_is_forgotten() {
+    let forget = |mut state: PartitionState| {
+        state.forget_lost_records(Offset(10), Offset(13)).then_some(state)
+    };
+    assert_eq!(forget(stored(1, 0, &[(5, 12, 2, 1)])), None);
+    assert_eq!(forget(stored(1, 13, &[])), None);
+    let partly = stored(1, 0, &[(5, 11, 2, 1), (12, 13, 0, 1)]);
+    assert_eq!(forget(partly), Some(stored(1, 0, &[(5, 9, 2, 1)])));
+    assert_eq!(forget(stored(1, 40, &[(40, 49, 2, 1)])), Some(stored(1, 10, &[])));
+    assert_eq!(forget(stored(1, i64::MAX, &[])), Some(stored(1, 13, &[])));
 }

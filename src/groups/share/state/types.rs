@@ -116,6 +116,17 @@ impl StateSummary {
         self.start_offset != Offset::NONE && self.delivery_complete_count != -1
     }
 
+    /// The start offset for clients. In Kafka a group has none until its first acknowledgement, and
+    /// Kafka's tests require that of an empty partition. So a leader that has chosen offset 0 stores no
+    /// count with it.
+    pub fn shown_start_offset(&self) -> Offset {
+        if self.start_offset == Offset::ZERO && !self.has_lag() {
+            Offset::NONE
+        } else {
+            self.start_offset
+        }
+    }
+
     /// The number of records before `end` that the group is not done with.
     pub fn lag(&self, end: Offset) -> Option<i64> {
         let done = self.start_offset.0.saturating_add(self.delivery_complete_count.into());
