@@ -197,6 +197,16 @@ public final class OttlaExtension implements BeforeAllCallback, BeforeEachCallba
             return set("client_id", clientId);
         }
 
+        /** Only requests to the broker with this id. */
+        public RuleBuilder node(int node) {
+            return set("node", node);
+        }
+
+        /** Lets so many matching requests pass first. */
+        public RuleBuilder skip(int requests) {
+            return set("skip", requests);
+        }
+
         public RuleBuilder times(int times) {
             return set("times", times);
         }
@@ -209,6 +219,11 @@ public final class OttlaExtension implements BeforeAllCallback, BeforeEachCallba
         /** Responds with an error, such as {@code "NOT_LEADER_OR_FOLLOWER"}, instead of carrying out the request. */
         public Rule fail(String error) {
             return add(Map.of("effect", "error", "error", error));
+        }
+
+        /** Carries out the request, and then responds with an error. */
+        public Rule failAfter(String error) {
+            return add(Map.of("effect", "error_after", "error", error));
         }
 
         /** Carries out the request, and delays its response. */

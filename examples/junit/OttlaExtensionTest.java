@@ -60,6 +60,17 @@ class OttlaExtensionTest {
     }
 
     @Test
+    void aRecordIsStoredBeforeItsError() throws Exception {
+        Map<String, Object> settings = Map.of("bootstrap.servers", OTTLA.bootstrapServers(), "enable.idempotence", false);
+        try (var producer = new KafkaProducer<>(settings, new StringSerializer(), new StringSerializer())) {
+            producer.send(new ProducerRecord<>("twice", "pen")).get();
+            OTTLA.on("Produce").node(1).skip(1).times(1).failAfter("NOT_ENOUGH_REPLICAS_AFTER_APPEND");
+            assertEquals(1, producer.send(new ProducerRecord<>("twice", "ink")).get().offset());
+            assertEquals(3, producer.send(new ProducerRecord<>("twice", "book")).get().offset());
+        }
+    }
+
+    @Test
     void refusalsNameTheCause() {
         assertRefused(400, "Produce", () -> OTTLA.on("Prodcue").disconnect());
         assertRefused(404, "absent", () -> OTTLA.expireMember("absent", "member"));

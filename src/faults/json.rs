@@ -7,22 +7,24 @@ use serde_json::{Map, Value, json};
 use super::{Effect, FaultError, RecentRequest, Rule, RuleStatus};
 use crate::broker::faults::rule::unknown;
 
-const RULE_FIELDS: [&str; 12] = [
+const RULE_FIELDS: [&str; 14] = [
     "api",
     "topic",
     "partition",
     "group",
     "transactional_id",
     "client_id",
+    "node",
     "effect",
     "error",
     "delay_ms",
+    "skip",
     "times",
     "probability",
     "seed",
 ];
 
-const EFFECTS: [&str; 4] = ["error", "delay", "disconnect", "lose_response"];
+const EFFECTS: [&str; 5] = ["error", "error_after", "delay", "disconnect", "lose_response"];
 
 /// An object with only known fields. One that is null counts as omitted.
 pub struct Fields(Map<String, Value>);
@@ -60,6 +62,13 @@ impl Fields {
         self.text(name)?.ok_or_else(|| missing(name))
     }
 
+    /// An API or an error, which can also be given by its number.
+    fn name(&self, name: &str) -> Result<String, FaultError> {
+        let read =
+            |it: &Value| it.as_str().map(str::to_owned).or_else(|| Some(it.as_i64()?.to_string()));
+        self.get(name, "a string or an integer", read)?.ok_or_else(|| missing(name))
+    }
+
     /// The number of a partition or node.
     pub fn index(&self, name: &str) -> Result<Option<i32>, FaultError> {
         self.get(name, "an integer from 0 to 2147483647", |it| it.as_u64()?.try_into().ok())
@@ -84,13 +93,15 @@ pub fn parse_rule(body: &[u8]) -> Result<Rule, FaultError> {
         return Err(FaultError::Invalid("seed needs a probability.".to_owned()));
     }
     Ok(Rule {
-        api: fields.required_text("api")?.to_owned(),
+        api: fields.name("api")?,
         effect: parse_effect(&fields)?,
         topic: owned("topic")?,
         partition: fields.index("partition")?,
         group: owned("group")?,
         transactional_id: owned("transactional_id")?,
         client_id: owned("client_id")?,
+        node: fields.index("node")?,
+        skip: fields.count("skip")?,
         times: fields.count("times")?,
         probability: probability.map(|probability| (probability, seed.unwrap_or(0))),
     })
@@ -99,7 +110,8 @@ pub fn parse_rule(body: &[u8]) -> Result<Rule, FaultError> {
 fn parse_effect(fields: &Fields) -> Result<Effect, FaultError> {
     let name = fields.text("effect")?.unwrap_or_default();
     let effect = match name {
-        "error" => Effect::error(fields.required_text("error")?),
+        "error" => Effect::Error(fields.name("error")?),
+        "error_after" => Effect::ErrorAfter(fields.name("error")?),
         "delay" => {
             let millis = fields.count("delay_ms")?.ok_or_else(|| missing("delay_ms"))?;
             Effect::Delay(Duration::from_millis(millis))
@@ -112,7 +124,7 @@ fn parse_effect(fields: &Fields) -> Result<Effect, FaultError> {
         }
     };
     for (field, owner) in [("error", "error"), ("delay_ms", "delay")] {
-        if name != owner && fields.0.contains_key(field) {
+        if !name.starts_with(owner) && fields.0.contains_key(field) {
             return Err(FaultError::Invalid(format!(
                 "The field {field} needs the effect {owner}."
             )));
@@ -125,6 +137,7 @@ fn parse_effect(fields: &Fields) -> Result<Effect, FaultError> {
 pub fn rule(rule: &Rule) -> Value {
     let (effect, error, delay) = match &rule.effect {
         Effect::Error(name) => ("error", Some(name), None),
+        Effect::ErrorAfter(name) => ("error_after", Some(name), None),
         Effect::Delay(delay) => ("delay", None, u64::try_from(delay.as_millis()).ok()),
         Effect::Disconnect => ("disconnect", None, None),
         Effect::LoseResponse => ("lose_response", None, None),
@@ -137,9 +150,11 @@ pub fn rule(rule: &Rule) -> Value {
         "group": rule.group,
         "transactional_id": rule.transactional_id,
         "client_id": rule.client_id,
+        "node": rule.node,
         "effect": effect,
         "error": error,
         "delay_ms": delay,
+        "skip": rule.skip,
         "times": rule.times,
         "probability": probability,
         "seed": seed,
@@ -188,14 +203,23 @@ mod tests {
     fn a_refusal_says_what_is_valid() {
         let lose = r#""effect":"lose_response""#;
         for (fields, expected) in [
-            (format!(r#""api":"produce",{lose}"#), "OffsetForLeaderEpoch, Produce, "),
+            (format!(r#""api":"prodcue",{lose}"#), "OffsetForLeaderEpoch, Produce, "),
+            (format!(r#""api":"prodcue",{lose}"#), "Did you mean Produce?"),
+            (format!(r#""api":"xyz",{lose}"#), "\"xyz\". Valid choices"),
+            (
+                r#""api":1,"effect":"error_after","error":"not_leader""#.into(),
+                "Did you mean NOT_LEADER_OR_FOLLOWER?",
+            ),
             (format!(r#""api":"Vote",{lose}"#), "Rules do not apply to the API \"Vote\""),
             (lose.to_owned(), "api is missing"),
-            (r#""api":"Fetch""#.to_owned(), "delay, disconnect, error, lose_response."),
+            (
+                r#""api":"Fetch""#.to_owned(),
+                "delay, disconnect, error, error_after, lose_response.",
+            ),
             (r#""api":"Fetch","effect":"error","error":"NONE""#.into(), ", NOT_COORDINATOR, "),
             (r#""api":"Fetch","effect":"delay","delay_ms":600001"#.into(), "from 1 to 600000 ms"),
             (format!(r#""api":"Fetch",{lose},"delay_ms":1"#), "needs the effect delay"),
-            (format!(r#""api":"Fetch",{lose},"count":1"#), "seed, times, topic"),
+            (format!(r#""api":"Fetch",{lose},"count":1"#), "seed, skip, times, topic"),
             (format!(r#""api":"Fetch",{lose},"group":"g""#), "client_id, partition, topic."),
             (format!(r#""api":"Fetch",{lose},"partition":0"#), "needs a topic"),
             (format!(r#""api":"Fetch",{lose},"times":0"#), "at least 1"),
@@ -218,6 +242,7 @@ mod tests {
             r#"{"api":"EndTxn","transactional_id":"é\n","effect":"delay","delay_ms":100,"times":2}"#,
             r#"{"api":"Heartbeat","group":"g","effect":"disconnect","probability":0.25,"seed":18}"#,
             r#"{"api":"Fetch","client_id":"app","topic":null,"effect":"lose_response"}"#,
+            r#"{"api":"all","node":2,"skip":3,"effect":"error_after","error":7}"#,
         ];
         assert!(corpus.iter().all(|body| add(body.as_bytes()).is_ok()));
         fuzz(5000, &corpus.map(Vec::from), |body| match add(body) {

@@ -18,7 +18,7 @@ use super::{Answer, HttpState};
 use crate::broker::BrokerParts;
 use crate::broker::faults::rule::unknown;
 use crate::faults::json::{self as format, Fields};
-use crate::faults::{FaultError, Faults, RuleStatus};
+use crate::faults::{FaultError, Faults};
 
 /// Maximum size of the body of a request.
 pub const MAX_BODY_BYTES: usize = 16 << 10;
@@ -157,9 +157,8 @@ async fn route(faults: &Faults, request: &request::Parts, body: &[u8]) -> Result
     let json = match (method, &segments[..]) {
         ("GET", ["rules"]) => return Ok(list("rules", &faults.rules(), format::status)),
         ("POST", ["rules"]) => {
-            let rule = format::parse_rule(body)?;
-            let id = faults.add_rule(rule.clone())?;
-            format::status(&RuleStatus { id, rule, hits: 0 })
+            let id = faults.add_rule(format::parse_rule(body)?)?;
+            format::status(&faults.rule(id)?)
         }
         ("DELETE", ["rules"]) => {
             faults.clear_rules();

@@ -28,6 +28,11 @@ fn _rules(faults: &Faults) {
     implements!(Effect: Clone + Debug + Eq);
 }
 
+fn _later_rules() -> Rule {
+    has_type(Effect::ErrorAfter(String::new()));
+    Rule::new("all", Effect::error_after("REQUEST_TIMED_OUT")).node(1).skip(1)
+}
+
 async fn _actions(faults: &Faults) -> Result<(), FaultError> {
     faults.rebalance("g").await?;
     has_type::<Vec<String>>(faults.expire_member("g", Some("m")).await?);

@@ -8,7 +8,7 @@ import time
 
 import ottla as package
 import pytest
-from confluent_kafka import Consumer, KafkaError, Producer
+from confluent_kafka import Consumer, KafkaError, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient
 
 
@@ -69,6 +69,32 @@ def test_a_rule_ends_with_its_block(ottla, ottla_faults):
     assert produce(ottla, "ruled") is None
     rule.remove()
     assert rule.hits == 1
+
+
+def test_a_record_is_stored_before_its_error(ottla: str, ottla_faults: package.Broker) -> None:
+    assert produce(ottla, "twice") is None
+    with ottla_faults.fail_after("produce", KafkaError.NOT_ENOUGH_REPLICAS_AFTER_APPEND, topic="twice", skip=1, times=1) as rule:
+        assert produce(ottla, "twice") is None and rule.hits == 0
+        assert produce(ottla, "twice") is None and rule.hits == 1
+    consumer = Consumer({"bootstrap.servers": ottla, "group.id": "counters"})
+    assert consumer.get_watermark_offsets(TopicPartition("twice", 0), 30) == (0, 4)
+    consumer.close()
+
+
+def test_each_error_of_librdkafka_is_known_by_its_name(ottla_faults: package.Broker) -> None:
+    for name, code in vars(KafkaError).items():
+        if isinstance(code, int) and (code > 0 or code == KafkaError.UNKNOWN):
+            with ottla_faults.fail("EndTxn", name) as by_name, ottla_faults.fail("EndTxn", code) as by_code:
+                assert by_name._fields["error"] == by_code._fields["error"]
+
+
+def test_one_node_is_slow(ottla_cluster: package.Cluster) -> None:
+    with pytest.raises(package.FaultError, match="no node 4"):
+        ottla_cluster.delay("all", 1, node=4)
+    rule = ottla_cluster.delay("all", 1, node=2)
+    for node in ottla_cluster.nodes():
+        assert produce(node.address, "slow") is None
+    assert {(each.node == 2, each.rule) for each in ottla_cluster.requests()} == {(True, rule.id), (False, None)}
 
 
 @pytest.mark.parametrize("_again", [1, 2])

@@ -2,17 +2,20 @@
 
 use std::sync::Arc;
 
+use ottla_groups::share::sessions::{FINAL_EPOCH, SessionKey};
 use ottla_groups::{MemberIdentity, Quoted};
 use tracing::info;
 
-use super::{ActionError, RETRY_DELAY, catch_up, choices, in_time};
+use super::{ActionError, PEER_TIMEOUT, RETRY_DELAY, catch_up, choices, in_time};
 use crate::broker::BrokerParts;
 use crate::coordinator::group::command::{ExpireMembers, List, ListMembers, Rebalance};
+use crate::coordinator::group::share::ListSharePartitions;
 use crate::coordinator::transaction::command::{self as transaction, Describe, Filter, TimeOut};
 use crate::coordinator::transaction::state::NO_TIMEOUT;
 use crate::coordinator::{Coordinator, ShardCommand, ShardMachine, shard_of};
 use crate::protocol::ErrorCode;
-use crate::sys::clock::sleep;
+use crate::protocol::messages::requests::ShareAcknowledge;
+use crate::sys::clock::{sleep, within};
 
 const NO_COORDINATOR: &str = "the coordinator has no leader or too few replicas in sync";
 
@@ -47,12 +50,41 @@ pub async fn expire_member(
             let ids: Vec<_> = members.iter().map(ToString::to_string).collect();
             let command = ExpireMembers { group: group.into(), members };
             if succeeded(submit(parts, &parts.groups, group, command).await?).await? {
+                end_share_sessions(parts, group, &ids).await;
                 info!("Expired {} members of group {} on demand", ids.len(), Quoted(group));
                 return Ok(ids);
             }
         }
     })
     .await
+}
+
+/// Releases the records of members of a share group, as the end of their connections does. The leaders
+/// of partitions hold the locks, and hear nothing from the coordinator.
+async fn end_share_sessions(parts: &BrokerParts, group: &str, members: &[String]) {
+    let list = ListSharePartitions { group: group.into() };
+    if !matches!(submit(parts, &parts.groups, group, list).await, Ok(Some(Ok(_)))) {
+        return;
+    }
+    for member in members {
+        let key = SessionKey { group_id: group.into(), member_id: member.as_str().into() };
+        parts.shares.close_session(&key);
+    }
+    let image = Arc::clone(&parts.image.borrow());
+    for broker in image.brokers.values().filter(|it| it.id != parts.node_id && !it.fenced) {
+        for member in members {
+            let request = ShareAcknowledge {
+                group_id: Some(group.into()),
+                member_id: Some(member.as_str().into()),
+                share_session_epoch: FINAL_EPOCH,
+                ..Default::default()
+            };
+            let response = parts.other_brokers.call(&image, broker.id, &request);
+            if within(PEER_TIMEOUT, response).await.flatten().is_none() {
+                break;
+            }
+        }
+    }
 }
 
 /// Aborts the open transaction and fences its producer. Returns when the markers are written.

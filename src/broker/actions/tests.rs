@@ -331,6 +331,35 @@ fn members_of_share_and_streams_groups_get_a_new_epoch_and_expire() {
 }
 
 #[test]
+fn an_expired_member_of_a_share_group_loses_its_sessions_on_all_brokers() {
+    let first = Rig::start("t");
+    first.await_coordinators();
+    let second = first.second();
+    let join = requests::ShareGroupHeartbeat {
+        group_id: "g".into(),
+        member_id: "m".into(),
+        subscribed_topic_names: Some(vec!["missing".into()]),
+        ..Default::default()
+    };
+    assert_eq!(first.call(1, &join).error_code, 0);
+    assert!(attempts().any(|()| {
+        first.parts().image.borrow().brokers.values().filter(|it| !it.fenced).count() == 2
+    }));
+    // A session ends with its connection, so these stay open.
+    let _connections = [(&first, "m"), (&second, "m"), (&second, "other")].map(|(rig, member)| {
+        let (group_id, member_id) = (Some("g".into()), Some(member.into()));
+        let mut client = Client::connect(rig.broker.as_ref().unwrap().addresses()[0]);
+        let open = requests::ShareFetch { group_id, member_id, ..Default::default() };
+        let response: <requests::ShareFetch as Request>::Response = client.call(1, &open);
+        assert_eq!(response.error_code, 0);
+        client
+    });
+    first.run(expire_member(first.parts(), "g", None)).unwrap();
+    let sessions = |rig: &Rig| rig.parts().shares.figures().sessions;
+    assert!(attempts().any(|()| (sessions(&first), sessions(&second)) == (0, 1)));
+}
+
+#[test]
 fn a_transaction_that_times_out_is_aborted_and_its_producer_fenced() {
     let rig = Rig::start("t");
     let time_out = |id| rig.run(time_out_transaction(rig.parts(), id));

@@ -16,7 +16,7 @@ pub fn filters(api: Api) -> Option<&'static [&'static str]> {
         Fetch | ListOffsets | OffsetForLeaderEpoch | DeleteRecords | DescribeProducers => {
             &[TOPIC, PARTITION]
         }
-        OffsetCommit | OffsetFetch | ShareAcknowledge => &[TOPIC, PARTITION, GROUP],
+        OffsetCommit | OffsetFetch | ShareFetch | ShareAcknowledge => &[TOPIC, PARTITION, GROUP],
         TxnOffsetCommit => &[TOPIC, PARTITION, GROUP, TRANSACTIONAL_ID],
         Metadata | CreateTopics | DeleteTopics | CreatePartitions | DescribeTopicPartitions => {
             &[TOPIC]
@@ -26,7 +26,7 @@ pub fn filters(api: Api) -> Option<&'static [&'static str]> {
         InitProducerId | EndTxn | DescribeTransactions => &[TRANSACTIONAL_ID],
         JoinGroup | SyncGroup | Heartbeat | LeaveGroup | DescribeGroups | DeleteGroups => &[GROUP],
         OffsetDelete | ConsumerGroupHeartbeat | ConsumerGroupDescribe => &[GROUP],
-        ShareFetch | ShareGroupHeartbeat | ShareGroupDescribe => &[GROUP],
+        ShareGroupHeartbeat | ShareGroupDescribe => &[GROUP],
         DescribeShareGroupOffsets | AlterShareGroupOffsets | DeleteShareGroupOffsets => &[GROUP],
         StreamsGroupHeartbeat | StreamsGroupDescribe => &[GROUP],
         StreamsGroupTopologyDescriptionUpdate => &[GROUP],

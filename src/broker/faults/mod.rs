@@ -3,6 +3,7 @@
 //! `handlers::faults` applies and fills them, and tests reach them through the layer `faults`.
 
 pub mod apis;
+pub mod names;
 pub mod recent;
 pub mod rule;
 pub mod rule_set;

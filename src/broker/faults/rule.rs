@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use super::apis::{self, GROUP, PARTITION, TOPIC, TRANSACTIONAL_ID};
+use super::names::{self, ALL_APIS};
 use crate::protocol::ErrorCode;
 use crate::protocol::apis::Api;
 
@@ -26,6 +27,9 @@ pub enum Effect {
     /// The request is carried out, and then the connection is closed without a response. Later
     /// requests on that connection are not carried out.
     LoseResponse,
+    /// The request is carried out, and then what matches gets the error with this name, as with a real
+    /// `NOT_ENOUGH_REPLICAS_AFTER_APPEND` or `REQUEST_TIMED_OUT`.
+    ErrorAfter(String),
 }
 
 impl Effect {
@@ -33,9 +37,14 @@ impl Effect {
     pub fn error(name: impl Into<String>) -> Self {
         Self::Error(name.into())
     }
+
+    /// [`Self::ErrorAfter`] with this name.
+    pub fn error_after(name: impl Into<String>) -> Self {
+        Self::ErrorAfter(name.into())
+    }
 }
 
-/// Makes requests of one API fail. Each further method narrows it; without any, it fires always.
+/// Makes requests fail. Each further method narrows it; without any, it fires always.
 #[derive(Clone, Debug, PartialEq)]
 #[must_use]
 pub struct Rule {
@@ -46,6 +55,8 @@ pub struct Rule {
     pub(crate) group: Option<String>,
     pub(crate) transactional_id: Option<String>,
     pub(crate) client_id: Option<String>,
+    pub(crate) node: Option<i32>,
+    pub(crate) skip: Option<u64>,
     pub(crate) times: Option<u64>,
     /// With its seed.
     pub(crate) probability: Option<(f64, u64)>,
@@ -63,7 +74,8 @@ pub struct Part<'a> {
 }
 
 impl Rule {
-    /// A rule for the API with this name of Kafka's, such as `Produce` or `OffsetCommit`.
+    /// A rule for the API with this name of Kafka's, such as `Produce` or `OffsetCommit`, or for
+    /// `all`. APIs and errors can also be named in any case, by number, and as librdkafka does.
     pub fn new(api: impl Into<String>, effect: Effect) -> Self {
         Self {
             api: api.into(),
@@ -73,6 +85,8 @@ impl Rule {
             group: None,
             transactional_id: None,
             client_id: None,
+            node: None,
+            skip: None,
             times: None,
             probability: None,
         }
@@ -103,6 +117,16 @@ impl Rule {
         Self { client_id: Some(id.into()), ..self }
     }
 
+    /// Only on the broker with this `node.id`. Others accept the rule, and it never fires there.
+    pub fn node(self, id: i32) -> Self {
+        Self { node: Some(id), ..self }
+    }
+
+    /// Lets so many matching requests pass first.
+    pub fn skip(self, count: u64) -> Self {
+        Self { skip: Some(count), ..self }
+    }
+
     /// Fires at most so often.
     pub fn times(self, count: u64) -> Self {
         Self { times: Some(count), ..self }
@@ -128,26 +152,34 @@ impl Rule {
             && is_same(&self.transactional_id, part.transactional_id)
     }
 
-    /// Its API and, if that is its effect, its error; or else why it is not valid.
-    pub(crate) fn check(&self) -> Result<(Api, Option<ErrorCode>), String> {
-        let known = Api::ALL.iter().copied().filter(|api| apis::filters(*api).is_some());
-        let Some(api) = known.clone().find(|api| api.name() == self.api) else {
-            return Err(unknown("Rules do not apply to the API", &self.api, known.map(Api::name)));
-        };
+    /// Its API, unless it is for all, and its error, if it has one; or else why it is not valid. Both
+    /// get Kafka's names.
+    pub(crate) fn check(&mut self) -> Result<(Option<Api>, Option<ErrorCode>), String> {
+        let has_rules = |api: &Api| apis::filters(*api).is_some();
+        let api = names::api(&self.api).filter(has_rules);
+        if api.is_none() && !self.api.eq_ignore_ascii_case(ALL_APIS) {
+            let known = Api::ALL.iter().copied().filter(has_rules).map(Api::name).chain([ALL_APIS]);
+            return Err(unknown("Rules do not apply to the API", &self.api, known));
+        }
+        self.api = api.map_or(ALL_APIS, Api::name).to_owned();
         self.check_filters(api)?;
+        if self.node.is_some_and(|id| id < 0) {
+            return Err("node must be 0 or more.".into());
+        }
         if self.times == Some(0) {
             return Err("times must be at least 1. Without it, the rule fires always.".into());
         }
         if self.probability.is_some_and(|(share, _)| !(share > 0.0 && share <= 1.0)) {
             return Err("probability must be above 0 and at most 1.".into());
         }
-        match &self.effect {
-            Effect::Error(name) => {
-                let known = ErrorCode::ALL.iter().copied().filter(|error| !error.is_ok());
-                match known.clone().find(|error| error.name() == name) {
-                    None => Err(unknown("There is no error", name, known.map(ErrorCode::name))),
-                    error => Ok((api, error)),
-                }
+        match &mut self.effect {
+            Effect::Error(name) | Effect::ErrorAfter(name) => {
+                let Some(error) = names::error(name).filter(|error| !error.is_ok()) else {
+                    let known = ErrorCode::ALL.iter().copied().filter(|error| !error.is_ok());
+                    return Err(unknown("There is no error", name, known.map(ErrorCode::name)));
+                };
+                *name = error.name().to_owned();
+                Ok((api, Some(error)))
             }
             Effect::Delay(delay) if !(Duration::from_millis(1)..=MAX_DELAY).contains(delay) => {
                 Err(format!("The delay must be from 1 to {} ms.", MAX_DELAY.as_millis()))
@@ -156,8 +188,9 @@ impl Rule {
         }
     }
 
-    fn check_filters(&self, api: Api) -> Result<(), String> {
-        let valid = apis::filters(api).unwrap_or_default();
+    fn check_filters(&self, api: Option<Api>) -> Result<(), String> {
+        let valid =
+            api.and_then(apis::filters).unwrap_or(&[TOPIC, PARTITION, GROUP, TRANSACTIONAL_ID]);
         for (field, is_given) in [
             (TOPIC, self.topic.is_some()),
             (PARTITION, self.partition.is_some()),
@@ -165,7 +198,7 @@ impl Rule {
             (TRANSACTIONAL_ID, self.transactional_id.is_some()),
         ] {
             if is_given && !valid.contains(&field) {
-                let problem = format!("Rules for {api} cannot select by");
+                let problem = format!("Rules for {} cannot select by", self.api);
                 return Err(unknown(&problem, field, valid.iter().copied().chain(["client_id"])));
             }
         }
@@ -187,6 +220,7 @@ impl Rule {
 pub fn unknown<'a>(problem: &str, name: &str, valid: impl Iterator<Item = &'a str>) -> String {
     let mut valid: Vec<_> = valid.collect();
     valid.sort_unstable();
+    let hint = names::nearest(name, &valid).map(|it| format!(" Did you mean {it}?"));
     let valid = if valid.is_empty() { "none".to_owned() } else { valid.join(", ") };
-    format!("{problem} {name:?}. Valid choices: {valid}.")
+    format!("{problem} {name:?}.{} Valid choices: {valid}.", hint.unwrap_or_default())
 }

@@ -16,7 +16,7 @@ const MAX_RULES: usize = 1000;
 pub struct RuleStatus {
     /// Its number on this node. Numbers begin at 1 and are not used again.
     pub id: u64,
-    /// The rule as it was added.
+    /// The rule as it was added, with Kafka's names for its API and error.
     pub rule: Rule,
     /// The number of requests on which it has fired.
     pub hits: u64,
@@ -36,6 +36,8 @@ pub struct Hit {
 pub struct Candidate<'a> {
     pub api: Api,
     pub client_id: &'a str,
+    /// The id of this node.
+    pub node: i32,
     /// False for a Produce with acks=0.
     pub has_response: bool,
 }
@@ -51,15 +53,17 @@ pub struct RuleSet {
 struct Entry {
     id: u64,
     rule: Arc<Rule>,
-    api: Api,
+    /// `None` for all.
+    api: Option<Api>,
     error: Option<ErrorCode>,
+    skipped: u64,
     hits: u64,
     /// The state of its random numbers.
     state: u64,
 }
 
 impl RuleSet {
-    pub fn add(&mut self, rule: Rule) -> Result<u64, FaultError> {
+    pub fn add(&mut self, mut rule: Rule) -> Result<u64, FaultError> {
         let (api, error) = rule.check().map_err(FaultError::Invalid)?;
         if self.entries.len() >= MAX_RULES {
             let reason = format!("There can be {MAX_RULES} rules, used up or not. Remove some.");
@@ -67,7 +71,15 @@ impl RuleSet {
         }
         self.last_id += 1;
         let (id, state) = (self.last_id, rule.probability.map_or(0, |(_, seed)| seed));
-        self.entries.push(Entry { id, rule: Arc::new(rule), api, error, hits: 0, state });
+        self.entries.push(Entry {
+            id,
+            rule: Arc::new(rule),
+            api,
+            error,
+            skipped: 0,
+            hits: 0,
+            state,
+        });
         Ok(id)
     }
 
@@ -102,7 +114,7 @@ impl RuleSet {
         for entry in self.entries.iter_mut().filter(|entry| entry.applies_to(request)) {
             // Without a part, a response has no place for the error.
             let needs_part = entry.rule.has_filter() || entry.error.is_some();
-            if (!needs_part || has_part(&entry.rule)) && entry.draw() {
+            if (!needs_part || has_part(&entry.rule)) && !entry.skips() && entry.draw() {
                 entry.hits += 1;
                 return Some(Hit {
                     id: entry.id,
@@ -122,10 +134,18 @@ impl Entry {
 
     fn applies_to(&self, request: Candidate<'_>) -> bool {
         let needs_response = matches!(self.rule.effect, Effect::Delay(_) | Effect::LoseResponse);
-        self.api == request.api
+        self.api.is_none_or(|api| api == request.api)
+            && self.rule.node.is_none_or(|node| node == request.node)
             && self.rule.times.is_none_or(|times| self.hits < times)
             && self.rule.client_id.as_ref().is_none_or(|id| id == request.client_id)
             && (request.has_response || !needs_response)
+    }
+
+    /// True for the first matching requests, as many as the rule lets pass.
+    fn skips(&mut self) -> bool {
+        let skips = self.rule.skip.is_some_and(|count| self.skipped < count);
+        self.skipped += u64::from(skips);
+        skips
     }
 
     /// True with the rule's probability. This is SplitMix64, and not a generator of a library, because
@@ -146,7 +166,7 @@ mod tests {
     use super::*;
 
     const PRODUCE: Candidate<'_> =
-        Candidate { api: Api::Produce, client_id: "app", has_response: true };
+        Candidate { api: Api::Produce, client_id: "app", node: 1, has_response: true };
 
     fn fired(rules: &mut RuleSet, request: Candidate<'_>, count: usize) -> Vec<u64> {
         (0..count).map(|_| rules.fire(request, &mut |_| true).map_or(0, |hit| hit.id)).collect()
@@ -167,6 +187,20 @@ mod tests {
         assert_eq!(rules.add(lose()), Ok(4));
         (1..MAX_RULES).for_each(|_| assert!(rules.add(lose()).is_ok()));
         assert!(matches!(rules.add(lose()), Err(FaultError::Conflict(_))));
+    }
+
+    #[test]
+    fn a_rule_can_skip_requests_name_a_node_and_cover_all_apis() {
+        let mut rules = RuleSet::default();
+        rules.add(Rule::new("ALL", Effect::Disconnect).node(2)).unwrap();
+        rules.add(Rule::new("0", Effect::error("msg_size_too_large")).skip(2).times(2)).unwrap();
+        for api in [Api::Produce, Api::Heartbeat] {
+            assert_eq!(fired(&mut rules, Candidate { api, node: 2, ..PRODUCE }, 1), [1]);
+        }
+        assert!(rules.fire(PRODUCE, &mut |_| false).is_none());
+        assert_eq!(fired(&mut rules, PRODUCE, 5), [0, 0, 2, 2, 0]);
+        let named = Rule::new("Produce", Effect::error("MESSAGE_TOO_LARGE")).skip(2).times(2);
+        assert_eq!(rules.get(2).unwrap().rule, named);
     }
 
     #[test]

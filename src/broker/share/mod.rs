@@ -132,6 +132,11 @@ impl ShareManager {
         self.registry.lock().sessions.get_mut(key).map(|session| read(session))
     }
 
+    /// Adds partitions to a session between two requests, if it still exists and they fit.
+    pub fn add_to_session(&self, key: &SessionKey, partitions: &[PartitionId]) {
+        let _ = self.registry.lock().sessions.change(key, partitions, &[]);
+    }
+
     /// True if the member has a session.
     pub fn has_session(&self, key: &SessionKey) -> bool {
         self.registry.lock().sessions.get_mut(key).is_some()

@@ -22,7 +22,7 @@ use serde_json::{Value, json};
 use tokio::net::TcpListener;
 use tokio::sync::{Mutex, Semaphore};
 
-use super::ledger::Ledger;
+use super::ledger::{Ledger, node_id};
 use super::peer::{Caller, Refusal};
 use super::processes::{Processes, State};
 use crate::http::faults::{MAX_BODY_BYTES, check_site};
@@ -233,10 +233,7 @@ impl Control {
             let reason = format!("The body is not like {{\"node\": 1}}: {error}.");
             Refusal::new(StatusCode::BAD_REQUEST, reason)
         })?;
-        let id = processes.ids().find(|id| i64::from(*id) == node).ok_or_else(|| {
-            let reason = format!("There is no node {node}, but 1 to {}.", processes.ids().end());
-            Refusal::new(StatusCode::NOT_FOUND, reason)
-        })?;
+        let id = node_id(processes, node)?;
         let mut ledger = self.ledger.lock().await;
         let state = processes.state(id);
         if state == State::Running && name != "resume-node" {

@@ -57,6 +57,13 @@ fn number(value: &Value) -> u64 {
     value.as_u64().unwrap_or_default()
 }
 
+pub fn node_id(processes: &Processes, node: i64) -> Result<u16, Refusal> {
+    processes.ids().find(|id| i64::from(*id) == node).ok_or_else(|| {
+        let reason = format!("There is no node {node}, but 1 to {}.", processes.ids().end());
+        Refusal::new(StatusCode::NOT_FOUND, reason)
+    })
+}
+
 impl Ledger {
     /// Fails unless the nodes let the caller in. While none of them serves, only the last caller that
     /// they have let in is allowed, so that it can start them again.
@@ -168,6 +175,9 @@ impl Ledger {
             let reason = format!("There can be at most {MAX_RULES} rules; remove used-up ones.");
             return Err(Refusal::new(StatusCode::CONFLICT, reason));
         }
+        // A node cannot tell this from a rule for another one.
+        let named = serde_json::from_slice::<Value>(&body).ok().and_then(|it| it["node"].as_i64());
+        named.map(|node| node_id(processes, node)).transpose()?;
         // First the older rules, which take precedence.
         self.sync(processes, caller).await?;
         for node in processes.running() {
@@ -297,9 +307,11 @@ impl Rule {
     /// The rule for a node that lacks it; `None` if its earlier copies there have used it up.
     fn rest_for(&self, node: u16) -> Option<Value> {
         let mut rest = self.fields.clone();
+        let used = self.hits.iter().filter(|(copy, _)| copy.0 == node).map(|(_, hits)| hits).sum();
+        if used > 0 {
+            rest["skip"] = Value::Null;
+        }
         if let Some(times) = self.fields["times"].as_u64() {
-            let used =
-                self.hits.iter().filter(|(copy, _)| copy.0 == node).map(|(_, hits)| hits).sum();
             rest["times"] = times.checked_sub(used).filter(|left| *left > 0)?.into();
         }
         Some(rest)

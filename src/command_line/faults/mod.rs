@@ -13,6 +13,8 @@ use hyper::{Method, StatusCode};
 use serde_json::{Value, json};
 
 use self::client::{CallError, Client, Connect};
+use crate::broker::faults::names;
+use crate::broker::faults::rule::unknown;
 use crate::protocol::apis::Api;
 use crate::sys::clock::sleep;
 
@@ -26,6 +28,7 @@ Examples:
   id=$(ottla faults lose-response Produce --topic orders --times 1)
   ottla faults hits $id
   ottla faults fail OffsetCommit REBALANCE_IN_PROGRESS --group billing
+  ottla faults delay all 500 --node 2
   ottla faults requests --client-id shop --follow
   ottla faults reset
 
@@ -46,12 +49,9 @@ pub struct Arguments {
 #[derive(Debug, Subcommand)]
 enum Command {
     /// Add a rule: respond with an error instead of carrying out the request. Prints its id.
-    Fail {
-        #[command(flatten)]
-        scope: Scope,
-        /// Kafka's name of the error, such as NOT_LEADER_OR_FOLLOWER.
-        error: String,
-    },
+    Fail(WithError),
+    /// Add a rule: carry out the request, then respond with an error. Prints its id.
+    FailAfter(WithError),
     /// Add a rule: carry out the request, and delay its response. Prints its id.
     Delay {
         #[command(flatten)]
@@ -120,8 +120,17 @@ enum Command {
 }
 
 #[derive(Debug, Args)]
+struct WithError {
+    #[command(flatten)]
+    scope: Scope,
+    /// The name or number of the error, such as NOT_LEADER_OR_FOLLOWER.
+    #[arg(allow_negative_numbers = true)]
+    error: String,
+}
+
+#[derive(Debug, Args)]
 struct Scope {
-    /// Kafka's name of the API, such as Produce, Fetch, OffsetCommit or EndTxn.
+    /// The name or number of the API, such as Produce, Fetch, OffsetCommit or EndTxn; or `all`.
     api: String,
     /// Only requests about this topic.
     #[arg(long)]
@@ -138,6 +147,12 @@ struct Scope {
     /// Only requests with this client id.
     #[arg(long, value_name = "ID")]
     client_id: Option<String>,
+    /// Only requests to the broker with this id.
+    #[arg(long, value_name = "ID")]
+    node: Option<i32>,
+    /// Let so many matching requests pass first.
+    #[arg(long, value_name = "N")]
+    skip: Option<u64>,
     /// Fire only so often. By default always.
     #[arg(long, value_name = "N")]
     times: Option<u64>,
@@ -189,9 +204,8 @@ struct Filter {
 }
 
 fn api_name(text: &str) -> Result<String, String> {
-    let names = || Api::ALL.iter().map(|api| api.name());
-    let known = names().find(|name| name.eq_ignore_ascii_case(text)).map(str::to_owned);
-    known.ok_or_else(|| format!("the APIs are {}", Vec::from_iter(names()).join(", ")))
+    let known = names::api(text).map(|api| api.name().to_owned());
+    known.ok_or_else(|| unknown("There is no API", text, Api::ALL.iter().map(|api| api.name())))
 }
 
 impl Filter {
@@ -230,7 +244,10 @@ impl Call {
         };
         let of_rule = |method, id| plain(method, &format!("rules/{id}"), Shown::Field("hits"));
         match command {
-            Command::Fail { scope, error } => {
+            Command::FailAfter(WithError { scope, error }) => {
+                Self::rule(scope, json!({"effect": "error_after", "error": error}))
+            }
+            Command::Fail(WithError { scope, error }) => {
                 Self::rule(scope, json!({"effect": "error", "error": error}))
             }
             Command::Delay { scope, milliseconds } => {
@@ -273,6 +290,8 @@ impl Call {
         rule["group"] = json!(scope.group);
         rule["transactional_id"] = json!(scope.transactional_id);
         rule["client_id"] = json!(scope.client_id);
+        rule["node"] = json!(scope.node);
+        rule["skip"] = json!(scope.skip);
         rule["times"] = json!(scope.times);
         rule["probability"] = json!(scope.probability);
         rule["seed"] = json!(scope.seed);

@@ -7,12 +7,14 @@ use crate::logging::Date;
 use crate::types::Timestamp;
 
 /// The fields of a rule that have no column of their own.
-const CONDITIONS: [&str; 8] = [
+const CONDITIONS: [&str; 10] = [
     "topic",
     "partition",
     "group",
     "transactional_id",
     "client_id",
+    "node",
+    "skip",
     "times",
     "probability",
     "seed",
@@ -45,6 +47,7 @@ fn table<const N: usize>(
 pub fn rules(rules: &[Value]) -> Vec<String> {
     let row = |rule: &Value| {
         let effect = match (rule["error"].as_str(), rule["delay_ms"].as_u64()) {
+            (Some(error), _) if rule["effect"] == "error_after" => format!("fail-after {error}"),
             (Some(error), _) => format!("fail {error}"),
             (_, Some(delay)) => format!("delay {delay}"),
             _ => cell(&rule["effect"]).replace('_', "-"),

@@ -1,5 +1,7 @@
 //! Requests with a list of topics, groups or transactional ids, each of which can fail alone. `[P]`
 
+use std::collections::BTreeSet;
+
 use super::target::{Keep, Target};
 use crate::broker::faults::rule::Part;
 use crate::cluster::ResourceType;
@@ -39,11 +41,21 @@ fn resource(kind: i8, name: &str) -> Part<'_> {
     }
 }
 
-/// The list in the request and what an element is; the list in the response and its other fields.
+/// Adds the failed results, in place of any others with their keys.
+fn replace<T, K: Ord>(served: &mut Vec<T>, failed: Vec<T>, key: impl Fn(&T) -> K) {
+    let keys: BTreeSet<_> = failed.iter().map(&key).collect();
+    served.retain(|result| !keys.contains(&key(result)));
+    served.extend(failed);
+}
+
+/// The list in the request and what an element is; the list in the response, the fields that identify
+/// a result, and its others.
 macro_rules! by_name {
     ($(
         $api:ident.$list:ident: |$element:ident| $part:expr
-        => $results:ident: $module:ident::$result:ident { $($field:ident: $value:expr),+ };
+        => $results:ident: $module:ident::$result:ident {
+            $($key:ident: $name:expr),+ $(; $field:ident: $value:expr)?
+        };
     )+) => {
         $(impl Target for requests::$api {
             fn retain(&mut self, _: i16, keep: Keep<'_>) -> bool {
@@ -54,14 +66,15 @@ macro_rules! by_name {
             fn failed(&self, _: i16, error: ErrorCode) -> Self::Response {
                 let results = self.$list.iter().map(|$element| $module::$result {
                     error_code: error.code(),
-                    $($field: $value,)+
+                    $($key: $name,)+
+                    $($field: $value,)?
                     ..Default::default()
                 });
                 Self::Response { $results: results.collect(), ..Default::default() }
             }
 
             fn merge(served: &mut Self::Response, failed: Self::Response) {
-                served.$results.extend(failed.$results);
+                replace(&mut served.$results, failed.$results, |it| ($(it.$key.to_owned(),)+));
             }
         })+
     };
@@ -70,7 +83,7 @@ macro_rules! by_name {
 by_name! {
     CreateTopics.topics: |it| topic(&it.name)
     => topics: create_topics_response::CreatableTopicResult {
-        name: it.name.clone(), error_message: None
+        name: it.name.clone(); error_message: None
     };
     CreatePartitions.topics: |it| topic(&it.name)
     => results: create_partitions_response::CreatePartitionsTopicResult { name: it.name.clone() };
@@ -80,15 +93,15 @@ by_name! {
     };
     DescribeConfigs.resources: |it| resource(it.resource_type, &it.resource_name)
     => results: describe_configs_response::DescribeConfigsResult {
-        resource_type: it.resource_type, resource_name: it.resource_name.clone(), error_message: None
+        resource_type: it.resource_type, resource_name: it.resource_name.clone(); error_message: None
     };
     AlterConfigs.resources: |it| resource(it.resource_type, &it.resource_name)
     => responses: alter_configs_response::AlterConfigsResourceResponse {
-        resource_type: it.resource_type, resource_name: it.resource_name.clone(), error_message: None
+        resource_type: it.resource_type, resource_name: it.resource_name.clone(); error_message: None
     };
     IncrementalAlterConfigs.resources: |it| resource(it.resource_type, &it.resource_name)
     => responses: incremental_alter_configs_response::AlterConfigsResourceResponse {
-        resource_type: it.resource_type, resource_name: it.resource_name.clone(), error_message: None
+        resource_type: it.resource_type, resource_name: it.resource_name.clone(); error_message: None
     };
     DescribeGroups.groups: |id| group(id)
     => groups: describe_groups_response::DescribedGroup { group_id: id.clone() };
@@ -133,6 +146,13 @@ impl Target for requests::DeleteTopics {
     }
 
     fn merge(served: &mut Self::Response, failed: Self::Response) {
+        // A served result has name and id, and a failed one only what the request has.
+        let ids: BTreeSet<_> = failed.responses.iter().map(|it| it.topic_id).collect();
+        let names: BTreeSet<_> = failed.responses.iter().map(|it| &it.name).collect();
+        served.responses.retain(|it| {
+            (it.topic_id.is_nil() || !ids.contains(&it.topic_id))
+                && (it.name.is_none() || !names.contains(&it.name))
+        });
         served.responses.extend(failed.responses);
     }
 }
@@ -177,6 +197,6 @@ impl Target for requests::FindCoordinator {
     }
 
     fn merge(served: &mut Self::Response, failed: Self::Response) {
-        served.coordinators.extend(failed.coordinators);
+        replace(&mut served.coordinators, failed.coordinators, |it| it.key.clone());
     }
 }

@@ -241,8 +241,8 @@ with_refusal! {
         { transactional_id: v3_and_below_transactional_id };
 }
 
-/// True for the errors that a ShareAcknowledge has only as a whole.
-fn is_of_share_session(error: ErrorCode) -> bool {
+/// True for the errors that a ShareFetch or ShareAcknowledge has only as a whole.
+pub fn is_of_share_session(error: ErrorCode) -> bool {
     use ErrorCode as E;
     matches!(
         error,

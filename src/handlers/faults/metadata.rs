@@ -43,7 +43,9 @@ impl Target for MetadataRequest {
     fn merge(served: &mut Self::Response, failed: Self::Response) {
         let mut names: BTreeSet<_> = failed.topics.iter().map(|it| it.name.clone()).collect();
         names.insert(Some(Str::default()));
-        served.topics.retain(|topic| !names.contains(&topic.name));
+        let ids = failed.topics.iter().map(|it| it.topic_id).filter(|id| !id.is_nil());
+        let ids: BTreeSet<_> = ids.collect();
+        served.topics.retain(|it| !names.contains(&it.name) && !ids.contains(&it.topic_id));
         served.topics.extend(failed.topics);
         served.error_code = failed.error_code;
     }

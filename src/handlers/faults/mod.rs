@@ -12,6 +12,7 @@ mod by_partition;
 mod fetch;
 mod metadata;
 mod offset_fetch;
+mod share_fetch;
 mod target;
 #[cfg(test)]
 mod tests;
@@ -69,6 +70,8 @@ enum Plan {
     /// Serve it, and then apply the effect, if there is one.
     Serve(Option<Effect>),
     Fail(Failure),
+    /// Serve all of it, and then report the failure.
+    FailAfter(Failure),
 }
 
 async fn run(
@@ -95,11 +98,17 @@ async fn run(
     let header = Header::of(&call);
     let reply = match plan {
         Plan::Fail(Failure::Whole(reply)) => reply,
-        Plan::Fail(Failure::Partial { rest, failed }) => {
+        Plan::Fail(Failure::Partial { rest, failed, afterwards }) => {
             body = with_body(body, &rest);
             drop(rest);
-            merge(codec, header, serve(call, body, is_large).await, failed).await
+            let served = serve(call, body, is_large).await;
+            afterwards.into_iter().for_each(|run| run(&entry.parts));
+            merge(codec, header, served, failed).await
         }
+        Plan::FailAfter(failure) => match (serve(call, body, is_large).await, failure) {
+            (_, Failure::Whole(reply)) => reply,
+            (served, Failure::Partial { failed, .. }) => merge(codec, header, served, failed).await,
+        },
         Plan::Serve(effect) => {
             let reply = serve(call, body, is_large).await;
             if let Reply::Answer(chunks) = &reply {
@@ -134,7 +143,7 @@ fn decide(entry: &mut Entry, call: &Call, mut request: Box<dyn Parsed>) -> Plan 
     let image = context.image();
     request.for_each_part(&mut |part| entry.request.note(named(&image, part)));
     let (api, client_id, has_response) = (context.api, context.client_id, request.has_response());
-    let candidate = Candidate { api, client_id, has_response };
+    let candidate = Candidate { api, client_id, node: call.parts.node_id.0, has_response };
     let hit = entry.state.rules.lock().fire(candidate, &mut |rule| {
         let mut is_found = false;
         request.for_each_part(&mut |part| is_found |= rule.matches(named(&image, part)));
@@ -149,7 +158,10 @@ fn decide(entry: &mut Entry, call: &Call, mut request: Box<dyn Parsed>) -> Plan 
             Plan::Fail(Failure::Whole(call.unknown_api_versions()))
         }
         Some(error) => {
-            Plan::Fail(request.fail(call, error, &|part| rule.matches(named(&image, part))))
+            let is_served = matches!(rule.effect, Effect::ErrorAfter(_));
+            let fails = |part: Part<'_>| rule.matches(named(&image, part));
+            let failure = request.fail(call, error, is_served, &fails);
+            if is_served { Plan::FailAfter(failure) } else { Plan::Fail(failure) }
         }
         None if rule.effect == Effect::Disconnect => Plan::Fail(Failure::Whole(Reply::Close)),
         None => Plan::Serve(Some(rule.effect.clone())),

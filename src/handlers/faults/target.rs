@@ -5,6 +5,7 @@ use std::io;
 use bytes::Bytes;
 
 use super::{Header, cannot_inject};
+use crate::broker::BrokerParts;
 use crate::broker::faults::rule::Part;
 use crate::config::keys;
 use crate::handlers::{Call, RequestContext};
@@ -17,6 +18,9 @@ use crate::protocol::{Chunk, ErrorCode, Message, Reader, Request, Writer, respon
 /// Is called for each part of a request, and returns whether it stays.
 pub type Keep<'k> = &'k mut dyn FnMut(Part<'_>) -> bool;
 
+/// Runs when the rest of a request has been served.
+pub type Afterwards = Box<dyn FnOnce(&BrokerParts) + Send>;
+
 /// A request that rules can make fail.
 pub trait Target: Request + Clone + Send + 'static {
     /// False if it can only fail as a whole.
@@ -28,7 +32,17 @@ pub trait Target: Request + Clone + Send + 'static {
     /// The response in which all its parts have this error, in the fields in which Kafka has it.
     fn failed(&self, version: i16, error: ErrorCode) -> Self::Response;
 
-    /// Adds the response for failed parts to that for the rest.
+    /// The response if this error, or the choice of parts, makes a divisible request fail as a whole.
+    fn failed_whole(
+        &self,
+        _version: i16,
+        _error: ErrorCode,
+        _fails: &dyn Fn(Part<'_>) -> bool,
+    ) -> Option<Self::Response> {
+        None
+    }
+
+    /// Puts the results of failed parts into a response, in place of any that it has for them.
     fn merge(served: &mut Self::Response, failed: Self::Response) {
         *served = failed;
     }
@@ -41,6 +55,11 @@ pub trait Target: Request + Clone + Send + 'static {
     /// What is still carried out if the parts that do not stay get this error.
     fn rest(mut self, version: i16, _error: ErrorCode, keep: Keep<'_>) -> Option<Self> {
         self.retain(version, keep).then_some(self)
+    }
+
+    /// Keeps the parts of this request from being served with `rest`, which need not name them.
+    fn withhold(&self, _rest: &mut Self) -> Option<Afterwards> {
+        None
     }
 
     /// Lets the broker remember that it has refused all parts of this request.
@@ -62,6 +81,7 @@ pub enum Failure {
     Partial {
         rest: Bytes,
         failed: Bytes,
+        afterwards: Option<Afterwards>,
     },
 }
 
@@ -70,10 +90,12 @@ pub trait Parsed: Send {
     fn for_each_part(&mut self, visit: &mut dyn FnMut(Part<'_>));
     fn has_response(&self) -> bool;
     fn is_of_follower(&self) -> bool;
+    /// With `is_served`, the caller carries out the whole request nevertheless.
     fn fail(
         self: Box<Self>,
         call: &Call,
         error: ErrorCode,
+        is_served: bool,
         fails: &dyn Fn(Part<'_>) -> bool,
     ) -> Failure;
 }
@@ -104,23 +126,34 @@ impl<Q: Target> Parsed for Typed<Q> {
         self: Box<Self>,
         call: &Call,
         error: ErrorCode,
+        is_served: bool,
         fails: &dyn Fn(Part<'_>) -> bool,
     ) -> Failure {
         let Self { request, expanded, version } = *self;
         if !Q::IS_DIVISIBLE {
             return Failure::Whole(call.reply(&mut request.failed(version, error)));
         }
+        if let Some(mut failed) = request.failed_whole(version, error, fails) {
+            return Failure::Whole(call.reply(&mut failed));
+        }
         let mut failing = expanded.unwrap_or_else(|| request.clone());
         failing.retain(version, &mut |part| fails(part));
-        failing.note_refusal(&call.context());
+        if !is_served {
+            failing.note_refusal(&call.context());
+        }
         let mut failed = failing.failed(version, error);
         match request.rest(version, error, &mut |part| !fails(part)) {
             None if failing.has_response() => Failure::Whole(call.reply(&mut failed)),
             None => Failure::Whole(Reply::Close),
-            Some(rest) => match (encode(&rest, version), encode(&failed, version)) {
-                (Ok(rest), Ok(failed)) => Failure::Partial { rest, failed },
-                (Err(error), _) | (_, Err(error)) => Failure::Whole(cannot_inject(Q::API, &error)),
-            },
+            Some(mut rest) => {
+                let afterwards = failing.withhold(&mut rest);
+                match (encode(&rest, version), encode(&failed, version)) {
+                    (Ok(rest), Ok(failed)) => Failure::Partial { rest, failed, afterwards },
+                    (Err(error), _) | (_, Err(error)) => {
+                        Failure::Whole(cannot_inject(Q::API, &error))
+                    }
+                }
+            }
         }
     }
 }

@@ -5,6 +5,7 @@ use std::net::TcpStream;
 use std::time::Duration;
 
 use bytes::Bytes;
+use ottla_groups::share::state::{Operation, SharePartitionKey, StateRequest as _};
 use uuid::Uuid;
 
 use super::by_partition::Topic;
@@ -25,7 +26,7 @@ use crate::testing::attempts;
 use crate::testing::client::{Client, encode};
 use crate::testing::node::Node;
 use crate::testing::secured::SecuredCluster;
-use crate::types::{ProducerEpoch, ProducerId, Timestamp};
+use crate::types::{Offset, ProducerEpoch, ProducerId, Timestamp};
 
 const NOT_LEADER: &str = "NOT_LEADER_OR_FOLLOWER";
 
@@ -121,7 +122,7 @@ fn sample_with_partitions(api: Api, version: i16, id: Uuid) -> Option<Bytes> {
             (it.group_id, it.transactional_id, it.topics) = (g, x, both(id));
             it.topics[0].partitions[1].partition_index = 1;
         };
-        ShareAcknowledge => |it| {
+        ShareFetch ShareAcknowledge => |it| {
             (it.group_id, it.topics) = (Some(g), both(id));
             it.topics[0].partitions[1].partition_index = 1;
         };
@@ -177,7 +178,6 @@ fn sample_with_names(api: Api, version: i16, id: Uuid, filter: &str) -> Option<B
         JoinGroup SyncGroup Heartbeat LeaveGroup OffsetDelete ConsumerGroupHeartbeat
         ShareGroupHeartbeat AlterShareGroupOffsets DeleteShareGroupOffsets StreamsGroupHeartbeat
         StreamsGroupTopologyDescriptionUpdate => |it| it.group_id = g;
-        ShareFetch => |it| it.group_id = Some(g);
         InitProducerId => |it| it.transactional_id = Some(x);
         EndTxn => |it| it.transactional_id = x;
         AddOffsetsToTxn => |it| (it.group_id, it.transactional_id) = (g, x);
@@ -215,9 +215,9 @@ fn each_api_has_the_error_in_each_version_with_each_filter() {
     for &api in Api::ALL {
         assert_eq!(apis::filters(api).is_some(), target::codec(api).is_some(), "{api}");
         let Some((filters, codec)) = apis::filters(api).zip(target::codec(api)) else { continue };
-        // A ShareAcknowledge without a session fails as a whole.
+        // Without a session, these fail as a whole.
         let error = match api {
-            Api::ShareAcknowledge => ErrorCode::InvalidShareSessionEpoch,
+            Api::ShareFetch | Api::ShareAcknowledge => ErrorCode::InvalidShareSessionEpoch,
             _ => ErrorCode::PolicyViolation,
         };
         let cases =
@@ -284,6 +284,94 @@ fn only_the_matching_partition_of_a_produce_fails_and_is_not_stored() {
     let failed = |version, responded| (version, Some(NOT_LEADER), Some(4), responded);
     let expected = [failed(13, true), failed(7, true), failed(9, false), (9, None, None, true)];
     assert_eq!(Vec::from_iter(seen), expected);
+}
+
+#[test]
+fn a_request_can_be_carried_out_before_it_fails() {
+    let (node, faults, id) = start();
+    let after = |api, error| Rule::new(api, Effect::error_after(error)).times(1);
+    let rule = after("Produce", "NOT_ENOUGH_REPLICAS_AFTER_APPEND").topic("t").partition(0);
+    faults.add_rule(rule).unwrap();
+    let (mut client, request) = (node.client(), produce(id, &[0, 1], Some(0)));
+    assert_eq!(produced(client.call(13, &request)), [(1, 0, 0), (0, 20, -1)]);
+    assert_eq!(produced(client.call(13, &produce(id, &[0], Some(1)))), [(0, 0, 1)]);
+    faults.add_rule(after("Produce", "REQUEST_TIMED_OUT")).unwrap();
+    assert_eq!([append(&node, id), append(&node, id)], [-1, 3]);
+
+    let has = |name| node.parts().controller.image().topic(name).is_some();
+    let mut create = requests::CreateTopics { timeout_ms: 60_000, ..Default::default() };
+    create.topics = vec![Default::default(); 2];
+    for (topic, name) in create.topics.iter_mut().zip(["a", "b"]) {
+        (topic.name, topic.num_partitions, topic.replication_factor) = (name.into(), 1, 1);
+    }
+    faults.add_rule(after("CreateTopics", "REQUEST_TIMED_OUT").topic("a")).unwrap();
+    let results = call(&mut client, 7, &create).topics;
+    assert_eq!(
+        Vec::from_iter(results.iter().map(|it| (&*it.name, it.error_code))),
+        [("b", 0), ("a", 7)]
+    );
+    assert!(has("a"));
+    let mut delete = requests::DeleteTopics { timeout_ms: 60_000, ..Default::default() };
+    delete.topics = vec![Default::default(); 2];
+    (delete.topics[0].topic_id, delete.topics[1].name) = (id, Some("a".into()));
+    faults.add_rule(after("DeleteTopics", "REQUEST_TIMED_OUT").topic("t")).unwrap();
+    let results = call(&mut client, 6, &delete).responses;
+    assert_eq!(Vec::from_iter(results.iter().map(|it| it.error_code)), [0, 7]);
+    assert!(!has("t"));
+}
+
+#[test]
+fn a_partition_of_a_share_session_fails_alone_and_locks_nothing() {
+    let (node, faults, id) = start();
+    let mut client = node.client();
+    let partitions = vec![Default::default(), Default::default()];
+    let mut request = requests::ShareFetch {
+        group_id: Some("g".into()),
+        member_id: Some("m".into()),
+        max_records: 10,
+        min_bytes: 1,
+        topics: vec![Topic::new((Str::default(), id), partitions)],
+        ..Default::default()
+    };
+    request.topics[0].partitions[1].partition_index = 1;
+    let initialize = |partition| {
+        let key = SharePartitionKey { group_id: "g".into(), topic_id: id, partition };
+        (key, Operation::Initialize { state_epoch: 1, start_offset: Offset::ZERO })
+    };
+    let coordinator_keys = vec![initialize(0).0.to_string().into()];
+    let find = requests::FindCoordinator { key_type: 2, coordinator_keys, ..Default::default() };
+    assert!(attempts().any(|()| call(&mut client, 6, &find).coordinators[0].error_code == 0));
+    for (key, operation) in [0, 1].map(initialize) {
+        let request = requests::InitializeShareGroupState::of(&[(&key, &operation)]);
+        assert!(
+            attempts()
+                .any(|()| call(&mut client, 0, &request).results[0].partitions[0].error_code == 0)
+        );
+    }
+    let _: ProduceResponse = client.call(13, &produce(id, &[0, 1], None));
+    // Index, error and delivery count of the partitions with an error or records.
+    let mut fetch = || {
+        let response = call(&mut client, 1, &request);
+        (request.share_session_epoch, request.topics) =
+            (request.share_session_epoch + 1, Vec::new());
+        let partitions = response.responses.iter().flat_map(|topic| &topic.partitions);
+        let found = partitions.map(|it| {
+            (
+                it.partition_index,
+                it.error_code,
+                it.acquired_records.first().map(|it| it.delivery_count),
+            )
+        });
+        (response.error_code, Vec::from_iter(found.filter(|it| it.1 != 0 || it.2.is_some())))
+    };
+    let rule = || Rule::new("ShareFetch", Effect::error(NOT_LEADER));
+    let of_partition = faults.add_rule(rule().topic("t").partition(0)).unwrap();
+    assert!(attempts().any(|()| fetch() == (0, vec![(1, 0, Some(1)), (0, 6, None)])));
+    assert_eq!(fetch(), (0, vec![(0, 6, None)]));
+    faults.remove_rule(of_partition).unwrap();
+    assert!(attempts().any(|()| fetch() == (0, vec![(0, 0, Some(1))])));
+    faults.add_rule(rule().group("g")).unwrap();
+    assert_eq!(fetch(), (6, vec![]));
 }
 
 #[test]

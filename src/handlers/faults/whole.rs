@@ -30,8 +30,6 @@ whole! {
     => |request| Part { group: Some(&request.group_id), ..Part::default() }
 }
 
-whole!(ShareFetch => |request| Part { group: request.group_id.as_deref(), ..Part::default() });
-
 whole! {
     InitProducerId
     => |request| Part { transactional_id: request.transactional_id.as_deref(), ..Part::default() }

@@ -37,6 +37,8 @@ class Scope(TypedDict, total=False):
     group: str
     transactional_id: str
     client_id: str
+    node: int
+    skip: int
     times: int
     probability: float
     seed: int
@@ -124,7 +126,8 @@ class Faults:
     """Makes a running broker fail. `url` is that of its HTTP listener, such as "http://localhost:9404".
 
     A secured broker needs a super user: `login` with user and password, a `token`, or a client certificate in `tls`.
-    APIs and errors have Kafka's names, such as "Produce" and "NOT_LEADER_OR_FOLLOWER". Actions return when they are done."""
+    APIs and errors have Kafka's names, such as "Produce" and "NOT_LEADER_OR_FOLLOWER", or librdkafka's, or numbers.
+    The API "all" stands for each. Actions return when they are done."""
 
     def __init__(self, url: str, *, login: tuple[str, str] | None = None, token: str | None = None, tls: ssl.SSLContext | None = None) -> None:
         self.url = url
@@ -138,19 +141,23 @@ class Faults:
         elif token:
             self._headers["Authorization"] = f"Bearer {token}"
 
-    def fail(self, api: str, error: str, **scope: Unpack[Scope]) -> Rule:
+    def fail(self, api: str | int, error: str | int, **scope: Unpack[Scope]) -> Rule:
         """Responds with an error instead of carrying out the request."""
         return self._add(api=api, effect="error", error=error, **scope)
 
-    def delay(self, api: str, delay_ms: int, **scope: Unpack[Scope]) -> Rule:
+    def fail_after(self, api: str | int, error: str | int, **scope: Unpack[Scope]) -> Rule:
+        """Carries out the request, and then responds with an error."""
+        return self._add(api=api, effect="error_after", error=error, **scope)
+
+    def delay(self, api: str | int, delay_ms: int, **scope: Unpack[Scope]) -> Rule:
         """Carries out the request, and delays its response."""
         return self._add(api=api, effect="delay", delay_ms=delay_ms, **scope)
 
-    def disconnect(self, api: str, **scope: Unpack[Scope]) -> Rule:
+    def disconnect(self, api: str | int, **scope: Unpack[Scope]) -> Rule:
         """Closes the connection instead of carrying out the request."""
         return self._add(api=api, effect="disconnect", **scope)
 
-    def lose_response(self, api: str, **scope: Unpack[Scope]) -> Rule:
+    def lose_response(self, api: str | int, **scope: Unpack[Scope]) -> Rule:
         """Carries out the request, and closes the connection instead of responding."""
         return self._add(api=api, effect="lose_response", **scope)
 

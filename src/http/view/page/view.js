@@ -454,8 +454,9 @@ async function faults(_, query) {
     element('h2', {}, 'Rules'),
     table([
       ['Rule', one => one.id],
-      ['API', one => [one.api, element('small', {}, given(one, ['topic', 'partition', 'group', 'transactional_id', 'client_id']))]],
-      ['Effect', one => [one.error ?? effects[one.effect] ?? `delay by ${number(one.delay_ms)} ms`, element('small', {}, given(one, ['probability']))]],
+      ['API', one => [one.api, element('small', {}, given(one, ['topic', 'partition', 'group', 'transactional_id', 'client_id', 'node']))]],
+      ['Effect', one => [one.effect === 'error_after' ? `carry out, then ${one.error}` : one.error ?? effects[one.effect] ?? `delay by ${number(one.delay_ms)} ms`,
+        element('small', {}, given(one, ['skip', 'probability']))]],
       ['Hits', one => one.times ? `${number(one.hits)} of ${number(one.times)}` : number(one.hits), 'number'],
     ], rules, 'No rules.'),
     element('h2', {}, 'Recent requests'),
