@@ -5,6 +5,7 @@ use std::io::{self, IoSlice};
 
 use bytes::Bytes;
 
+use super::check::unless_damaged;
 use super::producers::{CachedBatch, Prepared, ProducerContext, ProducerError, ProducersUpdate};
 use super::segment::{Appended, Segment};
 use super::{Log, LogError};
@@ -268,14 +269,15 @@ impl Log {
         if self.active.size() == 0 {
             return Ok(false);
         }
-        let age = self.active.age(self.clock.wall(), outline.max_timestamp)?;
-        Ok(age > self.config.roll_ms().saturating_sub(self.roll_jitter))
+        // Appends go on in a new segment if the first batch is damaged.
+        let age = unless_damaged(self.active.age(self.clock.wall(), outline.max_timestamp))?;
+        Ok(age.is_none_or(|age| age > self.config.roll_ms().saturating_sub(self.roll_jitter)))
     }
 
     /// Starts a new segment where the last one ends, even if the leader's log has a gap there: by
     /// that, recovery recognizes whether records are missing.
     fn roll(&mut self, outline: &Outline) -> io::Result<()> {
-        let end = self.active.read_next_offset()?;
+        let end = unless_damaged(self.active.read_next_offset())?.unwrap_or(self.log_end);
         if outline.last_offset - end <= i64::from(i32::MAX) {
             return self.roll_to(end);
         }

@@ -113,8 +113,13 @@ impl Partition {
         let mut state = self.state.lock();
         let from = std::mem::replace(&mut state.suspect, Offset::NONE);
         let (end, epochs) = (state.log.log_end_offset(), state.log.epochs().clone());
-        let Ok(slice) = state.log.read(from, end, SUSPECT_BYTES, true) else { return Ok(()) };
+        let read = state.log.read(from, end, SUSPECT_BYTES, true);
         drop(state);
+        let slice = match read {
+            Ok(slice) => slice,
+            Err(ReadError::Log(error)) if error.is_new_damage() => return self.check_around(from),
+            Err(_) => return Ok(()),
+        };
         let (bytes, mut next) = (slice.read().unwrap_or_default(), from);
         let is_sound = batches(&bytes).all(|batch| {
             batch.is_ok_and(|batch| {

@@ -9,7 +9,7 @@ use bytes::Bytes;
 
 use super::role::{PartitionState, Role};
 use super::{Partition, PartitionError, Position};
-use crate::log::AppendError;
+use crate::log::{AppendError, LogError};
 use crate::records::batch::batches;
 use crate::sys::page_cache::OnMiss;
 use crate::types::{LeaderEpoch, Offset};
@@ -195,8 +195,18 @@ impl PartitionState {
                 "truncating below the high watermark"
             );
         }
-        if self.log.truncate_to(to)? {
-            self.truncated();
+        match self.log.truncate_to(to) {
+            Ok(true) => self.truncated(),
+            Ok(false) => {}
+            // Nothing has changed, and the follower tries again after the repair.
+            Err(error @ LogError::Corrupt { .. }) if self.log.check_online().is_ok() => {
+                if error.is_new_damage() {
+                    self.suspect = to;
+                    self.log.health().request_repair();
+                }
+                return Err(PartitionError::UnderRepair(error));
+            }
+            Err(error) => return Err(error.into()),
         }
         Ok(())
     }

@@ -248,6 +248,22 @@ fn wrong_leader_epochs_hide_no_divergence_even_with_a_replica_down() {
 }
 
 #[test]
+fn appends_go_on_after_a_damaged_header_in_the_last_segment() {
+    let mut world = filled(&[1, 2]);
+    world.fill_copied(0, 200, 10);
+    [2, 1].into_iter().for_each(|id| world.stop_and_wait(id));
+    for id in [1, 2] {
+        // The length of its first batch.
+        world.disk(id).tamper(&file(51, ".log"), |bytes| bytes[9] ^= 1);
+        world.start(id);
+    }
+    world.expect_within(15_000, |world| world.copied(0).isr.len() == 2);
+    world.fill_copied(0, 1, 10);
+    let end = |id| world.parts(id).partitions.get(TOPIC, 0).unwrap().offsets().log_end.0;
+    assert_eq!([1, 2].map(end), [RECORDS + 201; 2]);
+}
+
+#[test]
 fn a_follower_with_a_wrong_clock_keeps_its_log() {
     let mut world = filled(&ALL);
     world.host(2).set_clock_forward(Duration::from_hours(8 * 24));
