@@ -12,6 +12,7 @@ use ottla_protocol::messages::share_group_heartbeat_response::{
     self as response, ShareGroupHeartbeatResponse,
 };
 use ottla_protocol::messages::share_group_member_metadata_value::ShareGroupMemberMetadataValue;
+use ottla_types::JavaTrim as _;
 
 use super::group::{LEAVE_EPOCH, Member, Subscription, subscription};
 use super::target::{Joined, epoch_record, target_epoch_record};
@@ -44,11 +45,11 @@ impl Heartbeat {
         let (member, topics) = (&request.member_id, request.subscribed_topic_names.as_deref());
         if member.is_empty() || member.encode_utf16().nth(MAX_MEMBER_ID_LENGTH).is_some() {
             return Err(ErrorCode::InvalidRequest.into());
-        } else if member.trim().is_empty() {
+        } else if member.java_trim().is_empty() {
             return invalid("MemberId can't be empty.");
-        } else if request.group_id.trim().is_empty() {
+        } else if request.group_id.java_trim().is_empty() {
             return invalid("GroupId can't be empty.");
-        } else if request.rack_id.as_ref().is_some_and(|rack| rack.trim().is_empty()) {
+        } else if request.rack_id.as_ref().is_some_and(|rack| rack.java_trim().is_empty()) {
             return invalid("RackId can't be empty.");
         } else if request.member_epoch == 0 && topics.is_none_or(<[_]>::is_empty) {
             return invalid("SubscribedTopicNames must be set in first request.");

@@ -3,8 +3,10 @@
 //! A [`Lookup`] has them under their names with `-D`. An option that limits who is trusted, or with
 //! which algorithms, is obeyed or is an error; the others get a warning.
 
+use ottla_types::JavaTrim as _;
+
 use super::stores::read_file;
-use super::{Lookup, TlsError, non_blank, trim};
+use super::{Lookup, TlsError, non_blank};
 
 pub const TRUST_STORE: &str = "-Djavax.net.ssl.trustStore";
 pub const TRUST_STORE_PASSWORD: &str = "-Djavax.net.ssl.trustStorePassword";
@@ -113,7 +115,8 @@ pub fn check(lookup: Lookup<'_>) -> Result<(), TlsError> {
     let place = format!("{SECURITY_FILE} {path:?}");
     let bytes = read_file(path).map_err(|error| error.within(&place))?;
     let text = String::from_utf8_lossy(&bytes);
-    let mut names = text.lines().filter_map(|line| trim(line).split(['=', ':', ' ', '\t']).next());
+    let mut names =
+        text.lines().filter_map(|line| line.java_trim().split(['=', ':', ' ', '\t']).next());
     match names.find(|name| is_of_tls(name) || *name == "include") {
         Some(name) => Err(TlsError::new(format!("{place}: {name:?} is not supported"))),
         None => Ok(()),

@@ -3,9 +3,10 @@
 //! Rules are separated by commas. Each is `DEFAULT`, or `RULE:pattern/replacement/` with an optional
 //! `L` or `U` for the case of the result. The first whose pattern matches the whole subject decides.
 
+use ottla_types::JavaTrim as _;
 use regex_lite::{Captures, Regex};
 
-use super::{TlsError, trim};
+use super::TlsError;
 
 #[derive(Debug)]
 pub struct MappingRules {
@@ -59,7 +60,7 @@ impl MappingRules {
                 rules.push(Rule::new(pattern, replacement, case)?);
                 rest = after;
             }
-            if !matches!(trim(rest).chars().next(), None | Some(',')) {
+            if !matches!(rest.java_trim().chars().next(), None | Some(',')) {
                 return Err(invalid());
             }
         }

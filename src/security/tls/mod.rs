@@ -24,6 +24,7 @@ mod verifier;
 
 use std::sync::{Arc, PoisonError, RwLock};
 
+use ottla_types::JavaTrim as _;
 use thiserror::Error;
 
 pub use self::client::{ClientTls, server_name};
@@ -82,14 +83,9 @@ impl From<x509_cert::der::Error> for TlsError {
     }
 }
 
-/// Java's `String.trim`. Rust's also removes characters such as U+00A0.
-fn trim(text: &str) -> &str {
-    text.trim_matches(|character| character <= ' ')
-}
-
 /// The value of a setting, unless it is blank.
 fn non_blank(lookup: Lookup<'_>, name: &str) -> Option<String> {
-    lookup(name).map(|text| trim(&text).to_owned()).filter(|text| !text.is_empty())
+    lookup(name).map(|text| text.java_trim().to_owned()).filter(|text| !text.is_empty())
 }
 
 /// A value that is replaced as a whole by a reload.

@@ -2,12 +2,13 @@
 
 use std::sync::Arc;
 
+use ottla_types::JavaTrim as _;
 use rustls::crypto::{CryptoProvider, aws_lc_rs};
 use rustls::version::{TLS12, TLS13};
 use rustls::{SupportedCipherSuite, SupportedProtocolVersion};
 
 use super::certificate::Role;
-use super::{Lookup, TlsError, java, non_blank, trim};
+use super::{Lookup, TlsError, java, non_blank};
 
 /// Kafka's own engines; the second only adds to its log.
 const ENGINE_FACTORIES: [&str; 2] = [
@@ -57,7 +58,7 @@ impl Protocols {
 }
 
 fn items(list: &str) -> impl Iterator<Item = &str> {
-    list.split(',').map(trim).filter(|item| !item.is_empty())
+    list.split(',').map(str::java_trim).filter(|item| !item.is_empty())
 }
 
 fn versions(
