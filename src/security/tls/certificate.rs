@@ -40,6 +40,9 @@ const KEY_CERT_SIGN: usize = 5;
 const VERSION_TAG: u8 = 0xa0;
 pub const EXTENSIONS_TAG: u8 = 0xa3;
 
+/// The content of the version field; earlier versions have no extensions.
+const VERSION_3: [u8; 3] = [2, 1, 2];
+
 /// An RSA key of 2048 bits takes more bytes than this.
 const MIN_RSA_KEY_BYTES: usize = 256;
 
@@ -137,6 +140,8 @@ impl<'a> Certificate<'a> {
         ids.dedup();
         if ids.len() < extensions.len()
             || (is_v1 && !optional.is_empty())
+            || (!extensions.is_empty() && all.first().is_some_and(|it| it.content != VERSION_3))
+            || optional.iter().filter(|field| field.tag == EXTENSIONS_TAG).count() > 1
             || signed_algorithm.encoded != algorithm.encoded
         {
             return Err(malformed());
@@ -215,6 +220,16 @@ impl<'a> Certificate<'a> {
             let after = PolicyConstraints::from_der(value).map(|it| it.require_explicit_policy);
             after.unwrap_or(Some(0)).is_some_and(|after| after as usize <= below)
         })
+    }
+
+    /// False if its policies cannot be read, or if it maps anyPolicy, which RFC 5280 forbids.
+    pub fn has_valid_policies(&self) -> bool {
+        let is_any = |id| id == ANY_POLICY;
+        self.extension(POLICIES).is_none_or(|_| self.policies().is_some())
+            && self.extension(POLICY_MAPPINGS).is_none_or(|value| {
+                let pairs = Vec::<Vec<ObjectIdentifier>>::from_der(value);
+                pairs.is_ok_and(|pairs| !pairs.into_iter().flatten().any(is_any))
+            })
     }
 
     fn policies(&self) -> Option<BTreeSet<&[u8]>> {

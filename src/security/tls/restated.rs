@@ -24,6 +24,7 @@ use super::certificate::{
 };
 
 const RSA_PSS: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.2.840.113549.1.1.10");
+const MGF1: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.2.840.113549.1.1.8");
 const SHA256: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.16.840.1.101.3.4.2.1");
 const SHA384: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.16.840.1.101.3.4.2.2");
 const SHA512: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.16.840.1.101.3.4.2.3");
@@ -128,7 +129,9 @@ fn pss(algorithm: &[u8]) -> Option<(AlgorithmIdentifier, RsaParameters)> {
         [hash, mask, salt] => (hash, mask, u16::from_der(salt.content).ok()?),
         _ => return None,
     };
-    // The library masks with the hash of the message.
+    // The library masks with MGF1 and the hash of the message.
+    let [function] = fields(mask.content).ok()?;
+    elements(function.content).ok()?.first().filter(|id| id.content == MGF1.as_bytes())?;
     let [hash] = fields(hash.content).ok().filter(|_| mask.content.ends_with(hash.content))?;
     let (usual, parameters) =
         match ObjectIdentifier::from_der(elements(hash.content).ok()?.first()?.encoded).ok()? {

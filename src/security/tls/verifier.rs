@@ -73,6 +73,11 @@ impl Trust {
         if !parsed.may_act_as(role) {
             return Err(CertificateError::InvalidPurpose);
         }
+        if parsed.subject.content.is_empty()
+            && parsed.alternative_names().is_ok_and(|it| it.is_empty())
+        {
+            return Err(refusal(&parsed, "has neither a subject nor alternative names"));
+        }
         if parsed.has_short_rsa_key() {
             return Err(refusal(&parsed, "has an RSA key of fewer than 2048 bits"));
         }
@@ -185,6 +190,9 @@ fn is_signed(
 /// As in Kafka, any policy is accepted, so policies matter only where a certificate requires one.
 /// `path` begins with the leaf, and lacks the anchor.
 fn check_policies(path: &[&Certificate<'_>]) -> Result<(), CertificateError> {
+    if let Some(at) = path.iter().position(|it| !it.has_valid_policies()) {
+        return Err(refusal_at(path, at, "has invalid certificatePolicies or policyMappings"));
+    }
     match (0..path.len()).find(|at| path[*at].requires_policy(*at)) {
         Some(at) if !share_a_policy(path) => {
             let reason = "requires a certificate policy, but the chain has none in common, or \

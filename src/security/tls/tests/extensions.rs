@@ -76,6 +76,18 @@ fn policies_matter_only_where_a_ca_requires_one() {
 }
 
 #[test]
+fn invalid_policies_and_a_certificate_without_any_name_are_refused() {
+    let from_any = [0x30, 12, 0x30, 10, 6, 4, 0x55, 0x1d, 32, 0, 6, 2, 42, 2];
+    for (id, value) in [(POLICIES, &[0x30, 2, 2, 0][..]), (POLICY_MAPPINGS, &from_any)] {
+        assert_fails(below(|it| add(it, id, value, true), "ann", |_| ()), "has invalid");
+    }
+    let nameless = |it: &mut CertificateParams| {
+        (it.distinguished_name, it.subject_alt_names) = (DistinguishedName::new(), Vec::new());
+    };
+    assert_fails(below(|_| (), "ann", nameless), "neither a subject");
+}
+
+#[test]
 fn any_extended_key_usage_allows_both_roles() {
     let any: Change = |it| it.extended_key_usages = vec![ExtendedKeyUsagePurpose::Any];
     assert_eq!(below(any, "ann", any).as_deref(), Ok("CN=ann"));
