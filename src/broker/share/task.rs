@@ -67,6 +67,8 @@ async fn load(parts: &BrokerParts, partition: &LedPartition) -> Result<(), Error
     }
     let ends = partition.log.epoch_start_and_log_end();
     let (epoch_start, log_end) = ends.map_err(|error| partition_error(&error))?;
+    // The first leader has lost nothing: an operator has set the offset, to skip all that is there.
+    let epoch_start = if partition.leader_epoch.0 == 0 { log_end } else { epoch_start };
     let has_lost_records = stored.forget_lost_records(epoch_start, log_end);
     if has_lost_records {
         let start = stored.start_offset;

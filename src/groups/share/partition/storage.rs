@@ -34,13 +34,20 @@ impl PartitionState {
         if Extent::of(self.start_offset, &self.batches).end <= log_end {
             return false;
         }
-        // Without batches, an operator may have set the offset in order to skip all that is there.
-        let end = if self.batches.is_empty() { log_end } else { epoch_start };
-        self.start_offset = self.start_offset.min(end);
-        self.batches.retain(|batch| batch.first_offset < end);
+        self.start_offset = self.start_offset.min(epoch_start);
+        self.batches.retain(|batch| batch.first_offset < epoch_start);
         if let Some(last) = self.batches.last_mut() {
-            last.last_offset = last.last_offset.min(end + -1);
+            last.last_offset = last.last_offset.min(epoch_start + -1);
         }
+        // Only the start is stored at once, so it passes what is done.
+        for batch in &self.batches {
+            if batch.first_offset <= self.start_offset
+                && matches!(batch.delivery_state, ACKNOWLEDGED | ARCHIVED)
+            {
+                self.start_offset = self.start_offset.max(batch.last_offset + 1);
+            }
+        }
+        self.batches.retain(|batch| batch.last_offset >= self.start_offset);
         true
     }
 }

@@ -322,5 +322,7 @@ fn state_beyond_the_end_of_the_log_is_forgotten() {
     let partly = stored(1, 0, &[(5, 11, 2, 1), (12, 13, 0, 1)]);
     assert_eq!(forget(partly), Some(stored(1, 0, &[(5, 9, 2, 1)])));
     assert_eq!(forget(stored(1, 40, &[(40, 49, 2, 1)])), Some(stored(1, 10, &[])));
-    assert_eq!(forget(stored(1, i64::MAX, &[])), Some(stored(1, 13, &[])));
+    assert_eq!(forget(stored(1, 26, &[])), Some(stored(1, 10, &[])));
+    let done = stored(1, 0, &[(0, 4, 2, 1), (5, 24, 0, 1)]);
+    assert_eq!(forget(done), Some(stored(1, 5, &[(5, 9, 0, 1)])));
 }
