@@ -23,17 +23,23 @@ use crate::sys::thread::{Priority, spawn};
 const BACKOFF: RangeInclusive<Duration> = Duration::from_millis(100)..=Duration::from_secs(10);
 /// Pauses after a success. A token can be due at once, and the wall clock can jump.
 const PAUSE: RangeInclusive<Duration> = Duration::from_millis(250)..=Duration::from_secs(10);
-/// An issuer that holds up connections for longer gets a warning.
+/// An issuer that takes longer gets a warning.
 const SLOW: Duration = Duration::from_secs(1);
 
 /// The result of the last request; `None` during one, unless that repeats a failed one.
 type Status = Option<Result<(), LoginError>>;
 
-/// The thread for one login. It begins with the first connection, and ends with the last clone.
+/// The thread for one login. It begins with its first use, and ends with the last clone.
 #[derive(Clone, Debug, Default)]
 pub struct TokenRefresher(Arc<OnceLock<Result<watch::Receiver<Status>, LoginError>>>);
 
 impl TokenRefresher {
+    /// Gets a token before a connection needs it, when the issuer may be down.
+    pub fn start(&self, login: &ClientLogin) {
+        // Each connection reports an error.
+        let _ = self.pending(login);
+    }
+
     /// Waits until `login` has a token, if it gets them from an endpoint.
     pub async fn ready(&self, login: &ClientLogin) -> Result<(), LoginError> {
         let Some(mut status) = self.pending(login)? else { return Ok(()) };
@@ -98,8 +104,10 @@ async fn keep_fresh(login: &ClientLogin, status: &watch::Sender<Status>) -> Infa
         let result = match within(SLOW, &mut fetch).await {
             Some(result) => result,
             None => {
-                if failure.is_none() && !login.has_fetched_token(wall_now().0) {
-                    warn!("Connections to other nodes wait for a token from {endpoint}");
+                if failure.is_none() {
+                    warn!(
+                        "{endpoint} is slow to return an OAuth token. Nodes cannot log in without a valid one"
+                    );
                 }
                 fetch.await
             }

@@ -8,6 +8,7 @@ use std::time::Duration;
 use super::Broker;
 use crate::config::{Config, Sources};
 use crate::network::TokenRefresher;
+use crate::network::client::{SecureTransport, Security};
 use crate::protocol::messages::api_versions_request::ApiVersionsRequest;
 use crate::protocol::messages::api_versions_response::ApiVersionsResponse;
 use crate::protocol::messages::incremental_alter_configs_request::{
@@ -21,7 +22,7 @@ use crate::protocol::messages::sasl_authenticate_response::SaslAuthenticateRespo
 use crate::protocol::messages::sasl_handshake_request::SaslHandshakeRequest;
 use crate::protocol::messages::sasl_handshake_response::SaslHandshakeResponse;
 use crate::security::sasl::ClientLogin;
-use crate::sys::clock::{wall_now, within};
+use crate::sys::clock::{SystemClock, wall_now, within};
 use crate::sys::thread::{self, Priority};
 use crate::testing::attempts;
 use crate::testing::client::Client;
@@ -221,6 +222,15 @@ fn a_client_asks_the_token_endpoint_once() {
     let parts = ["POST /token?realm=a ", "Basic aWQ6c2VjcmV0", "user-agent: ottla/"];
     assert!(parts.iter().all(|part| head.contains(part)), "{head}");
     assert_eq!(login.start(0).unwrap().1, b"n,,\x01auth=Bearer abc\x01\x01");
+}
+
+#[test]
+fn a_node_gets_its_token_before_its_first_connection() {
+    let (address, _heads) = provider(vec![(200, TOKEN.into())]);
+    let login = login_at(address);
+    let security = Security { login: Some(login.clone()), ..Security::default() };
+    let _transport = SecureTransport::new("BROKER", Ok(security), SystemClock::shared());
+    assert!(attempts().any(|()| login.has_fetched_token(wall_now().0)));
 }
 
 #[tokio::test]

@@ -80,6 +80,9 @@ impl SecureTransport {
     /// A transport to the listeners with this name. If `security` is an error, each connection fails
     /// with it.
     pub fn new(listener: &str, security: Result<Security, String>, clock: Arc<dyn Clock>) -> Self {
+        if let Ok(Security { login: Some(login), tokens, .. }) = &security {
+            tokens.start(login);
+        }
         let (listener, failures) = (listener.to_owned(), Mutex::default());
         Self(Arc::new(Shared { listener, security, clock, failures }))
     }

@@ -212,9 +212,10 @@ fn claims(given: &Given<'_>) -> Result<Claims, SettingsError> {
 /// The tokens for [`LOGIN`].
 pub fn token_source(options: &Options, java: Settings<'_>) -> Result<TokenSource, SettingsError> {
     let given = Given::new(options, java, UNSUPPORTED_BY_LOGIN)?;
+    // Kafka's defaults. With Strimzi's, a request that hangs would delay the next for two minutes.
     let mut settings = BTreeMap::from([
-        ("sasl.login.connect.timeout.ms", given.millis("connect.timeout.seconds", 60)?),
-        ("sasl.login.read.timeout.ms", given.millis("read.timeout.seconds", 60)?),
+        ("sasl.login.connect.timeout.ms", given.millis("connect.timeout.seconds", 10)?),
+        ("sasl.login.read.timeout.ms", given.millis("read.timeout.seconds", 10)?),
         ("sasl.oauthbearer.scope", given.get("scope").unwrap_or_default()),
     ]);
     let url = match given.get("access.token.location") {
