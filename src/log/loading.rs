@@ -124,6 +124,7 @@ impl Loader {
             }
             other => other?,
         };
+        let reached = snapshots.iter().max().copied().filter(|_| options.clean);
         let tracked = options.kind == LogKind::Partition;
         let expiration_ms = (!has_replicas).then_some(options.producer_expiration_ms);
         let producers = ProducerFiles::new(&folder, snapshots, tracked, expiration_ms);
@@ -160,6 +161,7 @@ impl Loader {
             loader.marker = Some(marker);
             log_end = loader.recover()?;
         }
+        loader.report.lacks_end = reached > Some(log_end);
         let (mut log, report) = loader.into_log(log_end, topic_id)?;
         missing.into_iter().try_for_each(|base| log.note_missing_segment(base))?;
         Ok((log, report))

@@ -36,6 +36,8 @@ pub struct RecoveryReport {
     pub bytes_truncated: u64,
     /// Records are damaged or missing, and later ones were kept.
     pub has_hole: bool,
+    /// Files of a clean stop show that the log was longer.
+    pub lacks_end: bool,
     /// The file with leader epochs was damaged and has been rebuilt.
     pub epochs_rebuilt: bool,
     /// All segments were deleted, because they ended before the log start offset.

@@ -87,6 +87,7 @@ impl Checkpoints {
         reached.any(|offset| *offset > log.log_end_offset())
             || self.clean && recovery.bytes_truncated > 0
             || recovery.has_hole
+            || recovery.lacks_end
             || self.unconfirmed_starts.contains(name)
     }
 }

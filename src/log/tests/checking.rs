@@ -328,6 +328,16 @@ fn a_truncation_takes_no_producer_state_from_before_its_snapshot() {
 }
 
 #[test]
+fn the_snapshot_of_a_clean_stop_shows_that_the_last_segment_is_missing() {
+    let bench = written(1);
+    let open =
+        || bench.open_with(LogOptions { clean: true, recovery_point: None, ..bench.options() });
+    assert!(!open().unwrap().1.lacks_end);
+    bench.disk.shared().remove_file(&files(&bench, ".log").pop().unwrap().0).unwrap();
+    assert!(open().unwrap().1.lacks_end);
+}
+
+#[test]
 fn an_index_without_its_segment_shows_a_gap_among_compacted_ones() {
     let bench = written(1);
     let (sound, segments) = (all_batches(&bench), files(&bench, ".log"));
