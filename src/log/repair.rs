@@ -11,7 +11,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use super::compaction::plan::SegmentSizes;
-use super::damage::{Damage, DamageKind};
+use super::damage::{Damage, DamageKind, Trust};
 use super::epochs::Epochs;
 use super::files::Folder;
 use super::producer_files::ProducerFiles;
@@ -293,9 +293,12 @@ impl Log {
                     DamagedRange { bytes: segment.size()..segment.size(), offsets: reached..end };
                 let rest = Damage::new(DamageKind::Gap, last, rest);
                 self.segment_mut(last).map(|segment| segment.add_damage(vec![rest]));
-            } else if reached < end {
+            } else if reached < end && rewrite.replaced.iter().any(|it| it.offsets.end >= end) {
                 // The other replicas have this gap, too.
                 self.gaps.add(&self.folder, reached..end)?;
+            } else if reached < end {
+                // Nobody was asked for these offsets: the next segment may be missing.
+                self.segment_mut(last).iter_mut().for_each(|it| it.set_trust(Trust::Unchecked));
             }
         }
         if rewrite.is_whole {

@@ -122,6 +122,19 @@ fn a_replica_does_not_lead_with_a_hole() {
 }
 
 #[test]
+fn the_repair_of_a_segment_does_not_accept_that_the_next_one_is_missing() {
+    let mut world = filled(&ALL);
+    world.kill(1);
+    world.flip_value(1, 17, 3);
+    world.delete_segment(1, 34);
+    world.disk(1).shared().remove_file("/data/recovery-point-offset-checkpoint".as_ref()).unwrap();
+    world.expect_within(15_000, |world| world.copied(0).isr.len() == 2);
+    world.start(1);
+    world.run(Duration::from_secs(2));
+    world.expect_all_readable(15_000);
+}
+
+#[test]
 fn replicas_that_are_damaged_in_different_places_repair_each_other() {
     for is_crash in [false, true] {
         let mut world = filled(&ALL);
