@@ -181,6 +181,10 @@ impl PartitionState {
             Some((_, own_end)) => own_end,
             None => end,
         };
+        if to < self.high_watermark {
+            let own = self.log.epochs().latest();
+            tracing::info!(dir = %self.log.dir().display(), %epoch, %end, ?own, "the leader's log diverges");
+        }
         let last = self.log.log_end_offset() + -1;
         // No miss is returned when it waits for the disk.
         drop(self.confirm_epochs(&[to + -1, to, last], OnMiss::Wait)?);
