@@ -226,6 +226,7 @@ impl Loader {
     ) -> Checked {
         // The check of a segment decides about any other gap, with the help of the other replicas.
         let trust = if gap.is_some() { Trust::Unchecked } else { Trust::Dense };
+        let unexplained = gap.clone().filter(|gap| self.is_unexplained(base, gap));
         let missing = gap.filter(|gap| self.is_missing(base, gap.start, gap.end, torn_from));
         let Some(segment) = self.segments.get_mut(&base) else { return Checked::Kept };
         let mut checked = Checked::Kept;
@@ -239,14 +240,32 @@ impl Loader {
                 checked = Checked::Incomplete;
             }
         }
-        self.report.has_hole |= !holes.is_empty();
+        // Producer state and epochs were derived without these records, so they wait for the repair.
+        let gap = unexplained.filter(|gap| holes.iter().all(|hole| hole.offsets != *gap));
+        let gap =
+            gap.map(|offsets| DamagedRange { bytes: segment.size()..segment.size(), offsets });
+        self.report.has_hole |= !holes.is_empty() || gap.is_some();
         let damage = holes.into_iter().map(|hole| {
             let is_torn = hole.offsets.start >= torn_from;
             Damage::new(if is_torn { DamageKind::Torn } else { DamageKind::Corrupt }, base, hole)
         });
-        segment.add_damage(damage.collect());
+        segment.add_damage(
+            damage.chain(gap.map(|it| Damage::new(DamageKind::Gap, base, it))).collect(),
+        );
         segment.set_trust(trust);
         checked
+    }
+
+    /// True if other replicas may fill a gap after the segment at `base` that no compaction has left.
+    fn is_unexplained(&self, base: Offset, gap: &Range<Offset>) -> bool {
+        let LogOptions { config, log_start, cleaned_to, .. } = &self.options;
+        let cleaned_to = self.gaps.cleaned_to(cleaned_to.unwrap_or(Offset::ZERO));
+        self.has_replicas
+            && !config.cleanup_policy.compact
+            && gap.start >= cleaned_to
+            && gap.end > *log_start
+            && gap.end - base <= i64::from(i32::MAX)
+            && !self.gaps.explain(gap)
     }
 
     /// True if a power failure has taken the unsynced end of the segment at `base`, which ends at

@@ -323,6 +323,12 @@ impl Log {
             }
             DamageKind::Corrupt | DamageKind::Torn => Ok(()),
         };
+        if damage.kind == DamageKind::Torn {
+            // Otherwise the next recovery would take it for torn again, and end the log there.
+            self.flush(self.log_end)?;
+            let noted = self.rewound.iter().try_for_each(|it| it.recovery_point_rewound());
+            noted.map_err(|error| self.explain(error))?;
+        }
         settled.and_then(|()| self.settle_damage()).map_err(|error| self.broken(error))
     }
 

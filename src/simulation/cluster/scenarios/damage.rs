@@ -131,6 +131,8 @@ fn the_repair_of_a_segment_does_not_accept_that_the_next_one_is_missing() {
     world.expect_within(15_000, |world| world.copied(0).isr.len() == 2);
     world.start(1);
     world.run(Duration::from_secs(2));
+    // Recovery has found both, before any read.
+    assert_eq!(world.damage_found(1), 2);
     world.expect_all_readable(15_000);
 }
 
