@@ -40,8 +40,10 @@ class Proxy:
                         server.close()
                         continue
                     self.open |= {client, server}
+                    # Before a thread can close either: an error here would end this loop.
+                    for each in (client, server):
+                        each.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
                 for source, sink in ((client, server), (server, client)):
-                    sink.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
                     threading.Thread(target=self._copy, args=[source, sink], daemon=True).start()
 
     def _copy(self, source: socket.socket, sink: socket.socket) -> None:
