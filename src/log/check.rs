@@ -142,6 +142,7 @@ impl SegmentCheck {
         let (segment, base) = (&self.segment, self.base());
         let mut walk = SegmentWalk::new(segment.file()?, segment.size(), base, self.around.end);
         walk.bypasses_cache = self.bypasses_cache;
+        walk.known_epochs = self.around.epochs.clone();
         let start = self.open_transactions()?.map(|open| (base, open));
         let aborts = unless_damaged(segment.aborted().entries())?;
         Ok(Box::new(Reading {
@@ -197,7 +198,9 @@ impl SegmentCheck {
         if !is_whole {
             return;
         }
-        if let Some(range) = reading.other_epoch.clone().filter(|_| reading.has_ordered_epochs) {
+        // The walk cannot judge the epoch of the last batch.
+        let is_suspect = |it: &DamagedRange| reading.has_ordered_epochs || it.bytes.end == size;
+        if let Some(range) = reading.other_epoch.clone().filter(is_suspect) {
             findings.damage.insert(0, Damage::new(DamageKind::Epoch, base, range));
             findings.has_wrong_epochs = reading.has_more_other_epochs;
         }

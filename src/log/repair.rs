@@ -440,8 +440,10 @@ impl Log {
         let ends = self.segments_from(bases.start).map(|(segment, end)| (segment.base(), end));
         for (base, end) in ends.filter(|(base, _)| bases.contains(base)).collect::<Vec<_>>() {
             let is_active = base == self.active.base();
+            let epochs = self.epochs().clone();
             let Some(segment) = self.segment_mut(base) else { continue };
             let (mut walk, size) = (segment.walk(Some(end))?, segment.size());
+            walk.known_epochs = epochs;
             producers.move_end(base);
             let rebuild = Rebuild { rules, stops_from: Offset(i64::MAX) };
             let has_transactions = rebuild.run(segment, &mut walk, &mut producers, |_| ())?;

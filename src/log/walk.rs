@@ -7,6 +7,7 @@ use std::io;
 use std::ops::Range;
 use std::sync::Arc;
 
+use super::epochs::Epochs;
 use super::scan::Checksum;
 use crate::records::append_plan::BatchFacts;
 use crate::records::batch::{
@@ -51,6 +52,8 @@ pub struct SegmentWalk {
     pub unsynced_from: Offset,
     /// A last batch after a gap counts as damaged if it ends later, because nothing confirms its offset.
     pub confirmed_end: Offset,
+    /// The epochs of the log. Of two batches whose epochs are out of order, they clear the first.
+    pub known_epochs: Epochs,
     /// It reads from the disk itself, and leaves the page cache as it is.
     pub bypasses_cache: bool,
     file: Arc<dyn DiskFile>,
@@ -81,6 +84,7 @@ impl SegmentWalk {
         Self {
             unsynced_from: Offset(i64::MAX),
             confirmed_end: Offset(i64::MAX),
+            known_epochs: Epochs::default(),
             bypasses_cache: false,
             file,
             size,
@@ -166,6 +170,7 @@ impl SegmentWalk {
             && next.leader_epoch > LeaderEpoch::NONE
             && !between.is_empty()
             && !between.contains(&batch.leader_epoch)
+            && self.known_epochs.epoch_for_offset(batch.base_offset) != Some(batch.leader_epoch)
     }
 
     fn has_gap(&self) -> bool {

@@ -338,6 +338,24 @@ fn the_snapshot_of_a_clean_stop_shows_that_the_last_segment_is_missing() {
 }
 
 #[test]
+fn a_lowered_epoch_is_not_blamed_on_the_batch_before_it() {
+    for batches in [2, 3] {
+        let bench = Bench::new(LogConfig::default());
+        let (mut log, _) = bench.open();
+        for _ in 0..batches {
+            append_in(&mut log, batch(&["a"]), LeaderEpoch(2)).unwrap();
+        }
+        bench.disk.tamper(&files(&bench, ".log")[0].0, |bytes| {
+            let second = bytes.len() / batches;
+            bytes[second + 15] ^= 2;
+        });
+        let found: Vec<_> =
+            checked(log).damage().map(|it| (it.offsets.start.0, it.offsets.end.0)).collect();
+        assert_eq!(found, [(1, 2)]);
+    }
+}
+
+#[test]
 fn an_index_without_its_segment_shows_a_gap_among_compacted_ones() {
     let bench = written(1);
     let (sound, segments) = (all_batches(&bench), files(&bench, ".log"));
