@@ -10,7 +10,7 @@ import sys
 import zipfile
 from pathlib import Path
 
-SCHEMAS = Path(__file__).resolve().parents[2] / "src/protocol/schemas"
+SCHEMAS = Path(__file__).resolve().parents[2] / "crates/protocol/schemas"
 NEVER = range(0)
 EVER = range(1 << 15)
 

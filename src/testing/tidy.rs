@@ -90,12 +90,23 @@ impl Source {
     }
 }
 
+/// The folder `src` of each crate.
+fn roots() -> Vec<PathBuf> {
+    let repository = Path::new(env!("CARGO_MANIFEST_DIR"));
+    let crates = fs::read_dir(repository.join("crates")).unwrap();
+    let crates = crates.map(|entry| entry.unwrap().path());
+    crates.chain([repository.to_owned()]).map(|folder| folder.join("src")).collect()
+}
+
 /// All source files; those for tests only if asked for.
 fn sources(with_tests: bool) -> Vec<Source> {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
+    roots().iter().flat_map(|root| sources_of(root, with_tests)).collect()
+}
+
+fn sources_of(root: &Path, with_tests: bool) -> Vec<Source> {
     let mut files = Vec::new();
-    collect(&root, &mut files);
-    let mut sources: Vec<_> = files.iter().map(|file| Source::read(&root, file)).collect();
+    collect(root, &mut files);
+    let mut sources: Vec<_> = files.iter().map(|file| Source::read(root, file)).collect();
     if !with_tests {
         let test_modules: Vec<_> =
             sources.iter().flat_map(|source| source.test_modules.clone()).collect();
@@ -103,6 +114,11 @@ fn sources(with_tests: bool) -> Vec<Source> {
             test_modules.iter().any(|module| path.with_extension("").starts_with(module))
         };
         sources.retain(|source| !is_test(&source.path));
+    }
+    // A crate of one layer has no folder for it.
+    let name = root.parent().unwrap().file_name().unwrap().to_str().unwrap();
+    if layers().contains_key(name) {
+        sources.iter_mut().for_each(|source| source.path = Path::new(name).join(&source.path));
     }
     sources
 }
@@ -239,7 +255,7 @@ fn there_are_no_todo_comments() {
 #[test]
 fn the_tests_of_known_failures_exist() {
     let mut files = Vec::new();
-    collect(&Path::new(env!("CARGO_MANIFEST_DIR")).join("src"), &mut files);
+    roots().iter().for_each(|root| collect(root, &mut files));
     let code: String = files.iter().map(|file| fs::read_to_string(file).unwrap()).collect();
     let words: BTreeSet<_> = code.split([' ', '(', ',', '\n', '"']).collect();
     let rows = include_str!("FAILURES.md").lines().filter_map(|line| line.rsplit('|').nth(1));

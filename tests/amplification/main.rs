@@ -19,7 +19,7 @@ use tokio::runtime::Runtime;
 #[expect(dead_code, reason = "other tests use the rest")]
 mod client;
 mod state;
-#[path = "../../src/protocol/tests/wire/mod.rs"]
+#[path = "../../crates/protocol/tests/wire/mod.rs"]
 mod wire;
 
 /// Counts the allocations of all threads, so there is only one test in this file.

@@ -27,7 +27,7 @@ mod client;
 #[path = "../../src/testing/script.rs"]
 mod script;
 mod transactions;
-#[path = "../../src/protocol/tests/wire/mod.rs"]
+#[path = "../../crates/protocol/tests/wire/mod.rs"]
 mod wire;
 
 use broker::TestedBroker;

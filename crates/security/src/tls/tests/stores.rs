@@ -14,7 +14,7 @@ use crate::tls::{fingerprint, jks, pem, pkcs12};
 const ZOE: &str = r"1.2.840.113549.1.9.1=#16087a40612e74657374,CN=Zoë,O=Acme\, Inc.,ST=Praha,C=CZ";
 
 pub fn path(name: &str) -> String {
-    format!("{}/tls/tests/fixtures/{name}", env!("CARGO_MANIFEST_DIR"))
+    format!("{}/src/tls/tests/fixtures/{name}", env!("CARGO_MANIFEST_DIR"))
 }
 
 pub fn keystore(name: &str) -> Settings {

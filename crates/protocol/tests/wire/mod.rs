@@ -25,7 +25,7 @@ const LETTERS: &[&str] =
 pub fn schemas() -> Vec<Message> {
     // The codec's crate, or the broker's that it lies in.
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let places = [root.join("schemas"), root.join("src/protocol/schemas")];
+    let places = [root.join("schemas"), root.join("crates/protocol/schemas")];
     let folder = places.iter().find(|folder| folder.is_dir()).unwrap();
     let mut messages: Vec<Message> = files(folder)
         .iter()
