@@ -8,6 +8,7 @@
 //! Input is not trusted: a length or count never allocates more memory than the remaining bytes
 //! justify, and no input causes a panic.
 
+mod api_error;
 pub mod apis;
 pub mod catalogue;
 mod codec;
@@ -19,6 +20,7 @@ pub mod response;
 mod values;
 mod writer;
 
+pub use api_error::ApiError;
 pub use codec::{DecodeError, EncodeError, Field, Message, Nullable};
 pub use error_code::ErrorCode;
 pub use reader::Reader;
