@@ -27,28 +27,21 @@ mod node;
 pub use config::Config;
 pub use node::{Broker, StartError};
 
-mod network;
-use ottla_protocol as protocol;
 mod broker;
 mod client;
 mod handlers;
 mod http;
 mod metrics;
 
-mod cluster;
-mod controller;
-mod coordinator;
-mod raft;
-mod replicated;
-
-mod log;
-mod log_manager;
-mod partition;
+use ottla_coordinator as coordinator;
+use ottla_metadata::{cluster, controller, raft};
+use ottla_network as network;
+use ottla_partition as partition;
+use ottla_protocol as protocol;
 use ottla_records as records;
-
-mod properties;
 use ottla_security as security;
-mod sys;
+use ottla_storage::{log, log_manager};
+use ottla_system::{properties, sys};
 use ottla_types as types;
 
 #[cfg(test)]

@@ -7,6 +7,7 @@ use ottla::command_line::{self, Action};
 use ottla::{logging, server};
 
 fn main() -> ExitCode {
+    ottla_system::sys::hash::use_random_keys();
     match command_line::run(std::env::args_os(), &mut stdout(), &mut stderr()) {
         Action::Exit(code) => ExitCode::from(code),
         Action::Serve(config) => match logging::init() {

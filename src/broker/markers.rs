@@ -311,7 +311,7 @@ fn is_deleted(
 mod tests {
     use super::*;
     use crate::cluster::{ClusterDelta, PartitionRegistration, Topic};
-    use crate::coordinator::tests::{DIRECTORY, ME, Site, formatted_disk};
+    use crate::coordinator::testing::{DIRECTORY, ME, formatted_disk, open_logs};
     use crate::log::LogConfig;
     use crate::network::client::Tcp;
     use crate::sys::clock::ManualClock;
@@ -346,7 +346,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_marker_that_is_not_committed_does_not_delay_others() {
         let clock = ManualClock::starting_at(Timestamp(1_000_000));
-        let (table, groups) = Site::start(&formatted_disk(), &clock, &LogConfig::default());
+        let (table, groups) = open_logs(&formatted_disk(), &clock, &LogConfig::default());
         let partitions = Arc::new(table);
         let applied = watch::Sender::new(Arc::new(ClusterImage::empty("cluster")));
         let apply = |image: Arc<ClusterImage>| {

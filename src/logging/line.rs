@@ -2,25 +2,77 @@
 
 use std::fmt;
 
+use serde_json::Value;
+use tracing::field::{Field, Visit};
 use tracing::{Event, Level, Subscriber};
 use tracing_subscriber::fmt::format::Writer;
-use tracing_subscriber::fmt::{FmtContext, FormatEvent, FormatFields, time::FormatTime};
+use tracing_subscriber::fmt::{FmtContext, FormatEvent, FormatFields};
 use tracing_subscriber::registry::LookupSpan;
 
-use super::loggers::logger_of;
+use super::loggers::{logger_of, path_in_broker};
 use crate::sys::clock::wall_now;
 use crate::types::Timestamp;
 
-/// `yyyy-MM-ddTHH:mm:ss.mmmZ`, for JSON.
-pub struct Utc;
+/// An object with `timestamp`, `level`, the fields of the event, and `target`.
+pub struct JsonLine;
 
-impl FormatTime for Utc {
-    fn format_time(&self, writer: &mut Writer<'_>) -> fmt::Result {
+impl<S, N> FormatEvent<S, N> for JsonLine
+where
+    S: Subscriber + for<'a> LookupSpan<'a>,
+    N: for<'a> FormatFields<'a> + 'static,
+{
+    fn format_event(
+        &self,
+        _: &FmtContext<'_, S, N>,
+        mut writer: Writer<'_>,
+        event: &Event<'_>,
+    ) -> fmt::Result {
         let Date { year, month, day, hour, minute, second, millis } = Date::of(wall_now());
-        write!(
-            writer,
-            "{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}.{millis:03}Z"
-        )
+        let time =
+            format!("{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}.{millis:03}Z");
+        let level = level_name(*event.metadata().level());
+        let mut fields = JsonFields(String::new());
+        event.record(&mut fields);
+        // The target does not tell which crate has the module.
+        let target = event.metadata().target();
+        let target = path_in_broker(target).map_or(target.into(), |path| format!("ottla::{path}"));
+        fields.add("target", target.into());
+        writeln!(writer, r#"{{"timestamp":"{time}","level":"{level}"{}}}"#, fields.0)
+    }
+}
+
+/// Members of a JSON object, each with a comma before it.
+struct JsonFields(String);
+
+impl JsonFields {
+    fn add(&mut self, name: &str, value: Value) {
+        self.0 += &format!(",{}:{value}", Value::from(name));
+    }
+}
+
+impl Visit for JsonFields {
+    fn record_debug(&mut self, field: &Field, value: &dyn fmt::Debug) {
+        self.add(field.name(), format!("{value:?}").into());
+    }
+
+    fn record_str(&mut self, field: &Field, value: &str) {
+        self.add(field.name(), value.into());
+    }
+
+    fn record_i64(&mut self, field: &Field, value: i64) {
+        self.add(field.name(), value.into());
+    }
+
+    fn record_u64(&mut self, field: &Field, value: u64) {
+        self.add(field.name(), value.into());
+    }
+
+    fn record_f64(&mut self, field: &Field, value: f64) {
+        self.add(field.name(), value.into());
+    }
+
+    fn record_bool(&mut self, field: &Field, value: bool) {
+        self.add(field.name(), value.into());
     }
 }
 
@@ -115,6 +167,22 @@ mod tests {
             "{}-{}-{} {}:{}:{},{}",
             d.year, d.month, d.day, d.hour, d.minute, d.second, d.millis
         )
+    }
+
+    #[test]
+    fn a_json_line_has_typed_fields_and_the_target_of_one_crate() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let log = tracing_subscriber::fmt().event_format(JsonLine);
+        tracing::subscriber::with_default(log.with_writer(file.reopen().unwrap()).finish(), || {
+            let name = "a\"b";
+            tracing::warn!(target: "ottla_storage::log::read", name, size = -1, ok = true, "x\n{}", 1);
+        });
+        let line = std::fs::read_to_string(file.path()).unwrap();
+        assert_eq!(
+            line.split_once("Z\",").unwrap().1.trim_end(),
+            r#""level":"WARN","message":"x\n1","name":"a\"b","size":-1,"ok":true,"target":"ottla::log::read"}"#
+        );
+        assert!(serde_json::from_str::<Value>(&line).unwrap()["timestamp"].is_string());
     }
 
     #[test]

@@ -17,15 +17,35 @@ use tracing_subscriber::layer::Context;
 /// The logger from which all others inherit.
 pub const ROOT: &str = "root";
 
-/// The modules of the crate, which are loggers even before they have logged anything.
-fn modules<'m>() -> impl Iterator<Item = &'m str> {
-    let declarations = include_str!("../lib.rs").lines().take_while(|line| *line != "#[cfg(test)]");
-    declarations.filter_map(|line| {
-        let module = line.trim_start_matches("pub ").strip_prefix("mod ");
-        let member = || Some(line.strip_prefix("use ottla_")?.split_once(" as ")?.1);
-        module.or_else(member)?.strip_suffix(';')
-    })
-}
+/// The layers of the broker, which are loggers even before they have logged anything.
+const LAYERS: &[&str] = &[
+    "broker",
+    "client",
+    "cluster",
+    "command_line",
+    "config",
+    "controller",
+    "coordinator",
+    "faults",
+    "handlers",
+    "http",
+    "log",
+    "log_manager",
+    "logging",
+    "metrics",
+    "network",
+    "node",
+    "partition",
+    "properties",
+    "protocol",
+    "raft",
+    "records",
+    "replicated",
+    "security",
+    "server",
+    "sys",
+    "types",
+];
 
 /// How much a logger logs, with Kafka's names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -89,9 +109,19 @@ impl From<filter::LevelFilter> for LogLevel {
     }
 }
 
-/// The logger of a module: `ottla::network::listener` is `network.listener`.
+/// The logger of a module: `ottla::node::repair` is `node.repair`.
 pub fn logger_of(target: &str) -> String {
-    target.strip_prefix("ottla::").unwrap_or(target).replace("::", ".")
+    path_in_broker(target).unwrap_or(target).replace("::", ".")
+}
+
+/// The path of one of Ottla's modules from its layer on, whichever crate has it: `log::read` for
+/// `ottla_storage::log::read`, and `network::listener` for `ottla_network::listener`.
+pub(super) fn path_in_broker(target: &str) -> Option<&str> {
+    let Some(path) = target.strip_prefix("ottla_") else { return target.strip_prefix("ottla::") };
+    match path.split_once("::") {
+        Some((name, rest)) if !LAYERS.contains(&name) => Some(rest),
+        _ => Some(path),
+    }
 }
 
 /// Levels that are set, by logger.
@@ -161,7 +191,7 @@ impl Loggers {
     pub fn all(&self) -> BTreeMap<String, LogLevel> {
         let levels = self.levels.read();
         let seen = self.seen.lock();
-        let names = modules().chain(seen.iter().map(String::as_str));
+        let names = LAYERS.iter().copied().chain(seen.iter().map(String::as_str));
         let names = names.chain(levels.others.keys().map(String::as_str));
         let mut all: BTreeMap<_, _> =
             names.map(|name| (name.to_owned(), levels.of(name))).collect();
@@ -219,6 +249,9 @@ mod tests {
     #[test]
     fn loggers_are_named_after_modules_without_the_crate() {
         assert_eq!(logger_of("ottla::network::listener"), "network.listener");
+        assert_eq!(logger_of("ottla_network::listener"), "network.listener");
+        assert_eq!(logger_of("ottla_partition"), "partition");
+        assert_eq!(logger_of("ottla_storage::log::read"), "log.read");
         assert_eq!(logger_of("other::thing"), "other.thing");
     }
 

@@ -21,7 +21,7 @@ use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{Layer, fmt, registry};
 
 pub use self::line::Date;
-use self::line::{KafkaLine, Utc};
+use self::line::{JsonLine, KafkaLine};
 use self::loggers::{LevelFilter, loggers};
 use self::output::Output;
 
@@ -51,7 +51,7 @@ pub fn init() -> io::Result<Log> {
         .log_internal_errors(false);
     let is_json = variable("OTTLA_LOG_FORMAT").is_some_and(|format| format == "json");
     let layer = if is_json {
-        layer.json().flatten_event(true).with_timer(Utc).boxed()
+        layer.event_format(JsonLine).boxed()
     } else {
         layer.event_format(KafkaLine).boxed()
     };

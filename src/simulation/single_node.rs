@@ -29,7 +29,7 @@ use super::transactions::{TransactionalProducer, check_offset, transact};
 use crate::broker::BrokerParts;
 use crate::config::Config;
 use crate::coordinator::group::GroupConfig;
-use crate::coordinator::tests::loaded::difference;
+use crate::coordinator::testing::loaded::difference;
 use crate::network::{Admissions, ConnectionLimits};
 use crate::node::core::{Core, Membership};
 use crate::node::storage::{self, Platform};

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use crate::config::{Definition, Scope, group, table};
+use ottla_config::{Definition, Scope, group, table};
 
 /// What files marked `[P]` must not name.
 const IMPURE: &[&str] = &[
@@ -47,7 +47,9 @@ impl Source {
         while at < lines.len() {
             let begin = at;
             at += 1;
-            if lines[begin] != "#[cfg(test)]" {
+            if !["#[cfg(test)]", r#"#[cfg(any(test, feature = "testing"))]"#]
+                .contains(&&*lines[begin])
+            {
                 continue;
             }
             let mut other_path = None;

@@ -24,8 +24,7 @@ mod broker;
 #[path = "../../src/testing/client.rs"]
 #[expect(dead_code, reason = "other tests use the rest")]
 mod client;
-#[path = "../../src/testing/script.rs"]
-mod script;
+use ottla_system::testing::script;
 mod transactions;
 #[path = "../../crates/protocol/tests/wire/mod.rs"]
 mod wire;

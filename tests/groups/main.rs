@@ -21,8 +21,7 @@ mod clients;
 mod random_histories;
 mod requests;
 mod restarts;
-#[path = "../../src/testing/script.rs"]
-mod script;
+use ottla_system::testing::script;
 
 use clients::Clients;
 

@@ -33,11 +33,11 @@ use crate::node::replication;
 use crate::partition::isr::{IsrAnswer, IsrChange};
 use crate::partition::replication::isr_requests::IsrRequest;
 use crate::partition::{CommitError, FetchingReplica, Position};
-use crate::replicated::{Decision, Machine as _, Now, Ticket};
 use crate::sys::clock::{Clock as _, ManualClock};
 use crate::sys::random::Random;
 use crate::testing::fuzz::each_seed;
 use crate::types::{BrokerId, Timestamp};
+use ottla_metadata::replicated::{Decision, Machine as _, Now, Ticket};
 
 const BROKERS: i32 = 3;
 const TROUBLE: Duration = Duration::from_secs(40);

@@ -1,0 +1,584 @@
+//! Configuration: Kafka's keys, from a properties file, `KAFKA_*` variables and `--override`, in
+//! increasing precedence.
+//!
+//! [`Config::load`] reads and checks all settings before a broker starts. An invalid value is an
+//! error with key, value, reason and origin. A key that is unknown or has no effect is a
+//! warning. The definitions of keys are in `keys/*.txt`, which [`definition`] parses; [`keys`]
+//! has typed constants.
+//!
+//! Without a file, the configuration is that of a single node for development: broker and
+//! controller, node 1, port 9092 for clients and 9093 for controllers, data in `ottla-data`.
+//!
+//! Values can refer to files and variables (`providers`), and those of TLS and SASL can differ
+//! between listeners (`listener_config`).
+//!
+//! In the container image, `images` adds the variables and directories of other images.
+//!
+//! Settings can change while the broker runs (KIP-226): [`RuntimeConfig`] combines the static
+//! configuration with dynamic settings. In the order of precedence: dynamic setting of this broker,
+//! dynamic default of all brokers, static configuration, default.
+
+pub mod accepted;
+mod checks;
+pub mod definition;
+pub mod group;
+pub mod ignored;
+pub mod images;
+pub mod java_options;
+pub mod keys;
+pub mod listener_config;
+pub mod listeners;
+pub mod lists;
+mod nearest;
+mod node;
+pub mod providers;
+pub mod rules;
+mod runtime;
+mod secrets;
+mod sources;
+pub mod topic;
+pub mod topics_at_start;
+pub mod value;
+mod without_file;
+
+use ottla_protocol as protocol;
+use ottla_records as records;
+use ottla_security as security;
+use ottla_storage::log;
+#[cfg(test)]
+use ottla_system::testing;
+use ottla_system::{properties, sys};
+use ottla_types as types;
+
+use crate::sys::hash::HashMap;
+use crate::types::JavaTrim;
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+pub use definition::{Definition, Invalid, Scope, UpdateMode, table};
+pub use keys::Key;
+pub use node::NodeConfig;
+pub use runtime::RuntimeConfig;
+pub use sources::Sources;
+pub use value::{FromValue, Type, Value};
+
+use images::Container;
+use images::security::InitialUser;
+use images::variables::Variables;
+use listener_config::ListenerKey;
+use sources::{Given, ReadError};
+use topics_at_start::TopicAtStart;
+
+/// The former name of [`NodeConfig`].
+#[deprecated(note = "renamed to `NodeConfig`")]
+pub type Node = NodeConfig;
+
+/// The rules by which a controller accepts dynamic settings.
+#[deprecated(note = "not needed: a broker creates its own")]
+pub type Rules = rules::SettingRules;
+
+/// A value and its origin.
+#[derive(Clone, PartialEq)]
+pub struct Setting {
+    /// The value.
+    pub value: Value,
+    /// The text from which it was parsed.
+    pub text: String,
+    /// File and line, variable, or option; or that it is dynamic.
+    pub origin: String,
+}
+
+/// Why a configuration is invalid.
+#[derive(Debug, thiserror::Error)]
+pub enum ConfigError {
+    /// The file cannot be read.
+    #[error(transparent)]
+    Unreadable(#[from] ReadError),
+    /// A key does not accept its value.
+    #[error("{origin}: {invalid}")]
+    Invalid {
+        /// Key, value and reason.
+        invalid: Invalid,
+        /// The origin of the value.
+        origin: String,
+    },
+    /// A required value is missing.
+    #[error("Missing required configuration \"{0}\" which has no default value.")]
+    Missing(&'static str),
+    /// Values contradict each other.
+    #[error("{0}")]
+    Conflict(String),
+}
+
+/// The source of a broker's value, as in DescribeConfigs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Source {
+    /// A dynamic value of this broker.
+    DynamicBroker,
+    /// A dynamic default of all brokers.
+    DynamicDefault,
+    /// Set when the broker started.
+    Static,
+    /// The key's default.
+    Default,
+}
+
+type Settings = HashMap<&'static str, Setting>;
+
+/// All settings of a node at one time.
+#[derive(Clone)]
+pub struct Config {
+    given: Settings,
+    dynamic_default: Settings,
+    dynamic_broker: Settings,
+    /// Dynamic settings of single listeners with their full names: the defaults of all brokers, and
+    /// those of this one.
+    dynamic_listeners: [HashMap<Arc<str>, Arc<str>>; 2],
+    others: BTreeMap<String, Given>,
+    /// The texts as they were given, of the settings that refer to config providers.
+    unresolved: BTreeMap<String, String>,
+    java_properties: BTreeMap<String, String>,
+    warnings: Vec<String>,
+    without_file: bool,
+    container: Option<Container>,
+    cluster_id: Option<String>,
+    topics_at_start: Vec<TopicAtStart>,
+    initial_users: Vec<InitialUser>,
+    node: NodeConfig,
+}
+
+impl Config {
+    /// Reads and checks all settings.
+    ///
+    /// # Errors
+    ///
+    /// The first value that is missing, invalid, or contradicts another.
+    pub fn load(sources: Sources) -> Result<Self, ConfigError> {
+        Self::load_under(&sources, Path::new("/"))
+    }
+
+    /// `root` is where the files of a container are looked for.
+    fn load_under(sources: &Sources, root: &Path) -> Result<Self, ConfigError> {
+        let (variables, has_file) = (Variables(&sources.env), sources.file.is_some());
+        let mut gathered = sources::gather(sources)?;
+        let unresolved = sources::resolve(&mut gathered.settings, &sources.env)?;
+        let mut container = None;
+        if variables.is_in_image() {
+            container = Some(images::complete(&mut gathered, has_file, variables, root)?);
+        } else if !has_file {
+            without_file::complete(&mut gathered.settings, None);
+        }
+        let mut config = Self {
+            given: HashMap::default(),
+            dynamic_default: HashMap::default(),
+            dynamic_broker: HashMap::default(),
+            dynamic_listeners: Default::default(),
+            others: BTreeMap::new(),
+            unresolved,
+            java_properties: java_options::properties(&sources.env),
+            warnings: gathered.warnings,
+            without_file: !has_file,
+            container,
+            cluster_id: sources.cluster_id().map(str::to_owned),
+            topics_at_start: Vec::new(),
+            initial_users: Vec::new(),
+            node: NodeConfig::default(),
+        };
+        for (key, given) in gathered.settings {
+            config.take(key, given)?;
+        }
+        config.node_and_broker_id();
+        for key in table().of(Scope::Broker) {
+            if key.default.is_none() && !config.given.contains_key(key.name) {
+                return Err(ConfigError::Missing(key.name));
+            }
+        }
+        let advertised = config.get(keys::ADVERTISED_LISTENERS).unwrap_or_default();
+        let host_name = match &config.container {
+            Some(container) => container.host_name.clone(),
+            None if has_file || advertised.iter().any(|one| one.contains("://:")) => host_name(),
+            None => "localhost".to_owned(),
+        };
+        config.node = NodeConfig::read(&config, &host_name)?;
+        if config.container.is_some() {
+            images::security::complete(&mut config, variables, root)?;
+        }
+        config.topics_at_start = config.read_topics_at_start(variables)?;
+        let warnings = checks::check(&config)?;
+        config.warnings.extend(ignored::warnings(&config));
+        config.warnings.extend(warnings);
+        Ok(config)
+    }
+
+    /// A configuration from these settings only, without file and environment variables. Use it for
+    /// tests and to run a broker inside another program.
+    pub fn from_overrides(overrides: &[(&str, &str)]) -> Result<Self, ConfigError> {
+        let owned = |(key, value): &(&str, &str)| ((*key).to_owned(), (*value).to_owned());
+        let overrides = overrides.iter().map(owned).collect();
+        Self::load(Sources { overrides, ..Sources::default() })
+    }
+
+    /// The current value of a key.
+    pub fn get<T: FromValue + Default>(&self, key: Key<T>) -> T {
+        // A test checks that constants and table match, and required values are checked before, so
+        // the default of `T` is never used.
+        self.value(key.name).and_then(T::from_value).unwrap_or_default()
+    }
+
+    /// A key in milliseconds as a duration; negative values become zero.
+    pub fn millis<T: FromValue + Default + Into<i64>>(&self, key: Key<T>) -> Duration {
+        Duration::from_millis(u64::try_from(self.get(key).into()).unwrap_or(0))
+    }
+
+    /// The current value of a broker key, and its source.
+    pub fn lookup(&self, name: &str) -> Option<(Source, &Value)> {
+        self.in_force(name).map(|(source, setting)| (source, &setting.value)).or_else(|| {
+            let default = table().get(Scope::Broker, name)?.default.as_ref()?;
+            Some((Source::Default, default))
+        })
+    }
+
+    /// All values that a broker key has, as they were given, the current one first (KIP-226).
+    pub fn layers(&self, name: &str) -> Vec<(Source, Cow<'_, str>)> {
+        let layers = [
+            (Source::DynamicBroker, &self.dynamic_broker),
+            (Source::DynamicDefault, &self.dynamic_default),
+            (Source::Static, &self.given),
+        ];
+        let set = layers.into_iter().filter_map(|(source, settings)| {
+            Some((source, settings.get(name)?.text.as_str().into()))
+        });
+        let default = table().get(Scope::Broker, name).and_then(|key| key.default.as_ref());
+        let default = default.filter(|value| **value != Value::Null);
+        set.chain(default.map(|value| (Source::Default, value.to_string().into()))).collect()
+    }
+
+    /// Whether the key was set when the broker started.
+    pub fn is_set(&self, name: &str) -> bool {
+        self.given.contains_key(name)
+    }
+
+    /// The origin of the current value: file and line, variable, or option.
+    pub fn origin(&self, name: &str) -> Option<&str> {
+        self.in_force(name).map(|(_, setting)| setting.origin.as_str())
+    }
+
+    /// True if the key has its value only because the node has no properties file.
+    #[doc(hidden)]
+    pub fn is_implied(&self, name: &str) -> bool {
+        self.origin(name) == Some(without_file::ORIGIN)
+    }
+
+    /// True if the settings name controllers, so that other nodes can be meant to join.
+    #[doc(hidden)]
+    pub fn has_quorum_settings(&self) -> bool {
+        !self.node.voters.is_empty()
+            || !self.is_implied(keys::CONTROLLER_QUORUM_BOOTSTRAP_SERVERS.name)
+    }
+
+    /// True if a properties file was given.
+    #[doc(hidden)]
+    pub fn has_file(&self) -> bool {
+        !self.without_file
+    }
+
+    /// The container, if the node runs in Ottla's image.
+    #[doc(hidden)]
+    pub fn container(&self) -> Option<&Container> {
+        self.container.as_ref()
+    }
+
+    /// Id, roles, addresses and directories of this node.
+    pub fn node(&self) -> &NodeConfig {
+        &self.node
+    }
+
+    /// True for a node that formats new directories when it starts: one without a properties file,
+    /// or with `CLUSTER_ID`, which containers set.
+    pub fn formats_itself(&self) -> bool {
+        self.without_file || self.cluster_id.is_some()
+    }
+
+    /// True for a node that was started without a properties file.
+    #[deprecated(note = "use `formats_itself`, which is also true if `CLUSTER_ID` is set")]
+    pub fn is_without_file(&self) -> bool {
+        self.without_file
+    }
+
+    /// The cluster id for new log directories, if one is set.
+    pub fn cluster_id(&self) -> Option<&str> {
+        self.cluster_id.as_deref()
+    }
+
+    /// Topics to create on start if they do not exist.
+    pub fn topics_at_start(&self) -> &[TopicAtStart] {
+        &self.topics_at_start
+    }
+
+    /// Warnings to log at the start.
+    pub fn warnings(&self) -> &[String] {
+        &self.warnings
+    }
+
+    /// Settings that are not in the table, with their origin: those of single listeners
+    /// (`listener.name.…`), of plug-ins, and unknown ones.
+    pub fn others(&self) -> impl Iterator<Item = (&str, &str, &str)> {
+        self.others.iter().map(|(key, g)| (key.as_str(), g.text.as_str(), g.origin.as_str()))
+    }
+
+    /// The value of a key for a single listener: `listener.name.{listener}.{key}`.
+    pub fn of_listener(&self, listener: &str, key: &str) -> Option<&str> {
+        self.other(&format!("listener.name.{}.{key}", listener.to_lowercase()))
+    }
+
+    /// The current value of a key that is not in the table, by its full name.
+    #[doc(hidden)]
+    pub fn other(&self, name: &str) -> Option<&str> {
+        let dynamic = self.dynamic_listeners.iter().rev().find_map(|all| all.get(name));
+        let dynamic = dynamic.map(AsRef::as_ref);
+        dynamic
+            .or_else(|| self.others.get(name).map(|given| given.text.as_str()))
+            .map(JavaTrim::java_trim)
+    }
+
+    /// What is set under exactly this name, with passwords in clear text. Defaults do not count.
+    #[doc(hidden)]
+    pub fn text(&self, name: &str) -> Option<String> {
+        let known = self.in_force(name).map(|(_, setting)| setting.value.to_config_text());
+        known.or_else(|| self.other(name).map(str::to_owned))
+    }
+
+    /// The value of `-Dname=value` in `KAFKA_OPTS` or a similar variable.
+    #[doc(hidden)]
+    pub fn java_property(&self, name: &str) -> Option<&str> {
+        self.java_properties.get(name).map(String::as_str)
+    }
+
+    fn value(&self, name: &str) -> Option<&Value> {
+        self.lookup(name).map(|(_, value)| value)
+    }
+
+    fn in_force(&self, name: &str) -> Option<(Source, &Setting)> {
+        let layers = [
+            (Source::DynamicBroker, &self.dynamic_broker),
+            (Source::DynamicDefault, &self.dynamic_default),
+            (Source::Static, &self.given),
+        ];
+        layers.into_iter().find_map(|(source, settings)| Some((source, settings.get(name)?)))
+    }
+
+    fn take(&mut self, key: String, given: Given) -> Result<(), ConfigError> {
+        let Some(definition) = table().get(Scope::Broker, &key) else {
+            return self.take_other(key, given);
+        };
+        if definition.update == UpdateMode::DynamicOnly {
+            let text =
+                format!("{}: {key} is ignored; it is set while the broker runs", given.origin);
+            self.warnings.push(text);
+            return Ok(());
+        }
+        // A trailing comma is allowed, because container images can produce one.
+        let text = match definition.name {
+            "listeners" | "advertised.listeners" => given.text.trim().trim_end_matches(','),
+            _ => &given.text,
+        };
+        let value = definition.parse(text).map_err(|it| self.invalid(&key, it, &given.origin))?;
+        let text = text.to_owned();
+        self.given.insert(definition.name, Setting { value, text, origin: given.origin });
+        Ok(())
+    }
+
+    fn take_other(&mut self, name: String, given: Given) -> Result<(), ConfigError> {
+        // Each line of a private key that was pasted without backslashes is read as a key.
+        if !name.contains('.') && given.text.trim_matches('=').is_empty() {
+            let warning = format!("{}: a line without a value is ignored", given.origin);
+            if self.warnings.last() != Some(&warning) {
+                self.warnings.push(warning);
+            }
+            return Ok(());
+        }
+        let prefixed =
+            ListenerKey::parse(&name).filter(|it| it.is_of_security() && it.key.effective);
+        if let Some(ListenerKey { key, .. }) = prefixed
+            && let Err(invalid) = key.parse(&given.text)
+        {
+            let invalid = Invalid::whole(&name, invalid.message.replacen(key.name, &name, 1));
+            return Err(self.invalid(&name, invalid, &given.origin));
+        }
+        self.others.insert(name, given);
+        Ok(())
+    }
+
+    fn read_topics_at_start(
+        &self,
+        variables: Variables<'_>,
+    ) -> Result<Vec<TopicAtStart>, ConfigError> {
+        let (list, file) = (keys::OTTLA_CREATE_TOPICS, keys::OTTLA_CREATE_TOPICS_FILE);
+        // In a list of variables in a compose file, quotes are part of the value.
+        let text = self.get(list).unwrap_or_default();
+        let text = text.trim().trim_matches(['"', '\'']);
+        let topics = match variables.topic_separators() {
+            Some(separators) => topics_at_start::parse_file(&text.replace(&*separators, "\n")),
+            None => topics_at_start::parse_list(text),
+        };
+        let mut topics = topics.map_err(|reason| self.refuse(list.name, &reason))?;
+        if let Some(path) = self.get(file) {
+            let text = sources::read_text(path.as_ref())?;
+            let more = topics_at_start::parse_file(&text);
+            topics.extend(more.map_err(|reason| self.refuse(file.name, &reason))?);
+        }
+        Ok(topics)
+    }
+
+    /// `broker.id` is the former name of `node.id`.
+    fn node_and_broker_id(&mut self) {
+        let (node, broker) = (keys::NODE_ID.name, keys::BROKER_ID.name);
+        if let (None, Some(setting)) = (self.given.get(node), self.given.get(broker)) {
+            self.given.insert(node, setting.clone());
+        } else if let (Some(setting), None) = (self.given.get(node), self.given.get(broker)) {
+            self.given.insert(broker, setting.clone());
+        }
+    }
+
+    /// The error for a key that was set, or whose default contradicts another key.
+    fn refuse(&self, name: &str, reason: &str) -> ConfigError {
+        let value = self.value(name).map(Value::to_string).unwrap_or_default();
+        let invalid = Invalid::value(name, &value, reason);
+        self.invalid(name, invalid, self.origin(name).unwrap_or("default"))
+    }
+
+    fn invalid(&self, name: &str, invalid: Invalid, origin: &str) -> ConfigError {
+        let invalid = self.without_provided(name, invalid);
+        ConfigError::Invalid { invalid, origin: origin.to_owned() }
+    }
+}
+
+/// The computer's name if it can be resolved, otherwise `localhost`.
+fn host_name() -> String {
+    use std::net::ToSocketAddrs as _;
+    let system = rustix::system::uname();
+    let name = system.nodename().to_string_lossy();
+    let resolves =
+        (name.as_ref(), 0).to_socket_addrs().is_ok_and(|mut found| found.next().is_some());
+    if resolves { name.into_owned() } else { "localhost".to_owned() }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn from_file(text: &str) -> Result<Config, ConfigError> {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("server.properties");
+        std::fs::write(&path, text).unwrap();
+        Config::load(Sources { file: Some(path), ..Sources::default() })
+    }
+
+    const MINIMAL: &str = "process.roles=broker,controller\nnode.id=7\n\
+        controller.listener.names=CONTROLLER\ncontroller.quorum.voters=7@localhost:9093\n\
+        listeners=PLAINTEXT://127.0.0.1:9092,CONTROLLER://:9093\n";
+
+    #[test]
+    fn without_a_file_the_node_is_broker_and_controller() {
+        let config = Config::from_overrides(&[]).unwrap();
+        let node = config.node();
+        assert_eq!((node.id, node.is_broker, node.is_controller), (1, true, true));
+        assert_eq!(node.listeners.len(), 1);
+        assert_eq!(node.listeners[0].to_string(), "PLAINTEXT://:9092");
+        assert_eq!(node.advertised_listeners[0].to_string(), "PLAINTEXT://localhost:9092");
+        assert_eq!(node.controller_listeners[0].port, 9093);
+        assert_eq!(node.inter_broker_listener, "PLAINTEXT");
+        assert_eq!(node.log_dirs, [Path::new("ottla-data")]);
+        assert_eq!(node.metadata_log_dir, node.log_dirs[0]);
+        assert_eq!(config.get(keys::OFFSETS_TOPIC_REPLICATION_FACTOR), 1);
+        assert!(config.warnings().is_empty(), "{:?}", config.warnings());
+    }
+
+    #[test]
+    fn values_have_types_defaults_and_origins() {
+        let config = from_file(&format!("{MINIMAL}num.partitions= 3 \nlog.dir=/a,/b\n")).unwrap();
+        assert_eq!(config.get(keys::NUM_PARTITIONS), 3);
+        assert_eq!(config.get(keys::BROKER_ID), 7);
+        assert_eq!(config.get(keys::LOG_RETENTION_MS), None);
+        assert_eq!(config.millis(keys::REQUEST_TIMEOUT_MS), Duration::from_secs(30));
+        assert_eq!(config.node().log_dirs.len(), 2);
+        assert!(config.origin("num.partitions").unwrap().ends_with("server.properties:6"));
+        assert_eq!(config.origin("num.io.threads"), None);
+        assert_eq!(config.lookup("num.io.threads"), Some((Source::Default, &Value::Int(8))));
+    }
+
+    #[test]
+    fn errors_contain_key_value_reason_and_line() {
+        let error = from_file(&format!("{MINIMAL}num.partitions=0\n")).unwrap_err().to_string();
+        let wanted = "server.properties:6: Invalid value 0 for configuration num.partitions: \
+                      Value must be at least 1";
+        assert!(error.ends_with(wanted), "{error}");
+    }
+
+    #[test]
+    fn missing_settings_are_reported() {
+        let error = from_file("process.roles=broker\n").unwrap_err().to_string();
+        assert!(error.contains("\"controller.listener.names\""), "{error}");
+    }
+
+    #[test]
+    fn warnings_for_unknown_keys_suggest_similar_ones() {
+        let text = format!("{MINIMAL}num.partition=2\nlistener.name.plaintext.max.connections=9\n");
+        let config = from_file(&text).unwrap();
+        assert_eq!(config.warnings().len(), 1);
+        assert!(
+            config.warnings()[0]
+                .ends_with("num.partition is ignored; did you mean num.partitions?")
+        );
+        assert_eq!(config.others().count(), 2);
+    }
+
+    #[test]
+    fn contradictory_settings_are_refused() {
+        let with = |text: &str| from_file(&format!("{MINIMAL}{text}\n")).unwrap_err().to_string();
+        for (text, reason) in [
+            ("advertised.listeners=PLAINTEXT://0.0.0.0:9092", "nonroutable"),
+            ("controller.quorum.voters=1@localhost:9093", "must be included"),
+            ("listeners=CONTROLLER://:9093", "at least one broker advertised listener"),
+            ("listeners=PLAINTEXT://:9092", "must only contain values appearing"),
+            ("inter.broker.listener.name=OTHER", "not found in"),
+            ("broker.id=8", "same value"),
+            ("queued.max.request.bytes=5", "queued.max.bytes"),
+            ("log.retention.ms=0", "log.retention.ms"),
+            ("max.connections.per.ip=0", "max.connections.per.ip"),
+            ("listener.security.protocol.map=PLAINTEXT:PLAINTEXT", "No security protocol"),
+        ] {
+            let error = with(text);
+            let meant = reason == "queued.max.bytes" && error.contains("queued.max.request.bytes");
+            assert!(meant || error.contains(reason), "{text}: {error}");
+        }
+    }
+
+    #[test]
+    fn environment_variables_of_kafkas_images_are_read() {
+        let variable = |key: &str, value: &str| (key.to_owned(), value.to_owned());
+        let env = vec![
+            variable(
+                "KAFKA_LISTENERS",
+                "PLAINTEXT://0.0.0.0:9092,BROKER://0.0.0.0:9093,CONTROLLER://0.0.0.0:9094,",
+            ),
+            variable("KAFKA_ADVERTISED_LISTENERS", "PLAINTEXT://h:1,BROKER://b:9093,"),
+            variable(
+                "KAFKA_LISTENER_SECURITY_PROTOCOL_MAP",
+                "BROKER:PLAINTEXT,PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT",
+            ),
+            variable("KAFKA_INTER_BROKER_LISTENER_NAME", "BROKER"),
+            variable("KAFKA_CONTROLLER_QUORUM_VOTERS", "1@localhost:9094"),
+            variable("KAFKA_LOG_FLUSH_INTERVAL_MESSAGES", "9223372036854775807"),
+        ];
+        let config = Config::load(Sources { env, ..Sources::default() }).unwrap();
+        assert_eq!(config.node().listeners.len(), 2);
+        assert_eq!(config.node().inter_broker_listener, "BROKER");
+        let controllers = &config.node().advertised_controller_listeners;
+        assert_eq!(controllers[0].to_string(), "CONTROLLER://localhost:9094");
+        assert_eq!(config.origin("listeners"), Some("environment KAFKA_LISTENERS"));
+    }
+}

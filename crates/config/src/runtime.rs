@@ -1,0 +1,194 @@
+//! The current configuration, including dynamic settings (KIP-226).
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use arc_swap::ArcSwap;
+
+use super::{Config, ConfigError, Invalid, Scope, Setting, Settings, UpdateMode};
+use super::{checks, keys, providers, table};
+use crate::sys::hash::HashMap;
+
+/// Origin of the defaults of all brokers.
+const DEFAULT: &str = "dynamic default";
+/// Origin of a broker's own dynamic settings.
+const OWN: &str = "dynamic";
+
+/// The configuration, shared by all parts that must notice changes. Cheap to clone and read.
+#[derive(Clone, Debug)]
+pub struct RuntimeConfig {
+    current: Arc<ArcSwap<Config>>,
+}
+
+impl RuntimeConfig {
+    /// Starts with the static configuration.
+    pub fn new(config: Config) -> Self {
+        Self { current: Arc::new(ArcSwap::from_pointee(config)) }
+    }
+
+    /// The current configuration.
+    pub fn current(&self) -> Arc<Config> {
+        self.current.load_full()
+    }
+
+    /// Applies the dynamic settings of the metadata image: the defaults of all brokers (resource
+    /// BROKER with an empty name) and those of this broker. Returns invalid values, which are
+    /// ignored, as in Kafka.
+    pub fn apply(
+        &self,
+        default: &BTreeMap<Arc<str>, Arc<str>>,
+        broker: &BTreeMap<Arc<str>, Arc<str>>,
+    ) -> Vec<String> {
+        let mut bad = Vec::new();
+        let mut next = Config::clone(&self.current.load());
+        let [default, broker] = [default, broker].map(|values| {
+            let mut values = values.clone();
+            for invalid in next.references(&values) {
+                values.remove(invalid.name.as_str());
+                bad.push(invalid.message);
+            }
+            values
+        });
+        next.dynamic_default = dynamic(&default, DEFAULT, &mut bad);
+        next.dynamic_broker = dynamic(&broker, OWN, &mut bad);
+        next.dynamic_listeners = [of_listeners(&default), of_listeners(&broker)];
+        self.current.store(Arc::new(next));
+        bad
+    }
+}
+
+/// Settings of single listeners, which are not in the table.
+fn of_listeners(values: &BTreeMap<Arc<str>, Arc<str>>) -> HashMap<Arc<str>, Arc<str>> {
+    let of_listener = |(name, _): &(&Arc<str>, &Arc<str>)| name.starts_with("listener.name.");
+    values.iter().filter(of_listener).map(|(name, text)| (name.clone(), text.clone())).collect()
+}
+
+impl Config {
+    /// Checks the configuration with other dynamic settings of one kind: the defaults of all
+    /// brokers, or those of this broker. Each value must be valid by itself.
+    pub fn check_dynamic(
+        &self,
+        values: &BTreeMap<Arc<str>, Arc<str>>,
+        is_default_of_all: bool,
+    ) -> Result<(), ConfigError> {
+        if let Some(invalid) = self.references(values).pop() {
+            return Err(ConfigError::Invalid { invalid, origin: OWN.to_owned() });
+        }
+        checks::check(&self.with_dynamic(values, is_default_of_all)).map(|_odd_but_allowed| ())
+    }
+
+    /// The configuration with other dynamic settings of one kind.
+    #[doc(hidden)]
+    pub fn with_dynamic(
+        &self,
+        values: &BTreeMap<Arc<str>, Arc<str>>,
+        is_default_of_all: bool,
+    ) -> Self {
+        let mut next = self.clone();
+        let mut bad = Vec::new();
+        if is_default_of_all {
+            next.dynamic_default = dynamic(values, DEFAULT, &mut bad);
+        } else {
+            next.dynamic_broker = dynamic(values, OWN, &mut bad);
+        }
+        next.dynamic_listeners[usize::from(!is_default_of_all)] = of_listeners(values);
+        next
+    }
+
+    /// An error for each dynamic value that refers to a config provider. Resolving it would let a
+    /// request read files, and taking it as it is would make the reference a password.
+    fn references(&self, values: &BTreeMap<Arc<str>, Arc<str>>) -> Vec<Invalid> {
+        let key = keys::CONFIG_PROVIDERS.name;
+        let of_node = self.given.get(key).map(|setting| setting.text.as_str());
+        let lists = [of_node, values.get(key).map(|names| &**names)];
+        let refers = |text| lists.iter().flatten().any(|names| providers::refers_to(text, names));
+        let found = values.iter().filter(|(_, text)| refers(text));
+        let invalid = |name: &str| {
+            let shown = name.escape_debug();
+            let text = format!("{shown} refers to a config provider, as only static settings can");
+            Invalid::whole(name, text)
+        };
+        found.map(|(name, _)| invalid(name)).collect()
+    }
+}
+
+fn dynamic(values: &BTreeMap<Arc<str>, Arc<str>>, origin: &str, bad: &mut Vec<String>) -> Settings {
+    let mut settings = Settings::default();
+    for (name, text) in values {
+        let Some(key) = table().get(Scope::Broker, name) else { continue };
+        if key.update == UpdateMode::ReadOnly {
+            continue;
+        }
+        match key.parse(text) {
+            Ok(value) => {
+                let (text, origin) = (text.to_string(), origin.to_owned());
+                settings.insert(key.name, Setting { value, text, origin });
+            }
+            Err(invalid) => bad.push(invalid.to_string()),
+        }
+    }
+    settings
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::{Source, Value, keys};
+    use super::*;
+
+    fn map(pairs: &[(&str, &str)]) -> BTreeMap<Arc<str>, Arc<str>> {
+        pairs.iter().map(|(key, value)| ((*key).into(), (*value).into())).collect()
+    }
+
+    #[test]
+    fn the_value_of_a_broker_precedes_the_cluster_default() {
+        let given = [("message.max.bytes", "1")];
+        let config = RuntimeConfig::new(Config::from_overrides(&given).unwrap());
+        let read = || config.current().get(keys::MESSAGE_MAX_BYTES);
+        assert_eq!(read(), 1);
+        config.apply(&map(&[("message.max.bytes", "2")]), &map(&[]));
+        assert_eq!(read(), 2);
+        config.apply(&map(&[("message.max.bytes", "2")]), &map(&[("message.max.bytes", "3")]));
+        assert_eq!(read(), 3);
+        let sources: Vec<_> = config
+            .current()
+            .layers("message.max.bytes")
+            .into_iter()
+            .map(|(source, _)| source)
+            .collect();
+        assert_eq!(
+            sources,
+            [Source::DynamicBroker, Source::DynamicDefault, Source::Static, Source::Default]
+        );
+        config.apply(&map(&[]), &map(&[]));
+        assert_eq!(read(), 1);
+    }
+
+    #[test]
+    fn settings_of_single_listeners_can_change() {
+        let key = "listener.name.plaintext.max.connections";
+        let config = RuntimeConfig::new(Config::from_overrides(&[(key, "4")]).unwrap());
+        let read =
+            || config.current().of_listener("PLAINTEXT", "max.connections").map(str::to_owned);
+        assert_eq!(read().as_deref(), Some("4"));
+        config.apply(&map(&[(key, "5")]), &map(&[]));
+        assert_eq!(read().as_deref(), Some("5"));
+        config.apply(&map(&[(key, "5")]), &map(&[(key, "6")]));
+        assert_eq!(read().as_deref(), Some("6"));
+        config.apply(&map(&[]), &map(&[]));
+        assert_eq!(read().as_deref(), Some("4"));
+        assert_eq!(config.current().of_listener("OTHER", "max.connections"), None);
+    }
+
+    #[test]
+    fn invalid_and_static_settings_have_no_effect() {
+        let config = RuntimeConfig::new(Config::from_overrides(&[]).unwrap());
+        let bad =
+            config.apply(&map(&[("num.partitions", "9"), ("message.max.bytes", "x")]), &map(&[]));
+        assert_eq!(bad.len(), 1);
+        assert_eq!(config.current().get(keys::NUM_PARTITIONS), 1);
+        assert_eq!(
+            config.current().lookup("message.max.bytes"),
+            Some((Source::Default, &Value::Int(1_048_588)))
+        );
+    }
+}

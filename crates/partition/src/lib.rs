@@ -1,0 +1,256 @@
+//! One replica of a partition: its log, its role, and the requests that wait for it.
+//!
+//! All connections share a partition. Its lock is held for the microseconds of an append or a
+//! lookup, and never across an `await`. Under the lock, the partition checks that this broker leads
+//! in the client's epoch, appends or finds batches, advances the high watermark, and wakes waiting
+//! requests. Data is sent as ranges of files after the lock is released.
+//!
+//! Invariants: log start <= last stable offset <= high watermark <= log end, and
+//! the high watermark only rises while one leader lasts.
+//!
+//! This module knows no Kafka messages; handlers translate. Read this file first, then
+//! `replicas.rs` and `isr.rs` for leaders, `follower.rs` for followers, `waiters.rs`, `table.rs`.
+
+mod append;
+mod byte_marks;
+mod damage;
+pub mod fetch_queue;
+pub mod follower;
+#[cfg(test)]
+mod follower_tests;
+pub mod isr;
+mod move_pace;
+mod move_plan;
+pub mod moves;
+mod moving;
+mod read;
+pub mod replicas;
+pub mod replication;
+mod role;
+mod shared_read;
+pub mod table;
+#[cfg(test)]
+mod tests;
+pub mod traffic;
+pub mod waiters;
+
+use ottla_metadata::cluster;
+use ottla_network as network;
+use ottla_protocol as protocol;
+use ottla_records as records;
+use ottla_storage::{log, log_manager};
+use ottla_system::sys;
+use ottla_types as types;
+
+use std::sync::{Arc, Weak};
+
+use arc_swap::ArcSwap;
+use parking_lot::Mutex;
+
+pub use self::append::{Acks, Appended, CommitError, LeaderOffset, Syncing};
+pub use self::read::{
+    FetchingReplica, Limits, LogOffsetSnapshot, LookupError, OffsetQuestion, Position, Readable,
+    Reader, until_cached,
+};
+use self::replicas::Replicas;
+use self::role::{PartitionState, Role, min_in_sync};
+pub use self::shared_read::BatchList;
+use self::traffic::{Traffic, TrafficCounter};
+use crate::log::{AppendError, Log, LogConfig, LogError, ReadError};
+use crate::log_manager::LogHolder;
+use crate::sys::clock::Clock;
+pub use crate::sys::page_cache::CacheMisses;
+use crate::types::{BrokerId, Offset, TopicPartition};
+
+/// One partition's replica on this broker.
+#[derive(Debug)]
+pub struct Partition {
+    name: TopicPartition,
+    local: BrokerId,
+    clock: Arc<dyn Clock>,
+    /// The log's settings, readable without the lock.
+    config: ArcSwap<LogConfig>,
+    state: Mutex<PartitionState>,
+    traffic: TrafficCounter,
+    this: Weak<Self>,
+    /// Held while a segment is checked, and taken before `state`.
+    checking: Mutex<()>,
+}
+
+/// The values of a partition's metrics.
+#[derive(Clone, Debug)]
+pub struct PartitionFigures {
+    /// Topic and index.
+    pub name: TopicPartition,
+    /// Its offsets.
+    pub offsets: LogOffsetSnapshot,
+    /// Size of its log in bytes.
+    pub size: u64,
+    /// Number of segments of its log.
+    pub segments: usize,
+    /// False if its log directory has failed.
+    pub is_online: bool,
+    /// True if its log has damage that is not repaired.
+    pub is_damaged: bool,
+    /// True if this broker leads it.
+    pub is_leader: bool,
+    /// The end of what consumers can read. `None` on a follower, and on a new leader whose high
+    /// watermark may still be below that of its predecessor.
+    pub committed_end: Option<Offset>,
+    /// Number of assigned replicas; 0 if this broker does not lead.
+    pub replicas: usize,
+    /// Number of replicas in sync; 0 if this broker does not lead.
+    pub in_sync: usize,
+    /// Number of replicas in sync that acks=all requires; 0 if this broker does not lead.
+    pub min_in_sync: usize,
+    /// Its traffic since the start.
+    pub traffic: Traffic,
+}
+
+/// Why an operation on a partition fails.
+#[derive(Debug, thiserror::Error)]
+pub enum PartitionError {
+    /// This broker does not lead the partition, or has no replica that can serve the request.
+    #[error("this broker is not the leader of the partition")]
+    NotLeaderOrFollower,
+    /// The partition was deleted during the request.
+    #[error("the partition was deleted")]
+    Gone,
+    /// The client's leader epoch is older than the leader's.
+    #[error("the request's leader epoch is older than the leader's")]
+    FencedLeaderEpoch,
+    /// The client's leader epoch is newer than this broker knows.
+    #[error("the request's leader epoch is newer than this broker knows")]
+    UnknownLeaderEpoch,
+    /// Outside of the log, or negative.
+    #[error("offset is out of range")]
+    OffsetOutOfRange,
+    /// Fewer replicas in sync than `min.insync.replicas`.
+    #[error("{in_sync} replicas are in sync, but {min_in_sync} are required")]
+    NotEnoughReplicas {
+        /// Replicas in sync now.
+        in_sync: usize,
+        /// Replicas that acks=all requires.
+        min_in_sync: usize,
+    },
+    /// Records of a compacted topic cannot be deleted by offset.
+    #[error("records of a topic without delete policy cannot be deleted")]
+    PolicyViolation,
+    /// The records are damaged here, and another replica may have them.
+    #[error(transparent)]
+    UnderRepair(LogError),
+    /// The batch is invalid.
+    #[error(transparent)]
+    Append(#[from] AppendError),
+    /// The log cannot be read or written.
+    #[error(transparent)]
+    Log(#[from] LogError),
+}
+
+impl PartitionError {
+    /// As [`LogError::is_temporary`].
+    pub fn is_temporary(&self) -> bool {
+        match self {
+            Self::Append(AppendError::Log(error)) | Self::Log(error) => error.is_temporary(),
+            Self::UnderRepair(_) => true,
+            _ => false,
+        }
+    }
+}
+
+impl From<ReadError> for PartitionError {
+    fn from(error: ReadError) -> Self {
+        match error {
+            ReadError::OffsetOutOfRange { .. } => Self::OffsetOutOfRange,
+            ReadError::Log(error) if error.is_under_repair() => Self::UnderRepair(error),
+            ReadError::Log(error) => Self::Log(error),
+        }
+    }
+}
+
+impl Partition {
+    /// A replica that is neither leader nor follower yet.
+    pub fn new(
+        name: TopicPartition,
+        local: BrokerId,
+        clock: Arc<dyn Clock>,
+        log: Log,
+    ) -> Arc<Self> {
+        let config = ArcSwap::new(Arc::clone(log.config()));
+        let state = Mutex::new(PartitionState::new(log));
+        let traffic = TrafficCounter::default();
+        let checking = Mutex::default();
+        Arc::new_cyclic(|this| Self {
+            name,
+            local,
+            clock,
+            config,
+            state,
+            traffic,
+            this: this.clone(),
+            checking,
+        })
+    }
+
+    /// Topic and index.
+    pub fn name(&self) -> &TopicPartition {
+        &self.name
+    }
+
+    /// Counts bytes that were sent to a consumer.
+    pub fn sent(&self, bytes: usize) {
+        self.traffic.sent(bytes as u64);
+    }
+
+    /// Counts fetches that have included this partition.
+    pub fn fetched(&self, fetches: u64) {
+        self.traffic.fetched(fetches);
+    }
+
+    /// The current values of its metrics.
+    pub fn figures(&self) -> PartitionFigures {
+        let state = self.state.lock();
+        let leader = state.leader().ok();
+        let of_leader = |count: fn(&Replicas) -> usize| leader.map_or(0, count);
+        let min_in_sync = min_in_sync(&state.log);
+        PartitionFigures {
+            name: self.name.clone(),
+            offsets: state.offsets(),
+            size: state.log.size(),
+            segments: state.log.segments().count(),
+            is_online: state.log.check_online().is_ok(),
+            is_damaged: state.log.marks().is_damaged(),
+            is_leader: leader.is_some(),
+            committed_end: leader
+                .filter(|replicas| replicas.epoch_start() <= state.high_watermark)
+                .map(|_| state.high_watermark),
+            replicas: of_leader(Replicas::assigned),
+            in_sync: of_leader(Replicas::in_sync),
+            min_in_sync: leader.map_or(0, |all| all.effective_min_in_sync(min_in_sync)),
+            traffic: self.traffic.now(),
+        }
+    }
+
+    /// Changes the settings of its log.
+    pub fn set_config(&self, config: Arc<LogConfig>) {
+        self.config.store(Arc::clone(&config));
+        let mut state = self.state.lock();
+        state.log.set_config(config);
+        // A lower `min.insync.replicas` can commit records.
+        let stable = state.last_stable();
+        state.advance(None, stable, self.clock.monotonic());
+    }
+}
+
+impl LogHolder for Partition {
+    fn with_log(&self, act: &mut dyn FnMut(&mut Log)) {
+        let mut state = self.state.lock();
+        let before = state.log.log_start_offset();
+        let follows = matches!(state.role, Role::Follower);
+        state.log.set_following(follows);
+        act(&mut state.log);
+        if state.log.log_start_offset() != before {
+            state.log_start_moved();
+        }
+    }
+}

@@ -1,0 +1,333 @@
+//! A log: record batches in the order of their offsets, stored in segments.
+//!
+//! It stores batches unchanged and returns them as ranges of files. It knows producers (for
+//! duplicates and open transactions) and leader epochs (for truncation), because both can be
+//! rebuilt from the batches. It knows neither topics nor leaders nor what is committed; its owner
+//! does.
+//!
+//! Writes need `&mut self` and reads `&self`; the owner puts the log behind a lock. Nothing waits
+//! for anything but the disk.
+//!
+//! Invariants: log start <= log end; closed segments change only by truncation, and compaction
+//! replaces whole segments; a batch is in indexes, epochs and producer state only after it was
+//! written to the file.
+
+mod abort_check;
+mod append;
+mod batch_list;
+pub mod check;
+pub mod checkpoint_text;
+pub mod compaction;
+mod config;
+pub mod damage;
+mod entry_file;
+pub mod epochs;
+mod error;
+mod expiry;
+pub mod file_names;
+pub mod files;
+pub mod flush;
+#[cfg(test)]
+mod fuzz;
+mod gaps;
+mod loading;
+mod marks;
+pub mod offline;
+pub mod offset_index;
+pub mod pending_jobs;
+mod producer_entry;
+mod producer_files;
+pub mod producers;
+mod read;
+mod recovery;
+pub mod repair;
+pub mod retention;
+mod scan;
+pub mod segment;
+mod side_files;
+pub mod snapshot;
+#[cfg(test)]
+pub(crate) mod tests;
+pub mod time_index;
+mod time_search;
+mod truncation;
+pub mod txn_index;
+pub mod walk;
+
+use std::collections::BTreeMap;
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+
+pub use self::append::{AppendError, AppendInfo};
+pub use self::batch_list::ListedBatch;
+pub use self::config::{CleanupPolicy, LogConfig};
+use self::epochs::Epochs;
+pub use self::error::{DirectoryHealth, LogError, ReadError};
+use self::files::{Folder, OpenFiles};
+pub use self::marks::LogMarks;
+use self::producer_files::ProducerFiles;
+use self::producers::ProducerError;
+pub use self::producers::{ProducerContext, Producers, VerificationGuard};
+pub use self::read::{FileSlice, LogSlice};
+pub use self::recovery::RecoveryReport;
+use self::segment::{IndexRules, Segment};
+use self::side_files::{EpochFile, TopicIdFile};
+pub use self::side_files::{copy_side_files, stored_epochs_start};
+pub use self::time_search::{OffsetFor, OffsetSpec, TimeSearch, TimestampAndOffset};
+use self::truncation::DeletedSegment;
+pub use self::txn_index::AbortedTransaction;
+use crate::sys::clock::Clock;
+use crate::types::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Timestamp, TopicId};
+
+/// The type of a log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LogKind {
+    /// The log of a partition, with producers, retention and clean shutdown.
+    Partition,
+    /// The metadata log: without producers and retention. It is checked completely at every start.
+    /// Its snapshots are not managed here.
+    Metadata,
+}
+
+/// What is needed to open a log.
+#[derive(Clone, Debug)]
+pub struct LogOptions {
+    /// Settings.
+    pub config: Arc<LogConfig>,
+    /// The type of the log.
+    pub kind: LogKind,
+    /// The topic that it must belong to. Written to `partition.metadata` if that does not exist.
+    pub topic_id: Option<TopicId>,
+    /// It was closed cleanly, so nothing must be checked.
+    pub clean: bool,
+    /// Up to where the log was synced, according to the checkpoint. `None` if the checkpoint does
+    /// not name the log: then all segments are checked, and none is deleted because an earlier
+    /// one is damaged.
+    pub recovery_point: Option<Offset>,
+    /// The log start offset in the checkpoint.
+    pub log_start: Offset,
+    /// The high watermark in the checkpoint.
+    pub high_watermark: Offset,
+    /// Up to where the log is compacted, according to the checkpoint.
+    pub cleaned_to: Option<Offset>,
+    /// `producer.id.expiration.ms`
+    pub producer_expiration_ms: i64,
+    /// The disk and its open files.
+    pub files: Arc<OpenFiles>,
+    /// The clock, for the age of segments and delayed deletion.
+    pub clock: Arc<dyn Clock>,
+    /// The state of the log directory.
+    pub health: Arc<DirectoryHealth>,
+    /// Notified when the recovery point decreases, before the next append. A recovery point that is
+    /// too high would make recovery miss a torn segment, and a log start after the end of the log
+    /// would make it delete all records.
+    pub rewound: Option<Arc<dyn Rewound>>,
+}
+
+/// Updates the checkpoints.
+pub trait Rewound: Send + Sync + std::fmt::Debug {
+    /// The recovery point of a log has decreased, and possibly its start offset. When this returns,
+    /// the checkpoints must contain both.
+    fn recovery_point_rewound(&self) -> io::Result<()>;
+
+    /// A log gets its second segment. When this returns, the checkpoint must have a recovery point
+    /// for it: without one, recovery accepts the hole that a power failure leaves between segments.
+    fn ensure_recovery_point(&self) -> io::Result<()>;
+}
+
+/// A log; see the module.
+#[derive(Debug)]
+pub struct Log {
+    folder: Arc<Folder>,
+    config: Arc<LogConfig>,
+    kind: LogKind,
+    clock: Arc<dyn Clock>,
+    health: Arc<DirectoryHealth>,
+    rewound: Option<Arc<dyn Rewound>>,
+    topic_id: Option<TopicId>,
+    topic_id_file: TopicIdFile,
+    /// In boxes, because an empty map of segments would still use memory for a dozen, and most logs
+    /// have none.
+    closed: BTreeMap<Offset, Box<Segment>>,
+    active: Segment,
+    log_start: Offset,
+    log_end: Offset,
+    recovery_point: Offset,
+    last_flush: Timestamp,
+    /// How much earlier than `segment.ms` the next segment rolls.
+    roll_jitter: i64,
+    epochs: EpochFile,
+    producers: ProducerFiles,
+    deleted: Vec<DeletedSegment>,
+    /// Counts changes that invalidate syncs and searches in progress.
+    rewinds: u64,
+    marks: Arc<LogMarks>,
+    /// The directory was created for this log, and its name is not synced yet.
+    dir_is_new: bool,
+    /// Changes of names in the directory that are durable.
+    names_synced: u64,
+    /// All files are as a clean shutdown requires.
+    settled: bool,
+    retired: bool,
+    incomplete: Option<Box<repair::RepairMarker>>,
+    gaps: gaps::KnownGaps,
+    /// An epoch that only the header of the last batch has, which no checksum covers; else -1.
+    unconfirmed_epoch: LeaderEpoch,
+    /// `None` unless its replica follows.
+    following: Option<expiry::LastSeen>,
+}
+
+impl Log {
+    /// First offset that may be read.
+    pub fn log_start_offset(&self) -> Offset {
+        self.log_start
+    }
+
+    /// Offset of the next record.
+    pub fn log_end_offset(&self) -> Offset {
+        self.log_end
+    }
+
+    /// All records before this offset are synced.
+    pub fn recovery_point(&self) -> Offset {
+        self.recovery_point
+    }
+
+    /// The start offsets of leader epochs.
+    pub fn epochs(&self) -> &Epochs {
+        self.epochs.get()
+    }
+
+    /// The newest epoch by which this log may win a comparison with others.
+    pub fn confirmed_epoch(&self) -> LeaderEpoch {
+        let mut epochs = self.epochs().entries().iter().rev().map(|entry| entry.epoch);
+        epochs.find(|epoch| *epoch != self.unconfirmed_epoch).unwrap_or(LeaderEpoch::NONE)
+    }
+
+    /// The newest epoch with records here that is not above `epoch`, and its end; `None` if unknown
+    /// (KIP-101, KIP-279).
+    pub fn end_offset_for_epoch(&self, epoch: LeaderEpoch) -> Option<(LeaderEpoch, Offset)> {
+        self.epochs().end_offset_for(epoch, self.log_end)
+    }
+
+    /// Adds the start of `epoch`. It is written before the first record of the epoch and not now,
+    /// because a restart adds an epoch to every log.
+    pub fn assign_epoch(&mut self, epoch: LeaderEpoch, start: Offset) -> Result<(), LogError> {
+        self.check_online()?;
+        self.epochs.note(epoch, start);
+        Ok(())
+    }
+
+    /// Producer state: last sequence numbers and open transactions.
+    pub fn producers(&self) -> &Producers {
+        self.producers.get()
+    }
+
+    /// Begins to verify a producer's transaction; returns the guard for its first batch. See
+    /// [`Producers::begin_verification`].
+    pub fn begin_verification(
+        &mut self,
+        producer: (ProducerId, ProducerEpoch),
+        sequence: i32,
+        supports_epoch_bump: bool,
+    ) -> Result<VerificationGuard, ProducerError> {
+        let now = self.clock.wall();
+        let producers = self.producers.get_mut();
+        producers.begin_verification(producer.0, producer.1, sequence, supports_epoch_bump, now)
+    }
+
+    /// Removes producers without batches for `expiration_ms`, the current
+    /// `producer.id.expiration.ms`.
+    pub fn remove_expired_producers(&mut self, expiration_ms: i64) {
+        self.producers.remove_expired(self.expiry_time(), expiration_ms);
+    }
+
+    /// Applies a new high watermark: transactions that ended before it no longer hold back the last
+    /// stable offset.
+    pub fn high_watermark_advanced(&mut self, high_watermark: Offset) {
+        self.producers.get_mut().on_high_watermark(high_watermark);
+        self.marks.set_high_watermark(high_watermark);
+    }
+
+    /// The current settings.
+    pub fn config(&self) -> &Arc<LogConfig> {
+        &self.config
+    }
+
+    /// Changes the settings.
+    pub fn set_config(&mut self, config: Arc<LogConfig>) {
+        self.marks.set_flush_ms(config.flush_ms);
+        self.marks.set_compacted(config.cleanup_policy.compact);
+        self.config = config;
+    }
+
+    /// The id of its topic.
+    pub fn topic_id(&self) -> Option<TopicId> {
+        self.topic_id
+    }
+
+    /// Its directory.
+    pub fn dir(&self) -> &Path {
+        &self.folder.path
+    }
+
+    /// The state of its log directory.
+    pub fn health(&self) -> &Arc<DirectoryHealth> {
+        &self.health
+    }
+
+    /// Its offsets and sizes, readable without the lock.
+    pub fn marks(&self) -> &Arc<LogMarks> {
+        &self.marks
+    }
+
+    /// Size of all segments.
+    pub fn size(&self) -> u64 {
+        self.segments().map(Segment::size).sum()
+    }
+
+    /// All segments in order. The last one is active.
+    pub fn segments(&self) -> impl Iterator<Item = &Segment> {
+        self.closed.values().map(|segment| &**segment).chain([&self.active])
+    }
+
+    /// Ends the use of the log, because its directory will be renamed or removed. All operations
+    /// fail from now on, and no file is opened again.
+    pub fn retire(&mut self) {
+        self.retired = true;
+    }
+
+    fn first_base(&self) -> Offset {
+        self.closed.keys().next().copied().unwrap_or_else(|| self.active.base())
+    }
+
+    fn index_rules(&self) -> IndexRules {
+        IndexRules {
+            interval_bytes: self.config.index_interval_bytes,
+            max_bytes: self.config.segment_index_bytes,
+        }
+    }
+
+    pub fn check_online(&self) -> Result<(), LogError> {
+        if self.retired || !self.health.is_online() {
+            return Err(LogError::Offline { path: self.folder.path.clone() });
+        }
+        Ok(())
+    }
+
+    fn explain(&self, error: io::Error) -> LogError {
+        self.health.explain(&self.folder.path, error)
+    }
+
+    fn publish_marks(&self) {
+        let marks = &*self.marks;
+        marks.set_flush_ms(self.config.flush_ms);
+        marks.set_compacted(self.config.cleanup_policy.compact);
+        marks.set_recovery_point(self.recovery_point);
+        marks.set_extent(self.log_start, self.log_end);
+        marks.set_segments(self.first_base(), self.active.base(), self.size());
+        marks.set_removals(!self.deleted.is_empty());
+        marks.set_new(self.topic_id_file == TopicIdFile::Noted);
+    }
+}

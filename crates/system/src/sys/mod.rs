@@ -1,0 +1,21 @@
+//! The interfaces to the operating system: clock, randomness, disk, page cache, tasks, limits,
+//! signals.
+//!
+//! All other modules use these, so that a test can replace the clock, random numbers and the disk.
+
+pub mod clock;
+pub mod descriptors;
+pub mod disk;
+pub mod hash;
+#[cfg(any(test, feature = "testing"))]
+pub mod memory_disk;
+pub mod os;
+pub mod page_cache;
+pub mod process;
+pub mod random;
+pub mod real_disk;
+mod recent_pages;
+pub mod signals;
+pub mod tasks;
+pub mod thread;
+pub mod watch;

@@ -1,0 +1,117 @@
+//! The form for Linux. The parent module documents the functions.
+
+use std::fs::File;
+use std::io::{self, IoSlice, IoSliceMut};
+use std::os::fd::BorrowedFd;
+
+use memmap2::{Advice, MmapMut};
+use rustix::fs::{OFlags, fcntl_getfl, fcntl_setfl};
+use rustix::io::{Errno, ReadWriteFlags, pread, preadv2, retry_on_intr};
+use rustix::net::{SendAncillaryBuffer, SendFlags, sendmsg};
+use rustix::process::Signal;
+
+/// Kafka's processes have a niceness of 0; background threads have a lower priority.
+const BACKGROUND_NICENESS: i32 = 10;
+
+pub fn prepare_socket(_: BorrowedFd<'_>) -> io::Result<()> {
+    Ok(())
+}
+
+#[inline]
+pub fn send(socket: BorrowedFd<'_>, slices: &[IoSlice<'_>], more: bool) -> io::Result<usize> {
+    let flags = if more { SendFlags::NOSIGNAL | SendFlags::MORE } else { SendFlags::NOSIGNAL };
+    Ok(sendmsg(socket, slices, &mut SendAncillaryBuffer::default(), flags)?)
+}
+
+pub fn set_cork(socket: BorrowedFd<'_>, is_corked: bool) -> io::Result<()> {
+    Ok(rustix::net::sockopt::set_tcp_cork(socket, is_corked)?)
+}
+
+pub fn can_send_file() -> bool {
+    true
+}
+
+pub fn send_file(
+    socket: BorrowedFd<'_>,
+    file: BorrowedFd<'_>,
+    mut position: u64,
+    len: usize,
+) -> io::Result<usize> {
+    Ok(rustix::fs::sendfile(socket, file, Some(&mut position), len)?)
+}
+
+/// The kernel clamps the size.
+pub fn set_buffer_size(
+    bytes: usize,
+    mut set: impl FnMut(usize) -> io::Result<()>,
+) -> io::Result<()> {
+    set(bytes)
+}
+
+pub fn refuses_overlapping_binds() -> bool {
+    true
+}
+
+#[inline]
+pub fn read_cached(file: &File, into: &mut [u8], position: u64) -> io::Result<usize> {
+    match preadv2(file, &mut [IoSliceMut::new(into)], position, ReadWriteFlags::NOWAIT) {
+        // As on overlayfs and tmpfs, and under emulators.
+        Err(Errno::OPNOTSUPP | Errno::NOSYS) => Err(io::ErrorKind::Unsupported.into()),
+        read => Ok(read?),
+    }
+}
+
+/// `O_DIRECT` needs a buffer, a position and a length that are multiples of the disk's blocks.
+pub fn read_direct(file: BorrowedFd<'_>, into: &mut [u8], position: u64) -> io::Result<usize> {
+    const BLOCK: usize = 4096;
+    let before = (position % BLOCK as u64) as usize;
+    let mut blocks = MmapMut::map_anon((before + into.len()).next_multiple_of(BLOCK).max(BLOCK))?;
+    let flags = fcntl_getfl(file)?;
+    let read = fcntl_setfl(file, flags | OFlags::DIRECT)
+        .and_then(|()| retry_on_intr(|| pread(file, &mut *blocks, position - before as u64)));
+    fcntl_setfl(file, flags)?;
+    let read = match read {
+        Err(Errno::INVAL) => return Err(io::ErrorKind::Unsupported.into()),
+        read => read?.saturating_sub(before).min(into.len()),
+    };
+    into[..read].copy_from_slice(&blocks[before..before + read]);
+    Ok(read)
+}
+
+pub fn can_sync_file_system() -> bool {
+    true
+}
+
+/// Since Linux 5.8, this fails if there was a write error since the file was opened, even if it was
+/// reported elsewhere.
+pub fn sync_file_system(file: &File) -> io::Result<()> {
+    Ok(rustix::fs::syncfs(file)?)
+}
+
+pub fn avoid_huge_pages(map: &MmapMut) {
+    // Fails, without consequences, if the kernel has none.
+    let _ = map.advise(Advice::NoHugePage);
+}
+
+/// Contrary to POSIX, Linux has a niceness for each thread.
+pub fn lower_thread_priority() {
+    let _ = rustix::process::setpriority_process(None, BACKGROUND_NICENESS);
+}
+
+/// Reads the mask of ignored signals from `/proc`, because `sigaction` needs unsafe code.
+pub fn ignores_hangup() -> bool {
+    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
+    let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
+    let mask = mask.and_then(|mask| u128::from_str_radix(mask.trim(), 16).ok());
+    mask.is_some_and(|mask| mask & (1 << (Signal::HUP.as_raw() - 1)) != 0)
+}
+
+/// The hard limit is the real one.
+pub fn max_descriptors() -> u64 {
+    u64::MAX
+}
+
+#[cfg(any(test, feature = "testing"))]
+pub fn evict(file: &File) {
+    rustix::fs::fadvise(file, 0, None, rustix::fs::Advice::DontNeed).unwrap();
+}

@@ -1,0 +1,99 @@
+//! System calls that differ between systems: `linux.rs` has Linux's, `portable.rs` what every Unix
+//! has. The portable form may be slower, but gives the same guarantees.
+//!
+//! On Linux, a build with debug assertions uses the portable form if `OTTLA_PORTABLE=1` is in its
+//! environment, so that one build tests both. Other builds choose at compile time.
+//!
+//! Libraries cover these differences of macOS: `File::sync_all` and `sync_data` use `F_FULLFSYNC`,
+//! rustix limits vectored writes to `IOV_MAX`, and mio sets the flags of accepted sockets.
+
+#[cfg(target_os = "linux")]
+mod linux;
+mod portable;
+#[cfg(test)]
+mod tests;
+
+use std::fs::File;
+use std::io::{self, IoSlice};
+use std::os::fd::BorrowedFd;
+
+use memmap2::MmapMut;
+
+#[cfg(target_os = "linux")]
+#[inline]
+fn is_portable() -> bool {
+    use std::sync::LazyLock;
+    static SELECTED: LazyLock<bool> =
+        LazyLock::new(|| std::env::var_os("OTTLA_PORTABLE").is_some_and(|value| value == "1"));
+    cfg!(debug_assertions) && *SELECTED
+}
+
+/// Defines functions that call their namesakes in the form that is in use.
+macro_rules! per_system {
+    ($($(#[$meta:meta])* fn $name:ident($($arg:ident: $type:ty),*) $(-> $output:ty)?;)*) => {$(
+        $(#[$meta])*
+        #[inline]
+        pub fn $name($($arg: $type),*) $(-> $output)? {
+            #[cfg(target_os = "linux")]
+            if !is_portable() {
+                return linux::$name($($arg),*);
+            }
+            portable::$name($($arg),*)
+        }
+    )*};
+}
+
+per_system! {
+    /// Prepares an accepted socket for [`send`].
+    fn prepare_socket(socket: BorrowedFd<'_>) -> io::Result<()>;
+
+    /// Writes to a socket without raising SIGPIPE, which a program that embeds the broker may not
+    /// ignore. `more` is a hint that further bytes follow at once and can share a packet.
+    fn send(socket: BorrowedFd<'_>, slices: &[IoSlice<'_>], more: bool) -> io::Result<usize>;
+
+    /// While a socket is corked, it sends only full packets. Uncorking sends the rest.
+    fn set_cork(socket: BorrowedFd<'_>, is_corked: bool) -> io::Result<()>;
+
+    /// False if [`send_file`] is `Unsupported`.
+    fn can_send_file() -> bool;
+
+    /// Sends up to `len` bytes from the page cache without copying them.
+    fn send_file(socket: BorrowedFd<'_>, file: BorrowedFd<'_>, position: u64, len: usize)
+        -> io::Result<usize>;
+
+    /// Calls `set` so that a socket's buffer gets `bytes`, or less if the system's limit is lower.
+    fn set_buffer_size(bytes: usize, set: impl FnMut(usize) -> io::Result<()>) -> io::Result<()>;
+
+    /// True if `0.0.0.0` cannot be bound while a dual-stack socket listens on the same port.
+    fn refuses_overlapping_binds() -> bool;
+
+    /// One read from the page cache: `WouldBlock` if it would wait for the disk, `Unsupported` if
+    /// the system or the file system cannot tell.
+    fn read_cached(file: &File, into: &mut [u8], position: u64) -> io::Result<usize>;
+
+    /// Reads up to the end of the file without the page cache; `Unsupported` if the system or the
+    /// file system cannot.
+    fn read_direct(file: BorrowedFd<'_>, into: &mut [u8], position: u64) -> io::Result<usize>;
+
+    /// False if [`sync_file_system`] is `Unsupported`.
+    fn can_sync_file_system() -> bool;
+
+    /// Makes everything durable on the file system that contains `file`.
+    fn sync_file_system(file: &File) -> io::Result<()>;
+
+    /// Keeps the first byte that is written to a map from allocating megabytes.
+    fn avoid_huge_pages(map: &MmapMut);
+
+    /// Lowers the priority of the calling thread if that is possible, and never that of another.
+    fn lower_thread_priority();
+
+    /// True if this process ignores SIGHUP, as under `nohup`.
+    fn ignores_hangup() -> bool;
+
+    /// The most descriptors that a process can count on, even if its hard limit is higher.
+    fn max_descriptors() -> u64;
+
+    /// Asks the system to drop the clean pages of a file from the page cache.
+    #[cfg(any(test, feature = "testing"))]
+    fn evict(file: &File);
+}
