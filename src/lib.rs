@@ -28,11 +28,11 @@ pub use config::Config;
 pub use node::{Broker, StartError};
 
 mod broker;
-mod client;
 mod handlers;
 mod http;
 mod metrics;
 
+use ottla_client as client;
 use ottla_coordinator as coordinator;
 use ottla_metadata::{cluster, controller, raft};
 use ottla_network as network;
@@ -41,10 +41,12 @@ use ottla_protocol as protocol;
 use ottla_records as records;
 use ottla_security as security;
 use ottla_storage::{log, log_manager};
-use ottla_system::{properties, sys};
+use ottla_system::sys;
 use ottla_types as types;
 
 #[cfg(test)]
 mod simulation;
 #[cfg(test)]
 mod testing;
+#[cfg(test)]
+mod tests;

@@ -17,7 +17,6 @@ use clap::Args;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
-use super::tools::client_security;
 use super::{CommandError, Settings};
 use crate::config::listeners::{Endpoint, SecurityProtocol, parse_address};
 use crate::config::{Config, keys};
@@ -29,6 +28,7 @@ use crate::node::transports::{own_security, security_for_brokers};
 use crate::protocol::messages::metadata_request::MetadataRequest;
 use crate::protocol::messages::metadata_response::MetadataResponse;
 use crate::sys::clock::{SystemClock, within};
+use ottla_tools::client_security;
 
 /// The client id, for the broker's log.
 const CLIENT_ID: &str = "ottla-healthcheck";

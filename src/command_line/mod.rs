@@ -8,7 +8,6 @@ mod faults;
 mod guidance;
 mod healthcheck;
 mod print;
-mod tools;
 
 use std::ffi::OsString;
 use std::io::{self, Write};
@@ -17,8 +16,8 @@ use std::path::{Path, PathBuf};
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{Args, Parser, Subcommand};
 
-#[cfg(test)]
-pub(crate) use self::tools::format_storage;
+use ottla_tools as tools;
+
 use crate::config::{Config, Sources};
 
 /// A broker that speaks the Kafka protocol.

@@ -20,10 +20,10 @@ use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{Layer, fmt, registry};
 
-pub use self::line::Date;
 use self::line::{JsonLine, KafkaLine};
 use self::loggers::{LevelFilter, loggers};
 use self::output::Output;
+pub use crate::types::Date;
 
 /// The log of this process. Dropping it writes the lines that are still in memory.
 #[derive(Debug)]

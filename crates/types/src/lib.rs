@@ -3,6 +3,8 @@
 //! Each kind of number has a type of its own, with Kafka's name, so that an offset cannot be used
 //! in place of an epoch.
 
+mod date;
+
 use std::fmt;
 use std::ops::{Add, AddAssign, Sub};
 use std::sync::Arc;
@@ -10,6 +12,8 @@ use std::sync::Arc;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use uuid::Uuid;
+
+pub use self::date::Date;
 
 macro_rules! number {
     ($(#[$doc:meta])* $name:ident($inner:ty)) => {

@@ -17,9 +17,9 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
-use crate::command_line::tools::client_security;
 use crate::security::tls::{self, ClientTls};
 use crate::sys::clock::within;
+use ottla_tools::client_security;
 
 const DEFAULT_URL: &str = "http://localhost:9404";
 const URL_VARIABLE: &str = "OTTLA_FAULTS_URL";

@@ -2,9 +2,9 @@
 
 use serde_json::Value;
 
-use crate::command_line::tools::table::{Column, lines};
 use crate::logging::Date;
 use crate::types::Timestamp;
+use ottla_tools::table::{Column, lines};
 
 /// The fields of a rule that have no column of their own.
 const CONDITIONS: [&str; 10] = [

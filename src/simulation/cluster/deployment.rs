@@ -7,10 +7,10 @@ use std::time::Duration;
 use super::host::{NODES, Planted, QUANTUM, directory};
 use super::settings::{self, Settings};
 use crate::config::{Config, Sources};
-use crate::properties;
 use crate::sys::random::Random;
 use crate::testing::fuzz::pick;
 use crate::types::uuid_text;
+use ottla_system::properties;
 
 pub const CLUSTER_ID: &str = "cluster";
 

@@ -20,7 +20,6 @@ use super::network::{
 };
 use crate::broker::BrokerParts;
 use crate::cluster::ClusterImage;
-use crate::command_line::format_storage;
 use crate::config::Config;
 use crate::network::{Admissions, ConnectionInfo, ConnectionLimits};
 use crate::node::core::{Core, Membership};
@@ -33,6 +32,7 @@ use crate::sys::clock::{Clock as _, TimerClock, sleep};
 use crate::sys::memory_disk::{Fault, MemoryDisk, Snapshot};
 use crate::sys::random::Random;
 use crate::types::{DirectoryId, Offset, Timestamp};
+use ottla_tools::format_storage;
 
 /// An error that the simulation must find.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

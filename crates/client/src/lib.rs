@@ -1,0 +1,469 @@
+//! A client for Kafka brokers, which the command line tools and the page of `http` use.
+//!
+//! [`Client`] is for administration: each call sends a request and waits for its response. It knows
+//! the brokers of a cluster, finds coordinators, and retries after temporary errors. [`Connection`]
+//! communicates with one broker, with the newest version of each API that both sides support.
+//!
+//! [`producer`], [`consumer`] and [`share_consumer`] move records. They have requests to several
+//! brokers in flight, so that no broker and no partition holds up the others.
+
+mod connection;
+pub mod consumer;
+mod error;
+pub mod fetch;
+pub mod groups;
+pub mod leaders;
+mod metadata;
+pub mod offsets;
+mod partitioner;
+pub mod producer;
+mod session;
+pub mod share_consumer;
+pub mod share_groups;
+mod socket;
+pub mod streams_groups;
+mod target;
+pub mod transactions;
+mod transport;
+
+use std::collections::BTreeMap;
+use std::os::unix::net::UnixStream;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+use std::{fmt, io};
+
+use ottla_network as network;
+use ottla_protocol as protocol;
+use ottla_records as records;
+use ottla_security as security;
+use ottla_system::sys;
+#[cfg(test)]
+use ottla_system::testing;
+use ottla_types as types;
+
+pub use self::connection::Connection;
+pub use self::error::{ClientError, check};
+pub use self::transport::Waker;
+use crate::network::client::Security;
+use crate::protocol::messages::describe_cluster_request::DescribeClusterRequest;
+use crate::protocol::messages::describe_cluster_response::{
+    DescribeClusterBroker, DescribeClusterResponse,
+};
+use crate::protocol::messages::find_coordinator_request::FindCoordinatorRequest;
+use crate::protocol::messages::find_coordinator_response::FindCoordinatorResponse;
+use crate::protocol::messages::list_groups_request::ListGroupsRequest;
+use crate::protocol::messages::list_groups_response::{ListGroupsResponse, ListedGroup};
+use crate::protocol::messages::metadata_request::{MetadataRequest, MetadataRequestTopic};
+use crate::protocol::messages::metadata_response::{
+    MetadataResponse, MetadataResponseBroker, MetadataResponseTopic,
+};
+use crate::protocol::{ErrorCode, Message, Str};
+use crate::sys::clock::Clock;
+use crate::types::uuid_text;
+
+/// Pause between retries; Kafka's `retry.backoff.ms`.
+const BACKOFF: Duration = Duration::from_millis(100);
+
+/// Kinds of nodes in DescribeCluster.
+const BROKERS: i8 = 1;
+const CONTROLLERS: i8 = 2;
+
+/// Kinds of keys in FindCoordinator.
+const GROUP: i8 = 0;
+const TRANSACTION: i8 = 1;
+
+/// Servers, credentials, client id and timeouts.
+#[derive(Clone, Debug)]
+pub struct ClientSettings {
+    /// Hosts and ports of some brokers.
+    pub bootstrap_servers: Vec<(String, u16)>,
+    /// The bootstrap servers are controllers, and so are all nodes that the client finds.
+    pub controllers: bool,
+    /// The client id in requests.
+    pub client_id: String,
+    /// Timeout of a response.
+    pub request_timeout: Duration,
+    /// Timeout of a call with all its retries.
+    pub api_timeout: Duration,
+    /// TLS and SASL.
+    pub security: Security,
+    /// The broker of this process, if the client runs in one.
+    pub local: Option<LocalBroker>,
+}
+
+/// A broker that is reached without the network and without [`ClientSettings::security`]. It gets
+/// all requests that any broker can serve.
+#[derive(Clone)]
+pub struct LocalBroker {
+    /// What stands for it among the bootstrap servers and in [`Client::set_address`].
+    pub address: Address,
+    /// Opens a connection.
+    pub connect: Arc<dyn Fn() -> io::Result<UnixStream> + Send + Sync>,
+}
+
+impl fmt::Debug for LocalBroker {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("LocalBroker").finish_non_exhaustive()
+    }
+}
+
+/// A broker's host and port.
+pub type Address = (String, u16);
+
+/// A client of one cluster.
+pub struct Client {
+    settings: ClientSettings,
+    clock: Arc<dyn Clock>,
+    brokers: BTreeMap<i32, Address>,
+    /// Addresses that replace those in the metadata.
+    own_addresses: BTreeMap<i32, Address>,
+    controller: i32,
+    connections: BTreeMap<i32, Connection>,
+    /// A connection to any bootstrap server.
+    first: Option<Connection>,
+    /// The index of the bootstrap server that is tried first.
+    first_server: usize,
+    /// Called with warnings, such as that a broker cannot be reached.
+    report: Box<dyn FnMut(&str)>,
+    /// Not 0 after a request to stop.
+    stop: Arc<AtomicUsize>,
+}
+
+impl Client {
+    /// A client that connects with its first call. `report` is called with a message if no broker
+    /// can be reached.
+    pub fn new(
+        settings: ClientSettings,
+        clock: Arc<dyn Clock>,
+        report: Box<dyn FnMut(&str)>,
+    ) -> Self {
+        Self {
+            settings,
+            clock,
+            brokers: BTreeMap::new(),
+            own_addresses: BTreeMap::new(),
+            controller: -1,
+            connections: BTreeMap::new(),
+            first: None,
+            first_server: 0,
+            report,
+            stop: Arc::default(),
+        }
+    }
+
+    /// A client of the broker at that address.
+    #[cfg(any(test, feature = "testing"))]
+    pub fn of(address: std::net::SocketAddr) -> Self {
+        let settings = ClientSettings {
+            bootstrap_servers: vec![(address.ip().to_string(), address.port())],
+            controllers: false,
+            client_id: "test".to_owned(),
+            request_timeout: Duration::from_secs(60),
+            api_timeout: Duration::from_secs(60),
+            security: Security::default(),
+            local: None,
+        };
+        Self::new(settings, sys::clock::SystemClock::shared(), Box::new(|_| {}))
+    }
+
+    /// Another client of the same cluster, with connections of its own and without warnings.
+    pub fn fork(&self) -> Self {
+        let client = Self::new(self.settings.clone(), Arc::clone(&self.clock), Box::new(|_| {}));
+        Self { own_addresses: self.own_addresses.clone(), stop: self.stop_flag(), ..client }
+    }
+
+    /// Any value but 0 in this flag, such as the number of a signal, ends retries and waits soon.
+    pub fn stop_flag(&self) -> Arc<AtomicUsize> {
+        Arc::clone(&self.stop)
+    }
+
+    /// True after a request to stop.
+    pub fn is_stopping(&self) -> bool {
+        self.stop.load(Ordering::Relaxed) != 0
+    }
+
+    fn report(&mut self, warning: &str) {
+        (self.report)(warning);
+    }
+
+    /// Connects to a broker at this address instead of the one that the cluster advertises.
+    pub fn set_address(&mut self, broker: i32, address: Address) {
+        self.own_addresses.insert(broker, address);
+    }
+
+    /// True if the client's nodes are controllers.
+    pub fn uses_controllers(&self) -> bool {
+        self.settings.controllers
+    }
+
+    /// The brokers by id, according to the last metadata.
+    pub fn brokers(&self) -> &BTreeMap<i32, Address> {
+        &self.brokers
+    }
+
+    /// Sends a request to any broker, or to the active controller: other controllers do not forward.
+    pub fn call<Q: Message, R: Message>(&mut self, request: &Q) -> Result<R, ClientError> {
+        match self.settings.controllers {
+            true => self.call_controller(request),
+            false => self.any()?.call(request),
+        }
+    }
+
+    /// Sends a request to the broker with that id.
+    pub fn call_broker<Q: Message, R: Message>(
+        &mut self,
+        broker: i32,
+        request: &Q,
+    ) -> Result<R, ClientError> {
+        self.broker(broker)?.call(request)
+    }
+
+    /// Sends a request to the controller, or to a broker that forwards it.
+    pub fn call_controller<Q: Message, R: Message>(
+        &mut self,
+        request: &Q,
+    ) -> Result<R, ClientError> {
+        if self.brokers.is_empty() {
+            self.find_nodes()?;
+        }
+        match self.brokers.contains_key(&self.controller) {
+            true => self.call_broker(self.controller, request),
+            false => self.any()?.call(request),
+        }
+    }
+
+    /// The connection to a bootstrap server.
+    pub fn any(&mut self) -> Result<&mut Connection, ClientError> {
+        let first = match self.first.take().filter(Connection::is_open) {
+            Some(first) => first,
+            None => self.connect_to_any()?,
+        };
+        Ok(self.first.insert(first))
+    }
+
+    fn connect_to_any(&mut self) -> Result<Connection, ClientError> {
+        let mut failure = ClientError::NoServers;
+        let servers = &self.settings.bootstrap_servers;
+        for (host, port) in servers.iter().cycle().skip(self.first_server).take(servers.len()) {
+            match Connection::open(host, *port, &self.settings) {
+                Ok(connection) => return Ok(connection),
+                Err(error @ ClientError::Authentication(_)) => return Err(error),
+                Err(error) => failure = error,
+            }
+        }
+        Err(failure)
+    }
+
+    /// A new connection to the broker with that id.
+    pub fn connect(&mut self, id: i32) -> Result<Connection, ClientError> {
+        if !self.brokers.contains_key(&id) {
+            self.find_nodes()?;
+        }
+        let address = self.own_addresses.get(&id).or_else(|| self.brokers.get(&id));
+        let (host, port) = address.ok_or(ErrorCode::BrokerNotAvailable)?;
+        Connection::open(host, *port, &self.settings)
+    }
+
+    /// The connection to the broker with that id.
+    pub fn broker(&mut self, id: i32) -> Result<&mut Connection, ClientError> {
+        let open = self.connections.remove(&id).filter(Connection::is_open);
+        let connection = match open {
+            Some(connection) => connection,
+            None => self.connect(id)?,
+        };
+        Ok(self.connections.entry(id).or_insert(connection))
+    }
+
+    /// Requests the brokers, or the controllers if the client is connected to them.
+    pub fn find_nodes(&mut self) -> Result<(), ClientError> {
+        match self.settings.controllers {
+            true => self.cluster(false).map(drop),
+            false => self.metadata(Some(&[])).map(drop),
+        }
+    }
+
+    /// Requests the cluster's id and its brokers, or its controllers if the client is connected to
+    /// them. Fenced brokers can be included.
+    pub fn cluster(
+        &mut self,
+        include_fenced_brokers: bool,
+    ) -> Result<DescribeClusterResponse, ClientError> {
+        let endpoint_type = if self.settings.controllers { CONTROLLERS } else { BROKERS };
+        let request =
+            DescribeClusterRequest { endpoint_type, include_fenced_brokers, ..Default::default() };
+        let cluster: DescribeClusterResponse = self.any()?.call(&request)?;
+        check(cluster.error_code, cluster.error_message.as_ref())?;
+        let nodes = cluster.brokers.iter().filter(|node| !node.is_fenced);
+        let address = |node: &DescribeClusterBroker| {
+            (node.broker_id, (node.host.to_string(), u16::try_from(node.port).unwrap_or(0)))
+        };
+        self.brokers = nodes.map(address).collect();
+        self.controller = cluster.controller_id;
+        Ok(cluster)
+    }
+
+    /// Requests brokers and topics: the given ones, or all with `None`. Does not create topics.
+    pub fn metadata(&mut self, topics: Option<&[&str]>) -> Result<MetadataResponse, ClientError> {
+        let metadata: MetadataResponse = self.call(&metadata_request(topics, false))?;
+        let address = |broker: &MetadataResponseBroker| {
+            (broker.node_id, (broker.host.to_string(), u16::try_from(broker.port).unwrap_or(0)))
+        };
+        self.brokers = metadata.brokers.iter().map(address).collect();
+        self.controller = metadata.controller_id;
+        Ok(metadata)
+    }
+
+    /// All topics by name.
+    pub fn topics(&mut self) -> Result<Vec<MetadataResponseTopic>, ClientError> {
+        let mut topics = self.retry(|client| client.metadata(None))?.topics;
+        topics.sort_by(|a, b| a.name.cmp(&b.name));
+        Ok(topics)
+    }
+
+    /// These topics.
+    ///
+    /// # Errors
+    /// The error of the first topic that has one, such as `UnknownTopicOrPartition`.
+    pub fn describe_topics(
+        &mut self,
+        names: &[&str],
+    ) -> Result<Vec<MetadataResponseTopic>, ClientError> {
+        let topics = self.retry(|client| client.metadata(Some(names)))?.topics;
+        topics.iter().try_for_each(|topic| check(topic.error_code, None))?;
+        Ok(topics)
+    }
+
+    /// The broker that coordinates a group.
+    pub fn coordinator(&mut self, group: &str) -> Result<i32, ClientError> {
+        self.find_coordinator(group, GROUP)
+    }
+
+    /// The broker that coordinates the transactions of a producer.
+    pub fn transaction_coordinator(&mut self, id: &str) -> Result<i32, ClientError> {
+        self.find_coordinator(id, TRANSACTION)
+    }
+
+    fn find_coordinator(&mut self, key: &str, key_type: i8) -> Result<i32, ClientError> {
+        let version = self.any()?.version::<FindCoordinatorRequest>()?;
+        let found = self.call(&coordinator_request(key, key_type, version))?;
+        found_coordinator(found).map(|(id, _)| id)
+    }
+
+    /// The groups of all brokers by name, optionally only those in certain states or of certain
+    /// types.
+    pub fn groups(
+        &mut self,
+        states: &[&str],
+        types: &[&str],
+    ) -> Result<Vec<ListedGroup>, ClientError> {
+        let request = ListGroupsRequest {
+            states_filter: states.iter().map(|state| (*state).into()).collect(),
+            types_filter: types.iter().map(|kind| (*kind).into()).collect(),
+            ..Default::default()
+        };
+        // If a broker ends, its groups move to others, so all are asked again.
+        let mut groups = self.retry(|client| {
+            client.metadata(Some(&[]))?;
+            let mut groups = Vec::new();
+            for broker in Vec::from_iter(client.brokers.keys().copied()) {
+                let answer: ListGroupsResponse = client.call_broker(broker, &request)?;
+                check(answer.error_code, None)?;
+                groups.extend(answer.groups);
+            }
+            Ok(groups)
+        })?;
+        groups.sort_by(|a, b| a.group_id.cmp(&b.group_id));
+        Ok(groups)
+    }
+
+    /// Repeats a call after temporary errors, as Kafka's clients do.
+    pub fn retry<T>(
+        &mut self,
+        mut call: impl FnMut(&mut Self) -> Result<T, ClientError>,
+    ) -> Result<T, ClientError> {
+        let deadline = self.clock.monotonic() + self.settings.api_timeout;
+        let mut reported = false;
+        loop {
+            let error = match call(self) {
+                Err(error) if error.may_pass() => error,
+                done => return done,
+            };
+            if self.is_stopping() {
+                return Err(ClientError::Stopped);
+            }
+            if self.clock.monotonic() + BACKOFF >= deadline {
+                return Err(match error {
+                    // It was reported.
+                    ClientError::Unreachable { .. } if reported => ClientError::NoBroker,
+                    error => ClientError::TimedOut(Box::new(error)),
+                });
+            }
+            if !reported && matches!(error, ClientError::Unreachable { .. }) {
+                reported = true;
+                self.report(&error.to_string());
+            }
+            self.pause(BACKOFF);
+            let may_have_moved = matches!(error, ClientError::Unreachable { .. })
+                || error.code() == Some(ErrorCode::NotController);
+            if self.settings.controllers {
+                // The controller that was asked may be cut off, and never learn of the new leader.
+                let servers = self.settings.bootstrap_servers.len().max(1);
+                (self.first, self.first_server) = (None, (self.first_server + 1) % servers);
+                self.brokers.clear();
+            } else if may_have_moved && !self.brokers.is_empty() {
+                // If this fails, too, the next call reports it.
+                let _ = self.find_nodes();
+            }
+        }
+    }
+
+    /// Sleeps for that time.
+    pub fn pause(&self, time: Duration) {
+        let end = self.clock.monotonic() + time;
+        while let Some(rest) =
+            end.checked_sub(self.clock.monotonic()).filter(|rest| !rest.is_zero())
+        {
+            std::thread::park_timeout(rest);
+        }
+    }
+
+    /// The clock.
+    pub fn clock(&self) -> &Arc<dyn Clock> {
+        &self.clock
+    }
+}
+
+/// A request for these topics, or for all.
+fn metadata_request(topics: Option<&[&str]>, creates_topics: bool) -> MetadataRequest {
+    let named =
+        |name: &&str| MetadataRequestTopic { name: Some((*name).into()), ..Default::default() };
+    MetadataRequest {
+        topics: topics.map(|topics| topics.iter().map(named).collect()),
+        allow_auto_topic_creation: creates_topics,
+        ..Default::default()
+    }
+}
+
+/// Members of consumer and share groups choose their own ids.
+fn new_member_id() -> String {
+    uuid_text(uuid::Uuid::new_v4())
+}
+
+fn coordinator_request(key: &str, key_type: i8, version: i16) -> FindCoordinatorRequest {
+    // Since version 4 the request can contain several groups.
+    let (key, coordinator_keys) = match version {
+        ..=3 => (key.into(), Vec::new()),
+        _ => (Str::default(), vec![key.into()]),
+    };
+    FindCoordinatorRequest { key, key_type, coordinator_keys, ..Default::default() }
+}
+
+fn found_coordinator(mut found: FindCoordinatorResponse) -> Result<(i32, Address), ClientError> {
+    let (code, message, id, host, port) = match found.coordinators.pop() {
+        Some(it) => (it.error_code, it.error_message, it.node_id, it.host, it.port),
+        None => (found.error_code, found.error_message, found.node_id, found.host, found.port),
+    };
+    check(code, message.as_ref())?;
+    Ok((id, (host.to_string(), u16::try_from(port).unwrap_or(0))))
+}

@@ -1,0 +1,438 @@
+//! Kafka's client settings, as the tools read them from files and options.
+//!
+//! Each key that is read has an effect. Those that are left over when the client is made get a
+//! warning, so none is ignored silently.
+
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::{self, Write as _};
+use std::str::FromStr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::client::consumer::{Assignor, FetchSettings, GroupProtocol, GroupSettings, Reset};
+use crate::client::producer::{MAX_IDEMPOTENT_IN_FLIGHT, Partitioner, ProducerSettings};
+use crate::client::share_consumer::ShareSettings;
+use crate::client::{Address, Client, ClientSettings};
+use crate::config::listeners::SecurityProtocol::{self, Plaintext, SaslPlaintext, SaslSsl, Ssl};
+use crate::config::listeners::parse_address;
+use crate::config::providers::resolve_properties;
+use crate::config::{Sources, java_options};
+use crate::dates::duration_millis;
+use crate::network::client::Security;
+use crate::sys::clock::SystemClock;
+use crate::types::JavaTrim as _;
+use crate::{Failure, Properties, Servers};
+use ottla_records::compression::{Codec, Compression};
+use ottla_security::sasl::ClientLogin;
+use ottla_security::tls::{ClientTls, java_option, java_warnings};
+
+/// The value of `--bootstrap-server` if `ottla TOOL` is called without it. An empty value does not
+/// stand for the default, because a script with an unset variable must not reach another cluster.
+pub const UNNAMED_SERVERS: &str = "(default)";
+const DEFAULT_SERVERS: &str = "localhost:9092";
+
+/// Settings of consumers that Kafka refuses in a share group, where the group's own settings apply.
+const NOT_FOR_SHARE_GROUPS: [&str; 10] = [
+    "auto.offset.reset",
+    "enable.auto.commit",
+    "group.instance.id",
+    "isolation.level",
+    "partition.assignment.strategy",
+    "interceptor.classes",
+    "session.timeout.ms",
+    "heartbeat.interval.ms",
+    "group.protocol",
+    "group.remote.assignor",
+];
+
+/// Settings, and which of them were read.
+pub struct ClientConfig {
+    /// With the values of config providers.
+    properties: BTreeMap<String, String>,
+    /// Why a config provider has failed.
+    unresolved: Option<String>,
+    read: RefCell<BTreeSet<String>>,
+    warnings: Vec<String>,
+}
+
+fn invalid(key: &str, value: &str, reason: &str) -> Failure {
+    Failure::Told(format!("Invalid value {value} for configuration {key}: {reason}"))
+}
+
+/// The name of a Java class without its package.
+pub fn simple_name(class: &str) -> &str {
+    class.rsplit('.').next().unwrap_or_default().java_trim()
+}
+
+impl ClientConfig {
+    pub fn new(properties: &Properties) -> Self {
+        let mut properties = properties.iter().cloned().collect();
+        let env = Sources::from_process(None, Vec::new()).env;
+        let unresolved = resolve_properties(&mut properties, &env).err().map(|it| it.to_string());
+        Self { properties, unresolved, read: RefCell::default(), warnings: Vec::new() }
+    }
+
+    fn text(&self, key: &str) -> Option<&str> {
+        self.read.borrow_mut().insert(key.to_owned());
+        self.properties.get(key).map(|value| value.java_trim())
+    }
+
+    fn number<N: FromStr + PartialOrd + std::fmt::Display>(
+        &self,
+        key: &'static str,
+        min: N,
+        default: N,
+    ) -> Result<N, Failure> {
+        let Some(text) = self.text(key) else { return Ok(default) };
+        let number = text.parse().ok().filter(|number| *number >= min);
+        number.ok_or_else(|| invalid(key, text, &format!("Not a number of at least {min}")))
+    }
+
+    fn millis(&self, key: &'static str, default: Duration) -> Result<Duration, Failure> {
+        let millis = self.number(key, 0, i64::try_from(default.as_millis()).unwrap_or(i64::MAX))?;
+        Ok(Duration::from_millis(millis.unsigned_abs()))
+    }
+
+    fn choice<T: Copy>(
+        &self,
+        key: &'static str,
+        choices: &[(&str, T)],
+    ) -> Result<Option<T>, Failure> {
+        let Some(text) = self.text(key) else { return Ok(None) };
+        let chosen = choices.iter().find(|(name, _)| name.eq_ignore_ascii_case(text));
+        chosen.map(|(_, value)| Some(*value)).ok_or_else(|| {
+            let names: Vec<_> = choices.iter().map(|(name, _)| *name).collect();
+            invalid(key, text, &format!("String must be one of: {}", names.join(", ")))
+        })
+    }
+
+    pub fn flag(&self, key: &'static str) -> Result<Option<bool>, Failure> {
+        self.choice(key, &[("true", true), ("false", false)])
+    }
+
+    /// The settings of a producer; `usual` has those that are not given.
+    pub fn producer(&mut self, usual: &ProducerSettings) -> Result<ProducerSettings, Failure> {
+        let acks = self.choice("acks", &[("all", -1), ("-1", -1), ("0", 0), ("1", 1)])?;
+        let max_block = self.millis("default.api.timeout.ms", usual.max_block)?;
+        let in_flight = "max.in.flight.requests.per.connection";
+        let mut settings = ProducerSettings {
+            acks: acks.unwrap_or(usual.acks),
+            is_idempotent: false,
+            transactional_id: None,
+            transaction_timeout: usual.transaction_timeout,
+            partitioner: self.partitioner()?,
+            compression: self.compression()?,
+            batch_size: self.number("batch.size", 0, usual.batch_size)?,
+            linger: self.millis("linger.ms", usual.linger)?,
+            buffer_memory: self.number("buffer.memory", 0, usual.buffer_memory)?,
+            max_request_size: self.number("max.request.size", 0, usual.max_request_size)?,
+            max_in_flight: self.number(in_flight, 1, usual.max_in_flight)?,
+            retries: self.number("retries", 0, usual.retries)?,
+            retry_backoff: self.millis("retry.backoff.ms", usual.retry_backoff)?,
+            request_timeout: self.millis("request.timeout.ms", usual.request_timeout)?,
+            delivery_timeout: self.millis("delivery.timeout.ms", usual.delivery_timeout)?,
+            max_block: self.millis("max.block.ms", max_block)?,
+            metadata_max_age: self.millis("metadata.max.age.ms", usual.metadata_max_age)?,
+        };
+        let wanted = self.flag("enable.idempotence")?;
+        if wanted == Some(true) && settings.acks != -1 {
+            return Err(Failure::told("enable.idempotence=true needs acks=all."));
+        }
+        settings.is_idempotent = wanted != Some(false) && settings.acks == -1;
+        if settings.is_idempotent && settings.max_in_flight > MAX_IDEMPOTENT_IN_FLIGHT {
+            settings.max_in_flight = MAX_IDEMPOTENT_IN_FLIGHT;
+            self.warnings.push(format!("{in_flight} is at most 5 with enable.idempotence."));
+        }
+        Ok(settings)
+    }
+
+    /// Adds the settings of transactions, for tools that commit them.
+    pub fn transactions(&self, settings: &mut ProducerSettings) -> Result<(), Failure> {
+        let Some(id) = self.text("transactional.id") else { return Ok(()) };
+        if !settings.is_idempotent {
+            return Err(Failure::told("transactional.id needs acks=all and enable.idempotence."));
+        }
+        settings.transactional_id = Some(id.to_owned());
+        settings.transaction_timeout =
+            self.millis("transaction.timeout.ms", settings.transaction_timeout)?;
+        Ok(())
+    }
+
+    fn partitioner(&self) -> Result<Partitioner, Failure> {
+        let class = self.text("partitioner.class").unwrap_or_default();
+        // The last two were removed in Kafka 4.0; older files name them.
+        match simple_name(class) {
+            "" if self.flag("partitioner.ignore.keys")? == Some(true) => {
+                Ok(Partitioner::IgnoreKeys)
+            }
+            "RoundRobinPartitioner" => Ok(Partitioner::RoundRobin),
+            "" | "DefaultPartitioner" => Ok(Partitioner::Default),
+            "UniformStickyPartitioner" => Ok(Partitioner::IgnoreKeys),
+            _ => Err(invalid("partitioner.class", class, "Only Kafka's own classes are built in")),
+        }
+    }
+
+    fn compression(&self) -> Result<Compression, Failure> {
+        let codecs = Codec::ALL.map(|codec| (codec.name(), codec));
+        let codec = self.choice("compression.type", &codecs)?.unwrap_or_default();
+        let (key, levels) = match codec {
+            Codec::Gzip => ("compression.gzip.level", -1..=9),
+            Codec::Zstd => ("compression.zstd.level", -131_072..=22),
+            _ => return Ok(Compression::of(codec)),
+        };
+        let level = self.text(key).map(|text| {
+            let level = text.parse().ok().filter(|level| levels.contains(level));
+            level.ok_or_else(|| invalid(key, text, "Not a level of this codec"))
+        });
+        Ok(Compression { codec, level: level.transpose()? })
+    }
+
+    /// How a consumer reads; `usual` has the settings that are not given.
+    pub fn fetching(&self, usual: &FetchSettings) -> Result<FetchSettings, Failure> {
+        let levels = [("read_committed", true), ("read_uncommitted", false)];
+        let partition_max = "max.partition.fetch.bytes";
+        let creates_topics = self.flag("allow.auto.create.topics")?;
+        Ok(FetchSettings {
+            reset: self.text("auto.offset.reset").map_or(Ok(usual.reset), reset)?,
+            read_committed: self.choice("isolation.level", &levels)?.unwrap_or(false),
+            min_bytes: self.number("fetch.min.bytes", 0, usual.min_bytes)?,
+            max_bytes: self.number("fetch.max.bytes", 0, usual.max_bytes)?,
+            partition_max_bytes: self.number(partition_max, 0, usual.partition_max_bytes)?,
+            max_wait: self.millis("fetch.max.wait.ms", usual.max_wait)?,
+            metadata_max_age: self.millis("metadata.max.age.ms", usual.metadata_max_age)?,
+            creates_topics: creates_topics.unwrap_or(usual.creates_topics),
+        })
+    }
+
+    /// How a consumer takes part in the group `group.id`, if one is named.
+    pub fn group(&mut self) -> Result<Option<GroupSettings>, Failure> {
+        let Some(id) = self.text("group.id") else { return Ok(None) };
+        let usual = GroupSettings::new(id);
+        let protocols = [("classic", false), ("consumer", true)];
+        let is_classic = self.choice("group.protocol", &protocols)? != Some(true);
+        let auto_commit = match self.flag("enable.auto.commit")? {
+            Some(false) => None,
+            _ => {
+                Some(self.millis("auto.commit.interval.ms", usual.auto_commit.unwrap_or_default())?)
+            }
+        };
+        let mut settings = GroupSettings {
+            instance_id: self.text("group.instance.id").map(str::to_owned),
+            rebalance_timeout: self.millis("max.poll.interval.ms", usual.rebalance_timeout)?,
+            auto_commit,
+            ..usual
+        };
+        if is_classic {
+            settings.session_timeout = self.millis("session.timeout.ms", usual.session_timeout)?;
+            let heartbeat = usual.heartbeat_interval.min(settings.session_timeout / 3);
+            settings.heartbeat_interval = self.millis("heartbeat.interval.ms", heartbeat)?;
+            let assignors = self.assignors();
+            if !assignors.is_empty() {
+                settings.assignors = assignors;
+            }
+        } else {
+            let assignor = self.text("group.remote.assignor").map(str::to_owned);
+            settings.protocol = GroupProtocol::Consumer(assignor);
+        }
+        Ok(Some(settings))
+    }
+
+    /// How a member of the share group `group.id` reads.
+    pub fn sharing(&self) -> Result<ShareSettings, Failure> {
+        let refused = NOT_FOR_SHARE_GROUPS.into_iter().filter(|key| self.text(key).is_some());
+        let refused = Vec::from_iter(refused).join(", ");
+        if !refused.is_empty() {
+            return Err(Failure::Told(format!(
+                "{refused} cannot be set when using a share group."
+            )));
+        }
+        let usual = ShareSettings::new(self.text("group.id").unwrap_or_default());
+        let modes = [("batch_optimized", false), ("record_limit", true)];
+        let creates_topics = self.flag("allow.auto.create.topics")?;
+        Ok(ShareSettings {
+            max_records: self.number("max.poll.records", 1, usual.max_records)?,
+            limits_records: self.choice("share.acquire.mode", &modes)?.unwrap_or(false),
+            min_bytes: self.number("fetch.min.bytes", 0, usual.min_bytes)?,
+            max_bytes: self.number("fetch.max.bytes", 0, usual.max_bytes)?,
+            max_wait: self.millis("fetch.max.wait.ms", usual.max_wait)?,
+            metadata_max_age: self.millis("metadata.max.age.ms", usual.metadata_max_age)?,
+            creates_topics: creates_topics.unwrap_or(usual.creates_topics),
+            group: usual.group,
+        })
+    }
+
+    fn assignors(&mut self) -> Vec<Assignor> {
+        let classes = self.text("partition.assignment.strategy").unwrap_or_default().to_owned();
+        let mut assignors = Vec::new();
+        for class in classes.split(',').map(simple_name).filter(|class| !class.is_empty()) {
+            match class {
+                "RangeAssignor" => assignors.push(Assignor::Range),
+                "RoundRobinAssignor" => assignors.push(Assignor::RoundRobin),
+                "CooperativeStickyAssignor" => assignors.push(Assignor::CooperativeSticky),
+                _ => self.warnings.push(format!("{class} is not built in, and has no effect.")),
+            }
+        }
+        assignors
+    }
+
+    /// Reads the key stores and credentials that `security.protocol` calls for.
+    pub fn security(&self) -> Result<(SecurityProtocol, Security), Failure> {
+        if let Some(error) = &self.unresolved {
+            return Err(Failure::told(error));
+        }
+        let protocols = [Plaintext, Ssl, SaslPlaintext, SaslSsl].map(|it| (it.name(), it));
+        let protocol = self.choice("security.protocol", &protocols)?.unwrap_or(Plaintext);
+        let lookup = |key: &str| self.text(key).map(str::to_owned);
+        let mut security = Security::default();
+        if matches!(protocol, Ssl | SaslSsl) {
+            let env = Sources::from_process(None, Vec::new()).env;
+            let lookup = |key: &str| match java_option(key) {
+                Some(name) => java_options::property(&env, name),
+                None => lookup(key),
+            };
+            let tls = ClientTls::new(&lookup).map_err(|error| Failure::Told(error.to_string()))?;
+            security.tls = Some(Arc::new(tls));
+            // Stores are recognised by their contents, but Kafka's tools need these.
+            let types = ["ssl.keystore.type", "ssl.truststore.type"];
+            self.read.borrow_mut().extend(types.map(str::to_owned));
+        }
+        if matches!(protocol, SaslPlaintext | SaslSsl) {
+            let env = Sources::from_process(None, Vec::new()).env;
+            let login =
+                ClientLogin::for_client(&lookup, &|name| java_options::property(&env, name));
+            security.login = Some(login.map_err(|error| Failure::Told(error.to_string()))?);
+        }
+        Ok((protocol, security))
+    }
+
+    fn connection(&self, servers: Servers<'_>, id: &str) -> Result<ClientSettings, Failure> {
+        let (_, security) = self.security()?;
+        // As in Kafka, the option replaces the setting.
+        let configured = self.text("bootstrap.servers");
+        let (servers, controllers) = match servers {
+            Servers::Brokers(UNNAMED_SERVERS) => (configured.unwrap_or(DEFAULT_SERVERS), false),
+            Servers::Brokers(servers) => (servers, false),
+            Servers::Controllers(servers) => (servers, true),
+        };
+        let request_timeout = self.millis("request.timeout.ms", Duration::from_secs(30))?;
+        Ok(ClientSettings {
+            bootstrap_servers: addresses(servers)?,
+            controllers,
+            client_id: self.text("client.id").unwrap_or(id).to_owned(),
+            request_timeout: request_timeout.max(Duration::from_millis(1)),
+            api_timeout: self.millis("default.api.timeout.ms", Duration::from_secs(60))?,
+            security,
+            local: None,
+        })
+    }
+
+    fn into_warnings(mut self) -> Vec<String> {
+        let read = self.read.into_inner();
+        let unread = self.properties.keys().filter(|key| !read.contains(*key));
+        // Values are left out, since they may be passwords.
+        self.warnings.extend(unread.map(|key| format!("the setting {key} has no effect.")));
+        self.warnings
+    }
+
+    /// A client, which connects with its first call. Prints the warnings.
+    pub fn client(mut self, servers: Servers<'_>, client_id: &str) -> Result<Client, Failure> {
+        let settings = self.connection(servers, client_id)?;
+        if let Some(tls) = &settings.security.tls {
+            let java = java_options::properties(&Sources::from_process(None, Vec::new()).env);
+            self.warnings.extend(tls.warnings().into_iter().chain(java_warnings(java.keys())));
+        }
+        let report = |line: &str| drop(writeln!(io::stderr(), "{line}"));
+        self.into_warnings().iter().for_each(|warning| report(&format!("Warning: {warning}")));
+        Ok(Client::new(settings, SystemClock::shared(), Box::new(report)))
+    }
+}
+
+fn reset(text: &str) -> Result<Reset, Failure> {
+    let millis = text.strip_prefix("by_duration:").and_then(duration_millis);
+    match (text, millis) {
+        ("earliest", _) => Ok(Reset::Earliest),
+        ("latest", _) => Ok(Reset::Latest),
+        ("none", _) => Ok(Reset::None),
+        (_, Some(millis @ 0..)) => Ok(Reset::ByDuration(millis)),
+        _ => Err(invalid(
+            "auto.offset.reset",
+            text,
+            "String must be one of: earliest, latest, none, by_duration:PnDTnHnMn.nS",
+        )),
+    }
+}
+
+/// Reads `HOST:PORT,...`. Each can have the name of a listener in front, which means nothing.
+fn addresses(servers: &str) -> Result<Vec<Address>, Failure> {
+    let servers = servers.split(|c: char| c == ',' || c.is_whitespace());
+    let address = |server: &str| match parse_address(
+        server.split_once("://").map_or(server, |(_, rest)| rest),
+    ) {
+        Some((host, port)) if !host.is_empty() && port != 0 => Ok((host.to_owned(), port)),
+        _ => Err(Failure::Told(format!("Invalid url in bootstrap.servers: {server}"))),
+    };
+    servers.filter(|server| !server.is_empty()).map(address).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn properties(text: &str) -> Properties {
+        crate::pairs(&Vec::from_iter(text.split_whitespace().map(str::to_owned)))
+    }
+
+    fn servers(option: &str, settings: &str) -> Result<Vec<Address>, Failure> {
+        let properties = properties(settings);
+        let settings = ClientConfig::new(&properties).connection(Servers::Brokers(option), "");
+        settings.map(|settings| settings.bootstrap_servers)
+    }
+
+    #[test]
+    fn servers_come_from_the_option_the_settings_or_the_default() {
+        let address = |host: &str, port| (host.to_owned(), port);
+        assert_eq!(
+            servers("PLAINTEXT://host:9092, [::1]:1 b:2", "bootstrap.servers=c:3").unwrap(),
+            [address("host", 9092), address("::1", 1), address("b", 2)]
+        );
+        assert_eq!(servers(UNNAMED_SERVERS, "bootstrap.servers=c:3").unwrap(), [address("c", 3)]);
+        assert_eq!(servers(UNNAMED_SERVERS, "").unwrap(), [address("localhost", 9092)]);
+        assert!(servers("", "").unwrap().is_empty());
+        assert!(servers("PLAINTEXT://host", "").is_err());
+    }
+
+    #[test]
+    fn settings_have_an_effect_or_a_warning() {
+        let properties = properties(
+            "acks=1 linger.ms=7 compression.type=zstd compression.zstd.level=9 lingr.ms=1 \
+             partitioner.class=org.apache.kafka.clients.producer.RoundRobinPartitioner \
+             ssl.key.password=secret transactional.id=a",
+        );
+        let mut config = ClientConfig::new(&properties);
+        let settings = config.producer(&ProducerSettings::default()).unwrap();
+        assert_eq!((settings.acks, settings.is_idempotent), (1, false));
+        assert_eq!((settings.linger.as_millis(), settings.compression.level), (7, Some(9)));
+        assert_eq!(settings.partitioner, Partitioner::RoundRobin);
+        let unread = ["lingr.ms", "ssl.key.password", "transactional.id"];
+        let warnings = unread.map(|key| format!("the setting {key} has no effect."));
+        assert_eq!(config.into_warnings(), warnings);
+    }
+
+    #[test]
+    fn invalid_settings_are_refused() {
+        for text in [
+            "partitioner.class=com.example.Mine",
+            "acks=1 enable.idempotence=true",
+            "linger.ms=-1",
+            "isolation.level=committed",
+            "auto.offset.reset=by_duration:P1M",
+        ] {
+            let properties = properties(text);
+            let mut config = ClientConfig::new(&properties);
+            let producer = config.producer(&ProducerSettings::default());
+            assert!(producer.is_err() || config.fetching(&FetchSettings::default()).is_err());
+        }
+        assert_eq!(reset("by_duration:PT1H").unwrap(), Reset::ByDuration(3_600_000));
+    }
+}

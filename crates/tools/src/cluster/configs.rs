@@ -1,0 +1,671 @@
+//! `kafka-configs`: shows and changes settings of topics, brokers, groups and others.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+
+use clap::Parser;
+
+use crate::client::{Client, ClientError, check};
+use crate::config::listener_config::definition_of;
+use crate::controller::invalid_name;
+use crate::protocol::messages::describe_configs_request::{
+    DescribeConfigsRequest, DescribeConfigsResource,
+};
+use crate::protocol::messages::describe_configs_response::{
+    DescribeConfigsResourceResult, DescribeConfigsResponse,
+};
+use crate::protocol::messages::incremental_alter_configs_request::{
+    AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
+};
+use crate::protocol::messages::incremental_alter_configs_response::IncrementalAlterConfigsResponse;
+use crate::protocol::messages::list_config_resources_request::ListConfigResourcesRequest;
+use crate::protocol::messages::list_config_resources_response::ListConfigResourcesResponse;
+use crate::protocol::{ErrorCode, Message, Str};
+use crate::security::quotas;
+use crate::security::scram;
+use crate::types::JavaTrim as _;
+use crate::{ConnectToAny, Console, Failure, Given, Tool, read_properties};
+
+const SET: i8 = 0;
+const DELETE: i8 = 1;
+
+/// This tool helps to manipulate and describe entity config for a topic, client, user,
+/// broker, ip, client-metrics or group
+#[derive(Debug, Parser)]
+pub struct Options {
+    #[command(flatten)]
+    connect: ConnectToAny,
+    /// Changes settings.
+    #[arg(long)]
+    alter: bool,
+    /// Shows settings.
+    #[arg(long)]
+    describe: bool,
+    /// Shows all settings, those that nobody chose included.
+    #[arg(long)]
+    all: bool,
+    /// topics, clients, users, brokers, broker-loggers, ips, client-metrics or groups.
+    #[arg(long)]
+    entity_type: Vec<String>,
+    /// Name of the topic, client, user, broker, address, subscription or group.
+    #[arg(long)]
+    entity_name: Vec<String>,
+    /// The defaults for clients, users, brokers or addresses.
+    #[arg(long, action = clap::ArgAction::Count)]
+    entity_default: u8,
+    /// Settings to add: k1=v1,k2=[v1,v2],k3=v3.
+    #[arg(long, value_name = "KEY=VALUE,...")]
+    add_config: Option<String>,
+    /// Property file with settings to add.
+    #[arg(long, value_name = "FILE")]
+    add_config_file: Option<PathBuf>,
+    /// Keys of settings to remove.
+    #[arg(long, value_name = "KEY,...", value_delimiter = ',')]
+    delete_config: Vec<String>,
+    /// The topic's name.
+    #[arg(long)]
+    topic: Option<String>,
+    /// The client's id.
+    #[arg(long)]
+    client: Option<String>,
+    /// The defaults of all clients.
+    #[arg(long)]
+    client_defaults: bool,
+    /// The user's principal name.
+    #[arg(long)]
+    user: Option<String>,
+    /// The defaults of all users.
+    #[arg(long)]
+    user_defaults: bool,
+    /// The broker's id.
+    #[arg(long)]
+    broker: Option<String>,
+    /// The defaults of all brokers.
+    #[arg(long)]
+    broker_defaults: bool,
+    /// The id of the broker whose loggers are meant.
+    #[arg(long)]
+    broker_logger: Option<String>,
+    /// The address.
+    #[arg(long)]
+    ip: Option<String>,
+    /// The defaults of all addresses.
+    #[arg(long)]
+    ip_defaults: bool,
+    /// The group's id.
+    #[arg(long)]
+    group: Option<String>,
+    /// The name of the subscription to client metrics.
+    #[arg(long)]
+    client_metrics: Option<String>,
+}
+
+/// Kinds of entities by the names that the tool has for them.
+const TYPES: [&str; 8] =
+    ["broker-loggers", "topics", "clients", "users", "brokers", "ips", "client-metrics", "groups"];
+
+/// A setting as a broker describes it.
+pub type Entry = DescribeConfigsResourceResult;
+
+/// The resource that settings belong to. An empty broker id stands for the defaults of all.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Resource {
+    Topic(String),
+    Broker(String),
+    BrokerLogger(String),
+    ClientMetrics(String),
+    Group(String),
+}
+
+impl Resource {
+    fn new(kind: &str, name: &str) -> Option<Self> {
+        let name = name.to_owned();
+        Some(match kind {
+            "topics" => Self::Topic(name),
+            "brokers" => Self::Broker(name),
+            "broker-loggers" => Self::BrokerLogger(name),
+            "client-metrics" => Self::ClientMetrics(name),
+            "groups" => Self::Group(name),
+            _ => return None,
+        })
+    }
+
+    /// The type in requests, the name, and the source of the resource's own settings in responses.
+    fn parts(&self) -> (i8, &str, i8) {
+        match self {
+            Self::Topic(name) => (2, name, 1),
+            Self::Broker(name) => (4, name, if name.is_empty() { 3 } else { 2 }),
+            Self::BrokerLogger(name) => (8, name, 6),
+            Self::ClientMetrics(name) => (16, name, 7),
+            Self::Group(name) => (32, name, 8),
+        }
+    }
+
+    /// The broker that must get the request.
+    fn broker(&self) -> Option<i32> {
+        match self {
+            Self::Broker(name) | Self::BrokerLogger(name) => name.parse().ok(),
+            _ => None,
+        }
+    }
+}
+
+/// Sends a request for a resource to the right broker.
+fn ask<Q: Message, R: Message>(
+    client: &mut Client,
+    broker: Option<i32>,
+    request: &Q,
+) -> Result<R, ClientError> {
+    match broker {
+        Some(broker) => client.call_broker(broker, request),
+        None => client.call(request),
+    }
+}
+
+/// The settings of each resource.
+pub fn describe(
+    client: &mut Client,
+    resources: Vec<Resource>,
+    include_synonyms: bool,
+) -> Result<Vec<Vec<Entry>>, ClientError> {
+    let mut by_broker = BTreeMap::<Option<i32>, Vec<usize>>::new();
+    for (index, resource) in resources.iter().enumerate() {
+        by_broker.entry(resource.broker()).or_default().push(index);
+    }
+    let mut found = vec![Vec::new(); resources.len()];
+    for (broker, indexes) in by_broker {
+        let asked = indexes.iter().filter_map(|index| resources.get(*index)).map(|resource| {
+            let (resource_type, name, _) = resource.parts();
+            DescribeConfigsResource {
+                resource_type,
+                resource_name: name.into(),
+                configuration_keys: None,
+                ..Default::default()
+            }
+        });
+        let request = DescribeConfigsRequest {
+            resources: asked.collect(),
+            include_synonyms,
+            ..Default::default()
+        };
+        let answer = client.retry(|client| {
+            let answer: DescribeConfigsResponse = ask(client, broker, &request)?;
+            for result in &answer.results {
+                check(result.error_code, result.error_message.as_ref())?;
+            }
+            Ok(answer)
+        })?;
+        for index in indexes {
+            let Some((kind, name, _)) = resources.get(index).map(Resource::parts) else { continue };
+            let result = answer
+                .results
+                .iter()
+                .find(|result| result.resource_type == kind && *result.resource_name == *name);
+            found[index] = result.map(|result| result.configs.clone()).unwrap_or_default();
+        }
+    }
+    Ok(found)
+}
+
+/// A value, or `null`.
+pub fn text(value: Option<&Str>) -> &str {
+    value.map_or("null", |value| value.as_str())
+}
+
+fn source(code: i8) -> &'static str {
+    match code {
+        1 => "DYNAMIC_TOPIC_CONFIG",
+        2 => "DYNAMIC_BROKER_CONFIG",
+        3 => "DYNAMIC_DEFAULT_BROKER_CONFIG",
+        4 => "STATIC_BROKER_CONFIG",
+        5 => "DEFAULT_CONFIG",
+        6 => "DYNAMIC_BROKER_LOGGER_CONFIG",
+        7 => "DYNAMIC_CLIENT_METRICS_CONFIG",
+        8 => "DYNAMIC_GROUP_CONFIG",
+        _ => "UNKNOWN",
+    }
+}
+
+/// The entities to describe or change.
+struct Entities {
+    kinds: Vec<String>,
+    /// An empty name stands for the defaults.
+    names: Vec<String>,
+}
+
+impl Tool for Options {
+    fn run(self, given: &Given<'_>, console: &mut Console<'_>) -> Result<(), Failure> {
+        if self.alter == self.describe {
+            return Err(Failure::Usage(
+                "Command must include exactly one action: --describe, --alter".into(),
+            ));
+        }
+        given.exclude("describe", &["add-config", "delete-config"])?;
+        let entities = self.entities(given);
+        self.check(given, &entities)?;
+        let mut client = self.connect.client("adminclient-1")?;
+        if self.alter && entities.kinds.len() != entities.names.len() {
+            return Err(Failure::told("An entity name must be specified for every entity type"));
+        }
+        let done = match self.alter {
+            true => self.change(&mut client, &entities, console),
+            false => self.show(&mut client, &entities, console),
+        };
+        done.map_err(|failure| match failure {
+            Failure::Client(error) => Failure::Told(format!(
+                "Error while executing config command with args '{}'\n{error}",
+                self.without_secrets(given.arguments)
+            )),
+            other => other,
+        })
+    }
+}
+
+impl Options {
+    fn entities(&self, given: &Given<'_>) -> Entities {
+        let by_flag = [
+            ("topics", &self.topic),
+            ("clients", &self.client),
+            ("users", &self.user),
+            ("brokers", &self.broker),
+            ("broker-loggers", &self.broker_logger),
+            ("ips", &self.ip),
+            ("client-metrics", &self.client_metrics),
+            ("groups", &self.group),
+        ];
+        let by_flag = by_flag.iter().filter_map(|(kind, name)| Some((*kind, (*name).clone()?)));
+        let defaults = [
+            ("clients", self.client_defaults),
+            ("users", self.user_defaults),
+            ("brokers", self.broker_defaults),
+            ("ips", self.ip_defaults),
+        ];
+        let defaults = defaults.iter().filter(|(_, given)| *given);
+        let defaults = defaults.map(|(kind, _)| (*kind, String::new()));
+        let flags: Vec<_> = by_flag.chain(defaults).collect();
+
+        // Names and defaults belong to the kinds in the order in which they are given.
+        let at = |flag| given.matches.indices_of(flag).into_iter().flatten();
+        let mut named: Vec<_> = at("entity_name").zip(self.entity_name.clone()).collect();
+        let last = at("entity_default").last().unwrap_or_default();
+        named.extend((0..self.entity_default).map(|_| (last, String::new())));
+        named.sort_by_key(|(index, _)| *index);
+        Entities {
+            kinds: (self.entity_type.iter().cloned())
+                .chain(flags.iter().map(|(kind, _)| (*kind).to_owned()))
+                .collect(),
+            names: (named.into_iter().map(|(_, name)| name))
+                .chain(flags.iter().map(|(_, name)| name.clone()))
+                .collect(),
+        }
+    }
+
+    fn check(&self, given: &Given<'_>, entities: &Entities) -> Result<(), Failure> {
+        let refuse = |text: &str| Err(Failure::told(text));
+        let Entities { kinds, names } = entities;
+        let repeated =
+            kinds.iter().enumerate().find(|(index, kind)| kinds[..*index].contains(kind));
+        if let Some((_, kind)) = repeated {
+            return Err(Failure::Told(format!("Duplicate entity type(s) specified: {kind}")));
+        }
+        match (&self.connect.brokers.bootstrap_server, &self.connect.bootstrap_controller) {
+            (None, None) => {
+                return refuse(
+                    "Either --bootstrap-server or --bootstrap-controller must be specified.",
+                );
+            }
+            (Some(_), Some(_)) => {
+                return refuse(
+                    "Only one of --bootstrap-server or --bootstrap-controller can be specified",
+                );
+            }
+            _ => {}
+        }
+        if let Some(kind) = kinds.iter().find(|kind| !TYPES.contains(&kind.as_str())) {
+            return Err(Failure::Told(format!(
+                "Invalid entity type {kind}, the entity type must be one of {} with a \
+                 --bootstrap-server or --bootstrap-controller argument",
+                TYPES.join(", ")
+            )));
+        }
+        let has = |kind: &str| kinds.iter().any(|given| given == kind);
+        if kinds.is_empty() {
+            return refuse("At least one entity type must be specified");
+        }
+        if kinds.len() > 1 && !(kinds.len() == 2 && has("users") && has("clients")) {
+            return refuse("Only 'users' and 'clients' entity types may be specified together");
+        }
+        let general = ["entity-type", "entity-name", "entity-default"];
+        if general.iter().any(|flag| given.has(flag)) && self.entity_type.len() < kinds.len() {
+            return refuse(
+                "--entity-{type,name,default} should not be used in conjunction with specific \
+                 entity flags",
+            );
+        }
+        self.check_names(&kinds.join(","), names)?;
+        if self.describe { Ok(()) } else { self.check_changes() }
+    }
+
+    fn check_names(&self, kind: &str, names: &[String]) -> Result<(), Failure> {
+        let is_named = names.iter().any(|name| !name.is_empty());
+        let has = |one: &str| kind.split(',').any(|given| given == one);
+        if is_named
+            && (has("brokers") || has("broker-loggers"))
+            && let Some(name) = names.iter().find(|name| name.parse::<i32>().is_err())
+        {
+            return Err(Failure::Told(format!(
+                "The entity name for {kind} must be a valid integer broker id, but it is: {name}"
+            )));
+        }
+        let has_defaults = has("users") || has("clients") || has("brokers") || has("ips");
+        if self.describe {
+            if !has_defaults && self.entity_default > 0 {
+                return Err(Failure::Told(format!(
+                    "--entity-default must not be specified with --describe of {kind}"
+                )));
+            }
+            if has("broker-loggers") && !is_named {
+                return Err(Failure::Told(format!(
+                    "An entity name must be specified with --describe of {kind}"
+                )));
+            }
+            return Ok(());
+        }
+        if has_defaults && names.is_empty() {
+            return Err(Failure::told(
+                "An entity-name or default entity must be specified with --alter of users, \
+                 clients, brokers or ips",
+            ));
+        }
+        if !has_defaults && !is_named {
+            return Err(Failure::Told(format!(
+                "An entity name must be specified with --alter of {kind}"
+            )));
+        }
+        Ok(())
+    }
+
+    fn check_changes(&self) -> Result<(), Failure> {
+        let refuse = |text: &str| Err(Failure::told(text));
+        if self.add_config.is_some() && self.add_config_file.is_some() {
+            return refuse("Only one of --add-config or --add-config-file must be specified");
+        }
+        if self.add_config.is_none()
+            && self.add_config_file.is_none()
+            && self.delete_config.is_empty()
+        {
+            return refuse(
+                "At least one of --add-config, --add-config-file, or --delete-config must be \
+                 specified with --alter",
+            );
+        }
+        Ok(())
+    }
+
+    /// Kafka's tool repeats passwords in its errors, which end up in logs.
+    fn without_secrets(&self, arguments: &str) -> String {
+        let is_secret = |key: &String| {
+            scram::is_mechanism(key) || definition_of(key).is_some_and(|it| it.is_sensitive())
+        };
+        let has_secret = |text: &&String| {
+            settings(text).is_ok_and(|all| all.iter().any(|(key, _)| is_secret(key)))
+        };
+        match self.add_config.as_ref().filter(has_secret) {
+            Some(text) => arguments.replace(text, "[hidden]"),
+            None => arguments.to_owned(),
+        }
+    }
+
+    /// The settings to add.
+    fn added(&self) -> Result<BTreeMap<String, String>, Failure> {
+        let mut added = BTreeMap::new();
+        if let Some(file) = &self.add_config_file {
+            added.extend(read_properties(file)?);
+        }
+        if let Some(text) = &self.add_config {
+            added.extend(settings(text)?);
+        }
+        let is_wrong =
+            |key: &&String| !key.chars().all(|c| c.is_ascii_alphanumeric() || "$._-".contains(c));
+        match added.keys().find(is_wrong) {
+            Some(key) => {
+                Err(Failure::Told(format!("Invalid character found for config key: {key}")))
+            }
+            None => Ok(added),
+        }
+    }
+
+    fn change(
+        &self,
+        client: &mut Client,
+        entities: &Entities,
+        console: &mut Console<'_>,
+    ) -> Result<(), Failure> {
+        let added = self.added()?;
+        let deleted: Vec<_> =
+            self.delete_config.iter().map(|key| key.java_trim().to_owned()).collect();
+        let (kind, name) = match (entities.kinds.first(), entities.names.first()) {
+            (Some(kind), Some(name)) => (kind.as_str(), name.as_str()),
+            _ => return Ok(()),
+        };
+        match Resource::new(kind, name) {
+            Some(resource) => {
+                if kind == "broker-loggers" {
+                    check_loggers(client, &resource, added.keys().chain(&deleted))?;
+                }
+                alter(client, &resource, &added, &deleted)?;
+            }
+            None if entities.kinds == ["users"]
+                && added.keys().chain(&deleted).any(|key| scram::is_mechanism(key)) =>
+            {
+                scram::alter(client, name, &added, &deleted)?;
+            }
+            None => quotas::alter(client, &entities.kinds, &entities.names, &added, &deleted)?,
+        }
+        match name {
+            "" => writeln!(
+                console.out,
+                "Completed updating default config for {kind} in the cluster."
+            )?,
+            _ => {
+                let one = kind.strip_suffix('s').unwrap_or(kind);
+                writeln!(console.out, "Completed updating config for {one} {name}.")?;
+            }
+        }
+        Ok(())
+    }
+
+    fn show(
+        &self,
+        client: &mut Client,
+        entities: &Entities,
+        console: &mut Console<'_>,
+    ) -> Result<(), Failure> {
+        let kind = entities.kinds.first().map_or("", String::as_str);
+        if Resource::new(kind, "").is_none() {
+            quotas::describe(client, &entities.kinds, &entities.names, console)?;
+            let user = entities.names.first().map(String::as_str);
+            if entities.kinds == ["users"] && user != Some("") {
+                scram::describe(client, user, console)?;
+            }
+            return Ok(());
+        }
+        let one = kind.strip_suffix('s').unwrap_or(kind);
+        let names = match entities.names.first() {
+            Some(name) => {
+                if kind == "topics"
+                    && let Some(reason) = invalid_name(name)
+                {
+                    let text = format!("Topic name is invalid: {reason}");
+                    return Err(ClientError::refused(ErrorCode::InvalidTopicException, text).into());
+                }
+                if !self.all && !name.is_empty() && !existing(client, kind)?.contains(name) {
+                    writeln!(
+                        console.out,
+                        "The {one} '{name}' doesn't exist and doesn't have dynamic config."
+                    )?;
+                    return Ok(());
+                }
+                vec![name.clone()]
+            }
+            None => {
+                let mut names = existing(client, kind)?;
+                names.extend((kind == "brokers").then(String::new));
+                names
+            }
+        };
+        let resources: Vec<_> = names.iter().filter_map(|name| Resource::new(kind, name)).collect();
+        let described = describe(client, resources.clone(), true)?;
+        for (resource, mut entries) in resources.iter().zip(described) {
+            let (_, name, own) = resource.parts();
+            let which = if self.all { "All" } else { "Dynamic" };
+            match name {
+                "" => writeln!(console.out, "Default configs for {kind} in the cluster are:")?,
+                _ => writeln!(console.out, "{which} configs for {one} {name} are:")?,
+            }
+            entries.retain(|entry| self.all || entry.config_source == own);
+            entries.sort_by(|a, b| a.name.cmp(&b.name));
+            for entry in &entries {
+                let synonyms = entry.synonyms.iter().map(|other| {
+                    let (source, value) = (source(other.source), text(other.value.as_ref()));
+                    format!("{source}:{}={value}", other.name)
+                });
+                let synonyms = synonyms.collect::<Vec<_>>().join(", ");
+                let (name, value) = (&entry.name, text(entry.value.as_ref()));
+                writeln!(
+                    console.out,
+                    "  {name}={value} sensitive={} synonyms={{{synonyms}}}",
+                    entry.is_sensitive
+                )?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The names of a kind that have settings.
+pub fn existing(client: &mut Client, kind: &str) -> Result<Vec<String>, ClientError> {
+    let resources = |client: &mut Client, kind| -> Result<Vec<String>, ClientError> {
+        let request =
+            ListConfigResourcesRequest { resource_types: vec![kind], ..Default::default() };
+        let answer: ListConfigResourcesResponse = client.retry(|client| client.call(&request))?;
+        check(answer.error_code, None)?;
+        Ok(answer.config_resources.iter().map(|one| one.resource_name.to_string()).collect())
+    };
+    Ok(match kind {
+        "topics" => {
+            let topics = client.topics()?;
+            topics.iter().filter_map(|topic| Some(topic.name.as_deref()?.to_owned())).collect()
+        }
+        "client-metrics" => resources(client, 16)?,
+        "groups" => {
+            let mut names: Vec<_> =
+                client.groups(&[], &[])?.iter().map(|group| group.group_id.to_string()).collect();
+            match resources(client, 32) {
+                Ok(more) => names.extend(more),
+                // The groups that the user may describe are listed without that right.
+                Err(error) if error.code() == Some(ErrorCode::ClusterAuthorizationFailed) => {}
+                Err(ClientError::Unserved(_)) => {}
+                Err(error) => return Err(error),
+            }
+            names.sort();
+            names.dedup();
+            names
+        }
+        _ => {
+            client.retry(Client::find_nodes)?;
+            client.brokers().keys().map(ToString::to_string).collect()
+        }
+    })
+}
+
+fn check_loggers<'k>(
+    client: &mut Client,
+    resource: &Resource,
+    mut keys: impl Iterator<Item = &'k String>,
+) -> Result<(), Failure> {
+    let loggers = describe(client, vec![resource.clone()], false)?;
+    let is_unknown = |key: &&String| !loggers.iter().flatten().any(|entry| *entry.name == ***key);
+    match keys.find(is_unknown) {
+        Some(key) => Err(Failure::Told(format!("Invalid broker logger(s): {key}"))),
+        None => Ok(()),
+    }
+}
+
+/// Adds and deletes settings of a resource.
+pub fn alter(
+    client: &mut Client,
+    resource: &Resource,
+    added: &BTreeMap<String, String>,
+    deleted: &[String],
+) -> Result<(), ClientError> {
+    let deleted = deleted.iter().map(|key| (key, DELETE, ""));
+    let added = added.iter().map(|(key, value)| (key, SET, value.as_str()));
+    let changes = deleted.chain(added).map(|(key, config_operation, value)| AlterableConfig {
+        name: key.as_str().into(),
+        config_operation,
+        value: Some(value.into()),
+        ..Default::default()
+    });
+    let (resource_type, name, _) = resource.parts();
+    let request = IncrementalAlterConfigsRequest {
+        resources: vec![AlterConfigsResource {
+            resource_type,
+            resource_name: name.into(),
+            configs: changes.collect(),
+            ..Default::default()
+        }],
+        ..Default::default()
+    };
+    // Among controllers, only the active one changes settings, but each has its own loggers.
+    let is_local = !client.uses_controllers() || matches!(resource, Resource::BrokerLogger(_));
+    let broker = resource.broker().filter(|_| is_local);
+    client.retry(|client| {
+        let answer: IncrementalAlterConfigsResponse = ask(client, broker, &request)?;
+        let mut results = answer.responses.iter();
+        results.try_for_each(|result| check(result.error_code, result.error_message.as_ref()))
+    })
+}
+
+/// `k1=v1,k2=[v1,v2]`: commas and equal signs in brackets belong to the value.
+fn settings(text: &str) -> Result<Vec<(String, String)>, Failure> {
+    let mut settings = vec![vec![String::new()]];
+    let mut in_brackets = false;
+    for c in text.chars() {
+        match c {
+            '[' | ']' => in_brackets = c == '[',
+            ',' if !in_brackets => settings.push(vec![String::new()]),
+            '=' if !in_brackets => {
+                settings.last_mut().into_iter().for_each(|one| one.push(String::new()))
+            }
+            _ => settings
+                .last_mut()
+                .and_then(|one| one.last_mut())
+                .into_iter()
+                .for_each(|one| one.push(c)),
+        }
+    }
+    let pair = |parts: Vec<String>| match &parts[..] {
+        [key, value] => Ok((key.java_trim().to_owned(), value.java_trim().to_owned())),
+        _ => Err(Failure::told(
+            "Invalid entity config: all configs to be added must be in the format \"key=val\" or  \
+             \"key=[val1,val2]\" to group values which contain commas.",
+        )),
+    };
+    settings.into_iter().map(pair).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn brackets_keep_a_value_together() {
+        let read = |text| settings(text).unwrap();
+        let pairs = |all: &[(&str, &str)]| -> Vec<(String, String)> {
+            all.iter().map(|(key, value)| ((*key).into(), (*value).into())).collect()
+        };
+        assert_eq!(read("a=1, b=[x,y=2],c="), pairs(&[("a", "1"), ("b", "x,y=2"), ("c", "")]));
+        assert!(settings("a").is_err() && settings("a=b=c").is_err());
+    }
+}

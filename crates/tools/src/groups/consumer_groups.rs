@@ -1,0 +1,226 @@
+//! `kafka-consumer-groups`: lists, describes and deletes groups, and moves their offsets.
+//!
+//! As in Kafka, a command that the broker refuses prints the error to standard output and exits
+//! with code 0. Only invalid options exit with 1.
+
+use clap::Parser;
+
+use super::group_options::{
+    GroupOptions, chosen, exclude_each_other, print_deletions, print_error, require_one, usage,
+};
+use super::groups_delete_offsets;
+use super::groups_describe;
+use super::groups_reset;
+use super::groups_reset::{Plan, Plans, RelativeOptions, ResetOptions, SCENARIOS};
+use crate::client::groups::{GroupType, commit, delete, describe};
+use crate::client::{Client, ClientError};
+use crate::protocol::messages::list_groups_response::ListedGroup;
+use crate::{Console, Failure, Given, Tool};
+
+/// This tool helps to list, describe, delete and manage the offsets of consumer groups.
+#[derive(Debug, Parser)]
+pub struct Options {
+    #[command(flatten)]
+    groups: GroupOptions,
+    /// Lists groups with their type, or only those of some types.
+    #[arg(long = "type", num_args = 0..=1, default_missing_value = "")]
+    kind: Option<String>,
+    /// Checks a regular expression.
+    #[arg(long, value_name = "REGEX")]
+    validate_regex: Option<String>,
+    /// A topic, or TOPIC:0,1,2 for some of its partitions; may be repeated.
+    #[arg(long)]
+    topic: Vec<String>,
+    /// All topics that the group has offsets of.
+    #[arg(long)]
+    all_topics: bool,
+    #[command(flatten)]
+    reset: ResetOptions,
+    #[command(flatten)]
+    relative: RelativeOptions,
+}
+
+const ACTIONS: [&str; 6] =
+    ["list", "describe", "delete", "reset-offsets", "delete-offsets", "validate-regex"];
+/// Types of groups of consumers; brokers write them in small letters, too.
+const TYPES: [&str; 2] = ["Classic", "Consumer"];
+const STATES: [&str; 7] = [
+    "PreparingRebalance",
+    "CompletingRebalance",
+    "Stable",
+    "Dead",
+    "Empty",
+    "Assigning",
+    "Reconciling",
+];
+
+impl Tool for Options {
+    fn run(self, given: &Given<'_>, console: &mut Console<'_>) -> Result<(), Failure> {
+        self.check(given, console)?;
+        if let Some(regex) = &self.validate_regex {
+            match ottla_groups::pattern::validate(regex) {
+                Ok(()) => writeln!(console.out, "The regular expression `{regex}` is valid.")?,
+                Err(error) => {
+                    writeln!(console.out, "The regular expression `{regex}` is invalid: {error}.")?;
+                }
+            }
+            return Ok(());
+        }
+        match self.work(console) {
+            Err(Failure::Client(error)) => print_error(
+                console,
+                &format!("Executing consumer group command failed due to {error}"),
+            ),
+            done => done,
+        }
+    }
+}
+
+impl Options {
+    fn check(&self, given: &Given<'_>, console: &mut Console<'_>) -> Result<(), Failure> {
+        if !given.has("validate-regex") {
+            given.require(&["bootstrap-server"])?;
+        }
+        self.groups.check_describe(given, &["members", "offsets", "state"])?;
+        require_one(given, "delete", &["all-groups", "group"])?;
+        if self.groups.delete && given.has("topic") {
+            return usage(
+                "The consumer does not support topic-specific offset deletion from a consumer group.",
+            );
+        }
+        if self.groups.delete_offsets && (!given.has("group") || !given.has("topic")) {
+            return usage("Option [delete-offsets] takes the following options: [group], [topic]");
+        }
+        if self.groups.reset_offsets {
+            if self.reset.dry_run && self.reset.execute {
+                return usage("Option [reset-offsets] only accepts one of [execute] and [dry-run]");
+            }
+            if !self.reset.dry_run && !self.reset.execute {
+                writeln!(
+                    console.err,
+                    "WARN: No action will be performed as the --execute option is missing. In \
+                     version 5.0, this command will require either --dry-run or --execute to be \
+                     specified. You should add the --dry-run option explicitly if you are scripting \
+                     this command and want to keep the current default behavior without prompting."
+                )?;
+            }
+            require_one(given, "reset-offsets", &["all-groups", "group"])?;
+            exclude_each_other(given, &SCENARIOS)?;
+        }
+        given.exclude("group", &["all-groups", "list"])?;
+        given.exclude("topic", &["list", "describe"])?;
+        if ACTIONS.iter().filter(|action| given.has(action)).count() != 1 {
+            let actions = ACTIONS.map(|action| format!("--{action}"));
+            return Err(Failure::Usage(format!(
+                "Command must include exactly one action: {}",
+                actions.join(", ")
+            )));
+        }
+        Ok(())
+    }
+
+    fn work(&self, console: &mut Console<'_>) -> Result<(), Failure> {
+        let (options, client) = (&self.groups, &mut self.groups.client()?);
+        if options.list {
+            return self.print_list(client, console);
+        }
+        let groups = match options.all_groups {
+            true => consumer_groups(client)?.into_iter().map(|it| it.group_id.into()).collect(),
+            false => options.group.clone(),
+        };
+        if options.describe {
+            let print = match () {
+                () if options.members => groups_describe::members,
+                () if options.state.is_some() => groups_describe::states,
+                () => groups_describe::offsets,
+            };
+            print(client, &groups, options.verbose, console)
+        } else if options.reset_offsets {
+            self.reset_offsets(client, &groups, console)
+        } else if options.delete_offsets {
+            let group = groups.first().map_or("", String::as_str);
+            groups_delete_offsets::of_topics(client, group, &self.topic, console)
+        } else {
+            let results = groups.iter().map(|group| (group, delete(client, group))).collect();
+            print_deletions(GroupType::Consumer, &results, console)
+        }
+    }
+
+    /// Resets the offsets of each group, or prints the result without changing them.
+    fn reset_offsets(
+        &self,
+        client: &mut Client,
+        groups: &[String],
+        console: &mut Console<'_>,
+    ) -> Result<(), Failure> {
+        let (mut plans, is_only) = (Plans::new(), self.groups.group.len() == 1);
+        for group in groups {
+            let offsets = plans.entry(group).or_default();
+            if !groups_reset::is_inactive(group, describe(client, group), console)? {
+                continue;
+            }
+            let current = groups_reset::committed_offsets;
+            let plan = Plan { options: &self.reset, relative: &self.relative, group, current };
+            *offsets = if self.reset.from_file.is_some() {
+                plan.of_file(client, is_only, console)?
+            } else if self.all_topics {
+                let names = Vec::from_iter(current(client, group)?.into_keys());
+                plan.of_partitions(client, &names, console)?
+            } else if self.topic.is_empty() {
+                return usage("One of the reset scopes should be defined: --all-topics, --topic.");
+            } else {
+                let names = groups_reset::all_partitions(client, &self.topic)?;
+                plan.of_partitions(client, &names, console)?
+            };
+            if self.reset.execute && !offsets.is_empty() {
+                commit(client, group, offsets)?;
+            }
+        }
+        self.reset.print(&plans, is_only, GroupType::Consumer, console)
+    }
+
+    fn print_list(&self, client: &mut Client, console: &mut Console<'_>) -> Result<(), Failure> {
+        let mut groups = consumer_groups(client)?;
+        let (state, kind) = (self.groups.state.as_deref(), self.kind.as_deref());
+        if state.is_none() && kind.is_none() {
+            for group in &groups {
+                writeln!(console.out, "{}", group.group_id)?;
+            }
+            return Ok(());
+        }
+        let states = chosen(state, &STATES, "state")?;
+        let kinds = chosen(kind, &TYPES, "types")?;
+        let fits = |chosen: &[&str], is: &str| {
+            chosen.is_empty() || chosen.iter().any(|one| one.eq_ignore_ascii_case(is))
+        };
+        groups.retain(|group| fits(&states, &group.group_state) && fits(&kinds, &group.group_type));
+        let width = groups.iter().map(|group| group.group_id.len()).max().unwrap_or(0).max(15) + 10;
+        let mut line = |group: &str, group_type: &str, group_state: &str| {
+            write!(console.out, "{group:<width$}")?;
+            if kind.is_some() {
+                write!(console.out, " {group_type:<20}")?;
+            }
+            if state.is_some() {
+                write!(console.out, " {group_state:<20}")?;
+            }
+            writeln!(console.out)
+        };
+        line("GROUP", "TYPE", "STATE")?;
+        for group in &groups {
+            let kind = TYPES.iter().find(|kind| kind.eq_ignore_ascii_case(&group.group_type));
+            line(&group.group_id, kind.unwrap_or(&"Unknown"), &group.group_state)?;
+        }
+        Ok(())
+    }
+}
+
+/// Groups of consumers, whichever protocol they speak.
+fn consumer_groups(client: &mut Client) -> Result<Vec<ListedGroup>, ClientError> {
+    let mut groups = client.groups(&[], &[])?;
+    groups.retain(|group| {
+        (group.group_type.is_empty()
+            || TYPES.iter().any(|kind| kind.eq_ignore_ascii_case(&group.group_type)))
+            && matches!(&*group.protocol_type, "" | "consumer")
+    });
+    Ok(groups)
+}

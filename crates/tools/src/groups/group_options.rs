@@ -1,0 +1,243 @@
+//! What `kafka-consumer-groups`, `kafka-share-groups` and `kafka-streams-groups` have in common.
+
+use clap::Args;
+
+use crate::client::groups::GroupType;
+use crate::client::{Client, ClientError};
+use crate::protocol::ErrorCode;
+use crate::protocol::messages::list_groups_response::ListedGroup;
+use crate::table::{self, Column};
+use crate::{Connect, Console, Failure, Given, Servers, client, read_properties, set};
+
+/// The text of columns without a value.
+pub const MISSING: &str = "-";
+
+/// The options of all three tools.
+#[derive(Debug, Args)]
+pub struct GroupOptions {
+    #[command(flatten)]
+    connect: Connect,
+    /// The group; may be repeated.
+    #[arg(long)]
+    pub group: Vec<String>,
+    /// All groups.
+    #[arg(long)]
+    pub all_groups: bool,
+    /// Lists groups.
+    #[arg(long)]
+    pub list: bool,
+    /// Shows offsets and lag, members or state of groups.
+    #[arg(long)]
+    pub describe: bool,
+    /// Deletes groups.
+    #[arg(long)]
+    pub delete: bool,
+    /// Deletes offsets of a group.
+    #[arg(long)]
+    pub delete_offsets: bool,
+    /// Moves offsets of groups without members.
+    #[arg(long)]
+    pub reset_offsets: bool,
+    /// Milliseconds that a call may take, with its retries.
+    #[arg(long)]
+    timeout: Option<i64>,
+    /// Describes members.
+    #[arg(long)]
+    pub members: bool,
+    /// Describes offsets.
+    #[arg(long)]
+    offsets: bool,
+    /// Describes more.
+    #[arg(long)]
+    pub verbose: bool,
+    /// Describes states, or lists groups with their state, or only those in some states.
+    #[arg(long, num_args = 0..=1, default_missing_value = "")]
+    pub state: Option<String>,
+}
+
+/// An error where Kafka's tools have it.
+pub fn print_error(console: &mut Console<'_>, text: &str) -> Result<(), Failure> {
+    Ok(writeln!(console.out, "\nError: {text}")?)
+}
+
+/// The error for options that do not fit.
+pub fn usage<T>(text: impl Into<String>) -> Result<T, Failure> {
+    Err(Failure::Usage(text.into()))
+}
+
+/// Options as Kafka's messages list them: `[all-groups], [group]`.
+pub fn listed(flags: &[&str]) -> String {
+    Vec::from_iter(flags.iter().map(|flag| format!("[{flag}]"))).join(", ")
+}
+
+/// Returns an error if `action` is given without one of these options.
+pub fn require_one(given: &Given<'_>, action: &str, flags: &[&str]) -> Result<(), Failure> {
+    match given.has(action) && !flags.iter().any(|flag| given.has(flag)) {
+        true => usage(format!("Option [{action}] takes one of these options: {}", listed(flags))),
+        false => Ok(()),
+    }
+}
+
+/// Returns an error if two of these options are given.
+pub fn exclude_each_other(given: &Given<'_>, flags: &[&str]) -> Result<(), Failure> {
+    let mut all = flags.iter().enumerate();
+    all.try_for_each(|(index, flag)| {
+        given.exclude(flag, flags.get(index + 1..).unwrap_or_default())
+    })
+}
+
+/// A value, or the text for a missing one.
+pub fn cell(value: Option<impl ToString>) -> String {
+    value.map_or_else(|| MISSING.to_owned(), |value| value.to_string())
+}
+
+/// Values between commas, in any case, out of those that there are.
+pub fn chosen<'s>(
+    text: Option<&str>,
+    all: &[&'s str],
+    what: &str,
+) -> Result<Vec<&'s str>, Failure> {
+    let text = text.unwrap_or_default();
+    let find = |part: &str| all.iter().copied().find(|one| one.eq_ignore_ascii_case(part.trim()));
+    let chosen: Option<Vec<_>> = text.split(',').filter(|_| !text.is_empty()).map(find).collect();
+    chosen.ok_or_else(|| {
+        let valid = if what == "types" { "types" } else { "states" };
+        Failure::Usage(format!(
+            "Invalid {what} list '{text}'. Valid {valid} are: {}",
+            all.join(", ")
+        ))
+    })
+}
+
+/// The groups of one type by name.
+pub fn groups_of(client: &mut Client, kind: GroupType) -> Result<Vec<ListedGroup>, ClientError> {
+    let mut groups = client.groups(&[], &[])?;
+    groups.retain(|group| GroupType::parse(&group.group_type) == Some(kind));
+    Ok(groups)
+}
+
+impl GroupOptions {
+    /// Checks `--describe`, which takes at most one of these views.
+    pub fn check_describe(&self, given: &Given<'_>, views: &[&str]) -> Result<(), Failure> {
+        if !self.describe {
+            return Ok(());
+        }
+        require_one(given, "describe", &["all-groups", "group"])?;
+        if views.iter().filter(|view| given.has(view)).count() > 1 {
+            let views = listed(views);
+            return usage(format!("Option [describe] takes at most one of these options: {views}"));
+        }
+        if self.state.as_ref().is_some_and(|state| !state.is_empty()) {
+            return usage("Option [describe] does not take a value for [state]");
+        }
+        Ok(())
+    }
+
+    /// Returns an error if one of these options is given without `--describe`. `--state` may also
+    /// come with `--list`.
+    pub fn check_available(&self, given: &Given<'_>, flags: &[&str]) -> Result<(), Failure> {
+        let is_available = |flag: &str| self.describe || self.list && flag == "state";
+        let wrong = flags.iter().copied().filter(|flag| given.has(flag) && !is_available(flag));
+        match Vec::from_iter(wrong).join(", ").as_str() {
+            "" => Ok(()),
+            wrong => Err(Failure::Told(format!(
+                "Option(s) [{wrong}] are unavailable given other options on the command line"
+            ))),
+        }
+    }
+
+    pub fn client(&self) -> Result<Client, Failure> {
+        let file = self.connect.command_config.as_deref();
+        let mut properties = file.map(read_properties).transpose()?.unwrap_or_default();
+        set(&mut properties, "default.api.timeout.ms", self.timeout);
+        let servers = self.connect.bootstrap_server.as_deref().unwrap_or_default();
+        client(Servers::Brokers(servers), "adminclient-1", &properties)
+    }
+
+    /// The groups that the options name, or all of that type.
+    pub fn names(&self, client: &mut Client, kind: GroupType) -> Result<Vec<String>, ClientError> {
+        match self.all_groups {
+            true => Ok(groups_of(client, kind)?.into_iter().map(|it| it.group_id.into()).collect()),
+            false => Ok(self.group.clone()),
+        }
+    }
+
+    /// The group of an action that takes only one.
+    pub fn only_group(&self) -> Result<&str, Failure> {
+        match &self.group[..] {
+            [group] => Ok(group),
+            _ => usage("Found multiple arguments for option group, but you asked for only one"),
+        }
+    }
+
+    /// `--list` for share or streams groups, which can have these states.
+    pub fn print_list(
+        &self,
+        client: &mut Client,
+        (kind, states): (GroupType, &[&str]),
+        console: &mut Console<'_>,
+    ) -> Result<(), Failure> {
+        let states = chosen(self.state.as_deref(), states, "state")?;
+        let mut groups = groups_of(client, kind)?;
+        groups.retain(|group| states.is_empty() || states.contains(&&*group.group_state));
+        let lines = match self.state {
+            None => groups.into_iter().map(|group| group.group_id.into()).collect(),
+            Some(_) => {
+                let rows = groups.into_iter().map(|it| [it.group_id.into(), it.group_state.into()]);
+                table::lines([Column::growing("GROUP"), Column::fixed("STATE", 0)], rows.collect())
+            }
+        };
+        Ok(lines.iter().try_for_each(|line| writeln!(console.out, "{line}"))?)
+    }
+}
+
+/// The result of deleting each group.
+pub type Deletions<'g> = Vec<(&'g String, Result<(), ClientError>)>;
+
+/// Why a share or streams group must not be deleted, given the listing of its type. DeleteGroups
+/// itself would delete a group of any type.
+pub fn check_deletion(
+    listed: &[ListedGroup],
+    kind: GroupType,
+    group: &str,
+) -> Result<(), ClientError> {
+    let name = kind.name();
+    let (code, text) = match listed.iter().find(|it| *it.group_id == *group) {
+        Some(it) if it.group_state == "Empty" => return Ok(()),
+        Some(_) => (ErrorCode::NonEmptyGroup, format!("{name} group '{group}' is not EMPTY.")),
+        None if kind == GroupType::Share => {
+            (ErrorCode::GroupIdNotFound, format!("Group '{group}' is not a share group."))
+        }
+        None => (
+            ErrorCode::GroupIdNotFound,
+            format!("Group '{group}' does not exist or is not a streams group."),
+        ),
+    };
+    Err(ClientError::refused(code, text))
+}
+
+/// Prints which groups were deleted.
+pub fn print_deletions(
+    kind: GroupType,
+    results: &Deletions<'_>,
+    console: &mut Console<'_>,
+) -> Result<(), Failure> {
+    let end = if kind == GroupType::Streams { "." } else { "" };
+    let kind = kind.name().to_lowercase();
+    let deleted = results.iter().filter(|(_, result)| result.is_ok());
+    let deleted = Vec::from_iter(deleted.map(|(group, _)| format!("'{group}'"))).join(", ");
+    if results.iter().all(|(_, result)| result.is_ok()) {
+        writeln!(console.out, "Deletion of requested {kind} groups ({deleted}) was successful.")?;
+        return Ok(());
+    }
+    print_error(console, &format!("Deletion of some {kind} groups failed:"))?;
+    for (group, result) in results {
+        if let Err(error) = result {
+            writeln!(console.out, "* Group '{group}' could not be deleted due to: {error}")?;
+        }
+    }
+    if !deleted.is_empty() {
+        writeln!(console.out, "\nThese {kind} groups were deleted successfully: {deleted}{end}")?;
+    }
+    Ok(())
+}

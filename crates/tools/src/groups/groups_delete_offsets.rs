@@ -1,0 +1,78 @@
+//! `--delete-offsets` of `kafka-consumer-groups` and `kafka-streams-groups`.
+
+use std::collections::BTreeSet;
+
+use super::group_options::print_error;
+use super::groups_reset;
+use crate::client::groups::delete_offsets;
+use crate::client::leaders::Results;
+use crate::client::{Client, ClientError};
+use crate::protocol::ErrorCode;
+use crate::types::TopicPartition;
+use crate::{Console, Failure};
+
+/// Deletes the offsets of topics, each given as `TOPIC` or `TOPIC:0,1,2`.
+pub fn of_topics(
+    client: &mut Client,
+    group: &str,
+    topics: &[String],
+    console: &mut Console<'_>,
+) -> Result<(), Failure> {
+    let (mut partitions, mut results) = (BTreeSet::new(), Results::new());
+    for topic in topics {
+        match groups_reset::partitions(client, topic) {
+            Ok(found) => partitions.extend(found),
+            Err(Failure::Client(error)) => {
+                results.insert(TopicPartition::new(topic.as_str(), -1), Err(error));
+            }
+            Err(failure) => return Err(failure),
+        }
+    }
+    of_partitions(client, group, partitions, results, console)
+}
+
+/// Deletes the offsets of partitions. Their results are printed together with the given ones.
+pub fn of_partitions(
+    client: &mut Client,
+    group: &str,
+    partitions: BTreeSet<TopicPartition>,
+    mut results: Results<()>,
+    console: &mut Console<'_>,
+) -> Result<(), Failure> {
+    let deleted = match partitions.is_empty() {
+        true => Ok(Results::new()),
+        false => delete_offsets(client, group, &partitions),
+    };
+    let failure = match &deleted {
+        Err(error) => Some(error.to_string()),
+        Ok(each) if each.values().any(Result::is_err) => {
+            Some("Encountered some partition-level error, see the follow-up details.".into())
+        }
+        Ok(_) => None,
+    };
+    match &failure {
+        Some(text) => print_error(console, text)?,
+        None => {
+            writeln!(console.out, "Request succeeded for deleting offsets from group {group}.")?
+        }
+    }
+    match deleted {
+        Ok(each) => results.extend(each),
+        Err(error) => {
+            let code = error.code().unwrap_or(ErrorCode::UnknownServerError);
+            let failed = |name| (name, Err(ClientError::refused(code, error.to_string())));
+            results.extend(partitions.into_iter().map(failed));
+        }
+    }
+    let width = results.keys().map(|name| name.topic.len()).max().unwrap_or(0).max(15);
+    write!(console.out, "\n{:<width$} {:<10} {:<15}", "TOPIC", "PARTITION", "STATUS")?;
+    for (name, result) in &results {
+        let partition = if name.partition < 0 { "-".into() } else { name.partition.to_string() };
+        let status = match result {
+            Ok(()) => "Successful".to_owned(),
+            Err(error) => format!("Error: {error}"),
+        };
+        write!(console.out, "\n{:<width$} {partition:<10} {status:<15}", name.topic)?;
+    }
+    Ok(writeln!(console.out)?)
+}

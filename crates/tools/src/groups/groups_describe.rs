@@ -1,0 +1,306 @@
+//! What `kafka-consumer-groups --describe` prints.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::group_options::{MISSING, print_error};
+use crate::client::groups::{Committed, Group, GroupMember, committed, describe};
+use crate::client::leaders::without_leader;
+use crate::client::offsets::{LATEST, list_offsets};
+use crate::client::{Client, ClientError};
+use crate::types::TopicPartition;
+use crate::{Console, Failure};
+
+/// The groups by name. The first error ends the command.
+fn described(
+    client: &mut Client,
+    groups: &[String],
+) -> Result<BTreeMap<String, Group>, ClientError> {
+    groups.iter().map(|group| Ok((group.clone(), describe(client, group)?))).collect()
+}
+
+/// Prints a message about the group's state; returns false if there is nothing to show.
+fn comment(
+    name: &str,
+    group: &Group,
+    rows: usize,
+    console: &mut Console<'_>,
+) -> Result<bool, Failure> {
+    match group.state.as_str() {
+        "Dead" => print_error(console, &format!("Consumer group '{name}' does not exist."))?,
+        "Empty" => writeln!(console.err, "\nConsumer group '{name}' has no active members.")?,
+        "Stable" => {}
+        _ => writeln!(console.err, "\nWarning: Consumer group '{name}' is rebalancing.")?,
+    }
+    Ok(group.state != "Dead" && rows > 0)
+}
+
+/// A line of the table of offsets.
+struct Row {
+    name: TopicPartition,
+    committed: Option<Committed>,
+    end: Option<i64>,
+    member: [String; 3],
+}
+
+/// Offsets and lag of each partition.
+pub fn offsets(
+    client: &mut Client,
+    groups: &[String],
+    verbose: bool,
+    console: &mut Console<'_>,
+) -> Result<(), Failure> {
+    for (name, group) in described(client, groups)? {
+        let rows = rows(client, &name, &group)?;
+        if !comment(&name, &group, rows.len(), console)? {
+            continue;
+        }
+        let width = |length: fn(&Row) -> usize| rows.iter().map(length).max().unwrap_or(0).max(15);
+        let topic = width(|row| row.name.topic.len());
+        let (id, host) = (width(|row| row.member[0].len()), width(|row| row.member[1].len()));
+        let group_width = name.len().max(15);
+        let mut line = |cells: [&str; 10]| {
+            let [group, name, partition, epoch, offset, end, lag, member, from, client] = cells;
+            write!(console.out, "\n{group:<group_width$} {name:<topic$} {partition:<10}")?;
+            if verbose {
+                write!(console.out, " {epoch:<15}")?;
+            }
+            write!(
+                console.out,
+                " {offset:<15} {end:<15} {lag:<15} {member:<id$} {from:<host$} {client}"
+            )
+        };
+        line([
+            "GROUP",
+            "TOPIC",
+            "PARTITION",
+            "LEADER-EPOCH",
+            "CURRENT-OFFSET",
+            "LOG-END-OFFSET",
+            "LAG",
+            "CONSUMER-ID",
+            "HOST",
+            "CLIENT-ID",
+        ])?;
+        for row in &rows {
+            let text = |value: Option<i64>| value.map_or_else(|| MISSING.into(), |v| v.to_string());
+            let offset = row.committed.map(|committed| committed.offset);
+            let lag = offset.zip(row.end).map(|(offset, end)| end.saturating_sub(offset));
+            let epoch = row.committed.and_then(|committed| committed.leader_epoch);
+            let [member, host, client] = &row.member;
+            line([
+                &name,
+                &row.name.topic,
+                &row.name.partition.to_string(),
+                &text(epoch.map(i64::from)),
+                &text(offset),
+                &text(row.end),
+                &text(lag),
+                member,
+                host,
+                client,
+            ])?;
+        }
+        writeln!(console.out)?;
+    }
+    Ok(())
+}
+
+/// First the partitions of members, beginning with the member that has most, then other partitions
+/// with committed offsets.
+fn rows(client: &mut Client, name: &str, group: &Group) -> Result<Vec<Row>, ClientError> {
+    let committed = committed(client, name)?;
+    let assigned: BTreeSet<_> = group.members.iter().flat_map(|member| &member.assigned).collect();
+    let names = committed.keys().chain(assigned.iter().copied()).cloned().collect();
+    let offline = without_leader(client, &names)?;
+    let wanted: BTreeMap<_, _> =
+        names.difference(&offline).map(|it| (it.clone(), LATEST)).collect();
+    let ends = match wanted.is_empty() {
+        true => BTreeMap::new(),
+        false => list_offsets(client, &wanted)?,
+    };
+    let row = |name: &TopicPartition, member: [String; 3]| Row {
+        name: name.clone(),
+        committed: committed.get(name).copied(),
+        end: ends.get(name).and_then(|end| end.as_ref().ok()).copied(),
+        member,
+    };
+    let mut members: Vec<_> = group.members.iter().collect();
+    members.sort_by_key(|member| std::cmp::Reverse(member.assigned.len()));
+    let mut rows = Vec::new();
+    for member in members {
+        let who = [&member.id, &member.host, &member.client_id].map(Clone::clone);
+        rows.extend(member.assigned.iter().map(|name| row(name, who.clone())));
+    }
+    let others = committed.keys().filter(|name| !assigned.contains(name));
+    rows.extend(others.map(|name| row(name, [MISSING; 3].map(str::to_owned))));
+    Ok(rows)
+}
+
+/// Prints the members, with their partitions if `--verbose` is given.
+pub fn members(
+    client: &mut Client,
+    groups: &[String],
+    verbose: bool,
+    console: &mut Console<'_>,
+) -> Result<(), Failure> {
+    for (name, group) in described(client, groups)? {
+        let all: &[GroupMember] = match comment(&name, &group, group.members.len(), console)? {
+            true => &group.members,
+            false => &[],
+        };
+        let columns = Columns::new(&name, all, verbose);
+        writeln!(console.out)?;
+        columns.print(
+            [
+                "GROUP",
+                "CONSUMER-ID",
+                "GROUP-INSTANCE-ID",
+                "HOST",
+                "CLIENT-ID",
+                "#PARTITIONS",
+                "CURRENT-EPOCH",
+                "CURRENT-ASSIGNMENT",
+                "TARGET-EPOCH",
+                "TARGET-ASSIGNMENT",
+                "UPGRADED",
+            ],
+            console,
+        )?;
+        for member in all {
+            let text = |value: Option<i32>| value.map_or_else(|| MISSING.into(), |v| v.to_string());
+            let cells: [&str; 11] = [
+                &name,
+                &member.id,
+                member.instance_id.as_deref().unwrap_or_default(),
+                &member.host,
+                &member.client_id,
+                &member.assigned.len().to_string(),
+                &text(member.epoch),
+                &partitions(&member.assigned),
+                &text(group.epochs.map(|(_, target)| target)),
+                &partitions(&member.target),
+                if member.is_upgraded == Some(true) { "true" } else { "false" },
+            ];
+            columns.print(cells, console)?;
+        }
+    }
+    Ok(())
+}
+
+/// The columns of the table of members and their width.
+struct Columns {
+    group: usize,
+    id: usize,
+    instance: Option<usize>,
+    host: usize,
+    client: usize,
+    /// Width of the current and target assignments.
+    assignments: Option<(usize, usize)>,
+    /// The members use different protocols.
+    is_mixed: bool,
+}
+
+impl Columns {
+    fn new(group: &str, members: &[GroupMember], verbose: bool) -> Self {
+        let width = |least: usize, length: fn(&GroupMember) -> usize| {
+            members.iter().map(length).max().unwrap_or(0).max(least)
+        };
+        let instance = |member: &GroupMember| member.instance_id.as_ref().map_or(0, String::len);
+        let speaks = |new| members.iter().any(|member| member.is_upgraded == Some(new));
+        Self {
+            group: if members.is_empty() { 15 } else { group.len().max(15) },
+            id: width(15, |member| member.id.len()),
+            instance: (width(0, instance) > 0).then(|| width(17, instance)),
+            host: width(15, |member| member.host.len()),
+            client: width(15, |member| member.client_id.len()),
+            assignments: verbose.then(|| {
+                let now = width(20, |member| partitions(&member.assigned).len());
+                (now, width(20, |member| partitions(&member.target).len()))
+            }),
+            is_mixed: speaks(true) && speaks(false),
+        }
+    }
+
+    fn print(&self, cells: [&str; 11], console: &mut Console<'_>) -> Result<(), Failure> {
+        let [group, id, instance, host, client, count, epoch, now, target_epoch, target, new] =
+            cells;
+        write!(console.out, "{group:<0$} {id:<1$} ", self.group, self.id)?;
+        if let Some(width) = self.instance {
+            write!(console.out, "{instance:<width$} ")?;
+        }
+        write!(console.out, "{host:<0$} {client:<1$} {count:<15} ", self.host, self.client)?;
+        if let Some((now_width, width)) = self.assignments {
+            write!(
+                console.out,
+                "{epoch:<15} {now:<now_width$} {target_epoch:<15} {target:<width$}"
+            )?;
+            if self.is_mixed {
+                write!(console.out, " {new}")?;
+            }
+        }
+        Ok(writeln!(console.out)?)
+    }
+}
+
+/// `orders:0,1;refunds:2`
+pub fn partitions(assigned: &BTreeSet<TopicPartition>) -> String {
+    let mut topics = BTreeMap::<&str, Vec<i32>>::new();
+    for name in assigned {
+        topics.entry(&name.topic).or_default().push(name.partition);
+    }
+    let topics = topics.iter().map(|(topic, all)| format!("{topic}:{}", crate::joined(all)));
+    let text = Vec::from_iter(topics.collect::<BTreeSet<_>>()).join(";");
+    if text.is_empty() { MISSING.to_owned() } else { text }
+}
+
+/// The address of a group's coordinator and its id.
+pub fn coordinator(client: &Client, group: &Group, separator: &str) -> String {
+    let (host, port) = client.brokers().get(&group.coordinator).cloned().unwrap_or_default();
+    format!("{host}:{port}{separator}({})", group.coordinator)
+}
+
+/// States and coordinators.
+pub fn states(
+    client: &mut Client,
+    groups: &[String],
+    verbose: bool,
+    console: &mut Console<'_>,
+) -> Result<(), Failure> {
+    for (name, group) in described(client, groups)? {
+        if !comment(&name, &group, 1, console)? {
+            continue;
+        }
+        let coordinator = coordinator(client, &group, "  ");
+        let (group_width, width) = (name.len().max(15), coordinator.len().max(25));
+        let epoch = |pick: fn((i32, i32)) -> i32| {
+            group.epochs.map_or_else(|| MISSING.to_owned(), |epochs| pick(epochs).to_string())
+        };
+        let count = group.members.len().to_string();
+        let assignor = if group.assignor.is_empty() { MISSING } else { &group.assignor };
+        let (own, target) = (epoch(|(own, _)| own), epoch(|(_, target)| target));
+        let lines = [
+            [
+                "GROUP",
+                "COORDINATOR (ID)",
+                "ASSIGNMENT-STRATEGY",
+                "STATE",
+                "GROUP-EPOCH",
+                "TARGET-ASSIGNMENT-EPOCH",
+                "#MEMBERS",
+            ],
+            [&name, &coordinator, assignor, &group.state, &own, &target, &count],
+        ];
+        for [name, coordinator, assignor, state, own, target, count] in lines {
+            write!(
+                console.out,
+                "\n{name:<group_width$} {coordinator:<width$} {assignor:<20} {state:<20}"
+            )?;
+            if verbose {
+                write!(console.out, " {own:<15} {target:<25}")?;
+            }
+            write!(console.out, " {count}")?;
+        }
+        writeln!(console.out)?;
+    }
+    Ok(())
+}

@@ -1,0 +1,475 @@
+//! `--reset-offsets` of the tools for groups: finds the new offsets, and prints them.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::path::PathBuf;
+
+use clap::Args;
+
+use super::group_options::print_error;
+use crate::client::groups::{Group, GroupType, committed};
+use crate::client::leaders::without_leader;
+use crate::client::offsets::{EARLIEST, LATEST, list_offsets};
+use crate::client::{Client, ClientError};
+use crate::dates::{duration_millis, timestamp_millis};
+use crate::protocol::ErrorCode;
+use crate::table::{self, Column};
+use crate::text_file::read_text;
+use crate::types::TopicPartition;
+use crate::{Console, Failure};
+
+/// Offsets of partitions.
+pub type Offsets = BTreeMap<TopicPartition, i64>;
+/// The new offsets of each group.
+pub type Plans<'g> = BTreeMap<&'g str, Offsets>;
+
+/// The options that say where offsets are moved to.
+pub const SCENARIOS: [&str; 8] = [
+    "to-offset",
+    "to-datetime",
+    "by-duration",
+    "to-earliest",
+    "to-latest",
+    "to-current",
+    "shift-by",
+    "from-file",
+];
+
+/// The options of a reset.
+#[derive(Debug, Args)]
+pub struct ResetOptions {
+    /// Only shows what a reset would do.
+    #[arg(long)]
+    pub dry_run: bool,
+    /// Does the reset.
+    #[arg(long)]
+    pub execute: bool,
+    /// Prints the new offsets in lines of TOPIC,PARTITION,OFFSET.
+    #[arg(long)]
+    export: bool,
+    /// To this offset.
+    #[arg(long, allow_hyphen_values = true)]
+    to_offset: Option<i64>,
+    /// To the offsets in a file that --export made.
+    #[arg(long, value_name = "FILE")]
+    pub from_file: Option<PathBuf>,
+    /// To the first record from that time on: YYYY-MM-DDThh:mm:ss.sss.
+    #[arg(long)]
+    to_datetime: Option<String>,
+    /// To the first record.
+    #[arg(long)]
+    to_earliest: bool,
+    /// To the end.
+    #[arg(long)]
+    to_latest: bool,
+    /// To where the group is.
+    #[arg(long)]
+    to_current: bool,
+}
+
+/// Those that `kafka-share-groups` does not have.
+#[derive(Debug, Default, Args)]
+pub struct RelativeOptions {
+    /// To the first record of the last PnDTnHnMnS.
+    #[arg(long)]
+    by_duration: Option<String>,
+    /// So many records forwards, or backwards.
+    #[arg(long, allow_hyphen_values = true)]
+    shift_by: Option<i64>,
+}
+
+impl ResetOptions {
+    /// Returns an error unless exactly one of `--dry-run` and `--execute` is given.
+    pub fn check_mode(&self) -> Result<(), Failure> {
+        let text = match (self.dry_run, self.execute) {
+            (true, true) => "Option [reset-offsets] only accepts one of [execute] and [dry-run]",
+            (false, false) => "Option [reset-offsets] takes the option: [execute] or [dry-run]",
+            _ => return Ok(()),
+        };
+        Err(Failure::Usage(text.to_owned()))
+    }
+
+    /// Prints the new offsets. An export names the groups unless the options name only one.
+    pub fn print(
+        &self,
+        plans: &Plans<'_>,
+        is_only: bool,
+        kind: GroupType,
+        console: &mut Console<'_>,
+    ) -> Result<(), Failure> {
+        let rows = plans.iter().flat_map(|(group, offsets)| {
+            offsets.iter().map(|(name, offset)| {
+                let (topic, partition) = (name.topic.to_string(), name.partition.to_string());
+                [(*group).to_owned(), topic, partition, offset.to_string()]
+            })
+        });
+        if self.export {
+            export(rows, is_only, &mut console.out)?;
+        } else if !plans.is_empty() {
+            let (names, last) = match kind {
+                GroupType::Streams => (["GROUP", "TOPIC"].map(|name| Column::fixed(name, 30)), 15),
+                _ => (["GROUP", "TOPIC"].map(Column::growing), 0),
+            };
+            let [group, topic] = names;
+            let columns =
+                [group, topic, Column::fixed("PARTITION", 10), Column::fixed("NEW-OFFSET", last)];
+            write!(console.out, "\n{}", table::lines(columns, rows.collect()).join("\n"))?;
+        }
+        Ok(writeln!(console.out)?)
+    }
+}
+
+/// True if the group has no members, or does not exist. Otherwise prints why it cannot be reset.
+pub fn is_inactive(
+    name: &str,
+    described: Result<Group, ClientError>,
+    console: &mut Console<'_>,
+) -> Result<bool, Failure> {
+    let state = match described {
+        Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) => return Ok(true),
+        described => described?.state,
+    };
+    if matches!(state.as_str(), "Empty" | "Dead") {
+        return Ok(true);
+    }
+    let text = format!(
+        "Assignments can only be reset if the group '{name}' is inactive, but the current state is \
+         {state}."
+    );
+    print_error(console, &text).map(|()| false)
+}
+
+/// The offsets that a consumer or streams group has committed.
+pub fn committed_offsets(client: &mut Client, group: &str) -> Result<Offsets, ClientError> {
+    Ok(committed(client, group)?.into_iter().map(|(name, it)| (name, it.offset)).collect())
+}
+
+/// The partitions of these arguments of [`partitions`].
+pub fn all_partitions(
+    client: &mut Client,
+    topics: &[String],
+) -> Result<Vec<TopicPartition>, Failure> {
+    let mut names = Vec::new();
+    for topic in topics {
+        names.extend(partitions(client, topic)?);
+    }
+    Ok(names)
+}
+
+/// The partitions of `TOPIC`, or those of `TOPIC:0,1,2`.
+pub fn partitions(client: &mut Client, text: &str) -> Result<Vec<TopicPartition>, Failure> {
+    if let Some((topic, partitions)) = text.split_once(':') {
+        let partition = |index: &str| match index.parse() {
+            Ok(index) => Ok(TopicPartition::new(topic, index)),
+            Err(_) => Err(Failure::Usage(format!(
+                "Invalid partition '{index}' specified in topic arg '{text}''"
+            ))),
+        };
+        return partitions.split(',').map(partition).collect();
+    }
+    let metadata = client.retry(|client| client.metadata(Some(&[text])))?;
+    let mut found = Vec::new();
+    for topic in &metadata.topics {
+        crate::client::check(topic.error_code, None)?;
+        let indexes = topic.partitions.iter().map(|partition| partition.partition_index);
+        found.extend(indexes.map(|index| TopicPartition::new(text, index)));
+    }
+    found.sort();
+    Ok(found)
+}
+
+/// How the new offsets of a group are found.
+pub struct Plan<'o> {
+    pub options: &'o ResetOptions,
+    pub relative: &'o RelativeOptions,
+    pub group: &'o str,
+    /// Gets the offsets that the group has now.
+    pub current: fn(&mut Client, &str) -> Result<Offsets, ClientError>,
+}
+
+impl Plan<'_> {
+    /// The offsets of `--from-file`. With `is_only`, its lines need not name the group.
+    pub fn of_file(
+        &self,
+        client: &mut Client,
+        is_only: bool,
+        console: &mut Console<'_>,
+    ) -> Result<Offsets, Failure> {
+        let text = self.options.from_file.as_deref().map(read_text).transpose();
+        let text = text.map_err(|error| Failure::Usage(error.to_string()))?.unwrap_or_default();
+        let offsets = from_file(&text, self.group, is_only)?;
+        if offsets.is_empty() {
+            print_error(console, &format!("No reset plan for group {} found.", self.group))?;
+            return Ok(offsets);
+        }
+        check_leaders(client, offsets.keys())?;
+        within_log(client, offsets)
+    }
+
+    /// The new offsets of these partitions.
+    pub fn of_partitions(
+        &self,
+        client: &mut Client,
+        names: &[TopicPartition],
+        console: &mut Console<'_>,
+    ) -> Result<Offsets, Failure> {
+        check_partitions(client, names)?;
+        new_offsets(self, client, names, console)
+    }
+}
+
+/// Returns an error if one of these does not exist, or has no leader.
+pub fn check_partitions(client: &mut Client, names: &[TopicPartition]) -> Result<(), Failure> {
+    check_existence(client, names)?;
+    Ok(check_leaders(client, names)?)
+}
+
+fn new_offsets(
+    plan: &Plan<'_>,
+    client: &mut Client,
+    names: &[TopicPartition],
+    console: &mut Console<'_>,
+) -> Result<Offsets, Failure> {
+    let Plan { options, relative, group, current } = *plan;
+    let all = |time: i64| names.iter().map(|name| (name.clone(), time)).collect::<Offsets>();
+    match () {
+        () if options.to_earliest => at(client, &all(EARLIEST)),
+        () if options.to_latest => at(client, &all(LATEST)),
+        () if options.to_offset.is_some() => {
+            within_log(client, all(options.to_offset.unwrap_or_default()))
+        }
+        () if relative.shift_by.is_some() => {
+            let by = relative.shift_by.unwrap_or_default();
+            let now = current(client, group)?;
+            let shifted = names.iter().map(|name| match now.get(name) {
+                Some(offset) => Ok((name.clone(), offset.saturating_add(by))),
+                None => Err(Failure::Usage(format!(
+                    "Cannot shift offset for partition {name} since there is no current committed \
+                     offset"
+                ))),
+            });
+            within_log(client, shifted.collect::<Result<_, _>>()?)
+        }
+        () if options.to_current => {
+            let now = current(client, group)?;
+            let (known, new): (Vec<_>, Vec<_>) =
+                names.iter().cloned().partition(|name| now.contains_key(name));
+            let mut offsets = at(client, &new.into_iter().map(|name| (name, LATEST)).collect())?;
+            let known = known.into_iter().filter_map(|name| Some((*now.get(&name)?, name)));
+            offsets.extend(known.map(|(offset, name)| (name, offset)));
+            Ok(offsets)
+        }
+        () if options.to_datetime.is_some() => {
+            let text = options.to_datetime.as_deref().unwrap_or_default();
+            let time = timestamp_millis(text).ok_or_else(|| {
+                // Kafka's message has the zone that was assumed.
+                let is_local = |(_, time): (&str, &str)| !time.contains(['Z', '+', '-']);
+                let zone = if text.split_once('T').is_some_and(is_local) { "Z" } else { "" };
+                Failure::Client(unparseable(format!("Unparseable date: \"{text}{zone}\"")))
+            })?;
+            from_time(client, &all(time.max(0)), console)
+        }
+        () if relative.by_duration.is_some() => {
+            let text = relative.by_duration.as_deref().unwrap_or_default();
+            let length = duration_millis(text).ok_or_else(|| {
+                Failure::Client(unparseable("Text cannot be parsed to a Duration".into()))
+            })?;
+            let time = client.clock().wall().0.saturating_sub(length);
+            from_time(client, &all(time.max(0)), console)
+        }
+        () => Err(Failure::Usage(
+            "Option '[reset-offsets]' requires one of the following scenarios: [to-offset], \
+             [shift-by], [to-datetime], [by-duration], [to-earliest], [to-latest], [to-current], \
+             [from-file]"
+                .into(),
+        )),
+    }
+}
+
+fn unparseable(text: String) -> ClientError {
+    ClientError::refused(ErrorCode::InvalidRequest, text)
+}
+
+fn check_existence(client: &mut Client, names: &[TopicPartition]) -> Result<(), Failure> {
+    let mut missing = Vec::new();
+    let mut topics: Vec<&str> = names.iter().map(|name| &*name.topic).collect();
+    topics.sort_unstable();
+    topics.dedup();
+    if topics.is_empty() {
+        return Ok(());
+    }
+    let metadata = client.retry(|client| client.metadata(Some(&topics)))?;
+    for name in names {
+        let topic =
+            metadata.topics.iter().find(|topic| topic.name.as_deref() == Some(&*name.topic));
+        let partitions = topic.map(|topic| topic.partitions.iter());
+        let is_there = partitions.is_some_and(|mut all| {
+            all.any(|partition| partition.partition_index == name.partition)
+        });
+        missing.extend((!is_there).then(|| name.to_string()));
+    }
+    match missing.is_empty() {
+        true => Ok(()),
+        false => Err(ClientError::refused(
+            ErrorCode::UnknownTopicOrPartition,
+            format!("The partitions \"{}\" do not exist", missing.join(",")),
+        )
+        .into()),
+    }
+}
+
+fn check_leaders<'n>(
+    client: &mut Client,
+    names: impl IntoIterator<Item = &'n TopicPartition>,
+) -> Result<(), ClientError> {
+    let offline = without_leader(client, &names.into_iter().cloned().collect())?;
+    if offline.is_empty() {
+        return Ok(());
+    }
+    let names = Vec::from_iter(offline.iter().map(ToString::to_string)).join(",");
+    let text = format!("The partitions \"{names}\" have no leader");
+    Err(ClientError::refused(ErrorCode::LeaderNotAvailable, text))
+}
+
+/// The offsets at these timestamps. Negative ones stand for the start or the end.
+fn at(client: &mut Client, times: &Offsets) -> Result<Offsets, Failure> {
+    if times.is_empty() {
+        return Ok(Offsets::new());
+    }
+    let found = list_offsets(client, times)?;
+    Ok(found
+        .into_iter()
+        .map(|(name, offset)| Ok((name, offset?)))
+        .collect::<Result<_, ClientError>>()?)
+}
+
+/// The offsets at these timestamps, or the end of partitions without a later record.
+fn from_time(
+    client: &mut Client,
+    times: &Offsets,
+    console: &mut Console<'_>,
+) -> Result<Offsets, Failure> {
+    let mut offsets = at(client, times)?;
+    let late: Offsets = offsets
+        .iter()
+        .filter(|(_, offset)| **offset < 0)
+        .map(|(n, _)| (n.clone(), LATEST))
+        .collect();
+    for name in late.keys() {
+        writeln!(
+            console.out,
+            "\nWarn: Partition {} from topic {} is empty. Falling back to latest known offset.",
+            name.partition, name.topic
+        )?;
+    }
+    offsets.extend(at(client, &late)?);
+    Ok(offsets)
+}
+
+/// Replaces offsets outside of a partition by its start or end.
+fn within_log(client: &mut Client, mut offsets: Offsets) -> Result<Offsets, Failure> {
+    let all = |time| offsets.keys().map(|name| (name.clone(), time)).collect::<Offsets>();
+    let (first, last) = (all(EARLIEST), all(LATEST));
+    let (first, last) = (at(client, &first)?, at(client, &last)?);
+    for (name, offset) in &mut offsets {
+        if let (Some(first), Some(last)) = (first.get(name), last.get(name)) {
+            *offset = (*offset).min(*last).max(*first);
+        }
+    }
+    Ok(offsets)
+}
+
+/// Writes what [`from_file`] reads.
+fn export(
+    rows: impl Iterator<Item = [String; 4]>,
+    is_only: bool,
+    out: impl io::Write,
+) -> io::Result<()> {
+    let mut writer = csv::Writer::from_writer(out);
+    for row in rows {
+        writer.write_record(row.iter().skip(usize::from(is_only)))?;
+    }
+    writer.flush()
+}
+
+/// Parses lines of `TOPIC,PARTITION,OFFSET` for one group, or of `GROUP,TOPIC,PARTITION,OFFSET`. The
+/// first line decides, so that a stray comma does not pass for a line of another group.
+fn from_file(text: &str, group: &str, is_only: bool) -> Result<Offsets, Failure> {
+    let mut reader = csv::ReaderBuilder::new();
+    let reader = reader.has_headers(false).flexible(true).from_reader(text.as_bytes());
+    let (mut offsets, mut has_groups) = (Offsets::new(), None);
+    for record in reader.into_records() {
+        let record = record.map_err(|error| Failure::Client(unparseable(error.to_string())))?;
+        if record.as_slice().trim().is_empty() {
+            continue;
+        }
+        let has_groups = *has_groups.get_or_insert(!is_only || record.len() > 3);
+        let mut cells = record.iter();
+        let of = if has_groups { cells.next().unwrap_or_default() } else { group };
+        // After a space, quotes are part of the value in CSV. No topic or number has any.
+        let parsed = match Vec::from_iter(cells.map(|cell| cell.trim().trim_matches('"')))[..] {
+            [topic, partition, offset] => partition.parse().ok().zip(offset.parse().ok()).map(
+                |(partition, offset): (i32, i64)| (TopicPartition::new(topic, partition), offset),
+            ),
+            _ => None,
+        };
+        let (name, offset) = parsed.ok_or_else(|| {
+            // A record's position includes the line ends before it.
+            let start = record.position().map_or(0, csv::Position::byte);
+            let rest = text.get(usize::try_from(start).unwrap_or_default()..).unwrap_or_default();
+            let rest = rest.trim_start_matches(['\r', '\n']);
+            let number = 1 + text.matches('\n').count() - rest.matches('\n').count();
+            let (form, line) = (if has_groups { "GROUP," } else { "" }, rest.lines().next());
+            Failure::Client(unparseable(format!(
+                "Line {number} is not {form}TOPIC,PARTITION,OFFSET: {:?}",
+                line.unwrap_or_default()
+            )))
+        })?;
+        if of == group || of.trim() == group {
+            offsets.insert(name, offset);
+        }
+    }
+    Ok(offsets)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn plans_are_for_one_group_or_name_theirs() {
+        let name = TopicPartition::new("orders", 1);
+        let only = from_file("orders, 1, 7\r\n\n", "shop", true).unwrap();
+        assert_eq!(only, Offsets::from([(name.clone(), 7)]));
+        let both = from_file("shop,orders,1,7\naudit,orders,1,9", "audit", false).unwrap();
+        assert_eq!(both, Offsets::from([(name, 9)]));
+        assert!(from_file("orders,x,7", "shop", true).is_err());
+    }
+
+    #[test]
+    fn quotes_are_read_and_no_line_is_dropped() {
+        let quoted = from_file("\"a,\"\"b\",t, \"1\",\"7\"\n \nc,t,1,9", "a,\"b", true);
+        assert_eq!(quoted.unwrap(), Offsets::from([(TopicPartition::new("t", 1), 7)]));
+        for wrong in ["t,1,\"1,200\"", "t,1,1,200", "\"t,1,5\nt,2,5", "t,1"] {
+            let error = from_file(&format!("t,0,5\n{wrong}\n"), "g", true).unwrap_err();
+            assert!(format!("{error:?}").contains("Line 2 "), "{wrong}: {error:?}");
+        }
+        let error = from_file("t,0,5\r\n\r\nt,x,5\r\n", "g", true).unwrap_err();
+        assert!(format!("{error:?}").contains("Line 3 "), "{error:?}");
+    }
+
+    #[test]
+    fn an_export_is_read_back_whatever_the_name_of_its_group() {
+        let groups = ["plain", "a,b", "\"a\"", "a\nb", " c "];
+        let rows =
+            (0..).zip(groups).map(|(at, it)| [it, "t", "0", &format!("{at}")].map(String::from));
+        let mut text = Vec::new();
+        export(rows, false, &mut text).unwrap();
+        let text = String::from_utf8(text).unwrap();
+        assert!(text.starts_with("plain,t,0,0\n\"a,b\",t,0,1\n"), "{text}");
+        for (offset, group) in (0..).zip(groups) {
+            let expected = Offsets::from([(TopicPartition::new("t", 0), offset)]);
+            assert_eq!(from_file(&text, group, false).unwrap(), expected);
+        }
+    }
+}

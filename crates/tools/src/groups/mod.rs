@@ -1,0 +1,11 @@
+//! Tools for groups of all kinds.
+
+pub mod consumer_groups;
+pub mod group_options;
+pub mod groups_delete_offsets;
+pub mod groups_describe;
+pub mod groups_reset;
+pub mod list;
+pub mod share_groups;
+pub mod streams_describe;
+pub mod streams_groups;

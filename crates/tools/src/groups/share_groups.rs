@@ -1,0 +1,294 @@
+//! `kafka-share-groups`: lists, describes and deletes share groups, and moves their start offsets.
+//!
+//! As in Kafka, a command that the broker refuses prints the error to standard output and exits
+//! with code 0. Invalid options exit with 1, and so does a reset of a group with members.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use clap::Parser;
+
+use super::group_options::{
+    GroupOptions, cell, check_deletion, exclude_each_other, groups_of, print_deletions,
+    print_error, require_one, usage,
+};
+use super::groups_describe;
+use super::groups_reset::{self, Offsets, Plan, Plans, RelativeOptions, ResetOptions};
+use crate::client::groups::{Group, GroupType, delete};
+use crate::client::share_groups::{alter_offsets, delete_offsets, describe, start_offsets};
+use crate::client::{Client, ClientError};
+use crate::protocol::ErrorCode;
+use crate::table::{self, Column};
+use crate::{Console, Failure, Given, Tool};
+
+/// This tool helps to list, describe, delete and manage the offsets of share groups.
+#[derive(Debug, Parser)]
+pub struct Options {
+    #[command(flatten)]
+    groups: GroupOptions,
+    /// A topic; for a reset also TOPIC:0,1,2 for some of its partitions. May be repeated.
+    #[arg(long)]
+    topic: Vec<String>,
+    /// All topics that the group has offsets of.
+    #[arg(long)]
+    all_topics: bool,
+    #[command(flatten)]
+    reset: ResetOptions,
+}
+
+const ACTIONS: [&str; 5] = ["list", "describe", "delete", "reset-offsets", "delete-offsets"];
+const SCENARIOS: [&str; 6] =
+    ["from-file", "to-current", "to-datetime", "to-earliest", "to-latest", "to-offset"];
+const STATES: [&str; 3] = ["Stable", "Dead", "Empty"];
+
+impl Tool for Options {
+    fn run(self, given: &Given<'_>, console: &mut Console<'_>) -> Result<(), Failure> {
+        self.check(given)?;
+        match self.work(console) {
+            Err(Failure::Client(error)) => print_error(
+                console,
+                &format!("Executing share group command failed due to {error}"),
+            ),
+            done => done,
+        }
+    }
+}
+
+impl Options {
+    fn check(&self, given: &Given<'_>) -> Result<(), Failure> {
+        let options = &self.groups;
+        options.check_available(given, &["members", "offsets", "state", "verbose"])?;
+        given.require(&["bootstrap-server"])?;
+        options.check_describe(given, &["members", "offsets", "state"])?;
+        if options.delete {
+            match (given.has("group"), options.all_groups) {
+                (false, false) => {
+                    return usage("Option [delete] takes the options [group] or [all-groups].");
+                }
+                (true, true) => {
+                    return usage(
+                        "Option [delete] takes either [group] or [all-groups], not both.",
+                    );
+                }
+                _ if given.has("topic") || self.all_topics => {
+                    return usage(
+                        "Option [delete] does not take the options [topic] or [all-topics].",
+                    );
+                }
+                _ => {}
+            }
+        }
+        if options.delete_offsets && (!given.has("group") || !given.has("topic")) {
+            return usage("Option [delete-offsets] takes the following options: [group], [topic]");
+        }
+        if options.reset_offsets {
+            self.reset.check_mode()?;
+            if !given.has("group") {
+                return usage("Option [reset-offsets] takes the option: [group]");
+            }
+            require_one(given, "reset-offsets", &["all-topics", "from-file", "topic"])?;
+            exclude_each_other(given, &["topic", "all-topics", "from-file"])?;
+            require_one(given, "reset-offsets", &SCENARIOS)?;
+            let order = groups_reset::SCENARIOS.into_iter().filter(|it| SCENARIOS.contains(it));
+            exclude_each_other(given, &Vec::from_iter(order))?;
+        }
+        given.exclude("group", &["all-groups", "list"])?;
+        given.exclude("topic", &["list", "describe"])?;
+        if ACTIONS.iter().filter(|action| given.has(action)).count() != 1 {
+            return usage(
+                "Command must include exactly one action: --list, --describe, --delete, \
+                 --reset-offsets, --delete-offsets.",
+            );
+        }
+        Ok(())
+    }
+
+    fn work(&self, console: &mut Console<'_>) -> Result<(), Failure> {
+        let (options, client) = (&self.groups, &mut self.groups.client()?);
+        if options.list {
+            options.print_list(client, (GroupType::Share, &STATES), console)
+        } else if options.describe {
+            self.describe(client, console)
+        } else if options.reset_offsets {
+            self.reset_offsets(client, options.only_group()?, console)
+        } else if options.delete_offsets {
+            self.delete_offsets(client, options.only_group()?, console)
+        } else {
+            let groups = BTreeSet::from_iter(options.names(client, GroupType::Share)?);
+            let listed = groups_of(client, GroupType::Share)?;
+            let results = groups.iter().map(|group| {
+                let checked = check_deletion(&listed, GroupType::Share, group);
+                (group, checked.and_then(|()| delete(client, group)))
+            });
+            print_deletions(GroupType::Share, &results.collect(), console)
+        }
+    }
+
+    fn describe(&self, client: &mut Client, console: &mut Console<'_>) -> Result<(), Failure> {
+        let (options, mut groups) = (&self.groups, BTreeMap::new());
+        for name in options.names(client, GroupType::Share)? {
+            let group = describe(client, &name)?;
+            groups.insert(name, group);
+        }
+        for (name, group) in &groups {
+            if (options.members || options.state.is_some()) && group.state == "Empty" {
+                writeln!(console.err, "\nShare group '{name}' has no active members.")?;
+            }
+            let lines = match () {
+                () if options.members && group.members.is_empty() => continue,
+                () if options.members => members(name, group, options.verbose),
+                () if options.state.is_some() => state(client, name, group, options.verbose),
+                () => offsets(client, name, options.verbose)?,
+            };
+            writeln!(console.out, "\n{}", lines.join("\n"))?;
+        }
+        Ok(())
+    }
+
+    fn reset_offsets(
+        &self,
+        client: &mut Client,
+        group: &str,
+        console: &mut Console<'_>,
+    ) -> Result<(), Failure> {
+        match describe(client, group) {
+            Ok(it) if matches!(it.state.as_str(), "Empty" | "Dead") => {}
+            Ok(_) => return Err(Failure::Told(format!("Share group '{group}' is not empty."))),
+            Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) => {}
+            Err(error) => return Err(Failure::Told(error.to_string())),
+        }
+        let relative = &RelativeOptions::default();
+        let plan = Plan { options: &self.reset, relative, group, current: current_offsets };
+        let offsets = if self.reset.from_file.is_some() {
+            plan.of_file(client, true, console)?
+        } else {
+            let names = match self.all_topics {
+                true => {
+                    let all = start_offsets(client, group)?.into_iter();
+                    all.filter(|(_, start)| start.is_ok()).map(|(name, _)| name).collect()
+                }
+                false => groups_reset::all_partitions(client, &self.topic)?,
+            };
+            plan.of_partitions(client, &names, console)?
+        };
+        let mut plans = Plans::new();
+        if !offsets.is_empty() {
+            if self.reset.execute {
+                alter_offsets(client, group, &offsets).map_err(|it| not_altered(it, &offsets))?;
+            }
+            plans.insert(group, offsets);
+        }
+        self.reset.print(&plans, true, GroupType::Share, console)
+    }
+
+    fn delete_offsets(
+        &self,
+        client: &mut Client,
+        group: &str,
+        console: &mut Console<'_>,
+    ) -> Result<(), Failure> {
+        let topics = self.topic.iter().map(String::as_str).collect();
+        let results = match delete_offsets(client, group, &topics) {
+            Ok(results) => results,
+            Err(error) => {
+                print_error(console, &error.to_string())?;
+                topics.iter().map(|topic| ((*topic).to_owned(), Err(error.clone()))).collect()
+            }
+        };
+        let rows = results.into_iter().map(|(topic, result)| {
+            [topic, result.map_or_else(|error| format!("Error: {error}"), |()| "Successful".into())]
+        });
+        let columns = [Column::growing("TOPIC"), Column::fixed("STATUS", 0)];
+        Ok(writeln!(console.out, "\n{}", table::lines(columns, rows.collect()).join("\n"))?)
+    }
+}
+
+/// A partition whose start offset cannot be read is an error: `--to-current` would take its end.
+fn current_offsets(client: &mut Client, group: &str) -> Result<Offsets, ClientError> {
+    let mut offsets = Offsets::new();
+    for (name, start) in start_offsets(client, group)? {
+        offsets.extend(start?.map(|start| (name, start.offset)));
+    }
+    Ok(offsets)
+}
+
+fn not_altered(error: ClientError, offsets: &Offsets) -> ClientError {
+    let Some(code) = error.code() else { return error };
+    let names = Vec::from_iter(offsets.keys().map(ToString::to_string)).join(", ");
+    let text =
+        format!("{error} Failed altering group offsets for the following partitions: [{names}]");
+    ClientError::refused(code, text)
+}
+
+fn offsets(client: &mut Client, name: &str, verbose: bool) -> Result<Vec<String>, ClientError> {
+    let rows = start_offsets(client, name)?.into_iter().filter_map(|(partition, start)| {
+        let start = start.ok()?;
+        Some([
+            name.to_owned(),
+            partition.topic.to_string(),
+            partition.partition.to_string(),
+            cell(start.and_then(|start| start.leader_epoch)),
+            cell(start.map(|start| start.offset)),
+            cell(start.and_then(|start| start.lag)),
+        ])
+    });
+    let rows = Vec::from_iter(rows);
+    if rows.is_empty() {
+        return Ok(vec![format!("Share group '{name}' has no offset information.")]);
+    }
+    let columns = [
+        Column::growing("GROUP"),
+        Column::growing("TOPIC"),
+        Column::fixed("PARTITION", 10),
+        Column::fixed("LEADER-EPOCH", 13).only_if(verbose),
+        Column::fixed("START-OFFSET", 13),
+        Column::fixed("LAG", 0),
+    ];
+    Ok(table::lines(columns, rows))
+}
+
+fn members(name: &str, group: &Group, verbose: bool) -> Vec<String> {
+    let rows = group.members.iter().map(|member| {
+        let assigned = Some(&member.assigned).filter(|all| !all.is_empty());
+        [
+            name.to_owned(),
+            member.id.clone(),
+            member.host.clone(),
+            member.client_id.clone(),
+            member.assigned.len().to_string(),
+            cell(member.epoch),
+            assigned.map(groups_describe::partitions).unwrap_or_default(),
+        ]
+    });
+    let mut rows = Vec::from_iter(rows);
+    rows.sort();
+    let columns = [
+        Column::growing("GROUP"),
+        Column::growing("CONSUMER-ID"),
+        Column::growing("HOST"),
+        Column::growing("CLIENT-ID"),
+        Column::fixed("#PARTITIONS", 12),
+        Column::fixed("MEMBER-EPOCH", 13).only_if(verbose),
+        Column::fixed("ASSIGNMENT", 0),
+    ];
+    table::lines(columns, rows)
+}
+
+fn state(client: &Client, name: &str, group: &Group, verbose: bool) -> Vec<String> {
+    let columns = [
+        Column::growing("GROUP"),
+        Column::growing("COORDINATOR (ID)").at_least(25),
+        Column::fixed("STATE", 15),
+        Column::fixed("GROUP-EPOCH", 12).only_if(verbose),
+        Column::fixed("ASSIGNMENT-EPOCH", 17).only_if(verbose),
+        Column::fixed("#MEMBERS", 0),
+    ];
+    let row = [
+        name.to_owned(),
+        groups_describe::coordinator(client, group, "  "),
+        group.state.clone(),
+        cell(group.epochs.map(|(own, _)| own)),
+        cell(group.epochs.map(|(_, target)| target)),
+        group.members.len().to_string(),
+    ];
+    table::lines(columns, vec![row])
+}

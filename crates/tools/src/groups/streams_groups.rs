@@ -1,0 +1,359 @@
+//! `kafka-streams-groups`: lists, describes and deletes streams groups with their internal topics,
+//! and moves their offsets.
+//!
+//! Unlike the tools for other groups, it exits with code 1 if a request fails. As in Kafka, a group
+//! or offset that cannot be deleted or reset is only printed.
+
+use std::collections::BTreeSet;
+
+use clap::Parser;
+
+use super::group_options::{
+    Deletions, GroupOptions, check_deletion, exclude_each_other, groups_of, print_deletions,
+    print_error, require_one, usage,
+};
+use super::groups_delete_offsets;
+use super::groups_reset::{
+    self, Offsets, Plan, Plans, RelativeOptions, ResetOptions, SCENARIOS, committed_offsets,
+};
+use super::streams_describe;
+use crate::client::groups::{GroupType, commit, delete, describe_as};
+use crate::client::leaders::Results;
+use crate::client::streams_groups::describe;
+use crate::client::{Client, ClientError};
+use crate::protocol::{ErrorCode, Str};
+use crate::topics::manage as topics;
+use crate::types::TopicPartition;
+use crate::{Console, Failure, Given, Tool};
+
+/// This tool helps to list, describe, delete and manage the offsets of streams groups.
+#[derive(Debug, Parser)]
+pub struct Options {
+    #[command(flatten)]
+    groups: GroupOptions,
+    /// Describes the processors of the topology, if the broker stores them.
+    #[arg(long)]
+    topology: bool,
+    /// An input topic, or TOPIC:0,1,2 for some of its partitions; may be repeated.
+    #[arg(long, value_name = "TOPIC")]
+    input_topic: Vec<String>,
+    /// All input topics that the group has offsets of.
+    #[arg(long)]
+    all_input_topics: bool,
+    /// Deletes this internal topic after a reset; may be repeated.
+    #[arg(long, value_name = "TOPIC")]
+    delete_internal_topic: Vec<String>,
+    /// Deletes the repartition and changelog topics after a reset, or with the group.
+    #[arg(long)]
+    delete_all_internal_topics: bool,
+    #[command(flatten)]
+    reset: ResetOptions,
+    #[command(flatten)]
+    relative: RelativeOptions,
+}
+
+const ACTIONS: [&str; 5] = ["list", "describe", "delete", "reset-offsets", "delete-offsets"];
+const STATES: [&str; 6] = ["Stable", "Dead", "Empty", "Assigning", "Reconciling", "NotReady"];
+const VIEWS: [&str; 4] = ["members", "offsets", "state", "topology"];
+
+impl Tool for Options {
+    fn run(self, given: &Given<'_>, console: &mut Console<'_>) -> Result<(), Failure> {
+        self.check(given)?;
+        self.work(console).map_err(|failure| match failure {
+            Failure::Client(error) => Failure::Printed(format!(
+                "\nError: Executing streams group command failed due to {error}"
+            )),
+            other => other,
+        })
+    }
+}
+
+impl Options {
+    fn check(&self, given: &Given<'_>) -> Result<(), Failure> {
+        let options = &self.groups;
+        options.check_available(given, &["state", "members", "offsets", "topology", "verbose"])?;
+        given.require(&["bootstrap-server"])?;
+        options.check_describe(given, &VIEWS)?;
+        require_one(given, "delete", &["all-groups", "group"])?;
+        let has_topics = given.has("input-topic") || self.all_input_topics;
+        if options.delete && has_topics {
+            return usage(
+                "Kafka Streams does not support topic-specific offset deletion from a streams group.",
+            );
+        }
+        if options.delete_offsets && (!has_topics || options.group.is_empty()) {
+            return usage(
+                "Option [delete-offsets] takes the [group] and one of these options: \
+                 [all-input-topics], [input-topic]",
+            );
+        }
+        if options.delete_offsets && options.group.len() > 1 {
+            return usage(format!(
+                "Option [delete-offsets] supports only one [group] at a time, but found: [{}]",
+                options.group.join(", ")
+            ));
+        }
+        if options.reset_offsets {
+            self.reset.check_mode()?;
+            require_one(given, "reset-offsets", &["all-groups", "group"])?;
+            exclude_each_other(given, &SCENARIOS)?;
+        }
+        self.check_internal_topics(given)?;
+        if (self.reset.dry_run || self.reset.execute) && !options.reset_offsets {
+            return usage("Only Option [reset-offsets] accepts [execute] or [dry-run]");
+        }
+        given.exclude("group", &["all-groups", "list"])?;
+        given.exclude("input-topic", &["list", "describe"])?;
+        if ACTIONS.iter().filter(|action| given.has(action)).count() != 1 {
+            return usage(
+                "Command must include exactly one action: --list, --describe, --delete, \
+                 --reset-offsets, or --delete-offsets.",
+            );
+        }
+        Ok(())
+    }
+
+    fn check_internal_topics(&self, given: &Given<'_>) -> Result<(), Failure> {
+        require_one(given, "delete-all-internal-topics", &["delete", "reset-offsets"])?;
+        let (resets, executes) = (self.groups.reset_offsets, self.reset.execute);
+        match self.delete_all_internal_topics {
+            true if resets && !executes => usage(
+                "Option [delete-all-internal-topics] takes [execute] when [reset-offsets] is used.",
+            ),
+            false if given.has("delete-internal-topic") && !(resets && executes) => usage(
+                "Option [delete-internal-topic] takes [reset-offsets] when [execute] is used.",
+            ),
+            _ => Ok(()),
+        }
+    }
+
+    fn work(&self, console: &mut Console<'_>) -> Result<(), Failure> {
+        let (options, client) = (&self.groups, &mut self.groups.client()?);
+        if options.list {
+            return options.print_list(client, (GroupType::Streams, &STATES), console);
+        }
+        let groups = options.names(client, GroupType::Streams)?;
+        if options.describe && self.topology {
+            streams_describe::topologies(client, &groups, console)
+        } else if options.describe {
+            groups.iter().try_for_each(|it| streams_describe::print(client, it, options, console))
+        } else if options.reset_offsets {
+            self.reset_offsets(client, &groups, console)
+        } else if options.delete_offsets && self.all_input_topics {
+            let group = options.only_group()?;
+            let names = input_partitions(client, group)?.into_iter().collect();
+            groups_delete_offsets::of_partitions(client, group, names, Results::new(), console)
+        } else if options.delete_offsets {
+            let group = options.only_group()?;
+            groups_delete_offsets::of_topics(client, group, &self.input_topic, console)
+        } else {
+            self.delete(client, &groups.into_iter().collect(), console)
+        }
+    }
+
+    fn reset_offsets(
+        &self,
+        client: &mut Client,
+        groups: &[String],
+        console: &mut Console<'_>,
+    ) -> Result<(), Failure> {
+        let (mut plans, is_only) = (Plans::new(), self.groups.group.len() == 1);
+        for group in groups {
+            let described = describe_as(client, group, GroupType::Streams);
+            let (exists, offsets) = (described.is_ok(), plans.entry(group).or_default());
+            if !groups_reset::is_inactive(group, described, console)? {
+                continue;
+            }
+            let Some(planned) = self.plan(client, group, is_only, console)? else { continue };
+            *offsets = planned;
+            if self.reset.execute && !offsets.is_empty() {
+                commit(client, group, offsets)?;
+            }
+            if self.reset.execute && exists {
+                self.delete_topics_after_reset(client, group, console)?;
+            }
+        }
+        self.reset.print(&plans, is_only, GroupType::Streams, console)
+    }
+
+    /// The new offsets of a group; `None` after printing why there are none. Its state then stays,
+    /// whereas Kafka's tool would delete the internal topics all the same.
+    fn plan(
+        &self,
+        client: &mut Client,
+        group: &str,
+        is_only: bool,
+        console: &mut Console<'_>,
+    ) -> Result<Option<Offsets>, Failure> {
+        let current = committed_offsets;
+        let plan = Plan { options: &self.reset, relative: &self.relative, group, current };
+        if self.reset.from_file.is_some() {
+            return Ok(Some(plan.of_file(client, is_only, console)?).filter(|it| !it.is_empty()));
+        }
+        let names = if self.all_input_topics {
+            input_partitions(client, group)?
+        } else if self.input_topic.is_empty() {
+            return usage(
+                "One of the reset scopes should be defined: --all-input-topics, --input-topic.",
+            );
+        } else {
+            let names = groups_reset::all_partitions(client, &self.input_topic)?;
+            groups_reset::check_partitions(client, &names)?;
+            let committed = current(client, group)?;
+            if !names.iter().all(|name| committed.contains_key(name)) {
+                let text = format!("One or more topics are not part of the group '{group}'.");
+                return print_error(console, &text).map(|()| None);
+            }
+            names
+        };
+        plan.of_partitions(client, &names, console).map(Some)
+    }
+
+    fn delete_topics_after_reset(
+        &self,
+        client: &mut Client,
+        group: &str,
+        console: &mut Console<'_>,
+    ) -> Result<(), Failure> {
+        let names = match self.delete_all_internal_topics {
+            true => internal_topics(client, group, console)?,
+            false => self.delete_internal_topic.iter().map(|name| name.as_str().into()).collect(),
+        };
+        let reason = match topics::delete(client, names) {
+            Ok(()) => return Ok(()),
+            Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => {
+                "because the topics do not exist.".to_owned()
+            }
+            Err(error) => format!("due to {error}"),
+        };
+        print_error(
+            console,
+            &format!("Deleting internal topics for group '{group}' failed {reason}"),
+        )
+    }
+
+    fn delete(
+        &self,
+        client: &mut Client,
+        groups: &BTreeSet<String>,
+        console: &mut Console<'_>,
+    ) -> Result<(), Failure> {
+        let listed = groups_of(client, GroupType::Streams)?;
+        let (mut results, mut topic_results) = (Deletions::new(), Deletions::new());
+        for group in groups {
+            let checked = check_deletion(&listed, GroupType::Streams, group);
+            // Only the group knows its topics.
+            let names = match checked.is_ok() && self.delete_all_internal_topics {
+                true => internal_topics(client, group, console)?,
+                false => Vec::new(),
+            };
+            let deleted = checked.and_then(|()| delete(client, group));
+            if deleted.is_ok() && !names.is_empty() {
+                let mut result = Ok(());
+                for name in names {
+                    if let Err(error) = topics::delete(client, vec![name.clone()]) {
+                        writeln!(console.out, "Failed to delete internal topic: {name}")?;
+                        result = result.and(Err(error));
+                    }
+                }
+                topic_results.push((group, result));
+            }
+            results.push((group, deleted));
+        }
+        print_deletions(GroupType::Streams, &results, console)?;
+        print_topic_deletions(&topic_results, console)
+    }
+}
+
+fn print_topic_deletions(
+    results: &Deletions<'_>,
+    console: &mut Console<'_>,
+) -> Result<(), Failure> {
+    if results.iter().any(|(_, result)| result.is_err()) {
+        writeln!(console.out, "Deletion of some associated internal topics failed:")?;
+    } else if !results.is_empty() {
+        let groups = Vec::from_iter(results.iter().map(|(group, _)| group.as_str())).join("', '");
+        writeln!(
+            console.out,
+            "Deletion of associated internal topics of the streams groups ('{groups}') was \
+             successful."
+        )?;
+    }
+    for (group, result) in results {
+        if let Err(error) = result {
+            writeln!(
+                console.out,
+                "* Internal topics of the streams group '{group}' could not be deleted due to: \
+                 {error}"
+            )?;
+        }
+    }
+    Ok(())
+}
+
+/// The partitions of input topics in which the group has offsets.
+fn input_partitions(client: &mut Client, group: &str) -> Result<Vec<TopicPartition>, ClientError> {
+    let described = describe(client, group, false)?;
+    let (topics, committed) = (described.input_topics(), committed_offsets(client, group)?);
+    Ok(committed.into_keys().filter(|name| topics.contains(&*name.topic)).collect())
+}
+
+/// The internal topics of a group. Members can name any topic as one, so only those with the names
+/// that Kafka Streams gives them count.
+fn internal_topics(
+    client: &mut Client,
+    group: &str,
+    console: &mut Console<'_>,
+) -> Result<Vec<Str>, Failure> {
+    let mut names = Vec::new();
+    for topic in describe(client, group, false)?.internal_topics() {
+        if is_named_as_internal(topic, group) {
+            names.push(topic.into());
+            continue;
+        }
+        let text = format!(
+            "The internal topic '{topic}' is not inferred as internal and thus will not be deleted \
+             with the group '{group}'."
+        );
+        print_error(console, &text)?;
+    }
+    Ok(names)
+}
+
+fn is_named_as_internal(topic: &str, group: &str) -> bool {
+    const ENDINGS: [&str; 4] = [
+        "-changelog",
+        "-repartition",
+        "-subscription-registration-topic",
+        "-subscription-response-topic",
+    ];
+    /// These are followed by a number and `-topic`.
+    const JOINS: [&str; 2] =
+        ["-KTABLE-FK-JOIN-SUBSCRIPTION-REGISTRATION", "-KTABLE-FK-JOIN-SUBSCRIPTION-RESPONSE"];
+    let numbered = topic.strip_suffix("-topic").and_then(|rest| rest.rsplit_once('-'));
+    let is_of_join = numbered.is_some_and(|(name, number)| {
+        !number.is_empty()
+            && number.bytes().all(|byte| byte.is_ascii_digit())
+            && JOINS.iter().any(|join| name.ends_with(join))
+    });
+    topic.strip_prefix(group).is_some_and(|rest| rest.starts_with('-'))
+        && (is_of_join || ENDINGS.iter().any(|ending| topic.ends_with(ending)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_topics_that_are_named_after_the_group_are_internal() {
+        for (topic, is_internal) in [
+            ("app-counts-changelog", true),
+            ("app-KTABLE-FK-JOIN-SUBSCRIPTION-RESPONSE-0000000014-topic", true),
+            ("app-KTABLE-FK-JOIN-SUBSCRIPTION-RESPONSE-x-topic", false),
+            ("apple-counts-changelog", false),
+            ("app-orders", false),
+        ] {
+            assert_eq!(is_named_as_internal(topic, "app"), is_internal, "{topic}");
+        }
+    }
+}

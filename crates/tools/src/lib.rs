@@ -1,0 +1,295 @@
+//! Kafka's command line tools, for any broker: `ottla topics --list …`, or with Kafka's names
+//! `kafka-topics.sh` and `kafka-topics`.
+//!
+//! Options, output and exit codes are Kafka's; `compat-tests/checks/tools.py` compares them with
+//! the Java tools. Each tool has a parser for its options and a function that does the work. This
+//! module has what they share.
+
+mod client_config;
+mod cluster;
+mod dates;
+mod groups;
+mod json;
+mod load;
+mod pattern;
+mod records;
+mod security;
+mod spelling;
+mod storage;
+mod syntax;
+pub mod table;
+mod text_file;
+mod topics;
+
+use std::ffi::OsString;
+use std::io::{self, Write};
+use std::path::{Path, PathBuf};
+
+use clap::{Args, Command, Parser};
+
+use ottla_client as client;
+use ottla_config as config;
+use ottla_metadata::{controller, raft};
+use ottla_network as network;
+use ottla_protocol as protocol;
+use ottla_storage::{log, log_manager};
+#[cfg(test)]
+use ottla_system::testing;
+use ottla_system::{properties, sys};
+use ottla_types as types;
+
+use self::client_config::ClientConfig;
+#[cfg(any(test, feature = "testing"))]
+pub use self::storage::format::format_storage;
+use self::syntax::{Given, Syntax, run};
+use crate::client::{Client, ClientError};
+use crate::config::listeners::SecurityProtocol;
+use crate::network::client::Security;
+use crate::types::JavaTrim as _;
+
+/// The release of Kafka whose tools are reimplemented.
+const KAFKA_VERSION: &str = "4.4.0";
+
+/// The function of a tool, with its arguments without the name.
+type Run = fn(Vec<OsString>, &mut dyn Write, &mut dyn Write) -> u8;
+
+/// A tool's name without `kafka-`, its function, and its options.
+type Entry = (&'static str, Run, fn() -> Command);
+
+const fn entry<T: Tool>(name: &'static str) -> Entry {
+    (name, run::<T>, T::command)
+}
+
+const TOOLS: &[Entry] = &[
+    entry::<security::acls::Options>("acls"),
+    entry::<cluster::api_versions::Options>("broker-api-versions"),
+    entry::<cluster::client_metrics::Options>("client-metrics"),
+    entry::<cluster::nodes::Options>("cluster"),
+    entry::<cluster::configs::Options>("configs"),
+    entry::<records::console_consumer::Options>("console-consumer"),
+    entry::<records::console_producer::Options>("console-producer"),
+    entry::<records::console_share_consumer::Options>("console-share-consumer"),
+    entry::<groups::consumer_groups::Options>("consumer-groups"),
+    entry::<load::consumer_perf::Options>("consumer-perf-test"),
+    entry::<security::delegation_tokens::Options>("delegation-tokens"),
+    entry::<topics::delete_records::Options>("delete-records"),
+    entry::<storage::dump_log::Options>("dump-log"),
+    entry::<load::e2e_latency::Options>("e2e-latency"),
+    entry::<cluster::features::Options>("features"),
+    entry::<topics::get_offsets::Options>("get-offsets"),
+    entry::<groups::list::Options>("groups"),
+    entry::<topics::leader_election::Options>("leader-election"),
+    entry::<cluster::log_dirs::Options>("log-dirs"),
+    entry::<cluster::metadata_quorum::Options>("metadata-quorum"),
+    entry::<load::producer_perf::Options>("producer-perf-test"),
+    entry::<topics::reassign_partitions::Options>("reassign-partitions"),
+    entry::<groups::share_groups::Options>("share-groups"),
+    entry::<storage::directories::Options>("storage"),
+    entry::<groups::streams_groups::Options>("streams-groups"),
+    entry::<topics::manage::Options>("topics"),
+    entry::<cluster::transactions::Options>("transactions"),
+    entry::<load::verifiable_consumer::Options>("verifiable-consumer"),
+    entry::<load::verifiable_producer::Options>("verifiable-producer"),
+];
+
+/// Runs the tool for the program's name or the first argument; returns its exit code.
+pub fn run_named(arguments: &[OsString], out: &mut dyn Write, err: &mut dyn Write) -> Option<u8> {
+    let name = Path::new(arguments.first()?).file_name()?.to_str()?;
+    let name = name.strip_suffix(".sh").unwrap_or(name);
+    let tool = |name: &str| TOOLS.iter().find(|(tool, ..)| *tool == name);
+    if let Some((_, run, _)) = name.strip_prefix("kafka-").and_then(tool) {
+        return Some(run(arguments.get(1..)?.to_vec(), out, err));
+    }
+    let name = arguments.get(1)?.to_str()?;
+    // `ottla cluster` has two meanings: without a command it starts nodes.
+    let has_command = arguments.get(2).is_some_and(|next| !next.to_string_lossy().starts_with('-'));
+    let (_, run, command) = tool(name).filter(|_| name != "cluster" || has_command)?;
+    let mut arguments = arguments.get(2..)?.to_vec();
+    // Only here: under Kafka's names, tools require their servers as the originals do.
+    spelling::add_default_servers(&command(), &mut arguments);
+    Some(run(arguments, out, err))
+}
+
+/// The names of all tools.
+pub fn names() -> impl Iterator<Item = &'static str> {
+    TOOLS.iter().map(|(name, ..)| *name)
+}
+
+/// The options of all tools.
+pub fn commands() -> impl Iterator<Item = Command> {
+    TOOLS.iter().map(|(name, _, command)| command().name(*name))
+}
+
+/// A tool: its options, and its function.
+trait Tool: Parser {
+    /// How its arguments are read.
+    const SYNTAX: Syntax = Syntax::Options("");
+
+    fn run(self, given: &Given<'_>, console: &mut Console<'_>) -> Result<(), Failure>;
+}
+
+/// The output of a tool.
+struct Console<'c> {
+    out: &'c mut dyn Write,
+    err: &'c mut dyn Write,
+}
+
+/// Why a tool exits with code 1.
+#[derive(Debug, thiserror::Error)]
+enum Failure {
+    /// Invalid options: the help is printed after the message.
+    #[error("{0}")]
+    Usage(String),
+    /// A message for the standard error.
+    #[error("{0}")]
+    Told(String),
+    /// A message for the standard output, which some of Kafka's tools use for errors.
+    #[error("{0}")]
+    Printed(String),
+    #[error("{0}")]
+    Client(#[from] ClientError),
+    #[error("{0}")]
+    Output(#[from] io::Error),
+}
+
+impl Failure {
+    fn told(text: impl Into<String>) -> Self {
+        Self::Told(text.into())
+    }
+}
+
+/// Options of all tools that connect to a cluster.
+#[derive(Debug, Args)]
+struct Connect {
+    /// The Kafka server to connect to.
+    #[arg(long, value_name = "HOST:PORT,...")]
+    bootstrap_server: Option<String>,
+    /// Property file with settings of the client.
+    #[arg(long, value_name = "FILE")]
+    command_config: Option<PathBuf>,
+}
+
+/// Settings of a client, from a file and from options.
+type Properties = Vec<(String, String)>;
+
+fn read_properties(path: &Path) -> Result<Properties, Failure> {
+    let text = text_file::read_text(path)?;
+    Ok(properties::parse(&text).into_iter().map(|one| (one.key, one.value)).collect())
+}
+
+/// Properties of the form KEY=VALUE; a missing value is empty.
+fn pairs(texts: &[String]) -> Properties {
+    let pair = |text: &String| match text.split_once('=') {
+        Some((key, value)) => (key.to_owned(), value.to_owned()),
+        None => (text.clone(), String::new()),
+    };
+    texts.iter().map(pair).collect()
+}
+
+/// Adds a setting if its option has a value. It replaces earlier ones.
+fn set(properties: &mut Properties, key: &str, value: Option<impl ToString>) {
+    properties.extend(value.map(|value| (key.to_owned(), value.to_string())));
+}
+
+/// Prints a warning for each property that is not among these.
+fn warn_of_others(properties: &Properties, known: &[&str], err: &mut dyn Write) -> io::Result<()> {
+    let mut others = properties.iter().filter(|(key, _)| !known.contains(&key.as_str()));
+    others.try_for_each(|(key, _)| writeln!(err, "Warning: the property {key} has no effect."))
+}
+
+/// Lets SIGINT and SIGTERM ask the client to stop, instead of ending the process.
+fn stop_on_signals(client: &Client) -> io::Result<()> {
+    for signal in [signal_hook::consts::SIGINT, signal_hook::consts::SIGTERM] {
+        signal_hook::flag::register_usize(signal, client.stop_flag(), signal as usize)?;
+    }
+    Ok(())
+}
+
+fn lookup<'p>(properties: &'p Properties, key: &str) -> Option<&'p str> {
+    properties.iter().rfind(|(name, _)| name == key).map(|(_, value)| value.java_trim())
+}
+
+impl Connect {
+    /// A client for the cluster, which connects with its first call.
+    fn client(&self, client_id: &str) -> Result<Client, Failure> {
+        let servers = self.bootstrap_server.as_deref().unwrap_or_default();
+        self.client_of(Servers::Brokers(servers), client_id)
+    }
+
+    fn client_of(&self, servers: Servers<'_>, client_id: &str) -> Result<Client, Failure> {
+        let properties = self.command_config.as_deref().map(read_properties).transpose()?;
+        client(servers, client_id, &properties.unwrap_or_default())
+    }
+}
+
+/// Options of tools that also connect to controllers.
+#[derive(Debug, Args)]
+struct ConnectToAny {
+    #[command(flatten)]
+    brokers: Connect,
+    /// The controllers to connect to, instead of brokers.
+    #[arg(long, value_name = "HOST:PORT,...")]
+    bootstrap_controller: Option<String>,
+}
+
+impl ConnectToAny {
+    /// Returns an error if neither brokers nor controllers are given, with this text, or if both are.
+    fn require_one(&self, missing: &str) -> Result<(), Failure> {
+        match (&self.brokers.bootstrap_server, &self.bootstrap_controller) {
+            (None, None) => Err(Failure::Usage(missing.to_owned())),
+            (Some(_), Some(_)) => Err(Failure::Usage(
+                "argument --bootstrap-controller: not allowed with argument --bootstrap-server"
+                    .to_owned(),
+            )),
+            _ => Ok(()),
+        }
+    }
+
+    /// A client for the cluster, which connects with its first call.
+    fn client(&self, client_id: &str) -> Result<Client, Failure> {
+        match &self.bootstrap_controller {
+            Some(servers) => self.brokers.client_of(Servers::Controllers(servers), client_id),
+            None => self.brokers.client(client_id),
+        }
+    }
+}
+
+/// Addresses to connect to, separated by commas.
+#[derive(Clone, Copy, Debug)]
+enum Servers<'s> {
+    Brokers(&'s str),
+    Controllers(&'s str),
+}
+
+fn client(
+    servers: Servers<'_>,
+    client_id: &str,
+    properties: &Properties,
+) -> Result<Client, Failure> {
+    ClientConfig::new(properties).client(servers, client_id)
+}
+
+/// TLS and SASL from client settings, in increasing precedence: `defaults`, a file, and options.
+pub fn client_security(
+    defaults: Properties,
+    file: Option<&Path>,
+    options: &[String],
+) -> Result<(SecurityProtocol, Security), String> {
+    let file = file.map(read_properties).transpose().map_err(|error| error.to_string())?;
+    let properties = [defaults, file.unwrap_or_default(), pairs(options)].concat();
+    ClientConfig::new(&properties).security().map_err(|error| error.to_string())
+}
+
+/// The numbers in a list with commas.
+fn numbers(text: &str) -> Result<Vec<i32>, Failure> {
+    let parts = text.split(',').filter(|part| !part.is_empty());
+    let number = |part: &str| {
+        part.parse().map_err(|_| Failure::Told(format!("For input string: \"{part}\"")))
+    };
+    parts.map(number).collect()
+}
+
+/// Joins numbers with commas.
+fn joined(numbers: &[i32]) -> String {
+    numbers.iter().map(ToString::to_string).collect::<Vec<_>>().join(",")
+}

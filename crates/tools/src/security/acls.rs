@@ -1,0 +1,559 @@
+//! `kafka-acls`: lists, adds and removes access control lists.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::io;
+
+use clap::Parser;
+
+use crate::client::{Client, ClientError, check};
+use crate::protocol::messages::create_acls_request::{AclCreation, CreateAclsRequest};
+use crate::protocol::messages::create_acls_response::CreateAclsResponse;
+use crate::protocol::messages::delete_acls_request::{DeleteAclsFilter, DeleteAclsRequest};
+use crate::protocol::messages::delete_acls_response::DeleteAclsResponse;
+use crate::protocol::messages::describe_acls_request::DescribeAclsRequest;
+use crate::protocol::messages::describe_acls_response::DescribeAclsResponse;
+use crate::types::JavaTrim as _;
+use crate::{ConnectToAny, Console, Failure, Given, Tool};
+
+/// This tool helps to manage acls on kafka.
+#[derive(Debug, Parser)]
+pub struct Options {
+    #[command(flatten)]
+    connect: ConnectToAny,
+    /// Lists the ACLs of resources, or all.
+    #[arg(long)]
+    list: bool,
+    /// Adds ACLs.
+    #[arg(long)]
+    add: bool,
+    /// Removes ACLs.
+    #[arg(long)]
+    remove: bool,
+    /// A topic; * for all. May be repeated, as all resources can.
+    #[arg(long)]
+    topic: Vec<String>,
+    /// The cluster.
+    #[arg(long)]
+    cluster: bool,
+    /// A consumer group; * for all.
+    #[arg(long)]
+    group: Vec<String>,
+    /// A transactional id; * for all.
+    #[arg(long)]
+    transactional_id: Vec<String>,
+    /// With --producer: also allows producers without a transactional id to be idempotent.
+    #[arg(long)]
+    idempotent: bool,
+    /// A delegation token; * for all.
+    #[arg(long)]
+    delegation_token: Vec<String>,
+    /// A user, for operations on tokens.
+    #[arg(long)]
+    user_principal: Vec<String>,
+    /// literal or prefixed; to list and remove also any, or match for all patterns that fit a name.
+    #[arg(long, default_value = "LITERAL")]
+    resource_pattern_type: String,
+    /// The operation that is allowed or denied; may be repeated.
+    #[arg(long, default_value = "All")]
+    operation: Vec<String>,
+    /// Allows the operation for a principal, such as User:alice or User:*; may be repeated.
+    #[arg(long)]
+    allow_principal: Vec<String>,
+    /// Denies the operation for a principal; may be repeated.
+    #[arg(long)]
+    deny_principal: Vec<String>,
+    /// Lists only ACLs of this principal; may be repeated.
+    #[arg(long)]
+    principal: Vec<String>,
+    /// The address from which --allow-principal has access; by default all.
+    #[arg(long)]
+    allow_host: Vec<String>,
+    /// The address from which --deny-principal has no access; by default all.
+    #[arg(long)]
+    deny_host: Vec<String>,
+    /// Allows what a producer needs: WRITE, DESCRIBE and CREATE on topics.
+    #[arg(long)]
+    producer: bool,
+    /// Allows what a consumer needs: READ and DESCRIBE on topics, READ on groups.
+    #[arg(long)]
+    consumer: bool,
+    /// Removes without asking.
+    #[arg(long)]
+    force: bool,
+}
+
+/// Names by number, as in the protocol.
+const RESOURCES: [&str; 8] =
+    ["UNKNOWN", "ANY", "TOPIC", "GROUP", "CLUSTER", "TRANSACTIONAL_ID", "DELEGATION_TOKEN", "USER"];
+const PATTERNS: [&str; 5] = ["UNKNOWN", "ANY", "MATCH", "LITERAL", "PREFIXED"];
+const PERMISSIONS: [&str; 4] = ["UNKNOWN", "ANY", "DENY", "ALLOW"];
+const OPERATIONS: [&str; 16] = [
+    "UNKNOWN",
+    "ANY",
+    "ALL",
+    "READ",
+    "WRITE",
+    "CREATE",
+    "DELETE",
+    "ALTER",
+    "DESCRIBE",
+    "CLUSTER_ACTION",
+    "DESCRIBE_CONFIGS",
+    "ALTER_CONFIGS",
+    "IDEMPOTENT_WRITE",
+    "CREATE_TOKENS",
+    "DESCRIBE_TOKENS",
+    "TWO_PHASE_COMMIT",
+];
+
+const ANY: i8 = 1;
+const DENY: i8 = 2;
+const ALLOW: i8 = 3;
+const LITERAL: i8 = 3;
+
+const TOPIC: i8 = 2;
+const GROUP: i8 = 3;
+const CLUSTER: i8 = 4;
+const TRANSACTIONAL_ID: i8 = 5;
+const TOKEN: i8 = 6;
+const USER: i8 = 7;
+
+const ALL: i8 = 2;
+const READ: i8 = 3;
+const WRITE: i8 = 4;
+const CREATE: i8 = 5;
+const DESCRIBE: i8 = 8;
+const IDEMPOTENT_WRITE: i8 = 12;
+
+const CLUSTER_NAME: &str = "kafka-cluster";
+
+/// The operations of each type of resource, besides ALL.
+const SUPPORTED: [(i8, &[i8]); 6] = [
+    (TOPIC, &[3, 4, 5, 6, 7, 8, 10, 11]),
+    (GROUP, &[3, 6, 8, 10, 11]),
+    (CLUSTER, &[5, 7, 8, 9, 10, 11, 12]),
+    (TRANSACTIONAL_ID, &[4, 8, 15]),
+    (TOKEN, &[8]),
+    (USER, &[13, 14]),
+];
+
+fn name<const N: usize>(names: [&'static str; N], number: i8) -> &'static str {
+    usize::try_from(number).ok().and_then(|number| names.get(number)).unwrap_or(&"UNKNOWN")
+}
+
+/// The number of a name in any case, with or without underscores.
+fn number<const N: usize>(names: [&str; N], text: &str) -> i8 {
+    let text = text.java_trim();
+    let fits = |name: &&str| {
+        name.eq_ignore_ascii_case(text) || name.replace('_', "").eq_ignore_ascii_case(text)
+    };
+    names.iter().position(fits).and_then(|index| i8::try_from(index).ok()).unwrap_or(0)
+}
+
+/// A resource, or a pattern for names of resources.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Resource {
+    kind: i8,
+    /// `None` for all names.
+    name: Option<String>,
+    pattern: i8,
+}
+
+impl fmt::Display for Resource {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            f,
+            "ResourcePattern(resourceType={}, name={}, patternType={})",
+            name(RESOURCES, self.kind),
+            self.name.as_deref().unwrap_or("<any>"),
+            name(PATTERNS, self.pattern)
+        )
+    }
+}
+
+/// What a principal may do, or may not.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Entry {
+    principal: String,
+    host: String,
+    operation: i8,
+    permission: i8,
+}
+
+impl fmt::Display for Entry {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            f,
+            "(principal={}, host={}, operation={}, permissionType={})",
+            self.principal,
+            self.host,
+            name(OPERATIONS, self.operation),
+            name(PERMISSIONS, self.permission)
+        )
+    }
+}
+
+type Acls = BTreeMap<Resource, BTreeSet<Entry>>;
+
+/// A line for each entry.
+fn lines(entries: &BTreeSet<Entry>) -> String {
+    entries.iter().map(|entry| format!("\t{entry}")).collect::<Vec<_>>().join("\n")
+}
+
+impl Tool for Options {
+    fn run(self, given: &Given<'_>, console: &mut Console<'_>) -> Result<(), Failure> {
+        self.check(given)?;
+        let mut client = self.connect.client("adminclient-1")?;
+        let done = match () {
+            () if self.add => self.add_acls(&mut client, console),
+            () if self.remove => self.remove_acls(&mut client, console),
+            () => self.print_list(&mut client, console),
+        };
+        done.map_err(|failure| match failure {
+            Failure::Client(error) => {
+                Failure::Printed(format!("Error while executing ACL command: {error}"))
+            }
+            Failure::Told(text) => {
+                Failure::Printed(format!("Error while executing ACL command: {text}"))
+            }
+            other => other,
+        })
+    }
+}
+
+impl Options {
+    fn check(&self, given: &Given<'_>) -> Result<(), Failure> {
+        let usage = |text: &str| Err(Failure::Usage(text.to_owned()));
+        match (given.has("bootstrap-server"), given.has("bootstrap-controller")) {
+            (true, true) => {
+                return usage(
+                    "Only one of --bootstrap-server or --bootstrap-controller must be specified",
+                );
+            }
+            (false, false) => {
+                return usage(
+                    "One of --bootstrap-server or --bootstrap-controller must be specified",
+                );
+            }
+            _ => {}
+        }
+        if [self.list, self.add, self.remove].iter().filter(|chosen| **chosen).count() != 1 {
+            return usage("Command must include exactly one action: --list, --add, --remove. ");
+        }
+        given.exclude(
+            "list",
+            &[
+                "producer",
+                "consumer",
+                "allow-host",
+                "allow-principal",
+                "deny-host",
+                "deny-principal",
+            ],
+        )?;
+        for role in ["producer", "consumer"] {
+            given.exclude(role, &["operation", "deny-principal", "deny-host"])?;
+        }
+        if given.has("principal") && !self.list {
+            return usage("The --principal option is only available if --list is set");
+        }
+        if self.producer && self.topic.is_empty() {
+            return usage("With --producer you must specify a --topic");
+        }
+        if self.idempotent && !self.producer {
+            return usage("The --idempotent option is only available if --producer is set");
+        }
+        let others = !self.producer && (self.cluster || !self.transactional_id.is_empty());
+        if self.consumer && (self.topic.is_empty() || self.group.is_empty() || others) {
+            return usage(
+                "With --consumer you must specify a --topic and a --group and no --cluster or \
+                 --transactional-id option should be specified.",
+            );
+        }
+        match number(PATTERNS, &self.resource_pattern_type) {
+            0 => Err(Failure::Usage(format!(
+                "Cannot parse argument '{}' of option resource-pattern-type",
+                self.resource_pattern_type
+            ))),
+            _ => Ok(()),
+        }
+    }
+
+    /// The resources that are named.
+    fn resources(&self) -> BTreeSet<Resource> {
+        let pattern = number(PATTERNS, &self.resource_pattern_type);
+        let by_kind = [
+            (TOPIC, &self.topic),
+            (GROUP, &self.group),
+            (TRANSACTIONAL_ID, &self.transactional_id),
+            (TOKEN, &self.delegation_token),
+            (USER, &self.user_principal),
+        ];
+        let named = by_kind.into_iter().flat_map(|(kind, names)| {
+            names.iter().map(move |name| Resource {
+                kind,
+                name: Some(name.java_trim().to_owned()),
+                pattern,
+            })
+        });
+        let cluster = pattern == LITERAL && (self.cluster || self.idempotent);
+        named.chain(cluster.then(cluster_resource)).collect()
+    }
+
+    /// Entries for the given principals, hosts and these operations.
+    fn entries(&self, operations: &[i8]) -> Result<BTreeSet<Entry>, Failure> {
+        let mut entries = BTreeSet::new();
+        for (permission, principals, hosts) in [
+            (ALLOW, &self.allow_principal, &self.allow_host),
+            (DENY, &self.deny_principal, &self.deny_host),
+        ] {
+            let everywhere = vec!["*".to_owned()];
+            let hosts = if hosts.is_empty() { &everywhere } else { hosts };
+            for principal in principals {
+                for host in hosts {
+                    for operation in operations {
+                        entries.insert(Entry {
+                            principal: checked(principal)?,
+                            host: host.java_trim().to_owned(),
+                            operation: *operation,
+                            permission,
+                        });
+                    }
+                }
+            }
+        }
+        Ok(entries)
+    }
+
+    /// The entries to add to resources or to remove from them.
+    fn acls(&self) -> Result<Acls, Failure> {
+        let resources = self.resources();
+        if resources.is_empty() {
+            return Err(Failure::Usage(
+                "You must provide at least one resource: --topic <topic> or --cluster or --group \
+                 <group> or --delegation-token <Delegation Token ID>"
+                    .into(),
+            ));
+        }
+        let mut acls = Acls::new();
+        if self.producer || self.consumer {
+            let mut allow = |role: bool, kind: i8, operations: &[i8]| {
+                for resource in resources.iter().filter(|resource| role && resource.kind == kind) {
+                    acls.entry(resource.clone()).or_default().extend(self.entries(operations)?);
+                }
+                Ok::<_, Failure>(())
+            };
+            allow(self.producer, TOPIC, &[WRITE, DESCRIBE, CREATE])?;
+            allow(self.producer, TRANSACTIONAL_ID, &[WRITE, DESCRIBE])?;
+            allow(self.idempotent, CLUSTER, &[IDEMPOTENT_WRITE])?;
+            allow(self.consumer, TOPIC, &[READ, DESCRIBE])?;
+            allow(self.consumer, GROUP, &[READ])?;
+        } else {
+            let operations: Vec<_> =
+                self.operation.iter().map(|text| number(OPERATIONS, text)).collect();
+            let entries = self.entries(&operations)?;
+            acls = resources.into_iter().map(|resource| (resource, entries.clone())).collect();
+        }
+        for (resource, entries) in &acls {
+            let supported = SUPPORTED.iter().find(|(kind, _)| *kind == resource.kind);
+            let supported = supported.map_or(&[][..], |(_, operations)| operations);
+            let is_wrong =
+                |entry: &Entry| entry.operation != ALL && !supported.contains(&entry.operation);
+            if entries.iter().any(is_wrong) {
+                let all = supported.iter().chain([&ALL]).map(|one| name(OPERATIONS, *one));
+                return Err(Failure::Usage(format!(
+                    "ResourceType {} only supports operations [{}]",
+                    name(RESOURCES, resource.kind),
+                    all.collect::<Vec<_>>().join(", ")
+                )));
+            }
+        }
+        Ok(acls)
+    }
+
+    fn add_acls(&self, client: &mut Client, console: &mut Console<'_>) -> Result<(), Failure> {
+        let kind = name(PATTERNS, number(PATTERNS, &self.resource_pattern_type));
+        if !["LITERAL", "PREFIXED"].contains(&kind) {
+            return Err(Failure::Usage(format!(
+                "A '--resource-pattern-type' value of '{kind}' is not valid when adding acls."
+            )));
+        }
+        let acls = self.acls()?;
+        if acls.values().any(BTreeSet::is_empty) {
+            return Err(Failure::Usage(
+                "You must specify one of: --allow-principal, --deny-principal when trying to add \
+                 ACLs."
+                    .into(),
+            ));
+        }
+        for (resource, mut entries) in acls {
+            let existing = describe(client, &resource)?.remove(&resource).unwrap_or_default();
+            for entry in entries.intersection(&existing) {
+                let binding = format!("(pattern={resource}, entry={entry})");
+                writeln!(console.out, "Acl {binding} already exists.")?;
+            }
+            entries.retain(|entry| !existing.contains(entry));
+            if !entries.is_empty() {
+                let lines = lines(&entries);
+                writeln!(console.out, "Adding ACLs for resource `{resource}`: \n {lines}\n")?;
+                create(client, &resource, &entries)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn remove_acls(&self, client: &mut Client, console: &mut Console<'_>) -> Result<(), Failure> {
+        for (resource, entries) in self.acls()? {
+            let question = match entries.is_empty() {
+                true => format!(
+                    "Are you sure you want to delete all ACLs for resource filter `{resource}`? (y/n)"
+                ),
+                false => format!(
+                    "Are you sure you want to remove ACLs: \n {} \n from resource filter \
+                     `{resource}`? (y/n)",
+                    lines(&entries)
+                ),
+            };
+            if !self.force {
+                writeln!(console.out, "{question}")?;
+                let mut answer = String::new();
+                io::stdin().read_line(&mut answer)?;
+                if !answer.java_trim().eq_ignore_ascii_case("y") {
+                    continue;
+                }
+            }
+            delete(client, &resource, &entries)?;
+        }
+        Ok(())
+    }
+
+    fn print_list(&self, client: &mut Client, console: &mut Console<'_>) -> Result<(), Failure> {
+        let mut acls = Acls::new();
+        let mut resources = self.resources();
+        if resources.is_empty() {
+            resources.insert(Resource { kind: ANY, name: None, pattern: ANY });
+        }
+        for resource in resources {
+            for (resource, entries) in describe(client, &resource)? {
+                acls.entry(resource).or_default().extend(entries);
+            }
+        }
+        let print = |principal: Option<&str>, out: &mut dyn io::Write| {
+            for (resource, entries) in &acls {
+                let mut entries = entries.clone();
+                entries.retain(|entry| principal.is_none_or(|only| entry.principal == only));
+                if !entries.is_empty() {
+                    let lines = lines(&entries);
+                    writeln!(out, "Current ACLs for resource `{resource}`:\n{lines}\n")?;
+                }
+            }
+            io::Result::Ok(())
+        };
+        if self.principal.is_empty() {
+            print(None, console.out)?;
+        }
+        for principal in &self.principal {
+            let principal = checked(principal)?;
+            writeln!(console.out, "ACLs for principal `{principal}`")?;
+            print(Some(&principal), console.out)?;
+        }
+        Ok(())
+    }
+}
+
+fn cluster_resource() -> Resource {
+    Resource { kind: CLUSTER, name: Some(CLUSTER_NAME.to_owned()), pattern: LITERAL }
+}
+
+/// A principal of the form `TYPE:NAME`.
+fn checked(principal: &str) -> Result<String, Failure> {
+    let principal = principal.java_trim();
+    match principal.contains(':') {
+        true => Ok(principal.to_owned()),
+        false => Err(Failure::Told(format!(
+            "expected a string in format principalType:principalName but got {principal}"
+        ))),
+    }
+}
+
+fn describe(client: &mut Client, filter: &Resource) -> Result<Acls, ClientError> {
+    let request = DescribeAclsRequest {
+        resource_type_filter: filter.kind,
+        resource_name_filter: filter.name.as_deref().map(Into::into),
+        pattern_type_filter: filter.pattern,
+        principal_filter: None,
+        host_filter: None,
+        operation: ANY,
+        permission_type: ANY,
+        ..Default::default()
+    };
+    let answer = client.retry(|client| {
+        let answer: DescribeAclsResponse = client.call(&request)?;
+        check(answer.error_code, answer.error_message.as_ref())?;
+        Ok(answer)
+    })?;
+    let acls = answer.resources.iter().map(|resource| {
+        let name = Some(resource.resource_name.to_string());
+        let entries = resource.acls.iter().map(|acl| Entry {
+            principal: acl.principal.to_string(),
+            host: acl.host.to_string(),
+            operation: acl.operation,
+            permission: acl.permission_type,
+        });
+        let pattern = resource.pattern_type;
+        (Resource { kind: resource.resource_type, name, pattern }, entries.collect())
+    });
+    Ok(acls.collect())
+}
+
+fn create(
+    client: &mut Client,
+    resource: &Resource,
+    entries: &BTreeSet<Entry>,
+) -> Result<(), ClientError> {
+    let creations = entries.iter().map(|entry| AclCreation {
+        resource_type: resource.kind,
+        resource_name: resource.name.as_deref().unwrap_or_default().into(),
+        resource_pattern_type: resource.pattern,
+        principal: entry.principal.as_str().into(),
+        host: entry.host.as_str().into(),
+        operation: entry.operation,
+        permission_type: entry.permission,
+        ..Default::default()
+    });
+    let request = CreateAclsRequest { creations: creations.collect(), ..Default::default() };
+    client.retry(|client| {
+        let answer: CreateAclsResponse = client.call_controller(&request)?;
+        let mut results = answer.results.iter();
+        results.try_for_each(|result| check(result.error_code, result.error_message.as_ref()))
+    })
+}
+
+/// Removes these entries of the resources that fit, or all.
+fn delete(
+    client: &mut Client,
+    resource: &Resource,
+    entries: &BTreeSet<Entry>,
+) -> Result<(), ClientError> {
+    let filter = |entry: Option<&Entry>| DeleteAclsFilter {
+        resource_type_filter: resource.kind,
+        resource_name_filter: resource.name.as_deref().map(Into::into),
+        pattern_type_filter: resource.pattern,
+        principal_filter: entry.map(|entry| entry.principal.as_str().into()),
+        host_filter: entry.map(|entry| entry.host.as_str().into()),
+        operation: entry.map_or(ANY, |entry| entry.operation),
+        permission_type: entry.map_or(ANY, |entry| entry.permission),
+        ..Default::default()
+    };
+    let filters = match entries.is_empty() {
+        true => vec![filter(None)],
+        false => entries.iter().map(|entry| filter(Some(entry))).collect(),
+    };
+    let request = DeleteAclsRequest { filters, ..Default::default() };
+    client.retry(|client| {
+        let answer: DeleteAclsResponse = client.call_controller(&request)?;
+        let mut results = answer.filter_results.iter();
+        results.try_for_each(|result| check(result.error_code, result.error_message.as_ref()))
+    })
+}

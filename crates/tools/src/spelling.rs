@@ -1,0 +1,191 @@
+//! Rewrites the arguments that Kafka's option parser accepts into the form that clap reads. `[P]`
+//!
+//! In tools without commands, an option can have one dash or two, and takes the next argument as its
+//! value whatever that looks like. Words that belong to no option, and values of options that take
+//! none, are ignored there; here they get a warning.
+
+use std::ffi::OsString;
+
+use clap::{Arg, Command};
+
+use crate::client_config::UNNAMED_SERVERS;
+
+/// Names of options before Kafka 4.0, for tools that do not use them for something else.
+const OLD_NAMES: [(&str, &str); 2] =
+    [("broker-list", "bootstrap-server"), ("whitelist", "include")];
+
+/// Arguments for clap.
+#[derive(Debug, Default)]
+pub struct Rewritten {
+    pub arguments: Vec<OsString>,
+    /// Those that were left out.
+    pub ignored: Vec<String>,
+}
+
+/// The option with this name, or with this old name.
+fn option<'c>(command: &'c Command, name: &str) -> Option<&'c Arg> {
+    let named = |name: &str| command.get_arguments().find(|arg| arg.get_long() == Some(name));
+    named(name).or_else(|| named(OLD_NAMES.iter().find(|(old, _)| *old == name)?.1))
+}
+
+/// The only option whose name begins so.
+fn abbreviated<'c>(command: &'c Command, start: &str) -> Option<&'c Arg> {
+    let begins = |arg: &&Arg| arg.get_long().is_some_and(|name| name.starts_with(start));
+    let mut all = command.get_arguments().filter(begins);
+    all.next().filter(|_| all.next().is_none())
+}
+
+/// The option that an argument names, and the value after its `=`.
+fn named_in<'c, 't>(command: &'c Command, text: &'t str) -> Option<(&'c Arg, Option<&'t str>)> {
+    let rest = text.strip_prefix("--").or_else(|| text.strip_prefix('-'))?;
+    let (name, value) = rest.split_once('=').map_or((rest, None), |(name, it)| (name, Some(it)));
+    let may_abbreviate = text.starts_with("--") && !name.is_empty();
+    let short = || abbreviated(command, name).filter(|_| may_abbreviate);
+    Some((option(command, name).or_else(short)?, value))
+}
+
+/// Rewrites the arguments of a tool without commands.
+pub fn of_options(command: &Command, arguments: Vec<OsString>) -> Rewritten {
+    let has_positionals = command.get_positionals().next().is_some();
+    let mut rewritten = Rewritten::default();
+    let mut rest = arguments.into_iter().peekable();
+    let mut has_ended = false;
+    while let Some(argument) = rest.next() {
+        let text = argument.to_string_lossy().into_owned();
+        if text == "--" && !has_positionals {
+            has_ended = true;
+            continue;
+        }
+        if has_ended || text == "-" || !text.starts_with('-') {
+            match has_positionals {
+                true => rewritten.arguments.push(argument),
+                false => rewritten.ignored.push(text),
+            }
+            continue;
+        }
+        let Some((arg, value)) = argument.to_str().and_then(|text| named_in(command, text)) else {
+            // Clap reports it.
+            rewritten.arguments.push(argument);
+            continue;
+        };
+        let mut spelled = OsString::from(format!("--{}", arg.get_long().unwrap_or_default()));
+        let needs_value = arg.get_num_args().is_none_or(|range| range.min_values() > 0);
+        let value = match value {
+            value if !arg.get_action().takes_values() => {
+                rewritten.ignored.extend(value.map(|value| format!("={value}")));
+                None
+            }
+            Some(value) => Some(value.into()),
+            None => rest.next_if(|next| needs_value || !next.to_string_lossy().starts_with('-')),
+        };
+        if let Some(value) = value {
+            spelled.push("=");
+            spelled.push(value);
+        }
+        rewritten.arguments.push(spelled);
+    }
+    rewritten
+}
+
+/// Replaces old names in the arguments of a tool with commands.
+pub fn of_commands(command: &Command, arguments: Vec<OsString>) -> Vec<OsString> {
+    let renamed = |argument: OsString| {
+        let text = argument.to_str().and_then(|text| text.strip_prefix("--")).unwrap_or_default();
+        let (name, rest) = text.split_at(text.find('=').unwrap_or(text.len()));
+        let new = option(command, name).and_then(Arg::get_long).map(|new| format!("--{new}{rest}"));
+        new.map_or(argument, OsString::from)
+    };
+    arguments.into_iter().map(renamed).collect()
+}
+
+/// Adds `--bootstrap-server` with the value for the default, if the tool has this option and the
+/// arguments name no servers.
+pub fn add_default_servers(command: &Command, arguments: &mut Vec<OsString>) {
+    let texts: Vec<_> = arguments.iter().map(|it| it.to_string_lossy().into_owned()).collect();
+    let inner = texts.first().and_then(|name| command.find_subcommand(name));
+    let is_inner = option(command, "bootstrap-server").is_none();
+    let Some(owner) = (if is_inner { inner } else { Some(command) }) else { return };
+    let names_servers = |text: &String| {
+        let is_short =
+            |arg: &&Arg| arg.get_short().is_some_and(|it| text.starts_with(&format!("-{it}")));
+        let arg = named_in(owner, text).map(|(arg, _)| arg);
+        let arg = arg.or_else(|| owner.get_arguments().find(is_short));
+        arg.and_then(Arg::get_long).is_some_and(|name| name.starts_with("bootstrap-"))
+    };
+    let is_positional = owner.get_positionals().next().is_some()
+        && texts.first().is_some_and(|first| !first.starts_with('-'));
+    if option(owner, "bootstrap-server").is_some()
+        && !(texts.is_empty() || is_positional || texts.iter().any(names_servers))
+    {
+        let argument = format!("--bootstrap-server={UNNAMED_SERVERS}");
+        arguments.insert(usize::from(is_inner), argument.into());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::fuzz::fuzz;
+
+    fn tool(name: &str) -> Command {
+        crate::commands().find(|command| command.get_name() == name).unwrap()
+    }
+
+    fn words(line: &str) -> Vec<OsString> {
+        line.split(' ').map(OsString::from).collect()
+    }
+
+    #[test]
+    fn kafkas_spellings_are_rewritten() {
+        for (name, line, expected, ignored) in [
+            ("topics", "-list -topic a -partitions=2", "--list --topic=a --partitions=2", ""),
+            ("topics", "--topic --list --desc", "--topic=--list --describe", ""),
+            ("topics", "--list true --create=no -- --alter", "--list --create", "true =no --alter"),
+            ("topics", "--nothing -x --topic", "--nothing -x --topic", ""),
+            ("console-producer", "--broker-list a:1", "--bootstrap-server=a:1", ""),
+            ("console-producer", "--compression-codec -sync", "--compression-codec --sync", ""),
+            ("console-producer", "--compression-codec lz4", "--compression-codec=lz4", ""),
+            ("console-consumer", "--whitelist a.*", "--include=a.*", ""),
+            ("log-dirs", "--broker-list 1", "--broker-list=1", ""),
+            ("e2e-latency", "a:1 topic 5 1 10", "a:1 topic 5 1 10", ""),
+        ] {
+            let rewritten = of_options(&tool(name), words(line));
+            assert_eq!(rewritten.arguments, words(expected), "{line}");
+            assert_eq!(rewritten.ignored.join(" "), ignored, "{line}");
+        }
+        let renamed =
+            of_commands(&tool("verifiable-producer"), words("--broker-list=a:1 --topic t"));
+        assert_eq!(renamed, words("--bootstrap-server=a:1 --topic t"));
+    }
+
+    #[test]
+    fn the_default_servers_are_added_where_none_are_named() {
+        for (name, line, place) in [
+            ("topics", "--list", Some(0)),
+            ("features", "describe", Some(0)),
+            ("cluster", "cluster-id", Some(1)),
+            ("log-dirs", "--describe --broker-list 1", Some(0)),
+            ("topics", "--list -bootstrap-server a:1", None),
+            ("console-producer", "--broker-list=a:1", None),
+            ("features", "--bootstrap-controller a:1 describe", None),
+            ("cluster", "cluster-id -C a:1", None),
+            ("e2e-latency", "a:1 topic 5 1 10", None),
+            ("storage", "random-uuid", None),
+        ] {
+            let mut arguments = words(line);
+            add_default_servers(&tool(name), &mut arguments);
+            let is_added = |it: &OsString| it.to_string_lossy().ends_with(UNNAMED_SERVERS);
+            assert_eq!(arguments.iter().position(is_added), place, "{name} {line}");
+        }
+    }
+
+    #[test]
+    fn rewriting_twice_changes_nothing() {
+        let command = tool("console-producer");
+        let corpus = [b"-topic a --sync=1 --compression-codec -- --timeout -1 x".to_vec()];
+        fuzz(300, &corpus, |bytes| {
+            let once = of_options(&command, words(&String::from_utf8_lossy(bytes))).arguments;
+            assert_eq!(of_options(&command, once.clone()).arguments, once);
+        });
+    }
+}

@@ -1,0 +1,183 @@
+//! `kafka-storage`: formats and inspects the log directories of a node.
+
+use std::io::{self, Write};
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use clap::{Parser, Subcommand};
+
+use super::format::{self, Platform, directories};
+use crate::cluster::features::{print_dependencies, print_mapping};
+use crate::config::{Config, Sources};
+use crate::log_manager::meta_properties::MetaProperties;
+use crate::log_manager::verify::verify;
+use crate::raft;
+use crate::sys::clock::SystemClock;
+use crate::sys::disk::Disk;
+use crate::sys::random::Random;
+use crate::sys::real_disk::RealDisk;
+use crate::types::uuid_text;
+use crate::{Console, Failure, Given, Syntax, Tool};
+
+/// The Kafka storage tool.
+#[derive(Debug, Parser)]
+pub struct Options {
+    #[command(subcommand)]
+    command: Command,
+}
+
+#[derive(Debug, Subcommand)]
+enum Command {
+    /// Show which node and cluster the log directories belong to.
+    Info {
+        /// Properties file of the node.
+        #[arg(short, long)]
+        config: Option<PathBuf>,
+    },
+    /// Format the log directories of a node.
+    Format(format::Arguments),
+    /// Check the logs of a stopped node for damage; the exit code is 1 if there is any.
+    Verify {
+        /// Properties file of the node.
+        #[arg(short, long)]
+        config: Option<PathBuf>,
+        /// Give up damaged records of partitions: their bytes move to *.damaged files.
+        #[arg(long)]
+        discard_damaged: bool,
+    },
+    /// Shows the levels of all features that belong to a release.
+    VersionMapping {
+        /// A release, such as 4.0 or 4.0-IV1; the latest if it is missing.
+        #[arg(short, long)]
+        release_version: Option<String>,
+    },
+    /// Shows which other features a level depends on.
+    FeatureDependencies {
+        /// A feature and its level, such as group.version=1; may be repeated.
+        #[arg(short, long, required = true, value_name = "FEATURE=LEVEL")]
+        feature: Vec<String>,
+    },
+    /// Print a random id for a new cluster.
+    RandomUuid,
+}
+
+impl Tool for Options {
+    const SYNTAX: Syntax = Syntax::Commands("kafka-storage");
+
+    fn run(self, _: &Given<'_>, console: &mut Console<'_>) -> Result<(), Failure> {
+        match self.command {
+            Command::Info { config } => info(&load(config)?, &*RealDisk::shared(), console.out),
+            Command::Format(arguments) => {
+                let config = load(arguments.config.clone())?;
+                let platform = Platform {
+                    disk: RealDisk::shared(),
+                    random: Random::from_system(),
+                    now: SystemClock::shared().wall(),
+                };
+                format::run(&arguments, &config, &platform, console.out)
+            }
+            Command::Verify { config, discard_damaged } => {
+                check(&load(config)?, &RealDisk::shared(), discard_damaged, console.out)
+            }
+            Command::VersionMapping { release_version } => {
+                print_mapping(release_version.as_deref(), console.out)
+            }
+            Command::FeatureDependencies { feature } => {
+                feature.iter().try_for_each(|text| print_dependencies(text, console.out))
+            }
+            Command::RandomUuid => {
+                Ok(writeln!(console.out, "{}", uuid_text(Random::from_system().uuid()))?)
+            }
+        }
+    }
+}
+
+fn load(file: Option<PathBuf>) -> Result<Config, Failure> {
+    let config = Config::load(Sources::from_process(file, Vec::new()));
+    config.map_err(|error| Failure::Told(error.to_string()))
+}
+
+fn info(config: &Config, disk: &dyn Disk, out: &mut dyn Write) -> Result<(), Failure> {
+    let (mut found, mut problems) = (Vec::new(), Vec::new());
+    let mut first: Option<MetaProperties> = None;
+    for dir in directories(config) {
+        let name = dir.display();
+        if !disk.exists(&dir) {
+            problems.push(format!("{name} does not exist"));
+            continue;
+        }
+        if disk.list(&dir).is_err() {
+            problems.push(format!("{name} is not a directory"));
+            continue;
+        }
+        found.push(name.to_string());
+        match (MetaProperties::read(disk, &dir), &first) {
+            (Err(error), _) => problems.push(format!("Error loading {error}")),
+            (Ok(None), _) => problems.push(format!("{name} is not formatted.")),
+            (Ok(Some(read)), None) => first = Some(read),
+            (Ok(Some(read)), Some(first)) if read.cluster_id != first.cluster_id => {
+                problems.push("Mismatched cluster IDs between storage directories.".into());
+            }
+            (Ok(Some(read)), Some(first)) if read.node_id != first.node_id => {
+                problems.push("Mismatched node IDs between storage directories.".into());
+            }
+            (Ok(Some(_)), Some(_)) => {}
+        }
+    }
+    if !found.is_empty() {
+        writeln!(out, "{}", list("Found log directory:", "Found log directories:", &found))?;
+    }
+    if let Some(first) = first {
+        let all = first.assignments();
+        let all: Vec<_> = all.iter().map(|(key, value)| format!("{key}={value}")).collect();
+        writeln!(out, "Found metadata: {{{}}}\n", all.join(", "))?;
+    }
+    match problems.is_empty() {
+        true => Ok(()),
+        false => Err(Failure::Printed(list("Found problem:", "Found problems:", &problems))),
+    }
+}
+
+fn check(
+    config: &Config,
+    disk: &Arc<dyn Disk>,
+    discards: bool,
+    out: &mut dyn Write,
+) -> Result<(), Failure> {
+    let (mut problems, mut discarded) = (Vec::new(), Vec::new());
+    for dir in directories(config) {
+        let name = dir.display();
+        match verify(disk, &dir, discards) {
+            Ok(report) => {
+                writeln!(
+                    out,
+                    "Checked {} segments with {} bytes in {name}",
+                    report.segments, report.bytes
+                )?;
+                (if discards { &mut discarded } else { &mut problems }).extend(report.findings);
+            }
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
+                return Err(Failure::Told(format!("{name} is in use: stop the node first.")));
+            }
+            Err(error) => problems.push(format!("{name} cannot be checked: {error}")),
+        }
+        let metadata = raft::verify(&**disk, &dir);
+        problems.extend(
+            metadata.unwrap_or_else(|it| {
+                vec![format!("The metadata in {name} cannot be checked: {it}")]
+            }),
+        );
+    }
+    if !discarded.is_empty() {
+        writeln!(out, "{}", list("Given up:", "Given up:", &discarded))?;
+    }
+    match problems.is_empty() {
+        true => Ok(()),
+        false => Err(Failure::Printed(list("Found problem:", "Found problems:", &problems))),
+    }
+}
+
+fn list(one: &str, many: &str, items: &[String]) -> String {
+    let items: String = items.iter().map(|item| format!("\n  {item}")).collect();
+    format!("{}{items}\n", if items.matches('\n').count() == 1 { one } else { many })
+}

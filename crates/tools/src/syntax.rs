@@ -1,0 +1,259 @@
+//! How the tools read their options, and what they print for invalid ones.
+//!
+//! Kafka's tools use two libraries for this. Most tools have options only; others have commands,
+//! each with options of its own. Options can be abbreviated if that is unambiguous; see `spelling`
+//! for the other rules.
+
+use std::ffi::OsString;
+use std::io::{self, Write};
+
+use clap::error::{ContextKind, ContextValue, ErrorKind};
+use clap::parser::ValueSource;
+use clap::{Arg, ArgAction, ArgMatches, Command};
+
+use crate::{Console, Failure, KAFKA_VERSION, Tool, spelling};
+
+/// What the help of an option begins with if it is only there for Kafka's scripts.
+const WITHOUT_EFFECT: &str = "Accepted, without effect";
+
+/// The syntax of a tool.
+pub enum Syntax {
+    /// Options only. The text precedes errors.
+    Options(&'static str),
+    /// Commands with options. The name of the program precedes errors.
+    Commands(&'static str),
+    /// The same with errors in one line.
+    TerseCommands(&'static str),
+}
+
+/// The options that were given.
+pub struct Given<'m> {
+    pub matches: &'m ArgMatches,
+    /// All arguments, separated by spaces.
+    pub arguments: &'m str,
+}
+
+impl Given<'_> {
+    pub fn has(&self, flag: &str) -> bool {
+        let id = flag.replace(['-', '.'], "_");
+        self.matches.value_source(&id) == Some(ValueSource::CommandLine)
+    }
+
+    /// Returns an error if one of these options is missing.
+    pub fn require(&self, flags: &[&str]) -> Result<(), Failure> {
+        match flags.iter().find(|flag| !self.has(flag)) {
+            Some(flag) => Err(Failure::Usage(format!("Missing required argument \"[{flag}]\""))),
+            None => Ok(()),
+        }
+    }
+
+    /// Returns an error if `flag` is given together with one of the others.
+    pub fn exclude(&self, flag: &str, others: &[&str]) -> Result<(), Failure> {
+        match others.iter().find(|other| self.has(flag) && self.has(other)) {
+            Some(other) => Err(Failure::Usage(format!(
+                "Option \"[{flag}]\" can't be used with option \"[{other}]\""
+            ))),
+            None => Ok(()),
+        }
+    }
+}
+
+/// Prints a warning for each option that was given and has no effect.
+fn warn_of_options(command: &Command, matches: &ArgMatches, err: &mut dyn Write) {
+    for arg in command.get_arguments() {
+        if arg.get_help().is_some_and(|help| help.to_string().starts_with(WITHOUT_EFFECT))
+            && matches.value_source(arg.get_id().as_str()) == Some(ValueSource::CommandLine)
+        {
+            let _ =
+                writeln!(err, "Warning: --{} has no effect.", arg.get_long().unwrap_or_default());
+        }
+    }
+}
+
+/// Runs a tool with its arguments, without its name; returns the exit code.
+pub fn run<T: Tool>(arguments: Vec<OsString>, out: &mut dyn Write, err: &mut dyn Write) -> u8 {
+    let command =
+        T::command().no_binary_name(true).infer_long_args(true).disable_version_flag(true);
+    let text: Vec<_> = arguments.iter().map(|argument| argument.to_string_lossy()).collect();
+    let text = text.join(" ");
+    let (help, done) = match T::SYNTAX {
+        Syntax::Options(prefix) => run_options::<T>(command, prefix, arguments, &text, out, err),
+        Syntax::Commands(name) | Syntax::TerseCommands(name) => {
+            run_commands::<T>(command, name, arguments, &text, out, err)
+        }
+    };
+    let _ = match done {
+        Ok(()) => return 0,
+        // The output was closed by its reader.
+        Err(Failure::Output(error)) if error.kind() == io::ErrorKind::BrokenPipe => return 0,
+        Err(Failure::Usage(reason)) => match T::SYNTAX {
+            Syntax::Options(_) => writeln!(err, "{reason}\n{help}"),
+            Syntax::Commands(name) => writeln!(err, "{help}{name}: error: {reason}"),
+            Syntax::TerseCommands(_) => {
+                writeln!(err, "Command line error: {reason}. Type --help for help.")
+            }
+        },
+        Err(Failure::Printed(line)) => writeln!(out, "{line}"),
+        Err(failure) => writeln!(err, "{failure}"),
+    };
+    1
+}
+
+/// The text for errors of usage, and the result.
+type Done = (String, Result<(), Failure>);
+
+fn run_options<T: Tool>(
+    command: Command,
+    prefix: &str,
+    arguments: Vec<OsString>,
+    text: &str,
+    out: &mut dyn Write,
+    err: &mut dyn Write,
+) -> Done {
+    let flag = |name: &'static str| Arg::new(name).long(name).action(ArgAction::SetTrue);
+    // An option without a value can be repeated.
+    let command =
+        command.mut_args(|arg| match (arg.get_action().takes_values(), arg.get_id().clone()) {
+            (true, _) => arg,
+            (false, id) => arg.overrides_with(id),
+        });
+    let mut command = command.disable_help_flag(true).arg(flag("help")).arg(flag("version"));
+    let about = command.get_about().map(ToString::to_string).unwrap_or_default();
+    let help = command.render_help().to_string();
+    let help = help.find("Usage:").and_then(|start| help.get(start..)).unwrap_or_default();
+    let refused = |error: &clap::Error| Failure::Told(format!("{prefix}{}", invalid_option(error)));
+    let spelling::Rewritten { arguments, ignored } = spelling::of_options(&command, arguments);
+    let done = match command.try_get_matches_from_mut(&arguments) {
+        // Kafka's tools have no `-h`, so it need not be an error as their `--help` is.
+        _ if arguments.iter().any(|argument| argument == "-h") => {
+            let options = help.split_once("\n\n").map_or(help, |(_usage, options)| options);
+            write!(out, "{about}\n\n{options}").map_err(Failure::from)
+        }
+        Ok(matches) if matches.get_flag("version") => {
+            writeln!(out, "{KAFKA_VERSION}").map_err(Failure::from)
+        }
+        Ok(matches) if text.is_empty() || matches.get_flag("help") => Err(Failure::Usage(about)),
+        Ok(matches) => {
+            for argument in ignored {
+                let _ = writeln!(err, "Warning: the argument '{argument}' has no effect.");
+            }
+            warn_of_options(&command, &matches, err);
+            T::from_arg_matches(&matches).map_err(|error| refused(&error)).and_then(|tool| {
+                let given = Given { matches: &matches, arguments: text };
+                tool.run(&given, &mut Console { out, err })
+            })
+        }
+        Err(error) => Err(refused(&error)),
+    };
+    (help.to_owned(), done)
+}
+
+fn run_commands<T: Tool>(
+    command: Command,
+    name: &'static str,
+    arguments: Vec<OsString>,
+    text: &str,
+    out: &mut dyn Write,
+    err: &mut dyn Write,
+) -> Done {
+    let mut command = command.name(name).disable_help_subcommand(true).args_override_self(true);
+    command.build();
+    let arguments = spelling::of_commands(&command, arguments);
+    let usage = command.render_usage().to_string().replacen("Usage", "usage", 1) + "\n";
+    let done = match command.clone().try_get_matches_from(arguments) {
+        Ok(matches) => match T::from_arg_matches(&matches) {
+            Ok(tool) => {
+                warn_of_options(&command, &matches, err);
+                let given = Given { matches: &matches, arguments: text };
+                tool.run(&given, &mut Console { out, err })
+            }
+            Err(error) => Err(Failure::Usage(invalid_argument(&command, &error))),
+        },
+        Err(error) if !error.use_stderr() => {
+            write!(out, "{}", error.render()).map_err(Failure::from)
+        }
+        Err(error) => Err(Failure::Usage(invalid_argument(&command, &error))),
+    };
+    (usage, done)
+}
+
+fn context(error: &clap::Error, kind: ContextKind) -> Vec<String> {
+    match error.get(kind) {
+        Some(ContextValue::String(text)) => vec![text.clone()],
+        Some(ContextValue::Strings(texts)) => texts.clone(),
+        _ => Vec::new(),
+    }
+}
+
+/// The first line of clap's message, for errors that have no text of their own here.
+fn first_line(error: &clap::Error) -> String {
+    let text = error.render().to_string();
+    text.lines().next().unwrap_or_default().trim_start_matches("error: ").to_owned()
+}
+
+/// The messages of tools with options only.
+fn invalid_option(error: &clap::Error) -> String {
+    let flag = context(error, ContextKind::InvalidArg).concat();
+    let flag = flag.split([' ', '=']).next().unwrap_or_default().trim_start_matches('-');
+    let value = context(error, ContextKind::InvalidValue).concat();
+    match error.kind() {
+        ErrorKind::UnknownArgument => format!("{flag} is not a recognized option"),
+        ErrorKind::InvalidValue if value.is_empty() => {
+            format!("Option {flag} requires an argument")
+        }
+        ErrorKind::ValueValidation => format!("Cannot parse argument '{value}' of option {flag}"),
+        ErrorKind::ArgumentConflict => {
+            format!("Found multiple arguments for option {flag}, but you asked for only one")
+        }
+        _ => first_line(error),
+    }
+}
+
+/// The messages of tools with commands.
+fn invalid_argument(command: &Command, error: &clap::Error) -> String {
+    let arguments = context(error, ContextKind::InvalidArg);
+    let names: Vec<_> = arguments.iter().flat_map(|text| spellings(command, text)).collect();
+    let name = names.first().cloned().unwrap_or_default();
+    let value = context(error, ContextKind::InvalidValue).concat();
+    match error.kind() {
+        ErrorKind::UnknownArgument => format!("unrecognized arguments: '{}'", arguments.concat()),
+        ErrorKind::MissingSubcommand | ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand => {
+            "too few arguments".to_owned()
+        }
+        ErrorKind::MissingRequiredArgument if names.len() > 1 && arguments.len() == 1 => {
+            format!("one of the arguments {} is required", names.join(" "))
+        }
+        ErrorKind::MissingRequiredArgument => format!("argument {name} is required"),
+        ErrorKind::InvalidSubcommand => {
+            let all = command.get_subcommands().map(|command| format!("'{}'", command.get_name()));
+            let wrong = context(error, ContextKind::InvalidSubcommand).concat();
+            let all = all.collect::<Vec<_>>().join(", ");
+            format!("invalid choice: '{wrong}' (choose from {all})")
+        }
+        ErrorKind::InvalidValue if value.is_empty() => {
+            format!("argument {name}: expected one argument")
+        }
+        ErrorKind::ValueValidation => {
+            format!("argument {name}: could not convert '{value}' to a number")
+        }
+        ErrorKind::ArgumentConflict => {
+            let later = context(error, ContextKind::PriorArg);
+            let later = later.iter().flat_map(|text| spellings(command, text)).next();
+            format!("argument {}: not allowed with argument {name}", later.unwrap_or_default())
+        }
+        _ => first_line(error),
+    }
+}
+
+/// The options in clap's description of an argument or group, each as `--id/-i`.
+fn spellings(command: &Command, text: &str) -> Vec<String> {
+    let words = text.split(|c: char| !c.is_alphanumeric() && c != '-');
+    let long = words.filter_map(|word| word.strip_prefix("--"));
+    let commands = || std::iter::once(command).chain(command.get_subcommands());
+    let spelling = |long: &str| {
+        let mut all = commands().flat_map(Command::get_arguments);
+        let short = all.find(|arg| arg.get_long() == Some(long)).and_then(Arg::get_short);
+        short.map_or_else(|| format!("--{long}"), |short| format!("--{long}/-{short}"))
+    };
+    long.map(spelling).collect()
+}

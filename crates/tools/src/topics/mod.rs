@@ -1,0 +1,9 @@
+//! Tools for topics and their partitions.
+
+pub mod delete_records;
+pub mod describe;
+pub mod get_offsets;
+pub mod leader_election;
+pub mod manage;
+pub mod reassign_directories;
+pub mod reassign_partitions;
