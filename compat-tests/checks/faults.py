@@ -22,7 +22,7 @@ from rig.broker import Broker, free_ports
 from rig.security import Security
 from rig.steps import expect, run_steps, total
 
-PACKAGE = software.REPOSITORY / "config/packages/python"
+PACKAGE = software.REPOSITORY / "packages/python"
 sys.path.insert(0, str(PACKAGE))
 
 import ottla

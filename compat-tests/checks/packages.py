@@ -19,7 +19,7 @@ PACKAGES = Path(os.environ.get("CARGO_TARGET_DIR", REPOSITORY / "target")) / "pa
 def build(package, pattern, profile):
     """Builds a package; returns its file."""
     shutil.rmtree(PACKAGES, ignore_errors=True)
-    sh([REPOSITORY / "config/packages/build", "--profile", profile, package])
+    sh([REPOSITORY / "packages/build", "--profile", profile, package])
     if not (file := next(PACKAGES.glob(pattern), None)):
         raise RuntimeError(f"no {pattern} in {PACKAGES}")
     return file
@@ -38,7 +38,7 @@ def serves(binary, directory):
 
 
 def crate(directory, profile):
-    sh([REPOSITORY / "config/packages/build", "crate"])
+    sh([REPOSITORY / "packages/build", "crate"])
 
 
 def git(directory, profile):
@@ -62,7 +62,7 @@ def wheel(directory, profile):
     programs = directory / "venv/bin"
     sh([programs / "pip", "install", "-q", "--disable-pip-version-check", file, "pytest", "confluent-kafka==2.16.1"])
     serves(programs / "ottla", directory)
-    shutil.copy(REPOSITORY / "config/packages/python/test_ottla.py", directory)
+    shutil.copy(REPOSITORY / "packages/python/test_ottla.py", directory)
     sh([programs / "python", "-m", "pytest", "-q", "test_ottla.py"], cwd=directory, env=with_path(programs))
 
 
