@@ -1,0 +1,1 @@
+../../packages/java/OttlaExtension.java
