@@ -41,7 +41,7 @@ use ottla_types as types;
 use self::client_config::ClientConfig;
 #[cfg(any(test, feature = "testing"))]
 pub use self::storage::format::format_storage;
-use self::syntax::{Given, Syntax, run};
+use self::syntax::{Entry, Given, Syntax, entry, run};
 use crate::client::{Client, ClientError};
 use crate::config::listeners::SecurityProtocol;
 use crate::network::client::Security;
@@ -49,16 +49,6 @@ use crate::types::JavaTrim as _;
 
 /// The release of Kafka whose tools are reimplemented.
 const KAFKA_VERSION: &str = "4.4.0";
-
-/// The function of a tool, with its arguments without the name.
-type Run = fn(Vec<OsString>, &mut dyn Write, &mut dyn Write) -> u8;
-
-/// A tool's name without `kafka-`, its function, and its options.
-type Entry = (&'static str, Run, fn() -> Command);
-
-const fn entry<T: Tool>(name: &'static str) -> Entry {
-    (name, run::<T>, T::command)
-}
 
 const TOOLS: &[Entry] = &[
     entry::<security::acls::Options>("acls"),
@@ -96,28 +86,28 @@ const TOOLS: &[Entry] = &[
 pub fn run_named(arguments: &[OsString], out: &mut dyn Write, err: &mut dyn Write) -> Option<u8> {
     let name = Path::new(arguments.first()?).file_name()?.to_str()?;
     let name = name.strip_suffix(".sh").unwrap_or(name);
-    let tool = |name: &str| TOOLS.iter().find(|(tool, ..)| *tool == name);
-    if let Some((_, run, _)) = name.strip_prefix("kafka-").and_then(tool) {
-        return Some(run(arguments.get(1..)?.to_vec(), out, err));
+    let tool = |name: &str| TOOLS.iter().find(|tool| tool.name == name);
+    if let Some(tool) = name.strip_prefix("kafka-").and_then(tool) {
+        return Some(run(tool, arguments.get(1..)?.to_vec(), out, err));
     }
     let name = arguments.get(1)?.to_str()?;
     // `ottla cluster` has two meanings: without a command it starts nodes.
     let has_command = arguments.get(2).is_some_and(|next| !next.to_string_lossy().starts_with('-'));
-    let (_, run, command) = tool(name).filter(|_| name != "cluster" || has_command)?;
+    let tool = tool(name).filter(|_| name != "cluster" || has_command)?;
     let mut arguments = arguments.get(2..)?.to_vec();
     // Only here: under Kafka's names, tools require their servers as the originals do.
-    spelling::add_default_servers(&command(), &mut arguments);
-    Some(run(arguments, out, err))
+    spelling::add_default_servers(&(tool.command)(), &mut arguments);
+    Some(run(tool, arguments, out, err))
 }
 
 /// The names of all tools.
 pub fn names() -> impl Iterator<Item = &'static str> {
-    TOOLS.iter().map(|(name, ..)| *name)
+    TOOLS.iter().map(|tool| tool.name)
 }
 
 /// The options of all tools.
 pub fn commands() -> impl Iterator<Item = Command> {
-    TOOLS.iter().map(|(name, _, command)| command().name(*name))
+    TOOLS.iter().map(|tool| (tool.command)().name(tool.name))
 }
 
 /// A tool: its options, and its function.

@@ -70,23 +70,42 @@ fn warn_of_options(command: &Command, matches: &ArgMatches, err: &mut dyn Write)
     }
 }
 
+/// A tool without its type, so that the code here is compiled once.
+pub struct Entry {
+    /// Without `kafka-`.
+    pub name: &'static str,
+    pub command: fn() -> Command,
+    syntax: Syntax,
+    /// Fails if the options do not fit their types; otherwise has the result of the tool.
+    start: fn(&Given<'_>, &mut Console<'_>) -> Result<Result<(), Failure>, clap::Error>,
+}
+
+pub const fn entry<T: Tool>(name: &'static str) -> Entry {
+    Entry {
+        name,
+        command: T::command,
+        syntax: T::SYNTAX,
+        start: |given, console| Ok(T::from_arg_matches(given.matches)?.run(given, console)),
+    }
+}
+
 /// Runs a tool with its arguments, without its name; returns the exit code.
-pub fn run<T: Tool>(arguments: Vec<OsString>, out: &mut dyn Write, err: &mut dyn Write) -> u8 {
+pub fn run(tool: &Entry, arguments: Vec<OsString>, out: &mut dyn Write, err: &mut dyn Write) -> u8 {
     let command =
-        T::command().no_binary_name(true).infer_long_args(true).disable_version_flag(true);
+        (tool.command)().no_binary_name(true).infer_long_args(true).disable_version_flag(true);
     let text: Vec<_> = arguments.iter().map(|argument| argument.to_string_lossy()).collect();
     let text = text.join(" ");
-    let (help, done) = match T::SYNTAX {
-        Syntax::Options(prefix) => run_options::<T>(command, prefix, arguments, &text, out, err),
+    let (help, done) = match tool.syntax {
+        Syntax::Options(prefix) => run_options(tool, command, prefix, arguments, &text, out, err),
         Syntax::Commands(name) | Syntax::TerseCommands(name) => {
-            run_commands::<T>(command, name, arguments, &text, out, err)
+            run_commands(tool, command, name, arguments, &text, out, err)
         }
     };
     let _ = match done {
         Ok(()) => return 0,
         // The output was closed by its reader.
         Err(Failure::Output(error)) if error.kind() == io::ErrorKind::BrokenPipe => return 0,
-        Err(Failure::Usage(reason)) => match T::SYNTAX {
+        Err(Failure::Usage(reason)) => match tool.syntax {
             Syntax::Options(_) => writeln!(err, "{reason}\n{help}"),
             Syntax::Commands(name) => writeln!(err, "{help}{name}: error: {reason}"),
             Syntax::TerseCommands(_) => {
@@ -102,7 +121,8 @@ pub fn run<T: Tool>(arguments: Vec<OsString>, out: &mut dyn Write, err: &mut dyn
 /// The text for errors of usage, and the result.
 type Done = (String, Result<(), Failure>);
 
-fn run_options<T: Tool>(
+fn run_options(
+    tool: &Entry,
     command: Command,
     prefix: &str,
     arguments: Vec<OsString>,
@@ -138,17 +158,17 @@ fn run_options<T: Tool>(
                 let _ = writeln!(err, "Warning: the argument '{argument}' has no effect.");
             }
             warn_of_options(&command, &matches, err);
-            T::from_arg_matches(&matches).map_err(|error| refused(&error)).and_then(|tool| {
-                let given = Given { matches: &matches, arguments: text };
-                tool.run(&given, &mut Console { out, err })
-            })
+            let given = Given { matches: &matches, arguments: text };
+            (tool.start)(&given, &mut Console { out, err })
+                .unwrap_or_else(|error| Err(refused(&error)))
         }
         Err(error) => Err(refused(&error)),
     };
     (help.to_owned(), done)
 }
 
-fn run_commands<T: Tool>(
+fn run_commands(
+    tool: &Entry,
     command: Command,
     name: &'static str,
     arguments: Vec<OsString>,
@@ -161,14 +181,12 @@ fn run_commands<T: Tool>(
     let arguments = spelling::of_commands(&command, arguments);
     let usage = command.render_usage().to_string().replacen("Usage", "usage", 1) + "\n";
     let done = match command.clone().try_get_matches_from(arguments) {
-        Ok(matches) => match T::from_arg_matches(&matches) {
-            Ok(tool) => {
-                warn_of_options(&command, &matches, err);
-                let given = Given { matches: &matches, arguments: text };
-                tool.run(&given, &mut Console { out, err })
-            }
-            Err(error) => Err(Failure::Usage(invalid_argument(&command, &error))),
-        },
+        Ok(matches) => {
+            warn_of_options(&command, &matches, err);
+            let given = Given { matches: &matches, arguments: text };
+            (tool.start)(&given, &mut Console { out, err })
+                .unwrap_or_else(|error| Err(Failure::Usage(invalid_argument(&command, &error))))
+        }
         Err(error) if !error.use_stderr() => {
             write!(out, "{}", error.render()).map_err(Failure::from)
         }
