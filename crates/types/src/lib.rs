@@ -4,6 +4,7 @@
 //! in place of an epoch.
 
 mod date;
+pub mod sorted;
 
 use std::fmt;
 use std::ops::{Add, AddAssign, Sub};
@@ -14,6 +15,7 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use uuid::Uuid;
 
 pub use self::date::Date;
+pub use self::sorted::{Sort, SortedMap, SortedSet};
 
 macro_rules! number {
     ($(#[$doc:meta])* $name:ident($inner:ty)) => {
