@@ -146,12 +146,10 @@ pub async fn handle(context: &RequestContext<'_>, request: EnvelopeRequest) -> E
         software: Default::default(),
         on_close: Default::default(),
     };
-    let parts: Arc<BrokerParts> = Arc::clone(context.broker);
-    parts.requests.started(header.api);
-    let (connection, received) = (Arc::new(connection), context.received);
-    let (turn, fetcher) = Default::default();
-    let (is_forwarded, meter) = (true, Meter::of_forwarded(&parts, &connection, &header));
-    let call = Call { parts, connection, header, received, is_forwarded, turn, fetcher, meter };
+    let broker = Arc::clone(context.broker);
+    let mut call = Call::new(broker, Arc::new(connection), header, context.received);
+    call.is_forwarded = true;
+    call.meter = Meter::of_forwarded(&call.parts, &call.connection, &call.header);
     match (row.run)(call, body).await {
         // Another controller may know the answer by now.
         _ if !context.broker.controller.is_active() => refused(ErrorCode::NotController),

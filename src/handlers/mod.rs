@@ -56,7 +56,8 @@ use crate::metrics::Fetcher;
 use crate::network::{ConnectionInfo, PendingReply, Reply, UNCOUNTED_BYTES};
 use crate::protocol::apis::{Api, ListenerKind};
 use crate::protocol::request::{RequestError, RequestHeader};
-use crate::protocol::{DecodeError, EncodeError, Reader, Request, Response, response};
+use crate::protocol::response::AnyResponse;
+use crate::protocol::{DecodeError, Reader, Request, Response, response};
 
 /// One request with its connection and the broker that processes it.
 #[derive(Clone, Copy, Debug)]
@@ -172,10 +173,7 @@ pub fn handle(
             return Box::pin(std::future::ready(Reply::Close));
         }
     };
-    parts.requests.started(header.api);
-    let (parts, turn, fetcher) = (parts.clone(), Turn::default(), OnceLock::new());
-    let (is_forwarded, meter) = (false, None);
-    let mut call = Call { parts, connection, header, received, is_forwarded, turn, fetcher, meter };
+    let mut call = Call::new(Arc::clone(parts), connection, header, received);
     if call.parts.quotas.has_any()
         && quotas::is_metered(&call.parts, &call.connection, call.header.api)
     {
@@ -226,8 +224,18 @@ struct Call {
     received: Duration,
     is_forwarded: bool,
     turn: Turn,
+    /// True once it has waited for its turn, so that its elements may use more than
+    /// [`FREE_MEMORY`].
+    has_had_turn: bool,
     fetcher: OnceLock<Fetcher>,
     meter: Option<Arc<Meter>>,
+}
+
+/// Why a request does not reach its handler now.
+enum NotAdmitted {
+    Refused(Reply),
+    /// Its elements need more than [`FREE_MEMORY`]. The reader is at the start of the body.
+    Large(Reader),
 }
 
 /// A request ends with its response, or when the connection drops it.
@@ -242,6 +250,26 @@ impl Drop for Call {
 }
 
 impl Call {
+    fn new(
+        parts: Arc<BrokerParts>,
+        connection: Arc<ConnectionInfo>,
+        header: RequestHeader,
+        received: Duration,
+    ) -> Self {
+        parts.requests.started(header.api);
+        Self {
+            parts,
+            connection,
+            header,
+            received,
+            is_forwarded: false,
+            turn: Turn::default(),
+            has_had_turn: false,
+            fetcher: OnceLock::new(),
+            meter: None,
+        }
+    }
+
     fn context(&self) -> RequestContext<'_> {
         RequestContext {
             broker: &self.parts,
@@ -261,43 +289,64 @@ impl Call {
         table::served(self.header.api, self.connection.listener.kind)
     }
 
-    /// Parses the body and checks the access rule. A request whose elements need much memory waits
-    /// for its turn first, which lasts until its end or [`RequestContext::begin_wait`].
-    async fn admit<Q: Request>(&self, mut body: Reader, rule: impl Rule<Q>) -> Result<Q, Reply> {
+    /// Parses the body and checks the access rule. It is compiled for each API, so all that does
+    /// not depend on the request's type is elsewhere.
+    fn admit<Q: Request>(&self, mut body: Reader, rule: impl Rule<Q>) -> Result<Q, NotAdmitted> {
         let start = body.position();
-        body.restart(start, Some(FREE_MEMORY));
-        let unstable = || self.parts.config.current().get(keys::UNSTABLE_API_VERSIONS_ENABLE);
-        match self.header.body(&mut body, unstable) {
-            Err(RequestError::Malformed(DecodeError::TooMuchMemory { .. })) => {}
-            decoded => return self.check(decoded, &rule),
-        }
-        let turn = self.parts.large_requests.turn().await;
-        body.restart(start, None);
-        let admitted = self.check(self.header.body(&mut body, unstable), &rule);
-        self.keep_turn(turn);
-        admitted
-    }
-
-    fn check<Q: Request>(
-        &self,
-        decoded: Result<Q, RequestError>,
-        rule: &impl Rule<Q>,
-    ) -> Result<Q, Reply> {
-        let request = match decoded {
+        body.restart(start, (!self.has_had_turn).then_some(FREE_MEMORY));
+        let request = match self.header.body(&mut body, || self.allows_unstable_versions()) {
             Ok(request) => request,
-            Err(error) => return Err(self.refuse(&error)),
+            Err(error) => return Err(self.not_parsed(&error, body, start)),
         };
         if self.parts.authorizer.get().is_some()
             && let Some(mut response) = rule.refusal(&self.context(), &request)
         {
-            return Err(self.reply(&mut response));
+            return Err(NotAdmitted::Refused(self.reply(&mut response)));
+        }
+        if self.has_had_turn {
+            self.end_turn_if_it_waits();
         }
         Ok(request)
     }
 
-    fn keep_turn(&self, turn: Option<OwnedSemaphorePermit>) {
-        let waits = self.row().is_some_and(|row| row.flags.waits_for_members);
-        *self.turn.lock() = turn.filter(|_| !waits);
+    fn allows_unstable_versions(&self) -> bool {
+        self.parts.config.current().get(keys::UNSTABLE_API_VERSIONS_ENABLE)
+    }
+
+    #[cold]
+    fn not_parsed(&self, error: &RequestError, mut body: Reader, start: usize) -> NotAdmitted {
+        match error {
+            RequestError::Malformed(DecodeError::TooMuchMemory { .. }) if !self.has_had_turn => {
+                body.restart(start, None);
+                NotAdmitted::Large(body)
+            }
+            _ => NotAdmitted::Refused(self.refuse(error)),
+        }
+    }
+
+    /// Replies to a refused request. A large one waits for its turn, which lasts until its end or
+    /// [`RequestContext::begin_wait`], and is then passed to `run` again.
+    #[cold]
+    fn not_admitted(
+        mut self,
+        why: NotAdmitted,
+        run: fn(Self, Reader) -> PendingReply,
+    ) -> PendingReply {
+        match why {
+            NotAdmitted::Refused(reply) => Box::pin(std::future::ready(reply)),
+            NotAdmitted::Large(body) => Box::pin(async move {
+                *self.turn.get_mut() = self.parts.large_requests.turn().await;
+                self.has_had_turn = true;
+                run(self, body).await
+            }),
+        }
+    }
+
+    #[cold]
+    fn end_turn_if_it_waits(&self) {
+        if self.row().is_some_and(|row| row.flags.waits_for_members) {
+            *self.turn.lock() = None;
+        }
     }
 
     /// True if only the active controller can answer, and that is another node.
@@ -311,25 +360,24 @@ impl Call {
         self.header.api.versions().contains(&self.header.api_version)
     }
 
-    fn reply<R: Response>(&self, response: &mut R) -> Reply {
+    fn reply(&self, response: &mut dyn AnyResponse) -> Reply {
         self.reply_in(self.header.api_version, response)
     }
 
-    fn reply_in<R: Response>(&self, version: i16, response: &mut R) -> Reply {
+    fn reply_in(&self, version: i16, response: &mut dyn AnyResponse) -> Reply {
         if let Some(meter) = &self.meter {
-            response.set_throttle_time_ms(meter.throttle_time_ms());
+            response.throttle(meter.throttle_time_ms());
         }
         match response::encode(self.header.api, version, self.header.correlation_id, response) {
             Ok(chunks) => Reply::Answer(chunks),
-            Err(error) => self.cannot_encode(version, &error),
+            Err(error) => {
+                error!(
+                    "Cannot encode the response to {} version {version}: {error}",
+                    self.header.api
+                );
+                Reply::Close
+            }
         }
-    }
-
-    /// Not generic, so that the code of the log line is compiled once, and not for each API.
-    #[cold]
-    fn cannot_encode(&self, version: i16, error: &EncodeError) -> Reply {
-        error!("Cannot encode the response to {} version {version}: {error}", self.header.api);
-        Reply::Close
     }
 
     fn reply_encoded(&self, body: &Bytes) -> Reply {

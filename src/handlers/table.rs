@@ -76,9 +76,9 @@ macro_rules! table {
                     fn run(call: Call, body: Reader) -> PendingReply {
                         type Response = <requests::$api as Request>::Response;
                         Box::pin(async move {
-                            let request: requests::$api = match call.admit(body, $rule).await {
+                            let request: requests::$api = match call.admit(body, $rule) {
                                 Ok(request) => request,
-                                Err(refusal) => return refusal,
+                                Err(why) => return call.not_admitted(why, run).await,
                             };
                             let outcome = $($module)::+::handle(&call.context(), request).await;
                             IntoReply::<Response>::into_reply(outcome, &call)

@@ -10,6 +10,24 @@ pub trait Response: Message {
     fn set_throttle_time_ms(&mut self, _ms: i32) {}
 }
 
+/// A response without its type, so that the code around its fields is compiled once.
+pub trait AnyResponse {
+    /// As [`Response::set_throttle_time_ms`].
+    fn throttle(&mut self, ms: i32);
+    /// As [`Message::encode`].
+    fn encode_body(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError>;
+}
+
+impl<R: Response> AnyResponse for R {
+    fn throttle(&mut self, ms: i32) {
+        self.set_throttle_time_ms(ms);
+    }
+
+    fn encode_body(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
+        self.encode(writer, version)
+    }
+}
+
 /// Starts a response: space for the length, and the header. The header of ApiVersions is never
 /// flexible, so that every client can read it (KIP-511).
 pub fn begin(api: Api, api_version: i16, correlation_id: i32) -> Writer {
@@ -25,14 +43,14 @@ pub fn begin(api: Api, api_version: i16, correlation_id: i32) -> Writer {
 ///
 /// # Errors
 /// Those of [`Message::encode`]; or the response is too long for the length field.
-pub fn encode<M: Message>(
+pub fn encode(
     api: Api,
     api_version: i16,
     correlation_id: i32,
-    body: &M,
+    body: &dyn AnyResponse,
 ) -> Result<Vec<Chunk>, EncodeError> {
     let mut writer = begin(api, api_version, correlation_id);
-    body.encode(&mut writer, api_version)?;
+    body.encode_body(&mut writer, api_version)?;
     if writer.len() > i32::MAX as usize {
         return Err(EncodeError::TooLong);
     }

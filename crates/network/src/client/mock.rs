@@ -40,7 +40,11 @@ impl std::fmt::Debug for MockNode {
 
 impl MockNode {
     /// A node that closes the connection where `respond` returns `None`.
-    pub fn new<Q: Message, R: Message, F: Future<Output = Option<R>> + Send + 'static>(
+    pub fn new<
+        Q: Message,
+        R: crate::protocol::Response,
+        F: Future<Output = Option<R>> + Send + 'static,
+    >(
         respond: impl Fn(Q) -> F + Send + Sync + 'static,
     ) -> Arc<Self> {
         let handler: Arc<Handler> = Arc::new(move |header, mut body| {
@@ -74,7 +78,7 @@ impl MockNode {
     }
 }
 
-fn frame(header: &RequestHeader, body: &impl Message) -> Bytes {
+fn frame(header: &RequestHeader, body: &dyn response::AnyResponse) -> Bytes {
     let chunks = response::encode(header.api, header.api_version, header.correlation_id, body);
     let [Chunk::Bytes(frame)] = &chunks.unwrap()[..] else { unreachable!() };
     frame.slice(4..)

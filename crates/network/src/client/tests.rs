@@ -24,7 +24,9 @@ enum Reaction {
 }
 
 /// A node that reacts like this to its first requests, and answers all others.
-fn start<Q: Message, R: Message>(first: &[Reaction]) -> (Arc<MockNode>, NodeClients) {
+fn start<Q: Message, R: crate::protocol::Response>(
+    first: &[Reaction],
+) -> (Arc<MockNode>, NodeClients) {
     let reactions = Mutex::new(Vec::from(first).into_iter());
     let node = MockNode::new(move |_: Q| {
         let reaction = reactions.lock().next().unwrap_or(Answers);

@@ -190,7 +190,7 @@ mod tests {
     use crate::protocol::messages::sasl_authenticate_response::SaslAuthenticateResponse;
     use crate::protocol::{Chunk, response};
 
-    fn frame(api: Api, version: i16, id: i32, body: &impl Message) -> Bytes {
+    fn frame(api: Api, version: i16, id: i32, body: &dyn response::AnyResponse) -> Bytes {
         let chunks = response::encode(api, version, id, body).unwrap();
         let [Chunk::Bytes(frame)] = &chunks[..] else { unreachable!() };
         frame.slice(4..)

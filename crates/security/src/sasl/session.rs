@@ -353,7 +353,7 @@ fn decode<M: Message>(frame: Bytes) -> Result<(RequestHeader, M), String> {
 }
 
 /// Only an error message that quotes an overlong name cannot be encoded; nothing is sent then.
-fn encode<M: Message>(header: &RequestHeader, body: &M) -> Vec<Chunk> {
+fn encode(header: &RequestHeader, body: &dyn response::AnyResponse) -> Vec<Chunk> {
     let version = header.api_version.clamp(0, *header.api.versions().end());
     response::encode(header.api, version, header.correlation_id, body).unwrap_or_default()
 }
