@@ -40,6 +40,7 @@ DEBIAN = {
     "openssl headers": "libssl-dev",
     "pkg-config": "pkg-config",
     "strace": "strace",
+    "nm": "binutils",
     "valgrind": "valgrind",
     "qemu-aarch64": "qemu-user",
     "arm64 libraries": "libgcc-s1-arm64-cross",
