@@ -10,7 +10,10 @@ use rustls::pki_types::UnixTime;
 use x509_cert::der::asn1::{AnyRef, BitStringRef, ObjectIdentifier};
 use x509_cert::der::{self, Decode as _, Encode as _, ErrorKind, Length, Reader as _, SliceReader};
 use x509_cert::ext::Extensions;
-use x509_cert::ext::pkix::{BasicConstraints, PolicyConstraints};
+use x509_cert::ext::pkix::certpolicy::PolicyQualifierInfo;
+use x509_cert::ext::pkix::{
+    BasicConstraints, InhibitAnyPolicy, NameConstraints, PolicyConstraints, SubjectAltName,
+};
 use x509_cert::time::Validity;
 
 const KEY_USAGE: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.5.29.15");
@@ -35,6 +38,9 @@ pub const POLICY_EXTENSIONS: [ObjectIdentifier; 4] =
 /// Positions in the key usage extension.
 const DIGITAL_SIGNATURE: usize = 0;
 const KEY_CERT_SIGN: usize = 5;
+
+pub const OID: u8 = 0x06;
+pub const SEQUENCE: u8 = 0x30;
 
 /// Tags of the optional fields of a certificate.
 const VERSION_TAG: u8 = 0xa0;
@@ -84,6 +90,22 @@ pub fn elements(bytes: &[u8]) -> der::Result<Vec<Element<'_>>> {
 /// The values in `bytes`, which must be exactly `N`.
 pub fn fields<const N: usize>(bytes: &[u8]) -> der::Result<[Element<'_>; N]> {
     elements(bytes)?.try_into().map_err(|_| ErrorKind::Failed.into())
+}
+
+/// The values in the sequence that is encoded in `bytes`.
+fn sequence(bytes: &[u8]) -> der::Result<Vec<Element<'_>>> {
+    match fields(bytes)? {
+        [list] if list.tag == SEQUENCE => elements(list.content),
+        _ => Err(ErrorKind::Failed.into()),
+    }
+}
+
+/// The content of a policy's OID. The library's type, and so its `CertificatePolicies`, has no room for
+/// the UUIDs and long OIDs that companies use.
+fn policy_id(id: Element<'_>) -> Option<&[u8]> {
+    let mut numbers = id.content.split_inclusive(|byte| *byte < 0x80);
+    let is_complete = id.content.last().is_some_and(|byte| *byte < 0x80);
+    (id.tag == OID && is_complete && numbers.all(|it| it[0] != 0x80)).then_some(id.content)
 }
 
 /// The DER value with this tag and content.
@@ -143,6 +165,7 @@ impl<'a> Certificate<'a> {
             || (!extensions.is_empty() && all.first().is_some_and(|it| it.content != VERSION_3))
             || optional.iter().filter(|field| field.tag == EXTENSIONS_TAG).count() > 1
             || signed_algorithm.encoded != algorithm.encoded
+            || [whole, signed, algorithm].iter().any(|it| it.tag != SEQUENCE)
         {
             return Err(malformed());
         }
@@ -222,20 +245,48 @@ impl<'a> Certificate<'a> {
         })
     }
 
-    /// False if its policies cannot be read, or if it maps anyPolicy, which RFC 5280 forbids.
-    pub fn has_valid_policies(&self) -> bool {
-        let is_any = |id| id == ANY_POLICY;
-        self.extension(POLICIES).is_none_or(|_| self.policies().is_some())
-            && self.extension(POLICY_MAPPINGS).is_none_or(|value| {
-                let pairs = Vec::<Vec<ObjectIdentifier>>::from_der(value);
-                pairs.is_ok_and(|pairs| !pairs.into_iter().flatten().any(is_any))
-            })
+    /// An extension that maps anyPolicy, which RFC 5280 forbids, or a critical one that is malformed.
+    /// webpki reads none about policies, and names only as far as it needs them. As in Java, a
+    /// malformed extension that is not critical is no error.
+    pub fn invalid_extension(&self) -> Option<ObjectIdentifier> {
+        if self.mapped_policies().is_some_and(|all| all.contains(&ANY_POLICY.as_bytes())) {
+            return Some(POLICY_MAPPINGS);
+        }
+        let is_valid = |id, value: &[u8]| match id {
+            POLICIES => self.policies().is_some(),
+            POLICY_MAPPINGS => self.mapped_policies().is_some(),
+            POLICY_CONSTRAINTS => PolicyConstraints::from_der(value).is_ok(),
+            INHIBIT_ANY_POLICY => InhibitAnyPolicy::from_der(value).is_ok(),
+            ALTERNATIVE_NAMES => SubjectAltName::from_der(value).is_ok_and(|it| !it.0.is_empty()),
+            NAME_CONSTRAINTS => NameConstraints::from_der(value).is_ok(),
+            _ => true,
+        };
+        let mut critical = self.extensions.iter().filter(|it| it.critical);
+        critical.find(|it| !is_valid(it.extn_id, it.extn_value.as_bytes())).map(|it| it.extn_id)
     }
 
+    /// `None` if the extension is missing or malformed.
     fn policies(&self) -> Option<BTreeSet<&[u8]>> {
-        let [list] = fields(self.extension(POLICIES)?).ok()?;
-        let policies = elements(list.content).ok()?.into_iter();
-        policies.map(|policy| Some(elements(policy.content).ok()?.first()?.content)).collect()
+        let are_qualifiers = |list: Element<'_>| {
+            Vec::<PolicyQualifierInfo>::from_der(list.encoded).is_ok_and(|it| !it.is_empty())
+        };
+        let policies = sequence(self.extension(POLICIES)?).ok()?.into_iter();
+        let ids = policies.map(|policy| match sequence(policy.encoded).ok()?[..] {
+            [id] => policy_id(id),
+            [id, qualifiers] if are_qualifiers(qualifiers) => policy_id(id),
+            _ => None,
+        });
+        ids.collect()
+    }
+
+    /// Both sides of all mappings; `None` if the extension is missing or malformed.
+    fn mapped_policies(&self) -> Option<Vec<&[u8]>> {
+        let mut ids = Vec::new();
+        for pair in sequence(self.extension(POLICY_MAPPINGS)?).ok()? {
+            let [from, to] = sequence(pair.encoded).ok()?[..] else { return None };
+            ids.extend([policy_id(from)?, policy_id(to)?]);
+        }
+        Some(ids)
     }
 
     /// The tags of the names in its name constraints. Only for messages.
@@ -272,9 +323,7 @@ impl<'a> Certificate<'a> {
 
     /// The subject's alternative names; the tag tells the kind of each.
     pub fn alternative_names(&self) -> der::Result<Vec<Element<'_>>> {
-        let Some(value) = self.extension(ALTERNATIVE_NAMES) else { return Ok(Vec::new()) };
-        let [names] = fields(value)?;
-        elements(names.content)
+        self.extension(ALTERNATIVE_NAMES).map_or(Ok(Vec::new()), sequence)
     }
 
     fn extension(&self, id: ObjectIdentifier) -> Option<&[u8]> {

@@ -20,7 +20,8 @@ use x509_cert::der::{self, Decode as _, Encode as _};
 use x509_cert::ext::Extension;
 
 use super::certificate::{
-    ALTERNATIVE_NAMES, Certificate, EXTENSIONS_TAG, POLICY_EXTENSIONS, elements, encode, fields,
+    ALTERNATIVE_NAMES, Certificate, EXTENSIONS_TAG, OID, POLICY_EXTENSIONS, SEQUENCE, elements,
+    encode, fields,
 };
 
 const RSA_PSS: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.2.840.113549.1.1.10");
@@ -33,7 +34,6 @@ const SHA512: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.16.840.1.101.3.
 const DEFAULT_SALT: u16 = 20;
 
 const BIT_STRING: u8 = 0x03;
-const SEQUENCE: u8 = 0x30;
 
 pub type Algorithms<'a> = &'a [&'a dyn SignatureVerificationAlgorithm];
 
@@ -104,6 +104,12 @@ impl<'a> Restated<'a> {
     }
 }
 
+/// The original of a copy: of several, the one whose signature [`OnOriginals`] verifies.
+pub fn original<'a>(chain: &'a [Restated<'a>], copy: &[u8]) -> Option<&'a Certificate<'a>> {
+    let signed = Certificate::parse(copy).ok()?.signed;
+    chain.iter().find(|it| it.signed == signed).map(|it| &it.original)
+}
+
 /// The encoded extensions of the copy.
 fn extensions(original: &Certificate<'_>, more_names: &[u8]) -> der::Result<Vec<u8>> {
     let mut extensions = original.extensions.clone();
@@ -122,17 +128,27 @@ fn extensions(original: &Certificate<'_>, more_names: &[u8]) -> der::Result<Vec<
 
 /// For RSA-PSS with SHA-2: the identifier that webpki knows, and the true parameters.
 fn pss(algorithm: &[u8]) -> Option<(AlgorithmIdentifier, RsaParameters)> {
-    let [_, parameters] =
-        fields(algorithm).ok().filter(|[id, _]| id.content == RSA_PSS.as_bytes())?;
-    let (hash, mask, salt) = match elements(parameters.content).ok()?[..] {
+    let [id, parameters] = fields(algorithm).ok()?;
+    let parts = elements(parameters.content).ok()?;
+    // The parts have the tags [0], [1] and [2].
+    let has_tags = parts.iter().zip(0xa0..=0xa2).all(|(part, tag)| part.tag == tag);
+    if (id.tag, id.content, parameters.tag) != (OID, RSA_PSS.as_bytes(), SEQUENCE) || !has_tags {
+        return None;
+    }
+    let (hash, mask, salt) = match parts[..] {
         [hash, mask] => (hash, mask, DEFAULT_SALT),
         [hash, mask, salt] => (hash, mask, u16::from_der(salt.content).ok()?),
         _ => return None,
     };
     // The library masks with MGF1 and the hash of the message.
-    let [function] = fields(mask.content).ok()?;
-    elements(function.content).ok()?.first().filter(|id| id.content == MGF1.as_bytes())?;
-    let [hash] = fields(hash.content).ok().filter(|_| mask.content.ends_with(hash.content))?;
+    let [function] = fields(mask.content).ok().filter(|[it]| it.tag == SEQUENCE)?;
+    elements(function.content)
+        .ok()?
+        .first()
+        .filter(|id| (id.tag, id.content) == (OID, MGF1.as_bytes()))?;
+    let [hash] = fields(hash.content)
+        .ok()
+        .filter(|[it]| it.tag == SEQUENCE && mask.content.ends_with(it.encoded))?;
     let (usual, parameters) =
         match ObjectIdentifier::from_der(elements(hash.content).ok()?.first()?.encoded).ok()? {
             SHA256 => (alg_id::RSA_PSS_SHA256, &signature::RSA_PSS_2048_8192_SHA256),
@@ -179,5 +195,27 @@ impl SignatureVerificationAlgorithm for OnOriginals<'_> {
 
     fn signature_alg_id(&self) -> AlgorithmIdentifier {
         self.algorithm.signature_alg_id()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_copy_repairs_no_tag() {
+        let original = rcgen::generate_simple_self_signed([]).unwrap().cert.der().to_vec();
+        let [whole] = fields(&original).unwrap();
+        let [signed, ..] = fields::<3>(whole.content).unwrap();
+        assert!(Certificate::parse(&original).is_ok() && pss(&alg_id::RSA_PSS_SHA256).is_some());
+        let as_set = |bytes: &[u8], at: usize| [&bytes[..at], &[0x31], &bytes[at + 1..]].concat();
+        for part in [whole, signed] {
+            let at = part.encoded.as_ptr().addr() - original.as_ptr().addr();
+            assert!(Certificate::parse(&as_set(&original, at)).is_err(), "{at}");
+        }
+        // The algorithm's id, its parameters, their hash, the mask with its function and id, and the salt.
+        for at in [0, 11, 13, 30, 32, 34, 60] {
+            assert!(pss(&as_set(&alg_id::RSA_PSS_SHA256, at)).is_none(), "{at}");
+        }
     }
 }

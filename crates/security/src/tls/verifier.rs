@@ -26,7 +26,7 @@ use webpki::{
 use super::certificate::{Certificate, Role, share_a_policy};
 use super::diagnosis::{Refused, refusal, refusal_at};
 use super::names::{check_host, names_in_subject};
-use super::restated::{OnOriginals, Restated};
+use super::restated::{OnOriginals, Restated, original};
 
 /// Maximum size of the list of trusted subjects in a handshake; Java refuses messages above 32 KiB.
 const MAX_HINT_BYTES: usize = 30_000;
@@ -92,13 +92,11 @@ impl Trust {
         let refused = Refused { chain: &chain, trusted, algorithms, role, now };
         let leaf = &chain[0].original;
         if !leaf.is_v1 && !leaf.is_ca() {
-            let copies =
-                self.find_path(&chain, role, now).map_err(|it| refused.cause(Some(&it)))?;
-            let issuers = copies.iter().map(parse).collect::<Result<Vec<_>, _>>()?;
-            return check_policies(&[leaf].into_iter().chain(&issuers).collect::<Vec<_>>());
+            let path = self.find_path(&chain, role, now).map_err(|it| refused.cause(Some(&it)))?;
+            return check_extensions(&path);
         }
         if self.has_signed_directly(&chain[0]) {
-            return check_policies(&[leaf]);
+            return check_extensions(&[leaf]);
         }
         let is_issuer = |it: &Certificate<'_>| it.subject.encoded == leaf.issuer.encoded;
         let is_trusted = trusted.iter().any(|it| parse(it).is_ok_and(|it| is_issuer(&it)));
@@ -111,13 +109,13 @@ impl Trust {
         Err(refused.cause(None))
     }
 
-    /// The copies of the CAs between the leaf, which is the first of `chain`, and an anchor.
-    fn find_path(
+    /// The originals of the leaf, which is the first of `chain`, and of the CAs up to an anchor.
+    fn find_path<'a>(
         &self,
-        chain: &[Restated<'_>],
+        chain: &'a [Restated<'a>],
         role: Role,
         now: UnixTime,
-    ) -> Result<Vec<CertificateDer<'static>>, webpki::Error> {
+    ) -> Result<Vec<&'a Certificate<'a>>, webpki::Error> {
         // webpki does not read the key usage of issuers.
         let issuers = chain[1..].iter().filter(|it| it.original.may_issue());
         let issuers: Vec<_> = issuers.map(|it| it.copy.clone()).collect();
@@ -126,7 +124,9 @@ impl Trust {
         let leaf = EndEntityCert::try_from(&chain[0].copy)?;
         let path =
             leaf.verify_for_usage(&algorithms, &self.anchors, &issuers, now, role, None, None)?;
-        Ok(path.intermediate_certificates().map(|it| it.der().into_owned()).collect())
+        let issuers = path.intermediate_certificates().map(|it| original(chain, &it.der()));
+        let all = [Some(&chain[0].original)].into_iter().chain(issuers);
+        all.collect::<Option<_>>().ok_or(webpki::Error::BadDer)
     }
 
     /// The second rule. It does not evaluate name constraints, so anchors with them do not count.
@@ -189,9 +189,10 @@ fn is_signed(
 
 /// As in Kafka, any policy is accepted, so policies matter only where a certificate requires one.
 /// `path` begins with the leaf, and lacks the anchor.
-fn check_policies(path: &[&Certificate<'_>]) -> Result<(), CertificateError> {
-    if let Some(at) = path.iter().position(|it| !it.has_valid_policies()) {
-        return Err(refusal_at(path, at, "has invalid certificatePolicies or policyMappings"));
+fn check_extensions(path: &[&Certificate<'_>]) -> Result<(), CertificateError> {
+    if let Some((at, id)) = (0..path.len()).find_map(|at| Some((at, path[at].invalid_extension()?)))
+    {
+        return Err(refusal_at(path, at, &format!("has invalid content in its extension {id}")));
     }
     match (0..path.len()).find(|at| path[*at].requires_policy(*at)) {
         Some(at) if !share_a_policy(path) => {

@@ -9,6 +9,7 @@ use super::chains::{Issued, Kind, hosts};
 use super::{assert_fails, log_in};
 
 /// The last number of an extension's OID.
+const ALTERNATIVE_NAMES: u64 = 17;
 const NAME_CONSTRAINTS: u64 = 30;
 pub const POLICIES: u64 = 32;
 const POLICY_MAPPINGS: u64 = 33;
@@ -85,6 +86,63 @@ fn invalid_policies_and_a_certificate_without_any_name_are_refused() {
         (it.distinguished_name, it.subject_alt_names) = (DistinguishedName::new(), Vec::new());
     };
     assert_fails(below(|_| (), "ann", nameless), "neither a subject");
+}
+
+#[test]
+fn a_malformed_extension_is_refused_if_it_is_critical() {
+    let cases: [(u64, &[u8]); 17] = [
+        // A set for the list or for a policy, a number or a cut OID for its id.
+        (POLICIES, &[0x31, 6, 0x30, 4, 6, 2, 42, 1]),
+        (POLICIES, &[0x30, 6, 0x31, 4, 6, 2, 42, 1]),
+        (POLICIES, &[0x30, 6, 0x30, 4, 2, 2, 42, 1]),
+        (POLICIES, &[0x30, 6, 0x30, 4, 6, 2, 42, 0x81]),
+        (POLICIES, &[0x30, 7, 0x30, 5, 6, 3, 42, 0x80, 1]),
+        // Qualifiers that are no list, an empty one, and one of numbers.
+        (POLICIES, &[0x30, 8, 0x30, 6, 6, 2, 42, 1, 5, 0]),
+        (POLICIES, &[0x30, 8, 0x30, 6, 6, 2, 42, 1, 0x30, 0]),
+        (POLICIES, &[0x30, 11, 0x30, 9, 6, 2, 42, 1, 0x30, 3, 2, 1, 0]),
+        (POLICY_MAPPINGS, &[0x30, 6, 0x30, 4, 6, 2, 42, 1]),
+        (POLICY_CONSTRAINTS, &[5, 0]),
+        (POLICY_CONSTRAINTS, &[0x30, 3, 2, 1, 0]),
+        (POLICY_CONSTRAINTS, &[0x30, 6, 0x80, 1, 9, 0x80, 1, 0]),
+        (INHIBIT_ANY_POLICY, &[5, 0]),
+        (ALTERNATIVE_NAMES, &[0x30, 0]),
+        (ALTERNATIVE_NAMES, &[0x30, 3, 2, 1, 0]),
+        (NAME_CONSTRAINTS, &[0x30, 3, 2, 1, 0]),
+        (NAME_CONSTRAINTS, &[0x30, 4, 0xa0, 2, 5, 0]),
+    ];
+    let root = Issued::root("root", Kind::Ca);
+    for (id, value) in cases {
+        // webpki sees only the first kind.
+        for (kind, is_critical) in [(Kind::Leaf, true), (Kind::Ca, true), (Kind::Leaf, false)] {
+            let leaf = Issued::new("ann", kind, Some(&root), |it| {
+                add(it, id, value, is_critical);
+                if id != POLICIES {
+                    add(it, POLICIES, ONE, false);
+                }
+            });
+            let result = log_in(&leaf.keys(), &root.trust());
+            assert_eq!(result.is_err(), is_critical, "{kind:?} {id} {value:?}: {result:?}");
+            if is_critical {
+                assert_fails(result, &format!("has invalid content in its extension 2.5.29.{id}"));
+            }
+        }
+        assert!(below(|it| add(it, id, value, true), "ann", |_| ()).is_err(), "{id} {value:?}");
+    }
+    let set = below(|_| (), "ann", |it| add(it, ALTERNATIVE_NAMES, b"\x31\x03\x86\x01a", false));
+    assert_fails(set, "is malformed");
+}
+
+#[test]
+fn a_policy_can_have_qualifiers_and_a_uuid_for_its_id() {
+    let id = [&[6, 20, 0x69, 0x83][..], &[0xff; 17], &[0x7f]].concat();
+    let qualifiers = b"\x30\x0f\x30\x0d\x06\x08\x2b\x06\x01\x05\x05\x07\x02\x01\x16\x01a";
+    let list = [&[0x30, 41, 0x30, 39][..], &id, qualifiers].concat();
+    let with = |it: &mut CertificateParams| {
+        add(it, POLICIES, &list, true);
+        add(it, POLICY_CONSTRAINTS, &[0x30, 3, 0x80, 1, 0], true);
+    };
+    assert_eq!(below(with, "ann", with).as_deref(), Ok("CN=ann"));
 }
 
 #[test]
