@@ -396,40 +396,68 @@ fn export(
 /// first line decides, so that a stray comma does not pass for a line of another group.
 fn from_file(text: &str, group: &str, is_only: bool) -> Result<Offsets, Failure> {
     let mut reader = csv::ReaderBuilder::new();
-    let reader = reader.has_headers(false).flexible(true).from_reader(text.as_bytes());
+    let mut reader = reader.has_headers(false).flexible(true).from_reader(text.as_bytes());
     let (mut offsets, mut has_groups) = (Offsets::new(), None);
-    for record in reader.into_records() {
-        let record = record.map_err(|error| Failure::Client(unparseable(error.to_string())))?;
+    let (mut record, mut end) = (csv::StringRecord::new(), 0);
+    let failed = |problem: String| Failure::Client(unparseable(problem));
+    while reader.read_record(&mut record).map_err(|error| failed(error.to_string()))? {
+        // A record's text includes the line ends before it.
+        let rest = text.get(end..).unwrap_or_default().trim_start_matches(['\r', '\n']);
+        end = usize::try_from(reader.position().byte()).unwrap_or(text.len());
+        let wrong = |problem: &str| {
+            let number = 1 + text.matches('\n').count() - rest.matches('\n').count();
+            failed(format!(
+                "Line {number} {problem}: {:?}",
+                rest.lines().next().unwrap_or_default()
+            ))
+        };
+        if !closes_quotes(text.get(text.len() - rest.len()..end).unwrap_or_default()) {
+            return Err(wrong("has no closing quote at the end of a value"));
+        }
         if record.as_slice().trim().is_empty() {
             continue;
         }
         let has_groups = *has_groups.get_or_insert(!is_only || record.len() > 3);
         let mut cells = record.iter();
         let of = if has_groups { cells.next().unwrap_or_default() } else { group };
-        // After a space, quotes are part of the value in CSV. No topic or number has any.
-        let parsed = match Vec::from_iter(cells.map(|cell| cell.trim().trim_matches('"')))[..] {
+        let parsed = match Vec::from_iter(cells.map(unquoted))[..] {
             [topic, partition, offset] => partition.parse().ok().zip(offset.parse().ok()).map(
                 |(partition, offset): (i32, i64)| (TopicPartition::new(topic, partition), offset),
             ),
             _ => None,
         };
-        let (name, offset) = parsed.ok_or_else(|| {
-            // A record's position includes the line ends before it.
-            let start = record.position().map_or(0, csv::Position::byte);
-            let rest = text.get(usize::try_from(start).unwrap_or_default()..).unwrap_or_default();
-            let rest = rest.trim_start_matches(['\r', '\n']);
-            let number = 1 + text.matches('\n').count() - rest.matches('\n').count();
-            let (form, line) = (if has_groups { "GROUP," } else { "" }, rest.lines().next());
-            Failure::Client(unparseable(format!(
-                "Line {number} is not {form}TOPIC,PARTITION,OFFSET: {:?}",
-                line.unwrap_or_default()
-            )))
-        })?;
+        let form = if has_groups { "GROUP," } else { "" };
+        let (name, offset) =
+            parsed.ok_or_else(|| wrong(&format!("is not {form}TOPIC,PARTITION,OFFSET")))?;
         if of == group || of.trim() == group {
             offsets.insert(name, offset);
         }
     }
     Ok(offsets)
+}
+
+/// After a space, quotes are part of the value in CSV. No topic or number has any.
+fn unquoted(cell: &str) -> &str {
+    let cell = cell.trim();
+    cell.strip_prefix('"').and_then(|rest| rest.strip_suffix('"')).unwrap_or(cell)
+}
+
+/// Whether each value of a record that begins with a quote also ends with one. The library does not
+/// check that: it reads on to the next quote, or to the end of the file.
+fn closes_quotes(mut rest: &str) -> bool {
+    loop {
+        let is_quoted = rest.trim_start().starts_with('"');
+        // A quote within a value is doubled, so this takes it for an end and a start.
+        while let Some(value) = rest.trim_start().strip_prefix('"') {
+            let Some((_, after)) = value.split_once('"') else { return false };
+            rest = after;
+        }
+        match rest.split_once(',').map_or((rest, None), |(value, next)| (value, Some(next))) {
+            (after, _) if is_quoted && !after.trim().is_empty() => return false,
+            (_, Some(next)) => rest = next,
+            (_, None) => return true,
+        }
+    }
 }
 
 #[cfg(test)]
@@ -456,6 +484,17 @@ mod tests {
         }
         let error = from_file("t,0,5\r\n\r\nt,x,5\r\n", "g", true).unwrap_err();
         assert!(format!("{error:?}").contains("Line 3 "), "{error:?}");
+    }
+
+    #[test]
+    fn an_unclosed_quote_is_refused() {
+        for wrong in ["g,t,1,\"5", "g,t,1, \"5\n", "g,t,1,\"5\"\"\n", "\"g,t,1,5\n\"g,t,2,5\n"] {
+            let error = from_file(&format!("g,t,0,5\n{wrong}"), "g", true).unwrap_err();
+            let expected = "Line 2 has no closing quote";
+            assert!(format!("{error:?}").contains(expected), "{wrong}: {error:?}");
+        }
+        assert!(from_file("t,1,5\"", "g", true).is_err());
+        assert_eq!(from_file("a\"b,t,1,\"5\" \r\n", "a\"b", true).unwrap().len(), 1);
     }
 
     #[test]
