@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_groups::share::sessions::{FINAL_EPOCH, INITIAL_EPOCH, PartitionId, SessionKey};
+use ottla_groups::share::sessions::{FINAL_EPOCH, INITIAL_EPOCH, SessionKey};
 use uuid::Uuid;
 
 use super::by_partition::{Topic, TopicKey, is_of_share_session, merge, retain, topics};
@@ -13,6 +13,7 @@ use super::target::{Afterwards, Keep, Target};
 use crate::broker::faults::rule::Part;
 use crate::handlers::RequestContext;
 use crate::handlers::access::Refusable as _;
+use crate::handlers::share::share_fetch::{forgotten, named};
 use crate::protocol::messages::share_fetch_request::{
     FetchPartition, FetchTopic, ForgottenTopic, ShareFetchRequest,
 };
@@ -30,17 +31,6 @@ topics! {
 fn session_key(request: &ShareFetchRequest) -> Option<SessionKey> {
     let (group_id, member_id) = request.group_id.as_ref().zip(request.member_id.as_ref())?;
     Some(SessionKey { group_id: group_id.into(), member_id: member_id.into() })
-}
-
-fn named(request: &ShareFetchRequest) -> impl Iterator<Item = PartitionId> {
-    request.topics.iter().flat_map(|topic| {
-        topic.partitions.iter().map(|partition| (topic.topic_id, partition.partition_index))
-    })
-}
-
-fn forgotten(request: &ShareFetchRequest) -> BTreeSet<PartitionId> {
-    let topics = request.forgotten_topics_data.iter();
-    topics.flat_map(|it| it.partitions.iter().map(|index| (it.topic_id, *index))).collect()
 }
 
 impl Target for ShareFetchRequest {
@@ -97,8 +87,7 @@ impl Target for ShareFetchRequest {
         }
         let known =
             context.broker.shares.read_session(&session_key(self)?, |it| it.partitions(0))?;
-        let mut mentioned = forgotten(self);
-        mentioned.extend(named(self));
+        let mentioned = BTreeSet::from_iter(forgotten(self).chain(named(self)));
         let mut others = BTreeMap::<Uuid, Vec<_>>::new();
         for (id, partition_index) in known.into_iter().filter(|it| !mentioned.contains(it)) {
             others
@@ -121,7 +110,7 @@ impl Target for ShareFetchRequest {
     }
 
     fn withhold(&self, rest: &mut Self) -> Option<Afterwards> {
-        let (key, leaving) = (session_key(self)?, forgotten(self));
+        let (key, leaving) = (session_key(self)?, BTreeSet::from_iter(forgotten(self)));
         let withheld = Vec::from_iter(named(self).filter(|it| !leaving.contains(it)));
         rest.forgotten_topics_data.extend(self.topics.iter().map(|topic| ForgottenTopic {
             topic_id: topic.topic_id,

@@ -141,10 +141,17 @@ fn acknowledgements(request: &ShareFetchRequest) -> Acknowledgements {
     parsed.collect()
 }
 
-fn named(request: &ShareFetchRequest) -> impl Iterator<Item = PartitionId> {
+/// The partitions that the request adds to its session, or has acknowledgements for.
+pub fn named(request: &ShareFetchRequest) -> impl Iterator<Item = PartitionId> {
     request.topics.iter().flat_map(|topic| {
         topic.partitions.iter().map(|partition| (topic.topic_id, partition.partition_index))
     })
+}
+
+/// The partitions that the request removes from its session.
+pub fn forgotten(request: &ShareFetchRequest) -> impl Iterator<Item = PartitionId> {
+    let topics = request.forgotten_topics_data.iter();
+    topics.flat_map(|topic| topic.partitions.iter().map(|partition| (topic.topic_id, *partition)))
 }
 
 /// Opens or advances the session, and returns the partitions to fetch from.
@@ -163,11 +170,7 @@ fn use_session(
             &added,
         );
     }
-    let forgotten = request
-        .forgotten_topics_data
-        .iter()
-        .flat_map(|topic| topic.partitions.iter().map(|partition| (topic.topic_id, *partition)));
-    let forgotten: Vec<_> = forgotten.collect();
+    let forgotten: Vec<_> = forgotten(request).collect();
     shares.advance_session(key, epoch, (&added, &forgotten), |session| match epoch {
         FINAL_EPOCH => Vec::new(),
         _ => session.partitions(epoch),
