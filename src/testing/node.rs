@@ -85,6 +85,13 @@ impl Node {
         Self::start_in(std::mem::replace(&mut self.directory, empty), settings)
     }
 
+    /// As [`Self::restart`], but the node finds no sign of a clean stop, so it is elected uncleanly.
+    pub fn restart_uncleanly(mut self, settings: &[(&str, &str)]) -> Self {
+        self.stop();
+        std::fs::remove_file(self.directory.path().join("data/.kafka_cleanshutdown")).unwrap();
+        self.restart(settings)
+    }
+
     fn stop(&mut self) {
         if let Some(broker) = self.broker.take() {
             self.runtime.block_on(broker.stop());

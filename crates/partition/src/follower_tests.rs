@@ -54,6 +54,7 @@ pub(super) fn lead(replicas: [&Arc<Partition>; 2], leader: i32, epoch: i32) {
             active: ActiveBrokers::new(active),
         },
         max_lag: Duration::from_secs(30),
+        is_unclean: false,
     };
     for replica in replicas {
         replica.lead_or_follow(&leadership).unwrap();

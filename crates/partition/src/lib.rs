@@ -53,6 +53,7 @@ pub use self::read::{
     Reader, until_cached,
 };
 use self::replicas::Replicas;
+pub use self::role::Leadership;
 use self::role::{PartitionState, Role, min_in_sync};
 pub use self::shared_read::BatchList;
 use self::traffic::{Traffic, TrafficCounter};

@@ -33,6 +33,8 @@ pub struct Leadership {
     pub assignment: Assignment,
     /// `replica.lag.time.max.ms`.
     pub max_lag: Duration,
+    /// The leader was elected uncleanly, so committed records may be lost.
+    pub is_unclean: bool,
 }
 
 /// The state behind a partition's lock.
@@ -42,6 +44,8 @@ pub(super) struct PartitionState {
     pub(super) role: Role,
     pub(super) leader_epoch: LeaderEpoch,
     pub(super) partition_epoch: i32,
+    /// The last epoch since this broker's start that is known to have begun with an unclean election.
+    pub(super) unclean_epoch: LeaderEpoch,
     /// The end of the committed records, as far as this replica knows.
     pub(super) high_watermark: Offset,
     /// It has reached the high watermark of a leader at some time since the start.
@@ -78,6 +82,7 @@ impl PartitionState {
             role: Role::Idle,
             leader_epoch: LeaderEpoch::NONE,
             partition_epoch: -1,
+            unclean_epoch: LeaderEpoch::NONE,
             high_watermark,
             has_caught_up: false,
             suspect: Offset::NONE,
@@ -253,6 +258,9 @@ impl Partition {
             }
             _ if leads => state.start_leading(self.local, leadership, now)?,
             _ => state.follow(new_epoch),
+        }
+        if leadership.is_unclean {
+            state.unclean_epoch = leadership.leader_epoch;
         }
         state.leader_epoch = leadership.leader_epoch;
         state.partition_epoch = leadership.partition_epoch;

@@ -30,13 +30,29 @@ impl BatchList {
 }
 
 impl Partition {
-    /// The first offset of this leader epoch, and the end of the log.
+    /// For a reader whose position is from `epoch`: where the records of later epochs and those of
+    /// this leader begin, and the offset beyond which the position shows that records were lost.
+    ///
+    /// Without a known unclean election, the latter is the end of the log: Kafka stores positions
+    /// with an older epoch than that of their records.
     ///
     /// # Errors
     /// This broker does not lead.
-    pub fn epoch_start_and_log_end(&self) -> Result<(Offset, Offset), PartitionError> {
+    pub fn epoch_end_and_limit(
+        &self,
+        epoch: LeaderEpoch,
+    ) -> Result<(Offset, Offset), PartitionError> {
         let state = self.state.lock();
-        Ok((state.leader()?.epoch_start(), state.offsets().log_end))
+        let own_start = state.leader()?.epoch_start();
+        let end =
+            state.log.end_offset_for_epoch(epoch).map_or(own_start, |(_, end)| end.min(own_start));
+        Ok((end, if epoch < state.unclean_epoch { end } else { state.offsets().log_end }))
+    }
+
+    /// The present leader epoch, unless another broker can have led since [`Self::add_queue`].
+    pub fn leader_epoch_for(&self, queue: &FetchQueue) -> Option<LeaderEpoch> {
+        let state = self.state.lock();
+        (!queue.is_closed()).then_some(state.leader_epoch)
     }
 
     /// Lets new records wake the queue while this broker leads. Returns the present leader epoch.

@@ -16,8 +16,8 @@ use super::role::Leadership;
 use super::traffic::Traffic;
 use super::{Partition, PartitionFigures};
 use crate::cluster::{
-    ChangedPartition, ClusterDelta, ClusterImage, PartitionRegistration, ResourceType, SharedMap,
-    Topic, directory,
+    ChangedPartition, ClusterDelta, ClusterImage, LeaderRecoveryState, PartitionRegistration,
+    ResourceType, SharedMap, Topic, directory,
 };
 use crate::log::{LogConfig, LogError};
 use crate::log_manager::{DirectoryChoice, LogHolder, LogStore};
@@ -445,6 +445,7 @@ fn leadership(
             active: Arc::clone(active),
         },
         max_lag,
+        is_unclean: registration.leader_recovery_state == LeaderRecoveryState::Recovering,
     }
 }
 

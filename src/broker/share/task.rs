@@ -4,7 +4,7 @@ use std::convert::Infallible;
 use std::sync::Arc;
 
 use ottla_groups::share::partition::SharePartition;
-use ottla_groups::share::state::{StateError, StateWrite};
+use ottla_groups::share::state::{PartitionState, StateError, StateWrite};
 use ottla_groups::{OffsetReset, Quoted};
 use tracing::{debug, info, warn};
 
@@ -40,7 +40,6 @@ pub(super) async fn run(parts: Arc<BrokerParts>, partition: Arc<LedPartition>) {
 
 async fn load(parts: &BrokerParts, partition: &LedPartition) -> Result<(), ErrorCode> {
     let (group, name) = (Quoted(&partition.key.group_id), partition.log.name());
-    let read = parts.share_state.read(&partition.key, partition.leader_epoch).await;
     let failed = |error: StateError| {
         match error.code {
             // Any client can name a group that has no state.
@@ -49,7 +48,7 @@ async fn load(parts: &BrokerParts, partition: &LedPartition) -> Result<(), Error
         }
         for_client(error.code)
     };
-    let mut stored = read.map_err(failed)?;
+    let (mut stored, has_lost_records) = take_over(parts, partition).await.map_err(failed)?;
     let state_epoch = stored.state_epoch;
     if stored.start_offset < Offset::ZERO {
         let reset = partition.settings().auto_offset_reset;
@@ -65,19 +64,6 @@ async fn load(parts: &BrokerParts, partition: &LedPartition) -> Result<(), Error
         };
         parts.share_state.write(&partition.key, write).await.map_err(failed)?;
     }
-    let ends = partition.log.epoch_start_and_log_end();
-    let (epoch_start, log_end) = ends.map_err(|error| partition_error(&error))?;
-    // The first leader has lost nothing: an operator has set the offset, to skip all that is there.
-    let epoch_start = if partition.leader_epoch.0 == 0 { log_end } else { epoch_start };
-    let has_lost_records = stored.forget_lost_records(epoch_start, log_end);
-    if has_lost_records {
-        let start = stored.start_offset;
-        warn!(
-            "Share group {group} was beyond the end of {name} at offset {log_end}, as after an \
-             unclean election. It continues at offset {start}"
-        );
-        parts.share_state.initialize(&partition.key, state_epoch, start).await.map_err(failed)?;
-    }
     partition.activate(parts.clock.monotonic(), |rules| {
         let mut state = SharePartition::recover(&stored, partition.leader_epoch, rules);
         if has_lost_records {
@@ -87,6 +73,51 @@ async fn load(parts: &BrokerParts, partition: &LedPartition) -> Result<(), Error
         state
     });
     Ok(())
+}
+
+/// Reads the state and fences earlier leaders. True if the state was cut, of which the share
+/// coordinator then has only the start offset.
+async fn take_over(
+    parts: &BrokerParts,
+    partition: &LedPartition,
+) -> Result<(PartitionState, bool), StateError> {
+    let (persister, key, own) = (&parts.share_state, &partition.key, partition.leader_epoch);
+    // Fencing replaces the epoch that tells where to cut, so the cut is stored first.
+    let last = persister.leader_epoch(key).await?.max(LeaderEpoch(0)).min(own);
+    let mut stored = persister.read(key, last).await?;
+    let mut is_cut = cut(parts, partition, &mut stored, last).await?;
+    if last < own {
+        let fenced = persister.read(key, own).await?;
+        // The leader before can have written meanwhile.
+        if !is_cut || fenced != (PartitionState { batches: Vec::new(), ..stored }) {
+            stored = fenced;
+            is_cut = cut(parts, partition, &mut stored, last).await?;
+        }
+    }
+    Ok((stored, is_cut))
+}
+
+/// Takes a state from `epoch` back to that epoch's end if the log has lost records of it.
+async fn cut(
+    parts: &BrokerParts,
+    partition: &LedPartition,
+    stored: &mut PartitionState,
+    epoch: LeaderEpoch,
+) -> Result<bool, StateError> {
+    let ends = partition.log.epoch_end_and_limit(epoch);
+    let (epoch_end, limit) = ends.map_err(|_| ErrorCode::FencedLeaderEpoch)?;
+    // The first leader has lost nothing: an operator has set the offset, to skip all that is there.
+    let epoch_end = if partition.leader_epoch.0 == 0 { limit } else { epoch_end };
+    if !stored.forget_lost_records(epoch_end, limit) {
+        return Ok(false);
+    }
+    let (group, name) = (Quoted(&partition.key.group_id), partition.log.name());
+    let start = stored.start_offset;
+    warn!(
+        "Share group {group} was beyond the end of {name} at offset {limit}, as after an unclean \
+         election. It continues at offset {start}"
+    );
+    parts.share_state.initialize(&partition.key, stored.state_epoch, start).await.map(|()| true)
 }
 
 /// Where a group without a stored start offset begins.
@@ -122,11 +153,17 @@ async fn find(partition: &LedPartition, spec: OffsetSpec) -> Result<Option<Offse
 /// Stores changes until the share partition ends, and returns the error for later requests. After
 /// the leadership it stores what is left, unless the next leader has fenced it by then.
 async fn write(parts: &BrokerParts, partition: &Arc<LedPartition>) -> ErrorCode {
+    // The share coordinator learns of a new epoch before a write about its records. Otherwise a cut
+    // after an unclean election would go back to the epoch in which the state was loaded.
+    let mut epoch = partition.leader_epoch;
+    let mut stored_epoch = epoch;
     loop {
         let is_closed = partition.queue.is_closed();
         let (write, committers) = partition.take_write().unzip();
         let has_write = write.is_some();
-        let verifies = partition.is_verification_due(has_write, parts.clock.monotonic());
+        epoch = partition.log.leader_epoch_for(&partition.queue).unwrap_or(epoch);
+        let verifies = (has_write && epoch > stored_epoch)
+            || partition.is_verification_due(has_write, parts.clock.monotonic());
         if !has_write && !verifies {
             if is_closed || (partition.is_abandoned() && parts.shares.retire(partition)) {
                 return ErrorCode::NotLeaderOrFollower;
@@ -138,8 +175,10 @@ async fn write(parts: &BrokerParts, partition: &Arc<LedPartition>) -> ErrorCode 
             }
             continue;
         }
-        let mut result = if verifies { verify(parts, partition).await } else { Ok(()) };
+        let mut result = if verifies { verify(parts, partition, epoch).await } else { Ok(()) };
         if let Some(write) = write.filter(|_| result.is_ok()) {
+            stored_epoch = epoch;
+            let write = StateWrite { leader_epoch: epoch, ..write };
             result = parts.share_state.write(&partition.key, write).await;
         }
         let fatal = result.as_ref().err().and_then(|error| report(partition, error));
@@ -161,8 +200,12 @@ async fn write(parts: &BrokerParts, partition: &Arc<LedPartition>) -> ErrorCode 
 
 /// Fails unless the share coordinator still has the state that this one continues. It runs between
 /// writes, so that it knows what was stored.
-async fn verify(parts: &BrokerParts, partition: &LedPartition) -> Result<(), StateError> {
-    let read = parts.share_state.read(&partition.key, partition.leader_epoch).await;
+async fn verify(
+    parts: &BrokerParts,
+    partition: &LedPartition,
+    epoch: LeaderEpoch,
+) -> Result<(), StateError> {
+    let read = parts.share_state.read(&partition.key, epoch).await;
     let result = read.and_then(|stored| {
         let is_valid = parts.share_state.stores_nothing
             || partition.change(|state| state.follow_stored(&stored)) == Some(true);

@@ -102,6 +102,12 @@ impl Persister {
         Ok(PartitionState { state_epoch, start_offset, batches })
     }
 
+    /// The last epoch in which a leader has read the state, or an operator has set it.
+    pub async fn leader_epoch(&self, key: &SharePartitionKey) -> Result<LeaderEpoch, StateError> {
+        let reply = self.execute(key, &Operation::ReadSummary, self.deadline()).await?;
+        Ok(reply.summary.leader_epoch)
+    }
+
     /// Returns when the change is committed. After an error it may still be.
     pub async fn write(
         &self,

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use ottla_groups::Error;
+use ottla_groups::share::state::{self, Outcome, SharePartitionKey};
 
 use super::require_share_groups;
 use super::state_change::{self, code_and_message};
@@ -73,9 +74,12 @@ async fn alter(
     }
     let alter = AlterShareOffsets { group: group.clone(), offsets };
     let change = context.submit_to_group(&group, alter).await??;
-    let changed = state_change::run(context, group, change).await?.into_iter();
-    let mut changed: BTreeMap<_, _> =
-        changed.map(|(key, outcome)| ((key.topic_id, key.partition), outcome)).collect();
+    let changed = state_change::run(context, group, change).await?;
+    store_leader_epochs(context, &changed).await;
+    let mut changed: BTreeMap<_, _> = changed
+        .into_iter()
+        .map(|(key, outcome)| ((key.topic_id, key.partition), outcome))
+        .collect();
     for topic in &mut topics {
         for result in topic.partitions.iter_mut().filter(|result| result.error_code == 0) {
             // The group leaves out a topic that was deleted meanwhile.
@@ -89,4 +93,19 @@ async fn alter(
         }
     }
     Ok(topics)
+}
+
+/// Stores in which epochs the offsets were set, as a read does. Without that, a leader takes them for
+/// older than its unclean election, and delivers records again.
+async fn store_leader_epochs(
+    context: &RequestContext<'_>,
+    changed: &[(SharePartitionKey, Outcome)],
+) {
+    let image = context.image();
+    let reads = changed.iter().filter(|(_, outcome)| outcome.is_ok()).filter_map(|(key, _)| {
+        let partition = image.topic_by_id(key.topic_id)?.partition(key.partition)?;
+        Some((key.clone(), state::Operation::Read(partition.leader_epoch)))
+    });
+    // The offsets are set in any case, and a failure here skips no record.
+    context.broker.share_state.execute_all(reads.collect()).await;
 }

@@ -8,6 +8,8 @@ use ottla_groups::share::state::{
 };
 
 use crate::handlers::data_tests::{batch_of, create};
+use crate::partition::Leadership;
+use crate::partition::replicas::Assignment;
 use crate::protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use crate::protocol::messages::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig,
@@ -403,11 +405,10 @@ fn a_start_at_the_end_outlasts_the_connection_and_the_broker() {
     }
 }
 
-#[test]
-fn records_that_replace_lost_ones_are_delivered() {
-    let mut bench = Bench::start();
+/// The log has 10 records. Its leader has had 50, and the group has accepted all but the first five.
+fn with_lost_records() -> Bench {
+    let bench = Bench::start();
     bench.produce(10);
-    // A previous leader has had 50 records, and the group has accepted all but the first five.
     let (first_offset, last_offset) = (Offset(5), Offset(49));
     let write = Operation::Write(StateWrite {
         state_epoch: 1,
@@ -423,6 +424,89 @@ fn records_that_replace_lost_ones_are_delivered() {
     });
     let request = requests::WriteShareGroupState::of(&[(&bench.key(), &write)]);
     assert_eq!(call(&bench.node, &request).results[0].partitions[0].error_code, 0);
+    bench
+}
+
+#[test]
+fn records_that_replace_lost_ones_are_delivered_by_a_later_leader() {
+    let mut bench = with_lost_records();
+    for _ in 0..2 {
+        bench.node = bench.node.restart(SETTINGS);
+        bench.produce(3);
+    }
+    assert_eq!(bench.member("a").poll(), [(0, 4, 1), (10, 15, 1)]);
+}
+
+#[test]
+fn records_that_replace_lost_ones_are_delivered_when_the_log_has_grown_past_them() {
+    let mut bench = with_lost_records();
+    bench.node = bench.node.restart_uncleanly(SETTINGS);
+    bench.produce(60);
+    let mut a = bench.member("a");
+    assert_eq!(a.poll(), [(0, 4, 1), (10, 69, 1)]);
+    assert_eq!((a.acknowledge(0, 4, ACCEPT), a.acknowledge(10, 69, ACCEPT)), (0, 0));
+    bench.node = bench.node.restart_uncleanly(SETTINGS);
+    bench.produce(1);
+    assert_eq!(bench.member("b").poll(), [(70, 70, 1)]);
+}
+
+#[test]
+fn an_offset_that_is_set_after_an_unclean_election_stays() {
+    let node = Node::start(SETTINGS);
+    let mut bench = Bench { topic_id: create(&mut node.client(), "t"), node };
+    bench.node = bench.node.restart_uncleanly(SETTINGS);
+    bench.produce(10);
+    let mut alter = requests::AlterShareGroupOffsets { group_id: "g".into(), ..Default::default() };
+    alter.topics.push(Default::default());
+    alter.topics[0].topic_name = "t".into();
+    alter.topics[0].partitions.push(Default::default());
+    alter.topics[0].partitions[0].start_offset = 8;
+    let find =
+        requests::FindCoordinator { coordinator_keys: vec!["g".into()], ..Default::default() };
+    assert!(attempts().any(|()| call(&bench.node, &find).coordinators[0].error_code == 0));
+    assert!(attempts().any(|()| call(&bench.node, &alter).error_code == 0));
+    assert_eq!(bench.member("a").poll(), [(8, 9, 1)]);
+}
+
+/// Kafka and earlier releases store no leader epoch with an offset that is set.
+#[test]
+fn an_old_leader_epoch_alone_is_no_sign_of_a_loss() {
+    let mut bench = Bench::start();
+    bench.node = bench.node.restart(SETTINGS);
+    bench.produce(10);
+    bench.initialize(2, 8);
+    assert_eq!(bench.member("a").poll(), [(8, 9, 1)]);
+}
+
+#[test]
+fn a_leader_that_goes_on_in_a_new_epoch_stores_that() {
+    let mut bench = Bench::start();
+    bench.produce(5);
+    let mut a = bench.member("a");
+    assert_eq!(a.fetch(), [(0, 4, 1)]);
+    // A reassignment that removes a follower does this.
+    let log = bench.node.parts().partitions.get("t", 0).unwrap();
+    let here = vec![bench.node.parts().node_id];
+    let leadership = Leadership {
+        leader: Some(here[0]),
+        leader_epoch: LeaderEpoch(1),
+        partition_epoch: 1,
+        assignment: Assignment { replicas: here.clone(), isr: here, active: Default::default() },
+        max_lag: Duration::from_secs(30),
+        is_unclean: false,
+    };
+    log.lead_or_follow(&leadership).unwrap();
+    drop(log);
+    bench.produce(5);
+    assert_eq!((a.fetch(), a.acknowledge(0, 9, ACCEPT)), (vec![(5, 9, 1)], 0));
+    bench.node = bench.node.restart_uncleanly(SETTINGS);
+    bench.produce(1);
+    assert_eq!(bench.member("b").poll(), [(10, 10, 1)]);
+}
+
+#[test]
+fn records_that_replace_lost_ones_are_delivered() {
+    let mut bench = with_lost_records();
     bench.node = bench.node.restart(SETTINGS);
     bench.produce(3);
     let mut a = bench.member("a");

@@ -28,16 +28,16 @@ impl Extent {
 
 impl PartitionState {
     /// Forgets what it says about records that the log has lost, as in an unclean election, because
-    /// new records get their offsets. True if there were any. The leader has appended the offsets
-    /// from `epoch_start` to `log_end` itself.
-    pub fn forget_lost_records(&mut self, epoch_start: Offset, log_end: Offset) -> bool {
-        if Extent::of(self.start_offset, &self.batches).end <= log_end {
+    /// new records get their offsets. A state that reaches beyond `limit` has met such a loss, and
+    /// is cut at `epoch_end`, where the new records can begin. True if it was cut.
+    pub fn forget_lost_records(&mut self, epoch_end: Offset, limit: Offset) -> bool {
+        if Extent::of(self.start_offset, &self.batches).end <= limit {
             return false;
         }
-        self.start_offset = self.start_offset.min(epoch_start);
-        self.batches.retain(|batch| batch.first_offset < epoch_start);
+        self.start_offset = self.start_offset.min(epoch_end);
+        self.batches.retain(|batch| batch.first_offset < epoch_end);
         if let Some(last) = self.batches.last_mut() {
-            last.last_offset = last.last_offset.min(epoch_start + -1);
+            last.last_offset = last.last_offset.min(epoch_end + -1);
         }
         // Only the start is stored at once, so it passes what is done.
         for batch in &self.batches {
