@@ -202,9 +202,15 @@ async fn a_node_does_not_start_without_the_keys_of_its_tokens() {
 }
 
 fn login_at(address: SocketAddr) -> ClientLogin {
+    login_with_backoff(address, "100", "10000")
+}
+
+fn login_with_backoff(address: SocketAddr, first_ms: &str, max_ms: &str) -> ClientLogin {
     let url = format!("http://{address}/token?realm=a");
     let settings = |key: &str| match key {
         "sasl.mechanism" => Some("OAUTHBEARER".to_owned()),
+        "sasl.login.retry.backoff.ms" => Some(first_ms.to_owned()),
+        "sasl.login.retry.backoff.max.ms" => Some(max_ms.to_owned()),
         "sasl.oauthbearer.token.endpoint.url" | ALLOWED_URLS => Some(url.clone()),
         _ => key.strip_prefix("sasl.oauthbearer.client.credentials.client.").map(str::to_owned),
     };
@@ -222,6 +228,58 @@ fn a_client_asks_the_token_endpoint_once() {
     let parts = ["POST /token?realm=a ", "Basic aWQ6c2VjcmV0", "user-agent: ottla/"];
     assert!(parts.iter().all(|part| head.contains(part)), "{head}");
     assert_eq!(login.start(0).unwrap().1, b"n,,\x01auth=Bearer abc\x01\x01");
+}
+
+#[test]
+fn a_login_waits_for_the_retries_that_its_settings_allow() {
+    for (statuses, first_ms, max_ms, error) in [
+        // With the default of the first pause, these would take more than the maximum.
+        (&[503; 9][..], "1", "20000", None),
+        (&[503], "1", "0", Some("503")),
+        (&[503, 401], "1", "20000", Some("401")),
+    ] {
+        let failures = statuses.iter().map(|status| (*status, String::new()));
+        let (address, _heads) = provider(failures.chain([(200, TOKEN.into())]).collect());
+        let login = login_with_backoff(address, first_ms, max_ms);
+        match (TokenRefresher::default().ready_blocking(&login), error) {
+            (Ok(()), None) => {}
+            (Err(found), Some(status))
+                if found.0.contains(&format!("status {status}"))
+                    || found.0.ends_with(&format!("({status})")) => {}
+            (found, _) => panic!("{statuses:?}: {found:?}"),
+        }
+    }
+}
+
+#[tokio::test]
+async fn strimzis_timeouts_end_the_wait_for_keys() {
+    let (directory, silent) =
+        (tempfile::tempdir().unwrap(), TcpListener::bind("127.0.0.1:0").unwrap());
+    let own = [
+        ("log.dirs", directory.path().to_str().unwrap()),
+        ("sasl.enabled.mechanisms", "OAUTHBEARER"),
+        (
+            "listener.name.client.oauthbearer.sasl.server.callback.handler.class",
+            "io.strimzi.kafka.oauth.server.JaasServerOauthValidatorCallbackHandler",
+        ),
+        ("sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms", "0"),
+    ];
+    let env = [
+        ("OAUTH_JWKS_ENDPOINT_URI", &*format!("http://{}/keys", silent.local_addr().unwrap())),
+        ("OAUTH_CHECK_ISSUER", "false"),
+        ("OAUTH_CONNECT_TIMEOUT_SECONDS", "1"),
+        ("OAUTH_READ_TIMEOUT_SECONDS", "1"),
+        ("OAUTH_CHECK_AUDIENSE", "true"),
+    ]
+    .map(|(key, value)| (key.to_owned(), value.to_owned()))
+    .to_vec();
+    let all = SETTINGS.into_iter().chain(own);
+    let overrides = all.map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
+    let config = Config::load(Sources { file: None, env, overrides }).unwrap();
+    let warnings = Vec::from_iter(config.warnings().iter().filter(|it| it.contains("OAUTH_")));
+    assert!(matches!(warnings[..], [only] if only.contains("AUDIENSE")), "{warnings:?}");
+    let error = Broker::start(config).await.err().unwrap().to_string();
+    assert!(error.contains("within 2s"), "{error}");
 }
 
 #[test]

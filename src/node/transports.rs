@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use tracing::info;
+use tracing::{info, warn};
 
 use super::quorum_servers::other_controller;
 use super::storage::Platform;
@@ -41,6 +41,9 @@ impl SecureTransports {
                     return Err(StartError::Bind(text));
                 }
                 info!("This node can only run alone; it {text}");
+            }
+            for warning in security.iter().flat_map(|it| &it.login).flat_map(|it| it.warnings()) {
+                warn!("Login at listener {listener}: {warning}");
             }
             Ok(Some(SecureTransport::new(listener, security, Arc::clone(&platform.clock))))
         };

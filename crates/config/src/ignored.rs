@@ -7,6 +7,7 @@ use super::images::zookeeper;
 use super::listener_config::{ListenerKey, definition_of};
 use super::sources::Given;
 use super::{Config, Scope, UpdateMode, keys, nearest, providers, table, without_file};
+use crate::security::sasl::strimzi_warnings;
 use crate::security::tls::java_warnings;
 
 /// Kafka's values of `group.share.persister.class.name`. All but the first store nothing.
@@ -58,6 +59,9 @@ pub fn warnings(config: &Config) -> Vec<String> {
     let mut warnings: Vec<_> = known.chain(others).collect();
     warnings.dedup();
     warnings.extend(java_warnings(config.java_properties.keys()));
+    let of_table = config.given.values().map(|setting| setting.text.as_str());
+    let values = of_table.chain(config.others.values().map(|given| given.text.as_str()));
+    warnings.extend(strimzi_warnings(values, config.java_properties.keys()));
     warnings
 }
 

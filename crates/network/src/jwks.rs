@@ -15,9 +15,6 @@ use crate::security::sasl::{Jwks, JwksSource};
 use crate::sys::clock::{sleep, within};
 use crate::sys::tasks::blocking;
 
-/// Maximum time of one request.
-const TIMEOUT: Duration = Duration::from_secs(20);
-
 /// Minimum time between two requests for unknown keys, which any client can cause.
 const UNKNOWN_KEY_PAUSE: Duration = Duration::from_secs(10);
 
@@ -68,7 +65,7 @@ impl SigningKeys {
 
     /// Reads the keys again and again.
     pub async fn keep_fresh(self: Arc<Self>) {
-        let JwksSource { endpoint, refresh, backoff, max_backoff } = &self.source;
+        let JwksSource { endpoint, refresh, backoff, max_backoff, .. } = &self.source;
         let longest = if endpoint.is_file() { FILE_INTERVAL } else { Duration::MAX };
         let interval = (*refresh).clamp(SHORTEST_PAUSE, longest);
         loop {
@@ -96,7 +93,7 @@ impl SigningKeys {
         let parsed = if endpoint.is_file() {
             blocking(move || Jwks::parse(&endpoint.read_file()?))
         } else {
-            match oauth::get(&endpoint, TIMEOUT).await? {
+            match oauth::get(&endpoint, self.source.timeout).await? {
                 (200, body) => blocking(move || Jwks::parse(&body)),
                 (status, _) => return Err(format!("the response has status {status}")),
             }

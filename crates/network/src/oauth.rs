@@ -28,7 +28,7 @@ pub(super) async fn fetch_token(
     login: &ClientLogin,
     request: TokenRequest,
 ) -> Result<(), LoginError> {
-    let TokenRequest { endpoint, authorization, form, timeout } = request;
+    let TokenRequest { endpoint, authorization, form, timeout, .. } = request;
     let head = Request::builder()
         .method(Method::POST)
         .header(AUTHORIZATION, authorization)

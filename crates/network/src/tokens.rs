@@ -15,18 +15,18 @@ use tokio::sync::watch;
 use tracing::{info, warn};
 
 use super::oauth::fetch_token;
-use crate::security::sasl::{ClientLogin, LoginError};
-use crate::sys::clock::{sleep, wall_now, within};
+use crate::security::sasl::{ClientLogin, LoginError, TokenRequest};
+use crate::sys::clock::{SystemClock, sleep, wall_now, within};
 use crate::sys::thread::{Priority, spawn};
 
-/// Pauses after failures; the defaults of Kafka's `sasl.login.retry.backoff.ms` and its maximum.
-const BACKOFF: RangeInclusive<Duration> = Duration::from_millis(100)..=Duration::from_secs(10);
+/// The pause when all retries have failed, as in Kafka.
+const PAUSE_AFTER_FAILURE: Duration = Duration::from_secs(10);
 /// Pauses after a success. A token can be due at once, and the wall clock can jump.
 const PAUSE: RangeInclusive<Duration> = Duration::from_millis(250)..=Duration::from_secs(10);
 /// An issuer that takes longer gets a warning.
 const SLOW: Duration = Duration::from_secs(1);
 
-/// The result of the last request; `None` during one, unless that repeats a failed one.
+/// The result of the last request and its retries; `None` during these, unless the last have failed.
 type Status = Option<Result<(), LoginError>>;
 
 /// The thread for one login. It begins with its first use, and ends with the last clone.
@@ -90,46 +90,61 @@ fn start(login: ClientLogin) -> io::Result<watch::Receiver<Status>> {
 }
 
 async fn keep_fresh(login: &ClientLogin, status: &watch::Sender<Status>) -> Infallible {
-    let mut backoff = Duration::ZERO;
+    let mut failure = None;
     loop {
         let Some(request) = login.token_request(wall_now().0) else {
             let left = login.token_due_ms().map_or(0, |due| due.saturating_sub(wall_now().0));
             sleep(Duration::from_millis(left.try_into().unwrap_or(0)).min(*PAUSE.end())).await;
             continue;
         };
-        let (endpoint, failure) = (request.endpoint.clone(), status.borrow().clone());
-        let failure = failure.and_then(Result::err);
         status.send_replace(failure.clone().map(Err));
-        let mut fetch = pin!(fetch_token(login, request));
-        let result = match within(SLOW, &mut fetch).await {
-            Some(result) => result,
-            None => {
-                if failure.is_none() {
-                    warn!(
-                        "{endpoint} is slow to return an OAuth token. Nodes cannot log in without a valid one"
-                    );
-                }
-                fetch.await
+        let (clock, mut backoff) = (SystemClock::shared(), request.backoff);
+        let deadline = clock.monotonic().saturating_add(request.max_backoff);
+        loop {
+            failure = attempt(login, request.clone(), failure.as_ref()).await.err();
+            let pause = backoff.min(deadline.saturating_sub(clock.monotonic()));
+            if login.take_token_refusal() || failure.is_none() || pause.is_zero() {
+                break;
             }
-        };
-        match &result {
-            Ok(()) if failure.is_some() => info!("Got a token from {endpoint} again"),
-            Err(error) if failure.as_ref() != Some(error) => {
-                let has_token = login.has_fetched_token(wall_now().0);
-                let effect = if has_token {
-                    "The last one is used until it expires"
-                } else {
-                    "Nodes cannot log in"
-                };
-                warn!("No new OAuth token: {error}. {effect}");
-            }
-            _ => {}
+            sleep(pause).await;
+            backoff = backoff.saturating_mul(2);
         }
-        let (shortest, longest) = BACKOFF.into_inner();
-        backoff =
-            if result.is_ok() { Duration::ZERO } else { (backoff * 2).clamp(shortest, longest) };
-        let pause = if result.is_ok() { *PAUSE.start() } else { backoff };
-        status.send_replace(Some(result));
-        sleep(pause).await;
+        status.send_replace(Some(failure.clone().map_or(Ok(()), Err)));
+        sleep(if failure.is_none() { *PAUSE.start() } else { PAUSE_AFTER_FAILURE }).await;
     }
+}
+
+/// Sends the request once. Logs what has changed since the `failure` of the attempt before.
+async fn attempt(
+    login: &ClientLogin,
+    request: TokenRequest,
+    failure: Option<&LoginError>,
+) -> Result<(), LoginError> {
+    let endpoint = request.endpoint.clone();
+    let mut fetch = pin!(fetch_token(login, request));
+    let result = match within(SLOW, &mut fetch).await {
+        Some(result) => result,
+        None => {
+            if failure.is_none() {
+                warn!(
+                    "{endpoint} is slow to return an OAuth token. Nodes cannot log in without a valid one"
+                );
+            }
+            fetch.await
+        }
+    };
+    match &result {
+        Ok(()) if failure.is_some() => info!("Got a token from {endpoint} again"),
+        Err(error) if failure != Some(error) => {
+            let has_token = login.has_fetched_token(wall_now().0);
+            let effect = if has_token {
+                "The last one is used until it expires"
+            } else {
+                "Nodes cannot log in"
+            };
+            warn!("No new OAuth token: {error}. {effect}");
+        }
+        _ => {}
+    }
+    result
 }

@@ -24,7 +24,7 @@ use crate::sys::clock::SystemClock;
 use crate::types::JavaTrim as _;
 use crate::{Failure, Properties, Servers};
 use ottla_records::compression::{Codec, Compression};
-use ottla_security::sasl::ClientLogin;
+use ottla_security::sasl::{ClientLogin, strimzi_warnings};
 use ottla_security::tls::{ClientTls, java_option, java_warnings};
 
 /// The value of `--bootstrap-server` if `ottla TOOL` is called without it. An empty value does not
@@ -338,9 +338,14 @@ impl ClientConfig {
     /// A client, which connects with its first call. Prints the warnings.
     pub fn client(mut self, servers: Servers<'_>, client_id: &str) -> Result<Client, Failure> {
         let settings = self.connection(servers, client_id)?;
+        let java = java_options::properties(&Sources::from_process(None, Vec::new()).env);
         if let Some(tls) = &settings.security.tls {
-            let java = java_options::properties(&Sources::from_process(None, Vec::new()).env);
             self.warnings.extend(tls.warnings().into_iter().chain(java_warnings(java.keys())));
+        }
+        if let Some(login) = &settings.security.login {
+            self.warnings.extend_from_slice(login.warnings());
+            let values = self.properties.values().map(String::as_str);
+            self.warnings.extend(strimzi_warnings(values, java.keys()));
         }
         let report = |line: &str| drop(writeln!(io::stderr(), "{line}"));
         self.into_warnings().iter().for_each(|warning| report(&format!("Warning: {warning}")));

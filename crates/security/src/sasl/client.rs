@@ -6,10 +6,10 @@ use std::sync::{Arc, Mutex, PoisonError};
 use super::login_modules::LoginModules;
 use super::scram::{self, Attempt, TOKEN_EXTENSION};
 use super::scram_keys::random_text;
-use super::token_source::{TokenRequest, TokenSource};
+use super::token_source::{self, TokenRequest, TokenSource};
 use super::{
     GSSAPI, LoginError, Mechanism, ScramHash, Settings, SettingsError, bearer, class, is_true,
-    plain, quoted, text,
+    plain, quoted, strimzi, text,
 };
 
 /// The mechanism and secrets of a client. Its clones share the hashed password and the token.
@@ -60,7 +60,7 @@ impl ClientLogin {
         let name = text(settings, "sasl.mechanism");
         let mechanism =
             Mechanism::from_setting("sasl.mechanism", name.as_deref().unwrap_or(GSSAPI))?;
-        Self::new(mechanism, &LoginModules::of_client(settings, java)?, settings, java)
+        Self::new(mechanism, &LoginModules::of_client(settings, java)?, settings, java, false)
     }
 
     /// The login of a node at `listener` of other nodes. `settings` are those of that listener and
@@ -77,6 +77,7 @@ impl ClientLogin {
             &LoginModules::of_listener(listener, mechanism, settings, java)?,
             settings,
             java,
+            true,
         )
     }
 
@@ -85,6 +86,7 @@ impl ClientLogin {
         modules: &LoginModules,
         settings: Settings<'_>,
         java: Settings<'_>,
+        is_node: bool,
     ) -> Result<Self, SettingsError> {
         modules.check_classes(settings)?;
         let handlers = [
@@ -94,7 +96,11 @@ impl ClientLogin {
         class(settings, "sasl.client.callback.handler.class", &handlers)?;
         let mut options = modules.options(mechanism);
         if mechanism == Mechanism::OAuthBearer {
-            let source = TokenSource::new(&options.unwrap_or_default(), settings, java)?;
+            let options = options.unwrap_or_default();
+            let source = match text(settings, token_source::HANDLER).as_deref() {
+                Some(strimzi::LOGIN) => strimzi::token_source(&options, settings, java, is_node)?,
+                _ => TokenSource::new(&options, settings, java)?,
+            };
             return Ok(Self(Secret::Bearer(Arc::new(source))));
         }
         class(settings, "sasl.login.callback.handler.class", &[])?;
@@ -129,6 +135,11 @@ impl ClientLogin {
         }
     }
 
+    /// A line for each option without an effect.
+    pub fn warnings(&self) -> &[String] {
+        self.tokens().map_or(&[], |tokens| &tokens.warnings)
+    }
+
     /// When a new token is due, in milliseconds since the epoch; `None` if none comes from an endpoint.
     pub fn token_due_ms(&self) -> Option<i64> {
         self.tokens()?.due_ms()
@@ -142,6 +153,11 @@ impl ClientLogin {
     /// Takes the response to [`Self::token_request`].
     pub fn token_received(&self, status: u16, body: &[u8], now_ms: i64) -> Result<(), LoginError> {
         self.tokens().map_or(Ok(()), |tokens| tokens.received(status, body, now_ms))
+    }
+
+    /// True once after [`Self::token_received`] has failed in a way that a retry would, too.
+    pub fn take_token_refusal(&self) -> bool {
+        self.tokens().is_some_and(TokenSource::take_refusal)
     }
 
     /// True if an earlier token of the endpoint can still be used.

@@ -96,6 +96,8 @@ pub struct JwksSource {
     pub backoff: Duration,
     /// `sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms`
     pub max_backoff: Duration,
+    /// The time for connecting and for the response together.
+    pub timeout: Duration,
 }
 
 /// Checks signature, times, issuer and audience.
@@ -128,6 +130,7 @@ impl Validator {
             refresh: millis("sasl.oauthbearer.jwks.endpoint.refresh.ms", 3_600_000)?,
             backoff: millis("sasl.oauthbearer.jwks.endpoint.retry.backoff.ms", 100)?,
             max_backoff: millis("sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms", 10_000)?,
+            timeout: Duration::from_secs(20),
         };
         let expected = |key, waiver| {
             let value = text(settings, key).filter(|value| entries(value).next().is_some());

@@ -33,6 +33,7 @@ pub use self::jwt::{Jwks, JwksSource};
 pub use self::scram_keys::{ScramCredential, ScramHash, random_salt, secrets_equal, token_hmac};
 pub use self::server::{Credentials, DelegationToken, Identity, Rejection, Server};
 pub use self::session::{Failure, Gate, Now, Session, Step};
+pub use self::strimzi::strimzi_warnings;
 pub use self::token_source::TokenRequest;
 
 /// Looks up the text of a setting, or of a Java system property, by its name.

@@ -204,7 +204,8 @@ impl Server {
     ) -> Result<Validator, SettingsError> {
         if text(settings, HANDLER).as_deref() == Some(strimzi::VALIDATOR) {
             let options = modules.options(Mechanism::OAuthBearer).unwrap_or_default();
-            return strimzi::validator(&options, java, &mut self.warnings).map(Validator::Jwt);
+            return strimzi::validator(&options, settings, java, &mut self.warnings)
+                .map(Validator::Jwt);
         }
         let handlers = [
             UNSECURED,

@@ -3,14 +3,16 @@
 //! An option that could let fewer clients in, and that nothing here obeys, is refused.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
+use ottla_types::JavaTrim as _;
 use serde_json::Value;
 
 use super::bearer::Jws;
 use super::endpoint::ALLOWED_URLS;
 use super::jwt::{JWKS_URL, Validator};
 use super::login_modules::Options;
-use super::token_source::{TOKEN_URL, TokenSource};
+use super::token_source::{HANDLER, TOKEN_URL, TokenSource};
 use super::{Settings, SettingsError, text};
 
 /// The value of `sasl.server.callback.handler.class`.
@@ -22,14 +24,15 @@ pub const LOGIN: &str = "io.strimzi.kafka.oauth.client.JaasClientOauthLoginCallb
 const OF_VALIDATOR: &str = "jwks.endpoint.uri jwks.refresh.seconds valid.issuer.uri check.issuer \
     check.audience check.access.token.type username.claim username.prefix fallback.username.claim \
     fallback.username.prefix";
-const OF_LOGIN: &str = "token.endpoint.uri client.id client.secret scope audience \
-    access.token.location connect.timeout.seconds read.timeout.seconds";
+const OF_LOGIN: &str = "access.token.location";
+const OF_TOKEN_ENDPOINT: &str = "token.endpoint.uri client.secret scope audience";
+const OF_BOTH: &str = "client.id connect.timeout.seconds read.timeout.seconds";
 const OF_TLS: &str = "ssl.truststore.location ssl.truststore.password ssl.truststore.type \
     ssl.truststore.certificates ssl.endpoint.identification.algorithm";
 const WITHOUT_EFFECT: &str = "config.id enable.metrics fail.fast groups.claim groups.claim.delimiter \
     http.retries http.retry.pause.millis include.accept.header jwks.expiry.seconds \
     jwks.ignore.key.use jwks.refresh.min.pause.seconds max.token.expiry.seconds \
-    ssl.secure.random.implementation access.token.is.jwt";
+    ssl.secure.random.implementation access.token.is.jwt introspection.token.param.name";
 /// They are listed because variables and system properties can only be looked up by name.
 const UNSUPPORTED_BY_VALIDATOR: &str = "introspection.endpoint.uri userinfo.endpoint.uri \
     custom.claim.check valid.token.type validation.skip.type.check server.bearer.token \
@@ -72,6 +75,7 @@ impl Claims {
 struct Given<'a> {
     options: &'a Options,
     java: Settings<'a>,
+    warnings: Vec<String>,
 }
 
 impl<'a> Given<'a> {
@@ -80,13 +84,14 @@ impl<'a> Given<'a> {
         java: Settings<'a>,
         unsupported: &str,
     ) -> Result<Self, SettingsError> {
-        let given = Self { options, java };
-        let lists = [OF_VALIDATOR, OF_LOGIN, OF_TLS, WITHOUT_EFFECT];
-        let lists = lists.into_iter().chain([UNSUPPORTED_BY_VALIDATOR, UNSUPPORTED_BY_LOGIN]);
-        let is_unknown = |name: &&str| lists.clone().flat_map(names).all(|known| known != *name);
+        let mut given = Self { options, java, warnings: Vec::new() };
+        let ignored = names(WITHOUT_EFFECT).filter(|name| given.get(name).is_some());
+        given.warnings = ignored.map(|name| format!("oauth.{name} has no effect")).collect();
         let own = options.keys().filter(|key| !key.starts_with(EXTENSION));
         let mut own = own.filter_map(|key| key.strip_prefix("oauth."));
-        match own.find(is_unknown).or_else(|| names(unsupported).find(|it| given.get(it).is_some()))
+        match own
+            .find(|it| !is_known(it))
+            .or_else(|| names(unsupported).find(|it| given.get(it).is_some()))
         {
             Some(name) => Err(SettingsError(format!(
                 "Strimzi's option oauth.{} is not supported",
@@ -125,6 +130,26 @@ impl<'a> Given<'a> {
         Ok(seconds.saturating_mul(1000).to_string())
     }
 
+    /// `None` if it is not set. As in Strimzi, a value that is not positive counts as that.
+    fn timeout(&mut self, kind: &str) -> Result<Option<Duration>, SettingsError> {
+        let name = format!("{kind}.timeout.seconds");
+        let seconds = self.get(&name).map(|it| it.parse::<i32>()).transpose();
+        match seconds.map_err(|_| SettingsError(format!("oauth.{name} is not a valid number")))? {
+            Some(..=0) => {
+                self.warnings.push(format!("oauth.{name} has no effect: it is not positive"));
+                Ok(None)
+            }
+            seconds => Ok(seconds.map(|it| Duration::from_secs(it.unsigned_abs().into()))),
+        }
+    }
+
+    /// Warns of the JAAS entry's options in `lists`. Variables can be meant for another entry.
+    fn warn_of(&mut self, lists: &[&str], reason: &str) {
+        let keys = lists.iter().flat_map(|list| names(list)).map(|name| format!("oauth.{name}"));
+        let set = keys.filter(|key| self.options.contains_key(key));
+        self.warnings.extend(set.map(|key| format!("{key} has no effect {reason}")));
+    }
+
     /// The JAAS options that Kafka's classes would take.
     fn kafka_options(&self) -> Options {
         let tls = names(OF_TLS).filter_map(|name| Some((name.to_owned(), self.raw(name)?)));
@@ -145,13 +170,39 @@ fn names(list: &str) -> impl Iterator<Item = &str> + Clone {
     list.split(' ')
 }
 
+fn is_known(name: &str) -> bool {
+    let read = [OF_VALIDATOR, OF_LOGIN, OF_TOKEN_ENDPOINT, OF_BOTH, OF_TLS];
+    let others = [WITHOUT_EFFECT, UNSUPPORTED_BY_VALIDATOR, UNSUPPORTED_BY_LOGIN];
+    read.into_iter().chain(others).flat_map(names).any(|known| known == name)
+}
+
+/// A warning for each unknown `oauth.*` among the names of system `properties`, which include the
+/// variables `OAUTH_*`. Unless one of the `values` of all settings is a class of Strimzi, they are
+/// another program's.
+pub fn strimzi_warnings<'a>(
+    mut values: impl Iterator<Item = &'a str>,
+    properties: impl Iterator<Item = &'a String>,
+) -> Vec<String> {
+    if !values.any(|value| [VALIDATOR, LOGIN].contains(&value.java_trim())) {
+        return Vec::new();
+    }
+    let unknown =
+        properties.filter(|key| key.strip_prefix("oauth.").is_some_and(|it| !is_known(it)));
+    let warning = |key: &String| {
+        let variable = key.to_ascii_uppercase().replace('.', "_");
+        format!("unknown option {} or -D{} is ignored", variable.escape_debug(), key.escape_debug())
+    };
+    unknown.map(warning).collect()
+}
+
 /// The validator for [`VALIDATOR`]. Adds a warning for each option without an effect.
 pub fn validator(
     options: &Options,
+    kafka: Settings<'_>,
     java: Settings<'_>,
     warnings: &mut Vec<String>,
 ) -> Result<Validator, SettingsError> {
-    let given = Given::new(options, java, UNSUPPORTED_BY_VALIDATOR)?;
+    let mut given = Given::new(options, java, UNSUPPORTED_BY_VALIDATOR)?;
     let url = given.required("jwks.endpoint.uri", ", so that signatures can be checked")?;
     let issuer = match given.flag("check.issuer", true)? {
         true => {
@@ -167,11 +218,20 @@ pub fn validator(
         ("sasl.oauthbearer.allow.unverified.issuer", true.to_string()),
         ("sasl.oauthbearer.allow.unverified.audience", true.to_string()),
     ]);
-    let settings = |key: &str| settings.get(key).cloned();
+    let settings = |key: &str| match key.starts_with("sasl.oauthbearer.jwks.endpoint.retry.") {
+        true => kafka(key),
+        false => settings.get(key).cloned(),
+    };
     let mut validator = Validator::new(&given.kafka_options(), &settings, &given.allowing(&url))?;
     validator.strimzi = Some(claims(&given)?);
-    let ignored = names(WITHOUT_EFFECT).filter(|name| given.get(name).is_some());
-    warnings.extend(ignored.map(|name| format!("oauth.{name} has no effect")));
+    let half = validator.source.timeout / 2;
+    validator.source.timeout =
+        given.timeout("connect")?.unwrap_or(half) + given.timeout("read")?.unwrap_or(half);
+    if text(kafka, HANDLER).as_deref() != Some(LOGIN) {
+        let of_login = [OF_LOGIN, OF_TOKEN_ENDPOINT, UNSUPPORTED_BY_LOGIN];
+        given.warn_of(&of_login, "without Strimzi's class for logins");
+    }
+    warnings.append(&mut given.warnings);
     Ok(validator)
 }
 
@@ -209,17 +269,31 @@ fn claims(given: &Given<'_>) -> Result<Claims, SettingsError> {
     })
 }
 
-/// The tokens for [`LOGIN`].
-pub fn token_source(options: &Options, java: Settings<'_>) -> Result<TokenSource, SettingsError> {
-    let given = Given::new(options, java, UNSUPPORTED_BY_LOGIN)?;
-    // Kafka's defaults. With Strimzi's, a request that hangs would delay the next for two minutes.
-    let mut settings = BTreeMap::from([
-        ("sasl.login.connect.timeout.ms", given.millis("connect.timeout.seconds", 10)?),
-        ("sasl.login.read.timeout.ms", given.millis("read.timeout.seconds", 10)?),
-        ("sasl.oauthbearer.scope", given.get("scope").unwrap_or_default()),
-    ]);
+/// The tokens for [`LOGIN`]. A node shares its JAAS entry with the validator of that listener.
+pub fn token_source(
+    options: &Options,
+    kafka: Settings<'_>,
+    java: Settings<'_>,
+    is_node: bool,
+) -> Result<TokenSource, SettingsError> {
+    let mut given = Given::new(options, java, UNSUPPORTED_BY_LOGIN)?;
+    if !is_node {
+        given.warn_of(&[OF_VALIDATOR, UNSUPPORTED_BY_VALIDATOR], "in a login");
+    }
+    let mut settings =
+        BTreeMap::from([("sasl.oauthbearer.scope", given.get("scope").unwrap_or_default())]);
+    // The defaults are Kafka's. With Strimzi's, a request that hangs would delay the next for two minutes.
+    for (kind, key) in
+        [("connect", "sasl.login.connect.timeout.ms"), ("read", "sasl.login.read.timeout.ms")]
+    {
+        let millis = given.timeout(kind)?.map(|it| it.as_millis().min(u32::MAX.into()));
+        settings.extend(millis.map(|millis| (key, millis.to_string())));
+    }
     let url = match given.get("access.token.location") {
-        Some(path) => format!("file:{path}"),
+        Some(path) => {
+            given.warn_of(&[OF_TOKEN_ENDPOINT], "with oauth.access.token.location");
+            format!("file:{path}")
+        }
         None => {
             let (id, secret) =
                 (given.required("client.id", "")?, given.required("client.secret", "")?);
@@ -229,8 +303,11 @@ pub fn token_source(options: &Options, java: Settings<'_>) -> Result<TokenSource
         }
     };
     settings.insert(TOKEN_URL, url.clone());
-    let settings = |key: &str| settings.get(key).cloned();
+    let is_of_login = |key: &str| key.starts_with("sasl.login.") && key != HANDLER;
+    let settings =
+        |key: &str| settings.get(key).cloned().or_else(|| is_of_login(key).then(|| kafka(key))?);
     let mut source = TokenSource::new(&given.kafka_options(), &settings, &given.allowing(&url))?;
     given.get("audience").inspect(|audience| source.ask_for_audience(audience));
+    source.warnings = given.warnings;
     Ok(source)
 }

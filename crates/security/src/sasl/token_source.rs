@@ -1,5 +1,6 @@
 //! How a client gets its bearer tokens: it makes them, reads a file, or asks a token endpoint.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
@@ -11,12 +12,12 @@ use serde_json::Value;
 use super::bearer::{self, Jws};
 use super::login_modules::Options;
 use super::{
-    Endpoint, LoginError, Settings, SettingsError, class, is_true, number, strimzi, text, unsecured,
+    Endpoint, LoginError, Settings, SettingsError, class, is_true, number, text, unsecured,
 };
 
 /// The setting with the URL of the tokens.
 pub const TOKEN_URL: &str = "sasl.oauthbearer.token.endpoint.url";
-const HANDLER: &str = "sasl.login.callback.handler.class";
+pub const HANDLER: &str = "sasl.login.callback.handler.class";
 const UNSECURED: &str = "oauthbearer.internals.unsecured.OAuthBearerUnsecuredLoginCallbackHandler";
 
 /// The lifetime of a token for which neither it nor its response states one.
@@ -33,12 +34,20 @@ pub struct TokenRequest {
     pub form: String,
     /// The time for connecting and for the response together.
     pub timeout: Duration,
+    /// `sasl.login.retry.backoff.ms`: the pause before the first retry.
+    pub backoff: Duration,
+    /// `sasl.login.retry.backoff.max.ms`: the time for all retries.
+    pub max_backoff: Duration,
 }
 
 /// The tokens of a client, with the extensions that it sends beside them.
 pub struct TokenSource {
     origin: Origin,
     extensions: String,
+    /// The last response was an error that a retry would get, too.
+    is_refused: AtomicBool,
+    /// Options without an effect.
+    pub warnings: Vec<String>,
 }
 
 enum Origin {
@@ -55,15 +64,12 @@ struct Fetched {
 }
 
 impl TokenSource {
-    /// Reads the settings; `options` are those of the JAAS entry.
+    /// Reads the settings of Kafka's classes; `options` are those of the JAAS entry.
     pub fn new(
         options: &Options,
         settings: Settings<'_>,
         java: Settings<'_>,
     ) -> Result<Self, SettingsError> {
-        if text(settings, HANDLER).as_deref() == Some(strimzi::LOGIN) {
-            return strimzi::token_source(options, java);
-        }
         let handlers = [
             UNSECURED,
             "oauthbearer.OAuthBearerLoginCallbackHandler",
@@ -78,10 +84,7 @@ impl TokenSource {
         };
         if is_unsecured {
             let extensions = bearer::extensions(options, "unsecuredLoginExtension_")?;
-            return Ok(Self {
-                origin: Origin::Unsecured(unsecured::Issuer::new(options)?),
-                extensions,
-            });
+            return Ok(Self::of(Origin::Unsecured(unsecured::Issuer::new(options)?), extensions));
         }
         let retrievers = [
             "oauthbearer.DefaultJwtRetriever",
@@ -98,7 +101,11 @@ impl TokenSource {
                 fetched: Mutex::default(),
             },
         };
-        Ok(Self { origin, extensions: bearer::extensions(options, "extension_")? })
+        Ok(Self::of(origin, bearer::extensions(options, "extension_")?))
+    }
+
+    fn of(origin: Origin, extensions: String) -> Self {
+        Self { origin, extensions, is_refused: AtomicBool::new(false), warnings: Vec::new() }
     }
 
     /// Adds the parameter `audience` to the requests.
@@ -127,6 +134,9 @@ impl TokenSource {
         };
         let failed =
             |what: &str| LoginError(format!("the token endpoint {} {what}", request.endpoint));
+        // The statuses after which Kafka does not try again.
+        let is_final = matches!(status, 200 | 201 | 400..=407 | 409..=415 | 501 | 505);
+        self.is_refused.store(is_final, Ordering::Relaxed);
         match status {
             200 | 201 => {}
             400 | 401 => {
@@ -144,9 +154,15 @@ impl TokenSource {
             .unwrap_or_else(|| now_ms.saturating_add(lifetime.unwrap_or(ASSUMED_LIFETIME_MS)));
         let fresh = expires_ms.saturating_sub(now_ms) as f64 * refresh_factor.clamp(0.5, 1.0);
         let refresh_ms = now_ms.saturating_add(fresh as i64);
+        self.is_refused.store(false, Ordering::Relaxed);
         *fetched.lock().unwrap_or_else(PoisonError::into_inner) =
             Some(Fetched { token: token.to_owned(), refresh_ms, expires_ms });
         Ok(())
+    }
+
+    /// True once after a response with an error that a retry would get, too.
+    pub fn take_refusal(&self) -> bool {
+        self.is_refused.swap(false, Ordering::Relaxed)
     }
 
     /// True if a token from the endpoint has not expired yet.
@@ -209,11 +225,14 @@ fn request(
         form += &format!("&scope={}", if is_encoded { scope } else { url_encoded(&scope) });
     }
     let millis = |key| number(settings, key, 10_000_u32).map(u64::from).map(Duration::from_millis);
+    let pause = |key, default| number(settings, key, default).map(Duration::from_millis);
     Ok(TokenRequest {
         endpoint,
         authorization: format!("Basic {}", STANDARD.encode(format!("{id}:{secret}"))),
         form,
         timeout: millis("sasl.login.connect.timeout.ms")? + millis("sasl.login.read.timeout.ms")?,
+        backoff: pause("sasl.login.retry.backoff.ms", 100)?,
+        max_backoff: pause("sasl.login.retry.backoff.max.ms", 10_000)?,
     })
 }
 

@@ -302,3 +302,61 @@ fn strimzis_login_asks_its_token_endpoint() {
     );
     assert_eq!(request.endpoint.tls_setting("ssl.truststore.location").unwrap(), "/ca.pem");
 }
+
+fn strimzi_client(options: &str, more: Pairs<'_>) -> ClientLogin {
+    let entry = format!(
+        r#"{OAUTH} oauth.token.endpoint.uri="https://idp/token" oauth.client.id=id
+           oauth.client.secret=secret {options};"#
+    );
+    let handler = ("sasl.login.callback.handler.class", strimzi::LOGIN);
+    client(&[&[("sasl.mechanism", "OAUTHBEARER"), handler, (JAAS, &entry)], more].concat()).unwrap()
+}
+
+#[test]
+fn strimzis_timeouts_apply_to_keys_and_tokens() {
+    for (options, seconds, warnings) in [
+        ("", 20, 0),
+        ("oauth.connect.timeout.seconds=1 oauth.read.timeout.seconds=60", 61, 0),
+        (r#"oauth.connect.timeout.seconds=0 oauth.read.timeout.seconds="-1""#, 20, 2),
+    ] {
+        let server = strimzi_server(&format!("{STRIMZI_KEYS} {options}"), &[]).unwrap();
+        let login = strimzi_client(options, &[]);
+        let timeouts =
+            [server.jwks_source().unwrap().timeout, login.token_request(0).unwrap().timeout];
+        assert_eq!(timeouts.map(|it| it.as_secs()), [seconds; 2], "{options}");
+        assert_eq!([server.warnings().len(), login.warnings().len()], [warnings; 2], "{options}");
+    }
+}
+
+#[test]
+fn kafkas_settings_of_a_login_apply_with_strimzis_class() {
+    let settings = [
+        ("sasl.login.retry.backoff.ms", "7"),
+        ("sasl.login.retry.backoff.max.ms", "70"),
+        ("sasl.login.read.timeout.ms", "1"),
+    ];
+    let request = strimzi_client("", &settings).token_request(0).unwrap();
+    let times = [request.backoff, request.max_backoff, request.timeout];
+    assert_eq!(times.map(|it| it.as_millis()), [7, 70, 10_001]);
+}
+
+#[test]
+fn strimzis_options_for_the_other_side_get_a_warning_where_that_is_missing() {
+    let login = strimzi_client("oauth.username.claim=name", &[("oauth.http.retries", "3")]);
+    assert_eq!(
+        login.warnings(),
+        ["oauth.http.retries has no effect", "oauth.username.claim has no effect in a login"]
+    );
+    let login = strimzi_client(r#"oauth.access.token.location="/token""#, &[]);
+    assert!(login.warnings().iter().any(|it| it.starts_with("oauth.client.secret has no effect")));
+
+    let both = format!(r#"{STRIMZI_KEYS} oauth.access.token.location="/token""#);
+    let warnings = strimzi_server(&both, &[]).unwrap().warnings().join(";");
+    assert!(warnings.starts_with("oauth.access.token.location has no effect"), "{warnings}");
+    let (handler, entry) =
+        (("sasl.login.callback.handler.class", strimzi::LOGIN), format!("{OAUTH} {both};"));
+    assert!(strimzi_server(&both, &[handler]).unwrap().warnings().is_empty());
+    let pairs = [handler, (JAAS, &entry)];
+    let node = ClientLogin::for_node("CLIENT", "OAUTHBEARER", &lookup(&pairs), &lookup(&pairs));
+    assert!(node.unwrap().warnings().is_empty());
+}
