@@ -9,6 +9,7 @@ use super::Broker;
 use crate::config::{Config, Sources};
 use crate::network::TokenRefresher;
 use crate::network::client::{SecureTransport, Security};
+use crate::protocol::messages::alter_configs_response::AlterConfigsResponse;
 use crate::protocol::messages::api_versions_request::ApiVersionsRequest;
 use crate::protocol::messages::api_versions_response::ApiVersionsResponse;
 use crate::protocol::messages::incremental_alter_configs_request::{
@@ -17,6 +18,7 @@ use crate::protocol::messages::incremental_alter_configs_request::{
 use crate::protocol::messages::incremental_alter_configs_response::IncrementalAlterConfigsResponse;
 use crate::protocol::messages::metadata_request::MetadataRequest;
 use crate::protocol::messages::metadata_response::MetadataResponse;
+use crate::protocol::messages::requests;
 use crate::protocol::messages::sasl_authenticate_request::SaslAuthenticateRequest;
 use crate::protocol::messages::sasl_authenticate_response::SaslAuthenticateResponse;
 use crate::protocol::messages::sasl_handshake_request::SaslHandshakeRequest;
@@ -321,27 +323,62 @@ fn a_silent_issuer_does_not_hold_up_a_token_that_is_due_but_valid() {
     assert!(std::io::read_to_string(&mut socket).is_ok());
 }
 
+/// The error message for a setting of a broker; without a value it is deleted.
+fn alter(client: &mut Client, broker: &str, name: &str, value: Option<&str>) -> Option<String> {
+    let config = AlterableConfig {
+        name: name.into(),
+        config_operation: value.is_none().into(),
+        value: value.map(Into::into),
+        ..Default::default()
+    };
+    let resources = vec![AlterConfigsResource {
+        resource_type: 4,
+        resource_name: broker.into(),
+        configs: vec![config],
+        ..Default::default()
+    }];
+    let request = IncrementalAlterConfigsRequest { resources, ..Default::default() };
+    let response: IncrementalAlterConfigsResponse = client.call(1, &request);
+    let result = &response.responses[0];
+    (result.error_code != 0).then(|| result.error_message.as_deref().unwrap().to_owned())
+}
+
 #[test]
-fn a_dynamic_setting_of_sasl_is_refused() {
+fn a_dynamic_setting_of_sasl_is_refused_unless_it_is_in_force() {
     let node = start(&[]);
     let mut admin = node.client();
     handshake(&mut admin, 1);
     authenticate(&mut admin, "secret");
-    let without_alice = SETTINGS[4].1.replace("alice", "bob");
-    for (name, value) in
-        [(SETTINGS[4].0, &*without_alice), ("sasl.enabled.mechanisms", "SCRAM-SHA-256")]
-    {
-        let config =
-            AlterableConfig { name: name.into(), value: Some(value.into()), ..Default::default() };
-        let resources = vec![AlterConfigsResource {
-            resource_type: 4,
-            resource_name: "1".into(),
-            configs: vec![config],
-            ..Default::default()
-        }];
-        let request = IncrementalAlterConfigsRequest { resources, ..Default::default() };
-        let response: IncrementalAlterConfigsResponse = admin.call(1, &request);
-        let message = response.responses[0].error_message.as_deref().unwrap();
-        assert!(message.contains("restart") && !message.contains("bob"), "{message}");
+    let (jaas, with_alice) = SETTINGS[4];
+    let without_alice = with_alice.replace("alice", "bob");
+    for mut client in [admin, Client::connect(node.controller_address())] {
+        for (name, value, is_accepted) in [
+            (jaas, &*without_alice, false),
+            ("sasl.enabled.mechanisms", "SCRAM-SHA-256", false),
+            ("listener.name.client.plain.connections.max.reauth.ms", "5", false),
+            (jaas, with_alice, true),
+            ("sasl.enabled.mechanisms", " PLAIN", true),
+            ("listener.name.client.sasl.enabled.mechanisms", "PLAIN", true),
+            ("sasl.login.refresh.window.factor", "0.80", true),
+            ("sasl.kerberos.service.name", "kafka", true),
+            ("listener.name.plaintext.plain.sasl.jaas.config", &*without_alice, true),
+        ] {
+            let error = alter(&mut client, "1", name, Some(value));
+            assert_eq!(error.is_none(), is_accepted, "{name}: {error:?}");
+            assert!(error.is_none_or(|it| it.contains("restart") && !it.contains("bob")));
+            assert_eq!(alter(&mut client, "1", name, None), None);
+        }
+        for broker in ["", "7"] {
+            assert!(alter(&mut client, broker, jaas, Some(&without_alice)).is_some());
+        }
+        let mut replace = requests::AlterConfigs::default();
+        replace.resources.push(Default::default());
+        let resource = &mut replace.resources[0];
+        (resource.resource_type, resource.resource_name) = (4, "1".into());
+        resource.configs.push(Default::default());
+        let config = &mut resource.configs[0];
+        (config.name, config.value) = (jaas.into(), Some(without_alice.as_str().into()));
+        let response: AlterConfigsResponse = client.call(1, &replace);
+        assert!(response.responses[0].error_message.as_deref().unwrap().contains("restart"));
     }
 }

@@ -4,6 +4,7 @@
 use super::alteration::{
     check_broker_name, check_cordoned_at_controller, check_dynamic, check_keys, controller_resource,
 };
+use super::dynamic_sasl;
 use super::each_resource::{each_resource, in_order};
 use super::rights::authorize;
 use crate::broker::authorizer::Operation;
@@ -74,16 +75,16 @@ fn command(
     let pairs = resource.configs.iter();
     let settings: Vec<(String, String)> =
         pairs.filter_map(|c| Some((c.name.to_string(), c.value.as_ref()?.to_string()))).collect();
+    let after = settings.iter().map(|(key, value)| (key.as_str().into(), value.as_str().into()));
     if kind == ResourceType::Broker && !context.is_for_controller() {
         check_broker_name(name, context.broker.node_id)?;
-        let after =
-            settings.iter().map(|(key, value)| (key.as_str().into(), value.as_str().into()));
         check_dynamic(&after.collect(), name.is_empty(), context.broker)?;
     } else if kind == ResourceType::Broker && !context.is_forwarded {
         let image = context.broker.controller.image();
         for (key, value) in &settings {
             check_cordoned_at_controller(image.settings(&target), key, value)?;
         }
+        dynamic_sasl::check(&after.collect(), &target, context.broker)?;
     }
     let wanted = ReplaceSettings { resource: target, settings };
     Ok((wanted, resource.clone()))

@@ -6,9 +6,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use super::dynamic_sasl;
 use crate::broker::BrokerParts;
 use crate::cluster::{ConfigResource, ResourceType, Settings};
-use crate::config::listeners::{Endpoint, SecurityProtocol};
 use crate::config::{Config, ConfigError, Scope, Type, UpdateMode, Value, lists, table};
 use crate::controller::{ApiError, SettingChange};
 use crate::protocol::ErrorCode;
@@ -126,7 +126,7 @@ pub fn check_dynamic(
         true => ConfigResource::all_brokers(),
         false => ConfigResource::broker(broker.node_id),
     };
-    check_sasl(settings, broker.controller.image().settings(&resource), &config)?;
+    dynamic_sasl::check(settings, &resource, broker)?;
     let Some(tls) = broker.tls.get() else { return Ok(()) };
     let next = config.with_dynamic(settings, is_default_of_all);
     tls.check(&config, &next).or_else(|cause| {
@@ -134,29 +134,6 @@ pub fn check_dynamic(
             "Validation of dynamic config update of SSLFactory failed: {cause}"
         ))
     })
-}
-
-/// Logins keep their static settings, so a user who was removed here could still get in. Values that
-/// are stored already, and those for listeners without SASL, only get a warning.
-fn check_sasl(
-    settings: &BTreeMap<Arc<str>, Arc<str>>,
-    stored: Option<&Settings>,
-    config: &Config,
-) -> Result<(), ApiError> {
-    let node = config.node();
-    let applies = |name: &str, endpoint: &Endpoint| {
-        let own = format!("listener.name.{}.", endpoint.listener.to_lowercase());
-        matches!(endpoint.protocol, SecurityProtocol::SaslPlaintext | SecurityProtocol::SaslSsl)
-            && (name.starts_with("sasl.") || name.starts_with(&own) && name.contains(".sasl."))
-    };
-    let changed = settings.iter().filter(|(name, text)| {
-        stored.and_then(|stored| stored.get(&***name)) != Some(text)
-            && node.listeners.iter().chain(&node.controller_listeners).any(|it| applies(name, it))
-    });
-    refuse_names(
-        "SASL settings are read at the start; change these in the static configuration, and restart",
-        &changed.map(|(name, _)| &**name).collect::<Vec<_>>(),
-    )
 }
 
 fn check_values(
@@ -204,7 +181,7 @@ fn refuse_configuration(problem: &str) -> Result<(), ApiError> {
     ))
 }
 
-fn refuse_names(text: &str, names: &[&str]) -> Result<(), ApiError> {
+pub(super) fn refuse_names(text: &str, names: &[&str]) -> Result<(), ApiError> {
     if names.is_empty() { Ok(()) } else { refuse(format!("{text}: [{}]", names.join(", "))) }
 }
 

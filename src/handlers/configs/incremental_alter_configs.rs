@@ -6,6 +6,7 @@ use super::alteration::{
     after_changes, check_broker_name, check_cordoned_at_controller, check_dynamic, check_keys,
     controller_resource,
 };
+use super::dynamic_sasl;
 use super::each_resource::{each_resource, in_order};
 use super::rights::authorize;
 use crate::broker::authorizer::Operation;
@@ -105,6 +106,7 @@ fn command(
                 check_cordoned_at_controller(image.settings(&target), key, value)?;
             }
         }
+        dynamic_sasl::check_changes(&changes, &target, context.broker)?;
     }
     Ok(Some((AlterSettings { resource: target, changes }, resource.clone())))
 }
