@@ -55,6 +55,7 @@ fn emit_list<'m>(
 fn emit_apis(out: &mut String, messages: &[Message]) {
     let path = |name: &str| format!("{}::{name}", snake(name));
     let mut aliases = String::new();
+    let mut responses = String::new();
     for response in messages.iter().filter(|message| message.kind == "response") {
         let api =
             response.name.strip_suffix("Response").expect("a response is named after its API");
@@ -74,8 +75,10 @@ fn emit_apis(out: &mut String, messages: &[Message]) {
             }}"
         );
         line!(aliases, "pub use super::{request} as {api};");
+        line!(responses, "pub use super::{response} as {api};");
     }
     line!(out, "/// Each request under the name of its API.\npub mod requests {{\n{aliases}}}");
+    line!(out, "/// The same for responses.\npub mod responses {{\n{responses}}}");
 }
 
 /// True for what is stored in logs, which tools print as JSON.

@@ -1,6 +1,6 @@
 //! The error that a response carries: a code and a message.
 
-use crate::ErrorCode;
+use crate::{ErrorCode, Str};
 
 /// The longest string that every version of a response can encode, in bytes.
 const MAX_MESSAGE_BYTES: usize = i16::MAX as usize;
@@ -25,6 +25,19 @@ impl ApiError {
     fn with_message(code: ErrorCode, mut message: String) -> Self {
         message.truncate(message.floor_char_boundary(MAX_MESSAGE_BYTES));
         Self { code, message: Some(message) }
+    }
+
+    /// Reads the fields of a response. A code that is not known counts as `UNKNOWN_SERVER_ERROR`.
+    pub fn check(code: i16, message: Option<&str>) -> Result<(), Self> {
+        match ErrorCode::from_code(code).unwrap_or(ErrorCode::UnknownServerError) {
+            ErrorCode::None => Ok(()),
+            code => Err(Self { code, message: message.map(str::to_owned) }),
+        }
+    }
+
+    /// `error_code` and `error_message` of a response.
+    pub fn to_fields(&self) -> (i16, Option<Str>) {
+        (self.code.code(), self.message.as_deref().map(Str::from))
     }
 }
 
