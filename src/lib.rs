@@ -18,12 +18,12 @@
 
 pub mod command_line;
 pub mod config;
-pub mod faults;
 pub mod logging;
 pub mod server;
 
 mod node;
 
+pub use broker::faults;
 pub use config::Config;
 pub use node::{Broker, StartError};
 

@@ -2,7 +2,6 @@
 //!
 //! `node` builds [`BrokerParts`] and runs its background tasks; `handlers` and `http` use it.
 
-pub mod actions;
 pub mod authorizer;
 pub mod batcher;
 pub mod down_conversions;

@@ -16,8 +16,8 @@ use super::login::Peer;
 use super::view::{Refusal, access, json_answer};
 use super::{Answer, HttpState};
 use crate::broker::BrokerParts;
+use crate::broker::faults::json::{self as format, Fields};
 use crate::broker::faults::rule::unknown;
-use crate::faults::json::{self as format, Fields};
 use crate::faults::{FaultError, Faults};
 
 /// Maximum size of the body of a request.

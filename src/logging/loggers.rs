@@ -47,6 +47,10 @@ const LAYERS: &[&str] = &[
     "types",
 ];
 
+/// Modules whose loggers are named after another path, with that name. Users may have set its level.
+const ALIASES: &[(&str, &str)] =
+    &[("broker.faults.actions", "broker.actions"), ("broker.faults.handle", "faults")];
+
 /// How much a logger logs, with Kafka's names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum LogLevel {
@@ -111,7 +115,12 @@ impl From<filter::LevelFilter> for LogLevel {
 
 /// The logger of a module: `ottla::node::repair` is `node.repair`.
 pub fn logger_of(target: &str) -> String {
-    path_in_broker(target).unwrap_or(target).replace("::", ".")
+    let name = path_in_broker(target).unwrap_or(target).replace("::", ".");
+    let alias = ALIASES.iter().find_map(|(module, logger)| {
+        let rest = name.strip_prefix(module)?;
+        (rest.is_empty() || rest.starts_with('.')).then(|| format!("{logger}{rest}"))
+    });
+    alias.unwrap_or(name)
 }
 
 /// The path of one of Ottla's modules from its layer on, whichever crate has it: `log::read` for
@@ -245,6 +254,15 @@ impl<S: Subscriber> Layer<S> for LevelFilter {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn modules_with_an_alias_log_under_it() {
+        assert_eq!(logger_of("ottla::broker::faults"), "broker.faults");
+        assert_eq!(logger_of("ottla::broker::faults::handle"), "faults");
+        assert_eq!(logger_of("ottla::broker::faults::handle::actions"), "faults.actions");
+        assert_eq!(logger_of("ottla::broker::faults::actions::topics"), "broker.actions.topics");
+        assert_eq!(logger_of("ottla::broker::faults::handler"), "broker.faults.handler");
+    }
 
     #[test]
     fn loggers_are_named_after_modules_without_the_crate() {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use tracing::{info, warn};
 
 use super::StartError;
-use crate::broker::actions::creation;
+use crate::broker::faults::actions::creation;
 use crate::config::topics_at_start::TopicAtStart;
 use crate::config::{Config, keys};
 use crate::controller::{ApiError, Controller, Results};

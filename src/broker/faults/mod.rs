@@ -1,26 +1,69 @@
-//! The rules and recent requests of a node with `ottla.faults.enable`.
+//! Failures on demand, for tests of applications: rules that make requests fail, actions that cause
+//! what is rare, and a list of what clients have asked.
 //!
-//! `handlers::faults` applies and fills them, and tests reach them through the layer `faults`.
+//! Start a broker with `ottla.faults.enable`, and get its [`Faults`] from
+//! [`Broker::faults`](crate::Broker::faults). It needs no HTTP listener.
+//!
+//! ```
+//! use std::io::{Read, Write};
+//!
+//! use ottla::faults::{Effect, Rule};
+//! use ottla::{Broker, Config};
+//!
+//! # #[tokio::main]
+//! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+//! let directory = tempfile::tempdir()?;
+//! let broker = Broker::start(Config::from_overrides(&[
+//!     ("listeners", "PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:0"),
+//!     ("log.dirs", &directory.path().to_string_lossy()),
+//!     ("ottla.faults.enable", "true"),
+//! ])?)
+//! .await?;
+//! let faults = broker.faults()?;
+//! let rule = faults.add_rule(Rule::new("ApiVersions", Effect::LoseResponse).times(1))?;
+//!
+//! // Run the application here. This client asks for the supported APIs, and gets no response.
+//! let mut connection = std::net::TcpStream::connect(broker.addresses()[0])?;
+//! connection.write_all(&[0, 0, 0, 10, 0, 18, 0, 0, 0, 0, 0, 1, 0xff, 0xff])?;
+//! assert_eq!(connection.read(&mut [0; 4])?, 0);
+//!
+//! assert_eq!(faults.hits(rule)?, 1);
+//! assert_eq!(faults.requests()[0].rule, Some(rule));
+//! broker.stop().await;
+//! # Ok(())
+//! # }
+//! ```
 
-pub mod apis;
-pub mod names;
-pub mod recent;
-pub mod rule;
-pub mod rule_set;
+// This is `ottla::faults`, so all that is `pub` here is public API. `handlers::faults` applies the
+// rules and lists the requests; `http::faults` has the routes.
+
+pub(crate) mod actions;
+pub(crate) mod apis;
+mod handle;
+pub(crate) mod json;
+pub(crate) mod names;
+pub(crate) mod recent;
+pub(crate) mod rule;
+pub(crate) mod rule_set;
 
 use std::sync::Arc;
 
 use parking_lot::Mutex;
 use tracing::warn;
 
+pub use self::actions::PartitionOffsets;
+pub use self::handle::Faults;
+pub use self::recent::RecentRequest;
 use self::recent::RecentRequests;
+pub use self::rule::{Effect, Rule};
 use self::rule_set::RuleSet;
+pub use self::rule_set::RuleStatus;
 use crate::config::{Config, keys};
 use crate::sys::watch;
 
 /// What a node keeps while failures on demand are on.
 #[derive(Debug)]
-pub struct FaultState {
+pub(crate) struct FaultState {
     pub rules: Mutex<RuleSet>,
     pub recent: Mutex<RecentRequests>,
     /// True once the node stops. That ends actions, which must not reach closed logs.

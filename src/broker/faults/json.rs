@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use serde_json::{Map, Value, json};
 
+use super::rule::unknown;
 use super::{Effect, FaultError, RecentRequest, Rule, RuleStatus};
-use crate::broker::faults::rule::unknown;
 
 const RULE_FIELDS: [&str; 14] = [
     "api",

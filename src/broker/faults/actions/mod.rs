@@ -15,7 +15,7 @@ use std::time::Duration;
 pub use self::coordinators::{expire_member, rebalance_group, time_out_transaction};
 pub use self::logs::{PartitionOffsets, run_compaction, run_retention};
 pub use self::topics::{creation, move_leader, reset};
-use super::BrokerParts;
+use crate::broker::BrokerParts;
 use crate::controller::METADATA_TOPIC;
 use crate::protocol::messages::describe_quorum_request::{
     DescribeQuorumRequest, PartitionData, TopicData,

@@ -1,12 +1,13 @@
-//! The actions of [`Faults`], which `broker::actions` carries out.
+//! The actions of [`Faults`], which `../actions/` carries out.
 
 use std::sync::Arc;
 
 use tracing::info;
 
-use super::{FaultError, Faults, PartitionOffsets};
+use super::Faults;
 use crate::broker::BrokerParts;
-use crate::broker::actions::{self, ActionError};
+use crate::broker::faults::actions::{self, ActionError};
+use crate::broker::faults::{FaultError, PartitionOffsets};
 
 /// Actions. Each returns when the next request of a client sees its effect, and fails if there is
 /// nothing to act on. They need a Tokio runtime with timers.
