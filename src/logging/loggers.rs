@@ -48,8 +48,11 @@ const LAYERS: &[&str] = &[
 ];
 
 /// Modules whose loggers are named after another path, with that name. Users may have set its level.
-const ALIASES: &[(&str, &str)] =
-    &[("broker.faults.actions", "broker.actions"), ("broker.faults.handle", "faults")];
+const ALIASES: &[(&str, &str)] = &[
+    ("broker.failure_detection", "node.broker_watch"),
+    ("broker.faults.actions", "broker.actions"),
+    ("broker.faults.handle", "faults"),
+];
 
 /// How much a logger logs, with Kafka's names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -257,6 +260,7 @@ mod tests {
 
     #[test]
     fn modules_with_an_alias_log_under_it() {
+        assert_eq!(logger_of("ottla::broker::failure_detection"), "node.broker_watch");
         assert_eq!(logger_of("ottla::broker::faults"), "broker.faults");
         assert_eq!(logger_of("ottla::broker::faults::handle"), "faults");
         assert_eq!(logger_of("ottla::broker::faults::handle::actions"), "faults.actions");

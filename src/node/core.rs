@@ -22,10 +22,10 @@ use super::lifecycle::{BrokerState, LifecycleHandle, Registered, Request};
 use super::repair::Repairs;
 use super::storage::{self, Platform};
 use super::{
-    StartError, added_directories, broker_watch, follow, lost_replicas, moves, parts, quorum,
-    register, replication, topics_at_start, unsupported,
+    StartError, added_directories, follow, lost_replicas, moves, parts, quorum, register,
+    replication, topics_at_start, unsupported,
 };
-use crate::broker::BrokerParts;
+use crate::broker::{BrokerParts, failure_detection};
 use crate::cluster::ClusterImage;
 use crate::config::listeners::Endpoint;
 use crate::config::{Config, RuntimeConfig, keys};
@@ -118,7 +118,7 @@ impl Core {
         self.quorum.check_sole_voter().await.map_err(StartError::Storage)?;
         control.spawn(self.quorum.report_missing_leader());
         if wanted.node().is_controller && wanted.get(keys::OTTLA_FAILURE_DETECTION_ENABLE) {
-            control.spawn(broker_watch::run(parts.clone(), platform.transport.clone()));
+            control.spawn(failure_detection::run(parts.clone(), platform.transport.clone()));
         }
         if !wanted.node().is_broker {
             self.load_acls_later();

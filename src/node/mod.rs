@@ -9,7 +9,6 @@ mod added_directories;
 mod aliases;
 mod authorizer;
 pub mod background;
-mod broker_watch;
 mod cleaner;
 pub mod core;
 mod directories;

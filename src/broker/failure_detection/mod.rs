@@ -5,6 +5,9 @@
 //! A broker that is alive is unfenced by its next heartbeat. But a false alarm moves leaders, which
 //! loses records of `acks=1`, so after one only the session timeout applies for a while.
 //!
+//! Handlers add what the broker's own requests show: its heartbeats and fetches of the metadata log
+//! ([`LastHeartbeats`]), and attempts of another process to register in its place ([`Successors`]).
+//!
 //! Only the active controller fences. The others watch because it can end together with a broker,
 //! and a successor that had no connection could not tell that broker from one that it cannot reach.
 //!
@@ -13,6 +16,8 @@
 //! listener closes them after a while, like any idle connection.
 
 mod detector;
+mod last_heartbeats;
+mod successors;
 #[cfg(test)]
 mod tests;
 
@@ -26,7 +31,9 @@ use tokio::task::AbortHandle;
 use tracing::info;
 
 use self::detector::{Contact, Detector, Evidence, any_accepts, lead_to, refuse};
-use crate::broker::{BrokerParts, LastHeartbeats, Successors};
+pub use self::last_heartbeats::LastHeartbeats;
+pub use self::successors::Successors;
+use super::BrokerParts;
 use crate::cluster::{ClusterImage, Endpoint};
 use crate::config::NodeConfig;
 use crate::controller::Controller;
