@@ -18,7 +18,6 @@ mod other_brokers;
 mod producer_ids;
 mod quotas;
 pub mod share;
-pub mod share_state;
 pub mod telemetry;
 pub mod tls;
 
@@ -39,7 +38,7 @@ pub use self::other_brokers::OtherBrokers;
 pub use self::producer_ids::ProducerIds;
 pub use self::quotas::Quotas;
 use self::share::ShareManager;
-use self::share_state::Persister;
+use self::share::persister::Persister;
 use self::telemetry::Telemetry;
 use crate::cluster::ClusterImage;
 use crate::config::RuntimeConfig;

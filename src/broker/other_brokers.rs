@@ -10,7 +10,7 @@ use tracing::debug;
 
 use super::batcher::Batcher;
 use super::entries::{MarkerEntry, VerificationEntry};
-use super::share_state::StateEntry;
+use super::share::persister::StateEntry;
 use crate::cluster::{ClusterImage, Endpoint};
 use crate::network::client::{NodeClients, Transport};
 use crate::protocol::Request;

@@ -12,7 +12,7 @@ use ottla_groups::share::state::StateSummary;
 use tokio::task::JoinSet;
 
 use crate::broker::BrokerParts;
-use crate::broker::share_state::offsets::{initialized_partitions, summaries_of};
+use crate::broker::share::persister::offsets::{initialized_partitions, summaries_of};
 use crate::cluster::ClusterImage;
 use crate::coordinator::GROUP_TOPIC;
 use crate::coordinator::group::command::{FetchOffsets, FetchedOffset, List, Listing};

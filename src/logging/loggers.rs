@@ -52,6 +52,7 @@ const ALIASES: &[(&str, &str)] = &[
     ("broker.failure_detection", "node.broker_watch"),
     ("broker.faults.actions", "broker.actions"),
     ("broker.faults.handle", "faults"),
+    ("broker.share.persister", "broker.share_state"),
 ];
 
 /// How much a logger logs, with Kafka's names.
@@ -261,6 +262,7 @@ mod tests {
     #[test]
     fn modules_with_an_alias_log_under_it() {
         assert_eq!(logger_of("ottla::broker::failure_detection"), "node.broker_watch");
+        assert_eq!(logger_of("ottla::broker::share::persister"), "broker.share_state");
         assert_eq!(logger_of("ottla::broker::faults"), "broker.faults");
         assert_eq!(logger_of("ottla::broker::faults::handle"), "faults");
         assert_eq!(logger_of("ottla::broker::faults::handle::actions"), "faults.actions");

@@ -65,7 +65,7 @@ pub use self::start_error::StartError;
 use self::storage::Platform;
 use self::transports::SecureTransports;
 use crate::broker::faults::FaultState;
-use crate::broker::share_state::Persister;
+use crate::broker::share::persister::Persister;
 use crate::broker::tls::Tls;
 use crate::broker::{
     BrokerParts, FetchSessions, LargeRequests, MarkerWriter, MetadataAnswers, OtherBrokers,

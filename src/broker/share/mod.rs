@@ -4,6 +4,18 @@
 //! the lock of a [`LedPartition`]. Each of those has a task for what must wait: loading, writes to the
 //! share coordinator, the expiry of locks, and dead letters.
 //!
+//! ```text
+//!   a ShareFetch (handlers/share/)                              the task of each (task.rs)
+//!   1 opens or advances its session ──▶ ShareManager
+//!   2 acknowledges, and waits ────────▶ LedPartition ──wakes──▶ stores the change ─┐
+//!   3 finds its share partitions ─────▶ ShareManager ──starts─▶ loads the state ───┤
+//!   4 acquires records (fetch.rs), ───▶ LedPartition                               ▼
+//!     or waits in their queues               │                      Persister (persister/)
+//!                                            ▼                                     │
+//!   5 responds with ranges of files ◀── the partition's log                        ▼
+//!                                                           the share coordinator, on any broker
+//! ```
+//!
 //! A share partition is loaded by its first fetch. It leaves memory with the leadership, when the
 //! coordinator fences it, or after the last session of its group, since only an empty group can be
 //! reset or deleted. A session can outlast its member, though, and nobody tells a leader of a reset. So
@@ -15,6 +27,7 @@ mod dead_letter_batch;
 mod dead_letters;
 mod fetch;
 mod partition;
+pub mod persister;
 mod task;
 
 use std::collections::BTreeMap;

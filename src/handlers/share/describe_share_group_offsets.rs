@@ -7,7 +7,7 @@ use ottla_groups::Error;
 use super::require_share_groups;
 use super::state_change::code_and_message;
 use crate::broker::authorizer::{Operation, ResourceType};
-use crate::broker::share_state::offsets::{ends, initialized_partitions, summaries_of};
+use crate::broker::share::persister::offsets::{ends, initialized_partitions, summaries_of};
 use crate::cluster::ClusterImage;
 use crate::handlers::RequestContext;
 use crate::handlers::answer_limit::AnswerLimit;

@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use tracing::{info, warn};
 
-use crate::broker::{BrokerParts, share_state};
+use crate::broker::BrokerParts;
+use crate::broker::share::persister;
 use crate::config::{Config, Key, keys};
 use crate::controller::{ApiError, CreateTopic, Results};
 use crate::handlers::quotas::mutations;
@@ -129,7 +130,7 @@ pub fn topic(name: &str, config: &Config) -> CreateTopic {
                 ),
             ],
         ),
-        "__share_group_state" => share_state::state_topic(config),
+        "__share_group_state" => persister::state_topic(config),
         _ => CreateTopic {
             name: name.to_owned(),
             partitions: set(config, keys::NUM_PARTITIONS).unwrap_or(-1),

@@ -1,6 +1,6 @@
 //! The share coordinator: stores which records share groups have been given and have acknowledged.
 //!
-//! Its clients are brokers; see `broker/share_state/`. Each share partition belongs to one partition
+//! Its clients are brokers; see `broker/share/persister/`. Each share partition belongs to one partition
 //! of `__share_group_state`. The rules are in [`ottla_groups::share::state`].
 
 mod machine;

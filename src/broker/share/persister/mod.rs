@@ -17,8 +17,8 @@ use tokio::task::JoinSet;
 use tracing::warn;
 
 pub use self::remote::StateEntry;
-use super::OtherBrokers;
-use super::other_brokers::while_leading;
+use crate::broker::OtherBrokers;
+use crate::broker::other_brokers::while_leading;
 use crate::cluster::ClusterImage;
 use crate::config::ignored::PERSISTERS;
 use crate::config::{Config, RuntimeConfig, keys};
