@@ -5,10 +5,9 @@ use std::time::Duration;
 use tracing::{info, warn};
 
 use super::StartError;
-use crate::broker::faults::actions::creation;
 use crate::config::topics_at_start::TopicAtStart;
 use crate::config::{Config, keys};
-use crate::controller::{ApiError, Controller, Results};
+use crate::controller::{ApiError, Controller, CreateTopic, Results};
 use crate::protocol::ErrorCode;
 use crate::sys::clock::{sleep, within};
 
@@ -32,7 +31,7 @@ pub async fn create(controller: &Controller, config: &Config) -> Result<(), Star
         wait_for_brokers(controller, config, &missing).await;
     }
     let refused = |name: &str, reason| StartError::Topic { name: name.to_owned(), reason };
-    let commands: Vec<_> = missing.iter().map(|topic| creation(topic)).collect();
+    let commands: Vec<_> = missing.iter().map(|topic| CreateTopic::from(*topic)).collect();
     let timeout = config.millis(keys::INITIAL_BROKER_REGISTRATION_TIMEOUT_MS);
     let attempt = || controller.create_topics(commands.clone(), false);
     // A node that is alone has no other controller to wait for.

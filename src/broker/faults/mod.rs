@@ -37,7 +37,7 @@
 // This is `ottla::faults`, so all that is `pub` here is public API. `handlers::faults` applies the
 // rules and lists the requests; `http::faults` has the routes.
 
-pub(crate) mod actions;
+mod actions;
 pub(crate) mod apis;
 mod handle;
 pub(crate) mod json;

@@ -8,6 +8,7 @@ use uuid::Uuid;
 use super::credentials::AlterCredential;
 use super::tokens::TokenChange;
 use crate::cluster::{ConfigResource, Endpoint, LeaderRecoveryState, QuotaEntity, VersionRange};
+use crate::config::topics_at_start::TopicAtStart;
 use crate::protocol::messages::delegation_token_record::DelegationTokenRecord;
 use crate::protocol::{ErrorCode, Str};
 use crate::security::acl::{Acl, AclFilter};
@@ -51,6 +52,19 @@ pub struct CreateTopic {
     pub assignments: Vec<(i32, Vec<BrokerId>)>,
     /// Settings. A missing value is an error, as in Kafka.
     pub settings: Vec<(String, Option<String>)>,
+}
+
+impl From<&TopicAtStart> for CreateTopic {
+    fn from(topic: &TopicAtStart) -> Self {
+        let settings = topic.settings.iter().map(|(key, value)| (key.clone(), Some(value.clone())));
+        Self {
+            name: topic.name.clone(),
+            partitions: topic.partitions,
+            replication_factor: topic.replication_factor,
+            assignments: Vec::new(),
+            settings: settings.collect(),
+        }
+    }
 }
 
 /// A topic that was created, or would be.

@@ -6,7 +6,7 @@ use ottla_groups::share::sessions::{FINAL_EPOCH, SessionKey};
 use ottla_groups::{MemberIdentity, Quoted};
 use tracing::info;
 
-use super::{ActionError, PEER_TIMEOUT, RETRY_DELAY, catch_up, choices, in_time};
+use super::{FaultError, PEER_TIMEOUT, RETRY_DELAY, catch_up, choices, in_time};
 use crate::broker::BrokerParts;
 use crate::coordinator::group::command::{ExpireMembers, List, ListMembers, Rebalance};
 use crate::coordinator::group::share::ListSharePartitions;
@@ -21,7 +21,7 @@ const NO_COORDINATOR: &str = "the coordinator has no leader or too few replicas 
 
 /// Starts a rebalance. Members of classic and consumer groups must give up their partitions, unless
 /// their assignor is a cooperative one; those of share and streams groups get a new epoch.
-pub async fn rebalance_group(parts: &Arc<BrokerParts>, group: &str) -> Result<(), ActionError> {
+pub async fn rebalance_group(parts: &Arc<BrokerParts>, group: &str) -> Result<(), FaultError> {
     in_time(NO_COORDINATOR, async {
         catch_up(parts).await;
         loop {
@@ -42,7 +42,7 @@ pub async fn expire_member(
     parts: &Arc<BrokerParts>,
     group: &str,
     member: Option<&str>,
-) -> Result<Vec<String>, ActionError> {
+) -> Result<Vec<String>, FaultError> {
     in_time(NO_COORDINATOR, async {
         catch_up(parts).await;
         loop {
@@ -91,7 +91,7 @@ async fn end_share_sessions(parts: &BrokerParts, group: &str, members: &[String]
 pub async fn time_out_transaction(
     parts: &Arc<BrokerParts>,
     transactional_id: &str,
-) -> Result<(), ActionError> {
+) -> Result<(), FaultError> {
     let (id, coordinator) = (transactional_id, &parts.transactions);
     in_time("the coordinator or a partition has no leader or too few replicas in sync", async {
         catch_up(parts).await;
@@ -109,7 +109,7 @@ pub async fn time_out_transaction(
         loop {
             let now = match submit(parts, coordinator, id, Describe(id.into())).await {
                 // The action must not be repeated there.
-                Err(ActionError::OtherNode { .. }) => return Err(coordinator_moved()),
+                Err(FaultError::OtherNode { .. }) => return Err(coordinator_moved()),
                 now => now?.flatten(),
             };
             if !now.is_some_and(|it| it.state.is_prepared() && it.producer() == fenced) {
@@ -128,13 +128,13 @@ async fn submit<M: ShardMachine, C: ShardCommand<M> + Clone>(
     coordinator: &Coordinator<M>,
     key: &str,
     command: C,
-) -> Result<Option<C::Answer>, ActionError> {
+) -> Result<Option<C::Answer>, FaultError> {
     loop {
         let image = Arc::clone(&parts.image.borrow());
         let Some(topic) = image.topic(M::TOPIC) else { return Ok(None) };
         let shard = shard_of(key, topic.partitions.len()).unwrap_or_default();
         if let Some(node) = parts.other_brokers.other_leader(&image, M::TOPIC, shard) {
-            return Err(ActionError::other_node(node, "the coordinator"));
+            return Err(FaultError::other_node(node, "the coordinator"));
         }
         match coordinator.submit(&image, key, command.clone()).await {
             Ok(answer) => return Ok(Some(answer)),
@@ -146,7 +146,7 @@ async fn submit<M: ShardMachine, C: ShardCommand<M> + Clone>(
 }
 
 /// False, after a pause, if another attempt may succeed or find a better error.
-async fn succeeded(error: Option<ErrorCode>) -> Result<bool, ActionError> {
+async fn succeeded(error: Option<ErrorCode>) -> Result<bool, FaultError> {
     match error {
         Some(ErrorCode::None) => Ok(true),
         None
@@ -162,22 +162,22 @@ async fn succeeded(error: Option<ErrorCode>) -> Result<bool, ActionError> {
     }
 }
 
-fn failed(error: ErrorCode) -> ActionError {
-    ActionError::Unavailable(format!("The coordinator answers {error}."))
+fn failed(error: ErrorCode) -> FaultError {
+    FaultError::Unavailable(format!("The coordinator answers {error}."))
 }
 
 /// The members of a group that has some.
-async fn members(parts: &BrokerParts, group: &str) -> Result<Vec<MemberIdentity>, ActionError> {
+async fn members(parts: &BrokerParts, group: &str) -> Result<Vec<MemberIdentity>, FaultError> {
     match submit(parts, &parts.groups, group, ListMembers(group.into())).await?.flatten() {
         Some(members) if members.is_empty() => {
-            Err(ActionError::Conflict(format!("Group {} has no members.", Quoted(group))))
+            Err(FaultError::Conflict(format!("Group {} has no members.", Quoted(group))))
         }
         Some(members) => Ok(members),
         None => {
             let image = Arc::clone(&parts.image.borrow());
             let known = parts.groups.submit_to_all(&image, || List).await.unwrap_or_default();
             let known = choices(known.iter().flatten().map(|it| Quoted(&it.group).to_string()));
-            Err(ActionError::NotFound(format!(
+            Err(FaultError::NotFound(format!(
                 "There is no group {}; this node coordinates: {known}.",
                 Quoted(group)
             )))
@@ -189,7 +189,7 @@ fn select(
     group: &str,
     members: &[MemberIdentity],
     wanted: Option<&str>,
-) -> Result<Vec<Arc<str>>, ActionError> {
+) -> Result<Vec<Arc<str>>, FaultError> {
     let names: [fn(&MemberIdentity) -> Option<&str>; 3] =
         [|it| Some(&it.id), |it| it.instance.as_deref(), |it| Some(&it.client)];
     let mut selections = names.iter().map(|name| {
@@ -202,7 +202,7 @@ fn select(
             let (id, client) = (Quoted(&it.id), Quoted(&it.client));
             format!("{id} (client id {client}{})", instance.unwrap_or_default())
         };
-        ActionError::NotFound(format!(
+        FaultError::NotFound(format!(
             "Group {} has no member {}; its members are: {}.",
             Quoted(group),
             Quoted(wanted.unwrap_or_default()),
@@ -211,21 +211,21 @@ fn select(
     })
 }
 
-async fn unknown_transaction(parts: &BrokerParts, id: &str) -> ActionError {
+async fn unknown_transaction(parts: &BrokerParts, id: &str) -> FaultError {
     let image = Arc::clone(&parts.image.borrow());
     let list = || transaction::List(Filter::default());
     let known = parts.transactions.submit_to_all(&image, list).await.unwrap_or_default();
     let known = choices(known.iter().flatten().map(|it| Quoted(&it.transactional_id).to_string()));
-    ActionError::NotFound(format!(
+    FaultError::NotFound(format!(
         "There is no transactional id {}; this node coordinates: {known}.",
         Quoted(id)
     ))
 }
 
-async fn not_open(parts: &BrokerParts, id: &str) -> ActionError {
+async fn not_open(parts: &BrokerParts, id: &str) -> FaultError {
     let found = submit(parts, &parts.transactions, id, Describe(id.into())).await;
     let id = Quoted(id);
-    ActionError::Conflict(match found.ok().flatten().flatten() {
+    FaultError::Conflict(match found.ok().flatten().flatten() {
         Some(transaction) if transaction.timeout_ms == NO_TIMEOUT => {
             format!("Transactional id {id} uses two-phase commit, which never times out.")
         }
@@ -236,7 +236,7 @@ async fn not_open(parts: &BrokerParts, id: &str) -> ActionError {
     })
 }
 
-fn coordinator_moved() -> ActionError {
+fn coordinator_moved() -> FaultError {
     let text = "The transaction is aborted, but another coordinator will write its markers.";
-    ActionError::Unavailable(text.to_owned())
+    FaultError::Unavailable(text.to_owned())
 }

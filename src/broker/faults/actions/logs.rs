@@ -7,7 +7,7 @@ use ottla_groups::Quoted;
 use serde::Serialize;
 
 use super::topics::{find_topic, is_internal};
-use super::{ActionError, PEER_TIMEOUT, RETRY_DELAY, catch_up, in_time};
+use super::{FaultError, PEER_TIMEOUT, RETRY_DELAY, catch_up, in_time};
 use crate::broker::BrokerParts;
 use crate::cluster::{ClusterImage, ConfigResource};
 use crate::config::topic::{cleaner_limits, log_config};
@@ -41,7 +41,7 @@ pub struct PartitionOffsets {
 pub async fn run_retention(
     parts: &Arc<BrokerParts>,
     topic: Option<&str>,
-) -> Result<Vec<PartitionOffsets>, ActionError> {
+) -> Result<Vec<PartitionOffsets>, FaultError> {
     in_time(SLOW_DISK, async {
         catch_up(parts).await;
         sleep(MIN_AGE).await;
@@ -55,7 +55,7 @@ pub async fn run_retention(
 pub async fn run_compaction(
     parts: &Arc<BrokerParts>,
     topic: Option<&str>,
-) -> Result<Vec<PartitionOffsets>, ActionError> {
+) -> Result<Vec<PartitionOffsets>, FaultError> {
     in_time(SLOW_DISK, async {
         catch_up(parts).await;
         let config = parts.config.current();
@@ -68,7 +68,7 @@ pub async fn run_compaction(
             && !is_compacted(&image, &find_topic(&image, name)?.name)
         {
             let text = format!("Topic {} does not have cleanup.policy=compact.", Quoted(name));
-            return Err(ActionError::Conflict(text));
+            return Err(FaultError::Conflict(text));
         }
         let limits = cleaner_limits(&config);
         let compact = Box::new(move |store: &LogStore, name: &TopicPartition| {
@@ -86,7 +86,7 @@ async fn maintain(
     topic: Option<&str>,
     applies: &(dyn Fn(&ClusterImage, &str) -> bool + Sync),
     work: Work,
-) -> Result<Vec<PartitionOffsets>, ActionError> {
+) -> Result<Vec<PartitionOffsets>, FaultError> {
     let image = Arc::clone(&parts.image.borrow());
     let named = topic.map(|name| find_topic(&image, name)).transpose()?;
     let mut replicas = parts.partitions.online();
@@ -103,7 +103,7 @@ async fn maintain(
             work(&store, name).map_err(|reason| format!("It failed for {name}: {reason}."))
         })
     });
-    done.await.unwrap_or_else(|error| Err(error.to_string())).map_err(ActionError::Unavailable)?;
+    done.await.unwrap_or_else(|error| Err(error.to_string())).map_err(FaultError::Unavailable)?;
     let led = replicas.iter().map(|replica| replica.figures()).filter(|it| it.is_leader);
     let led = led.map(|figures| PartitionOffsets {
         topic: figures.name.topic.to_string(),
@@ -114,7 +114,7 @@ async fn maintain(
     let led: Vec<_> = led.collect();
     let mut leaders = named.iter().flat_map(|it| &it.partitions).filter_map(|it| it.leader);
     match leaders.find(|leader| *leader != parts.node_id) {
-        Some(node) if led.is_empty() => Err(ActionError::other_node(node, "a leader of the topic")),
+        Some(node) if led.is_empty() => Err(FaultError::other_node(node, "a leader of the topic")),
         _ => Ok(led),
     }
 }

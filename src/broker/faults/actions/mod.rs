@@ -14,7 +14,8 @@ use std::time::Duration;
 
 pub use self::coordinators::{expire_member, rebalance_group, time_out_transaction};
 pub use self::logs::{PartitionOffsets, run_compaction, run_retention};
-pub use self::topics::{creation, move_leader, reset};
+pub use self::topics::{move_leader, reset};
+use super::FaultError;
 use crate::broker::BrokerParts;
 use crate::controller::METADATA_TOPIC;
 use crate::protocol::messages::describe_quorum_request::{
@@ -35,24 +36,7 @@ const RETRY_DELAY: Duration = Duration::from_millis(1);
 /// Maximum number of valid choices in an error.
 const MAX_CHOICES: usize = 20;
 
-/// Why an action has not happened.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum ActionError {
-    /// There is no such group, member, transactional id, topic, partition or replica.
-    #[error("{0}")]
-    NotFound(String),
-    /// There is nothing to do, or the present state does not allow it.
-    #[error("{0}")]
-    Conflict(String),
-    /// Only that node can do it.
-    #[error("{message}")]
-    OtherNode { node: i32, message: String },
-    /// It has failed or timed out, and may have happened in part.
-    #[error("{0}")]
-    Unavailable(String),
-}
-
-impl ActionError {
+impl FaultError {
     /// `role` is what the node is, such as "the active controller".
     fn other_node(node: BrokerId, role: &str) -> Self {
         let message = format!("Send this action to node {node}, which is {role}.");
@@ -63,11 +47,11 @@ impl ActionError {
 /// Gives up when the action takes too long; `cause` is the likely reason.
 async fn in_time<T>(
     cause: &str,
-    action: impl Future<Output = Result<T, ActionError>>,
-) -> Result<T, ActionError> {
+    action: impl Future<Output = Result<T, FaultError>>,
+) -> Result<T, FaultError> {
     within(TIMEOUT, Box::pin(action)).await.unwrap_or_else(|| {
         let seconds = TIMEOUT.as_secs();
-        Err(ActionError::Unavailable(format!("No result after {seconds} seconds: {cause}.")))
+        Err(FaultError::Unavailable(format!("No result after {seconds} seconds: {cause}.")))
     })
 }
 

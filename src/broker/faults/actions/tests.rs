@@ -209,7 +209,7 @@ fn add<T: Default>(list: &mut Vec<T>) -> &mut T {
 }
 
 /// The variant and the text of the error.
-fn error<T: std::fmt::Debug>(result: Result<T, ActionError>) -> String {
+fn error<T: std::fmt::Debug>(result: Result<T, FaultError>) -> String {
     format!("{:?}", result.unwrap_err()).replace('\\', "")
 }
 

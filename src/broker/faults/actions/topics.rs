@@ -9,11 +9,10 @@ use ottla_groups::Quoted;
 use tokio::task::JoinSet;
 use tracing::info;
 
-use super::{ActionError, PEER_TIMEOUT, RETRY_DELAY, applied, choices, in_time};
+use super::{FaultError, PEER_TIMEOUT, RETRY_DELAY, applied, choices, in_time};
 use crate::broker::BrokerParts;
 use crate::cluster::{ClusterImage, PartitionRegistration, Topic};
 use crate::config::keys;
-use crate::config::topics_at_start::TopicAtStart;
 use crate::controller::{
     ApiError, CreateTopic, ElectionKind, PartitionRef, Reassignment, Results, TopicRef, is_moving,
 };
@@ -40,10 +39,10 @@ const TOPICS_PER_DELETION: usize = 5000;
 ///
 /// Groups, transactions and share state end with their internal topics, which the next client that
 /// needs them creates again. After a crash in between, the next start creates the missing topics.
-pub async fn reset(parts: &Arc<BrokerParts>) -> Result<(), ActionError> {
+pub async fn reset(parts: &Arc<BrokerParts>) -> Result<(), FaultError> {
     if !parts.config.current().get(keys::DELETE_TOPIC_ENABLE) {
         let text = "A reset deletes topics, which delete.topic.enable=false forbids.";
-        return Err(ActionError::Conflict(text.to_owned()));
+        return Err(FaultError::Conflict(text.to_owned()));
     }
     in_time(NO_QUORUM, async {
         let (mut deleted, mut created) = (HashSet::default(), HashSet::default());
@@ -87,7 +86,7 @@ async fn replace_topics(
         // The only error for a single topic is that it has been deleted already.
         parts.controller.delete_topics(ids).await?;
     }
-    let wanted: Vec<_> = config.topics_at_start().iter().map(creation).collect();
+    let wanted: Vec<_> = config.topics_at_start().iter().map(CreateTopic::from).collect();
     if wanted.is_empty() {
         return Ok(());
     }
@@ -104,18 +103,6 @@ async fn replace_topics(
     Ok(())
 }
 
-/// The command that creates a topic of the configuration.
-pub fn creation(topic: &TopicAtStart) -> CreateTopic {
-    let settings = topic.settings.iter().map(|(key, value)| (key.clone(), Some(value.clone())));
-    CreateTopic {
-        name: topic.name.clone(),
-        partitions: topic.partitions,
-        replication_factor: topic.replication_factor,
-        assignments: Vec::new(),
-        settings: settings.collect(),
-    }
-}
-
 /// Makes the replica on node `to` the leader, or else the next one that is in sync, and returns its
 /// node. It becomes the preferred leader, so that the controller does not move the leadership back.
 pub async fn move_leader(
@@ -123,7 +110,7 @@ pub async fn move_leader(
     topic: &str,
     partition: i32,
     to: Option<i32>,
-) -> Result<i32, ActionError> {
+) -> Result<i32, FaultError> {
     in_time(NO_QUORUM, async {
         let at = PartitionRef { topic: topic.into(), partition };
         let mut to = to.map(BrokerId);
@@ -133,7 +120,7 @@ pub async fn move_leader(
             let image = parts.controller.image();
             let registration = find_partition(&image, &at)?;
             let leader = match successor(&image, &at, registration, to) {
-                Err(ActionError::Conflict(_))
+                Err(FaultError::Conflict(_))
                     if is_catching_up(&image, registration)
                         && parts.clock.monotonic() < patience_ends =>
                 {
@@ -169,21 +156,21 @@ fn successor(
     PartitionRef { topic, partition }: &PartitionRef,
     registration: &PartitionRegistration,
     wanted: Option<BrokerId>,
-) -> Result<BrokerId, ActionError> {
+) -> Result<BrokerId, FaultError> {
     let PartitionRegistration { replicas, isr, leader, .. } = registration;
     let list = |ids: &[BrokerId]| choices(ids.iter().map(ToString::to_string));
     let can_lead =
         |id: &BrokerId| isr.contains(id) && image.broker(*id).is_some_and(|it| it.is_active());
     let conflict = |text: String| {
         let text = format!("Partition {topic}-{partition} {text}; in sync: {}.", list(isr));
-        Err(ActionError::Conflict(text))
+        Err(FaultError::Conflict(text))
     };
     // In turn, so that repeated moves reach all replicas.
     let others = replicas.iter().copied().filter(|id| Some(*id) != *leader && can_lead(id));
     match wanted.or_else(|| others.min_by_key(|id| (Some(*id) < *leader, *id))) {
         _ if is_moving(registration) => conflict("is being reassigned".to_owned()),
         None => conflict("has no other replica that can lead".to_owned()),
-        Some(id) if !replicas.contains(&id) => Err(ActionError::NotFound(format!(
+        Some(id) if !replicas.contains(&id) => Err(FaultError::NotFound(format!(
             "Partition {topic}-{partition} has no replica on node {id}, but on: {}.",
             list(replicas)
         ))),
@@ -210,19 +197,19 @@ async fn elect(
 }
 
 /// Waits until there is an active controller, and fails if it is another node.
-async fn check_active(parts: &BrokerParts) -> Result<(), ActionError> {
+async fn check_active(parts: &BrokerParts) -> Result<(), FaultError> {
     while !parts.controller.is_active() {
         if let Some(node) = parts.controller.leader().filter(|node| *node != parts.node_id) {
-            return Err(ActionError::other_node(node, "the active controller"));
+            return Err(FaultError::other_node(node, "the active controller"));
         }
         sleep(RETRY_DELAY).await;
     }
     Ok(())
 }
 
-async fn check_retriable(error: &ApiError) -> Result<(), ActionError> {
+async fn check_retriable(error: &ApiError) -> Result<(), FaultError> {
     if !matches!(error.code, ErrorCode::NotController | ErrorCode::RequestTimedOut) {
-        return Err(ActionError::Conflict(format!("The controller refuses it: {error}")));
+        return Err(FaultError::Conflict(format!("The controller refuses it: {error}")));
     }
     sleep(RETRY_DELAY).await;
     Ok(())
@@ -263,22 +250,22 @@ pub(super) fn is_internal(topic: &str) -> bool {
 pub(super) fn find_topic<'a>(
     image: &'a ClusterImage,
     name: &str,
-) -> Result<&'a Arc<Topic>, ActionError> {
+) -> Result<&'a Arc<Topic>, FaultError> {
     image.topic(name).ok_or_else(|| {
         let names = image.topics.values().map(|topic| topic.name.to_string());
         let known = choices(names.filter(|name| !is_internal(name)));
-        ActionError::NotFound(format!("There is no topic {}; there are: {known}.", Quoted(name)))
+        FaultError::NotFound(format!("There is no topic {}; there are: {known}.", Quoted(name)))
     })
 }
 
 fn find_partition<'a>(
     image: &'a ClusterImage,
     at: &PartitionRef,
-) -> Result<&'a PartitionRegistration, ActionError> {
+) -> Result<&'a PartitionRegistration, FaultError> {
     let topic = find_topic(image, &at.topic)?;
     topic.partition(at.partition).ok_or_else(|| {
         let (name, last) = (&topic.name, topic.partitions.len().saturating_sub(1));
         let text = format!("Topic {name} has no partition {}, but 0 to {last}.", at.partition);
-        ActionError::NotFound(text)
+        FaultError::NotFound(text)
     })
 }

@@ -6,8 +6,8 @@ use tracing::info;
 
 use super::Faults;
 use crate::broker::BrokerParts;
-use crate::broker::faults::actions::{self, ActionError};
-use crate::broker::faults::{FaultError, PartitionOffsets};
+
+use crate::broker::faults::{FaultError, PartitionOffsets, actions};
 
 /// Actions. Each returns when the next request of a client sees its effect, and fails if there is
 /// nothing to act on. They need a Tokio runtime with timers.
@@ -82,26 +82,17 @@ impl Faults {
 
     async fn run<T>(
         &self,
-        action: impl Future<Output = Result<T, ActionError>>,
+        action: impl Future<Output = Result<T, FaultError>>,
     ) -> Result<T, FaultError> {
         let mut stopping = self.state.stopping.subscribe();
         tokio::select! {
             biased;
             () = async { drop(stopping.wait_for(|stopping| *stopping).await) } => Err(stopped()),
-            result = action => result.map_err(refusal),
+            result = action => result,
         }
     }
 }
 
 fn stopped() -> FaultError {
     FaultError::Unavailable("The broker has been stopped.".to_owned())
-}
-
-fn refusal(error: ActionError) -> FaultError {
-    match error {
-        ActionError::NotFound(message) => FaultError::NotFound(message),
-        ActionError::Conflict(message) => FaultError::Conflict(message),
-        ActionError::OtherNode { node, message } => FaultError::OtherNode { node, message },
-        ActionError::Unavailable(message) => FaultError::Unavailable(message),
-    }
 }
