@@ -1,7 +1,6 @@
 //! A limit for the size of responses. `[P]`
 
-use crate::controller::ApiError;
-use crate::protocol::ErrorCode;
+use crate::protocol::{ApiError, ErrorCode};
 
 /// Approximate maximum size of a response without records. Common clients reject responses above
 /// 100 MB.

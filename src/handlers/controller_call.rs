@@ -4,8 +4,7 @@ use std::future::Future;
 use std::time::Duration;
 
 use super::RequestContext;
-use crate::controller::ApiError;
-use crate::protocol::{ErrorCode, Str};
+use crate::protocol::{ApiError, ErrorCode, Str};
 use crate::sys::clock;
 
 /// Waits for the controller's answer, and until the change has taken effect on this broker; at most
@@ -15,7 +14,7 @@ pub async fn within<T>(
     timeout_ms: i32,
     answer: impl Future<Output = Result<T, ApiError>>,
 ) -> Result<T, ApiError> {
-    let timed_out = || ApiError::bare(ErrorCode::RequestTimedOut);
+    let timed_out = || ApiError::from(ErrorCode::RequestTimedOut);
     let millis = u64::try_from(timeout_ms).ok().filter(|millis| *millis > 0);
     // A change that has started gets at least this much time.
     let timeout = Duration::from_millis(millis.ok_or_else(timed_out)?.max(1000));
@@ -29,8 +28,5 @@ pub async fn within<T>(
 
 /// Code and message of a result.
 pub fn code_and_text<T>(result: &Result<T, ApiError>) -> (i16, Option<Str>) {
-    match result {
-        Ok(_) => (ErrorCode::None.code(), None),
-        Err(error) => (error.code.code(), error.message.as_deref().map(Str::from)),
-    }
+    result.as_ref().err().map(ApiError::to_fields).unwrap_or_default()
 }

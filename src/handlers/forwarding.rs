@@ -11,7 +11,6 @@ use super::quotas::Meter;
 use super::table::{self, Forwarding, Row};
 use super::{Call, RequestContext};
 use crate::broker::BrokerParts;
-use crate::controller::ApiError;
 use crate::network::exchange::Exchange;
 use crate::network::{ConnectionInfo, Principal, Reply};
 use crate::protocol::messages::default_principal_data::DefaultPrincipalData;
@@ -19,7 +18,7 @@ use crate::protocol::messages::envelope_request::EnvelopeRequest;
 use crate::protocol::messages::envelope_response::EnvelopeResponse;
 use crate::protocol::request::RequestHeader;
 use crate::protocol::{
-    Chunk, DecodeError, EncodeError, ErrorCode, Message, Reader, Request, Writer,
+    ApiError, Chunk, DecodeError, EncodeError, ErrorCode, Message, Reader, Request, Writer,
 };
 
 /// Length of the size field in front of a response.
@@ -61,7 +60,7 @@ pub async fn ask_for<Q: Request>(
 ) -> Result<Q::Response, ApiError> {
     let failed = |error: &dyn std::fmt::Display| {
         warn!("Cannot ask the controller: {error}");
-        ApiError::bare(ErrorCode::UnknownServerError)
+        ApiError::from(ErrorCode::UnknownServerError)
     };
     let mut exchange = Exchange::new(client_id.into());
     let mut frame = exchange.request(version, request).map_err(|error| failed(&error))?;
@@ -72,7 +71,7 @@ pub async fn ask_for<Q: Request>(
             let mut body = body.map_err(|error| failed(&error))?;
             Q::Response::decode(&mut body, version).map_err(|error| failed(&error))
         }
-        _ => Err(ApiError::bare(ErrorCode::NotController)),
+        _ => Err(ErrorCode::NotController.into()),
     }
 }
 

@@ -7,12 +7,12 @@ use super::storage::Platform;
 use crate::broker::BrokerParts;
 use crate::cluster::{ClusterDelta, ClusterImage, LeaderRecoveryState};
 use crate::config::{Config, keys};
-use crate::controller::{AlterPartition, AlteredPartition, ApiError};
+use crate::controller::{AlterPartition, AlteredPartition};
 use crate::partition::isr::IsrAnswer;
 use crate::partition::replicas::NO_BROKER_EPOCH;
 use crate::partition::replication::isr_requests::{IsrAnswers, IsrRequest};
 use crate::partition::replication::{FetchSettings, ReplicaFetchers};
-use crate::protocol::ErrorCode;
+use crate::protocol::{ApiError, ErrorCode};
 use crate::types::BrokerId;
 
 /// The fetchers of this node, which begin with its metadata.

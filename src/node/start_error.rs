@@ -6,11 +6,12 @@ use std::path::PathBuf;
 use thiserror::Error;
 
 use crate::broker::tls::ListenerTlsError;
+use crate::controller::ControllerStartError;
 use crate::controller::bootstrap::FormatError;
-use crate::controller::{ApiError, ControllerStartError};
 use crate::log_manager::StoreError;
 use crate::log_manager::meta_properties::MetaPropertiesError;
 use crate::network::BindError;
+use crate::protocol::ApiError;
 
 /// Why a broker does not start. The message tells the user what to do.
 #[derive(Debug, Error)]

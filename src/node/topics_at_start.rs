@@ -7,8 +7,8 @@ use tracing::{info, warn};
 use super::StartError;
 use crate::config::topics_at_start::TopicAtStart;
 use crate::config::{Config, keys};
-use crate::controller::{ApiError, Controller, CreateTopic, Results};
-use crate::protocol::ErrorCode;
+use crate::controller::{Controller, CreateTopic, Results};
+use crate::protocol::{ApiError, ErrorCode};
 use crate::sys::clock::{sleep, within};
 
 /// Pause before the controller is asked again.
@@ -167,8 +167,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn the_creation_outlasts_a_change_of_the_controller() {
-        let (second, moved) = (Duration::from_secs(1), ApiError::bare(ErrorCode::NotController));
-        let decided = Ok(vec![Err(ApiError::bare(ErrorCode::TopicAlreadyExists)), Ok(())]);
+        let (second, moved) = (Duration::from_secs(1), ApiError::from(ErrorCode::NotController));
+        let decided = Ok(vec![Err(ErrorCode::TopicAlreadyExists.into()), Ok(())]);
         let mut answers = vec![decided.clone(), Ok(vec![Err(moved.clone())]), Err(moved.clone())];
         assert_eq!(until_decided(second, || ready(answers.pop().unwrap())).await, decided);
         let never = until_decided::<(), _>(second, || ready(Err(moved.clone()))).await;

@@ -24,10 +24,9 @@ use crate::broker::authorizer::{Action, CLUSTER_NAME, Operation, Purpose, Resour
 use crate::broker::error_code::missing_error;
 use crate::broker::fetch_sessions::SessionPartition;
 use crate::broker::fetch_sessions::session::{PartitionKey, TopicKey};
-use crate::controller::ApiError;
 use crate::partition::Partition;
 use crate::partition::table::Missing;
-use crate::protocol::ErrorCode;
+use crate::protocol::{ApiError, ErrorCode};
 
 impl<'a> RequestContext<'a> {
     /// False if everything is allowed.

@@ -1,8 +1,9 @@
 //! AlterPartition: the leader of a partition changes its in-sync replicas (KIP-497).
 
 use crate::cluster::LeaderRecoveryState;
-use crate::controller::{AlterPartition, AlteredPartition, ApiError};
+use crate::controller::{AlterPartition, AlteredPartition};
 use crate::handlers::RequestContext;
+use crate::protocol::ApiError;
 use crate::protocol::messages::alter_partition_request::{
     AlterPartitionRequest, PartitionData as Wanted,
 };

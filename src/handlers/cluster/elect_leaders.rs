@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
-use crate::controller::{ApiError, ElectionKind, PartitionRef, Results, check_count};
+use crate::controller::{ElectionKind, PartitionRef, Results, check_count};
 use crate::handlers::RequestContext;
 use crate::handlers::controller_call::{code_and_text, within};
-use crate::protocol::ErrorCode;
 use crate::protocol::messages::elect_leaders_request::ElectLeadersRequest;
 use crate::protocol::messages::elect_leaders_response::{
     ElectLeadersResponse, PartitionResult, ReplicaElectionResult,
 };
+use crate::protocol::{ApiError, ErrorCode};
 
 /// A topic, and partitions of it.
 type TopicPartitions = (Arc<str>, Vec<i32>);
@@ -96,7 +96,7 @@ mod tests {
     #[test]
     fn elections_for_all_partitions_omit_those_without_a_change() {
         let wanted = vec![("a".into(), vec![0, 1]), ("b".into(), vec![0])];
-        let needless = Err(ApiError::bare(ErrorCode::ElectionNotNeeded));
+        let needless = Err(ErrorCode::ElectionNotNeeded.into());
         let results = vec![needless.clone(), Ok(()), needless];
         let shown = |all| {
             let topics = answer(&wanted, &results, all).replica_election_results;

@@ -5,9 +5,10 @@ use std::net::IpAddr;
 use indexmap::IndexMap;
 
 use crate::cluster::QuotaEntity;
-use crate::controller::{AlterQuota, ApiError, IP, check_count};
+use crate::controller::{AlterQuota, IP, check_count};
 use crate::handlers::RequestContext;
 use crate::handlers::controller_call::code_and_text;
+use crate::protocol::ApiError;
 use crate::protocol::messages::alter_client_quotas_request::{AlterClientQuotasRequest, EntryData};
 use crate::protocol::messages::alter_client_quotas_response::{
     AlterClientQuotasResponse, EntityData as AnsweredEntity, EntryData as Answered,

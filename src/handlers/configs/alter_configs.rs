@@ -9,9 +9,10 @@ use super::each_resource::{each_resource, in_order};
 use super::rights::authorize;
 use crate::broker::authorizer::Operation;
 use crate::cluster::{ConfigResource, ResourceType};
-use crate::controller::{ApiError, ReplaceSettings, Results};
+use crate::controller::{ReplaceSettings, Results};
 use crate::handlers::controller_call::code_and_text;
 use crate::handlers::{RequestContext, forwarding};
+use crate::protocol::ApiError;
 use crate::protocol::messages::alter_configs_request::{AlterConfigsRequest, AlterConfigsResource};
 use crate::protocol::messages::alter_configs_response::{
     AlterConfigsResourceResponse, AlterConfigsResponse,

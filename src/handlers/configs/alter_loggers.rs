@@ -3,12 +3,11 @@
 
 use tracing::warn;
 
-use crate::controller::ApiError;
 use crate::logging::loggers::{LogLevel, Loggers, ROOT};
-use crate::protocol::ErrorCode;
 use crate::protocol::messages::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig,
 };
+use crate::protocol::{ApiError, ErrorCode};
 use crate::types::BrokerId;
 
 /// Sets and removes levels of loggers, all or none.

@@ -10,8 +10,8 @@ use super::dynamic_sasl;
 use crate::broker::BrokerParts;
 use crate::cluster::{ConfigResource, ResourceType, Settings};
 use crate::config::{Config, ConfigError, Scope, Type, UpdateMode, Value, lists, table};
-use crate::controller::{ApiError, SettingChange};
-use crate::protocol::ErrorCode;
+use crate::controller::SettingChange;
+use crate::protocol::{ApiError, ErrorCode};
 use crate::sys::hash::HashSet;
 use crate::types::BrokerId;
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::controller::{ApiError, IP, QUOTA_ENTITY_TYPES, QuotaMatch, matching_quotas};
+use crate::controller::{IP, QUOTA_ENTITY_TYPES, QuotaMatch, matching_quotas};
 use crate::handlers::RequestContext;
 use crate::protocol::messages::describe_client_quotas_request::{
     ComponentData, DescribeClientQuotasRequest,
@@ -11,7 +11,7 @@ use crate::protocol::messages::describe_client_quotas_request::{
 use crate::protocol::messages::describe_client_quotas_response::{
     DescribeClientQuotasResponse, EntityData, EntryData, ValueData,
 };
-use crate::protocol::{ErrorCode, Str};
+use crate::protocol::{ApiError, ErrorCode, Str};
 
 /// Answers from the image.
 pub async fn handle(

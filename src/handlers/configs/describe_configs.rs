@@ -12,7 +12,7 @@ use crate::broker::authorizer::Operation;
 use crate::broker::error_code::INVALID_REQUEST_TEXT;
 use crate::cluster::{ClusterImage, ConfigResource, ResourceType};
 use crate::config::Config;
-use crate::controller::{ApiError, invalid_name};
+use crate::controller::invalid_name;
 use crate::handlers::RequestContext;
 use crate::handlers::answer_limit::AnswerLimit;
 use crate::logging::loggers::loggers;
@@ -23,7 +23,7 @@ use crate::protocol::messages::describe_configs_response::{
     DescribeConfigsResourceResult, DescribeConfigsResponse, DescribeConfigsResult,
     DescribeConfigsSynonym,
 };
-use crate::protocol::{ErrorCode, Str};
+use crate::protocol::{ApiError, ErrorCode, Str};
 use crate::types::BrokerId;
 
 /// Answers from the image and this broker's configuration.

@@ -3,10 +3,10 @@
 use std::future::Future;
 
 use super::alteration::named_twice;
-use crate::controller::{ApiError, Results};
+use crate::controller::Results;
 use crate::handlers::RequestContext;
 use crate::handlers::duplicates::Named;
-use crate::protocol::{ErrorCode, Str};
+use crate::protocol::{ApiError, ErrorCode, Str};
 use crate::sys::hash::HashMap;
 
 /// The controller's results for resources in their order. Its response can have another one.
@@ -16,13 +16,9 @@ pub fn in_order(
 ) -> Results<()> {
     let responses = responses.map(|(name, code, text)| (name, (code, text)));
     let mut responses: HashMap<_, _> = responses.collect();
-    let result = |name| match responses.remove(&name) {
-        Some((0, _)) => Ok(()),
-        Some((code, text)) => {
-            let code = ErrorCode::from_code(code).unwrap_or(ErrorCode::UnknownServerError);
-            Err(ApiError { code, message: text.map(|text| text.to_string()) })
-        }
-        None => Err(ApiError::bare(ErrorCode::UnknownServerError)),
+    let result = |name| {
+        let (code, text) = responses.remove(&name).ok_or(ErrorCode::UnknownServerError)?;
+        ApiError::check(code, text.as_deref())
     };
     resources.map(result).collect()
 }
@@ -62,7 +58,7 @@ where
         Err(error) => vec![Err(error); count],
     };
     let mut answers = answers.into_iter();
-    let unanswered = || Err(ApiError::bare(ErrorCode::UnknownServerError));
+    let unanswered = || Err(ErrorCode::UnknownServerError.into());
     let each = made.into_iter().map(|made| match made? {
         true => answers.next().unwrap_or_else(unanswered),
         false => Ok(()),

@@ -11,17 +11,17 @@ use super::each_resource::{each_resource, in_order};
 use super::rights::authorize;
 use crate::broker::authorizer::Operation;
 use crate::cluster::{ConfigResource, ResourceType};
-use crate::controller::{AlterSettings, ApiError, Results, SettingChange};
+use crate::controller::{AlterSettings, Results, SettingChange};
 use crate::handlers::controller_call::code_and_text;
 use crate::handlers::{RequestContext, forwarding};
 use crate::logging::loggers::loggers;
-use crate::protocol::ErrorCode;
 use crate::protocol::messages::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
 };
 use crate::protocol::messages::incremental_alter_configs_response::{
     AlterConfigsResourceResponse, IncrementalAlterConfigsResponse,
 };
+use crate::protocol::{ApiError, ErrorCode};
 
 /// The operation that deletes a setting and needs no value.
 const DELETE: i8 = 1;

@@ -2,9 +2,9 @@
 
 use crate::broker::authorizer::{CLUSTER_NAME, Operation, ResourceType as Protected};
 use crate::cluster::ResourceType;
-use crate::controller::ApiError;
 use crate::handlers::RequestContext;
 use crate::handlers::access::denial;
+use crate::protocol::ApiError;
 
 /// Asks for the settings of a resource, whose type is a number. Topics and groups have rights of
 /// their own. Call it before any value is validated: the error could tell what is in a file.
@@ -26,5 +26,5 @@ pub fn authorize(
     let is_of_broker = matches!(resource, Some(ResourceType::Broker | ResourceType::BrokerLogger));
     let is_bare =
         is_of_broker && operation == Operation::AlterConfigs && !context.is_for_controller();
-    Err(if is_bare { ApiError::bare(denial(kind).code) } else { denial(kind) })
+    Err(if is_bare { ApiError::from(denial(kind).code) } else { denial(kind) })
 }

@@ -4,14 +4,13 @@ use std::sync::Arc;
 
 use crate::handlers::RequestContext;
 use crate::handlers::leader_hint::{leader_of, nodes};
-use crate::handlers::produce::transactions::Unverified;
 use crate::partition::{Acks, Appended, LeaderOffset, Partition, Syncing};
 use crate::protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use crate::protocol::messages::produce_response::{
     BatchIndexAndErrorMessage, LeaderIdAndEpoch, NodeEndpoint, PartitionProduceResponse,
     ProduceResponse, TopicProduceResponse,
 };
-use crate::protocol::{ErrorCode, Str};
+use crate::protocol::{ApiError, ErrorCode, Str};
 use crate::records::append_plan::{RecordProblem, RecordProblemKind, RefusedRecords};
 use crate::records::compression::Codec;
 use crate::records::record::RecordOutline;
@@ -129,14 +128,10 @@ impl PartOutcome {
         }
     }
 
-    /// The result if the batch's transaction may not write to the partition.
-    pub fn unverified(part: &PartitionProduceData, why: &Unverified) -> Self {
-        Self { message: why.message.clone(), ..Self::failed(part, why.error) }
-    }
-
-    /// The result if the whole request is refused.
-    pub fn refused(part: &PartitionProduceData, error: ErrorCode, text: Option<&str>) -> Self {
-        Self { message: text.map(Str::from), ..Self::failed(part, error) }
+    /// The result if the whole request is refused, or the batch's transaction may not write to the
+    /// partition.
+    pub fn refused(part: &PartitionProduceData, error: &ApiError) -> Self {
+        Self { message: error.message.as_deref().map(Str::from), ..Self::failed(part, error.code) }
     }
 
     /// Adds the invalid records and Kafka's error messages.

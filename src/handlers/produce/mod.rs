@@ -28,7 +28,7 @@ use crate::protocol::messages::produce_request::{
     PartitionProduceData, ProduceRequest, TopicProduceData,
 };
 use crate::protocol::messages::produce_response::ProduceResponse;
-use crate::protocol::{ErrorCode, Records};
+use crate::protocol::{ApiError, ErrorCode, Records};
 use crate::records::append_plan::ValidateError;
 use crate::records::batch::{BatchError, BatchHeader};
 use crate::records::validate::{FORMAT_2_FROM, ProducedBatch};
@@ -58,16 +58,14 @@ pub async fn handle(
     );
     let acks = Acks::from_code(request.acks);
     let timeout = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
-    let verified = match (&refused, &request.transactional_id) {
-        (None, Some(transactional_id)) => verify_all(context, &request, transactional_id).await,
-        _ => Ok(Verified::nothing()),
+    let verified = match (refused, &request.transactional_id) {
+        (Some(error), _) => Err(error),
+        (None, Some(id)) => verify_all(context, &request, id).await.map_err(ApiError::from),
+        (None, None) => Ok(Verified::nothing()),
     };
-    let mut topics = match (refused, verified) {
-        (Some((error, text)), _) => {
-            all(&request, |part| PartOutcome::refused(part, error, text.as_deref()))
-        }
-        (None, Ok(verified)) => append_all(context, &request, &verified),
-        (None, Err(error)) => all(&request, |part| PartOutcome::failed(part, error)),
+    let mut topics = match verified {
+        Ok(verified) => append_all(context, &request, &verified),
+        Err(error) => refuse_all(&request, &error),
     };
     if acks == Some(Acks::None) {
         return close_on_error(context, &topics);
@@ -125,7 +123,7 @@ fn append_all(
                 match verified.context((t, p)) {
                     Ok(producer) => append(context, request, &image, topic, part, &producer)
                         .unwrap_or_else(|error| PartOutcome::failed(part, error)),
-                    Err(unverified) => PartOutcome::unverified(part, unverified),
+                    Err(unverified) => PartOutcome::refused(part, unverified),
                 }
             })
         });
@@ -134,15 +132,12 @@ fn append_all(
     appends.collect()
 }
 
-fn all(
-    request: &ProduceRequest,
-    outcome: impl Fn(&PartitionProduceData) -> PartOutcome,
-) -> Vec<TopicOutcomes> {
+fn refuse_all(request: &ProduceRequest, error: &ApiError) -> Vec<TopicOutcomes> {
     let named = request.topic_data.iter().filter(|topic| !topic.partition_data.is_empty());
     named
         .map(|topic| {
-            let partitions = topic.partition_data.iter().map(&outcome).collect();
-            TopicOutcomes::new(topic, None, partitions)
+            let partitions = topic.partition_data.iter().map(|it| PartOutcome::refused(it, error));
+            TopicOutcomes::new(topic, None, partitions.collect())
         })
         .collect()
 }
@@ -232,12 +227,8 @@ pub fn is_internal(topic: &str) -> bool {
 }
 
 /// Errors that concern the whole request, as in Kafka: a batch with an unreadable header, or a
-/// transactional batch without a transactional id that the client may write with. Returns the error
-/// and Kafka's message.
-fn refusal(
-    context: &RequestContext<'_>,
-    request: &ProduceRequest,
-) -> Option<(ErrorCode, Option<String>)> {
+/// transactional batch without a transactional id that the client may write with.
+fn refusal(context: &RequestContext<'_>, request: &ProduceRequest) -> Option<ApiError> {
     let parts = request.topic_data.iter().flat_map(|topic| &topic.partition_data);
     let heads = parts
         .filter_map(|part| part.records.as_ref()?.bytes())
@@ -249,7 +240,7 @@ fn refusal(
     for head in heads {
         let text = match head {
             Ok(head) if head.attributes.is_transactional() && !may_transact() => {
-                return Some((ErrorCode::TransactionalIdAuthorizationFailed, None));
+                return Some(ErrorCode::TransactionalIdAuthorizationFailed.into());
             }
             Err(BatchError::UnknownMagic(magic)) => {
                 format!("Invalid magic found in record: {magic}")
@@ -259,7 +250,7 @@ fn refusal(
             ),
             _ => continue,
         };
-        return Some((ErrorCode::CorruptMessage, Some(text)));
+        return Some(ApiError::new(ErrorCode::CorruptMessage, text));
     }
     None
 }

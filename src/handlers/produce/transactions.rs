@@ -11,7 +11,7 @@ use crate::handlers::RequestContext;
 use crate::handlers::transactions::verification::{Client, Target, verify};
 use crate::log::{ProducerContext, VerificationGuard};
 use crate::protocol::messages::produce_request::{PartitionProduceData, ProduceRequest};
-use crate::protocol::{ErrorCode, Records, Str};
+use crate::protocol::{ApiError, ErrorCode, Records, Str};
 use crate::records::append_plan::AppendOrigin;
 use crate::records::batch::BatchHeader;
 use crate::sys::hash::HashMap;
@@ -19,19 +19,10 @@ use crate::sys::hash::HashMap;
 /// Index of a topic in a request, and of a partition in the topic.
 pub type PartIndex = (usize, usize);
 
-/// The error of a batch whose transaction may not write to the partition.
-#[derive(Clone, Debug)]
-pub struct Unverified {
-    /// The error.
-    pub error: ErrorCode,
-    /// Kafka's message, if it has one.
-    pub message: Option<Str>,
-}
-
 /// Results of verifying a request's transaction. Empty for requests without one.
 #[derive(Debug)]
 pub struct Verified {
-    guards: HashMap<PartIndex, Result<VerificationGuard, Unverified>>,
+    guards: HashMap<PartIndex, Result<VerificationGuard, ApiError>>,
     context: ProducerContext,
 }
 
@@ -43,7 +34,7 @@ impl Verified {
 
     /// The context for appending a batch, or the error if the transaction may not write to the
     /// partition.
-    pub fn context(&self, index: PartIndex) -> Result<ProducerContext, &Unverified> {
+    pub fn context(&self, index: PartIndex) -> Result<ProducerContext, &ApiError> {
         match self.guards.get(&index) {
             None => Ok(self.context),
             Some(Ok(guard)) => Ok(ProducerContext { guard: *guard, ..self.context }),
@@ -76,7 +67,7 @@ pub async fn verify_all(
                 Ok(topic) => topic,
                 Err(error) => {
                     // Kept, so that a right that is granted meanwhile admits no unverified batch.
-                    verified.guards.insert((t, p), Err(Unverified { error, message: None }));
+                    verified.guards.insert((t, p), Err(error.into()));
                     continue;
                 }
             };
@@ -108,7 +99,7 @@ fn transactional_header(part: &PartitionProduceData) -> Option<BatchHeader> {
 
 /// In Produce responses, clients do not expect the errors of coordinators. They retry after this
 /// one without fetching metadata.
-fn client_error(client: Client, error: ErrorCode) -> Unverified {
+fn client_error(client: Client, error: ErrorCode) -> ApiError {
     use ErrorCode as E;
     let is_hidden = match error {
         E::CoordinatorLoadInProgress
@@ -123,9 +114,10 @@ fn client_error(client: Client, error: ErrorCode) -> Unverified {
             "Unable to verify the partition has been added to the transaction. Underlying error: \
              {error}"
         );
-        return Unverified { error: E::NotEnoughReplicas, message: Some(message.into()) };
+        return ApiError::new(E::NotEnoughReplicas, message);
     }
-    let message = (error == E::InvalidTxnState)
-        .then(|| Str::from_static("Partition was not added to the transaction"));
-    Unverified { error, message }
+    match error {
+        E::InvalidTxnState => ApiError::new(error, "Partition was not added to the transaction"),
+        _ => error.into(),
+    }
 }

@@ -9,11 +9,11 @@ use std::future::Future;
 
 use super::Meter;
 use crate::controller::{
-    ApiError, CreatePartitions, CreateTopic, CreatedTopic, DeletedTopic, Results, TopicRef,
+    CreatePartitions, CreateTopic, CreatedTopic, DeletedTopic, Results, TopicRef,
 };
 use crate::handlers::RequestContext;
-use crate::protocol::ErrorCode;
 use crate::protocol::apis::Api;
+use crate::protocol::{ApiError, ErrorCode};
 use crate::security::quota::QuotaKind;
 
 const KIND: QuotaKind = QuotaKind::ControllerMutation;
@@ -123,7 +123,6 @@ async fn run<T, R, F: Future<Output = Result<Results<R>, ApiError>>>(
         .filter_map(|(topic, it)| it.is_ok().then_some(topic))
         .collect();
     let mut results = call(topics).await?.into_iter();
-    let mut next =
-        || results.next().unwrap_or_else(|| Err(ApiError::bare(ErrorCode::UnknownServerError)));
+    let mut next = || results.next().unwrap_or_else(|| Err(ErrorCode::UnknownServerError.into()));
     Ok(admitted.into_iter().map(|admitted| admitted.and_then(|()| next())).collect())
 }

@@ -1,12 +1,11 @@
 //! CreateAcls: adds access control entries.
 
 use super::describe_acls::UNKNOWN;
-use crate::controller::ApiError;
 use crate::handlers::controller_call::code_and_text;
 use crate::handlers::{Outcome, RequestContext};
-use crate::protocol::ErrorCode;
 use crate::protocol::messages::create_acls_request::{AclCreation, CreateAclsRequest};
 use crate::protocol::messages::create_acls_response::{AclCreationResult, CreateAclsResponse};
+use crate::protocol::{ApiError, ErrorCode};
 use crate::security::acl::Acl;
 
 /// Responds when the ACLs are in force on the active controller.

@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use super::create_acls::no_authorizer;
 use super::describe_acls::UNKNOWN;
-use crate::controller::ApiError;
 use crate::handlers::controller_call::code_and_text;
 use crate::handlers::{Outcome, RequestContext};
+use crate::protocol::ApiError;
 use crate::protocol::messages::delete_acls_request::{DeleteAclsFilter, DeleteAclsRequest};
 use crate::protocol::messages::delete_acls_response::{
     DeleteAclsFilterResult, DeleteAclsMatchingAcl, DeleteAclsResponse,

@@ -13,19 +13,20 @@ use crate::broker::share::Commit;
 use crate::cluster::ClusterImage;
 use crate::cluster::features::SHARE_VERSION;
 use crate::handlers::RequestContext;
+use crate::handlers::controller_call::code_and_text;
 use crate::handlers::leader_hint::{LeaderHint, leader_of, nodes};
 use crate::protocol::messages::share_acknowledge_request::ShareAcknowledgeRequest;
 use crate::protocol::messages::share_acknowledge_response::{
     LeaderIdAndEpoch, NodeEndpoint, PartitionData, ShareAcknowledgeResponse,
     ShareAcknowledgeTopicResponse,
 };
-use crate::protocol::{ErrorCode, Str};
+use crate::protocol::{ApiError, ErrorCode, Str};
 
 /// Maximum length of a member id: that of a UUID with dashes.
 const MAX_MEMBER_ID_LEN: usize = 36;
 
-/// An error code for one partition, with the message if Kafka has one.
-pub(super) type Refusal = (ErrorCode, Option<Str>);
+/// The result of the acknowledgements of each partition.
+pub(super) type Acknowledged = Vec<(PartitionId, Result<(), ApiError>)>;
 
 /// The acknowledgements of a request; `None` for malformed ones.
 pub(super) type Acknowledgements = BTreeMap<PartitionId, Option<Acknowledgement>>;
@@ -77,13 +78,14 @@ fn parse(request: ShareAcknowledgeRequest) -> Acknowledgements {
 fn respond(
     context: &RequestContext<'_>,
     settings: &DeliverySettings,
-    results: Vec<(PartitionId, Refusal)>,
+    results: Acknowledged,
 ) -> ShareAcknowledgeResponse {
     let (image, mut leaders) = (context.image(), Vec::new());
     let mut responses = Vec::<ShareAcknowledgeTopicResponse>::new();
-    for (id, (error, error_message)) in results {
+    for (id, result) in results {
         let (topic_id, partition_index) = id;
-        let error_code = error.code();
+        let (error_code, error_message) = code_and_text(&result);
+        let error = result.err().map_or(ErrorCode::None, |error| error.code);
         let mut data =
             PartitionData { partition_index, error_code, error_message, ..Default::default() };
         if let Some(LeaderHint { leader, epoch }) = leader_hint(&image, id, error) {
@@ -147,45 +149,44 @@ pub(super) fn begin(
     key: &SessionKey,
     settings: &Arc<DeliverySettings>,
     acknowledgements: Acknowledgements,
-) -> Vec<(PartitionId, Result<Option<Commit>, Refusal>)> {
+) -> Vec<(PartitionId, Result<Option<Commit>, ApiError>)> {
     let (image, now) = (context.image(), context.broker.clock.monotonic());
-    let apply = |id, acknowledgement: Option<Acknowledgement>| -> Result<_, Refusal> {
+    let apply = |id, acknowledgement: Option<Acknowledgement>| -> Result<_, ApiError> {
         let checked = check_partition(context, &image, id);
         let acknowledgement = match (checked, acknowledgement) {
             (Ok(()), Some(acknowledgement)) => acknowledgement,
             (Err(error @ ErrorCode::UnknownTopicId), _) | (Err(error), Some(_)) => {
-                return Err((error, None));
+                return Err(error.into());
             }
-            (_, None) => return Err((ErrorCode::InvalidRequest, None)),
+            (_, None) => return Err(ErrorCode::InvalidRequest.into()),
         };
         if acknowledgement.is_empty() {
             return Ok(None);
         }
         let partition = context.broker.shares.loaded(&key.group_id, id).ok_or_else(|| {
-            let message = Str::from_static("This server does not host this topic-partition.");
-            (ErrorCode::UnknownTopicOrPartition, Some(message))
+            let text = "This server does not host this topic-partition.";
+            ApiError::new(ErrorCode::UnknownTopicOrPartition, text)
         })?;
         partition.configure(settings);
         let commit = partition.acknowledge(&key.member_id, &acknowledgement, now);
-        commit.map(Some).map_err(|error| (error.code, Some(Str::from(&*error.message))))
+        commit.map(Some).map_err(|error| ApiError::new(error.code, error.message))
     };
     acknowledgements.into_iter().map(|(id, it)| (id, apply(id, it))).collect()
 }
 
-/// Waits until the acknowledgements are stored. Success is [`ErrorCode::None`].
+/// Waits until the acknowledgements are stored.
 pub(super) async fn finish(
-    commits: Vec<(PartitionId, Result<Option<Commit>, Refusal>)>,
-) -> Vec<(PartitionId, Refusal)> {
+    commits: Vec<(PartitionId, Result<Option<Commit>, ApiError>)>,
+) -> Acknowledged {
     let mut results = Vec::with_capacity(commits.len());
     for (id, commit) in commits {
-        let refusal = match commit {
+        let result = match commit {
             Ok(Some(commit)) => {
-                let error = commit.stored().await.err();
-                error.map(|error| (error.code, Some(Str::from(&*error.message))))
+                commit.stored().await.map_err(|error| ApiError::new(error.code, error.message))
             }
-            other => other.err(),
+            other => other.map(drop),
         };
-        results.push((id, refusal.unwrap_or((ErrorCode::None, None))));
+        results.push((id, result));
     }
     results
 }

@@ -13,11 +13,13 @@ use ottla_groups::share::partition::{Acknowledgement, AcknowledgementBatch, Acqu
 use ottla_groups::share::sessions::{FINAL_EPOCH, INITIAL_EPOCH, PartitionId, SessionKey};
 
 use super::share_acknowledge::{
-    self, Acknowledgements, Refusal, check_partition, leader_hint, lock_timeout_ms, session_key,
+    self, Acknowledged, Acknowledgements, check_partition, leader_hint, lock_timeout_ms,
+    session_key,
 };
 use crate::broker::share::{self, Delivery, FetchParams};
 use crate::config::keys;
 use crate::handlers::RequestContext;
+use crate::handlers::controller_call::code_and_text;
 use crate::handlers::fetch::region;
 use crate::handlers::leader_hint::{LeaderHint, nodes};
 use crate::handlers::quotas::Meter;
@@ -234,7 +236,7 @@ fn respond(
     context: &RequestContext<'_>,
     settings: &DeliverySettings,
     fetched: Fetched,
-    acknowledged: Vec<(PartitionId, Refusal)>,
+    acknowledged: Acknowledged,
 ) -> ShareFetchResponse {
     let (image, mut leaders) = (context.image(), Vec::new());
     let empty = |partition_index| PartitionData {
@@ -256,9 +258,9 @@ fn respond(
             leaders.push(leader);
         }
     }
-    for (id, (error, message)) in acknowledged {
+    for (id, result) in acknowledged {
         let data = partitions.entry(id).or_insert_with(|| empty(id.1));
-        (data.acknowledge_error_code, data.acknowledge_error_message) = (error.code(), message);
+        (data.acknowledge_error_code, data.acknowledge_error_message) = code_and_text(&result);
     }
     let mut responses = Vec::<ShareFetchableTopicResponse>::new();
     for ((topic_id, _), data) in partitions {

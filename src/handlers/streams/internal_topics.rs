@@ -7,13 +7,13 @@ use ottla_groups::streams::CreationError;
 use tracing::{info, warn};
 
 use crate::broker::authorizer::{Operation, ResourceType};
-use crate::controller::{ApiError, CreateTopic};
+use crate::controller::CreateTopic;
 use crate::coordinator::group::streams::{BeginTopicCreation, EndTopicCreation};
 use crate::handlers::RequestContext;
 use crate::handlers::quotas::mutations;
 use crate::handlers::topics::auto_creation;
-use crate::protocol::ErrorCode;
 use crate::protocol::messages::create_topics_request::CreatableTopic;
+use crate::protocol::{ApiError, ErrorCode};
 
 /// Those of the topics that the client may not create.
 pub fn unauthorized<'a>(
@@ -35,7 +35,7 @@ pub async fn create(context: &RequestContext<'_>, group: Arc<str>, topics: &[Cre
     }
     let (admitted, throttled): (Vec<_>, Vec<_>) =
         topics.iter().partition(|topic| mutations::admit_automatic(context, topic.num_partitions));
-    let quota_exceeded = ApiError::bare(ErrorCode::ThrottlingQuotaExceeded);
+    let quota_exceeded = ApiError::from(ErrorCode::ThrottlingQuotaExceeded);
     let mut errors: Vec<_> = throttled.iter().map(|it| error(&it.name, &quota_exceeded)).collect();
     let names: Vec<String> = admitted.iter().map(|topic| topic.name.to_string()).collect();
     let creation = auto_creation::create(context, admitted.into_iter().map(convert).collect());

@@ -7,14 +7,14 @@ use tracing::{info, warn};
 use crate::broker::BrokerParts;
 use crate::broker::share::persister;
 use crate::config::{Config, Key, keys};
-use crate::controller::{ApiError, CreateTopic, Results};
+use crate::controller::{CreateTopic, Results};
 use crate::handlers::quotas::mutations;
 use crate::handlers::{RequestContext, forwarding};
 use crate::network::ConnectionInfo;
-use crate::protocol::ErrorCode;
 use crate::protocol::messages::create_topics_request::{
     CreatableTopic, CreatableTopicConfig, CreateTopicsRequest,
 };
+use crate::protocol::{ApiError, ErrorCode};
 
 /// The version of CreateTopics that is forwarded; every controller has it.
 const VERSION: i16 = 7;
@@ -88,13 +88,9 @@ async fn forward(
     let mut results = forwarding::ask_for(broker, client, VERSION, &request).await?.topics;
     results.sort_by(|a, b| a.name.cmp(&b.name));
     let result = |topic: &CreatableTopic| {
-        let at = results.binary_search_by(|result| result.name.cmp(&topic.name)).ok();
-        let code = at.and_then(|at| ErrorCode::from_code(results[at].error_code));
-        let message = at.and_then(|at| results[at].error_message.clone()).map(String::from);
-        match code.unwrap_or(ErrorCode::UnknownServerError) {
-            ErrorCode::None => Ok(()),
-            code => Err(ApiError { code, message }),
-        }
+        let at = results.binary_search_by(|result| result.name.cmp(&topic.name));
+        let result = &results[at.map_err(|_| ErrorCode::UnknownServerError)?];
+        ApiError::check(result.error_code, result.error_message.as_deref())
     };
     Ok(request.topics.iter().map(result).collect())
 }

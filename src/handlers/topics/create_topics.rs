@@ -2,17 +2,17 @@
 
 use crate::broker::authorizer::{Operation, ResourceType};
 use crate::config::Config;
-use crate::controller::{ApiError, CreateTopic, CreatedTopic, METADATA_TOPIC};
+use crate::controller::{CreateTopic, CreatedTopic, METADATA_TOPIC};
 use crate::handlers::RequestContext;
 use crate::handlers::configs::view::topic_entries;
 use crate::handlers::controller_call::{code_and_text, within};
 use crate::handlers::duplicates::Named;
 use crate::handlers::quotas::mutations;
-use crate::protocol::ErrorCode;
 use crate::protocol::messages::create_topics_request::{CreatableTopic, CreateTopicsRequest};
 use crate::protocol::messages::create_topics_response::{
     CreatableTopicConfigs, CreatableTopicResult, CreateTopicsResponse,
 };
+use crate::protocol::{ApiError, ErrorCode};
 use crate::types::BrokerId;
 
 /// Creates topics, or only validates the request.

@@ -5,7 +5,7 @@ use uuid::Uuid;
 use crate::broker::authorizer::{Operation, ResourceType};
 use crate::cluster::ClusterImage;
 use crate::config::keys;
-use crate::controller::{ApiError, TopicRef};
+use crate::controller::TopicRef;
 use crate::handlers::RequestContext;
 use crate::handlers::access::denial;
 use crate::handlers::controller_call::{code_and_text, within};
@@ -15,7 +15,7 @@ use crate::protocol::messages::delete_topics_request::DeleteTopicsRequest;
 use crate::protocol::messages::delete_topics_response::{
     DeletableTopicResult, DeleteTopicsResponse,
 };
-use crate::protocol::{ErrorCode, Str};
+use crate::protocol::{ApiError, ErrorCode, Str};
 use crate::sys::hash::HashSet;
 
 /// First version with an error code for disabled deletion.

@@ -3,16 +3,16 @@
 
 use indexmap::{IndexMap, IndexSet};
 
-use crate::broker::authorizer::Operation;
+use crate::broker::authorizer::{Operation, ResourceType};
 use crate::controller::invalid_name;
 use crate::handlers::RequestContext;
-use crate::handlers::access::AuthorizedTopic;
+use crate::handlers::access::{AuthorizedTopic, denial};
 use crate::log::producers::ProducerEntry;
 use crate::protocol::messages::describe_producers_request::DescribeProducersRequest;
 use crate::protocol::messages::describe_producers_response::{
     DescribeProducersResponse, PartitionResponse, ProducerState, TopicResponse,
 };
-use crate::protocol::{ErrorCode, Str};
+use crate::protocol::{ApiError, ErrorCode, Str};
 use crate::types::{Offset, ProducerId};
 
 /// Longer than any message about a valid name.
@@ -31,10 +31,10 @@ pub async fn handle(
     let topics = topics.into_iter().map(|(name, indexes)| {
         let mut topic = find_topic(context, &name);
         let partition = |index: i32| match &mut topic {
-            Err((error, text)) => PartitionResponse {
+            Err(error) => PartitionResponse {
                 partition_index: index,
-                error_code: error.code(),
-                error_message: Some(take_message(text)),
+                error_code: error.code.code(),
+                error_message: error.message.as_mut().map(take_message),
                 ..Default::default()
             },
             Ok(topic) => partition(*topic, index),
@@ -58,16 +58,16 @@ fn take_message(text: &mut String) -> Str {
 fn find_topic<'a>(
     context: &RequestContext<'a>,
     topic: &'a str,
-) -> Result<AuthorizedTopic<'a>, (ErrorCode, String)> {
+) -> Result<AuthorizedTopic<'a>, ApiError> {
     if let Some(reason) = invalid_name(topic) {
         let text = format!("Topic name is invalid: {reason}");
-        return Err((ErrorCode::InvalidTopicException, text));
+        return Err(ApiError::new(ErrorCode::InvalidTopicException, text));
     }
-    let authorized = context.authorize_topic(Operation::Read, topic);
-    let authorized = authorized.map_err(|error| (error, "Topic authorization failed.".into()))?;
+    let authorized =
+        context.authorize_topic(Operation::Read, topic).map_err(|_| denial(ResourceType::Topic))?;
     if context.image().topic(topic).is_none() {
-        let text = "This server does not host this topic-partition.".to_owned();
-        return Err((ErrorCode::UnknownTopicOrPartition, text));
+        let text = "This server does not host this topic-partition.";
+        return Err(ApiError::new(ErrorCode::UnknownTopicOrPartition, text));
     }
     Ok(authorized)
 }

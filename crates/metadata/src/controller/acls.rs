@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::command::{Answer, ApiError};
+use super::command::Answer;
 use super::machine::{ControllerMachine, RECORDS_PER_REQUEST, Written, check_count, check_size};
 use crate::cluster::records::level;
-use crate::protocol::ErrorCode;
 use crate::protocol::messages::remove_access_control_entry_record::RemoveAccessControlEntryRecord;
+use crate::protocol::{ApiError, ErrorCode};
 use crate::security::acl::{Acl, AclFilter, InvalidAcl, validate};
 
 /// Maximum number of ACLs in the answer to a deletion, which lists an ACL for each of its filters.

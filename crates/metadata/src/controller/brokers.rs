@@ -8,9 +8,7 @@
 //!     └─────────────────────────────────┴── SHUTDOWN NOW ◀─────┘
 //! ```
 
-use super::command::{
-    Answer, ApiError, BrokerHeartbeat, HeartbeatReply, RegisterBroker, RegisterController,
-};
+use super::command::{Answer, BrokerHeartbeat, HeartbeatReply, RegisterBroker, RegisterController};
 use super::machine::{ControllerMachine, Written};
 use super::partitions::Cause;
 use super::sessions::Successor;
@@ -18,12 +16,12 @@ use crate::cluster::records::{MetadataRecord, level};
 use crate::cluster::{
     BrokerRegistration, ControllerRegistration, METADATA_VERSION, VersionRange, directory, features,
 };
-use crate::protocol::ErrorCode;
 use crate::protocol::messages::{
     broker_registration_change_record::BrokerRegistrationChangeRecord,
     unregister_broker_record::UnregisterBrokerRecord,
     unregister_controller_record::UnregisterControllerRecord,
 };
+use crate::protocol::{ApiError, ErrorCode};
 use crate::replicated::Now;
 use crate::types::{BrokerId, DirectoryId, Offset};
 use std::collections::BTreeSet;
@@ -264,7 +262,7 @@ impl ControllerMachine {
         let id = request.id;
         self.check_broker_epoch(id, request.epoch)?;
         let Some(broker) = self.image.broker(id).cloned() else {
-            return Err(ApiError::bare(ErrorCode::BrokerIdNotRegistered));
+            return Err(ErrorCode::BrokerIdNotRegistered.into());
         };
         let registered_at = self.registered_at.get(&id).copied().unwrap_or(Offset::NONE);
         let (current, next) = self.next_state(&broker, request, registered_at);
@@ -369,7 +367,7 @@ impl ControllerMachine {
     pub(super) fn fence_replaced(&mut self, id: BrokerId, epoch: i64) -> Result<Written, ApiError> {
         let is_unheard = self.sessions.get(id, epoch).is_some_and(|it| it.successor.is_some());
         if !is_unheard || self.sessions.waits_for_others(id) {
-            return Err(ApiError::bare(ErrorCode::DuplicateBrokerRegistration));
+            return Err(ErrorCode::DuplicateBrokerRegistration.into());
         }
         self.fence_broker(id, epoch)
     }

@@ -6,11 +6,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::command::ApiError;
 use crate::cluster::records::MetadataRecord;
 use crate::cluster::{ClusterImage, PartitionRegistration, is_internal_topic};
 use crate::config::{Config, Key, keys};
-use crate::protocol::ErrorCode;
+use crate::protocol::{ApiError, ErrorCode};
 use crate::types::BrokerId;
 
 /// The maximum numbers of partitions.

@@ -10,31 +10,9 @@ use super::tokens::TokenChange;
 use crate::cluster::{ConfigResource, Endpoint, LeaderRecoveryState, QuotaEntity, VersionRange};
 use crate::config::topics_at_start::TopicAtStart;
 use crate::protocol::messages::delegation_token_record::DelegationTokenRecord;
-use crate::protocol::{ErrorCode, Str};
+use crate::protocol::{ApiError, Str};
 use crate::security::acl::{Acl, AclFilter};
 use crate::types::{BrokerId, DirectoryId, LeaderEpoch, Offset, ProducerId, TopicId};
-
-/// Why a request, or one item of it, failed: Kafka's error code and message.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{code}{}", .message.as_ref().map(|text| format!(": {text}")).unwrap_or_default())]
-pub struct ApiError {
-    /// Kafka's error code.
-    pub code: ErrorCode,
-    /// The message; `None` if Kafka sends none.
-    pub message: Option<String>,
-}
-
-impl ApiError {
-    /// An error with a message.
-    pub fn new(code: ErrorCode, message: impl Into<String>) -> Self {
-        Self { code, message: Some(message.into()) }
-    }
-
-    /// An error without a message.
-    pub fn bare(code: ErrorCode) -> Self {
-        Self { code, message: None }
-    }
-}
 
 /// One result for each item of a request, in its order.
 pub type Results<T> = Vec<Result<T, ApiError>>;

@@ -6,14 +6,14 @@ use std::sync::Arc;
 
 use indexmap::IndexSet;
 
-use super::command::{AlterSettings, Answer, ApiError, ReplaceSettings, SettingChange};
+use super::command::{AlterSettings, Answer, ReplaceSettings, SettingChange};
 use super::machine::{ControllerMachine, MIN_INSYNC_REPLICAS, Written, check_size, config_record};
 use super::topics::invalid_name;
 use crate::cluster::records::{MetadataRecord, level};
 use crate::cluster::{ConfigResource, ResourceType};
 use crate::config::lists;
-use crate::protocol::ErrorCode;
 use crate::protocol::messages::clear_elr_record::ClearElrRecord;
+use crate::protocol::{ApiError, ErrorCode};
 use crate::types::BrokerId;
 
 /// Maximum length of a value in bytes.

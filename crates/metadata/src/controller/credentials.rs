@@ -6,11 +6,11 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::command::{Answer, ApiError};
+use super::command::Answer;
 use super::machine::{ControllerMachine, Written, check_count};
 use crate::cluster::records::{MetadataRecord, level};
-use crate::protocol::ErrorCode;
 use crate::protocol::messages::remove_user_scram_credential_record::RemoveUserScramCredentialRecord;
+use crate::protocol::{ApiError, ErrorCode};
 use crate::security::credentials::from_salted_password;
 use crate::security::sasl::ScramHash;
 

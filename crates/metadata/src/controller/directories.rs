@@ -3,11 +3,11 @@
 //! The controller chooses the directory of a new replica if its broker has only one. Otherwise the
 //! broker chooses it and reports the choice, so that the replicas of a failed directory are known.
 
-use super::command::{Answer, ApiError, DirectoryAssignment};
+use super::command::{Answer, DirectoryAssignment};
 use super::machine::{ControllerMachine, Written};
 use super::partitions::Placement;
 use crate::cluster::records::{MetadataRecord, level};
-use crate::protocol::ErrorCode;
+use crate::protocol::{ApiError, ErrorCode};
 use crate::types::BrokerId;
 
 impl ControllerMachine {
@@ -37,15 +37,11 @@ impl ControllerMachine {
         broker: BrokerId,
         assignment: &DirectoryAssignment,
     ) -> Result<Option<MetadataRecord>, ApiError> {
-        let refused = |code| Err(ApiError::bare(code));
-        let Some(topic) = self.image.topic_by_id(assignment.topic_id) else {
-            return refused(ErrorCode::UnknownTopicId);
-        };
-        let Some(partition) = topic.partition(assignment.partition) else {
-            return refused(ErrorCode::UnknownTopicOrPartition);
-        };
+        let topic = self.image.topic_by_id(assignment.topic_id).ok_or(ErrorCode::UnknownTopicId)?;
+        let partition =
+            topic.partition(assignment.partition).ok_or(ErrorCode::UnknownTopicOrPartition)?;
         if !partition.replicas.contains(&broker) {
-            return refused(ErrorCode::NotLeaderOrFollower);
+            return Err(ErrorCode::NotLeaderOrFollower.into());
         }
         let place = Placement { broker, directory: assignment.directory };
         Ok(self.place_replica(topic, assignment.partition, place))

@@ -3,12 +3,12 @@
 //! Unlike in Kafka, a replica of a partition without a leader can use the same request to name the
 //! one with the most complete log: see `node/lost_replicas/`.
 
-use super::command::{AlterPartition, AlteredPartition, Answer, ApiError};
+use super::command::{AlterPartition, AlteredPartition, Answer};
 use super::machine::{ControllerMachine, Written};
 use super::partitions::Cause;
 use crate::cluster::records::MetadataRecord;
 use crate::cluster::{LeaderRecoveryState, PartitionRegistration, Topic};
-use crate::protocol::ErrorCode;
+use crate::protocol::{ApiError, ErrorCode};
 use crate::types::BrokerId;
 
 /// The broker epoch of a replica whose fetches the leader has not seen; it is not checked.
@@ -36,34 +36,32 @@ impl ControllerMachine {
         wanted: &AlterPartition,
         records: &mut Vec<MetadataRecord>,
     ) -> Result<AlteredPartition, ApiError> {
-        let refused = ApiError::bare;
-        let topic = self.image.topic_by_id(wanted.topic_id);
-        let topic = topic.ok_or_else(|| refused(ErrorCode::UnknownTopicId))?;
+        let topic = self.image.topic_by_id(wanted.topic_id).ok_or(ErrorCode::UnknownTopicId)?;
         let partition = topic.partition(wanted.partition);
-        let partition = partition.ok_or_else(|| refused(ErrorCode::UnknownTopicOrPartition))?;
+        let partition = partition.ok_or(ErrorCode::UnknownTopicOrPartition)?;
         let names_successor = partition.leader.is_none()
             && partition.replicas.contains(&leader)
             && wanted.leader_epoch == partition.leader_epoch
             && wanted.recovery == LeaderRecoveryState::Recovering;
         if names_successor {
-            records.push(self.elect_successor(topic, partition, wanted).map_err(refused)?);
-            return Err(refused(ErrorCode::NewLeaderElected));
+            records.push(self.elect_successor(topic, partition, wanted)?);
+            return Err(ErrorCode::NewLeaderElected.into());
         }
-        check(leader, wanted, partition).map_err(refused)?;
+        check(leader, wanted, partition)?;
         if !wanted.isr.iter().all(|(broker, epoch)| self.may_be_in_sync(*broker, *epoch)) {
-            return Err(refused(ErrorCode::IneligibleReplica));
+            return Err(ErrorCode::IneligibleReplica.into());
         }
         let mut after = partition.clone();
         if let Some(record) = self.isr_change(topic, wanted) {
             if let MetadataRecord::PartitionChange(change) = &record {
-                after.merge(change).map_err(|_| refused(ErrorCode::UnknownServerError))?;
+                after.merge(change).map_err(|_| ErrorCode::UnknownServerError)?;
             }
             records.push(record);
         }
         if after.leader != Some(leader) {
             // The change has completed a reassignment that removes the leader. Its broker gets the
             // new registration with the metadata.
-            return Err(refused(ErrorCode::NewLeaderElected));
+            return Err(ErrorCode::NewLeaderElected.into());
         }
         Ok(AlteredPartition {
             leader,

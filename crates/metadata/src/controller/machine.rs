@@ -12,7 +12,7 @@ use std::time::Duration;
 use uuid::Uuid;
 
 use super::capacity::{PartitionCounts, PartitionLimits};
-use super::command::{Answer, ApiError, Command, ProducerIdBlock};
+use super::command::{Answer, Command, ProducerIdBlock};
 use super::configs::ConfigRules;
 use super::partitions::ELECTIONS_AT_ONCE;
 use super::sessions::Sessions;
@@ -20,13 +20,13 @@ use super::tokens::{TokenSettings, Tokens};
 use super::topics::unify_collision_chars;
 use crate::cluster::records::{MetadataRecord, level};
 use crate::cluster::{ClusterImage, ConfigResource, ReplayError, features};
-use crate::protocol::ErrorCode;
 use crate::protocol::messages::{
     abort_transaction_record::AbortTransactionRecord,
     begin_transaction_record::BeginTransactionRecord, config_record::ConfigRecord,
     end_transaction_record::EndTransactionRecord, no_op_record::NoOpRecord,
     producer_ids_record::ProducerIdsRecord,
 };
+use crate::protocol::{ApiError, ErrorCode};
 use crate::replicated::{Decision, Machine, Now, Refusal, Ticket};
 use crate::sys::random::Random;
 use crate::types::{BrokerId, Offset, ProducerId};

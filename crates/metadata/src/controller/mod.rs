@@ -44,11 +44,10 @@ use arc_swap::ArcSwap;
 
 pub use self::capacity::PartitionLimits;
 pub use self::command::{
-    AlterPartition, AlterQuota, AlterSettings, AlteredPartition, Answer, ApiError, BrokerHeartbeat,
-    Command, CreatePartitions, CreateTopic, CreatedTopic, DeletedTopic, DirectoryAssignment,
-    ElectionKind, FeatureUpdate, HeartbeatReply, PartitionRef, ProducerIdBlock, Reassignment,
-    RegisterBroker, RegisterController, ReplaceSettings, Results, SettingChange, TopicRef,
-    UpgradeType,
+    AlterPartition, AlterQuota, AlterSettings, AlteredPartition, Answer, BrokerHeartbeat, Command,
+    CreatePartitions, CreateTopic, CreatedTopic, DeletedTopic, DirectoryAssignment, ElectionKind,
+    FeatureUpdate, HeartbeatReply, PartitionRef, ProducerIdBlock, Reassignment, RegisterBroker,
+    RegisterController, ReplaceSettings, Results, SettingChange, TopicRef, UpgradeType,
 };
 pub use self::configs::ConfigRules;
 pub use self::credentials::{AlterCredential, SaltedPassword};
@@ -68,7 +67,7 @@ use crate::cluster::features::KRAFT_VERSION;
 use crate::protocol::messages::delegation_token_record::DelegationTokenRecord;
 use crate::protocol::messages::envelope_request::EnvelopeRequest;
 use crate::protocol::messages::envelope_response::EnvelopeResponse;
-use crate::protocol::{ErrorCode, Str};
+use crate::protocol::{ApiError, ErrorCode, Str};
 use crate::raft::Raft;
 pub use crate::raft::{METADATA_TOPIC, QuorumView, ReplicaProgress, Voter};
 use crate::security::acl::{Acl, AclFilter};
@@ -389,7 +388,7 @@ impl Controller {
             // The replica of the log writes the level itself, after all else is valid.
             self.done(Command::UpdateFeatures(updates.clone(), level, true)).await?;
             raft.upgrade_kraft_version(wanted, validate_only)
-                .map_err(|refusal| ApiError::new(refusal.error, refusal.text))?;
+                .map_err(|error| ApiError::new(error.code, error.message.unwrap_or_default()))?;
         }
         self.done(Command::UpdateFeatures(updates, raft.kraft_version(), validate_only)).await
     }
@@ -450,11 +449,11 @@ impl Controller {
 
 /// This node is not the active controller; the client tries another one.
 fn not_controller() -> ApiError {
-    ApiError::bare(ErrorCode::NotController)
+    ApiError::from(ErrorCode::NotController)
 }
 
 /// The machine returned the answer of another command, which is a bug.
 fn unexpected(answer: Answer) -> ApiError {
     tracing::error!(?answer, "the controller returned an unexpected answer");
-    ApiError::bare(ErrorCode::UnknownServerError)
+    ApiError::from(ErrorCode::UnknownServerError)
 }

@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
-use super::command::{Answer, ApiError, ElectionKind, PartitionRef};
+use super::command::{Answer, ElectionKind, PartitionRef};
 use super::leadership::{Assignment, Election, PartitionChange};
 use super::machine::{
     ControllerMachine, MIN_INSYNC_REPLICAS, UNCLEAN_LEADER_ELECTION, Written, check_size,
 };
 use crate::cluster::records::MetadataRecord;
 use crate::cluster::{PartitionRegistration, Topic, directory};
-use crate::protocol::ErrorCode;
+use crate::protocol::{ApiError, ErrorCode};
 use crate::types::{BrokerId, DirectoryId};
 
 /// Maximum number of leaders that change at once when leadership returns to preferred replicas.

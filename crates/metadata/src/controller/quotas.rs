@@ -3,12 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::command::{AlterQuota, Answer, ApiError};
+use super::command::{AlterQuota, Answer};
 use super::machine::{ControllerMachine, Written, check_size};
 use crate::cluster::records::MetadataRecord;
 use crate::cluster::{QuotaEntity, Security};
-use crate::protocol::ErrorCode;
 use crate::protocol::messages::client_quota_record::{ClientQuotaRecord, EntityData};
+use crate::protocol::{ApiError, ErrorCode};
 
 /// The types of entities that can have quotas.
 pub const QUOTA_ENTITY_TYPES: [&str; 3] = [USER, CLIENT_ID, IP];

@@ -13,13 +13,13 @@ use std::collections::BTreeSet;
 
 use indexmap::IndexMap;
 
-use super::command::{Answer, ApiError, Reassignment};
+use super::command::{Answer, Reassignment};
 use super::leadership::{Election, PartitionChange};
 use super::machine::{ControllerMachine, Written, check_size};
 use super::partitions::Cause;
 use crate::cluster::records::MetadataRecord;
 use crate::cluster::{PartitionRegistration, Topic};
-use crate::protocol::ErrorCode;
+use crate::protocol::{ApiError, ErrorCode};
 use crate::types::BrokerId;
 
 impl ControllerMachine {
@@ -111,7 +111,7 @@ impl ControllerMachine {
         partition: &PartitionRegistration,
     ) -> Result<Option<MetadataRecord>, ApiError> {
         if !is_moving(partition) {
-            return Err(ApiError::bare(ErrorCode::NoReassignmentInProgress));
+            return Err(ErrorCode::NoReassignmentInProgress.into());
         }
         let added = |id: &BrokerId| partition.adding_replicas.contains(id);
         let placed = partition.replicas.iter().zip(&partition.directories);

@@ -10,9 +10,9 @@ use std::time::Duration;
 use crate::sys::watch;
 
 use super::command::{
-    AlterPartition, AlteredPartition, Answer, ApiError, BrokerHeartbeat, Command, CreateTopic,
-    CreatedTopic, DirectoryAssignment, HeartbeatReply, ProducerIdBlock, RegisterBroker,
-    RegisterController, Results,
+    AlterPartition, AlteredPartition, Answer, BrokerHeartbeat, Command, CreateTopic, CreatedTopic,
+    DirectoryAssignment, HeartbeatReply, ProducerIdBlock, RegisterBroker, RegisterController,
+    Results,
 };
 use super::not_controller;
 use crate::cluster::{Endpoint, LeaderRecoveryState, VersionRange};
@@ -29,7 +29,7 @@ use crate::protocol::messages::{
     create_topics_response::CreateTopicsResponse, envelope_request::EnvelopeRequest,
     envelope_response::EnvelopeResponse,
 };
-use crate::protocol::{ErrorCode, Message, Str};
+use crate::protocol::{ApiError, ErrorCode, Message};
 use crate::raft::{Raft, Standing};
 use crate::types::{BrokerId, LeaderEpoch, ProducerId};
 
@@ -65,7 +65,7 @@ impl RemoteController {
     /// Forwards a client's request. NOT_CONTROLLER means that another attempt may succeed.
     pub async fn forward(&self, request: &EnvelopeRequest) -> Result<EnvelopeResponse, ApiError> {
         let response: EnvelopeResponse = self.call_with(&self.forwarding, request).await?;
-        check(response.error_code, None).map(|()| response)
+        ApiError::check(response.error_code, None).map(|()| response)
     }
 
     async fn call<Q: Message, R: Message>(&self, request: &Q) -> Result<R, ApiError> {
@@ -88,8 +88,8 @@ impl RemoteController {
         let response = while_leading(standing, clients.call((&host, port), request)).await;
         let response = response.ok_or_else(not_controller)?;
         response.map_err(|error| match error {
-            CallError::TimedOut => ApiError::bare(ErrorCode::RequestTimedOut),
-            CallError::Unsupported(_) => ApiError::bare(ErrorCode::UnsupportedVersion),
+            CallError::TimedOut => ApiError::from(ErrorCode::RequestTimedOut),
+            CallError::Unsupported(_) => ApiError::from(ErrorCode::UnsupportedVersion),
             error => ApiError::new(ErrorCode::NotController, error.to_string()),
         })
     }
@@ -100,12 +100,12 @@ impl RemoteController {
             Command::RegisterBroker(broker) => {
                 let response: BrokerRegistrationResponse =
                     self.call(&registration(&broker)).await?;
-                check(response.error_code, None)?;
+                ApiError::check(response.error_code, None)?;
                 Ok(Answer::BrokerEpoch(response.broker_epoch))
             }
             Command::Heartbeat(heartbeat) => {
                 let response: BrokerHeartbeatResponse = self.call(&beat(heartbeat)).await?;
-                check(response.error_code, None)?;
+                ApiError::check(response.error_code, None)?;
                 Ok(Answer::Heartbeat(HeartbeatReply {
                     is_caught_up: response.is_caught_up,
                     is_fenced: response.is_fenced,
@@ -119,26 +119,26 @@ impl RemoteController {
                     ..Default::default()
                 };
                 let response: AllocateProducerIdsResponse = self.call(&request).await?;
-                check(response.error_code, None)?;
+                ApiError::check(response.error_code, None)?;
                 let first = ProducerId(response.producer_id_start);
                 Ok(Answer::ProducerIds(ProducerIdBlock { first, len: response.producer_id_len }))
             }
             Command::AssignReplicas(broker, epoch, assignments) => {
                 let request = assignment(broker, epoch, &assignments);
                 let response: AssignReplicasToDirsResponse = self.call(&request).await?;
-                check(response.error_code, None)?;
+                ApiError::check(response.error_code, None)?;
                 Ok(Answer::Each(assigned(&assignments, &response)))
             }
             Command::AlterPartitions(broker, epoch, changes) => {
                 let request = partition_changes(broker, epoch, &changes);
                 let response: AlterPartitionResponse = self.call(&request).await?;
-                check(response.error_code, None)?;
+                ApiError::check(response.error_code, None)?;
                 Ok(Answer::AlteredPartitions(altered(&changes, &response)))
             }
             Command::RegisterController(controller) => {
                 let request = controller_registration(&controller);
                 let response: ControllerRegistrationResponse = self.call(&request).await?;
-                check(response.error_code, response.error_message)?;
+                ApiError::check(response.error_code, response.error_message.as_deref())?;
                 Ok(Answer::Done)
             }
             Command::CreateTopics(topics, validate_only) => {
@@ -161,13 +161,6 @@ async fn while_leading<T>(
         biased;
         answer = answer => Some(answer),
         _ = standing.wait_for(|now| now.epoch != epoch) => None,
-    }
-}
-
-fn check(code: i16, message: Option<Str>) -> Result<(), ApiError> {
-    match ErrorCode::from_code(code).unwrap_or(ErrorCode::UnknownServerError) {
-        ErrorCode::None => Ok(()),
-        code => Err(ApiError { code, message: message.map(|text| text.to_string()) }),
     }
 }
 
@@ -253,10 +246,7 @@ fn assigned(
     }
     let result = |assignment: &DirectoryAssignment| {
         let code = codes.get(&(assignment.directory, assignment.topic_id, assignment.partition));
-        code.map_or_else(
-            || Err(ApiError::bare(ErrorCode::UnknownServerError)),
-            |it| check(*it, None),
-        )
+        ApiError::check(*code.ok_or(ErrorCode::UnknownServerError)?, None)
     };
     assignments.iter().map(result).collect()
 }
@@ -305,9 +295,8 @@ fn altered(
         let topic = response.topics.iter().find(|topic| topic.topic_id == change.topic_id);
         let partitions = topic.map_or(&[][..], |topic| &topic.partitions);
         let partition = partitions.iter().find(|part| part.partition_index == change.partition);
-        let missing = || ApiError::bare(ErrorCode::UnknownServerError);
-        let partition = partition.ok_or_else(missing)?;
-        check(partition.error_code, None)?;
+        let partition = partition.ok_or(ErrorCode::UnknownServerError)?;
+        ApiError::check(partition.error_code, None)?;
         Ok(AlteredPartition {
             leader: BrokerId(partition.leader_id),
             leader_epoch: LeaderEpoch(partition.leader_epoch),
@@ -389,7 +378,7 @@ fn creation(
 fn created(response: CreateTopicsResponse) -> Results<CreatedTopic> {
     let result =
         |topic: crate::protocol::messages::create_topics_response::CreatableTopicResult| {
-            check(topic.error_code, topic.error_message)?;
+            ApiError::check(topic.error_code, topic.error_message.as_deref())?;
             let settings = topic.configs.unwrap_or_default().into_iter();
             let settings =
                 settings.filter_map(|config| Some(((&config.name).into(), config.value?)));

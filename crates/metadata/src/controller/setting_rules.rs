@@ -3,11 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::{ApiError, ConfigRules};
+use super::ConfigRules;
 use crate::cluster::{ConfigResource, ResourceType};
 pub use crate::config::rules::SettingRules;
 use crate::config::{Config, Definition, FromValue, Scope, Type, Value, group, table, topic};
-use crate::protocol::ErrorCode;
+use crate::protocol::{ApiError, ErrorCode};
 
 type Settings = BTreeMap<Arc<str>, Arc<str>>;
 

@@ -14,9 +14,10 @@ use super::machine::ControllerOptions;
 use super::publisher::{MetadataPublisher, PublishedImages, SnapshotRules};
 use super::remote::RemoteController;
 use super::serving::MetadataTask;
-use super::{ApiError, Controller, RegisterController, not_controller};
+use super::{Controller, RegisterController, not_controller};
 use crate::cluster::records::{MetadataRecord, RecordError, level};
 use crate::cluster::{ClusterImage, Endpoint, SecurityProtocol, features};
+use crate::protocol::ApiError;
 use crate::raft::{
     Bootstrap, Loaded, MetadataLog, MetadataLogOptions, OpenError, PeerSettings, Raft, RaftError,
     RaftStart, ReplicaKey, Timeouts, VoterEndpoint,

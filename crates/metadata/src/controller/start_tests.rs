@@ -9,11 +9,12 @@ use uuid::Uuid;
 
 use super::bootstrap::{Levels, format_metadata, levels};
 use super::{
-    ApiError, BrokerHeartbeat, ConfigRules, Controller, ControllerCloser, ControllerOptions,
-    ControllerStart, CreateTopic, RegisterBroker, SnapshotRules,
+    BrokerHeartbeat, ConfigRules, Controller, ControllerCloser, ControllerOptions, ControllerStart,
+    CreateTopic, RegisterBroker, SnapshotRules,
 };
 use crate::cluster::{ClusterImage, ConfigResource, ResourceType, features};
 use crate::network::client::Tcp;
+use crate::protocol::ApiError;
 use crate::raft::{
     MetadataLogOptions, PeerSettings, ReplicaKey, Timeouts, Voter, VoterEndpoint, VoterSet,
 };

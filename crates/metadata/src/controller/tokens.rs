@@ -10,14 +10,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::command::{Answer, ApiError};
+use super::command::Answer;
 use super::machine::{ControllerMachine, Written};
 use crate::cluster::records::{MetadataRecord, level};
 use crate::cluster::{Change, SharedMap};
 use crate::config::{Config, keys};
 use crate::protocol::messages::delegation_token_record::DelegationTokenRecord;
 use crate::protocol::messages::remove_delegation_token_record::RemoveDelegationTokenRecord;
-use crate::protocol::{ErrorCode, Str};
+use crate::protocol::{ApiError, ErrorCode, Str};
 use crate::replicated::Now;
 use crate::security::sasl::{secrets_equal, token_hmac};
 use crate::types::uuid_text;
@@ -136,13 +136,13 @@ impl ControllerMachine {
         change: TokenChange,
     ) -> Result<Written, ApiError> {
         if self.options.tokens.secret_key.is_none() {
-            return Err(ApiError::bare(ErrorCode::DelegationTokenAuthDisabled));
+            return Err(ErrorCode::DelegationTokenAuthDisabled.into());
         }
         if self.image.metadata_version() < level::DELEGATION_TOKENS {
-            return Err(ApiError::bare(ErrorCode::UnsupportedVersion));
+            return Err(ErrorCode::UnsupportedVersion.into());
         }
         let (now, expiry_time_ms) = (now.wall.0, self.options.tokens.expiry_time_ms);
-        let expired = || ApiError::bare(ErrorCode::DelegationTokenExpired);
+        let expired = || ApiError::from(ErrorCode::DelegationTokenExpired);
         let mut records = Vec::new();
         let (mut token, expiry) = match change {
             TokenChange::Create { owner, renewers, max_lifetime_ms } => {
@@ -213,7 +213,7 @@ impl ControllerMachine {
         known.clone_from(all);
         let found = hmacs.iter().find(|(_, hmac)| *hmac == wanted).and_then(|(id, _)| all.get(id));
         let found = found.map(|token| DelegationTokenRecord::clone(token));
-        found.ok_or_else(|| ApiError::bare(ErrorCode::DelegationTokenNotFound))
+        found.ok_or_else(|| ApiError::from(ErrorCode::DelegationTokenNotFound))
     }
 
     fn removals(&self, now: i64) -> Vec<MetadataRecord> {
@@ -250,5 +250,5 @@ fn check_renewer(token: &DelegationTokenRecord, principal: &Str) -> Result<(), A
     if token.owner == *principal || token.renewers.contains(principal) {
         return Ok(());
     }
-    Err(ApiError::bare(ErrorCode::DelegationTokenOwnerMismatch))
+    Err(ErrorCode::DelegationTokenOwnerMismatch.into())
 }

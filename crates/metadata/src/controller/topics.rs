@@ -4,17 +4,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::capacity::PartitionCounts;
-use super::command::{
-    Answer, ApiError, CreatePartitions, CreateTopic, CreatedTopic, DeletedTopic, TopicRef,
-};
+use super::command::{Answer, CreatePartitions, CreateTopic, CreatedTopic, DeletedTopic, TopicRef};
 use super::machine::{ControllerMachine, Written, check_count, check_size};
 use super::placement::{UsableBroker, place};
 use crate::cluster::records::MetadataRecord;
 use crate::cluster::{ConfigResource, PartitionRegistration, Topic, directory};
-use crate::protocol::ErrorCode;
 use crate::protocol::messages::{
     remove_topic_record::RemoveTopicRecord, topic_record::TopicRecord,
 };
+use crate::protocol::{ApiError, ErrorCode};
 use crate::types::{BrokerId, DirectoryId, LeaderEpoch};
 
 /// Maximum number of partitions that one request may create.
@@ -388,8 +386,7 @@ impl ControllerMachine {
         counts: &mut PartitionCounts,
         records: &mut Vec<MetadataRecord>,
     ) -> Result<(), ApiError> {
-        let topic = self.image.topic(&request.topic);
-        let topic = topic.ok_or_else(|| ApiError::bare(ErrorCode::UnknownTopicOrPartition))?;
+        let topic = self.image.topic(&request.topic).ok_or(ErrorCode::UnknownTopicOrPartition)?;
         let additional = additional_partitions(request, topic)?;
         let first = i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX);
         let replicas = topic.partitions.first().map_or(0, |partition| partition.replicas.len());

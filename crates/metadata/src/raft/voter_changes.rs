@@ -21,7 +21,7 @@ use crate::protocol::messages::remove_raft_voter_request::RemoveRaftVoterRequest
 use crate::protocol::messages::remove_raft_voter_response::RemoveRaftVoterResponse;
 use crate::protocol::messages::update_raft_voter_request::UpdateRaftVoterRequest;
 use crate::protocol::messages::update_raft_voter_response::UpdateRaftVoterResponse;
-use crate::protocol::{ErrorCode, Str};
+use crate::protocol::{ApiError, ErrorCode, Str};
 use crate::sys::clock::within;
 use crate::types::{LeaderEpoch, Offset, uuid_text};
 
@@ -31,26 +31,10 @@ const FEATURE: &str = "kraft.version";
 /// A new voter must have fetched the whole log within this time.
 const RECENTLY: Duration = Duration::from_secs(3600);
 
-/// Why the voters do not change.
-#[derive(Debug, thiserror::Error)]
-#[error("{text}")]
-pub struct Refusal {
-    /// The error for the client.
-    pub error: ErrorCode,
-    /// Its message; empty if the error says everything.
-    pub text: String,
-}
-
-impl Refusal {
-    fn new(error: ErrorCode, text: impl Into<String>) -> Self {
-        Self { error, text: text.into() }
-    }
-}
-
-impl From<VotersFixed> for Refusal {
+impl From<VotersFixed> for ApiError {
     fn from(fixed: VotersFixed) -> Self {
         match fixed {
-            VotersFixed::NotLeader => Self::new(ErrorCode::NotLeaderOrFollower, ""),
+            VotersFixed::NotLeader => ErrorCode::NotLeaderOrFollower.into(),
             _ => Self::new(ErrorCode::RequestTimedOut, fixed.to_string()),
         }
     }
@@ -66,8 +50,8 @@ struct Appended {
 impl Raft {
     /// Answers AddRaftVoter: makes an observer a voter.
     pub async fn add_raft_voter(&self, request: &AddRaftVoterRequest) -> AddRaftVoterResponse {
-        let (error_code, error_message) = code_and_text(self.add_voter(request).await);
-        AddRaftVoterResponse { error_code, error_message, ..Default::default() }
+        let result = self.add_voter(request).await;
+        result.map_or_else(AddRaftVoterResponse::from, |()| ErrorCode::None.into())
     }
 
     /// Answers RemoveRaftVoter. A leader that is removed leads until that is committed.
@@ -75,8 +59,8 @@ impl Raft {
         &self,
         request: &RemoveRaftVoterRequest,
     ) -> RemoveRaftVoterResponse {
-        let (error_code, error_message) = code_and_text(self.remove_voter(request).await);
-        RemoveRaftVoterResponse { error_code, error_message, ..Default::default() }
+        let result = self.remove_voter(request).await;
+        result.map_or_else(RemoveRaftVoterResponse::from, |()| ErrorCode::None.into())
     }
 
     /// Answers UpdateRaftVoter: a voter has other listeners, or supports other versions.
@@ -86,21 +70,21 @@ impl Raft {
         listener: &str,
     ) -> UpdateRaftVoterResponse {
         let updated = self.update_voter(request);
-        let error = updated.err().map_or(ErrorCode::None, |refusal| refusal.error);
+        let error = updated.err().map_or(ErrorCode::None, |error| error.code);
         let Standing { epoch, leader, .. } = *self.standing().borrow();
         let address = leader.and_then(|leader| self.shared.address_on(leader, listener));
         wire::update_voter_response(error, (epoch, leader), address)
     }
 
-    async fn add_voter(&self, request: &AddRaftVoterRequest) -> Result<(), Refusal> {
+    async fn add_voter(&self, request: &AddRaftVoterRequest) -> Result<(), ApiError> {
         self.check_cluster(request.cluster_id.as_ref())?;
         let (key, endpoints) = wire::read_add_voter(request).ok_or_else(|| {
             let text = "Add voter request didn't include a valid voter";
-            Refusal::new(ErrorCode::InvalidRequest, text)
+            ApiError::new(ErrorCode::InvalidRequest, text)
         })?;
         let address = self.default_address(&endpoints).ok_or_else(|| {
             let text = "Add voter request didn't include the endpoint for the default listener";
-            Refusal::new(ErrorCode::InvalidRequest, text)
+            ApiError::new(ErrorCode::InvalidRequest, text)
         })?;
         let _turn = self.changing.try_lock().map_err(|_| busy())?;
         voters_without(&self.shared.state.lock(), &key)?;
@@ -114,11 +98,11 @@ impl Raft {
         if request.ack_when_committed { self.wait_for(appended).await } else { Ok(()) }
     }
 
-    async fn remove_voter(&self, request: &RemoveRaftVoterRequest) -> Result<(), Refusal> {
+    async fn remove_voter(&self, request: &RemoveRaftVoterRequest) -> Result<(), ApiError> {
         self.check_cluster(request.cluster_id.as_ref())?;
         let key = wire::read_remove_voter(request).ok_or_else(|| {
             let text = "Remove voter request didn't include a valid voter";
-            Refusal::new(ErrorCode::InvalidRequest, text)
+            ApiError::new(ErrorCode::InvalidRequest, text)
         })?;
         let _turn = self.changing.try_lock().map_err(|_| busy())?;
         let appended = self.change(|state| {
@@ -127,22 +111,21 @@ impl Raft {
             rest.ok_or_else(|| {
                 let (key, known) = (describe(&key), describe_all(voters));
                 let text = format!("Cannot remove voter {key} from the set of voters {known}");
-                Refusal::new(ErrorCode::VoterNotFound, text)
+                ApiError::new(ErrorCode::VoterNotFound, text)
             })
         })?;
         self.wait_for(appended).await
     }
 
-    fn update_voter(&self, request: &UpdateRaftVoterRequest) -> Result<(), Refusal> {
-        let refuse = |error| Refusal::new(error, "");
+    fn update_voter(&self, request: &UpdateRaftVoterRequest) -> Result<(), ApiError> {
         self.check_cluster(request.cluster_id.as_ref())?;
         let epoch = self.standing().borrow().epoch;
         match LeaderEpoch(request.current_leader_epoch) {
-            sent if sent < epoch => return Err(refuse(ErrorCode::FencedLeaderEpoch)),
-            sent if sent > epoch => return Err(refuse(ErrorCode::UnknownLeaderEpoch)),
+            sent if sent < epoch => return Err(ErrorCode::FencedLeaderEpoch.into()),
+            sent if sent > epoch => return Err(ErrorCode::UnknownLeaderEpoch.into()),
             _ => {}
         }
-        let invalid = || refuse(ErrorCode::InvalidRequest);
+        let invalid = || ApiError::from(ErrorCode::InvalidRequest);
         let voter = wire::read_update_voter(request).ok_or_else(invalid)?;
         self.default_address(&voter.endpoints).ok_or_else(invalid)?;
         let (key, (min, max)) = (voter.key, voter.kraft_versions);
@@ -156,7 +139,7 @@ impl Raft {
         if level == 0 {
             // Voters of the configuration are not in the log. A later upgrade needs their details.
             if state.membership.voters().get(key.id).is_none() {
-                return Err(refuse(ErrorCode::VoterNotFound));
+                return Err(ErrorCode::VoterNotFound.into());
             }
             state.described = state.described.updated(voter);
             return Ok(());
@@ -165,15 +148,15 @@ impl Raft {
         self.change(|state| {
             let voters = state.membership.voters();
             let is_known = voters.contains(key);
-            is_known.then(|| voters.updated(voter)).ok_or_else(|| refuse(ErrorCode::VoterNotFound))
+            is_known.then(|| voters.updated(voter)).ok_or_else(|| ErrorCode::VoterNotFound.into())
         })?;
         Ok(())
     }
 
     /// Raises `kraft.version`, or only checks whether that is possible: the voters of the
     /// configuration are written to the log, so that they can change from then on.
-    pub fn upgrade_kraft_version(&self, level: i16, validate_only: bool) -> Result<(), Refusal> {
-        let refuse = |text| Err(Refusal::new(ErrorCode::InvalidUpdateVersion, text));
+    pub fn upgrade_kraft_version(&self, level: i16, validate_only: bool) -> Result<(), ApiError> {
+        let refuse = |text| Err(ApiError::new(ErrorCode::InvalidUpdateVersion, text));
         let mut state = self.shared.state.lock();
         if state.standing().leads_from.is_none() {
             return Err(VotersFixed::NotLeader.into());
@@ -207,13 +190,13 @@ impl Raft {
 
     // ── checks ──────────────────────────────────────────────────────────────
 
-    fn check_cluster(&self, sent: Option<&Str>) -> Result<(), Refusal> {
+    fn check_cluster(&self, sent: Option<&Str>) -> Result<(), ApiError> {
         let own = &self.shared.peers.cluster_id;
         match sent {
             Some(sent) if **sent != **own => {
                 let text =
                     format!("The given id \"{sent}\" doesn't match the cluster id \"{own}\"");
-                Err(Refusal::new(ErrorCode::InconsistentClusterId, text))
+                Err(ApiError::new(ErrorCode::InconsistentClusterId, text))
             }
             _ if self.standing().borrow().leads_from.is_none() => {
                 Err(VotersFixed::NotLeader.into())
@@ -230,7 +213,7 @@ impl Raft {
     }
 
     /// The levels of `kraft.version` that the node at this address supports.
-    async fn ask_versions(&self, (host, port): Address) -> Result<(i16, i16), Refusal> {
+    async fn ask_versions(&self, (host, port): Address) -> Result<(i16, i16), ApiError> {
         let peers = &self.shared.peers;
         let (transport, name) = (Arc::clone(&peers.transport), self.shared.client_name());
         let mut client = NodeClient::new(transport, name, host, port, peers.timeout);
@@ -238,14 +221,14 @@ impl Raft {
             let text = format!(
                 "Aborted add voter operation, because the new voter does not answer: {error}"
             );
-            Refusal::new(ErrorCode::RequestTimedOut, text)
+            ApiError::new(ErrorCode::RequestTimedOut, text)
         })?;
         let mut features = versions.supported_features.iter();
         let found = features.find(|feature| &*feature.name == FEATURE);
         Ok(found.map_or((0, 0), |feature| (feature.min_version, feature.max_version)))
     }
 
-    fn check_caught_up(&self, state: &State, key: &ReplicaKey) -> Result<(), Refusal> {
+    fn check_caught_up(&self, state: &State, key: &ReplicaKey) -> Result<(), ApiError> {
         let Role::Leader(leader) = state.node.role() else {
             return Err(VotersFixed::NotLeader.into());
         };
@@ -259,7 +242,7 @@ impl Raft {
         }
         let text =
             format!("Aborted add voter operation for {} since it is lagging behind", describe(key));
-        Err(Refusal::new(ErrorCode::RequestTimedOut, text))
+        Err(ApiError::new(ErrorCode::RequestTimedOut, text))
     }
 
     // ── the change ──────────────────────────────────────────────────────────
@@ -267,8 +250,8 @@ impl Raft {
     /// Appends the voters that `change` returns, if they can change now.
     fn change(
         &self,
-        change: impl FnOnce(&State) -> Result<VoterSet, Refusal>,
-    ) -> Result<Appended, Refusal> {
+        change: impl FnOnce(&State) -> Result<VoterSet, ApiError>,
+    ) -> Result<Appended, ApiError> {
         let mut state = self.shared.state.lock();
         state.check_may_change_voters()?;
         let voters = change(&state)?;
@@ -276,9 +259,9 @@ impl Raft {
         self.append_control(&mut state, &[Control::Voters(voters)])
     }
 
-    fn append_control(&self, state: &mut State, records: &[Control]) -> Result<Appended, Refusal> {
+    fn append_control(&self, state: &mut State, records: &[Control]) -> Result<Appended, ApiError> {
         let failed = |error: &dyn std::fmt::Display| {
-            Refusal::new(ErrorCode::UnknownServerError, error.to_string())
+            ApiError::new(ErrorCode::UnknownServerError, error.to_string())
         };
         let (epoch, first) = (state.node.epoch(), state.log.log_end_offset());
         let now = self.shared.options.clock.wall();
@@ -299,7 +282,7 @@ impl Raft {
     }
 
     /// Waits until a change is committed.
-    async fn wait_for(&self, Appended { epoch, offset }: Appended) -> Result<(), Refusal> {
+    async fn wait_for(&self, Appended { epoch, offset }: Appended) -> Result<(), ApiError> {
         let (mut committed, mut standing) = (self.committed(), self.standing());
         let settled = async {
             tokio::select! {
@@ -311,7 +294,7 @@ impl Raft {
                 } => Err(VotersFixed::NotLeader.into()),
             }
         };
-        let timed_out = || Err(Refusal::new(ErrorCode::RequestTimedOut, "The request timed out."));
+        let timed_out = || Err(ApiError::new(ErrorCode::RequestTimedOut, "The request timed out."));
         within(self.shared.peers.timeout, settled).await.unwrap_or_else(timed_out)
     }
 }
@@ -324,29 +307,29 @@ impl State {
 }
 
 /// The voters, if they can be changed now by `operation`.
-fn changeable<'s>(state: &'s State, operation: &str) -> Result<&'s VoterSet, Refusal> {
+fn changeable<'s>(state: &'s State, operation: &str) -> Result<&'s VoterSet, ApiError> {
     state.check_may_change_voters()?;
     let level = state.membership.kraft_version();
     if level == 0 {
         let text =
             format!("Cluster doesn't support {operation} voter because the {FEATURE} feature is 0");
-        return Err(Refusal::new(ErrorCode::UnsupportedVersion, text));
+        return Err(ApiError::new(ErrorCode::UnsupportedVersion, text));
     }
     Ok(state.membership.voters())
 }
 
 /// The voters, if they can be changed now and none has the id of this replica.
-fn voters_without<'s>(state: &'s State, key: &ReplicaKey) -> Result<&'s VoterSet, Refusal> {
+fn voters_without<'s>(state: &'s State, key: &ReplicaKey) -> Result<&'s VoterSet, ApiError> {
     let voters = changeable(state, "adding")?;
     if voters.get(key.id).is_none() {
         return Ok(voters);
     }
     let (key, known) = (describe(key), describe_all(voters));
     let text = format!("The voter id for {key} is already part of the set of voters {known}.");
-    Err(Refusal::new(ErrorCode::DuplicateVoter, text))
+    Err(ApiError::new(ErrorCode::DuplicateVoter, text))
 }
 
-fn check_versions(key: &ReplicaKey, (min, max): (i16, i16), level: i16) -> Result<(), Refusal> {
+fn check_versions(key: &ReplicaKey, (min, max): (i16, i16), level: i16) -> Result<(), ApiError> {
     if (min..=max).contains(&level) {
         return Ok(());
     }
@@ -355,12 +338,12 @@ fn check_versions(key: &ReplicaKey, (min, max): (i16, i16), level: i16) -> Resul
         "Aborted add voter operation for {key} since the {FEATURE} range (min: {min}, max: {max}) \
          doesn't support the finalized version {level}"
     );
-    Err(Refusal::new(ErrorCode::InvalidRequest, text))
+    Err(ApiError::new(ErrorCode::InvalidRequest, text))
 }
 
-fn busy() -> Refusal {
+fn busy() -> ApiError {
     let text = "Request timed out waiting for leader to handle previous voter change request";
-    Refusal::new(ErrorCode::RequestTimedOut, text)
+    ApiError::new(ErrorCode::RequestTimedOut, text)
 }
 
 fn describe(key: &ReplicaKey) -> String {
@@ -371,13 +354,4 @@ fn describe(key: &ReplicaKey) -> String {
 fn describe_all(voters: &VoterSet) -> String {
     let keys: Vec<_> = voters.iter().map(|voter| describe(&voter.key)).collect();
     format!("[{}]", keys.join(", "))
-}
-
-fn code_and_text(result: Result<(), Refusal>) -> (i16, Option<Str>) {
-    match result {
-        Ok(()) => (ErrorCode::None.code(), None),
-        Err(Refusal { error, text }) => {
-            (error.code(), Some(text).filter(|text| !text.is_empty()).map(Str::from))
-        }
-    }
 }

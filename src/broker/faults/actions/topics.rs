@@ -14,14 +14,14 @@ use crate::broker::BrokerParts;
 use crate::cluster::{ClusterImage, PartitionRegistration, Topic};
 use crate::config::keys;
 use crate::controller::{
-    ApiError, CreateTopic, ElectionKind, PartitionRef, Reassignment, Results, TopicRef, is_moving,
+    CreateTopic, ElectionKind, PartitionRef, Reassignment, Results, TopicRef, is_moving,
 };
 use crate::coordinator::GROUP_TOPIC;
 use crate::coordinator::share::SHARE_STATE_TOPIC;
 use crate::coordinator::transaction::TRANSACTION_TOPIC;
-use crate::protocol::ErrorCode;
 use crate::protocol::messages::metadata_request::{MetadataRequest, MetadataRequestTopic};
 use crate::protocol::messages::metadata_response::MetadataResponse;
+use crate::protocol::{ApiError, ErrorCode};
 use crate::sys::clock::{sleep, within};
 use crate::sys::hash::HashSet;
 use crate::sys::tasks::blocking;

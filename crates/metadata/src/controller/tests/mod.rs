@@ -17,13 +17,13 @@ use uuid::Uuid;
 use crate::cluster::records::MetadataRecord;
 use crate::cluster::{ClusterImage, ConfigResource, ResourceType, feature_level, features};
 use crate::controller::command::{
-    AlterSettings, Answer, ApiError, BrokerHeartbeat, Command, CreatePartitions, CreateTopic,
-    FeatureUpdate, RegisterBroker, ReplaceSettings, SettingChange, TopicRef, UpgradeType,
+    AlterSettings, Answer, BrokerHeartbeat, Command, CreatePartitions, CreateTopic, FeatureUpdate,
+    RegisterBroker, ReplaceSettings, SettingChange, TopicRef, UpgradeType,
 };
 use crate::controller::machine::ControllerMachine;
 use crate::controller::machine::config_record;
 use crate::controller::{ConfigRules, ControllerOptions, DirectoryAssignment};
-use crate::protocol::ErrorCode;
+use crate::protocol::{ApiError, ErrorCode};
 use crate::replicated::{Decision, Machine, Now, Ticket};
 use crate::sys::random::Random;
 use crate::types::{BrokerId, Offset, Timestamp};
