@@ -112,31 +112,29 @@ fn read_principal(bytes: Bytes) -> Result<Principal, DecodeError> {
 
 /// Envelope: answers the request in it as if the client had sent it here.
 pub async fn handle(context: &RequestContext<'_>, request: EnvelopeRequest) -> EnvelopeResponse {
-    let refused =
-        |error: ErrorCode| EnvelopeResponse { error_code: error.code(), ..Default::default() };
     if !context.broker.controller.is_active() {
-        return refused(ErrorCode::NotController);
+        return ErrorCode::NotController.into();
     }
     let Some(address) = read_address(&request.client_host_address) else {
-        return refused(ErrorCode::UnknownServerError);
+        return ErrorCode::UnknownServerError.into();
     };
     let principal = request.request_principal.map(read_principal);
     let Some(Ok(principal)) = principal else {
-        return refused(ErrorCode::PrincipalDeserializationFailure);
+        return ErrorCode::PrincipalDeserializationFailure.into();
     };
     let mut body = Reader::new(request.request_data);
     let header = match RequestHeader::decode(&mut body) {
         Ok(header) => header,
         Err(error) => {
             warn!("A forwarded request is invalid: {error}");
-            return refused(ErrorCode::InvalidRequest);
+            return ErrorCode::InvalidRequest.into();
         }
     };
     let row = table::served(header.api, context.connection.listener.kind);
     // Never another Envelope: a chain of them would overflow the stack.
     let Some(row) = row.filter(|row| row.forwarding != Forwarding::Local) else {
         warn!("{} cannot be forwarded to a controller", header.api);
-        return refused(ErrorCode::InvalidRequest);
+        return ErrorCode::InvalidRequest.into();
     };
     let connection = ConnectionInfo {
         listener: Arc::clone(&context.connection.listener),
@@ -151,12 +149,12 @@ pub async fn handle(context: &RequestContext<'_>, request: EnvelopeRequest) -> E
     call.meter = Meter::of_forwarded(&call.parts, &call.connection, &call.header);
     match (row.run)(call, body).await {
         // Another controller may know the answer by now.
-        _ if !context.broker.controller.is_active() => refused(ErrorCode::NotController),
+        _ if !context.broker.controller.is_active() => ErrorCode::NotController.into(),
         Reply::Answer(chunks) => {
             let response_data = Some(joined(chunks).split_off(SIZE_BYTES));
             EnvelopeResponse { response_data, ..Default::default() }
         }
-        Reply::Silence | Reply::Close | Reply::AnswerThen(..) => refused(ErrorCode::InvalidRequest),
+        Reply::Silence | Reply::Close | Reply::AnswerThen(..) => ErrorCode::InvalidRequest.into(),
     }
 }
 

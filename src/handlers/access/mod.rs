@@ -10,14 +10,12 @@
 
 #[cfg(test)]
 mod acl_tests;
-mod refusals;
 pub mod rules;
 #[cfg(test)]
 mod tests;
 
 use std::sync::Arc;
 
-pub use self::refusals::Refusable;
 use super::RequestContext;
 use crate::broker::BrokerParts;
 use crate::broker::authorizer::{Action, CLUSTER_NAME, Operation, Purpose, ResourceType};

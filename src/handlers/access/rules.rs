@@ -3,12 +3,11 @@
 //! Each rule is a type, so that a row compiles only if its request names the rule's resource and
 //! has a response for being refused.
 
-use super::refusals::Refusable;
 use crate::broker::authorizer::{Operation, ResourceType};
 use crate::handlers::RequestContext;
 use crate::protocol::messages::init_producer_id_response::InitProducerIdResponse;
 use crate::protocol::messages::requests;
-use crate::protocol::{ErrorCode, Request};
+use crate::protocol::{ErrorCode, ErrorResponse, Request};
 
 /// What a client needs before the handler of `Q` runs.
 pub trait Rule<Q: Request> {
@@ -37,7 +36,7 @@ impl<Q: Request> Rule<Q> for PerResource {
 /// This operation on the cluster.
 pub struct Cluster(pub Operation);
 
-impl<Q: Refusable> Rule<Q> for Cluster {
+impl<Q: ErrorResponse> Rule<Q> for Cluster {
     fn refusal(&self, context: &RequestContext<'_>, request: &Q) -> Option<Q::Response> {
         if context.is_allowed_on_cluster(self.0) {
             return None;
@@ -49,7 +48,7 @@ impl<Q: Refusable> Rule<Q> for Cluster {
 /// This operation on the request's group.
 pub struct Group(pub Operation);
 
-impl<Q: Refusable + Names<Self>> Rule<Q> for Group {
+impl<Q: ErrorResponse + Names<Self>> Rule<Q> for Group {
     fn refusal(&self, context: &RequestContext<'_>, request: &Q) -> Option<Q::Response> {
         if context.is_allowed(self.0, ResourceType::Group, request.name()) {
             return None;
@@ -61,7 +60,7 @@ impl<Q: Refusable + Names<Self>> Rule<Q> for Group {
 /// This operation on the request's transactional id.
 pub struct TransactionalId(pub Operation);
 
-impl<Q: Refusable + Names<Self>> Rule<Q> for TransactionalId {
+impl<Q: ErrorResponse + Names<Self>> Rule<Q> for TransactionalId {
     fn refusal(&self, context: &RequestContext<'_>, request: &Q) -> Option<Q::Response> {
         if context.is_allowed(self.0, ResourceType::TransactionalId, request.name()) {
             return None;

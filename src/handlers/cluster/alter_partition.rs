@@ -28,10 +28,7 @@ pub async fn handle(
     let altering = controller.alter_partitions(broker, request.broker_epoch, changes.collect());
     let results = match altering.await {
         Ok(results) => results,
-        Err(error) => {
-            let error_code = error.code.code();
-            return AlterPartitionResponse { error_code, ..Default::default() };
-        }
+        Err(error) => return error.into(),
     };
     let mut results = results.into_iter();
     let topics = request.topics.iter().map(|topic| {

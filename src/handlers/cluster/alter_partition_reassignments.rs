@@ -5,6 +5,7 @@ use std::sync::Arc;
 use crate::controller::{PartitionRef, Reassignment, check_count};
 use crate::handlers::RequestContext;
 use crate::handlers::controller_call::{code_and_text, within};
+use crate::protocol::ErrorResponse as _;
 use crate::protocol::messages::alter_partition_reassignments_request::{
     AlterPartitionReassignmentsRequest, ReassignableTopic,
 };
@@ -25,25 +26,20 @@ pub async fn handle(
     let may_change_factor = request.allow_replication_factor_change;
     if let Err(error) = check_count(request.topics.iter().map(|topic| topic.partitions.len()).sum())
     {
-        let (error_code, error_message) = code_and_text::<()>(&Err(error));
-        return AlterPartitionReassignmentsResponse {
-            error_code,
-            error_message,
-            ..Default::default()
-        };
+        // Without the partitions, which are too many.
+        let empty = AlterPartitionReassignmentsRequest::default();
+        return empty.error_response(context.api_version, &error);
     }
-    let wanted: Vec<_> = request.topics.iter().flat_map(commands).collect();
-    let count = wanted.len();
+    let wanted = request.topics.iter().flat_map(commands).collect();
     let altering = context.broker.controller.alter_reassignments(wanted, may_change_factor);
-    let mut response = AlterPartitionReassignmentsResponse {
-        allow_replication_factor_change: may_change_factor,
-        error_message: None,
-        ..Default::default()
+    let results = match within(context, request.timeout_ms, altering).await {
+        Ok(results) => results,
+        Err(error) => {
+            let mut response = request.error_response(context.api_version, &error);
+            response.allow_replication_factor_change = may_change_factor;
+            return response;
+        }
     };
-    let results = within(context, request.timeout_ms, altering).await.unwrap_or_else(|error| {
-        (response.error_code, response.error_message) = code_and_text::<()>(&Err(error.clone()));
-        vec![Err(error); count]
-    });
     let mut results = results.iter();
     let topics = request.topics.iter().map(|topic| {
         let partitions =
@@ -62,8 +58,12 @@ pub async fn handle(
             ..Default::default()
         }
     });
-    response.responses = topics.collect();
-    response
+    AlterPartitionReassignmentsResponse {
+        allow_replication_factor_change: may_change_factor,
+        error_message: None,
+        responses: topics.collect(),
+        ..Default::default()
+    }
 }
 
 fn commands(topic: &ReassignableTopic) -> impl Iterator<Item = Reassignment> {

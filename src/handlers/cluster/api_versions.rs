@@ -30,7 +30,7 @@ pub async fn handle(
     if context.api_version >= NAMES_SOFTWARE {
         let (name, version) = (&request.client_software_name, &request.client_software_version);
         if !is_software_name(name) || !is_software_name(version) {
-            return refusal(ErrorCode::InvalidRequest);
+            return ApiVersionsResponse::from(ErrorCode::InvalidRequest);
         }
         let software = ClientSoftware { name: name.to_string(), version: version.to_string() };
         let _first_one_counts = context.connection.software.set(software);
@@ -38,7 +38,7 @@ pub async fn handle(
     if context.api_version >= NAMES_BROKER
         && let Some(error) = wrong_broker(context, &request)
     {
-        return refusal(error);
+        return ApiVersionsResponse::from(error);
     }
     let image = context.image();
     let features = features::supported();
@@ -74,10 +74,6 @@ fn wrong_broker(context: &RequestContext<'_>, request: &ApiVersionsRequest) -> O
             (!here).then_some(ErrorCode::RebootstrapRequired)
         }
     }
-}
-
-fn refusal(error: ErrorCode) -> ApiVersionsResponse {
-    ApiVersionsResponse { error_code: error.code(), ..Default::default() }
 }
 
 fn advertised(api: Api) -> ApiVersion {

@@ -28,10 +28,7 @@ pub async fn handle(
         controller.assign_replicas_to_dirs(broker, request.broker_epoch, assignments.collect());
     let results = match assigning.await {
         Ok(results) => results,
-        Err(error) => {
-            let error_code = error.code.code();
-            return AssignReplicasToDirsResponse { error_code, ..Default::default() };
-        }
+        Err(error) => return error.into(),
     };
     let mut codes = results.into_iter().map(|result| result.map_or_else(|e| e.code.code(), |()| 0));
     let directories = request.directories.iter().map(|directory| {

@@ -32,8 +32,6 @@ pub async fn handle(
             should_shut_down: reply.should_shut_down,
             ..Default::default()
         },
-        Err(error) => {
-            BrokerHeartbeatResponse { error_code: error.code.code(), ..Default::default() }
-        }
+        Err(error) => error.into(),
     }
 }

@@ -13,20 +13,15 @@ pub async fn handle(
     context: &RequestContext<'_>,
     request: BrokerRegistrationRequest,
 ) -> BrokerRegistrationResponse {
-    let refused = |error: ErrorCode| BrokerRegistrationResponse {
-        error_code: error.code(),
-        broker_epoch: -1,
-        ..Default::default()
-    };
     // Passed on to the active controller, the request would seem to come from this computer.
     if !context.broker.controller.is_active() {
-        return refused(ErrorCode::NotController);
+        return ErrorCode::NotController.into();
     }
     if request.is_migrating_zk_broker {
-        return refused(ErrorCode::BrokerIdNotRegistered);
+        return ErrorCode::BrokerIdNotRegistered.into();
     }
     let Some(endpoints) = request.listeners.iter().map(endpoint).collect() else {
-        return refused(ErrorCode::InvalidRequest);
+        return ErrorCode::InvalidRequest.into();
     };
     let features = request.features.iter().map(|feature| {
         let (min, max) = (feature.min_supported_version, feature.max_supported_version);
@@ -50,7 +45,7 @@ pub async fn handle(
                 let peer = context.connection.peer.ip();
                 parts.successors.note(&parts.controller.image(), &broker, peer);
             }
-            refused(error.code)
+            error.code.into()
         }
     }
 }

@@ -3,12 +3,12 @@
 use crate::cluster::ClusterImage;
 use crate::handlers::RequestContext;
 use crate::handlers::topics::view::{NO_LEADER, View};
-use crate::protocol::ErrorCode;
 use crate::protocol::apis::ListenerKind;
 use crate::protocol::messages::describe_cluster_request::DescribeClusterRequest;
 use crate::protocol::messages::describe_cluster_response::{
     DescribeClusterBroker, DescribeClusterResponse,
 };
+use crate::protocol::{ApiError, ErrorCode};
 
 /// Endpoint type of brokers (KIP-919).
 const BROKERS: i8 = 1;
@@ -25,7 +25,7 @@ pub async fn handle(
         ListenerKind::Controller => CONTROLLERS,
     };
     if request.endpoint_type != kind {
-        return refusal(kind, request.endpoint_type);
+        return wrong_endpoint(kind, request.endpoint_type).into();
     }
     let listener = &*context.connection.listener.name;
     let (brokers, controller_id) = if kind == BROKERS {
@@ -80,23 +80,15 @@ fn controllers(image: &ClusterImage, listener: &str) -> Vec<DescribeClusterBroke
     controllers.collect()
 }
 
-fn refusal(kind: i8, asked: i8) -> DescribeClusterResponse {
-    let name = |kind| if kind == BROKERS { "BROKER" } else { "CONTROLLER" };
-    let (error, text) = match asked {
-        BROKERS | CONTROLLERS => (
-            ErrorCode::MismatchedEndpointType,
-            format!(
-                "The request was sent to an endpoint of type {}, but we wanted an endpoint of type \
-                 {}",
-                name(kind),
-                name(asked)
-            ),
-        ),
-        other => (ErrorCode::UnsupportedEndpointType, format!("Unsupported endpoint type {other}")),
-    };
-    DescribeClusterResponse {
-        error_code: error.code(),
-        error_message: Some(text.into()),
-        ..Default::default()
+fn wrong_endpoint(kind: i8, asked: i8) -> ApiError {
+    if !matches!(asked, BROKERS | CONTROLLERS) {
+        let text = format!("Unsupported endpoint type {asked}");
+        return ApiError::new(ErrorCode::UnsupportedEndpointType, text);
     }
+    let [kind, asked] = [kind, asked].map(|it| if it == BROKERS { "BROKER" } else { "CONTROLLER" });
+    let text = format!(
+        "The request was sent to an endpoint of type {kind}, but we wanted an endpoint of type \
+         {asked}"
+    );
+    ApiError::new(ErrorCode::MismatchedEndpointType, text)
 }

@@ -1,7 +1,6 @@
 //! UnregisterBroker (64): removes a broker that will not return.
 
 use crate::handlers::RequestContext;
-use crate::protocol::Str;
 use crate::protocol::messages::unregister_broker_request::UnregisterBrokerRequest;
 use crate::protocol::messages::unregister_broker_response::UnregisterBrokerResponse;
 use crate::types::BrokerId;
@@ -13,10 +12,6 @@ pub async fn handle(
 ) -> UnregisterBrokerResponse {
     match context.broker.controller.unregister_broker(BrokerId(request.broker_id)).await {
         Ok(()) => UnregisterBrokerResponse::default(),
-        Err(error) => UnregisterBrokerResponse {
-            error_code: error.code.code(),
-            error_message: error.message.map(Str::from),
-            ..UnregisterBrokerResponse::default()
-        },
+        Err(error) => error.into(),
     }
 }

@@ -5,11 +5,11 @@ use indexmap::IndexMap;
 use crate::controller::{FeatureUpdate, UpgradeType};
 use crate::handlers::RequestContext;
 use crate::handlers::controller_call::within;
-use crate::protocol::ErrorCode;
 use crate::protocol::messages::update_features_request::{FeatureUpdateKey, UpdateFeaturesRequest};
 use crate::protocol::messages::update_features_response::{
     UpdatableFeatureResult, UpdateFeaturesResponse,
 };
+use crate::protocol::{ApiError, ErrorCode};
 
 /// First version without a result for each feature.
 const WITHOUT_RESULTS: i16 = 2;
@@ -41,11 +41,7 @@ pub async fn handle(
                 "The update failed for all features since the following feature had an error: \
                  {reason}"
             );
-            UpdateFeaturesResponse {
-                error_code: error.code.code(),
-                error_message: Some(text.into()),
-                ..Default::default()
-            }
+            ApiError::new(error.code, text).into()
         }
     }
 }

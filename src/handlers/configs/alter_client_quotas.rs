@@ -1,4 +1,4 @@
-//! AlterClientQuotas: quotas are stored, but not enforced yet (KIP-546).
+//! AlterClientQuotas: sets and removes quotas (KIP-546).
 
 use std::net::IpAddr;
 
@@ -8,7 +8,7 @@ use crate::cluster::QuotaEntity;
 use crate::controller::{AlterQuota, IP, check_count};
 use crate::handlers::RequestContext;
 use crate::handlers::controller_call::code_and_text;
-use crate::protocol::ApiError;
+use crate::protocol::ErrorResponse as _;
 use crate::protocol::messages::alter_client_quotas_request::{AlterClientQuotasRequest, EntryData};
 use crate::protocol::messages::alter_client_quotas_response::{
     AlterClientQuotasResponse, EntityData as AnsweredEntity, EntryData as Answered,
@@ -22,7 +22,7 @@ pub async fn handle(
 ) -> AlterClientQuotasResponse {
     // Before any host name is resolved.
     if let Err(error) = check_count(request.entries.len()) {
-        return refused(&request, &error);
+        return request.error_response(context.api_version, &error);
     }
     let mut alterations = Vec::with_capacity(request.entries.len());
     for entry in &request.entries {
@@ -45,21 +45,6 @@ pub async fn handle(
             entity_name: name.as_ref().map(Into::into),
             ..Default::default()
         });
-        Answered { error_code, error_message, entity: entity.collect(), ..Default::default() }
-    });
-    AlterClientQuotasResponse { entries: entries.collect(), ..Default::default() }
-}
-
-/// The same error for each entry.
-fn refused(request: &AlterClientQuotasRequest, error: &ApiError) -> AlterClientQuotasResponse {
-    let (error_code, error_message) = code_and_text::<()>(&Err(error.clone()));
-    let entries = request.entries.iter().map(|entry| {
-        let entity = entry.entity.iter().map(|part| AnsweredEntity {
-            entity_type: part.entity_type.clone(),
-            entity_name: part.entity_name.clone(),
-            ..Default::default()
-        });
-        let error_message = error_message.clone();
         Answered { error_code, error_message, entity: entity.collect(), ..Default::default() }
     });
     AlterClientQuotasResponse { entries: entries.collect(), ..Default::default() }

@@ -11,7 +11,7 @@ use crate::protocol::messages::describe_client_quotas_request::{
 use crate::protocol::messages::describe_client_quotas_response::{
     DescribeClientQuotasResponse, EntityData, EntryData, ValueData,
 };
-use crate::protocol::{ApiError, ErrorCode, Str};
+use crate::protocol::{ApiError, ErrorCode};
 
 /// Answers from the image.
 pub async fn handle(
@@ -20,14 +20,7 @@ pub async fn handle(
 ) -> DescribeClientQuotasResponse {
     let filter = match filter(&request.components) {
         Ok(filter) => filter,
-        Err(error) => {
-            return DescribeClientQuotasResponse {
-                error_code: error.code.code(),
-                error_message: error.message.map(Str::from),
-                entries: None,
-                ..Default::default()
-            };
-        }
+        Err(error) => return error.into(),
     };
     let mut found =
         Vec::from_iter(matching_quotas(&context.image().security, &filter, request.strict));
@@ -121,6 +114,7 @@ fn refuse<T>(text: impl Into<String>) -> Result<T, ApiError> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::protocol::Str;
     use crate::protocol::messages::alter_client_quotas_request as alter;
     use crate::protocol::messages::alter_client_quotas_response::AlterClientQuotasResponse;
     use crate::testing::attempts;

@@ -23,7 +23,7 @@ use crate::protocol::messages::describe_configs_response::{
     DescribeConfigsResourceResult, DescribeConfigsResponse, DescribeConfigsResult,
     DescribeConfigsSynonym,
 };
-use crate::protocol::{ApiError, ErrorCode, Str};
+use crate::protocol::{ApiError, ErrorCode, ErrorResponse as _, Str};
 use crate::types::BrokerId;
 
 /// Answers from the image and this broker's configuration.
@@ -34,10 +34,8 @@ pub async fn handle(
     if request.resources.iter().any(|named| ResourceType::from_code(named.resource_type).is_none())
     {
         // One resource of an unknown type makes the whole request fail.
-        return DescribeConfigsResponse {
-            results: request.resources.iter().map(not_understood).collect(),
-            ..Default::default()
-        };
+        let error = ApiError::new(ErrorCode::InvalidRequest, INVALID_REQUEST_TEXT);
+        return request.error_response(context.api_version, &error);
     }
     let (image, config) = (context.image(), context.broker.config.current());
     let here = Here { image: &image, config: &config, id: context.broker.node_id };
@@ -54,10 +52,6 @@ pub async fn handle(
         }
     });
     DescribeConfigsResponse { results: results.collect(), ..Default::default() }
-}
-
-fn not_understood(resource: &DescribeConfigsResource) -> DescribeConfigsResult {
-    result(resource, refuse(INVALID_REQUEST_TEXT), false, false)
 }
 
 /// The resources, each once and with all keys that were requested: a broker has hundreds of keys,

@@ -27,8 +27,7 @@ pub async fn handle(
     let known: &[ResourceType] = if context.api_version == 0 { &FIRST } else { &LATER };
     let is_known = |code: &i8| known.iter().any(|kind| kind.code() == *code);
     if !request.resource_types.iter().all(is_known) {
-        let error_code = ErrorCode::UnsupportedVersion.code();
-        return ListConfigResourcesResponse { error_code, ..Default::default() };
+        return ErrorCode::UnsupportedVersion.into();
     }
     let image = context.image();
     let wanted = known.iter().filter(|kind| {

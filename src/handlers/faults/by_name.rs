@@ -5,15 +5,8 @@ use std::collections::BTreeSet;
 use super::target::{Keep, Target};
 use crate::broker::faults::rule::Part;
 use crate::cluster::ResourceType;
-use crate::protocol::messages::{
-    alter_configs_response, consumer_group_describe_response, create_partitions_response,
-    create_topics_response, delete_groups_response, delete_topics_response,
-    describe_configs_response, describe_groups_response, describe_share_group_offsets_response,
-    describe_topic_partitions_response, describe_transactions_response, find_coordinator_response,
-    incremental_alter_configs_response, requests, share_group_describe_response,
-    streams_group_describe_response,
-};
-use crate::protocol::{ErrorCode, Str};
+use crate::protocol::Str;
+use crate::protocol::messages::requests;
 
 /// First version of FindCoordinator with several keys (KIP-699).
 const KEYS_FROM: i16 = 4;
@@ -48,29 +41,14 @@ fn replace<T, K: Ord>(served: &mut Vec<T>, failed: Vec<T>, key: impl Fn(&T) -> K
     served.extend(failed);
 }
 
-/// The list in the request and what an element is; the list in the response, the fields that identify
-/// a result, and its others.
+/// The list in the request and what an element is; the list in the response, and the fields that
+/// identify a result.
 macro_rules! by_name {
-    ($(
-        $api:ident.$list:ident: |$element:ident| $part:expr
-        => $results:ident: $module:ident::$result:ident {
-            $($key:ident: $name:expr),+ $(; $field:ident: $value:expr)?
-        };
-    )+) => {
+    ($($api:ident.$list:ident: |$element:ident| $part:expr => $results:ident by $($key:ident)+;)+) => {
         $(impl Target for requests::$api {
             fn retain(&mut self, _: i16, keep: Keep<'_>) -> bool {
                 self.$list.retain(|$element| keep($part));
                 !self.$list.is_empty()
-            }
-
-            fn failed(&self, _: i16, error: ErrorCode) -> Self::Response {
-                let results = self.$list.iter().map(|$element| $module::$result {
-                    error_code: error.code(),
-                    $($key: $name,)+
-                    $($field: $value,)?
-                    ..Default::default()
-                });
-                Self::Response { $results: results.collect(), ..Default::default() }
             }
 
             fn merge(served: &mut Self::Response, failed: Self::Response) {
@@ -81,46 +59,23 @@ macro_rules! by_name {
 }
 
 by_name! {
-    CreateTopics.topics: |it| topic(&it.name)
-    => topics: create_topics_response::CreatableTopicResult {
-        name: it.name.clone(); error_message: None
-    };
-    CreatePartitions.topics: |it| topic(&it.name)
-    => results: create_partitions_response::CreatePartitionsTopicResult { name: it.name.clone() };
-    DescribeTopicPartitions.topics: |it| topic(&it.name)
-    => topics: describe_topic_partitions_response::DescribeTopicPartitionsResponseTopic {
-        name: Some(it.name.clone())
-    };
+    CreateTopics.topics: |it| topic(&it.name) => topics by name;
+    CreatePartitions.topics: |it| topic(&it.name) => results by name;
+    DescribeTopicPartitions.topics: |it| topic(&it.name) => topics by name;
     DescribeConfigs.resources: |it| resource(it.resource_type, &it.resource_name)
-    => results: describe_configs_response::DescribeConfigsResult {
-        resource_type: it.resource_type, resource_name: it.resource_name.clone(); error_message: None
-    };
+        => results by resource_type resource_name;
     AlterConfigs.resources: |it| resource(it.resource_type, &it.resource_name)
-    => responses: alter_configs_response::AlterConfigsResourceResponse {
-        resource_type: it.resource_type, resource_name: it.resource_name.clone(); error_message: None
-    };
+        => responses by resource_type resource_name;
     IncrementalAlterConfigs.resources: |it| resource(it.resource_type, &it.resource_name)
-    => responses: incremental_alter_configs_response::AlterConfigsResourceResponse {
-        resource_type: it.resource_type, resource_name: it.resource_name.clone(); error_message: None
-    };
-    DescribeGroups.groups: |id| group(id)
-    => groups: describe_groups_response::DescribedGroup { group_id: id.clone() };
-    ConsumerGroupDescribe.group_ids: |id| group(id)
-    => groups: consumer_group_describe_response::DescribedGroup { group_id: id.clone() };
-    ShareGroupDescribe.group_ids: |id| group(id)
-    => groups: share_group_describe_response::DescribedGroup { group_id: id.clone() };
-    StreamsGroupDescribe.group_ids: |id| group(id)
-    => groups: streams_group_describe_response::DescribedGroup { group_id: id.clone() };
-    DeleteGroups.groups_names: |id| group(id)
-    => results: delete_groups_response::DeletableGroupResult { group_id: id.clone() };
-    DescribeShareGroupOffsets.groups: |it| group(&it.group_id)
-    => groups: describe_share_group_offsets_response::DescribeShareGroupOffsetsResponseGroup {
-        group_id: it.group_id.clone()
-    };
+        => responses by resource_type resource_name;
+    DescribeGroups.groups: |id| group(id) => groups by group_id;
+    ConsumerGroupDescribe.group_ids: |id| group(id) => groups by group_id;
+    ShareGroupDescribe.group_ids: |id| group(id) => groups by group_id;
+    StreamsGroupDescribe.group_ids: |id| group(id) => groups by group_id;
+    DeleteGroups.groups_names: |id| group(id) => results by group_id;
+    DescribeShareGroupOffsets.groups: |it| group(&it.group_id) => groups by group_id;
     DescribeTransactions.transactional_ids: |id| transaction(id)
-    => transaction_states: describe_transactions_response::TransactionState {
-        transactional_id: id.clone()
-    };
+        => transaction_states by transactional_id;
 }
 
 /// A version has only one of the two lists.
@@ -131,18 +86,6 @@ impl Target for requests::DeleteTopics {
             keep(Part { topic: it.name.as_deref(), topic_id: it.topic_id, ..Part::default() })
         });
         !self.topic_names.is_empty() || !self.topics.is_empty()
-    }
-
-    fn failed(&self, _: i16, error: ErrorCode) -> Self::Response {
-        let old = self.topic_names.iter().map(|name| (Some(name.clone()), uuid::Uuid::nil()));
-        let all = old.chain(self.topics.iter().map(|it| (it.name.clone(), it.topic_id)));
-        let results = all.map(|(name, topic_id)| delete_topics_response::DeletableTopicResult {
-            name,
-            topic_id,
-            error_code: error.code(),
-            ..Default::default()
-        });
-        Self::Response { responses: results.collect(), ..Default::default() }
     }
 
     fn merge(served: &mut Self::Response, failed: Self::Response) {
@@ -170,30 +113,6 @@ impl Target for requests::FindCoordinator {
         }
         self.coordinator_keys.retain(keep);
         !self.coordinator_keys.is_empty()
-    }
-
-    fn failed(&self, version: i16, error: ErrorCode) -> Self::Response {
-        let (error_code, node_id, port) = (error.code(), -1, -1);
-        if version < KEYS_FROM {
-            let error_message = None;
-            return Self::Response {
-                error_code,
-                error_message,
-                node_id,
-                port,
-                ..Default::default()
-            };
-        }
-        let results =
-            self.coordinator_keys.iter().map(|key| find_coordinator_response::Coordinator {
-                key: key.clone(),
-                error_code,
-                error_message: None,
-                node_id,
-                port,
-                ..Default::default()
-            });
-        Self::Response { coordinators: results.collect(), ..Default::default() }
     }
 
     fn merge(served: &mut Self::Response, failed: Self::Response) {

@@ -6,7 +6,6 @@ use uuid::Uuid;
 
 use super::target::{Keep, Target};
 use crate::broker::faults::rule::Part;
-use crate::handlers::access::Refusable as _;
 use crate::handlers::{RequestContext, produce};
 use crate::protocol::messages::{
     add_partitions_to_txn_request as add_request, add_partitions_to_txn_response as add_response,
@@ -18,7 +17,7 @@ use crate::protocol::messages::{
     requests, share_acknowledge_request, share_acknowledge_response,
     txn_offset_commit_request as txn_request, txn_offset_commit_response as txn_response,
 };
-use crate::protocol::{ErrorCode, Str};
+use crate::protocol::{ErrorCode, ErrorResponse as _, Str};
 
 /// The name and id of a topic. A version has one of them, and the other is empty.
 pub type TopicKey = (Str, Uuid);
@@ -158,16 +157,6 @@ impl Target for requests::Produce {
         retain(&mut self.topic_data, common, keep)
     }
 
-    fn failed(&self, _: i16, error: ErrorCode) -> Self::Response {
-        let result = |index| produce_response::PartitionProduceResponse {
-            index,
-            error_code: error.code(),
-            base_offset: -1,
-            ..Default::default()
-        };
-        Self::Response { responses: results(&self.topic_data, result), ..Default::default() }
-    }
-
     fn merge(served: &mut Self::Response, failed: Self::Response) {
         merge(&mut served.responses, failed.responses);
     }
@@ -181,50 +170,13 @@ impl Target for requests::Produce {
     }
 }
 
-/// APIs with a list `topics` in request and response: the type of a result, and its fields.
-macro_rules! with_results {
-    ($($api:ident => $module:ident::$result:ident { $index:ident $(, $field:ident: $value:expr)* };)+) => {
+/// The lists in request and response, and what all partitions belong to.
+macro_rules! by_partition {
+    ($($api:ident.$list:ident => $results:ident $(, $field:ident: $source:ident)*;)+) => {
         $(impl Target for requests::$api {
             fn retain(&mut self, _: i16, keep: Keep<'_>) -> bool {
-                retain(&mut self.topics, Part::default(), keep)
-            }
-
-            fn failed(&self, _: i16, error: ErrorCode) -> Self::Response {
-                let result = |$index| $module::$result {
-                    $index,
-                    error_code: error.code(),
-                    $($field: $value,)*
-                    ..Default::default()
-                };
-                Self::Response { topics: results(&self.topics, result), ..Default::default() }
-            }
-
-            fn merge(served: &mut Self::Response, failed: Self::Response) {
-                merge(&mut served.topics, failed.topics);
-            }
-        })+
-    };
-}
-
-with_results! {
-    ListOffsets => list_offsets_response::ListOffsetsPartitionResponse { partition_index };
-    OffsetForLeaderEpoch => epoch_response::EpochEndOffset { partition };
-    DescribeProducers => describe_producers_response::PartitionResponse { partition_index };
-    DeleteRecords =>
-        delete_records_response::DeleteRecordsPartitionResult { partition_index, low_watermark: -1 };
-}
-
-/// APIs with a response for access denial: their lists, and what all partitions belong to.
-macro_rules! with_refusal {
-    ($($api:ident.$list:ident => $results:ident, { $($field:ident: $source:ident),+ };)+) => {
-        $(impl Target for requests::$api {
-            fn retain(&mut self, _: i16, keep: Keep<'_>) -> bool {
-                let common = Part { $($field: Some(&self.$source),)+ ..Part::default() };
+                let common = Part { $($field: Some(&self.$source),)* ..Part::default() };
                 retain(&mut self.$list, common, keep)
-            }
-
-            fn failed(&self, version: i16, error: ErrorCode) -> Self::Response {
-                self.refused(version, error)
             }
 
             fn merge(served: &mut Self::Response, failed: Self::Response) {
@@ -234,11 +186,15 @@ macro_rules! with_refusal {
     };
 }
 
-with_refusal! {
-    OffsetCommit.topics => topics, { group: group_id };
-    TxnOffsetCommit.topics => topics, { group: group_id, transactional_id: transactional_id };
+by_partition! {
+    ListOffsets.topics => topics;
+    OffsetForLeaderEpoch.topics => topics;
+    DescribeProducers.topics => topics;
+    DeleteRecords.topics => topics;
+    OffsetCommit.topics => topics, group: group_id;
+    TxnOffsetCommit.topics => topics, group: group_id, transactional_id: transactional_id;
     AddPartitionsToTxn.v3_and_below_topics => results_by_topic_v3_and_below,
-        { transactional_id: v3_and_below_transactional_id };
+        transactional_id: v3_and_below_transactional_id;
 }
 
 /// True for the errors that a ShareFetch or ShareAcknowledge has only as a whole.

@@ -7,8 +7,7 @@ use crate::broker::authorizer::{Operation, ResourceType};
 use crate::broker::faults::rule::Part;
 use crate::handlers::RequestContext;
 use crate::protocol::messages::metadata_request::{MetadataRequest, MetadataRequestTopic};
-use crate::protocol::messages::metadata_response::MetadataResponseTopic;
-use crate::protocol::{ErrorCode, Str};
+use crate::protocol::{ErrorCode, ErrorResponse as _, Str};
 
 /// First version in which an empty list means no topic instead of all.
 const EMPTY_IS_NONE: i16 = 1;
@@ -29,15 +28,9 @@ impl Target for MetadataRequest {
     }
 
     fn failed(&self, version: i16, error: ErrorCode) -> Self::Response {
-        let topics = self.topics.iter().flatten().map(|topic| MetadataResponseTopic {
-            error_code: error.code(),
-            name: Some(topic.name.clone().unwrap_or_default()),
-            topic_id: topic.topic_id,
-            ..Default::default()
-        });
         let is_whole = error == ErrorCode::RebootstrapRequired && version >= ERROR_CODE_FROM;
         let error_code = if is_whole { error.code() } else { 0 };
-        Self::Response { topics: topics.collect(), error_code, ..Default::default() }
+        Self::Response { error_code, ..self.error_response(version, &error.into()) }
     }
 
     fn merge(served: &mut Self::Response, failed: Self::Response) {

@@ -12,7 +12,6 @@ use super::by_partition::{Topic, TopicKey, is_of_share_session, merge, retain, t
 use super::target::{Afterwards, Keep, Target};
 use crate::broker::faults::rule::Part;
 use crate::handlers::RequestContext;
-use crate::handlers::access::Refusable as _;
 use crate::handlers::share::share_fetch::{forgotten, named};
 use crate::protocol::messages::share_fetch_request::{
     FetchPartition, FetchTopic, ForgottenTopic, ShareFetchRequest,
@@ -20,7 +19,7 @@ use crate::protocol::messages::share_fetch_request::{
 use crate::protocol::messages::share_fetch_response::{
     LeaderIdAndEpoch, PartitionData, ShareFetchableTopicResponse,
 };
-use crate::protocol::{ErrorCode, Records};
+use crate::protocol::{ErrorCode, ErrorResponse as _, Records};
 
 topics! {
     FetchTopic { id: topic_id, partitions: partitions } of FetchPartition => |it| it.partition_index;

@@ -13,7 +13,9 @@ use crate::network::Reply;
 use crate::protocol::apis::Api;
 use crate::protocol::messages::requests;
 use crate::protocol::request::RequestError;
-use crate::protocol::{Chunk, ErrorCode, Message, Reader, Request, Writer, response};
+use crate::protocol::{
+    Chunk, ErrorCode, ErrorResponse, Message, Reader, Request, Writer, response,
+};
 
 /// Is called for each part of a request, and returns whether it stays.
 pub type Keep<'k> = &'k mut dyn FnMut(Part<'_>) -> bool;
@@ -22,15 +24,17 @@ pub type Keep<'k> = &'k mut dyn FnMut(Part<'_>) -> bool;
 pub type Afterwards = Box<dyn FnOnce(&BrokerParts) + Send>;
 
 /// A request that rules can make fail.
-pub trait Target: Request + Clone + Send + 'static {
+pub trait Target: ErrorResponse + Clone + Send + 'static {
     /// False if it can only fail as a whole.
     const IS_DIVISIBLE: bool = true;
 
     /// Removes parts, and returns whether any are left.
     fn retain(&mut self, version: i16, keep: Keep<'_>) -> bool;
 
-    /// The response in which all its parts have this error, in the fields in which Kafka has it.
-    fn failed(&self, version: i16, error: ErrorCode) -> Self::Response;
+    /// The response in which all its parts have this error. It may be merged with that for others.
+    fn failed(&self, version: i16, error: ErrorCode) -> Self::Response {
+        self.error_response(version, &error.into())
+    }
 
     /// The response if this error, or the choice of parts, makes a divisible request fail as a whole.
     fn failed_whole(
@@ -131,7 +135,7 @@ impl<Q: Target> Parsed for Typed<Q> {
     ) -> Failure {
         let Self { request, expanded, version } = *self;
         if !Q::IS_DIVISIBLE {
-            return Failure::Whole(call.reply(&mut request.failed(version, error)));
+            return Failure::Whole(call.reply(&mut request.refused(version, error)));
         }
         if let Some(mut failed) = request.failed_whole(version, error, fails) {
             return Failure::Whole(call.reply(&mut failed));

@@ -2,8 +2,6 @@
 
 use super::target::{Keep, Target};
 use crate::broker::faults::rule::Part;
-use crate::handlers::access::Refusable;
-use crate::protocol::ErrorCode;
 use crate::protocol::messages::requests;
 
 macro_rules! whole {
@@ -14,10 +12,6 @@ macro_rules! whole {
             fn retain(&mut self, _: i16, keep: Keep<'_>) -> bool {
                 let $request = &*self;
                 keep($part)
-            }
-
-            fn failed(&self, version: i16, error: ErrorCode) -> Self::Response {
-                self.refused(version, error)
             }
         })+
     };

@@ -9,8 +9,7 @@ use crate::protocol::messages::heartbeat_response::HeartbeatResponse;
 
 /// Answers a Heartbeat.
 pub async fn handle(context: &RequestContext<'_>, request: HeartbeatRequest) -> HeartbeatResponse {
-    let error = beat(context, &request).await;
-    HeartbeatResponse { error_code: error.code(), ..HeartbeatResponse::default() }
+    beat(context, &request).await.into()
 }
 
 async fn beat(context: &RequestContext<'_>, request: &HeartbeatRequest) -> ErrorCode {

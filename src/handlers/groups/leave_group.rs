@@ -17,7 +17,7 @@ pub async fn handle(
     request: LeaveGroupRequest,
 ) -> LeaveGroupResponse {
     if request.group_id.is_empty() {
-        return refuse(ErrorCode::InvalidGroupId);
+        return LeaveGroupResponse::from(ErrorCode::InvalidGroupId);
     }
     let group: Arc<str> = Arc::from(&request.group_id);
     let members = if context.api_version < BATCHED_FROM {
@@ -33,7 +33,7 @@ pub async fn handle(
     let command = Leave { group: group.clone(), members: leavers.collect() };
     match context.submit_to_group(&group, command).await {
         Ok(errors) => answer(context.api_version, members.into_iter().zip(errors)),
-        Err(error) => refuse(error),
+        Err(error) => LeaveGroupResponse::from(error),
     }
 }
 
@@ -43,7 +43,7 @@ fn answer(
 ) -> LeaveGroupResponse {
     let mut members = members.peekable();
     if version < BATCHED_FROM {
-        return refuse(members.peek().map_or(ErrorCode::None, |(_, error)| *error));
+        return members.peek().map_or(ErrorCode::None, |(_, error)| *error).into();
     }
     let members = members.map(|(member, error)| MemberResponse {
         member_id: Str::from(member.member_id.as_str()),
@@ -52,8 +52,4 @@ fn answer(
         ..MemberResponse::default()
     });
     LeaveGroupResponse { members: members.collect(), ..LeaveGroupResponse::default() }
-}
-
-fn refuse(error: ErrorCode) -> LeaveGroupResponse {
-    LeaveGroupResponse { error_code: error.code(), ..LeaveGroupResponse::default() }
 }

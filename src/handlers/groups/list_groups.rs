@@ -16,12 +16,7 @@ pub async fn handle(
 ) -> ListGroupsResponse {
     let mut shards = match context.broker.groups.submit_to_all(&context.image(), || List).await {
         Ok(shards) => shards,
-        Err(error) => {
-            return ListGroupsResponse {
-                error_code: error.code(),
-                ..ListGroupsResponse::default()
-            };
-        }
+        Err(error) => return error.into(),
     };
     shards.iter_mut().for_each(|groups| groups.sort_by_cached_key(|it| position(&it.group)));
     let states = lowercase(request.states_filter.iter().map(|state| state.trim()));

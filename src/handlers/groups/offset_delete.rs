@@ -17,7 +17,7 @@ pub async fn handle(
     request: OffsetDeleteRequest,
 ) -> OffsetDeleteResponse {
     if request.group_id.is_empty() {
-        return refuse(ErrorCode::InvalidGroupId);
+        return OffsetDeleteResponse::from(ErrorCode::InvalidGroupId);
     }
     let image = context.image();
     let group: Arc<str> = Arc::from(&request.group_id);
@@ -50,7 +50,7 @@ pub async fn handle(
     let command = DeleteOffsets { group: group.clone(), partitions };
     match context.submit_to_group(&group, command).await {
         Ok(OffsetErrors { error: ErrorCode::None, partitions }) => fill(&mut response, partitions),
-        Ok(OffsetErrors { error, .. }) | Err(error) => return refuse(error),
+        Ok(OffsetErrors { error, .. }) | Err(error) => return OffsetDeleteResponse::from(error),
     }
     response
 }
@@ -65,8 +65,4 @@ fn fill(response: &mut OffsetDeleteResponse, errors: Vec<ErrorCode>) {
     for (partition, error) in existing.zip(errors) {
         partition.error_code = error.code();
     }
-}
-
-fn refuse(error: ErrorCode) -> OffsetDeleteResponse {
-    OffsetDeleteResponse { error_code: error.code(), ..OffsetDeleteResponse::default() }
 }

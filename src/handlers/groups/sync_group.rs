@@ -18,10 +18,10 @@ const PROTOCOL_NAMED_FROM: i16 = 5;
 pub async fn handle(context: &RequestContext<'_>, request: SyncGroupRequest) -> SyncGroupResponse {
     let named = (request.protocol_type.is_some(), request.protocol_name.is_some());
     if context.api_version >= PROTOCOL_NAMED_FROM && named != (true, true) {
-        return refuse(ErrorCode::InconsistentGroupProtocol);
+        return SyncGroupResponse::from(ErrorCode::InconsistentGroupProtocol);
     }
     if request.group_id.is_empty() {
-        return refuse(ErrorCode::InvalidGroupId);
+        return SyncGroupResponse::from(ErrorCode::InvalidGroupId);
     }
     let instance = request.group_instance_id.as_ref();
     let identity = identity(&request.group_id, &request.member_id, instance, request.generation_id);
@@ -41,7 +41,7 @@ pub async fn handle(context: &RequestContext<'_>, request: SyncGroupRequest) -> 
     drop(request);
     match context.submit_to_group(&group, sync).await {
         Ok(synced) => answer(synced),
-        Err(error) => refuse(error),
+        Err(error) => SyncGroupResponse::from(error),
     }
 }
 
@@ -53,8 +53,4 @@ fn answer(synced: Synced) -> SyncGroupResponse {
         assignment: synced.assignment,
         ..SyncGroupResponse::default()
     }
-}
-
-fn refuse(error: ErrorCode) -> SyncGroupResponse {
-    SyncGroupResponse { error_code: error.code(), ..SyncGroupResponse::default() }
 }

@@ -5,7 +5,7 @@ use crate::handlers::controller_call::code_and_text;
 use crate::handlers::{Outcome, RequestContext};
 use crate::protocol::messages::create_acls_request::{AclCreation, CreateAclsRequest};
 use crate::protocol::messages::create_acls_response::{AclCreationResult, CreateAclsResponse};
-use crate::protocol::{ApiError, ErrorCode};
+use crate::protocol::{ApiError, ErrorCode, ErrorResponse as _};
 use crate::security::acl::Acl;
 
 /// Responds when the ACLs are in force on the active controller.
@@ -33,14 +33,16 @@ pub async fn handle(
         let error_message = error_message.or_else(|| result.is_ok().then(Default::default));
         AclCreationResult { error_code, error_message, ..Default::default() }
     };
-    let results = match created {
+    Outcome::Answer(match created {
         Ok(results) => {
             context.caught_up().await;
-            results.iter().map(result).collect()
+            CreateAclsResponse {
+                results: results.iter().map(result).collect(),
+                ..Default::default()
+            }
         }
-        Err(error) => vec![result(&Err(error)); request.creations.len()],
-    };
-    Outcome::Answer(CreateAclsResponse { results, ..Default::default() })
+        Err(error) => request.error_response(context.api_version, &error),
+    })
 }
 
 /// The error for a change of ACLs that nothing would enforce.

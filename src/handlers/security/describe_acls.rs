@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use crate::handlers::{Outcome, RequestContext};
-use crate::protocol::ErrorCode;
 use crate::protocol::messages::describe_acls_request::DescribeAclsRequest;
 use crate::protocol::messages::describe_acls_response::{
     AclDescription, DescribeAclsResource, DescribeAclsResponse,
 };
+use crate::protocol::{ApiError, ErrorCode};
 use crate::security::acl::{Acl, AclFilter};
 
 /// The unknown value of each enumeration for access control. Kafka closes the connection of a
@@ -29,11 +29,8 @@ pub async fn handle(
         return Outcome::Close("DescribeAclsRequest contains UNKNOWN elements".into());
     }
     if !context.has_authorizer() {
-        return Outcome::Answer(DescribeAclsResponse {
-            error_code: ErrorCode::SecurityDisabled.code(),
-            error_message: Some("No Authorizer is configured on the broker".into()),
-            ..Default::default()
-        });
+        let text = "No Authorizer is configured on the broker";
+        return Outcome::Answer(ApiError::new(ErrorCode::SecurityDisabled, text).into());
     }
     let filter = AclFilter {
         resource_type: request.resource_type_filter,

@@ -22,17 +22,13 @@ pub async fn handle(
     context: &RequestContext<'_>,
     request: DescribeDelegationTokenRequest,
 ) -> DescribeDelegationTokenResponse {
-    let refused = |error: ErrorCode| DescribeDelegationTokenResponse {
-        error_code: error.code(),
-        ..Default::default()
-    };
     let client = match requester(context) {
         Ok(client) => client,
-        Err(error) => return refused(error),
+        Err(error) => return error.into(),
     };
     let settings = TokenSettings::read(&context.broker.config.current());
     if settings.secret_key.is_none() {
-        return refused(ErrorCode::DelegationTokenAuthDisabled);
+        return ErrorCode::DelegationTokenAuthDisabled.into();
     }
     let wanted: Option<BTreeSet<_>> = request.owners.map(|owners| {
         owners.iter().map(|it| format!("{}:{}", it.principal_type, it.principal_name)).collect()

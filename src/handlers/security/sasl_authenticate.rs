@@ -1,9 +1,9 @@
 //! SaslAuthenticate outside of a login. Those of a login are answered by their connection.
 
 use crate::handlers::RequestContext;
-use crate::protocol::ErrorCode;
 use crate::protocol::messages::sasl_authenticate_request::SaslAuthenticateRequest;
 use crate::protocol::messages::sasl_authenticate_response::SaslAuthenticateResponse;
+use crate::protocol::{ApiError, ErrorCode};
 
 /// Returns Kafka's error.
 pub async fn handle(
@@ -11,9 +11,5 @@ pub async fn handle(
     _request: SaslAuthenticateRequest,
 ) -> SaslAuthenticateResponse {
     let message = "SaslAuthenticate request received after successful authentication";
-    SaslAuthenticateResponse {
-        error_code: ErrorCode::IllegalSaslState.code(),
-        error_message: Some(message.into()),
-        ..Default::default()
-    }
+    ApiError::new(ErrorCode::IllegalSaslState, message).into()
 }

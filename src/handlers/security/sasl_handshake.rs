@@ -10,5 +10,5 @@ pub async fn handle(
     _context: &RequestContext<'_>,
     _request: SaslHandshakeRequest,
 ) -> SaslHandshakeResponse {
-    SaslHandshakeResponse { error_code: ErrorCode::IllegalSaslState.code(), ..Default::default() }
+    ErrorCode::IllegalSaslState.into()
 }

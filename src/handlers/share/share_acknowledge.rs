@@ -36,17 +36,13 @@ pub async fn handle(
     context: &RequestContext<'_>,
     request: ShareAcknowledgeRequest,
 ) -> ShareAcknowledgeResponse {
-    let refused = |error: ErrorCode| ShareAcknowledgeResponse {
-        error_code: error.code(),
-        ..Default::default()
-    };
     let (shares, epoch) = (&context.broker.shares, request.share_session_epoch);
     let key = session_key(context, request.group_id.as_ref(), request.member_id.as_ref());
     let key =
         key.and_then(|key| shares.advance_session(&key, epoch, (&[], &[]), |_| ()).map(|()| key));
     let key = match key {
         Ok(key) => key,
-        Err(error) => return refused(error),
+        Err(error) => return error.into(),
     };
     let settings = shares.settings(context.broker, &key.group_id);
     let commits = begin(context, &key, &settings, parse(request));

@@ -41,9 +41,7 @@ pub async fn handle(
     context: &RequestContext<'_>,
     request: ShareFetchRequest,
 ) -> ShareFetchResponse {
-    let refused =
-        |error: ErrorCode| ShareFetchResponse { error_code: error.code(), ..Default::default() };
-    serve(context, request).await.unwrap_or_else(refused)
+    serve(context, request).await.unwrap_or_else(ShareFetchResponse::from)
 }
 
 async fn serve(

@@ -16,12 +16,6 @@ pub async fn handle<Q: StateRequest>(context: &RequestContext<'_>, request: Q) -
     Q::response(&execute(context, operations).await)
 }
 
-/// The response in which every partition has this error.
-pub fn refused<Q: StateRequest>(request: &Q, error: ErrorCode) -> Q::Response {
-    let keys = request.operations().into_iter().map(|(key, _)| key);
-    Q::response(&Vec::from_iter(keys.map(|key| (key, Err(error.into())))))
-}
-
 async fn execute(
     context: &RequestContext<'_>,
     operations: Vec<(SharePartitionKey, Operation)>,

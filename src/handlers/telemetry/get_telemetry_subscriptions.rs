@@ -28,8 +28,6 @@ pub async fn handle(
             requested_metrics: assignment.prefixes.iter().map(Into::into).collect(),
             ..Default::default()
         },
-        Err(error) => {
-            GetTelemetrySubscriptionsResponse { error_code: error.code(), ..Default::default() }
-        }
+        Err(error) => error.into(),
     }
 }

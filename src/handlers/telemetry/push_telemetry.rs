@@ -18,8 +18,7 @@ pub async fn handle(
     context: &RequestContext<'_>,
     request: PushTelemetryRequest,
 ) -> PushTelemetryResponse {
-    let error = push(context, &request).err().unwrap_or(ErrorCode::None);
-    PushTelemetryResponse { error_code: error.code(), ..Default::default() }
+    push(context, &request).err().unwrap_or(ErrorCode::None).into()
 }
 
 fn push(context: &RequestContext<'_>, request: &PushTelemetryRequest) -> Result<(), ErrorCode> {

@@ -13,7 +13,7 @@ use crate::protocol::messages::describe_topic_partitions_response::{
     Cursor, DescribeTopicPartitionsResponse, DescribeTopicPartitionsResponsePartition,
     DescribeTopicPartitionsResponseTopic,
 };
-use crate::protocol::{ErrorCode, Str};
+use crate::protocol::{ErrorCode, ErrorResponse as _, Str};
 
 /// Returns one page: topics in the order of their names, beginning at the cursor.
 pub async fn handle(
@@ -46,11 +46,12 @@ fn page(
     most: i32,
     may_describe: impl Fn(&str) -> bool,
 ) -> DescribeTopicPartitionsResponse {
+    let invalid_cursor = || request.refused(0, ErrorCode::InvalidRequest);
     let (first_topic, first_partition) = match &request.cursor {
         Some(cursor) => (&*cursor.topic_name, usize::try_from(cursor.partition_index)),
         None => ("", Ok(0)),
     };
-    let Ok(first_partition) = first_partition else { return refusal(request) };
+    let Ok(first_partition) = first_partition else { return invalid_cursor() };
     let all = request.topics.is_empty();
     let names: BTreeSet<&str> = if all {
         view.image.topics.range_from(first_topic).map(|(name, _)| &**name).collect()
@@ -58,7 +59,7 @@ fn page(
         request.topics.iter().map(|topic| &*topic.name).filter(|n| *n >= first_topic).collect()
     };
     if !all && request.cursor.is_some() && !names.contains(first_topic) {
-        return refusal(request);
+        return invalid_cursor();
     }
     let (names, denied): (Vec<_>, Vec<_>) = names.into_iter().partition(|name| may_describe(name));
     let limit = request.response_partition_limit.min(most).max(1);
@@ -151,16 +152,6 @@ fn named(name: Option<Str>, error: ErrorCode) -> DescribeTopicPartitionsResponse
         name,
         ..Default::default()
     }
-}
-
-/// The error for an invalid cursor.
-fn refusal(request: &DescribeTopicPartitionsRequest) -> DescribeTopicPartitionsResponse {
-    let topics = request.topics.iter().map(|topic| DescribeTopicPartitionsResponseTopic {
-        error_code: ErrorCode::InvalidRequest.code(),
-        name: Some(topic.name.clone()),
-        ..Default::default()
-    });
-    DescribeTopicPartitionsResponse { topics: topics.collect(), ..Default::default() }
 }
 
 #[cfg(test)]

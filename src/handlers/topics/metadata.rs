@@ -17,7 +17,7 @@ use crate::protocol::messages::metadata_request::MetadataRequest;
 use crate::protocol::messages::metadata_response::{
     MetadataResponse, MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
 };
-use crate::protocol::{ErrorCode, Message as _, Str, Writer};
+use crate::protocol::{ErrorCode, ErrorResponse as _, Message as _, Str, Writer};
 use crate::types::BrokerId;
 
 /// First version in which an empty list means no topic instead of all.
@@ -47,7 +47,7 @@ pub async fn handle(
     }
     let mut requested = match requested_topics(&request, version, &image) {
         Ok(requested) => requested,
-        Err(error) => return Outcome::Answer(refusal(&request, error)),
+        Err(error) => return Outcome::Answer(request.error_response(version, &error.into())),
     };
     let mut denied = Vec::new();
     if context.has_authorizer() {
@@ -316,17 +316,6 @@ fn answer(
         response.cluster_authorized_operations = context.authorized_cluster_operations();
     }
     response
-}
-
-fn refusal(request: &MetadataRequest, error: ErrorCode) -> MetadataResponse {
-    let topics = request.topics.iter().flatten();
-    let topics = topics.map(|topic| MetadataResponseTopic {
-        error_code: error.code(),
-        name: Some(topic.name.clone().unwrap_or_default()),
-        topic_id: topic.topic_id,
-        ..Default::default()
-    });
-    MetadataResponse { topics: topics.collect(), error_code: error.code(), ..Default::default() }
 }
 
 #[cfg(test)]

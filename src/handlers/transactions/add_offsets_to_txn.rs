@@ -19,11 +19,7 @@ pub async fn handle(
     context: &RequestContext<'_>,
     request: AddOffsetsToTxnRequest,
 ) -> AddOffsetsToTxnResponse {
-    let error = add(context, &request).await;
-    AddOffsetsToTxnResponse {
-        error_code: context.fenced_error(FENCED_FROM, error).code(),
-        ..AddOffsetsToTxnResponse::default()
-    }
+    context.fenced_error(FENCED_FROM, add(context, &request).await).into()
 }
 
 async fn add(context: &RequestContext<'_>, request: &AddOffsetsToTxnRequest) -> ErrorCode {

@@ -124,7 +124,7 @@ fn known(
 }
 
 /// The response, with an error for each partition in the order of the request.
-pub fn results(
+pub(super) fn results(
     topics: &[AddPartitionsToTxnTopic],
     errors: impl IntoIterator<Item = ErrorCode>,
 ) -> Vec<AddPartitionsToTxnTopicResult> {

@@ -17,8 +17,6 @@ pub async fn handle(
             producer_id_len: block.len,
             ..Default::default()
         },
-        Err(error) => {
-            AllocateProducerIdsResponse { error_code: error.code.code(), ..Default::default() }
-        }
+        Err(error) => error.into(),
     }
 }

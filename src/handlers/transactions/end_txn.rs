@@ -22,10 +22,7 @@ pub async fn handle(context: &RequestContext<'_>, request: EndTxnRequest) -> End
             producer_epoch: producer.epoch.0,
             ..EndTxnResponse::default()
         },
-        Err(error) => EndTxnResponse {
-            error_code: context.fenced_error(FENCED_FROM, error).code(),
-            ..EndTxnResponse::default()
-        },
+        Err(error) => context.fenced_error(FENCED_FROM, error).into(),
     }
 }
 

@@ -28,11 +28,7 @@ pub async fn handle(
             producer_epoch: producer.epoch.0,
             ..InitProducerIdResponse::default()
         },
-        Err(error) => InitProducerIdResponse {
-            error_code: context.fenced_error(FENCED_FROM, error).code(),
-            producer_epoch: -1,
-            ..InitProducerIdResponse::default()
-        },
+        Err(error) => context.fenced_error(FENCED_FROM, error).into(),
     }
 }
 

@@ -22,12 +22,8 @@ pub async fn handle(
     context: &RequestContext<'_>,
     request: ListTransactionsRequest,
 ) -> ListTransactionsResponse {
-    let refused = |error: ErrorCode| ListTransactionsResponse {
-        error_code: error.code(),
-        ..ListTransactionsResponse::default()
-    };
     let Ok(pattern) = pattern(request.transactional_id_pattern.as_ref()) else {
-        return refused(ErrorCode::InvalidRegularExpression);
+        return ErrorCode::InvalidRegularExpression.into();
     };
     let is_known =
         |name: &&Str| State::from_name(name).is_some() || HIDDEN_STATES.contains(&&***name);
@@ -43,7 +39,7 @@ pub async fn handle(
     let command = || List(filter.clone());
     let shards = match context.broker.transactions.submit_to_all(&context.image(), command).await {
         Ok(shards) => shards,
-        Err(error) => return refused(error),
+        Err(error) => return error.into(),
     };
     for listed in shards {
         let matches = |id: &str| {
