@@ -34,7 +34,7 @@ mod metrics;
 
 use ottla_client as client;
 use ottla_coordinator as coordinator;
-use ottla_metadata::{cluster, controller, raft};
+use ottla_metadata::{cluster, controller, raft, replicated};
 use ottla_network as network;
 use ottla_partition as partition;
 use ottla_protocol as protocol;

@@ -7,7 +7,6 @@
 //!
 //! Read first: `machine.rs`, the interface of a sharded machine; then `shards.rs`.
 
-mod command;
 pub mod group;
 mod groups;
 mod jobs;
@@ -32,7 +31,6 @@ use ottla_storage::log;
 use ottla_system::sys;
 use ottla_types as types;
 
-pub use self::command::ShardCommand;
 pub use self::groups::{GroupCoordinator, GroupEnvironment};
 pub use self::machine::{KeyValue, Producer, ShardMachine, ShardRecord};
 pub use self::shards::{Coordinator, ShardHandle, java_hash, shard_of};

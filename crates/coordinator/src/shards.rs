@@ -12,7 +12,6 @@ use tokio::sync::mpsc;
 use tokio::task::{AbortHandle, JoinSet};
 use tracing::{error, info, warn};
 
-use super::command::ShardCommand;
 use super::journal::{JournalError, ShardJournal};
 use super::load::{self, LoadError};
 use super::machine::ShardMachine;
@@ -20,7 +19,9 @@ use crate::cluster::ClusterImage;
 use crate::partition::table::PartitionTable;
 use crate::partition::{LeaderOffset, Partition, PartitionError};
 use crate::protocol::ErrorCode;
-use crate::replicated::{Handle, Machine, NoAnswer, Now, Observer, RunError, Runtime};
+use crate::replicated::{
+    Handle, Machine, NoAnswer, Now, Observer, RunError, Runtime, TypedCommand,
+};
 use crate::sys::clock::{Clock, sleep, within};
 use crate::sys::hash::HashMap;
 use crate::types::{BrokerId, LeaderEpoch, Offset};
@@ -53,7 +54,7 @@ impl<M: Machine> ShardHandle<M> {
     /// # Errors
     /// [`ErrorCode::CoordinatorNotAvailable`] when that takes too long,
     /// [`ErrorCode::NotCoordinator`] when the shard has ended.
-    pub async fn submit<C: ShardCommand<M>>(&self, command: C) -> Result<C::Answer, ErrorCode> {
+    pub async fn submit<C: TypedCommand<M>>(&self, command: C) -> Result<C::Answer, ErrorCode> {
         match self.0.submit(command.into()).await {
             Ok(answer) => C::answer(answer).ok_or(ErrorCode::UnknownServerError),
             Err(NoAnswer::Stopped) => Err(ErrorCode::NotCoordinator),
@@ -202,7 +203,7 @@ impl<M: ShardMachine> Coordinator<M> {
     /// time,
     /// [`ErrorCode::NotCoordinator`] when another broker leads the shard, or its topic is missing,
     /// [`ErrorCode::CoordinatorLoadInProgress`] until it has been replayed.
-    pub async fn submit<C: ShardCommand<M>>(
+    pub async fn submit<C: TypedCommand<M>>(
         &self,
         image: &ClusterImage,
         key: &str,
@@ -212,7 +213,7 @@ impl<M: ShardMachine> Coordinator<M> {
     }
 
     /// Submits a command to the shard of a partition. Errors are those of [`Self::submit`].
-    pub async fn submit_to<C: ShardCommand<M>>(
+    pub async fn submit_to<C: TypedCommand<M>>(
         &self,
         image: &ClusterImage,
         shard: i32,
@@ -239,7 +240,7 @@ impl<M: ShardMachine> Coordinator<M> {
     ///
     /// # Errors
     /// One that clients retry, if any shard gives no answer: a part of a list looks like all of it.
-    pub async fn submit_to_all<C: ShardCommand<M>>(
+    pub async fn submit_to_all<C: TypedCommand<M>>(
         &self,
         image: &ClusterImage,
         command: impl Fn() -> C,

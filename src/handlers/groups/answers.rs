@@ -3,18 +3,18 @@
 use std::sync::Arc;
 
 use crate::cluster::ClusterImage;
-use crate::coordinator::ShardCommand;
 use crate::coordinator::group::GroupMachine;
 use crate::coordinator::group::command::Identity;
 use crate::handlers::RequestContext;
 use crate::protocol::{ErrorCode, Str};
+use crate::replicated::TypedCommand;
 
 /// The generation of a group that does not exist.
 pub const NO_GROUP: i32 = -1;
 
 impl RequestContext<'_> {
     /// Submits a command to the coordinator of a group, if that is this broker.
-    pub async fn submit_to_group<C: ShardCommand<GroupMachine>>(
+    pub async fn submit_to_group<C: TypedCommand<GroupMachine>>(
         &self,
         group: &Arc<str>,
         command: C,

@@ -19,17 +19,17 @@ pub mod write_txn_markers;
 
 use std::sync::Arc;
 
-use crate::coordinator::ShardCommand;
 use crate::coordinator::transaction::TransactionMachine;
 use crate::coordinator::transaction::command::TransactionalProducer;
 use crate::coordinator::transaction::state::ProducerIdAndEpoch;
 use crate::handlers::RequestContext;
 use crate::protocol::{ErrorCode, Str};
+use crate::replicated::TypedCommand;
 use crate::types::{ProducerEpoch, ProducerId};
 
 impl RequestContext<'_> {
     /// Sends a command to the coordinator of a transactional id, if this broker leads it.
-    pub async fn submit_to_transaction<C: ShardCommand<TransactionMachine>>(
+    pub async fn submit_to_transaction<C: TypedCommand<TransactionMachine>>(
         &self,
         transactional_id: &str,
         command: C,
@@ -45,7 +45,7 @@ impl RequestContext<'_> {
         command: impl Fn() -> C,
     ) -> Result<ProducerIdAndEpoch, ErrorCode>
     where
-        C: ShardCommand<TransactionMachine, Answer = Result<ProducerIdAndEpoch, ErrorCode>>,
+        C: TypedCommand<TransactionMachine, Answer = Result<ProducerIdAndEpoch, ErrorCode>>,
     {
         let mut answer = self.submit_to_transaction(transactional_id, command()).await?;
         if answer == Err(ErrorCode::CoordinatorLoadInProgress) {

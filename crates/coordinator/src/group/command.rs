@@ -7,8 +7,8 @@ use ottla_groups::{Error, Job, JobResult, Kind, MemberIdentity};
 pub use super::classic::command::*;
 pub use super::offsets::command::*;
 use super::{GroupMachine, consumer, share, streams};
-use crate::command::commands;
 use crate::protocol::ErrorCode;
+use crate::replicated::commands;
 
 commands! {
     for GroupMachine;
@@ -88,7 +88,7 @@ macro_rules! kind_commands {
                 }
             }
 
-            impl $crate::ShardCommand<$crate::group::GroupMachine>
+            impl $crate::replicated::TypedCommand<$crate::group::GroupMachine>
                 for $command
             {
                 type Answer = Result<$response, ottla_groups::Error>;

@@ -7,10 +7,9 @@ use std::time::Duration;
 use ottla_groups::share::state::{Operation, Outcome, SharePartitionKey, StateRecord, StateStore};
 
 use super::SHARE_STATE_TOPIC;
-use crate::command::commands;
 use crate::config::{Config, keys};
 use crate::protocol::{DecodeError, EncodeError, ErrorCode};
-use crate::replicated::{Decision, DecisionOf, Machine, Now, Refusal, Ticket};
+use crate::replicated::{Decision, DecisionOf, Machine, Now, Refusal, Ticket, commands};
 use crate::types::{Offset, TopicId};
 use crate::{KeyValue, Producer, ShardMachine, ShardRecord};
 

@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use super::super::group::command::{Describe, FetchStableOffsets, List};
 use super::super::group::{GroupConfig, GroupMachine};
-use super::super::{GROUP_TOPIC, GroupCoordinator, ShardCommand, ShardMachine as _, load};
+use super::super::{GROUP_TOPIC, GroupCoordinator, ShardMachine as _, load};
 use crate::cluster::ClusterImage;
 use crate::partition::table::PartitionTable;
 use crate::protocol::ErrorCode;
-use crate::replicated::{Machine as _, Now, Ticket};
+use crate::replicated::{Machine as _, Now, Ticket, TypedCommand};
 use crate::sys::clock::{Clock, sleep};
 
 /// In what a machine that is loaded now differs from the live one, if it must not: offsets,
@@ -61,7 +61,7 @@ impl Loaded {
     }
 
     /// What it answers.
-    pub fn ask<C: ShardCommand<GroupMachine>>(&mut self, command: C) -> C::Answer {
+    pub fn ask<C: TypedCommand<GroupMachine>>(&mut self, command: C) -> C::Answer {
         let mut decision = self.machine.decide(self.now, Ticket(0), command.into());
         C::answer(decision.answers.remove(0).1).unwrap()
     }

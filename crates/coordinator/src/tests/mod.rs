@@ -27,7 +27,7 @@ use crate::partition::table::PartitionTable;
 use crate::partition::{FetchingReplica, LeaderOffset, Position};
 use crate::protocol::ErrorCode;
 use crate::protocol::messages::consumer_group_heartbeat_request::ConsumerGroupHeartbeatRequest;
-use crate::replicated::Journal as _;
+use crate::replicated::{Journal as _, TypedCommand};
 use crate::sys::clock::{ManualClock, sleep, within};
 use crate::sys::memory_disk::MemoryDisk;
 use crate::types::{BrokerId, LeaderEpoch, Offset, Timestamp, TopicId};
@@ -147,7 +147,7 @@ impl Site {
         self.image = image;
     }
 
-    async fn ask<C: ShardCommand<GroupMachine>>(&self, command: C) -> C::Answer {
+    async fn ask<C: TypedCommand<GroupMachine>>(&self, command: C) -> C::Answer {
         self.coordinator.submit(&self.image, "g", command).await.unwrap()
     }
 

@@ -17,7 +17,7 @@ use crate::sys::random::Random;
 use ottla_system::testing::fuzz::each_seed;
 
 /// A member waits for one answer, whichever command it has sent.
-impl ShardCommand<GroupMachine> for Command {
+impl TypedCommand<GroupMachine> for Command {
     type Answer = Answer;
 
     fn answer(answer: Answer) -> Option<Answer> {

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use super::TransactionMachine;
 use super::state::{ProducerIdAndEpoch, Transaction, TransactionState};
-use crate::command::commands;
 use crate::protocol::ErrorCode;
+use crate::replicated::commands;
 use crate::types::{ProducerId, TopicPartition};
 
 commands! {

@@ -6,10 +6,12 @@
 //! of leader replays the same records, which leads to the same state. Cluster metadata, groups and
 //! transactions are such machines.
 
+mod command;
 mod journal;
 mod machine;
 mod runtime;
 
+pub use self::command::{TypedCommand, commands};
 pub use self::journal::{Appended, Journal, RECORDS_PER_BATCH, Refusal};
 pub use self::machine::{Decision, DecisionOf, Machine, Now, Ticket};
 pub use self::runtime::{Handle, NoAnswer, Observer, RunError, Runtime};

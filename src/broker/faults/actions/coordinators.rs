@@ -12,9 +12,10 @@ use crate::coordinator::group::command::{ExpireMembers, List, ListMembers, Rebal
 use crate::coordinator::group::share::ListSharePartitions;
 use crate::coordinator::transaction::command::{self as transaction, Describe, Filter, TimeOut};
 use crate::coordinator::transaction::state::NO_TIMEOUT;
-use crate::coordinator::{Coordinator, ShardCommand, ShardMachine, shard_of};
+use crate::coordinator::{Coordinator, ShardMachine, shard_of};
 use crate::protocol::ErrorCode;
 use crate::protocol::messages::requests::ShareAcknowledge;
+use crate::replicated::TypedCommand;
 use crate::sys::clock::{sleep, within};
 
 const NO_COORDINATOR: &str = "the coordinator has no leader or too few replicas in sync";
@@ -123,7 +124,7 @@ pub async fn time_out_transaction(
 
 /// Submits a command to the shard of `key`, as soon as that has a leader and is loaded. `None` if
 /// the coordinator's topic does not exist yet.
-async fn submit<M: ShardMachine, C: ShardCommand<M> + Clone>(
+async fn submit<M: ShardMachine, C: TypedCommand<M> + Clone>(
     parts: &BrokerParts,
     coordinator: &Coordinator<M>,
     key: &str,

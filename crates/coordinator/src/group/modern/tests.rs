@@ -16,11 +16,11 @@ use crate::group::{GroupMachine, Out};
 use crate::protocol::ErrorCode;
 use crate::protocol::messages::consumer_group_member_metadata_value::ConsumerGroupMemberMetadataValue;
 use crate::protocol::messages::group_metadata_value::GroupMetadataValue;
-use crate::replicated::{Machine as _, Now, Refusal, Ticket};
+use crate::replicated::{Machine as _, Now, Refusal, Ticket, TypedCommand};
 use crate::sys::random::Random;
 use crate::tests::{commit_of, consumer_heartbeat, environment, outsider};
 use crate::types::{Offset, Timestamp};
-use crate::{ShardCommand, ShardMachine as _, ShardRecord as _};
+use crate::{ShardMachine as _, ShardRecord as _};
 use ottla_system::testing::fuzz::each_seed;
 
 const MINUTE: Duration = Duration::from_secs(60);
@@ -62,7 +62,7 @@ impl Rig {
     }
 
     /// `None` if the answer comes later.
-    fn ask<C: ShardCommand<GroupMachine>>(&mut self, command: C) -> Option<C::Answer> {
+    fn ask<C: TypedCommand<GroupMachine>>(&mut self, command: C) -> Option<C::Answer> {
         let mut out = self.decide(command);
         self.append(out.records);
         out.answers.pop().and_then(|(_, answer)| C::answer(answer))

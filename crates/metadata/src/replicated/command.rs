@@ -3,10 +3,10 @@
 //! A machine takes one enum of commands and returns one enum of answers, so its runtime is compiled
 //! once. Callers use neither: they submit a struct, and get the answer that belongs to it.
 
-use crate::replicated::Machine;
+use super::Machine;
 
-/// A command to the shards of machine `M`.
-pub trait ShardCommand<M: Machine>: Into<M::Command> {
+/// A command to the machine `M`.
+pub trait TypedCommand<M: Machine>: Into<M::Command> {
     type Answer;
 
     /// `None` if the machine has answered as it does for another command, which is a bug.
@@ -15,14 +15,14 @@ pub trait ShardCommand<M: Machine>: Into<M::Command> {
 
 /// Defines a machine's `enum Command`. Each row has the struct of a command, and the variant of the
 /// `Answer` in scope that it gets. The rows after `nested` are variants with commands of their own.
+#[macro_export]
 macro_rules! commands {
     (
         for $machine:ty;
         $($command:ident => $variant:ident($answer:ty),)*
         $(; nested $($kind:ident($nested:ty),)*)?
     ) => {
-        /// Any command to one shard. Strings and bytes are copied, so that the request's frame can
-        /// be freed.
+        /// Any command to the machine.
         #[derive(Clone, Debug)]
         pub enum Command {
             $($command($command),)*
@@ -36,7 +36,7 @@ macro_rules! commands {
                 }
             }
 
-            impl $crate::ShardCommand<$machine> for $command {
+            impl $crate::replicated::TypedCommand<$machine> for $command {
                 type Answer = $answer;
 
                 fn answer(answer: Answer) -> Option<$answer> {
@@ -56,4 +56,4 @@ macro_rules! commands {
     };
 }
 
-pub(super) use commands;
+pub use commands;
