@@ -12,7 +12,7 @@ use tracing::warn;
 
 use crate::cluster::ClusterImage;
 use crate::cluster::features::TRANSACTION_VERSION;
-use crate::controller::{Controller, ProducerIdBlock};
+use crate::controller::{AllocateProducerIds, Controller, ProducerIdBlock};
 use crate::coordinator::transaction::Cluster;
 use crate::protocol::ErrorCode;
 use crate::types::{BrokerId, ProducerId};
@@ -96,7 +96,7 @@ impl ProducerIds {
             return Ok(());
         }
         let epoch = self.image.borrow().broker(self.broker).map_or(-1, |own| own.epoch);
-        match self.controller.allocate_producer_ids(self.broker, epoch).await {
+        match self.controller.submit(AllocateProducerIds { broker: self.broker, epoch }).await {
             Ok(block) => {
                 *self.left.lock() = Some(block);
                 Ok(())

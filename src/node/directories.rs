@@ -10,7 +10,7 @@ use tracing::{debug, warn};
 
 use crate::cluster::records::level;
 use crate::cluster::{ClusterDelta, ClusterImage};
-use crate::controller::{Controller, DirectoryAssignment};
+use crate::controller::{AssignReplicas, Controller, DirectoryAssignment};
 use crate::log_manager::LogStore;
 use crate::partition::moves::ReportDirectory;
 use crate::sys::clock::sleep;
@@ -71,7 +71,8 @@ async fn try_assign(
 ) -> Result<bool, String> {
     let registration = controller.image().broker(node).map(|broker| broker.epoch);
     let epoch = registration.ok_or("the broker is not registered")?;
-    let answers = controller.assign_replicas_to_dirs(node, epoch, some.to_vec());
+    let answers =
+        controller.submit(AssignReplicas { broker: node, epoch, assignments: some.to_vec() });
     let mut all = true;
     for (assignment, answer) in some.iter().zip(answers.await.map_err(|error| error.to_string())?) {
         if let Err(error) = answer {

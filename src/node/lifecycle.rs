@@ -194,7 +194,7 @@ pub async fn register(
         // An attempt whose response was lost can have registered this process.
         let stored = image.broker(node).filter(|it| it.incarnation_id != parts.incarnation_id);
         stored_epoch = stored.map(|stored| stored.epoch).or(stored_epoch);
-        match controller.register_broker(registration.clone()).await {
+        match controller.submit(registration.clone()).await {
             Ok(epoch) => break epoch,
             Err(error) if clock.monotonic() >= deadline() => return Err(error.to_string()),
             Err(error) if reported.replace(error.code) == Some(error.code) => {}
@@ -263,7 +263,7 @@ impl Lifecycle {
                 (*self.request.borrow_and_update(), self.controller.leadership());
             let heartbeat = self.heartbeat(request);
             let mut interval = self.intervals.heartbeat;
-            match self.controller.broker_heartbeat(heartbeat).await {
+            match self.controller.submit(heartbeat).await {
                 Ok(reply) => {
                     self.answered(request, reply);
                     retry = SHORT_INTERVAL;
@@ -296,7 +296,7 @@ impl Lifecycle {
         if image.metadata_version() >= level::DIRECTORY_ASSIGNMENT
             && own.is_some_and(|own| own.directories.is_empty())
             && self.failed.borrow().is_empty()
-            && let Err(error) = self.controller.register_broker(self.registration.clone()).await
+            && let Err(error) = self.controller.submit(self.registration.clone()).await
         {
             info!("Registration of broker {} failed and is retried: {error}", self.node);
         }

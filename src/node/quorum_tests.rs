@@ -8,7 +8,7 @@ use super::tests::until;
 use super::*;
 use crate::cluster::features::KRAFT_VERSION;
 use crate::controller::bootstrap::{Levels, format_metadata, levels};
-use crate::controller::{CreateTopic, FeatureUpdate, UpgradeType};
+use crate::controller::{CreateTopic, CreateTopics, FeatureUpdate, UpgradeType};
 use crate::log_manager::meta_properties::MetaProperties;
 use crate::protocol::messages::remove_raft_voter_request::RemoveRaftVoterRequest;
 use crate::protocol::{ApiError, ErrorCode};
@@ -185,7 +185,12 @@ async fn create(broker: &Broker, name: &str) -> Result<(), ApiError> {
         replication_factor: 1,
         ..CreateTopic::default()
     };
-    let created = broker.core.parts.controller.create_topics(vec![topic], false).await?;
+    let created = broker
+        .core
+        .parts
+        .controller
+        .submit(CreateTopics { topics: vec![topic], validate_only: false })
+        .await?;
     created.into_iter().try_for_each(|created| created.map(drop))
 }
 

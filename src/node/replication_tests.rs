@@ -7,7 +7,10 @@ use super::*;
 use crate::cluster::{
     ConfigResource, Endpoint as Registered, ResourceType, SecurityProtocol, features,
 };
-use crate::controller::{AlterSettings, BrokerHeartbeat, CreateTopic, SettingChange};
+use crate::controller::{
+    AlterSettings, BrokerHeartbeat, CreateTopic, CreateTopics, IncrementalAlterConfigs,
+    SettingChange,
+};
 use crate::log::ProducerContext;
 use crate::network::client::Tcp;
 use crate::partition::replication::ReplicaFetchers;
@@ -79,7 +82,7 @@ impl Second {
             directories: store.online().map(|directory| directory.id()).collect(),
             previous_epoch: -1,
         };
-        let epoch = parts.controller.register_broker(registration).await.unwrap();
+        let epoch = parts.controller.submit(registration).await.unwrap();
         let image = parts.controller.image();
         storage::load(&store, &config, &image).unwrap();
         let settings = config.clone();
@@ -108,7 +111,7 @@ impl Second {
             offline_directories: Vec::new(),
             cordoned_directories: None,
         };
-        controller.broker_heartbeat(heartbeat).await.unwrap();
+        controller.submit(heartbeat).await.unwrap();
     }
 
     /// Applies the present metadata.
@@ -146,7 +149,9 @@ async fn throttle(broker: &Broker, kind: ResourceType, name: &str, key: &str, va
     let changes = vec![(key.to_owned(), SettingChange::Set(value.to_owned()))];
     let alteration = AlterSettings { resource: ConfigResource::new(kind, name), changes };
     let controller = &broker.core.parts.controller;
-    let altered = controller.incremental_alter_configs(vec![alteration], false).await;
+    let altered = controller
+        .submit(IncrementalAlterConfigs { resources: vec![alteration], validate_only: false })
+        .await;
     altered.unwrap().into_iter().for_each(Result::unwrap);
     let offset = controller.image().offset;
     let mut applied = broker.core.parts.image.subscribe();
@@ -162,7 +167,13 @@ async fn create(name: &str, first: &Broker, second: &mut Second) {
         assignments: vec![(0, vec![BrokerId(1), SECOND])],
         settings: vec![("min.insync.replicas".to_owned(), Some("2".to_owned()))],
     };
-    let created = first.core.parts.controller.create_topics(vec![topic], false).await.unwrap();
+    let created = first
+        .core
+        .parts
+        .controller
+        .submit(CreateTopics { topics: vec![topic], validate_only: false })
+        .await
+        .unwrap();
     created.into_iter().for_each(|result| drop(result.unwrap()));
     while first.core.parts.partitions.get(name, 0).is_err() {
         sleep(Duration::from_millis(1)).await;

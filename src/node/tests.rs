@@ -5,7 +5,7 @@ use std::path::Path;
 use super::move_tests::{produce, two_dirs};
 use super::*;
 use crate::cluster::ConfigResource;
-use crate::controller::{AlterSettings, SettingChange};
+use crate::controller::{AlterSettings, IncrementalAlterConfigs, SettingChange};
 use crate::protocol::ErrorCode;
 use crate::protocol::messages::api_versions_request::ApiVersionsRequest;
 use crate::protocol::messages::api_versions_response::ApiVersionsResponse;
@@ -226,8 +226,13 @@ async fn changed_connection_limits_apply_immediately() {
     let change = ("max.connections.per.ip".into(), SettingChange::Set("1".into()));
     let resource = ConfigResource::all_brokers();
     let changes = vec![AlterSettings { resource, changes: vec![change] }];
-    let written =
-        broker.core.parts.controller.incremental_alter_configs(changes, false).await.unwrap();
+    let written = broker
+        .core
+        .parts
+        .controller
+        .submit(IncrementalAlterConfigs { resources: changes, validate_only: false })
+        .await
+        .unwrap();
     assert_eq!(written, [Ok(())]);
     let written = broker.core.parts.controller.image().offset;
     broker

@@ -7,7 +7,7 @@ use tracing::{info, warn};
 use super::StartError;
 use crate::config::topics_at_start::TopicAtStart;
 use crate::config::{Config, keys};
-use crate::controller::{Controller, CreateTopic, Results};
+use crate::controller::{Controller, CreateTopic, CreateTopics, Results};
 use crate::protocol::{ApiError, ErrorCode};
 use crate::sys::clock::{sleep, within};
 
@@ -33,7 +33,8 @@ pub async fn create(controller: &Controller, config: &Config) -> Result<(), Star
     let refused = |name: &str, reason| StartError::Topic { name: name.to_owned(), reason };
     let commands: Vec<_> = missing.iter().map(|topic| CreateTopic::from(*topic)).collect();
     let timeout = config.millis(keys::INITIAL_BROKER_REGISTRATION_TIMEOUT_MS);
-    let attempt = || controller.create_topics(commands.clone(), false);
+    let attempt =
+        || controller.submit(CreateTopics { topics: commands.clone(), validate_only: false });
     // A node that is alone has no other controller to wait for.
     let decided = match config.has_quorum_settings() {
         true => until_decided(timeout, attempt).await,

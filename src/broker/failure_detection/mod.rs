@@ -36,7 +36,7 @@ pub use self::successors::Successors;
 use super::BrokerParts;
 use crate::cluster::{ClusterImage, Endpoint};
 use crate::config::NodeConfig;
-use crate::controller::Controller;
+use crate::controller::{Controller, FenceBroker, FenceReplacedBroker};
 use crate::network::client::Transport;
 use crate::sys::clock::{Clock, sleep, within};
 use crate::sys::watch;
@@ -155,7 +155,7 @@ impl Watcher {
 
     async fn fence(&self, id: BrokerId, epoch: i64, evidence: Evidence) {
         info!("The process of broker {id} has ended; fencing it: {evidence}");
-        if let Err(error) = self.controller.fence_broker(id, epoch).await {
+        if let Err(error) = self.controller.submit(FenceBroker { broker: id, epoch }).await {
             info!("Broker {id} was not fenced: {error}");
         }
     }
@@ -269,9 +269,9 @@ impl Watcher {
         if self.heartbeats.is_heartbeat_connected(id) {
             false
         } else if was_heard {
-            self.controller.fence_broker(id, epoch).await.is_ok()
+            self.controller.submit(FenceBroker { broker: id, epoch }).await.is_ok()
         } else {
-            self.controller.fence_replaced_broker(id, epoch).await.is_ok()
+            self.controller.submit(FenceReplacedBroker { broker: id, epoch }).await.is_ok()
         }
     }
 

@@ -206,8 +206,7 @@ async fn create(parts: &BrokerParts, topic: &str) -> Failure {
         assignments: Vec::new(),
         settings: settings.map(|(name, value)| (name.to_owned(), Some(value.to_owned()))).into(),
     };
-    let results = parts.controller.create_topics(vec![topic], false).await;
-    match results.and_then(|mut results| results.pop().transpose()) {
+    match parts.controller.create_topic(topic).await {
         Err(error) if !is_temporary(error.code) => {
             Failure::Permanent(format!("their topic cannot be created: {error}"))
         }

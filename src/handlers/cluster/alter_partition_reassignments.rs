@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use crate::controller::{PartitionRef, Reassignment, check_count};
+use crate::controller::{AlterReassignments, PartitionRef, Reassignment, check_count};
 use crate::handlers::RequestContext;
 use crate::handlers::controller_call::{code_and_text, within};
 use crate::protocol::ErrorResponse as _;
@@ -31,7 +31,8 @@ pub async fn handle(
         return empty.error_response(context.api_version, &error);
     }
     let wanted = request.topics.iter().flat_map(commands).collect();
-    let altering = context.broker.controller.alter_reassignments(wanted, may_change_factor);
+    let altering =
+        context.broker.controller.submit(AlterReassignments { wanted, may_change_factor });
     let results = match within(context, request.timeout_ms, altering).await {
         Ok(results) => results,
         Err(error) => {

@@ -1,6 +1,6 @@
 //! AssignReplicasToDirs: a broker reports which directory holds a replica (KIP-858).
 
-use crate::controller::DirectoryAssignment;
+use crate::controller::{AssignReplicas, DirectoryAssignment};
 use crate::handlers::RequestContext;
 use crate::protocol::messages::assign_replicas_to_dirs_request::AssignReplicasToDirsRequest;
 use crate::protocol::messages::assign_replicas_to_dirs_response::{
@@ -24,8 +24,11 @@ pub async fn handle(
     });
     let broker = BrokerId(request.broker_id);
     let controller = &context.broker.controller;
-    let assigning =
-        controller.assign_replicas_to_dirs(broker, request.broker_epoch, assignments.collect());
+    let assigning = controller.submit(AssignReplicas {
+        broker,
+        epoch: request.broker_epoch,
+        assignments: assignments.collect(),
+    });
     let results = match assigning.await {
         Ok(results) => results,
         Err(error) => return error.into(),

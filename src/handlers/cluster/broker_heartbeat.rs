@@ -20,7 +20,7 @@ pub async fn handle(
         offline_directories: request.offline_log_dirs,
         cordoned_directories: request.cordoned_log_dirs,
     };
-    let reply = context.broker.controller.broker_heartbeat(heartbeat).await;
+    let reply = context.broker.controller.submit(heartbeat).await;
     if reply.is_ok() {
         let (parts, id) = (context.broker, BrokerId(request.broker_id));
         parts.last_heartbeats.record(&parts.controller, id, context.received, context.connection);

@@ -38,7 +38,7 @@ pub async fn handle(
         previous_epoch: request.previous_broker_epoch,
     };
     let parts = context.broker;
-    match parts.controller.register_broker(broker.clone()).await {
+    match parts.controller.submit(broker.clone()).await {
         Ok(broker_epoch) => BrokerRegistrationResponse { broker_epoch, ..Default::default() },
         Err(error) => {
             if error.code == ErrorCode::DuplicateBrokerRegistration {

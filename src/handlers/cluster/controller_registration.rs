@@ -30,7 +30,7 @@ pub async fn handle(
         endpoints,
         features: features.collect(),
     };
-    let registered = context.broker.controller.register_controller(controller).await;
+    let registered = context.broker.controller.submit(controller).await;
     let (error_code, error_message) = code_and_text(&registered);
     // Kafka's message for success is empty, and not null.
     let error_message = error_message.or_else(|| registered.is_ok().then(Default::default));

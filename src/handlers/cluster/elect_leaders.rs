@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use crate::controller::{ElectionKind, PartitionRef, Results, check_count};
+use crate::controller::{ElectLeaders, ElectionKind, PartitionRef, Results, check_count};
 use crate::handlers::RequestContext;
 use crate::handlers::controller_call::{code_and_text, within};
 use crate::protocol::messages::elect_leaders_request::ElectLeadersRequest;
@@ -34,7 +34,8 @@ pub async fn handle(
     if all {
         wanted = everything(context);
     }
-    let electing = context.broker.controller.elect_leaders(kind, flat(&wanted));
+    let electing =
+        context.broker.controller.submit(ElectLeaders { kind, partitions: flat(&wanted) });
     match within(context, request.timeout_ms, electing).await {
         Ok(results) => answer(&wanted, &results, all),
         Err(error) => refused(&wanted, &error),

@@ -1,5 +1,6 @@
 //! UnregisterBroker (64): removes a broker that will not return.
 
+use crate::controller::UnregisterBroker;
 use crate::handlers::RequestContext;
 use crate::protocol::messages::unregister_broker_request::UnregisterBrokerRequest;
 use crate::protocol::messages::unregister_broker_response::UnregisterBrokerResponse;
@@ -10,7 +11,7 @@ pub async fn handle(
     context: &RequestContext<'_>,
     request: UnregisterBrokerRequest,
 ) -> UnregisterBrokerResponse {
-    match context.broker.controller.unregister_broker(BrokerId(request.broker_id)).await {
+    match context.broker.controller.submit(UnregisterBroker(BrokerId(request.broker_id))).await {
         Ok(()) => UnregisterBrokerResponse::default(),
         Err(error) => error.into(),
     }

@@ -1,5 +1,6 @@
 //! UnregisterController (94): removes a controller that will not return (KIP-1312).
 
+use crate::controller::UnregisterController;
 use crate::handlers::RequestContext;
 use crate::handlers::controller_call::code_and_text;
 use crate::protocol::messages::unregister_controller_request::UnregisterControllerRequest;
@@ -12,7 +13,7 @@ pub async fn handle(
     request: UnregisterControllerRequest,
 ) -> UnregisterControllerResponse {
     let id = BrokerId(request.controller_id);
-    let result = context.broker.controller.unregister_controller(id).await;
+    let result = context.broker.controller.submit(UnregisterController(id)).await;
     let (error_code, error_message) = code_and_text(&result);
     UnregisterControllerResponse { error_code, error_message, ..Default::default() }
 }

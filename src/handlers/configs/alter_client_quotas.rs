@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use indexmap::IndexMap;
 
 use crate::cluster::QuotaEntity;
-use crate::controller::{AlterQuota, IP, check_count};
+use crate::controller::{AlterQuota, AlterQuotas, IP, check_count};
 use crate::handlers::RequestContext;
 use crate::handlers::controller_call::code_and_text;
 use crate::protocol::ErrorResponse as _;
@@ -29,7 +29,10 @@ pub async fn handle(
         alterations.push(command(entry).await);
     }
     let entities: Vec<_> = alterations.iter().map(|wanted| wanted.entity.clone()).collect();
-    let altering = context.broker.controller.alter_quotas(alterations, request.validate_only);
+    let altering = context
+        .broker
+        .controller
+        .submit(AlterQuotas { entities: alterations, validate_only: request.validate_only });
     let results = match altering.await {
         Ok(results) => {
             context.caught_up().await;

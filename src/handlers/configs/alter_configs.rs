@@ -9,7 +9,7 @@ use super::each_resource::{each_resource, in_order};
 use super::rights::authorize;
 use crate::broker::authorizer::Operation;
 use crate::cluster::{ConfigResource, ResourceType};
-use crate::controller::{ReplaceSettings, Results};
+use crate::controller::{AlterConfigs, ReplaceSettings, Results};
 use crate::handlers::controller_call::code_and_text;
 use crate::handlers::{RequestContext, forwarding};
 use crate::protocol::ApiError;
@@ -53,7 +53,7 @@ async fn ask(
     let controller = &context.broker.controller;
     let (commands, resources): (Vec<_>, Vec<_>) = wanted.into_iter().unzip();
     if controller.is_active() {
-        return controller.alter_configs(commands, validate_only).await;
+        return controller.submit(AlterConfigs { resources: commands, validate_only }).await;
     }
     let request = AlterConfigsRequest { resources, validate_only, ..Default::default() };
     let response = forwarding::ask(context, &request).await?;

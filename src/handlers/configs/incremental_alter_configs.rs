@@ -11,7 +11,7 @@ use super::each_resource::{each_resource, in_order};
 use super::rights::authorize;
 use crate::broker::authorizer::Operation;
 use crate::cluster::{ConfigResource, ResourceType};
-use crate::controller::{AlterSettings, Results, SettingChange};
+use crate::controller::{AlterSettings, IncrementalAlterConfigs, Results, SettingChange};
 use crate::handlers::controller_call::code_and_text;
 use crate::handlers::{RequestContext, forwarding};
 use crate::logging::loggers::loggers;
@@ -61,7 +61,9 @@ async fn ask(
     let controller = &context.broker.controller;
     let (commands, resources): (Vec<_>, Vec<_>) = wanted.into_iter().unzip();
     if controller.is_active() {
-        return controller.incremental_alter_configs(commands, validate_only).await;
+        return controller
+            .submit(IncrementalAlterConfigs { resources: commands, validate_only })
+            .await;
     }
     let request = IncrementalAlterConfigsRequest { resources, validate_only, ..Default::default() };
     let response = forwarding::ask(context, &request).await?;

@@ -164,18 +164,12 @@ pub async fn image_with(
         return Ok(image);
     }
     let new = auto_creation::topic(topic, &context.broker.config.current());
-    match context.broker.controller.create_topics(vec![new], false).await {
-        Ok(mut results) => match results.pop() {
-            Some(Err(error)) if error.code != ErrorCode::TopicAlreadyExists => {
-                warn!("Cannot create topic {topic}: {error}");
-                Err(ErrorCode::CoordinatorNotAvailable)
-            }
-            _ => Ok(context.image()),
-        },
-        Err(error) => {
+    match context.broker.controller.create_topic(new).await {
+        Err(error) if error.code != ErrorCode::TopicAlreadyExists => {
             warn!("Cannot create topic {topic}: {error}");
             Err(ErrorCode::CoordinatorNotAvailable)
         }
+        _ => Ok(context.image()),
     }
 }
 

@@ -9,7 +9,8 @@ use std::future::Future;
 
 use super::Meter;
 use crate::controller::{
-    CreatePartitions, CreateTopic, CreatedTopic, DeletedTopic, Results, TopicRef,
+    CreatePartitions, CreateTopic, CreateTopics, CreatedTopic, DeleteTopics, DeletedTopic,
+    NewPartitions, Results, TopicRef,
 };
 use crate::handlers::RequestContext;
 use crate::protocol::apis::Api;
@@ -25,35 +26,34 @@ pub async fn create_topics(
     validate_only: bool,
 ) -> Result<Results<CreatedTopic>, ApiError> {
     let controller = &context.broker.controller;
-    let Some(meter) = limiting(context) else {
-        return controller.create_topics(topics, validate_only).await;
-    };
-    let validated = controller.create_topics(topics.clone(), true).await?;
+    let submit = |topics, validate_only| controller.submit(CreateTopics { topics, validate_only });
+    let Some(meter) = limiting(context) else { return submit(topics, validate_only).await };
+    let validated = submit(topics.clone(), true).await?;
     let costs = validated.into_iter().map(|topic| topic.map(|topic| topic.partitions.into()));
     let admitted = admit(meter, costs);
-    run(topics, admitted, |topics| controller.create_topics(topics, validate_only)).await
+    run(topics, admitted, |topics| submit(topics, validate_only)).await
 }
 
 /// Adds the partitions that the quota allows, or only validates them.
 pub async fn create_partitions(
     context: &RequestContext<'_>,
-    topics: Vec<CreatePartitions>,
+    topics: Vec<NewPartitions>,
     validate_only: bool,
 ) -> Result<Results<()>, ApiError> {
     let controller = &context.broker.controller;
-    let Some(meter) = limiting(context) else {
-        return controller.create_partitions(topics, validate_only).await;
-    };
-    let validated = controller.create_partitions(topics.clone(), true).await?;
+    let submit =
+        |topics, validate_only| controller.submit(CreatePartitions { topics, validate_only });
+    let Some(meter) = limiting(context) else { return submit(topics, validate_only).await };
+    let validated = submit(topics.clone(), true).await?;
     let image = controller.image();
-    let added = |wanted: &CreatePartitions| {
+    let added = |wanted: &NewPartitions| {
         let present = image.topic(&wanted.topic).map_or(0, |topic| topic.partitions.len());
         (f64::from(wanted.count) - present as f64).max(0.0)
     };
     let costs =
         validated.into_iter().zip(&topics).map(|(valid, topic)| valid.map(|()| added(topic)));
     let admitted = admit(meter, costs);
-    run(topics, admitted, |topics| controller.create_partitions(topics, validate_only)).await
+    run(topics, admitted, |topics| submit(topics, validate_only)).await
 }
 
 /// Deletes the topics that the quota allows.
@@ -62,7 +62,9 @@ pub async fn delete_topics(
     topics: Vec<TopicRef>,
 ) -> Result<Results<DeletedTopic>, ApiError> {
     let controller = &context.broker.controller;
-    let Some(meter) = limiting(context) else { return controller.delete_topics(topics).await };
+    let Some(meter) = limiting(context) else {
+        return controller.submit(DeleteTopics(topics)).await;
+    };
     let image = controller.image();
     let costs = topics.iter().map(|topic| {
         let topic = match topic {
@@ -72,7 +74,7 @@ pub async fn delete_topics(
         Ok(topic.map_or(0.0, |topic| topic.partitions.len() as f64))
     });
     let admitted = admit(meter, costs);
-    run(topics, admitted, |topics| controller.delete_topics(topics)).await
+    run(topics, admitted, |topics| controller.submit(DeleteTopics(topics))).await
 }
 
 /// Counts a topic that is created because a client has asked for its metadata. False if the client

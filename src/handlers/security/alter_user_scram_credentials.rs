@@ -2,7 +2,7 @@
 
 use indexmap::IndexMap;
 
-use crate::controller::{AlterCredential, SaltedPassword};
+use crate::controller::{AlterCredential, AlterCredentials, SaltedPassword};
 use crate::handlers::RequestContext;
 use crate::handlers::controller_call::code_and_text;
 use crate::protocol::messages::alter_user_scram_credentials_request::AlterUserScramCredentialsRequest;
@@ -27,7 +27,7 @@ pub async fn handle(
             (name, AlterCredential { user, mechanism, password })
         })
         .unzip();
-    let results = match context.broker.controller.alter_credentials(changes).await {
+    let results = match context.broker.controller.submit(AlterCredentials(changes)).await {
         Ok(results) => {
             context.caught_up().await;
             results

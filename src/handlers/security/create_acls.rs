@@ -1,6 +1,7 @@
 //! CreateAcls: adds access control entries.
 
 use super::describe_acls::UNKNOWN;
+use crate::controller::CreateAcls;
 use crate::handlers::controller_call::code_and_text;
 use crate::handlers::{Outcome, RequestContext};
 use crate::protocol::messages::create_acls_request::{AclCreation, CreateAclsRequest};
@@ -23,7 +24,7 @@ pub async fn handle(
     let created = match context.has_authorizer() {
         true => {
             let acls = request.creations.iter().map(acl).collect();
-            context.broker.controller.create_acls(acls).await
+            context.broker.controller.submit(CreateAcls(acls)).await
         }
         false => Err(no_authorizer()),
     };

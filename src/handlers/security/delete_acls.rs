@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use super::create_acls::no_authorizer;
 use super::describe_acls::UNKNOWN;
+use crate::controller::DeleteAcls;
 use crate::handlers::controller_call::code_and_text;
 use crate::handlers::{Outcome, RequestContext};
 use crate::protocol::ApiError;
@@ -29,7 +30,7 @@ pub async fn handle(
     let deleted = match context.has_authorizer() {
         true => {
             let filters = request.filters.into_iter().map(filter).collect();
-            context.broker.controller.delete_acls(filters).await
+            context.broker.controller.submit(DeleteAcls(filters)).await
         }
         false => Err(no_authorizer()),
     };

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use tracing::warn;
 
-use crate::controller::TokenChange;
+use crate::controller::{ChangeToken, TokenChange};
 use crate::handlers::{RequestContext, forwarding};
 use crate::network::Principal;
 use crate::protocol::messages::delegation_token_record::DelegationTokenRecord;
@@ -40,14 +40,15 @@ pub async fn submit(
     requester: Str,
     change: TokenChange,
 ) -> Result<Arc<DelegationTokenRecord>, ErrorCode> {
-    let token =
-        context.broker.controller.change_token(requester, change).await.map_err(|error| {
+    let token = context.broker.controller.submit(ChangeToken { requester, change }).await.map_err(
+        |error| {
             // The responses have no field for a message.
             if let Some(reason) = &error.message {
                 warn!("Cannot change a delegation token for {}: {reason}", context.connection);
             }
             error.code
-        })?;
+        },
+    )?;
     context.caught_up().await;
     Ok(token)
 }

@@ -7,7 +7,7 @@ use tracing::{info, warn};
 use crate::broker::BrokerParts;
 use crate::broker::share::persister;
 use crate::config::{Config, Key, keys};
-use crate::controller::{CreateTopic, Results};
+use crate::controller::{CreateTopic, CreateTopics, Results};
 use crate::handlers::quotas::mutations;
 use crate::handlers::{RequestContext, forwarding};
 use crate::network::ConnectionInfo;
@@ -57,7 +57,8 @@ pub fn create(
         match client {
             Some((client, id)) => forward(&broker, (&client, &id), topics).await,
             None => {
-                let results = broker.controller.create_topics(topics, false).await;
+                let results =
+                    broker.controller.submit(CreateTopics { topics, validate_only: false }).await;
                 results.map(|results| results.into_iter().map(|one| one.map(drop)).collect())
             }
         }

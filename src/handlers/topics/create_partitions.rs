@@ -1,7 +1,7 @@
 //! CreatePartitions: adds partitions to topics.
 
 use crate::broker::authorizer::Operation;
-use crate::controller::CreatePartitions;
+use crate::controller::NewPartitions;
 use crate::handlers::RequestContext;
 use crate::handlers::controller_call::{code_and_text, within};
 use crate::handlers::duplicates::Named;
@@ -50,7 +50,7 @@ pub async fn handle(
 /// Topics for the controller, and errors for those that occur twice.
 fn sort_out(
     topics: &[CreatePartitionsTopic],
-) -> (Vec<CreatePartitions>, Vec<CreatePartitionsTopicResult>) {
+) -> (Vec<NewPartitions>, Vec<CreatePartitionsTopicResult>) {
     let names: Named<_> = topics.iter().map(|topic| topic.name.clone()).collect();
     let refuse = |name: &Str| CreatePartitionsTopicResult {
         name: name.clone(),
@@ -63,9 +63,9 @@ fn sort_out(
     (wanted.map(command).collect(), refused)
 }
 
-fn command(topic: &CreatePartitionsTopic) -> CreatePartitions {
+fn command(topic: &CreatePartitionsTopic) -> NewPartitions {
     let brokers = |ids: &Vec<i32>| ids.iter().copied().map(BrokerId).collect();
-    CreatePartitions {
+    NewPartitions {
         topic: topic.name.to_string(),
         count: topic.count,
         assignments: topic

@@ -1,5 +1,6 @@
 //! AllocateProducerIds: a broker needs more producer ids (KIP-730).
 
+use crate::controller::AllocateProducerIds;
 use crate::handlers::RequestContext;
 use crate::protocol::messages::allocate_producer_ids_request::AllocateProducerIdsRequest;
 use crate::protocol::messages::allocate_producer_ids_response::AllocateProducerIdsResponse;
@@ -11,7 +12,7 @@ pub async fn handle(
     request: AllocateProducerIdsRequest,
 ) -> AllocateProducerIdsResponse {
     let (broker, epoch) = (BrokerId(request.broker_id), request.broker_epoch);
-    match context.broker.controller.allocate_producer_ids(broker, epoch).await {
+    match context.broker.controller.submit(AllocateProducerIds { broker, epoch }).await {
         Ok(block) => AllocateProducerIdsResponse {
             producer_id_start: block.first.0,
             producer_id_len: block.len,

@@ -26,8 +26,9 @@ use self::model::Model;
 use crate::cluster::{ClusterImage, PartitionRegistration, feature_level, features};
 use crate::config::{Config, RuntimeConfig};
 use crate::controller::{
-    Answer as Decided, BrokerHeartbeat, Command, ControllerMachine, ControllerOptions, CreateTopic,
-    ElectionKind, PartitionRef, SettingRules,
+    AlterPartitions, Answer as Decided, BrokerHeartbeat, Command, ControllerMachine,
+    ControllerOptions, CreateTopic, CreateTopics, ElectLeaders, ElectionKind, PartitionRef,
+    SettingRules,
 };
 use crate::node::replication;
 use crate::partition::isr::{IsrAnswer, IsrChange};
@@ -169,7 +170,7 @@ impl World {
             assignments: vec![(0, self.ids())],
             settings: vec![("min.insync.replicas".to_owned(), Some("2".to_owned()))],
         };
-        let created = self.ask(Command::CreateTopics(vec![topic], false));
+        let created = self.ask(CreateTopics { topics: vec![topic], validate_only: false }.into());
         let Decided::CreatedTopics(results) = created else { panic!("{created:?}") };
         results.into_iter().for_each(|result| drop(result.unwrap()));
         for event in [Event::Produce, Event::Consume, Event::Trouble] {
@@ -292,9 +293,9 @@ impl World {
         let command = match process.epoch {
             None => {
                 process.registration.features = levels;
-                Command::RegisterBroker(process.registration.clone())
+                process.registration.clone().into()
             }
-            Some(epoch) => Command::Heartbeat(BrokerHeartbeat {
+            Some(epoch) => BrokerHeartbeat {
                 id: life.0,
                 epoch,
                 metadata_offset: process.image.offset,
@@ -302,7 +303,8 @@ impl World {
                 want_shut_down: false,
                 offline_directories: Vec::new(),
                 cordoned_directories: None,
-            }),
+            }
+            .into(),
         };
         self.soon(1000, Event::Beat(life));
         if !self.is_calm && self.dice.below(20) == 0 {
@@ -355,7 +357,8 @@ impl World {
             Event::IsrRequest(life, request) => {
                 let epoch = self.process(life).and_then(|process| process.epoch).unwrap_or(-1);
                 let command = replication::command(&request);
-                let command = Command::AlterPartitions(life.0, epoch, vec![command]);
+                let command =
+                    AlterPartitions { broker: life.0, epoch, changes: vec![command] }.into();
                 let answer = match self.ask(command) {
                     Decided::AlteredPartitions(mut results) => {
                         replication::answer(results.pop().unwrap())
@@ -532,7 +535,9 @@ impl World {
             }
             8 => {
                 let at = PartitionRef { topic: TOPIC.into(), partition: 0 };
-                self.ask(Command::ElectLeaders(ElectionKind::Preferred, vec![at]));
+                self.ask(
+                    ElectLeaders { kind: ElectionKind::Preferred, partitions: vec![at] }.into(),
+                );
             }
             _ => self.start(id),
         }

@@ -217,7 +217,7 @@ impl ControllerMachine {
         }
         let RegisterController { id, incarnation_id, endpoints, features } = request;
         let controller = ControllerRegistration { id, incarnation_id, endpoints, features };
-        Ok(Written::atomic(vec![controller.to_record().into()], Answer::Done))
+        Ok(Written::atomic(vec![controller.to_record().into()], Answer::Done(())))
     }
 
     /// Removes the registration of another controller, whose features then no longer limit upgrades.
@@ -236,7 +236,7 @@ impl ControllerMachine {
             return Err(ApiError::new(ErrorCode::ControllerIdNotRegistered, text));
         }
         let record = UnregisterControllerRecord { controller_id: id.0, ..Default::default() };
-        Ok(Written::atomic(vec![record.into()], Answer::Done))
+        Ok(Written::atomic(vec![record.into()], Answer::Done(())))
     }
 
     /// Removes a broker's registration.
@@ -250,7 +250,7 @@ impl ControllerMachine {
         let record =
             UnregisterBrokerRecord { broker_id: id.0, broker_epoch: epoch, ..Default::default() };
         records.push(record.into());
-        Ok(Written { records, atomic: false, answer: Answer::Done })
+        Ok(Written { records, atomic: false, answer: Answer::Done(()) })
     }
 
     /// Processes a heartbeat, and derives the broker's state from what it requests.
@@ -360,7 +360,7 @@ impl ControllerMachine {
         let is_fenced = self.image.broker(id).is_none_or(|broker| broker.fenced);
         let records = if is_fenced { Vec::new() } else { self.fence(id) };
         self.sessions.remove(id);
-        Ok(Written { records, atomic: false, answer: Answer::Done })
+        Ok(Written { records, atomic: false, answer: Answer::Done(()) })
     }
 
     /// Fences a broker that has not sent this controller a heartbeat, if it is its turn.

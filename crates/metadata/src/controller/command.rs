@@ -1,4 +1,7 @@
 //! The commands and answers of the controller. `[P]`
+//!
+//! With `validate_only`, a command gets its answer and changes nothing. `epoch` is the broker epoch
+//! of a registration; a command that names another than the present one is refused.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -6,15 +9,176 @@ use std::sync::Arc;
 use uuid::Uuid;
 
 use super::credentials::AlterCredential;
+use super::machine::ControllerMachine;
 use super::tokens::TokenChange;
 use crate::cluster::{ConfigResource, Endpoint, LeaderRecoveryState, QuotaEntity, VersionRange};
 use crate::config::topics_at_start::TopicAtStart;
 use crate::protocol::messages::delegation_token_record::DelegationTokenRecord;
 use crate::protocol::{ApiError, Str};
+use crate::replicated::commands;
 use crate::security::acl::{Acl, AclFilter};
 use crate::types::{BrokerId, DirectoryId, LeaderEpoch, Offset, ProducerId, TopicId};
 
-/// One result for each item of a request, in its order.
+commands! {
+    for ControllerMachine;
+
+    CreateTopics => CreatedTopics(Results<CreatedTopic>),
+    DeleteTopics => DeletedTopics(Results<DeletedTopic>),
+    CreatePartitions => Each(Results<()>),
+    ElectLeaders => Each(Results<()>),
+    AlterReassignments => Each(Results<()>),
+
+    IncrementalAlterConfigs => Each(Results<()>),
+    AlterConfigs => Each(Results<()>),
+    AlterQuotas => Each(Results<()>),
+    UpdateFeatures => Done(()),
+
+    AlterCredentials => Each(Results<()>),
+    ChangeToken => Token(Arc<DelegationTokenRecord>),
+    CreateAcls => Each(Results<()>),
+    DeleteAcls => DeletedAcls(Results<Vec<Arc<Acl>>>),
+
+    RegisterBroker => BrokerEpoch(i64),
+    BrokerHeartbeat => Heartbeat(HeartbeatReply),
+    AllocateProducerIds => ProducerIds(ProducerIdBlock),
+    AssignReplicas => Each(Results<()>),
+    AlterPartitions => AlteredPartitions(Results<AlteredPartition>),
+    FenceBroker => Done(()),
+    FenceReplacedBroker => Done(()),
+    UnregisterBroker => Done(()),
+    RegisterController => Done(()),
+    UnregisterController => Done(()),
+}
+
+/// Creates topics.
+#[derive(Clone, Debug)]
+pub struct CreateTopics {
+    pub topics: Vec<CreateTopic>,
+    pub validate_only: bool,
+}
+
+/// Deletes topics.
+#[derive(Clone, Debug)]
+pub struct DeleteTopics(pub Vec<TopicRef>);
+
+/// Adds partitions to topics.
+#[derive(Clone, Debug)]
+pub struct CreatePartitions {
+    pub topics: Vec<NewPartitions>,
+    pub validate_only: bool,
+}
+
+/// Elects leaders.
+#[derive(Clone, Debug)]
+pub struct ElectLeaders {
+    pub kind: ElectionKind,
+    pub partitions: Vec<PartitionRef>,
+}
+
+/// Starts and cancels reassignments.
+#[derive(Clone, Debug)]
+pub struct AlterReassignments {
+    pub wanted: Vec<Reassignment>,
+    pub may_change_factor: bool,
+}
+
+/// Changes single settings.
+#[derive(Clone, Debug)]
+pub struct IncrementalAlterConfigs {
+    pub resources: Vec<AlterSettings>,
+    pub validate_only: bool,
+}
+
+/// Replaces all settings of resources.
+#[derive(Clone, Debug)]
+pub struct AlterConfigs {
+    pub resources: Vec<ReplaceSettings>,
+    pub validate_only: bool,
+}
+
+/// Changes quotas.
+#[derive(Clone, Debug)]
+pub struct AlterQuotas {
+    pub entities: Vec<AlterQuota>,
+    pub validate_only: bool,
+}
+
+/// Changes feature levels, all or none. The present level of `kraft.version` is no metadata record,
+/// so the command brings it.
+#[derive(Clone, Debug)]
+pub struct UpdateFeatures {
+    pub updates: Vec<FeatureUpdate>,
+    pub kraft_version: i16,
+    pub validate_only: bool,
+}
+
+/// Sets and deletes SCRAM credentials.
+#[derive(Clone, Debug)]
+pub struct AlterCredentials(pub Vec<AlterCredential>);
+
+/// Creates, renews or expires a delegation token. The answer is the token as it is afterwards.
+#[derive(Clone, Debug)]
+pub struct ChangeToken {
+    pub requester: Str,
+    pub change: TokenChange,
+}
+
+/// Creates ACLs, whose ids the controller chooses.
+#[derive(Clone, Debug)]
+pub struct CreateAcls(pub Vec<Acl>);
+
+/// Deletes ACLs. The answer has those that each filter has selected.
+#[derive(Clone, Debug)]
+pub struct DeleteAcls(pub Vec<AclFilter>);
+
+/// Allocates producer ids for a broker.
+#[derive(Clone, Debug)]
+pub struct AllocateProducerIds {
+    pub broker: BrokerId,
+    pub epoch: i64,
+}
+
+/// Stores in which directories a broker has its replicas.
+#[derive(Clone, Debug)]
+pub struct AssignReplicas {
+    pub broker: BrokerId,
+    pub epoch: i64,
+    pub assignments: Vec<DirectoryAssignment>,
+}
+
+/// Changes the in-sync replicas of partitions that a broker leads. Submit it with
+/// [`Controller::alter_partitions`](super::Controller::alter_partitions), which limits its size.
+#[derive(Clone, Debug)]
+pub struct AlterPartitions {
+    pub broker: BrokerId,
+    pub epoch: i64,
+    pub changes: Vec<AlterPartition>,
+}
+
+/// Fences a broker whose process has ended.
+#[derive(Clone, Debug)]
+pub struct FenceBroker {
+    pub broker: BrokerId,
+    pub epoch: i64,
+}
+
+/// Fences a broker in whose place another process runs. Fails if this controller has heard from it,
+/// or must fence others first.
+#[derive(Clone, Debug)]
+pub struct FenceReplacedBroker {
+    pub broker: BrokerId,
+    pub epoch: i64,
+}
+
+/// Removes a broker's registration.
+#[derive(Clone, Debug)]
+pub struct UnregisterBroker(pub BrokerId);
+
+/// Removes a controller's registration.
+#[derive(Clone, Debug)]
+pub struct UnregisterController(pub BrokerId);
+
+/// One result for each item of a command, in its order.
 pub type Results<T> = Vec<Result<T, ApiError>>;
 
 /// A topic to create.
@@ -69,10 +233,10 @@ pub enum TopicRef {
     Id(TopicId),
 }
 
-/// Its name.
+/// A topic that was deleted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DeletedTopic {
-    /// Its id.
+    /// The name it had.
     pub name: Arc<str>,
     /// The id it had.
     pub id: TopicId,
@@ -80,7 +244,7 @@ pub struct DeletedTopic {
 
 /// A topic to which partitions are added.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct CreatePartitions {
+pub struct NewPartitions {
     /// The topic's name.
     pub topic: String,
     /// Total number of partitions afterwards.
@@ -178,7 +342,7 @@ pub struct ProducerIdBlock {
     pub len: i32,
 }
 
-/// A broker's registration (KIP-631).
+/// Registers a broker (KIP-631). The answer is its broker epoch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RegisterBroker {
     /// The broker's `node.id`.
@@ -249,7 +413,7 @@ pub struct AlterPartition {
     pub partition: i32,
     /// The epoch of the leader.
     pub leader_epoch: LeaderEpoch,
-    /// Version of the registration that the leader knows.
+    /// The version of the partition's state that the leader knows.
     pub partition_epoch: i32,
     /// The new in-sync replicas with their broker epochs; -1 for an unknown one (KIP-903).
     pub isr: Vec<(BrokerId, i64)>,
@@ -268,11 +432,11 @@ pub struct AlteredPartition {
     pub isr: Vec<BrokerId>,
     /// The state of the leader after an unclean election.
     pub recovery: LeaderRecoveryState,
-    /// Version of the registration.
+    /// The version of the partition's state.
     pub partition_epoch: i32,
 }
 
-/// A controller's registration (KIP-919).
+/// Registers a controller (KIP-919).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RegisterController {
     /// The controller's `node.id`.
@@ -321,81 +485,19 @@ pub struct FeatureUpdate {
     pub upgrade: UpgradeType,
 }
 
-/// The commands of the controller. Where there is a `bool`, `true` means to validate only.
-#[derive(Clone, Debug, PartialEq)]
-pub enum Command {
-    /// Create topics.
-    CreateTopics(Vec<CreateTopic>, bool),
-    /// Delete topics.
-    DeleteTopics(Vec<TopicRef>),
-    /// Add partitions to topics.
-    CreatePartitions(Vec<CreatePartitions>, bool),
-    /// Change single settings.
-    AlterSettings(Vec<AlterSettings>, bool),
-    /// Replace all settings.
-    ReplaceSettings(Vec<ReplaceSettings>, bool),
-    /// Set and delete SCRAM credentials.
-    AlterCredentials(Vec<AlterCredential>),
-    /// Create, renew or expire a delegation token for this principal.
-    ChangeToken(Str, TokenChange),
-    /// Create ACLs, whose ids the controller chooses.
-    CreateAcls(Vec<Acl>),
-    /// Delete the ACLs that the filters select.
-    DeleteAcls(Vec<AclFilter>),
-    /// Allocate producer ids for a broker with this epoch.
-    AllocateProducerIds(BrokerId, i64),
-    /// Register a broker.
-    RegisterBroker(RegisterBroker),
-    /// Process a heartbeat.
-    Heartbeat(BrokerHeartbeat),
-    /// Store in which directories a broker with this epoch has its replicas.
-    AssignReplicas(BrokerId, i64, Vec<DirectoryAssignment>),
-    /// Change the in-sync replicas of partitions that a broker with this epoch leads.
-    AlterPartitions(BrokerId, i64, Vec<AlterPartition>),
-    /// Fence a broker with this epoch, whose process has ended.
-    FenceBroker(BrokerId, i64),
-    /// The same for a process that has ended before this controller became active.
-    FenceReplacedBroker(BrokerId, i64),
-    /// Remove a broker's registration.
-    UnregisterBroker(BrokerId),
-    /// Removes the registration of a controller.
-    UnregisterController(BrokerId),
-    /// Register a controller.
-    RegisterController(RegisterController),
-    /// Change feature levels, given the present level of `kraft.version`, which is not a metadata
-    /// record; `true` to only validate the request.
-    UpdateFeatures(Vec<FeatureUpdate>, i16, bool),
-    /// Elect leaders.
-    ElectLeaders(ElectionKind, Vec<PartitionRef>),
-    /// Move replicas to other brokers; `true` if their number may change.
-    AlterReassignments(Vec<Reassignment>, bool),
-    /// Change quotas.
-    AlterQuotas(Vec<AlterQuota>, bool),
-}
-
-/// The answers of the controller.
+/// The answers of the controller. The rows of `commands!` say which command gets which.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Answer {
-    /// To `CreateTopics`.
     CreatedTopics(Results<CreatedTopic>),
-    /// To `DeleteTopics`.
     DeletedTopics(Results<DeletedTopic>),
-    /// To `DeleteAcls`: what each filter has selected.
     DeletedAcls(Results<Vec<Arc<Acl>>>),
-    /// One result for each item.
     Each(Results<()>),
-    /// To `AllocateProducerIds`.
     ProducerIds(ProducerIdBlock),
-    /// To `ChangeToken`.
     Token(Arc<DelegationTokenRecord>),
-    /// To `RegisterBroker`: the broker epoch.
     BrokerEpoch(i64),
-    /// To `AlterPartitions`.
     AlteredPartitions(Results<AlteredPartition>),
-    /// To `Heartbeat`.
     Heartbeat(HeartbeatReply),
-    /// Success.
-    Done,
-    /// The whole command failed.
+    Done(()),
+    /// Any command can fail as a whole.
     Refused(ApiError),
 }

@@ -32,7 +32,7 @@ impl ControllerMachine {
         if validate_only {
             records.clear();
         }
-        Ok(Written::atomic(records, Answer::Done))
+        Ok(Written::atomic(records, Answer::Done(())))
     }
 
     fn update_feature(&self, update: &FeatureUpdate) -> Result<Vec<MetadataRecord>, ApiError> {

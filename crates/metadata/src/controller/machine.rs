@@ -265,50 +265,38 @@ impl ControllerMachine {
 
     fn handle(&mut self, now: Now, command: Command) -> Result<Written, ApiError> {
         match command {
-            Command::CreateTopics(topics, validate_only) => {
-                self.create_topics(&topics, validate_only)
+            Command::CreateTopics(it) => self.create_topics(&it.topics, it.validate_only),
+            Command::DeleteTopics(it) => self.delete_topics(&it.0),
+            Command::CreatePartitions(it) => self.create_partitions(&it.topics, it.validate_only),
+            Command::ElectLeaders(it) => self.elect_leaders(it.kind, &it.partitions),
+            Command::AlterReassignments(it) => {
+                self.alter_reassignments(&it.wanted, it.may_change_factor)
             }
-            Command::DeleteTopics(topics) => self.delete_topics(&topics),
-            Command::CreatePartitions(topics, validate_only) => {
-                self.create_partitions(&topics, validate_only)
+            Command::IncrementalAlterConfigs(it) => {
+                self.alter_settings(&it.resources, it.validate_only)
             }
-            Command::AlterSettings(changes, validate_only) => {
-                self.alter_settings(&changes, validate_only)
+            Command::AlterConfigs(it) => self.replace_settings(&it.resources, it.validate_only),
+            Command::AlterQuotas(it) => self.alter_quotas(&it.entities, it.validate_only),
+            Command::UpdateFeatures(it) => {
+                self.image.kraft_version = it.kraft_version;
+                self.update_features(&it.updates, it.validate_only)
             }
-            Command::ReplaceSettings(settings, validate_only) => {
-                self.replace_settings(&settings, validate_only)
+            Command::AlterCredentials(it) => self.alter_credentials(&it.0),
+            Command::ChangeToken(it) => self.change_token(now, it.requester, it.change),
+            Command::CreateAcls(it) => self.create_acls(it.0),
+            Command::DeleteAcls(it) => self.delete_acls(&it.0),
+            Command::RegisterBroker(it) => self.register_broker(now, it),
+            Command::BrokerHeartbeat(it) => self.heartbeat(now, &it),
+            Command::AllocateProducerIds(it) => self.allocate_producer_ids(it.broker, it.epoch),
+            Command::AssignReplicas(it) => {
+                self.assign_replicas(it.broker, it.epoch, &it.assignments)
             }
-            Command::AlterCredentials(changes) => self.alter_credentials(&changes),
-            Command::ChangeToken(requester, change) => self.change_token(now, requester, change),
-            Command::CreateAcls(acls) => self.create_acls(acls),
-            Command::DeleteAcls(filters) => self.delete_acls(&filters),
-            Command::AllocateProducerIds(broker, epoch) => {
-                self.allocate_producer_ids(broker, epoch)
-            }
-            Command::RegisterBroker(broker) => self.register_broker(now, broker),
-            Command::Heartbeat(heartbeat) => self.heartbeat(now, &heartbeat),
-            Command::AssignReplicas(broker, epoch, assignments) => {
-                self.assign_replicas(broker, epoch, &assignments)
-            }
-            Command::AlterPartitions(leader, epoch, changes) => {
-                self.alter_partitions(leader, epoch, &changes)
-            }
-            Command::FenceBroker(broker, epoch) => self.fence_broker(broker, epoch),
-            Command::FenceReplacedBroker(broker, epoch) => self.fence_replaced(broker, epoch),
-            Command::UnregisterBroker(broker) => self.unregister_broker(broker),
-            Command::UnregisterController(id) => self.unregister_controller(id),
-            Command::RegisterController(controller) => self.register_controller(controller),
-            Command::UpdateFeatures(updates, kraft_version, validate_only) => {
-                self.image.kraft_version = kraft_version;
-                self.update_features(&updates, validate_only)
-            }
-            Command::ElectLeaders(kind, partitions) => self.elect_leaders(kind, &partitions),
-            Command::AlterReassignments(wanted, may_change_factor) => {
-                self.alter_reassignments(&wanted, may_change_factor)
-            }
-            Command::AlterQuotas(alterations, validate_only) => {
-                self.alter_quotas(&alterations, validate_only)
-            }
+            Command::AlterPartitions(it) => self.alter_partitions(it.broker, it.epoch, &it.changes),
+            Command::FenceBroker(it) => self.fence_broker(it.broker, it.epoch),
+            Command::FenceReplacedBroker(it) => self.fence_replaced(it.broker, it.epoch),
+            Command::UnregisterBroker(it) => self.unregister_broker(it.0),
+            Command::RegisterController(it) => self.register_controller(it),
+            Command::UnregisterController(it) => self.unregister_controller(it.0),
         }
     }
 

@@ -35,6 +35,7 @@ mod tests;
 mod tokens;
 mod topics;
 
+use std::pin::Pin;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -43,12 +44,7 @@ use crate::sys::watch;
 use arc_swap::ArcSwap;
 
 pub use self::capacity::PartitionLimits;
-pub use self::command::{
-    AlterPartition, AlterQuota, AlterSettings, AlteredPartition, Answer, BrokerHeartbeat, Command,
-    CreatePartitions, CreateTopic, CreatedTopic, DeletedTopic, DirectoryAssignment, ElectionKind,
-    FeatureUpdate, HeartbeatReply, PartitionRef, ProducerIdBlock, Reassignment, RegisterBroker,
-    RegisterController, ReplaceSettings, Results, SettingChange, TopicRef, UpgradeType,
-};
+pub use self::command::*;
 pub use self::configs::ConfigRules;
 pub use self::credentials::{AlterCredential, SaltedPassword};
 pub use self::machine::{ControllerMachine, ControllerOptions, check_count};
@@ -64,13 +60,12 @@ pub use self::tokens::{Hmac, MAX_PRINCIPAL_BYTES, TokenChange, TokenSettings};
 pub use self::topics::invalid_name;
 use crate::cluster::ClusterImage;
 use crate::cluster::features::KRAFT_VERSION;
-use crate::protocol::messages::delegation_token_record::DelegationTokenRecord;
 use crate::protocol::messages::envelope_request::EnvelopeRequest;
 use crate::protocol::messages::envelope_response::EnvelopeResponse;
-use crate::protocol::{ApiError, ErrorCode, Str};
+use crate::protocol::{ApiError, ErrorCode};
 use crate::raft::Raft;
 pub use crate::raft::{METADATA_TOPIC, QuorumView, ReplicaProgress, Voter};
-use crate::security::acl::{Acl, AclFilter};
+use crate::replicated::TypedCommand;
 use crate::sys::clock::sleep;
 use crate::types::{BrokerId, LeaderEpoch};
 
@@ -82,6 +77,8 @@ const FORWARD_PAUSE: Duration = Duration::from_millis(20);
 /// A broker can lead so many partitions that one command for all would exceed the limits of a
 /// request, and keep heartbeats waiting.
 const ISR_CHANGES_PER_COMMAND: usize = 2_000;
+
+type PendingAnswer<'a> = Pin<Box<dyn Future<Output = Result<Answer, ApiError>> + Send + 'a>>;
 
 /// Submits commands to the active controller, on this node or another one, and has the committed
 /// image. Cheap to clone.
@@ -189,132 +186,34 @@ impl Controller {
         None
     }
 
-    /// Creates topics, or only validates the request: one result each.
-    pub async fn create_topics(
+    /// Submits a command to the active controller, and returns its answer when its records are
+    /// committed. Only the commands in `remote.rs` reach a controller on another node. The others
+    /// then fail with `NOT_CONTROLLER`; requests of clients go there with [`Self::forward`].
+    pub async fn submit<C: TypedCommand<ControllerMachine>>(
         &self,
-        topics: Vec<CreateTopic>,
-        validate_only: bool,
-    ) -> Result<Results<CreatedTopic>, ApiError> {
-        match self.submit(Command::CreateTopics(topics, validate_only)).await? {
-            Answer::CreatedTopics(results) => Ok(results),
-            other => Err(unexpected(other)),
-        }
+        command: C,
+    ) -> Result<C::Answer, ApiError> {
+        C::answer(self.submit_any(command.into()).await?).ok_or_else(unexpected)
     }
 
-    /// Deletes topics: one result each.
-    pub async fn delete_topics(
-        &self,
-        topics: Vec<TopicRef>,
-    ) -> Result<Results<DeletedTopic>, ApiError> {
-        match self.submit(Command::DeleteTopics(topics)).await? {
-            Answer::DeletedTopics(results) => Ok(results),
-            other => Err(unexpected(other)),
-        }
+    /// Not generic and boxed, so that it is compiled once and the futures of callers stay small.
+    fn submit_any(&self, command: Command) -> PendingAnswer<'_> {
+        Box::pin(async {
+            let active = self.active.borrow().clone();
+            let Some(machine) = active else { return self.remote.submit(command).await };
+            match machine.submit(command).await {
+                Ok(Answer::Refused(error)) => Err(error),
+                Ok(answer) => Ok(answer),
+                Err(_) => Err(not_controller()),
+            }
+        })
     }
 
-    /// Adds partitions to topics, or only validates the request: one result each.
-    pub async fn create_partitions(
-        &self,
-        topics: Vec<CreatePartitions>,
-        validate_only: bool,
-    ) -> Result<Results<()>, ApiError> {
-        self.each(Command::CreatePartitions(topics, validate_only)).await
-    }
-
-    /// Changes single settings, or only validates the request: one result for each resource.
-    pub async fn incremental_alter_configs(
-        &self,
-        changes: Vec<AlterSettings>,
-        validate_only: bool,
-    ) -> Result<Results<()>, ApiError> {
-        self.each(Command::AlterSettings(changes, validate_only)).await
-    }
-
-    /// Replaces all settings of resources, or only validates the request: one result each.
-    pub async fn alter_configs(
-        &self,
-        settings: Vec<ReplaceSettings>,
-        validate_only: bool,
-    ) -> Result<Results<()>, ApiError> {
-        self.each(Command::ReplaceSettings(settings, validate_only)).await
-    }
-
-    /// Sets and deletes SCRAM credentials: one result each.
-    pub async fn alter_credentials(
-        &self,
-        changes: Vec<AlterCredential>,
-    ) -> Result<Results<()>, ApiError> {
-        self.each(Command::AlterCredentials(changes)).await
-    }
-
-    /// Creates, renews or expires a delegation token; returns it as it is afterwards.
-    pub async fn change_token(
-        &self,
-        requester: Str,
-        change: TokenChange,
-    ) -> Result<Arc<DelegationTokenRecord>, ApiError> {
-        match self.submit(Command::ChangeToken(requester, change)).await? {
-            Answer::Token(token) => Ok(token),
-            other => Err(unexpected(other)),
-        }
-    }
-
-    /// Creates ACLs: one result each.
-    pub async fn create_acls(&self, acls: Vec<Acl>) -> Result<Results<()>, ApiError> {
-        self.each(Command::CreateAcls(acls)).await
-    }
-
-    /// Deletes ACLs: for each filter, those that it has selected.
-    pub async fn delete_acls(
-        &self,
-        filters: Vec<AclFilter>,
-    ) -> Result<Results<Vec<Arc<Acl>>>, ApiError> {
-        match self.submit(Command::DeleteAcls(filters)).await? {
-            Answer::DeletedAcls(results) => Ok(results),
-            other => Err(unexpected(other)),
-        }
-    }
-
-    /// Allocates producer ids for the broker that registered with `epoch`.
-    pub async fn allocate_producer_ids(
-        &self,
-        broker: BrokerId,
-        epoch: i64,
-    ) -> Result<ProducerIdBlock, ApiError> {
-        match self.submit(Command::AllocateProducerIds(broker, epoch)).await? {
-            Answer::ProducerIds(block) => Ok(block),
-            other => Err(unexpected(other)),
-        }
-    }
-
-    /// Registers a broker and returns its broker epoch.
-    pub async fn register_broker(&self, broker: RegisterBroker) -> Result<i64, ApiError> {
-        match self.submit(Command::RegisterBroker(broker)).await? {
-            Answer::BrokerEpoch(epoch) => Ok(epoch),
-            other => Err(unexpected(other)),
-        }
-    }
-
-    /// Processes a broker's heartbeat.
-    pub async fn broker_heartbeat(
-        &self,
-        heartbeat: BrokerHeartbeat,
-    ) -> Result<HeartbeatReply, ApiError> {
-        match self.submit(Command::Heartbeat(heartbeat)).await? {
-            Answer::Heartbeat(reply) => Ok(reply),
-            other => Err(unexpected(other)),
-        }
-    }
-
-    /// Stores in which directories the broker that registered with `epoch` has its replicas: one
-    /// result each.
-    pub async fn assign_replicas_to_dirs(
-        &self,
-        broker: BrokerId,
-        epoch: i64,
-        assignments: Vec<DirectoryAssignment>,
-    ) -> Result<Results<()>, ApiError> {
-        self.each(Command::AssignReplicas(broker, epoch, assignments)).await
+    /// Creates one topic.
+    pub async fn create_topic(&self, topic: CreateTopic) -> Result<(), ApiError> {
+        let mut results =
+            self.submit(CreateTopics { topics: vec![topic], validate_only: false }).await?;
+        results.pop().transpose().map(drop)
     }
 
     /// Changes the in-sync replicas of partitions that the broker leads, which has registered with
@@ -330,9 +229,9 @@ impl Controller {
         let mut results = Vec::with_capacity(count);
         loop {
             let some = changes.by_ref().take(ISR_CHANGES_PER_COMMAND).collect();
-            match self.submit(Command::AlterPartitions(broker, epoch, some)).await {
-                Ok(Answer::AlteredPartitions(altered)) => results.extend(altered),
-                Ok(other) => return Err(unexpected(other)),
+            match self.submit(AlterPartitions { broker, epoch, changes: some }).await {
+                Ok(altered) => results.extend(altered),
+
                 Err(error) if results.is_empty() => return Err(error),
                 Err(error) => results.resize(count, Err(error)),
             }
@@ -340,39 +239,6 @@ impl Controller {
                 return Ok(results);
             }
         }
-    }
-
-    /// Fences the broker that registered with `epoch`, because its process has ended.
-    pub async fn fence_broker(&self, broker: BrokerId, epoch: i64) -> Result<(), ApiError> {
-        self.done(Command::FenceBroker(broker, epoch)).await
-    }
-
-    /// Fences a broker in whose place another process runs. Fails if this controller has heard from
-    /// it, or must fence others first.
-    pub async fn fence_replaced_broker(
-        &self,
-        broker: BrokerId,
-        epoch: i64,
-    ) -> Result<(), ApiError> {
-        self.done(Command::FenceReplacedBroker(broker, epoch)).await
-    }
-
-    /// Removes a broker's registration.
-    pub async fn unregister_broker(&self, broker: BrokerId) -> Result<(), ApiError> {
-        self.done(Command::UnregisterBroker(broker)).await
-    }
-
-    /// Registers a controller.
-    pub async fn register_controller(
-        &self,
-        controller: RegisterController,
-    ) -> Result<(), ApiError> {
-        self.done(Command::RegisterController(controller)).await
-    }
-
-    /// Removes a controller's registration.
-    pub async fn unregister_controller(&self, controller: BrokerId) -> Result<(), ApiError> {
-        self.done(Command::UnregisterController(controller)).await
     }
 
     /// Changes feature levels, or only validates the request; all or none.
@@ -383,67 +249,15 @@ impl Controller {
     ) -> Result<(), ApiError> {
         let raft = self.raft().ok_or_else(not_controller)?;
         let level = raft.kraft_version();
-        let wanted = updates.iter().rfind(|update| update.name == KRAFT_VERSION);
+        let update = UpdateFeatures { updates, kraft_version: level, validate_only };
+        let wanted = update.updates.iter().rfind(|update| update.name == KRAFT_VERSION);
         if let Some(wanted) = wanted.map(|update| update.level).filter(|wanted| *wanted > level) {
             // The replica of the log writes the level itself, after all else is valid.
-            self.done(Command::UpdateFeatures(updates.clone(), level, true)).await?;
+            self.submit(UpdateFeatures { validate_only: true, ..update.clone() }).await?;
             raft.upgrade_kraft_version(wanted, validate_only)
                 .map_err(|error| ApiError::new(error.code, error.message.unwrap_or_default()))?;
         }
-        self.done(Command::UpdateFeatures(updates, raft.kraft_version(), validate_only)).await
-    }
-
-    /// Elects leaders: one result for each partition.
-    pub async fn elect_leaders(
-        &self,
-        kind: ElectionKind,
-        partitions: Vec<PartitionRef>,
-    ) -> Result<Results<()>, ApiError> {
-        self.each(Command::ElectLeaders(kind, partitions)).await
-    }
-
-    /// Starts and cancels reassignments: one result for each partition.
-    pub async fn alter_reassignments(
-        &self,
-        wanted: Vec<Reassignment>,
-        may_change_factor: bool,
-    ) -> Result<Results<()>, ApiError> {
-        self.each(Command::AlterReassignments(wanted, may_change_factor)).await
-    }
-
-    /// Changes quotas, or only validates the request: one result for each entity.
-    pub async fn alter_quotas(
-        &self,
-        alterations: Vec<AlterQuota>,
-        validate_only: bool,
-    ) -> Result<Results<()>, ApiError> {
-        self.each(Command::AlterQuotas(alterations, validate_only)).await
-    }
-
-    async fn each(&self, command: Command) -> Result<Results<()>, ApiError> {
-        match self.submit(command).await? {
-            Answer::Each(results) => Ok(results),
-            other => Err(unexpected(other)),
-        }
-    }
-
-    async fn done(&self, command: Command) -> Result<(), ApiError> {
-        match self.submit(command).await? {
-            Answer::Done => Ok(()),
-            other => Err(unexpected(other)),
-        }
-    }
-
-    async fn submit(&self, command: Command) -> Result<Answer, ApiError> {
-        let active = self.active.borrow().clone();
-        match active {
-            Some(machine) => match machine.submit(command).await {
-                Ok(Answer::Refused(error)) => Err(error),
-                Ok(answer) => Ok(answer),
-                Err(_) => Err(not_controller()),
-            },
-            None => self.remote.submit(command).await,
-        }
+        self.submit(UpdateFeatures { kraft_version: raft.kraft_version(), ..update }).await
     }
 }
 
@@ -453,7 +267,7 @@ fn not_controller() -> ApiError {
 }
 
 /// The machine returned the answer of another command, which is a bug.
-fn unexpected(answer: Answer) -> ApiError {
-    tracing::error!(?answer, "the controller returned an unexpected answer");
+fn unexpected() -> ApiError {
+    tracing::error!("the controller returned an unexpected answer");
     ApiError::from(ErrorCode::UnknownServerError)
 }

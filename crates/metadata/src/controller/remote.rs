@@ -10,9 +10,9 @@ use std::time::Duration;
 use crate::sys::watch;
 
 use super::command::{
-    AlterPartition, AlteredPartition, Answer, BrokerHeartbeat, Command, CreateTopic, CreatedTopic,
-    DirectoryAssignment, HeartbeatReply, ProducerIdBlock, RegisterBroker, RegisterController,
-    Results,
+    AlterPartition, AlterPartitions, AlteredPartition, Answer, AssignReplicas, BrokerHeartbeat,
+    Command, CreateTopic, CreateTopics, CreatedTopic, DirectoryAssignment, HeartbeatReply,
+    ProducerIdBlock, RegisterBroker, RegisterController, Results,
 };
 use super::not_controller;
 use crate::cluster::{Endpoint, LeaderRecoveryState, VersionRange};
@@ -103,7 +103,7 @@ impl RemoteController {
                 ApiError::check(response.error_code, None)?;
                 Ok(Answer::BrokerEpoch(response.broker_epoch))
             }
-            Command::Heartbeat(heartbeat) => {
+            Command::BrokerHeartbeat(heartbeat) => {
                 let response: BrokerHeartbeatResponse = self.call(&beat(heartbeat)).await?;
                 ApiError::check(response.error_code, None)?;
                 Ok(Answer::Heartbeat(HeartbeatReply {
@@ -112,10 +112,10 @@ impl RemoteController {
                     should_shut_down: response.should_shut_down,
                 }))
             }
-            Command::AllocateProducerIds(broker, broker_epoch) => {
+            Command::AllocateProducerIds(it) => {
                 let request = AllocateProducerIdsRequest {
-                    broker_id: broker.0,
-                    broker_epoch,
+                    broker_id: it.broker.0,
+                    broker_epoch: it.epoch,
                     ..Default::default()
                 };
                 let response: AllocateProducerIdsResponse = self.call(&request).await?;
@@ -123,13 +123,13 @@ impl RemoteController {
                 let first = ProducerId(response.producer_id_start);
                 Ok(Answer::ProducerIds(ProducerIdBlock { first, len: response.producer_id_len }))
             }
-            Command::AssignReplicas(broker, epoch, assignments) => {
+            Command::AssignReplicas(AssignReplicas { broker, epoch, assignments }) => {
                 let request = assignment(broker, epoch, &assignments);
                 let response: AssignReplicasToDirsResponse = self.call(&request).await?;
                 ApiError::check(response.error_code, None)?;
                 Ok(Answer::Each(assigned(&assignments, &response)))
             }
-            Command::AlterPartitions(broker, epoch, changes) => {
+            Command::AlterPartitions(AlterPartitions { broker, epoch, changes }) => {
                 let request = partition_changes(broker, epoch, &changes);
                 let response: AlterPartitionResponse = self.call(&request).await?;
                 ApiError::check(response.error_code, None)?;
@@ -139,9 +139,9 @@ impl RemoteController {
                 let request = controller_registration(&controller);
                 let response: ControllerRegistrationResponse = self.call(&request).await?;
                 ApiError::check(response.error_code, response.error_message.as_deref())?;
-                Ok(Answer::Done)
+                Ok(Answer::Done(()))
             }
-            Command::CreateTopics(topics, validate_only) => {
+            Command::CreateTopics(CreateTopics { topics, validate_only }) => {
                 let request = creation(&topics, validate_only, self.timeout);
                 let response = self.call_with(&self.creations, &request).await?;
                 Ok(Answer::CreatedTopics(created(response)))

@@ -249,7 +249,7 @@ async fn register(
     drop(published);
     let features = features::supported();
     let request = RegisterController { id, incarnation_id, endpoints, features };
-    while let Err(error) = controller.register_controller(request.clone()).await {
+    while let Err(error) = controller.submit(request.clone()).await {
         tracing::info!("[ControllerRegistrationManager id={id}] registration failed: {error}");
         if controller.is_closed() {
             return;

@@ -10,7 +10,7 @@ use uuid::Uuid;
 use super::bootstrap::{Levels, format_metadata, levels};
 use super::{
     BrokerHeartbeat, ConfigRules, Controller, ControllerCloser, ControllerOptions, ControllerStart,
-    CreateTopic, RegisterBroker, SnapshotRules,
+    CreateTopic, CreateTopics, RegisterBroker, SnapshotRules,
 };
 use crate::cluster::{ClusterImage, ConfigResource, ResourceType, features};
 use crate::network::client::Tcp;
@@ -113,7 +113,7 @@ impl Node {
         self.closer.caught_up(&self.controller).await?;
         let epoch = self
             .controller
-            .register_broker(RegisterBroker {
+            .submit(RegisterBroker {
                 id: BrokerId(1),
                 cluster_id: "cluster".into(),
                 incarnation_id: self.incarnation_id,
@@ -133,7 +133,7 @@ impl Node {
             offline_directories: Vec::new(),
             cordoned_directories: None,
         };
-        let reply = self.controller.broker_heartbeat(heartbeat).await?;
+        let reply = self.controller.submit(heartbeat).await?;
         assert!(!reply.is_fenced);
         Ok(epoch)
     }
@@ -151,7 +151,10 @@ impl Node {
             replication_factor: -1,
             ..CreateTopic::default()
         };
-        let mut results = self.controller.create_topics(vec![topic], false).await?;
+        let mut results = self
+            .controller
+            .submit(CreateTopics { topics: vec![topic], validate_only: false })
+            .await?;
         results.pop().unwrap().map(|_| ())
     }
 

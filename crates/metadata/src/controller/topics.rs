@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::capacity::PartitionCounts;
-use super::command::{Answer, CreatePartitions, CreateTopic, CreatedTopic, DeletedTopic, TopicRef};
+use super::command::{Answer, CreateTopic, CreatedTopic, DeletedTopic, NewPartitions, TopicRef};
 use super::machine::{ControllerMachine, Written, check_count, check_size};
 use super::placement::{UsableBroker, place};
 use crate::cluster::records::MetadataRecord;
@@ -350,7 +350,7 @@ impl ControllerMachine {
     /// Adds partitions to topics, independently of each other.
     pub(super) fn create_partitions(
         &mut self,
-        topics: &[CreatePartitions],
+        topics: &[NewPartitions],
         validate_only: bool,
     ) -> Result<Written, ApiError> {
         self.check_additional_count(topics)?;
@@ -366,7 +366,7 @@ impl ControllerMachine {
     }
 
     /// Checks the number of partitions before anything is allocated for them.
-    fn check_additional_count(&self, topics: &[CreatePartitions]) -> Result<(), ApiError> {
+    fn check_additional_count(&self, topics: &[NewPartitions]) -> Result<(), ApiError> {
         let mut count = 0_usize;
         for request in topics {
             let Some(topic) = self.image.topic(&request.topic) else { continue };
@@ -382,7 +382,7 @@ impl ControllerMachine {
 
     fn grow_topic(
         &self,
-        request: &CreatePartitions,
+        request: &NewPartitions,
         counts: &mut PartitionCounts,
         records: &mut Vec<MetadataRecord>,
     ) -> Result<(), ApiError> {
@@ -413,7 +413,7 @@ impl ControllerMachine {
 }
 
 /// Number of partitions to add.
-fn additional_partitions(request: &CreatePartitions, topic: &Topic) -> Result<usize, ApiError> {
+fn additional_partitions(request: &NewPartitions, topic: &Topic) -> Result<usize, ApiError> {
     let has = topic.partitions.len();
     let wanted = usize::try_from(request.count).unwrap_or(0);
     let refused = |text| Err(ApiError::new(ErrorCode::InvalidPartitions, text));

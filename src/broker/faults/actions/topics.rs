@@ -14,7 +14,8 @@ use crate::broker::BrokerParts;
 use crate::cluster::{ClusterImage, PartitionRegistration, Topic};
 use crate::config::keys;
 use crate::controller::{
-    CreateTopic, ElectionKind, PartitionRef, Reassignment, Results, TopicRef, is_moving,
+    AlterReassignments, CreateTopic, CreateTopics, DeleteTopics, ElectLeaders, ElectionKind,
+    PartitionRef, Reassignment, Results, TopicRef, is_moving,
 };
 use crate::coordinator::GROUP_TOPIC;
 use crate::coordinator::share::SHARE_STATE_TOPIC;
@@ -84,13 +85,15 @@ async fn replace_topics(
     for topics in old.chunks(TOPICS_PER_DELETION) {
         let ids = topics.iter().map(|topic| TopicRef::Id(topic.id)).collect();
         // The only error for a single topic is that it has been deleted already.
-        parts.controller.delete_topics(ids).await?;
+        parts.controller.submit(DeleteTopics(ids)).await?;
     }
     let wanted: Vec<_> = config.topics_at_start().iter().map(CreateTopic::from).collect();
     if wanted.is_empty() {
         return Ok(());
     }
-    for result in parts.controller.create_topics(wanted, false).await? {
+    for result in
+        parts.controller.submit(CreateTopics { topics: wanted, validate_only: false }).await?
+    {
         match result {
             Ok(topic) => _ = created.insert(topic.id),
             // The broker has started without it, too.
@@ -189,8 +192,18 @@ async fn elect(
     let mut replicas = registration.replicas.clone();
     replicas.sort_by_key(|id| *id != leader);
     let reordered = vec![Reassignment { at: at.clone(), replicas: Some(replicas) }];
-    only(parts.controller.alter_reassignments(reordered, false).await?)?;
-    match only(parts.controller.elect_leaders(ElectionKind::Preferred, vec![at.clone()]).await?) {
+    only(
+        parts
+            .controller
+            .submit(AlterReassignments { wanted: reordered, may_change_factor: false })
+            .await?,
+    )?;
+    match only(
+        parts
+            .controller
+            .submit(ElectLeaders { kind: ElectionKind::Preferred, partitions: vec![at.clone()] })
+            .await?,
+    ) {
         Err(error) if error.code == ErrorCode::ElectionNotNeeded => Ok(()),
         elected => elected,
     }

@@ -234,8 +234,7 @@ impl Persister {
         let _creating = self.creation.lock().await;
         if self.controller.image().topic(SHARE_STATE_TOPIC).is_none() {
             let topic = state_topic(&self.config.current());
-            let results = self.controller.create_topics(vec![topic], false).await;
-            if let Err(error) = results.and_then(|mut results| results.pop().transpose())
+            if let Err(error) = self.controller.create_topic(topic).await
                 && error.code != ErrorCode::TopicAlreadyExists
             {
                 warn!("Cannot create topic {SHARE_STATE_TOPIC}: {error}");

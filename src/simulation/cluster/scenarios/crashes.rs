@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 
 use super::replicas::TOPIC;
 use super::*;
+use crate::controller::{IncrementalAlterConfigs, UnregisterBroker};
 use crate::simulation::host::End;
 use crate::sys::disk::Open;
 use crate::types::Offset;
@@ -41,7 +42,11 @@ impl World {
         let changes = vec![(key.to_owned(), change)];
         let (active, change) = (self.controller(), vec![AlterSettings { resource, changes }]);
         let controller = self.parts(active).controller.clone();
-        let altered = async move { controller.incremental_alter_configs(change, false).await };
+        let altered = async move {
+            controller
+                .submit(IncrementalAlterConfigs { resources: change, validate_only: false })
+                .await
+        };
         assert!(self.on(active, altered).unwrap()[0].is_ok());
     }
 
@@ -224,7 +229,9 @@ fn an_unregistered_last_leader_is_not_waited_for() {
         assert_eq!(world.copied(0).leader, None);
         let active = world.controller();
         let controller = world.parts(active).controller.clone();
-        world.on(active, async move { controller.unregister_broker(BrokerId(1)).await }).unwrap();
+        world
+            .on(active, async move { controller.submit(UnregisterBroker(BrokerId(1))).await })
+            .unwrap();
         world.expect_records(&[2, 3], 10);
     }
 }

@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use super::replicas::TOPIC;
 use super::*;
+use crate::controller::AlterReassignments;
 use crate::log::compaction::cleaner::CleanerLimits;
 use crate::log::{CleanupPolicy, LogConfig, ProducerContext};
 use crate::log_manager::LogHolder;
@@ -60,8 +61,12 @@ impl World {
         let controller = self.parts(active).controller.clone();
         let replicas = Some(replicas.iter().copied().map(BrokerId).collect());
         let change = Reassignment { at: PartitionRef { topic, partition: 0 }, replicas };
-        self.on(active, async move { controller.alter_reassignments(vec![change], true).await })
-            .unwrap();
+        self.on(active, async move {
+            controller
+                .submit(AlterReassignments { wanted: vec![change], may_change_factor: true })
+                .await
+        })
+        .unwrap();
     }
 
     /// The end of what a consumer reads from a replica before its first error. It must miss nothing.

@@ -3,7 +3,7 @@
 use super::replicas::TOPIC;
 use super::*;
 use crate::cluster::directory::LOST;
-use crate::controller::DirectoryAssignment;
+use crate::controller::{AssignReplicas, DirectoryAssignment};
 use crate::types::Offset;
 
 /// Nodes 1 and 3 have ten committed records, and node 2, which is down, has five.
@@ -65,7 +65,9 @@ fn a_replica_that_a_late_request_marks_again_is_restored_again() {
     let (topic_id, epoch) =
         (image.topic(TOPIC).unwrap().id, image.broker(BrokerId(3)).unwrap().epoch);
     let late = vec![DirectoryAssignment { topic_id, partition: 0, directory: LOST }];
-    let marked = async move { controller.assign_replicas_to_dirs(BrokerId(3), epoch, late).await };
+    let marked = async move {
+        controller.submit(AssignReplicas { broker: BrokerId(3), epoch, assignments: late }).await
+    };
     assert!(world.on(active, marked).unwrap()[0].is_ok());
     world.expect_within(100, |world| world.copied(0).isr.len() == 1);
     expect_all_records(&mut world);

@@ -13,8 +13,9 @@ use super::host::{NODES, QUANTUM};
 use super::*;
 use crate::cluster::ConfigResource;
 use crate::controller::{
-    AlterSettings, Controller, CreatePartitions, CreateTopic, ElectionKind, PartitionRef,
-    Reassignment, RegisterBroker, SettingChange, TopicRef,
+    AlterReassignments, AlterSettings, Controller, CreatePartitions, CreateTopic, CreateTopics,
+    DeleteTopics, ElectLeaders, ElectionKind, FenceBroker, IncrementalAlterConfigs, NewPartitions,
+    PartitionRef, Reassignment, RegisterBroker, SettingChange, TopicRef,
 };
 use crate::coordinator::GROUP_TOPIC;
 use crate::coordinator::transaction::Cluster as _;
@@ -87,7 +88,12 @@ fn a_broker_that_was_fenced_by_a_false_alarm_returns_at_once() {
     let (active, id) = (world.controller(), world.standby());
     let controller = world.parts(active).controller.clone();
     let epoch = controller.image().broker(BrokerId(id)).unwrap().epoch;
-    world.on(active, async move { controller.fence_broker(BrokerId(id), epoch).await }).unwrap();
+    world
+        .on(
+            active,
+            async move { controller.submit(FenceBroker { broker: BrokerId(id), epoch }).await },
+        )
+        .unwrap();
     assert!(world.is_fenced(id));
     world.expect_within(150, |world| !world.is_fenced(id));
 }
@@ -122,7 +128,7 @@ fn a_process_that_was_replaced_while_it_stood_still_ends() {
         previous_epoch: -1,
     };
     let controller = world.parts(active).controller.clone();
-    world.on(active, async move { controller.register_broker(other).await }).unwrap();
+    world.on(active, async move { controller.submit(other).await }).unwrap();
     world.expect_within(6000, |world| world.hosts[id as usize - 1].process.is_none());
 }
 
@@ -175,16 +181,38 @@ async fn administer(controller: Controller, done: Arc<Mutex<usize>>) {
         assignments,
         ..Default::default()
     };
-    count(controller.create_topics(vec![topic], false).await.is_ok());
-    let more = CreatePartitions { topic: name(), count: 3, assignments: None };
-    count(controller.create_partitions(vec![more], false).await.is_ok());
+    count(
+        controller.submit(CreateTopics { topics: vec![topic], validate_only: false }).await.is_ok(),
+    );
+    let more = NewPartitions { topic: name(), count: 3, assignments: None };
+    count(
+        controller
+            .submit(CreatePartitions { topics: vec![more], validate_only: false })
+            .await
+            .is_ok(),
+    );
     let changes = vec![("retention.ms".to_owned(), SettingChange::Set("1".to_owned()))];
     let change = AlterSettings { resource: ConfigResource::topic("a"), changes };
-    count(controller.incremental_alter_configs(vec![change], false).await.is_ok());
+    count(
+        controller
+            .submit(IncrementalAlterConfigs { resources: vec![change], validate_only: false })
+            .await
+            .is_ok(),
+    );
     let moved = Reassignment { at: at(), replicas: Some([3, 2, 1].map(BrokerId).to_vec()) };
-    count(controller.alter_reassignments(vec![moved], false).await.is_ok());
-    count(controller.elect_leaders(ElectionKind::Preferred, vec![at()]).await.is_ok());
-    count(controller.delete_topics(vec![TopicRef::Name(name())]).await.is_ok());
+    count(
+        controller
+            .submit(AlterReassignments { wanted: vec![moved], may_change_factor: false })
+            .await
+            .is_ok(),
+    );
+    count(
+        controller
+            .submit(ElectLeaders { kind: ElectionKind::Preferred, partitions: vec![at()] })
+            .await
+            .is_ok(),
+    );
+    count(controller.submit(DeleteTopics(vec![TopicRef::Name(name())])).await.is_ok());
 }
 
 /// Each step of the simulation compares the metadata of all nodes, too.

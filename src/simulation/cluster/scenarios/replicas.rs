@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::cluster::PartitionRegistration;
+use crate::controller::CreateTopics;
 use crate::log::ProducerContext;
 use crate::partition::Acks;
 use crate::records::append_plan::AppendOrigin;
@@ -22,7 +23,10 @@ impl World {
         };
         let active = self.controller();
         let controller = self.parts(active).controller.clone();
-        self.on(active, async move { controller.create_topics(vec![topic], false).await }).unwrap();
+        self.on(active, async move {
+            controller.submit(CreateTopics { topics: vec![topic], validate_only: false }).await
+        })
+        .unwrap();
         let exists = |world: &Self, id| world.parts(id).partitions.get(TOPIC, 0).is_ok();
         self.expect_within(1000, |world| replicas.iter().all(|id| exists(world, *id)));
     }

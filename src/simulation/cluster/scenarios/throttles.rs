@@ -2,6 +2,7 @@
 
 use super::replicas::TOPIC;
 use super::*;
+use crate::controller::{AlterReassignments, IncrementalAlterConfigs};
 
 const RATE: usize = 1_000_000;
 const BATCH: usize = 10_000;
@@ -20,7 +21,9 @@ fn throttle(world: &mut World, sides: &[&str]) {
     all.push(set(ConfigResource::topic(TOPIC), "replicas", "*".to_owned()));
     let active = world.controller();
     let controller = world.parts(active).controller.clone();
-    let altered = async move { controller.incremental_alter_configs(all, false).await };
+    let altered = async move {
+        controller.submit(IncrementalAlterConfigs { resources: all, validate_only: false }).await
+    };
     world.on(active, altered).unwrap().into_iter().for_each(Result::unwrap);
     world.run(Duration::from_millis(100));
 }
@@ -34,7 +37,11 @@ fn reassign(world: &mut World, partitions: i32, replicas: i32) -> f64 {
     let (all, active, begun) =
         ((0..partitions).map(moved).collect(), world.controller(), world.now);
     let controller = world.parts(active).controller.clone();
-    world.on(active, async move { controller.alter_reassignments(all, true).await }).unwrap();
+    world
+        .on(active, async move {
+            controller.submit(AlterReassignments { wanted: all, may_change_factor: true }).await
+        })
+        .unwrap();
     world.expect_within(100_000, |world| {
         (0..partitions).all(|partition| world.copied(partition).isr.len() == replicas as usize)
     });

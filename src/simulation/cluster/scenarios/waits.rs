@@ -3,6 +3,7 @@
 
 use super::*;
 use crate::cluster::BrokerRegistration;
+use crate::controller::AllocateProducerIds;
 use crate::network::client::NodeClient;
 use crate::protocol::ErrorCode;
 use crate::protocol::messages::broker_registration_request::{
@@ -139,7 +140,8 @@ fn a_node_that_is_elected_but_not_yet_active_does_not_call_itself() {
     world.expect_within(500, |world| elected(world).is_some());
     let parts = elected(&world).unwrap();
     let id = parts.node_id;
-    let call = async move { parts.controller.allocate_producer_ids(id, -1).await };
+    let call =
+        async move { parts.controller.submit(AllocateProducerIds { broker: id, epoch: -1 }).await };
     assert_eq!(world.on(id.0, call).unwrap_err().code, ErrorCode::NotController);
 }
 

@@ -3,7 +3,6 @@
 use super::*;
 use crate::controller::PartitionLimits;
 use crate::controller::capacity::PartitionCounts;
-use crate::controller::command::{PartitionRef, Reassignment};
 
 fn cluster(limits: PartitionLimits) -> Rig {
     let options = ControllerOptions { partition_limits: limits, ..ControllerOptions::default() };
@@ -18,19 +17,20 @@ fn on_broker(name: &str, broker: i32, partitions: i32) -> CreateTopic {
 }
 
 fn grow(rig: &mut Rig, name: &str, count: i32) -> Answer {
-    let more = CreatePartitions { topic: name.into(), count, assignments: None };
-    rig.ask(Command::CreatePartitions(vec![more], false))
+    let more = NewPartitions { topic: name.into(), count, assignments: None };
+    rig.ask(CreatePartitions { topics: vec![more], validate_only: false })
 }
 
 fn delete(rig: &mut Rig, name: &str) {
-    rig.ask(Command::DeleteTopics(vec![TopicRef::Name(name.into())]));
+    rig.ask(DeleteTopics(vec![TopicRef::Name(name.into())]));
 }
 
 #[test]
 fn a_full_cluster_refuses_only_the_partitions_that_do_not_fit() {
     let mut rig = cluster(PartitionLimits { cluster: 10, ..PartitionLimits::NONE });
     let topics = vec![topic("a", 6), topic("b", 5), topic("c", 4)];
-    let Answer::CreatedTopics(results) = rig.ask(Command::CreateTopics(topics, false)) else {
+    let Answer::CreatedTopics(results) = rig.ask(CreateTopics { topics, validate_only: false })
+    else {
         panic!()
     };
     assert!(results[0].is_ok() && results[2].is_ok());
@@ -83,7 +83,7 @@ fn the_counts_are_always_those_of_the_image() {
                 let at = PartitionRef { topic: name.into(), partition: below(3) };
                 let replicas = (1..=3).skip(random.below(3) as usize).map(BrokerId).collect();
                 let wanted = Reassignment { at, replicas: (below(4) > 0).then_some(replicas) };
-                rig.ask(Command::AlterReassignments(vec![wanted], true));
+                rig.ask(AlterReassignments { wanted: vec![wanted], may_change_factor: true });
             }
         }
         assert_eq!(rig.machine.partition_counts, PartitionCounts::of(rig.machine.image()));

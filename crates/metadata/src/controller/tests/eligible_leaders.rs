@@ -26,7 +26,9 @@ fn with_eligible_leaders_an_unclean_stop_is_remembered() {
         resource: ConfigResource::all_brokers(),
         changes: vec![("min.insync.replicas".into(), SettingChange::Delete)],
     };
-    let Answer::Each(mut results) = rig.ask(Command::AlterSettings(vec![denied], false)) else {
+    let Answer::Each(mut results) =
+        rig.ask(IncrementalAlterConfigs { resources: vec![denied], validate_only: false })
+    else {
         panic!()
     };
     assert!(refusal(results.pop().unwrap()).contains("cannot be removed while ELR is enabled"));
@@ -41,10 +43,10 @@ fn eligible_leaders_need_one_minimum_for_all_brokers() {
         resource: ConfigResource::broker(BrokerId(1)),
         changes: vec![("min.insync.replicas".into(), SettingChange::Set("2".into()))],
     };
-    rig.ask(Command::AlterSettings(vec![own], false));
+    rig.ask(IncrementalAlterConfigs { resources: vec![own], validate_only: false });
     let name = features::ELR_VERSION.to_owned();
     let update = FeatureUpdate { name, level: 1, upgrade: UpgradeType::Upgrade };
-    rig.ask(Command::UpdateFeatures(vec![update], 1, false));
+    rig.ask(UpdateFeatures { updates: vec![update], kraft_version: 1, validate_only: false });
     assert_eq!(
         rig.written(),
         "config 4: min.insync.replicas=Some(\"1\")\nconfig 4:1 min.insync.replicas=None\n\
@@ -62,6 +64,6 @@ fn another_minimum_clears_the_eligible_replicas() {
     assert_eq!(rig.machine.image().partition("a", 0).unwrap().elr, [BrokerId(1)]);
     let changes = vec![("min.insync.replicas".into(), SettingChange::Set("2".into()))];
     let change = AlterSettings { resource: ConfigResource::topic("a"), changes };
-    rig.ask(Command::AlterSettings(vec![change], false));
+    rig.ask(IncrementalAlterConfigs { resources: vec![change], validate_only: false });
     assert_eq!(rig.machine.image().partition("a", 0).unwrap().elr, []);
 }

@@ -2,8 +2,6 @@
 
 use super::*;
 use crate::cluster::LeaderRecoveryState;
-use crate::controller::command::{AlterPartition, AlteredPartition, Reassignment};
-use crate::controller::command::{ElectionKind, PartitionRef};
 use crate::types::LeaderEpoch;
 
 fn brokers(ids: &[i32]) -> Vec<BrokerId> {
@@ -41,7 +39,7 @@ impl Rig {
         change: AlterPartition,
     ) -> Result<AlteredPartition, ErrorCode> {
         let epoch = self.epoch(leader);
-        match self.ask(Command::AlterPartitions(BrokerId(leader), epoch, vec![change])) {
+        match self.ask(AlterPartitions { broker: BrokerId(leader), epoch, changes: vec![change] }) {
             Answer::AlteredPartitions(mut results) => {
                 results.pop().unwrap().map_err(|error| error.code)
             }
@@ -102,7 +100,7 @@ fn requests_that_do_not_fit_the_registration_are_refused() {
         assert_eq!(code(&mut rig, leader, change.clone()), expected, "{change:?}");
         assert_eq!(rig.written(), "");
     }
-    let stale = rig.ask(Command::AlterPartitions(BrokerId(1), 0, vec![good]));
+    let stale = rig.ask(AlterPartitions { broker: BrokerId(1), epoch: 0, changes: vec![good] });
     let Answer::Refused(error) = stale else { panic!("{stale:?}") };
     assert_eq!(error.code, ErrorCode::StaleBrokerEpoch);
 }
@@ -131,7 +129,7 @@ fn a_replica_in_a_failed_directory_does_not_join() {
     let failed = Uuid::from_u128(0xd002);
     let mut broker = registration(2, 9);
     broker.directories = vec![failed, Uuid::from_u128(0xd102)];
-    rig.ask(Command::RegisterBroker(broker));
+    rig.ask(broker);
     let epoch = rig.epoch(2);
     rig.beat(2, epoch, |beat| beat.offline_directories = vec![failed]);
     // There was no new record since the last fetch of broker 2, so the leader takes it for complete.
@@ -144,7 +142,7 @@ fn a_reassignment_completes_when_the_added_replica_is_in_sync() {
     let mut rig = cluster();
     let at = PartitionRef { topic: "a".into(), partition: 0 };
     let wanted = Reassignment { at: at.clone(), replicas: Some(brokers(&[4, 2, 3])) };
-    rig.ask(Command::AlterReassignments(vec![wanted], true));
+    rig.ask(AlterReassignments { wanted: vec![wanted], may_change_factor: true });
     // Broker 1 is removed, so another one leads.
     assert_eq!(rig.alter(1, rig.change(&[1, 2, 3, 4])).unwrap_err(), ErrorCode::NewLeaderElected);
     let partition = rig.machine.image().partition("a", 0).unwrap().clone();
@@ -160,7 +158,7 @@ fn the_leader_of_an_unclean_election_recovers_with_its_next_change() {
     let epoch = rig.epoch(1);
     rig.beat(1, epoch, |beat| beat.want_fence = true);
     let at = PartitionRef { topic: "a".into(), partition: 0 };
-    rig.ask(Command::ElectLeaders(ElectionKind::Unclean, vec![at]));
+    rig.ask(ElectLeaders { kind: ElectionKind::Unclean, partitions: vec![at] });
     let partition = rig.machine.image().partition("a", 0).unwrap();
     assert_eq!(partition.leader_recovery_state, LeaderRecoveryState::Recovering);
     assert_eq!(partition.leader, Some(BrokerId(2)));
@@ -240,7 +238,7 @@ fn a_partition_without_leader_elects_any_replica_once_its_topic_allows_it() {
     let setting = SettingChange::Set("true".to_owned());
     let changes = vec![("unclean.leader.election.enable".to_owned(), setting)];
     let alteration = AlterSettings { resource: ConfigResource::topic("a"), changes };
-    rig.ask(Command::AlterSettings(vec![alteration], false));
+    rig.ask(IncrementalAlterConfigs { resources: vec![alteration], validate_only: false });
     assert_eq!(after(&mut rig), Some(BrokerId(2)));
 }
 
@@ -261,7 +259,7 @@ fn with_lost_leader() -> Rig {
     }
     let (topic_id, directory) = (rig.change(&[]).topic_id, crate::cluster::directory::LOST);
     let lost = DirectoryAssignment { topic_id, partition: 0, directory };
-    rig.ask(Command::AssignReplicas(BrokerId(1), rig.epoch(1), vec![lost]));
+    rig.ask(AssignReplicas { broker: BrokerId(1), epoch: rig.epoch(1), assignments: vec![lost] });
     rig
 }
 
@@ -289,7 +287,7 @@ fn an_unclean_election_takes_a_lost_replica_only_if_no_other_is_available() {
         let mut rig = with_lost_leader();
         rig.beat(returned, rig.epoch(returned), |beat| beat.metadata_offset = Offset(1000));
         let at = PartitionRef { topic: "a".into(), partition: 0 };
-        rig.ask(Command::ElectLeaders(ElectionKind::Unclean, vec![at]));
+        rig.ask(ElectLeaders { kind: ElectionKind::Unclean, partitions: vec![at] });
         let partition = rig.machine.image().partition("a", 0).unwrap();
         assert_eq!(partition.leader, Some(BrokerId(leader)));
         assert!(!partition.is_lost(BrokerId(leader)));

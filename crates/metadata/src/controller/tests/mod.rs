@@ -16,13 +16,10 @@ use uuid::Uuid;
 
 use crate::cluster::records::MetadataRecord;
 use crate::cluster::{ClusterImage, ConfigResource, ResourceType, feature_level, features};
-use crate::controller::command::{
-    AlterSettings, Answer, BrokerHeartbeat, Command, CreatePartitions, CreateTopic, FeatureUpdate,
-    RegisterBroker, ReplaceSettings, SettingChange, TopicRef, UpgradeType,
-};
+use crate::controller::command::*;
 use crate::controller::machine::ControllerMachine;
 use crate::controller::machine::config_record;
-use crate::controller::{ConfigRules, ControllerOptions, DirectoryAssignment};
+use crate::controller::{ConfigRules, ControllerOptions};
 use crate::protocol::{ApiError, ErrorCode};
 use crate::replicated::{Decision, Machine, Now, Ticket};
 use crate::sys::random::Random;
@@ -112,9 +109,13 @@ impl Rig {
         decision.answers.into_iter().map(|(_, answer)| answer).collect()
     }
 
-    fn ask(&mut self, command: Command) -> Answer {
-        let decision = self.machine.decide(self.at(), Ticket(1), command);
-        self.carry_out(decision).pop().unwrap()
+    fn ask(&mut self, command: impl Into<Command>) -> Answer {
+        let command = command.into();
+        let decision = self.machine.decide(self.at(), Ticket(1), command.clone());
+        let answer = self.carry_out(decision).pop().unwrap();
+        let is_typed = command.accepts(&answer) || matches!(answer, Answer::Refused(_));
+        assert!(is_typed, "{answer:?} to {command:?}");
+        answer
     }
 
     /// The records of the last command, one in each line.
@@ -174,7 +175,7 @@ impl Rig {
     }
 
     fn register(&mut self, id: i32, incarnation: u128) -> Answer {
-        self.ask(Command::RegisterBroker(registration(id, incarnation)))
+        self.ask(registration(id, incarnation))
     }
 
     /// Registers a broker and sends heartbeats until it is unfenced.
@@ -197,7 +198,7 @@ impl Rig {
             cordoned_directories: None,
         };
         change(&mut beat);
-        self.ask(Command::Heartbeat(beat))
+        self.ask(beat)
     }
 
     fn epoch(&self, id: i32) -> i64 {
@@ -205,7 +206,7 @@ impl Rig {
     }
 
     fn create(&mut self, topic: CreateTopic) -> Result<(), ApiError> {
-        let answer = self.ask(Command::CreateTopics(vec![topic], false));
+        let answer = self.ask(CreateTopics { topics: vec![topic], validate_only: false });
         let Answer::CreatedTopics(mut results) = answer else { panic!("{answer:?}") };
         results.pop().unwrap().map(|_| ())
     }
@@ -283,7 +284,7 @@ fn invalid_registrations_are_refused() {
     let refused = |rig: &mut Rig, change: &dyn Fn(&mut RegisterBroker)| {
         let mut request = registration(2, 8);
         change(&mut request);
-        match rig.ask(Command::RegisterBroker(request)) {
+        match rig.ask(request) {
             Answer::Refused(error) => error.to_string(),
             other => panic!("{other:?}"),
         }
@@ -321,13 +322,16 @@ fn topics_are_created_extended_and_deleted() {
         "topic a\nconfig 2:a retention.ms=Some(\"5\")\npartition 0 [1] leader 1\n\
          partition 1 [1] leader 1\n"
     );
-    let grow = CreatePartitions { topic: "a".into(), count: 3, assignments: None };
-    assert_eq!(rig.ask(Command::CreatePartitions(vec![grow], false)), Answer::Each(vec![Ok(())]));
+    let grow = NewPartitions { topic: "a".into(), count: 3, assignments: None };
+    assert_eq!(
+        rig.ask(CreatePartitions { topics: vec![grow], validate_only: false }),
+        Answer::Each(vec![Ok(())])
+    );
     assert_eq!(rig.written(), "partition 2 [1] leader 1\n");
 
     let id = rig.machine.image().topic("a").unwrap().id;
     let delete = vec![TopicRef::Name("a".into()), TopicRef::Id(id), TopicRef::Name("b".into())];
-    let Answer::DeletedTopics(results) = rig.ask(Command::DeleteTopics(delete)) else { panic!() };
+    let Answer::DeletedTopics(results) = rig.ask(DeleteTopics(delete)) else { panic!() };
     let codes: Vec<_> = results.into_iter().map(|r| r.map_err(|e| e.code).err()).collect();
     let unknown = Some(ErrorCode::UnknownTopicOrPartition);
     assert_eq!(codes, [None, Some(ErrorCode::InvalidRequest), unknown]);
@@ -339,7 +343,7 @@ fn topics_are_created_extended_and_deleted() {
 fn validate_only_writes_no_records() {
     let mut rig = Rig::new();
     rig.start(1, 7);
-    let answer = rig.ask(Command::CreateTopics(vec![topic("a", 4)], true));
+    let answer = rig.ask(CreateTopics { topics: vec![topic("a", 4)], validate_only: true });
     let Answer::CreatedTopics(results) = answer else { panic!() };
     assert_eq!(results.first().unwrap().as_ref().unwrap().partitions, 4);
     assert_eq!(rig.written(), "");
@@ -380,7 +384,10 @@ fn invalid_topics_are_refused_with_kafkas_messages() {
     let unknown = create(&mut rig, CreateTopic { settings, ..topic("c", 1) });
     assert_eq!(unknown, "INVALID_CONFIG: Unknown topic config name: retentoin.ms");
 
-    let many = rig.ask(Command::CreateTopics(vec![topic("c", 6000), topic("d", 6000)], false));
+    let many = rig.ask(CreateTopics {
+        topics: vec![topic("c", 6000), topic("d", 6000)],
+        validate_only: false,
+    });
     let Answer::Refused(error) = many else { panic!("{many:?}") };
     assert_eq!(error.code, ErrorCode::PolicyViolation);
 }
@@ -418,8 +425,9 @@ fn the_number_of_partitions_can_only_increase() {
     rig.start(1, 7);
     rig.create(topic("a", 2)).unwrap();
     let refused = |rig: &mut Rig, name: &str, count, assignments| {
-        let request = CreatePartitions { topic: name.into(), count, assignments };
-        let Answer::Each(mut results) = rig.ask(Command::CreatePartitions(vec![request], false))
+        let request = NewPartitions { topic: name.into(), count, assignments };
+        let Answer::Each(mut results) =
+            rig.ask(CreatePartitions { topics: vec![request], validate_only: false })
         else {
             panic!()
         };
@@ -447,18 +455,18 @@ fn the_number_of_new_partitions_in_a_request_is_limited() {
     rig.start(1, 7);
     rig.create(topic("a", 1)).unwrap();
     rig.create(topic("b", 1)).unwrap();
-    let grow =
-        |name: &str, count| CreatePartitions { topic: name.into(), count, assignments: None };
+    let grow = |name: &str, count| NewPartitions { topic: name.into(), count, assignments: None };
     for each in
         [vec![grow("a", 6001), grow("b", 6001)], vec![grow("unknown", 1), grow("b", i32::MAX)]]
     {
-        let answer = rig.ask(Command::CreatePartitions(each, true));
+        let answer = rig.ask(CreatePartitions { topics: each, validate_only: true });
         let Answer::Refused(error) = answer else { panic!("{answer:?}") };
         assert_eq!(error.code, ErrorCode::PolicyViolation);
     }
-    let Answer::Each(results) =
-        rig.ask(Command::CreatePartitions(vec![grow("a", 6001), grow("b", 4001)], true))
-    else {
+    let Answer::Each(results) = rig.ask(CreatePartitions {
+        topics: vec![grow("a", 6001), grow("b", 4001)],
+        validate_only: true,
+    }) else {
         panic!()
     };
     assert!(results.iter().all(Result::is_ok));
@@ -471,7 +479,10 @@ fn settings_are_set_deleted_appended_and_subtracted() {
     rig.create(topic("a", 1)).unwrap();
     let alter = |rig: &mut Rig, resource: ConfigResource, key: &str, change: SettingChange| {
         let changes = vec![(key.to_owned(), change)];
-        let command = Command::AlterSettings(vec![AlterSettings { resource, changes }], false);
+        let command = IncrementalAlterConfigs {
+            resources: vec![AlterSettings { resource, changes }],
+            validate_only: false,
+        };
         let Answer::Each(mut results) = rig.ask(command) else { panic!() };
         results.pop().unwrap()
     };
@@ -523,7 +534,7 @@ fn replacing_settings_deletes_those_that_are_not_in_the_request() {
     let replace = |settings: &[(&str, &str)], validate_only| {
         let settings = settings.iter().map(|(k, v)| ((*k).to_owned(), (*v).to_owned())).collect();
         let resource = ConfigResource::topic("a");
-        Command::ReplaceSettings(vec![ReplaceSettings { resource, settings }], validate_only)
+        AlterConfigs { resources: vec![ReplaceSettings { resource, settings }], validate_only }
     };
     rig.ask(replace(&[("retention.ms", "6")], true));
     assert_eq!(rig.written(), "");
@@ -652,7 +663,7 @@ fn a_broker_does_not_lead_in_a_directory_that_failed_while_it_was_fenced() {
     let directories = [0xd001, 0xd002].map(Uuid::from_u128);
     let mut broker = registration(1, 7);
     broker.directories = directories.to_vec();
-    let Answer::BrokerEpoch(epoch) = rig.ask(Command::RegisterBroker(broker)) else { panic!() };
+    let Answer::BrokerEpoch(epoch) = rig.ask(broker) else { panic!() };
     let beat = |rig: &mut Rig, failed: &[Uuid]| {
         let offset = rig.machine.image().offset;
         rig.beat(1, epoch, |beat| {
@@ -664,7 +675,7 @@ fn a_broker_does_not_lead_in_a_directory_that_failed_while_it_was_fenced() {
     rig.create(topic("a", 1)).unwrap();
     let topic_id = rig.machine.image().topic("a").unwrap().id;
     let there = DirectoryAssignment { topic_id, partition: 0, directory: directories[1] };
-    rig.ask(Command::AssignReplicas(BrokerId(1), epoch, vec![there]));
+    rig.ask(AssignReplicas { broker: BrokerId(1), epoch, assignments: vec![there] });
     rig.beat(1, epoch, |beat| beat.want_fence = true);
     for _ in 0..2 {
         beat(&mut rig, &directories[1..]);
@@ -680,7 +691,7 @@ fn brokers_report_the_directories_of_their_replicas() {
     let (first, second) = (Uuid::from_u128(0xd001), Uuid::from_u128(0xd002));
     let mut broker = registration(1, 7);
     broker.directories = vec![first, second];
-    let Answer::BrokerEpoch(epoch) = rig.ask(Command::RegisterBroker(broker)) else { panic!() };
+    let Answer::BrokerEpoch(epoch) = rig.ask(broker) else { panic!() };
     let offset = rig.machine.image().offset;
     rig.beat(1, epoch, |beat| beat.metadata_offset = offset);
     rig.create(topic("a", 2)).unwrap();
@@ -688,7 +699,7 @@ fn brokers_report_the_directories_of_their_replicas() {
     let at = |partition, directory| DirectoryAssignment { topic_id, partition, directory };
     let strange = DirectoryAssignment { topic_id: Uuid::from_u128(1), ..at(0, first) };
     let told = vec![at(0, first), at(1, second), at(2, first), strange];
-    let answer = rig.ask(Command::AssignReplicas(BrokerId(1), epoch, told.clone()));
+    let answer = rig.ask(AssignReplicas { broker: BrokerId(1), epoch, assignments: told.clone() });
     let codes = |answer| match answer {
         Answer::Each(results) => {
             results.into_iter().map(|r| r.err().map(|e| e.code)).collect::<Vec<_>>()
@@ -701,14 +712,15 @@ fn brokers_report_the_directories_of_their_replicas() {
         rig.written(),
         "change 0 leader -2 in [\"d001\"]\nchange 1 leader -2 in [\"d002\"]\n"
     );
-    rig.ask(Command::AssignReplicas(BrokerId(1), epoch, told));
+    rig.ask(AssignReplicas { broker: BrokerId(1), epoch, assignments: told });
     assert_eq!(rig.written(), "", "it is known");
 
     rig.beat(1, epoch, |beat| beat.offline_directories = vec![second]);
     assert_eq!(rig.written(), "change 1 leader -1\nbroker 1 fenced 0 shutdown 0\n");
-    rig.ask(Command::AssignReplicas(BrokerId(1), epoch, vec![at(0, second)]));
+    rig.ask(AssignReplicas { broker: BrokerId(1), epoch, assignments: vec![at(0, second)] });
     assert_eq!(rig.written(), "change 0 leader -1 in [\"d002\"]\n");
-    let stale = rig.ask(Command::AssignReplicas(BrokerId(1), epoch + 1, Vec::new()));
+    let stale =
+        rig.ask(AssignReplicas { broker: BrokerId(1), epoch: epoch + 1, assignments: Vec::new() });
     assert!(matches!(stale, Answer::Refused(error) if error.code == ErrorCode::StaleBrokerEpoch));
 }
 
@@ -719,13 +731,13 @@ fn producer_ids_are_allocated_in_blocks_to_the_current_broker_epoch() {
     let epoch = rig.epoch(1);
     let mut firsts = Vec::new();
     for _ in 0..2 {
-        let answer = rig.ask(Command::AllocateProducerIds(BrokerId(1), epoch));
+        let answer = rig.ask(AllocateProducerIds { broker: BrokerId(1), epoch });
         let Answer::ProducerIds(block) = answer else { panic!("{answer:?}") };
         firsts.push((block.first.0, block.len));
     }
     assert_eq!(firsts, [(0, 1000), (1000, 1000)]);
     assert_eq!(rig.written(), "producer ids to 2000\n");
-    let stale = rig.ask(Command::AllocateProducerIds(BrokerId(1), epoch - 1));
+    let stale = rig.ask(AllocateProducerIds { broker: BrokerId(1), epoch: epoch - 1 });
     assert!(matches!(stale, Answer::Refused(error) if error.code == ErrorCode::StaleBrokerEpoch));
 }
 
@@ -761,8 +773,8 @@ fn feature_levels_change_only_if_all_brokers_support_them_and_nothing_is_lost() 
     rig.start(1, 7);
     let update = |rig: &mut Rig, name: &str, level, upgrade| {
         let updates = vec![FeatureUpdate { name: name.into(), level, upgrade }];
-        match rig.ask(Command::UpdateFeatures(updates, 1, false)) {
-            Answer::Done => rig.written(),
+        match rig.ask(UpdateFeatures { updates, kraft_version: 1, validate_only: false }) {
+            Answer::Done(()) => rig.written(),
             Answer::Refused(error) => {
                 assert_eq!(error.code, ErrorCode::InvalidUpdateVersion);
                 error.message.unwrap()
@@ -782,7 +794,7 @@ fn feature_levels_change_only_if_all_brokers_support_them_and_nothing_is_lost() 
     // A broker of an earlier version of Ottla.
     let mut old = registration(2, 8);
     old.features.insert("group.version".into(), crate::cluster::VersionRange { min: 0, max: 0 });
-    rig.ask(Command::RegisterBroker(old));
+    rig.ask(old);
     let unsupported = update(&mut rig, "group.version", 1, Upgrade);
     assert!(unsupported.ends_with("Broker 2 does not support this feature."), "{unsupported}");
     assert_eq!(update(&mut rig, streams, 0, SafeDowngrade), "streams.version 0\n");

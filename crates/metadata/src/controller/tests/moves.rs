@@ -1,7 +1,6 @@
 //! Elections on request, and reassignments.
 
 use super::*;
-use crate::controller::command::{AlterQuota, ElectionKind, PartitionRef, Reassignment};
 use crate::types::TopicId;
 
 /// Three brokers, and topic `a` with one partition on the first two.
@@ -25,7 +24,7 @@ fn at(topic: &str, partition: i32) -> PartitionRef {
 
 impl Rig {
     /// The records of the command, or the error of its only item.
-    fn outcome(&mut self, command: Command) -> String {
+    fn outcome(&mut self, command: impl Into<Command>) -> String {
         match self.ask(command) {
             Answer::Each(results) => match results.as_slice() {
                 [Ok(())] => self.written(),
@@ -37,12 +36,12 @@ impl Rig {
     }
 
     fn elect(&mut self, kind: ElectionKind, topic: &str, partition: i32) -> String {
-        self.outcome(Command::ElectLeaders(kind, vec![at(topic, partition)]))
+        self.outcome(ElectLeaders { kind, partitions: vec![at(topic, partition)] })
     }
 
     fn reassign(&mut self, replicas: Option<&[i32]>, may_change_factor: bool) -> String {
         let wanted = Reassignment { at: at("a", 0), replicas: replicas.map(brokers) };
-        self.outcome(Command::AlterReassignments(vec![wanted], may_change_factor))
+        self.outcome(AlterReassignments { wanted: vec![wanted], may_change_factor })
     }
 
     fn topic_id(&self) -> TopicId {
@@ -158,7 +157,7 @@ fn invalid_reassignments_are_refused_with_kafkas_messages() {
     let mut other = |topic: &str, partition| {
         let replicas = Some(brokers(&[1]));
         let wanted = Reassignment { at: at(topic, partition), replicas };
-        rig.outcome(Command::AlterReassignments(vec![wanted], true))
+        rig.outcome(AlterReassignments { wanted: vec![wanted], may_change_factor: true })
     };
     assert_eq!(other("b", 0), "UNKNOWN_TOPIC_OR_PARTITION: Unable to find a topic named b.");
     assert_eq!(other("a", 1), "UNKNOWN_TOPIC_OR_PARTITION: Unable to find partition a:1.");
@@ -171,14 +170,14 @@ fn the_last_reassignment_of_a_partition_takes_effect() {
         // Of two directories, the broker chooses the replica's.
         let mut broker = registration(id, 7);
         broker.directories.push(Uuid::from_u128(0xe000 + u128::from(id.unsigned_abs())));
-        rig.ask(Command::RegisterBroker(broker));
+        rig.ask(broker);
         rig.bounce(id);
     }
     let assignments = vec![(0, brokers(&[1, 2]))];
     rig.create(CreateTopic { assignments, ..topic("a", -1) }).unwrap();
     let wanted = |ids: &[i32]| Reassignment { at: at("a", 0), replicas: Some(brokers(ids)) };
     let both = vec![wanted(&[1]), wanted(&[2, 1])];
-    let answer = rig.ask(Command::AlterReassignments(both, true));
+    let answer = rig.ask(AlterReassignments { wanted: both, may_change_factor: true });
     assert_eq!(answer, Answer::Each(vec![Ok(()), Ok(())]));
     assert_eq!(rig.written(), "change 0 leader -2 replicas [2, 1]\n");
 }
@@ -189,7 +188,7 @@ fn records_that_cannot_be_replayed_are_refused() {
     // A topic that cannot be removed.
     let id = rig.topic_id();
     rig.machine.image.topic_names.remove(&id);
-    let answer = rig.ask(Command::DeleteTopics(vec![TopicRef::Name("a".into())]));
+    let answer = rig.ask(DeleteTopics(vec![TopicRef::Name("a".into())]));
     let Answer::Refused(error) = answer else { panic!("{answer:?}") };
     assert!(error.to_string().ends_with(&format!("unknown topic id {id}")), "{error}");
     assert_eq!(rig.written(), "");
@@ -222,7 +221,7 @@ fn quotas_are_stored_and_only_changes_write_records() {
     let alter = |rig: &mut Rig, parts: &[(&str, Option<&str>)], key: &str, value: Option<f64>| {
         let changes = vec![(key.into(), value)];
         let wanted = AlterQuota { entity: entity(parts), changes, is_host_known: false };
-        rig.outcome(Command::AlterQuotas(vec![wanted], false))
+        rig.outcome(AlterQuotas { entities: vec![wanted], validate_only: false })
     };
     let user = [("user", Some("a")), ("client-id", None)];
     assert_eq!(alter(&mut rig, &user, "producer_byte_rate", Some(10.0)), "type 14\n");
@@ -249,7 +248,8 @@ fn quotas_are_stored_and_only_changes_write_records() {
     assert!(refused(&[user[0], address[0]], rate, 1.0).starts_with("Invalid quota entity comb"));
 
     let wanted = AlterQuota { entity: entity(&user), changes: Vec::new(), is_host_known: true };
-    let answer = rig.ask(Command::AlterQuotas(vec![wanted.clone(), wanted], false));
+    let answer =
+        rig.ask(AlterQuotas { entities: vec![wanted.clone(), wanted], validate_only: false });
     let Answer::Each(results) = answer else { panic!("{answer:?}") };
     assert_eq!(
         refusal(results[1].clone()),

@@ -29,7 +29,7 @@ fn only_the_first_process_after_a_clean_stop_need_not_wait_for_the_session() {
     let previous_epoch = rig.machine.image().broker(BrokerId(1)).unwrap().epoch;
     let accepted = [8, 9].map(|process| {
         let request = RegisterBroker { previous_epoch, ..registration(1, process) };
-        matches!(rig.ask(Command::RegisterBroker(request)), Answer::BrokerEpoch(_))
+        matches!(rig.ask(request), Answer::BrokerEpoch(_))
     });
     assert_eq!(accepted, [true, false]);
 }
@@ -52,7 +52,7 @@ fn after_a_restart(local: u128) -> Rig {
     rig
 }
 
-fn is_accepted(rig: &mut Rig, command: Command) -> bool {
+fn is_accepted(rig: &mut Rig, command: impl Into<Command>) -> bool {
     !matches!(rig.ask(command), Answer::Refused(_))
 }
 
@@ -60,16 +60,16 @@ fn is_accepted(rig: &mut Rig, command: Command) -> bool {
 fn after_a_restart_a_broker_that_has_stopped_cleanly_leaves_the_isr_last() {
     let mut rig = after_a_restart(NEXT);
     let clean = RegisterBroker { previous_epoch: rig.epoch(1), ..registration(1, 10) };
-    assert!(!is_accepted(&mut rig, Command::RegisterBroker(clean.clone())));
-    assert!(is_accepted(&mut rig, Command::RegisterBroker(registration(2, NEXT))), "it is local");
-    assert!(!is_accepted(&mut rig, Command::RegisterBroker(registration(3, 11))));
+    assert!(!is_accepted(&mut rig, clean.clone()));
+    assert!(is_accepted(&mut rig, registration(2, NEXT)), "it is local");
+    assert!(!is_accepted(&mut rig, registration(3, 11)));
     rig.beat(4, rig.epoch(4), |_| ());
-    assert!(!is_accepted(&mut rig, Command::RegisterBroker(clean.clone())));
+    assert!(!is_accepted(&mut rig, clean.clone()));
     let [third, fourth] =
-        [3, 4].map(|id| Command::FenceReplacedBroker(BrokerId(id), rig.epoch(id)));
+        [3, 4].map(|id| FenceReplacedBroker { broker: BrokerId(id), epoch: rig.epoch(id) });
     assert!(is_accepted(&mut rig, third));
     assert!(!is_accepted(&mut rig, fourth), "it has sent a heartbeat");
-    assert!(is_accepted(&mut rig, Command::RegisterBroker(clean)));
+    assert!(is_accepted(&mut rig, clean));
 }
 
 #[test]
@@ -77,7 +77,7 @@ fn sessions_of_crashed_and_missing_brokers_expire_before_those_of_clean_ones() {
     let mut rig = after_a_restart(NEXT);
     let clean = |id| RegisterBroker { previous_epoch: rig.epoch(id), ..registration(id, 10) };
     for request in [clean(1), clean(2), registration(4, 11)] {
-        assert!(!is_accepted(&mut rig, Command::RegisterBroker(request)));
+        assert!(!is_accepted(&mut rig, request));
     }
     rig.now += Duration::from_secs(9);
     for isr in [&[1, 2, 3][..], &[1, 2]] {
@@ -92,14 +92,14 @@ fn sessions_of_crashed_and_missing_brokers_expire_before_those_of_clean_ones() {
 fn controllers_other_than_the_active_one_can_be_unregistered() {
     let mut rig = Rig::new();
     for id in [1, 2] {
-        rig.ask(Command::RegisterController(RegisterController {
+        rig.ask(RegisterController {
             id: BrokerId(id),
             incarnation_id: Uuid::from_u128(7),
             endpoints: Vec::new(),
             features: BTreeMap::new(),
-        }));
+        });
     }
-    let mut unregister = |id| match rig.ask(Command::UnregisterController(BrokerId(id))) {
+    let mut unregister = |id| match rig.ask(UnregisterController(BrokerId(id))) {
         Answer::Refused(error) => error.code,
         _ => ErrorCode::None,
     };
@@ -144,7 +144,7 @@ fn a_registration_is_checked_against_the_newest_feature_levels() {
     old.features.remove(features::TRANSACTION_VERSION);
     let name = features::TRANSACTION_VERSION.to_owned();
     let update = FeatureUpdate { name, level: 1, upgrade: UpgradeType::Upgrade };
-    rig.ask(Command::UpdateFeatures(vec![update], 0, false));
-    let Answer::Refused(error) = rig.ask(Command::RegisterBroker(old)) else { panic!() };
+    rig.ask(UpdateFeatures { updates: vec![update], kraft_version: 0, validate_only: false });
+    let Answer::Refused(error) = rig.ask(old) else { panic!() };
     assert_eq!(error.code, ErrorCode::UnsupportedVersion);
 }

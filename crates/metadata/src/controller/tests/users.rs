@@ -31,7 +31,7 @@ fn create(max_lifetime_ms: i64) -> TokenChange {
 
 impl Rig {
     fn alter_users(&mut self, changes: &[AlterCredential]) -> Vec<ErrorCode> {
-        let answer = self.ask(Command::AlterCredentials(changes.to_vec()));
+        let answer = self.ask(AlterCredentials(changes.to_vec()));
         let Answer::Each(results) = answer else { panic!("{answer:?}") };
         results.into_iter().map(|it| it.err().map_or(ErrorCode::None, |error| error.code)).collect()
     }
@@ -48,8 +48,8 @@ impl Rig {
         change: TokenChange,
     ) -> Result<Arc<DelegationTokenRecord>, ErrorCode> {
         let now = Now { wall: Timestamp(wall), ..self.at() };
-        let command = Command::ChangeToken(format!("User:{user}").into(), change);
-        let decision = self.machine.decide(now, Ticket(1), command);
+        let command = ChangeToken { requester: format!("User:{user}").into(), change };
+        let decision = self.machine.decide(now, Ticket(1), command.into());
         match self.carry_out(decision).pop().unwrap() {
             Answer::Token(token) => Ok(token),
             Answer::Refused(error) => Err(error.code),
