@@ -94,11 +94,12 @@ impl MetadataTask {
 
     fn replay(&mut self) -> Result<(), String> {
         let (image, log_start) = (&mut self.image, self.raft.log_start());
-        let (empty, mut snapshot) = (ClusterImage::empty(Arc::clone(&image.cluster_id)), None);
+        let mut snapshot = None;
         let next = self.raft.replay(self.next, &mut |loaded| {
             match loaded {
                 Loaded::Snapshot(id, value) => {
-                    let partial = snapshot.get_or_insert_with(|| empty.clone());
+                    let empty = || ClusterImage::empty(Arc::clone(&image.cluster_id));
+                    let partial = snapshot.get_or_insert_with(empty);
                     partial.replay(id.end_offset + -1, &MetadataRecord::decode(value)?)?;
                 }
                 Loaded::SnapshotEnd(id, at) => {
