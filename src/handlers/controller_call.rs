@@ -4,7 +4,9 @@ use std::future::Future;
 use std::time::Duration;
 
 use super::RequestContext;
+use crate::controller::{ControllerMachine, Results};
 use crate::protocol::{ApiError, ErrorCode, Str};
+use crate::replicated::TypedCommand;
 use crate::sys::clock;
 
 /// Waits for the controller's answer, and until the change has taken effect on this broker; at most
@@ -24,6 +26,21 @@ pub async fn within<T>(
         Ok(answer)
     };
     clock::within(timeout, answer).await.unwrap_or_else(|| Err(timed_out()))
+}
+
+/// Waits for the controller's answer, and until the change has taken effect on this broker.
+pub async fn applied<C: TypedCommand<ControllerMachine>>(
+    context: &RequestContext<'_>,
+    command: C,
+) -> Result<C::Answer, ApiError> {
+    let answer = context.broker.controller.submit(command).await?;
+    context.caught_up().await;
+    Ok(answer)
+}
+
+/// The results of `count` items. If their command has failed, each has its error.
+pub fn for_each<T: Clone>(answer: Result<Results<T>, ApiError>, count: usize) -> Results<T> {
+    answer.unwrap_or_else(|error| vec![Err(error); count])
 }
 
 /// Code and message of a result.

@@ -7,7 +7,7 @@ use indexmap::IndexMap;
 use crate::cluster::QuotaEntity;
 use crate::controller::{AlterQuota, AlterQuotas, IP, check_count};
 use crate::handlers::RequestContext;
-use crate::handlers::controller_call::code_and_text;
+use crate::handlers::controller_call::{applied, code_and_text, for_each};
 use crate::protocol::ErrorResponse as _;
 use crate::protocol::messages::alter_client_quotas_request::{AlterClientQuotasRequest, EntryData};
 use crate::protocol::messages::alter_client_quotas_response::{
@@ -29,17 +29,8 @@ pub async fn handle(
         alterations.push(command(entry).await);
     }
     let entities: Vec<_> = alterations.iter().map(|wanted| wanted.entity.clone()).collect();
-    let altering = context
-        .broker
-        .controller
-        .submit(AlterQuotas { entities: alterations, validate_only: request.validate_only });
-    let results = match altering.await {
-        Ok(results) => {
-            context.caught_up().await;
-            results
-        }
-        Err(error) => vec![Err(error); entities.len()],
-    };
+    let alter = AlterQuotas { entities: alterations, validate_only: request.validate_only };
+    let results = for_each(applied(context, alter).await, entities.len());
     let answers: IndexMap<QuotaEntity, _> = entities.into_iter().zip(results).collect();
     let entries = answers.into_iter().map(|(entity, result)| {
         let (error_code, error_message) = code_and_text(&result);

@@ -4,7 +4,7 @@ use indexmap::IndexMap;
 
 use crate::controller::{AlterCredential, AlterCredentials, SaltedPassword};
 use crate::handlers::RequestContext;
-use crate::handlers::controller_call::code_and_text;
+use crate::handlers::controller_call::{applied, code_and_text, for_each};
 use crate::protocol::messages::alter_user_scram_credentials_request::AlterUserScramCredentialsRequest;
 use crate::protocol::messages::alter_user_scram_credentials_response::{
     AlterUserScramCredentialsResponse, AlterUserScramCredentialsResult,
@@ -27,13 +27,7 @@ pub async fn handle(
             (name, AlterCredential { user, mechanism, password })
         })
         .unzip();
-    let results = match context.broker.controller.submit(AlterCredentials(changes)).await {
-        Ok(results) => {
-            context.caught_up().await;
-            results
-        }
-        Err(error) => vec![Err(error); users.len()],
-    };
+    let results = for_each(applied(context, AlterCredentials(changes)).await, users.len());
     let by_user: IndexMap<_, _> = users.into_iter().zip(results).collect();
     let results = by_user.into_iter().map(|(user, result)| {
         let (error_code, error_message) = code_and_text(&result);

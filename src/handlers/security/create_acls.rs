@@ -2,11 +2,11 @@
 
 use super::describe_acls::UNKNOWN;
 use crate::controller::CreateAcls;
-use crate::handlers::controller_call::code_and_text;
+use crate::handlers::controller_call::{applied, code_and_text, for_each};
 use crate::handlers::{Outcome, RequestContext};
 use crate::protocol::messages::create_acls_request::{AclCreation, CreateAclsRequest};
 use crate::protocol::messages::create_acls_response::{AclCreationResult, CreateAclsResponse};
-use crate::protocol::{ApiError, ErrorCode, ErrorResponse as _};
+use crate::protocol::{ApiError, ErrorCode};
 use crate::security::acl::Acl;
 
 /// Responds when the ACLs are in force on the active controller.
@@ -22,10 +22,7 @@ pub async fn handle(
         return Outcome::Close("CreatableAcls contain unknown elements".into());
     }
     let created = match context.has_authorizer() {
-        true => {
-            let acls = request.creations.iter().map(acl).collect();
-            context.broker.controller.submit(CreateAcls(acls)).await
-        }
+        true => applied(context, CreateAcls(request.creations.iter().map(acl).collect())).await,
         false => Err(no_authorizer()),
     };
     let result = |result: &Result<(), ApiError>| {
@@ -34,16 +31,8 @@ pub async fn handle(
         let error_message = error_message.or_else(|| result.is_ok().then(Default::default));
         AclCreationResult { error_code, error_message, ..Default::default() }
     };
-    Outcome::Answer(match created {
-        Ok(results) => {
-            context.caught_up().await;
-            CreateAclsResponse {
-                results: results.iter().map(result).collect(),
-                ..Default::default()
-            }
-        }
-        Err(error) => request.error_response(context.api_version, &error),
-    })
+    let results = for_each(created, request.creations.len()).iter().map(result).collect();
+    Outcome::Answer(CreateAclsResponse { results, ..Default::default() })
 }
 
 /// The error for a change of ACLs that nothing would enforce.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::create_acls::no_authorizer;
 use super::describe_acls::UNKNOWN;
 use crate::controller::DeleteAcls;
-use crate::handlers::controller_call::code_and_text;
+use crate::handlers::controller_call::{applied, code_and_text, for_each};
 use crate::handlers::{Outcome, RequestContext};
 use crate::protocol::ApiError;
 use crate::protocol::messages::delete_acls_request::{DeleteAclsFilter, DeleteAclsRequest};
@@ -30,17 +30,11 @@ pub async fn handle(
     let deleted = match context.has_authorizer() {
         true => {
             let filters = request.filters.into_iter().map(filter).collect();
-            context.broker.controller.submit(DeleteAcls(filters)).await
+            applied(context, DeleteAcls(filters)).await
         }
         false => Err(no_authorizer()),
     };
-    let filter_results = match deleted {
-        Ok(results) => {
-            context.caught_up().await;
-            results.iter().map(result).collect()
-        }
-        Err(error) => vec![result(&Err(error)); count],
-    };
+    let filter_results = for_each(deleted, count).iter().map(result).collect();
     Outcome::Answer(DeleteAclsResponse { filter_results, ..Default::default() })
 }
 

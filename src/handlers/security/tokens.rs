@@ -5,6 +5,7 @@ use std::sync::Arc;
 use tracing::warn;
 
 use crate::controller::{ChangeToken, TokenChange};
+use crate::handlers::controller_call::applied;
 use crate::handlers::{RequestContext, forwarding};
 use crate::network::Principal;
 use crate::protocol::messages::delegation_token_record::DelegationTokenRecord;
@@ -40,17 +41,13 @@ pub async fn submit(
     requester: Str,
     change: TokenChange,
 ) -> Result<Arc<DelegationTokenRecord>, ErrorCode> {
-    let token = context.broker.controller.submit(ChangeToken { requester, change }).await.map_err(
-        |error| {
-            // The responses have no field for a message.
-            if let Some(reason) = &error.message {
-                warn!("Cannot change a delegation token for {}: {reason}", context.connection);
-            }
-            error.code
-        },
-    )?;
-    context.caught_up().await;
-    Ok(token)
+    applied(context, ChangeToken { requester, change }).await.map_err(|error| {
+        // The responses have no field for a message.
+        if let Some(reason) = &error.message {
+            warn!("Cannot change a delegation token for {}: {reason}", context.connection);
+        }
+        error.code
+    })
 }
 
 /// The error code and the new expiry time.

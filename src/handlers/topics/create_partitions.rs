@@ -3,7 +3,7 @@
 use crate::broker::authorizer::Operation;
 use crate::controller::NewPartitions;
 use crate::handlers::RequestContext;
-use crate::handlers::controller_call::{code_and_text, within};
+use crate::handlers::controller_call::{code_and_text, for_each, within};
 use crate::handlers::duplicates::Named;
 use crate::handlers::quotas::mutations;
 use crate::protocol::messages::create_partitions_request::{
@@ -12,7 +12,7 @@ use crate::protocol::messages::create_partitions_request::{
 use crate::protocol::messages::create_partitions_response::{
     CreatePartitionsResponse, CreatePartitionsTopicResult,
 };
-use crate::protocol::{ErrorCode, Str};
+use crate::protocol::{ApiError, ErrorCode};
 use crate::types::BrokerId;
 
 /// Adds partitions, or only validates the request.
@@ -22,29 +22,21 @@ pub async fn handle(
 ) -> CreatePartitionsResponse {
     let (mut wanted, mut answers) = sort_out(&request.topics);
     let is_denied = |name: &str| context.authorize_topic(Operation::Alter, name).is_err();
-    let denied = wanted.extract_if(.., |wanted| is_denied(&wanted.topic));
-    answers.extend(denied.map(|wanted| CreatePartitionsTopicResult {
-        name: wanted.topic.into(),
-        error_code: ErrorCode::TopicAuthorizationFailed.code(),
-        error_message: None,
-        ..Default::default()
-    }));
+    let denied = Err(ErrorCode::TopicAuthorizationFailed.into());
+    answers.extend(
+        wanted.extract_if(.., |it| is_denied(&it.topic)).map(|it| answer(&it.topic, &denied)),
+    );
     let names: Vec<String> = wanted.iter().map(|topic| topic.topic.clone()).collect();
     let growing = mutations::create_partitions(context, wanted, request.validate_only);
-    let results = match within(context, request.timeout_ms, growing).await {
-        Ok(results) => results,
-        Err(error) => names.iter().map(|_| Err(error.clone())).collect(),
-    };
-    answers.extend(names.iter().zip(&results).map(|(name, result)| {
-        let (error_code, error_message) = code_and_text(result);
-        CreatePartitionsTopicResult {
-            name: name.as_str().into(),
-            error_code,
-            error_message,
-            ..Default::default()
-        }
-    }));
+    let results = for_each(within(context, request.timeout_ms, growing).await, names.len());
+    answers.extend(names.iter().zip(&results).map(|(name, result)| answer(name, result)));
     CreatePartitionsResponse { results: answers, ..Default::default() }
+}
+
+fn answer(name: &str, result: &Result<(), ApiError>) -> CreatePartitionsTopicResult {
+    let (error_code, error_message) = code_and_text(result);
+    let name = name.into();
+    CreatePartitionsTopicResult { name, error_code, error_message, ..Default::default() }
 }
 
 /// Topics for the controller, and errors for those that occur twice.
@@ -52,13 +44,8 @@ fn sort_out(
     topics: &[CreatePartitionsTopic],
 ) -> (Vec<NewPartitions>, Vec<CreatePartitionsTopicResult>) {
     let names: Named<_> = topics.iter().map(|topic| topic.name.clone()).collect();
-    let refuse = |name: &Str| CreatePartitionsTopicResult {
-        name: name.clone(),
-        error_code: ErrorCode::InvalidRequest.code(),
-        error_message: Some("Duplicate topic name.".into()),
-        ..Default::default()
-    };
-    let refused = names.repeated().map(refuse).collect();
+    let duplicate = Err(ApiError::new(ErrorCode::InvalidRequest, "Duplicate topic name."));
+    let refused = names.repeated().map(|name| answer(name, &duplicate)).collect();
     let wanted = topics.iter().filter(|topic| !names.is_repeated(&topic.name));
     (wanted.map(command).collect(), refused)
 }

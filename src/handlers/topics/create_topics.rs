@@ -5,7 +5,7 @@ use crate::config::Config;
 use crate::controller::{CreateTopic, CreatedTopic, METADATA_TOPIC};
 use crate::handlers::RequestContext;
 use crate::handlers::configs::view::topic_entries;
-use crate::handlers::controller_call::{code_and_text, within};
+use crate::handlers::controller_call::{for_each, within};
 use crate::handlers::duplicates::Named;
 use crate::handlers::quotas::mutations;
 use crate::protocol::messages::create_topics_request::{CreatableTopic, CreateTopicsRequest};
@@ -23,20 +23,11 @@ pub async fn handle(
     let (mut topics, mut refused) = sort_out(request.topics);
     refused.append(&mut authorize(context, &mut topics));
     let names: Vec<String> = topics.iter().map(|topic| topic.name.clone()).collect();
-    let results = within(
-        context,
-        request.timeout_ms,
-        mutations::create_topics(context, topics, request.validate_only),
-    )
-    .await;
+    let creating = mutations::create_topics(context, topics, request.validate_only);
+    let results = for_each(within(context, request.timeout_ms, creating).await, names.len());
     let config = context.broker.config.current();
-    let mut answers: Vec<_> = match results {
-        Ok(results) => names.iter().zip(results).map(|(n, r)| answer(n, &r, &config)).collect(),
-        Err(error) => {
-            let failed = Err(error);
-            names.iter().map(|name| answer(name, &failed, &config)).collect()
-        }
-    };
+    let answers = names.iter().zip(&results).map(|(name, result)| answer(name, result, &config));
+    let mut answers: Vec<_> = answers.collect();
     answers.iter_mut().for_each(|answer| hide_settings(context, answer));
     answers.append(&mut refused);
     CreateTopicsResponse { topics: answers, ..Default::default() }
@@ -52,13 +43,13 @@ fn authorize(
     }
     let is_denied = |name: &str| context.authorize_topic(Operation::Create, name).is_err();
     let denied = topics.extract_if(.., |topic| is_denied(&topic.name));
-    let error = |topic: CreateTopic| CreatableTopicResult {
-        name: topic.name.into(),
-        error_code: ErrorCode::TopicAuthorizationFailed.code(),
-        error_message: Some("Authorization failed.".into()),
-        ..Default::default()
-    };
-    denied.map(error).collect()
+    let error = ApiError::new(ErrorCode::TopicAuthorizationFailed, "Authorization failed.");
+    denied.map(|topic| failed(&topic.name, &error)).collect()
+}
+
+fn failed(name: &str, error: &ApiError) -> CreatableTopicResult {
+    let (error_code, error_message) = error.to_fields();
+    CreatableTopicResult { name: name.into(), error_code, error_message, ..Default::default() }
 }
 
 /// The right to create a topic does not include that to see its settings (KIP-525).
@@ -78,12 +69,8 @@ fn hide_settings(context: &RequestContext<'_>, answer: &mut CreatableTopicResult
 /// Topics for the controller, and errors for the others.
 fn sort_out(topics: Vec<CreatableTopic>) -> (Vec<CreateTopic>, Vec<CreatableTopicResult>) {
     let names: Named<_> = topics.iter().map(|topic| topic.name.clone()).collect();
-    let refuse = |name: &str, text: String| CreatableTopicResult {
-        name: name.into(),
-        error_code: ErrorCode::InvalidRequest.code(),
-        error_message: Some(text.into()),
-        ..Default::default()
-    };
+    let refuse =
+        |name: &str, text: String| failed(name, &ApiError::new(ErrorCode::InvalidRequest, text));
     let mut refused: Vec<_> =
         names.repeated().map(|name| refuse(name, "Duplicate topic name.".into())).collect();
     let mut wanted = Vec::new();
@@ -118,29 +105,32 @@ fn answer(
     result: &Result<CreatedTopic, ApiError>,
     config: &Config,
 ) -> CreatableTopicResult {
-    let (error_code, error_message) = code_and_text(result);
-    let mut answer =
-        CreatableTopicResult { name: name.into(), error_code, error_message, ..Default::default() };
-    if let Ok(created) = result {
-        answer.topic_id = created.id;
-        answer.num_partitions = created.partitions;
-        answer.replication_factor = created.replication_factor;
-        let entries = topic_entries(&created.settings, config).into_iter();
-        let shown = entries.map(|entry| CreatableTopicConfigs {
-            config_source: entry.source().code(),
-            // Settings of the topic are returned as they were written.
-            value: match created.settings.get(entry.name.as_str()) {
-                Some(own) if !entry.is_sensitive => Some(own.into()),
-                _ => entry.value.map(Into::into),
-            },
-            name: entry.name.into(),
-            read_only: false,
-            is_sensitive: entry.is_sensitive,
-            ..Default::default()
-        });
-        answer.configs = Some(shown.collect());
+    let created = match result {
+        Ok(created) => created,
+        Err(error) => return failed(name, error),
+    };
+    let entries = topic_entries(&created.settings, config).into_iter();
+    let shown = entries.map(|entry| CreatableTopicConfigs {
+        config_source: entry.source().code(),
+        // Settings of the topic are returned as they were written.
+        value: match created.settings.get(entry.name.as_str()) {
+            Some(own) if !entry.is_sensitive => Some(own.into()),
+            _ => entry.value.map(Into::into),
+        },
+        name: entry.name.into(),
+        read_only: false,
+        is_sensitive: entry.is_sensitive,
+        ..Default::default()
+    });
+    CreatableTopicResult {
+        name: name.into(),
+        topic_id: created.id,
+        error_message: None,
+        num_partitions: created.partitions,
+        replication_factor: created.replication_factor,
+        configs: Some(shown.collect()),
+        ..Default::default()
     }
-    answer
 }
 
 #[cfg(test)]

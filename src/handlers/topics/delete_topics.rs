@@ -8,7 +8,7 @@ use crate::config::keys;
 use crate::controller::TopicRef;
 use crate::handlers::RequestContext;
 use crate::handlers::access::denial;
-use crate::handlers::controller_call::{code_and_text, within};
+use crate::handlers::controller_call::{code_and_text, for_each, within};
 use crate::handlers::duplicates::Named;
 use crate::handlers::quotas::mutations;
 use crate::protocol::messages::delete_topics_request::DeleteTopicsRequest;
@@ -33,24 +33,15 @@ pub async fn handle(
     let deletes_all = context.is_allowed_cluster_wide(Operation::Delete);
     let denied = |topic: TopicRef| (!deletes_all).then(|| refusal(context, &image, &topic))?;
     let (wanted, mut answers) = sort_out(&request, &image, denied);
-    let results =
-        within(context, request.timeout_ms, mutations::delete_topics(context, wanted.clone()))
-            .await;
-    match results {
-        Ok(results) => {
-            for (topic, result) in wanted.iter().zip(results) {
-                let mut answer = answer(topic, &result);
-                if let Ok(deleted) = result {
-                    answer.name = Some((&deleted.name).into());
-                    answer.topic_id = deleted.id;
-                }
-                answers.push(answer);
-            }
+    let deleting = mutations::delete_topics(context, wanted.clone());
+    let results = for_each(within(context, request.timeout_ms, deleting).await, wanted.len());
+    for (topic, result) in wanted.iter().zip(results) {
+        let mut answer = answer(topic, &result);
+        if let Ok(deleted) = result {
+            answer.name = Some((&deleted.name).into());
+            answer.topic_id = deleted.id;
         }
-        Err(error) => {
-            let failed = Err::<(), _>(error);
-            answers.extend(wanted.iter().map(|topic| answer(topic, &failed)));
-        }
+        answers.push(answer);
     }
     DeleteTopicsResponse { responses: answers, ..Default::default() }
 }
