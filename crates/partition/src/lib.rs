@@ -1,15 +1,48 @@
 //! One replica of a partition: its log, its role, and the requests that wait for it.
 //!
+//! A topic is divided into partitions, each a log of its own with replicas on one or more brokers.
+//! One replica *leads*: it takes the records of producers and numbers them with offsets. The others
+//! *follow*: they fetch from the leader and store the same bytes. Replicas do not vote. The controller
+//! names the leader in the metadata log, each time with a higher *leader epoch*.
+//!
+//! # When a record is committed
+//!
+//! The controller also keeps the set of *in-sync replicas* (ISR). A follower's fetch tells the leader
+//! that it has all records before that offset. The *high watermark* is the offset that the whole ISR
+//! has reached; the records before it are committed. So any member of the ISR can lead next without
+//! losing one.
+//!
+//! ```text
+//!   log start        last stable offset        high watermark            log end
+//!       ├───────────────────┼────────────────────────┼───────────────────────┤
+//!       ├─ read_committed ─▶│ a transaction is open  │ not on the whole ISR  │
+//!       ├─ other consumers ─────────────────────────▶│                       │
+//!       ├─ followers ───────────────────────────────────────────────────────▶│
+//! ```
+//!
+//! These offsets are always in this order, and the high watermark only rises while one leader lasts.
+//! A producer with `acks=all` gets its response when the high watermark has passed its records.
+//!
+//! A slow follower would hold up all commits, so after `replica.lag.time.max.ms` the leader asks the
+//! controller to remove it from the ISR, and to add it again when it has caught up. While fewer than
+//! `min.insync.replicas` are in sync, the high watermark stands still and `acks=all` is refused.
+//!
+//! # When the leader changes
+//!
+//! A follower may then have records that the new leader has never had. Each batch carries the epoch
+//! in which it was appended, and each fetch names the epoch of the follower's last record. From that
+//! the leader tells where their logs diverge, and the follower truncates its own there.
+//!
+//! # In this code
+//!
 //! All connections share a partition. Its lock is held for the microseconds of an append or a
 //! lookup, and never across an `await`. Under the lock, the partition checks that this broker leads
 //! in the client's epoch, appends or finds batches, advances the high watermark, and wakes waiting
 //! requests. Data is sent as ranges of files after the lock is released.
 //!
-//! Invariants: log start <= last stable offset <= high watermark <= log end, and
-//! the high watermark only rises while one leader lasts.
-//!
-//! This module knows no Kafka messages; handlers translate. Read this file first, then
-//! `replicas.rs` and `isr.rs` for leaders, `follower.rs` for followers, `waiters.rs`, `table.rs`.
+//! Handlers translate the messages of clients; only `replication/` has messages, to fetch from
+//! leaders. Read this file first, then `replicas.rs` and `isr.rs` for leaders, `follower.rs` for
+//! followers, `waiters.rs`, `table.rs`.
 
 mod append;
 mod byte_marks;

@@ -1,15 +1,50 @@
 //! A log: record batches in the order of their offsets, stored in segments.
 //!
-//! It stores batches unchanged and returns them as ranges of files. It knows producers (for
-//! duplicates and open transactions) and leader epochs (for truncation), because both can be
-//! rebuilt from the batches. It knows neither topics nor leaders nor what is committed; its owner
-//! does.
+//! Producers send records in *batches*, each with a header and a checksum. An append gives the
+//! records the next *offsets*, which number them for good. The log stores batches in the format in
+//! which they travel, and returns them as ranges of files, so a read decodes no record.
 //!
-//! Writes need `&mut self` and reads `&self`; the owner puts the log behind a lock. Nothing waits
-//! for anything but the disk.
+//! # Files
 //!
-//! Invariants: log start <= log end; closed segments change only by truncation, and compaction
-//! replaces whole segments; a batch is in indexes, epochs and producer state only after it was
+//! A log is a directory. Its batches are in *segments*, each named after its first offset. Only the
+//! last one, the *active* segment, grows; when it is full or old, the log *rolls* to a new one.
+//!
+//! ```text
+//!   00000000000000004200.log         the batches from offset 4200 on
+//!   00000000000000004200.index       for some batches: offset ─▶ position in the .log
+//!   00000000000000004200.timeindex   for some batches: timestamp ─▶ offset
+//!   00000000000000004200.txnindex    aborted transactions, if there are any
+//!   00000000000000004200.snapshot    the state of producers before offset 4200
+//!   leader-epoch-checkpoint          the first offset of each leader epoch
+//! ```
+//!
+//! A read finds the segment by its offset, a position near the batch in the index, and the batch by
+//! the headers from there on (`read.rs`). The state of producers tells a repeated batch from a new
+//! one, and which transactions are open (`producers.rs`). Leader epochs tell where two replicas
+//! diverge (`epochs.rs`). Like the indexes, both can be rebuilt from the batches.
+//!
+//! # Crashes
+//!
+//! An append writes to the page cache and does not sync. The *recovery point* is the offset up to
+//! which the log is known to be on disk (`flush.rs`). After a shutdown that was not clean, the
+//! segments from there on are read again: a torn end is cut off, and all else is derived anew
+//! (`recovery.rs`). Invalid bytes in what was synced are *damage*, which is kept for a repair from
+//! other replicas (`damage.rs`).
+//!
+//! # Removal
+//!
+//! *Retention* deletes whole segments from the front (`retention.rs`). *Compaction* rewrites closed
+//! segments with only the latest record of each key, which leaves gaps between offsets
+//! (`compaction/`). *Truncation* removes the end, where a follower differs from its leader.
+//!
+//! # In this code
+//!
+//! The log knows neither topics nor leaders nor what is committed; its owner does. Writes need
+//! `&mut self` and reads `&self`; the owner puts the log behind a lock. Nothing waits for anything
+//! but the disk.
+//!
+//! Invariants: log start <= log end; closed segments change only by truncation, and compaction and
+//! repair replace whole segments; a batch is in indexes, epochs and producer state only after it was
 //! written to the file.
 
 mod abort_check;
