@@ -4,14 +4,14 @@ use std::io;
 
 use super::Address;
 use crate::network::exchange::{HandshakeError, ResponseError};
-use crate::protocol::{DecodeError, EncodeError, ErrorCode, Str};
+use crate::protocol::{ApiError, DecodeError, EncodeError, ErrorCode, Str};
 
 /// Why a call failed.
 #[derive(Debug, thiserror::Error)]
 pub enum ClientError {
     /// The broker refused the request.
-    #[error("{0}")]
-    Refused(Refusal),
+    #[error("{}", .0.message.clone().unwrap_or_else(|| text(.0.code)))]
+    Refused(ApiError),
     /// Cannot connect to a broker.
     #[error("Connection to {host}:{port} could not be established: {source}")]
     Unreachable {
@@ -77,16 +77,6 @@ impl Clone for ClientError {
     }
 }
 
-/// An error code with its message.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{message}")]
-pub struct Refusal {
-    /// The error code.
-    pub code: ErrorCode,
-    /// The broker's message, or that of Kafka's clients for the code.
-    pub message: String,
-}
-
 impl From<ResponseError> for ClientError {
     fn from(error: ResponseError) -> Self {
         match error {
@@ -99,7 +89,7 @@ impl From<ResponseError> for ClientError {
 
 impl From<ErrorCode> for ClientError {
     fn from(code: ErrorCode) -> Self {
-        Self::Refused(Refusal { code, message: text(code) })
+        Self::Refused(code.into())
     }
 }
 
@@ -110,15 +100,14 @@ pub fn check(code: i16, message: Option<&Str>) -> Result<(), ClientError> {
         return Ok(());
     }
     // Where the field has no default, it is empty and not null.
-    let message = message.filter(|message| !message.is_empty());
-    let message = message.map_or_else(|| text(code), ToString::to_string);
-    Err(ClientError::Refused(Refusal { code, message }))
+    let message = message.filter(|message| !message.is_empty()).map(ToString::to_string);
+    Err(ClientError::Refused(ApiError { code, message }))
 }
 
 impl ClientError {
     /// An error with a message.
     pub fn refused(code: ErrorCode, message: impl Into<String>) -> Self {
-        Self::Refused(Refusal { code, message: message.into() })
+        Self::Refused(ApiError::new(code, message))
     }
 
     pub(super) fn authentication((host, port): &Address, cause: impl std::fmt::Display) -> Self {
