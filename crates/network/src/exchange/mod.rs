@@ -98,7 +98,11 @@ impl Exchange {
 
     /// The newest version of a request that both sides support.
     pub fn version<Q: Message>(&self) -> Option<i16> {
-        let api = Q::KEY.and_then(Api::from_key)?;
+        self.version_of(Q::KEY?)
+    }
+
+    fn version_of(&self, key: i16) -> Option<i16> {
+        let api = Api::from_key(key)?;
         let ours = api.versions();
         let offered = |theirs: &&ApiVersion| theirs.api_key == api.key();
         let theirs = self.versions.api_keys.iter().find(offered)?;
@@ -115,18 +119,23 @@ impl Exchange {
 
     /// Encodes a request with its length and header.
     pub fn request<Q: Message>(&mut self, version: i16, body: &Q) -> Result<Bytes, EncodeError> {
+        let mut writer = self.header(Q::KEY.unwrap_or_default(), version, Q::is_flexible(version));
+        body.encode(&mut writer, version)?;
+        Ok(writer.into_bytes())
+    }
+
+    fn header(&mut self, key: i16, version: i16, has_tags: bool) -> Writer {
         self.correlation_id = self.correlation_id.wrapping_add(1);
         let mut writer = Writer::framed();
-        writer.put(&Q::KEY.unwrap_or_default().to_be_bytes());
+        writer.put(&key.to_be_bytes());
         writer.put(&version.to_be_bytes());
         writer.put(&self.correlation_id.to_be_bytes());
         writer.put(&i16::try_from(self.client_id.len()).unwrap_or(0).to_be_bytes());
         writer.put(self.client_id.as_bytes());
-        if Q::is_flexible(version) {
+        if has_tags {
             writer.put_u8(0);
         }
-        body.encode(&mut writer, version)?;
-        Ok(writer.into_bytes())
+        writer
     }
 
     /// The correlation id of the last request.
@@ -150,18 +159,23 @@ impl Exchange {
         version: i16,
         frame: Bytes,
     ) -> Result<Reader, ResponseError> {
-        let memory = (frame.len() > LARGE_RESPONSE_BYTES).then(|| frame.len().saturating_mul(16));
-        let mut reader = Reader::new(frame);
-        reader.restart(0, memory);
-        if reader.i32()? != correlation_id {
-            return Err(ResponseError::Foreign);
-        }
         // Every client must be able to read the header of ApiVersions.
-        if Q::is_flexible(version) && Q::KEY != Some(Api::ApiVersions.key()) {
-            reader.tagged_fields(&mut |_, _| Ok(()))?;
-        }
-        Ok(reader)
+        let has_tags = Q::is_flexible(version) && Q::KEY != Some(Api::ApiVersions.key());
+        read_header(correlation_id, has_tags, frame)
     }
+}
+
+fn read_header(correlation_id: i32, has_tags: bool, frame: Bytes) -> Result<Reader, ResponseError> {
+    let memory = (frame.len() > LARGE_RESPONSE_BYTES).then(|| frame.len().saturating_mul(16));
+    let mut reader = Reader::new(frame);
+    reader.restart(0, memory);
+    if reader.i32()? != correlation_id {
+        return Err(ResponseError::Foreign);
+    }
+    if has_tags {
+        reader.tagged_fields(&mut |_, _| Ok(()))?;
+    }
+    Ok(reader)
 }
 
 #[cfg(test)]
