@@ -1,19 +1,20 @@
-//! Sends a frame and reads its response, on a socket with or without TLS.
+//! Sends frames and reads their responses, on a socket with or without TLS.
 //!
 //! A follower receives all records this way. So a response is read with one system call if it has
 //! arrived, into the memory of the one before it.
 
+use std::future::poll_fn;
 use std::io;
 use std::mem::MaybeUninit;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
-use tokio::net::TcpStream;
-use tokio_rustls::client::TlsStream;
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite as _};
 
-use super::{Channel, Pending};
+use super::{Channel, Pending, Socket};
 use crate::exchange::{USES_TLS, is_tls_alert};
 use crate::frame::{COPIED, SIZE_BYTES, room_for};
 use crate::sys::clock::{Clock, SystemClock};
@@ -33,51 +34,87 @@ const MAX_EXCESS: usize = 4;
 /// For so long after a response, a connection counts as open without a system call.
 const RECENT: Duration = Duration::from_millis(1);
 
-/// A stream on a socket.
-pub(super) trait Socket: AsyncRead + AsyncWrite + Unpin + Send + Sync {
-    fn socket(&mut self) -> &mut TcpStream;
+/// The cause of an `InvalidData` error, if the other side does not speak Kafka's protocol.
+#[derive(Debug, thiserror::Error)]
+pub enum FramingError {
+    /// The size field exceeds the limit.
+    #[error("a response of {0} bytes is too long")]
+    TooLong(u32),
+    /// Bytes follow the response to the only request.
+    #[error("the node has sent more than the response")]
+    Excess,
 }
 
-impl Socket for TcpStream {
-    fn socket(&mut self) -> &mut TcpStream {
-        self
+impl From<FramingError> for io::Error {
+    fn from(error: FramingError) -> Self {
+        Self::new(io::ErrorKind::InvalidData, error)
     }
 }
 
-impl Socket for TlsStream<TcpStream> {
-    fn socket(&mut self) -> &mut TcpStream {
-        self.get_mut().0
-    }
-}
-
-/// A [`Channel`] on a socket.
-pub(super) struct Framed<S> {
-    stream: S,
+/// A [`Channel`] on a socket. With [`Self::poll_send`] and [`Self::poll_receive`], it has several
+/// requests in flight; their responses arrive in the same order.
+pub struct Framed {
+    socket: Box<dyn Socket>,
     responses: ResponseReader,
     clock: Arc<dyn Clock>,
     last_response: Option<Duration>,
+    has_progressed: bool,
 }
 
-impl<S: Socket> Framed<S> {
-    pub(super) fn new(stream: S) -> Self {
+impl Framed {
+    /// A channel on which nothing was sent yet.
+    pub fn new(socket: Box<dyn Socket>) -> Self {
         let (responses, clock) = (ResponseReader::default(), SystemClock::shared());
-        Self { stream, responses, clock, last_response: None }
+        Self { socket, responses, clock, last_response: None, has_progressed: false }
+    }
+
+    /// Sends a frame with its length field, and removes what the socket takes. The next frame must
+    /// wait until this is ready.
+    pub fn poll_send(&mut self, cx: &mut Context<'_>, frame: &mut Bytes) -> Poll<io::Result<()>> {
+        while !frame.is_empty() {
+            match ready!(Pin::new(&mut self.socket).poll_write(cx, frame))? {
+                0 => return Poll::Ready(Err(io::ErrorKind::WriteZero.into())),
+                count => bytes::Buf::advance(frame, count),
+            }
+            self.has_progressed = true;
+        }
+        // TLS accepts bytes before the socket does.
+        Pin::new(&mut self.socket).poll_flush(cx)
+    }
+
+    /// The next response without its length field.
+    pub fn poll_receive(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<Bytes>> {
+        let before = self.responses.buffer.len();
+        let response = self.responses.poll_read(cx, &mut self.socket);
+        self.has_progressed |= response.is_ready() || self.responses.buffer.len() > before;
+        response
+    }
+
+    /// True if bytes were sent or received since the last call.
+    pub fn take_progress(&mut self) -> bool {
+        std::mem::take(&mut self.has_progressed)
     }
 }
 
-impl<S: Socket> Channel for Framed<S> {
-    fn exchange(&mut self, frame: Bytes) -> Pending<'_, Bytes> {
+impl Channel for Framed {
+    fn exchange(&mut self, mut frame: Bytes) -> Pending<'_, Bytes> {
         Box::pin(async move {
-            self.stream.write_all(&frame).await?;
-            self.stream.flush().await?;
-            let response = self.responses.read(&mut self.stream).await?;
-            self.last_response = Some(self.clock.monotonic());
-            Ok(response)
+            let sent = poll_fn(|cx| self.poll_send(cx, &mut frame)).await;
+            let response = poll_fn(|cx| self.responses.poll_only(cx, &mut self.socket)).await;
+            // If the other side has closed the connection with an alert, only the read says why.
+            if !response.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::InvalidData) {
+                sent?;
+            }
+            self.last_response = response.is_ok().then(|| self.clock.monotonic());
+            response
         })
     }
 
     fn closed(&mut self) -> Pending<'_, ()> {
-        Box::pin(async move { self.stream.socket().read_u8().await.map(|_| ()) })
+        match self.socket.tcp() {
+            Some(tcp) => Box::pin(async move { tcp.read_u8().await.map(|_| ()) }),
+            None => Box::pin(std::future::pending()),
+        }
     }
 
     /// With TLS, what arrives on an idle connection is the alert that closes it.
@@ -86,15 +123,16 @@ impl<S: Socket> Channel for Framed<S> {
             return false;
         }
         // Ask the system: the runtime that owns the socket may not have seen the event yet.
-        let socket = socket2::SockRef::from(&*self.stream.socket());
-        let peeked = socket.peek(&mut [MaybeUninit::uninit()]);
+        let Some(tcp) = self.socket.tcp() else { return false };
+        let peeked = socket2::SockRef::from(&*tcp).peek(&mut [MaybeUninit::uninit()]);
         !peeked.is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock)
     }
 }
 
-/// Reads responses, of which only one is under way at a time.
 #[derive(Debug, Default)]
 struct ResponseReader {
+    /// What has arrived of the next responses.
+    buffer: BytesMut,
     /// The buffer of the last response. It is reused if its receiver has dropped all slices.
     last: Bytes,
     /// The size of recent responses. It follows smaller ones slowly.
@@ -103,31 +141,47 @@ struct ResponseReader {
 
 impl ResponseReader {
     /// The next response without its size field.
-    async fn read(&mut self, stream: &mut (impl AsyncRead + Unpin)) -> io::Result<Bytes> {
-        let mut buffer = self.take_buffer();
-        let mut size = None;
-        loop {
-            let read = stream.read_buf(&mut buffer).await;
-            if !matches!(read, Ok(1..)) {
-                return Err(incomplete(size, read.err()));
-            }
-            size = buffer.first_chunk().copied().map(u32::from_be_bytes);
-            let Some(size) = size else { continue };
-            if size > MAX_RESPONSE_BYTES {
-                return Err(invalid(format!("a response of {size} bytes is too long")));
-            }
-            let needed = SIZE_BYTES + size as usize;
-            if buffer.len() == needed {
-                return Ok(self.finish(buffer));
-            }
-            if buffer.len() > needed {
-                return Err(invalid("the node has sent more than the response".to_owned()));
-            }
-            // The buffer grows as bytes arrive, independent of the announced size. A read that
-            // leaves a byte free shows that the socket is empty, which saves the next one.
-            let room = room_for(needed, buffer.len(), self.expected) + 1;
-            buffer.reserve(room - buffer.len());
+    fn poll_read(
+        &mut self,
+        cx: &mut Context<'_>,
+        stream: &mut (impl AsyncRead + Unpin),
+    ) -> Poll<io::Result<Bytes>> {
+        if self.buffer.capacity() == 0 {
+            self.buffer = self.take_buffer();
         }
+        loop {
+            let size = self.buffer.first_chunk().copied().map(u32::from_be_bytes);
+            if let Some(size) = size {
+                if size > MAX_RESPONSE_BYTES {
+                    return Poll::Ready(Err(FramingError::TooLong(size).into()));
+                }
+                let (needed, arrived) = (SIZE_BYTES + size as usize, self.buffer.len());
+                if arrived >= needed {
+                    return Poll::Ready(Ok(self.finish(needed)));
+                }
+                // The buffer grows as bytes arrive, independent of the announced size. A read that
+                // leaves a byte free shows that the socket is empty, which saves the next one.
+                self.buffer.reserve(room_for(needed, arrived, self.expected) + 1 - arrived);
+            }
+            let read = ready!(pin!(stream.read_buf(&mut self.buffer)).poll(cx));
+            if !matches!(read, Ok(1..)) {
+                return Poll::Ready(Err(incomplete(size, read.err())));
+            }
+        }
+    }
+
+    /// The response to the only request in flight.
+    fn poll_only(
+        &mut self,
+        cx: &mut Context<'_>,
+        stream: &mut (impl AsyncRead + Unpin),
+    ) -> Poll<io::Result<Bytes>> {
+        let response = ready!(self.poll_read(cx, stream))?;
+        Poll::Ready(if self.buffer.is_empty() {
+            Ok(response)
+        } else {
+            Err(FramingError::Excess.into())
+        })
     }
 
     fn take_buffer(&mut self) -> BytesMut {
@@ -143,7 +197,12 @@ impl ResponseReader {
         }
     }
 
-    fn finish(&mut self, buffer: BytesMut) -> Bytes {
+    /// Removes the first response, which has `len` bytes with its size field.
+    fn finish(&mut self, len: usize) -> Bytes {
+        let mut buffer = std::mem::take(&mut self.buffer);
+        // A copy, because a slice would keep the buffer from being reused.
+        self.buffer.extend_from_slice(&buffer[len..]);
+        buffer.truncate(len);
         self.expected = buffer.len().max(self.expected - self.expected / 8).min(MAX_BUFFER_BYTES);
         let is_kept = buffer.capacity() <= MAX_BUFFER_BYTES;
         let frame = buffer.freeze();
@@ -158,14 +217,10 @@ impl ResponseReader {
     }
 }
 
-fn invalid(text: String) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, text)
-}
-
 /// Why a response of this size has ended early.
 fn incomplete(size: Option<u32>, error: Option<io::Error>) -> io::Error {
     if size.is_some_and(is_tls_alert) {
-        return invalid(USES_TLS.to_owned());
+        return io::Error::new(io::ErrorKind::InvalidData, USES_TLS);
     }
     // A process that ends sends no TLS alert. rustls describes that as an error of the programmer.
     let error = error.filter(|error| error.kind() != io::ErrorKind::UnexpectedEof);
@@ -174,11 +229,19 @@ fn incomplete(size: Option<u32>, error: Option<io::Error>) -> io::Error {
 
 #[cfg(test)]
 mod tests {
+    use tokio::io::AsyncWriteExt as _;
+
     use super::*;
     use crate::sys::random::Random;
 
     fn framed(body: &[u8]) -> Vec<u8> {
         [&(body.len() as u32).to_be_bytes(), body].concat()
+    }
+
+    impl ResponseReader {
+        async fn read(&mut self, stream: &mut (impl AsyncRead + Unpin)) -> io::Result<Bytes> {
+            poll_fn(|cx| self.poll_only(cx, stream)).await
+        }
     }
 
     async fn read(reader: &mut ResponseReader, body: &[u8]) -> Bytes {
@@ -202,6 +265,24 @@ mod tests {
             }
         }
         assert!(kept.iter().all(|(response, body)| response == body));
+    }
+
+    #[tokio::test]
+    async fn responses_to_requests_in_flight_are_separated() {
+        let random = Random::from_seed(36);
+        let body = |at| vec![at as u8; random.below(1 << (1 + random.below(15))) as usize];
+        let bodies: Vec<_> = (0..200).map(body).collect();
+        let all: Vec<_> = bodies.iter().flat_map(|body| framed(body)).collect();
+        for piece in [3, 100, 5000, all.len()] {
+            let (near, mut far) = tokio::io::duplex(piece);
+            let mut channel = Framed::new(Box::new(near));
+            let receive = async {
+                for body in &bodies {
+                    assert_eq!(poll_fn(|cx| channel.poll_receive(cx)).await.unwrap(), body);
+                }
+            };
+            tokio::join!(far.write_all(&all), receive).0.unwrap();
+        }
     }
 
     #[tokio::test]

@@ -7,6 +7,9 @@
 //! The other node closes a connection that is idle for long, and loses all when it restarts. A
 //! connection that is known to be closed is replaced before a request is sent. For one whose end has
 //! not arrived yet, see [`Recovery`].
+//!
+//! The tools and the web UI connect by the same steps: [`connect`], [`encrypt`] and [`handshake`].
+//! They keep several requests in flight on a [`Framed`].
 
 mod framed;
 mod login_status;
@@ -14,6 +17,7 @@ mod login_status;
 pub mod mock;
 mod pool;
 mod secure;
+mod socket;
 mod tcp;
 #[cfg(test)]
 mod tests;
@@ -28,9 +32,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
+pub use self::framed::{Framed, FramingError};
 pub use self::login_status::{LoginStatus, try_login};
 pub use self::pool::NodeClients;
 pub use self::secure::{HandshakeFailure, SecureTransport, Security};
+pub use self::socket::{Socket, connect, encrypt};
 pub use self::tcp::Tcp;
 use crate::exchange::{Exchange, Handshake, HandshakeError, ResponseError};
 use crate::protocol::apis::Api;
@@ -265,16 +271,31 @@ impl NodeClient {
             error.downcast().map_or_else(CallError::Unreachable, CallError::Handshake)
         })?;
         let mut exchange = Exchange::new(self.client_id.clone());
+        let started = Handshake::start(&mut exchange, None);
         // The transport has logged in, so the time does not matter.
-        let (mut handshake, first) = Handshake::start(&mut exchange, None)?;
-        let mut next = Some(first);
-        while let Some(request) = next {
-            let response = channel.exchange(request).await.map_err(CallError::Lost)?;
-            next = handshake.advance(&mut exchange, response, Timestamp::NONE)?;
-        }
+        handshake(&mut *channel, &mut exchange, started, Duration::MAX, &|| Timestamp::NONE)
+            .await?;
         self.connections += 1;
         Ok(Open { channel, exchange })
     }
+}
+
+/// Runs a handshake to its end. `timeout` limits each of its requests; `now` is the wall clock.
+pub async fn handshake(
+    channel: &mut dyn Channel,
+    exchange: &mut Exchange,
+    started: Result<(Handshake, Bytes), HandshakeError>,
+    timeout: Duration,
+    now: &(dyn Fn() -> Timestamp + Sync),
+) -> Result<(), CallError> {
+    let (mut handshake, first) = started?;
+    let mut next = Some(first);
+    while let Some(request) = next {
+        let response = within(timeout, channel.exchange(request)).await;
+        let response = response.ok_or(CallError::TimedOut)?.map_err(CallError::Lost)?;
+        next = handshake.advance(exchange, response, now())?;
+    }
+    Ok(())
 }
 
 fn name<Q: Message>() -> &'static str {

@@ -13,11 +13,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::net::TcpStream;
-use tokio_rustls::TlsConnector;
 use tracing::{info, warn};
 
-use super::framed::Framed;
-use super::{Channel, Pending, Transport, tcp};
+use super::{CallError, Channel, Framed, Pending, Transport, connect, encrypt, handshake};
 use crate::TokenRefresher;
 use crate::exchange::{Exchange, Handshake};
 use crate::security::sasl::ClientLogin;
@@ -109,7 +107,7 @@ impl Transport for SecureTransport {
             if let Some(retry_at) = retry_at {
                 sleep(retry_at.saturating_sub(shared.clock.monotonic())).await;
             }
-            let socket = tcp::connect(&address.0, port).await?;
+            let socket = connect(&address.0, port, Duration::MAX).await?;
             let result = shared.handshake(&address.0, socket).await;
             shared.record(address, result.as_ref().err());
             result.map_err(|cause| io::Error::other(HandshakeFailure(cause)))
@@ -123,23 +121,17 @@ impl Shared {
         if let Some(login) = login {
             tokens.ready(login).await.map_err(|error| error.to_string())?;
         }
-        let mut channel: Box<dyn Channel> = match tls {
-            Some(tls) => {
-                let name = tls::server_name(host).map_err(|error| error.to_string())?;
-                let stream = TlsConnector::from(tls.config()).connect(name, socket).await;
-                Box::new(Framed::new(stream.map_err(|error| explain(&error))?))
-            }
-            None => Box::new(Framed::new(socket)),
-        };
+        let socket = encrypt(socket, host, tls.as_deref()).await;
+        let mut channel = Box::new(Framed::new(socket.map_err(|error| explain(&error))?));
         // Also without SASL: in TLS 1.3, only a read shows that a certificate was refused.
         let (start, mut exchange) = (self.clock.monotonic(), Exchange::new("ottla".to_owned()));
         let started = Handshake::start(&mut exchange, login.clone());
-        let (mut handshake, first) = started.map_err(|error| error.to_string())?;
-        let mut next = Some(first);
-        while let Some(request) = next {
-            let response = channel.exchange(request).await.map_err(|error| explain(&error))?;
-            let advanced = handshake.advance(&mut exchange, response, self.clock.wall());
-            next = advanced.map_err(|error| error.to_string())?;
+        let now = || self.clock.wall();
+        match handshake(&mut *channel, &mut exchange, started, Duration::MAX, &now).await {
+            Ok(()) => {}
+            Err(CallError::Lost(error)) => return Err(explain(&error)),
+            Err(CallError::Handshake(failure)) => return Err(failure.0),
+            Err(error) => return Err(error.to_string()),
         }
         let Some(usable_for) = exchange.usable_for() else { return Ok(channel) };
         let (ends, clock) = (start.saturating_add(usable_for), Arc::clone(&self.clock));

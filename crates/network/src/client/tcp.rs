@@ -1,12 +1,9 @@
 //! Connections to other nodes without TLS and SASL.
 
-use std::io;
 use std::net::IpAddr;
+use std::time::Duration;
 
-use tokio::net::TcpStream;
-
-use super::framed::Framed;
-use super::{Channel, Pending, Transport};
+use super::{Channel, Framed, Pending, Transport, connect};
 
 /// Connections over TCP.
 #[derive(Clone, Copy, Debug)]
@@ -27,16 +24,8 @@ impl Transport for Tcp {
 
     fn connect(&self, host: String, port: u16) -> Pending<'static, Box<dyn Channel>> {
         Box::pin(async move {
-            Ok(Box::new(Framed::new(connect(&host, port).await?)) as Box<dyn Channel>)
+            let socket = connect(&host, port, Duration::MAX).await?;
+            Ok(Box::new(Framed::new(Box::new(socket))) as Box<dyn Channel>)
         })
     }
-}
-
-pub(super) async fn connect(host: &str, port: u16) -> io::Result<TcpStream> {
-    let found = tokio::net::lookup_host((host, port)).await;
-    let found = found.map_err(|error| io::Error::new(io::ErrorKind::NotFound, error));
-    let addresses: Vec<_> = found?.collect();
-    let stream = TcpStream::connect(&*addresses).await?;
-    stream.set_nodelay(true)?;
-    Ok(stream)
 }

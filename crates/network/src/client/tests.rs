@@ -104,7 +104,7 @@ async fn many_requests_share_a_few_connections_to_each_node() {
 async fn a_socket_knows_that_it_was_closed() {
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let stream = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
-    let mut stream = framed::Framed::new(stream);
+    let mut stream = Framed::new(Box::new(stream));
     let accepted = listener.accept().await.unwrap();
     assert!(!stream.is_closed());
     drop(accepted);

@@ -1,0 +1,64 @@
+//! Opens sockets, with or without TLS: for nodes, tools and HTTP requests.
+
+use std::io;
+use std::time::Duration;
+
+use tokio::io::{AsyncRead, AsyncWrite, DuplexStream};
+use tokio::net::{TcpStream, lookup_host};
+use tokio_rustls::TlsConnector;
+use tokio_rustls::client::TlsStream;
+
+use super::Pending;
+use crate::security::tls::{self, ClientTls};
+use crate::sys::clock::within;
+
+/// The bytes of a connection.
+pub trait Socket: AsyncRead + AsyncWrite + Unpin + Send + Sync {
+    /// `None` within this process. The end of such a connection shows only when it is used.
+    fn tcp(&mut self) -> Option<&mut TcpStream> {
+        None
+    }
+}
+
+impl Socket for DuplexStream {}
+
+impl Socket for TcpStream {
+    fn tcp(&mut self) -> Option<&mut TcpStream> {
+        Some(self)
+    }
+}
+
+impl Socket for TlsStream<TcpStream> {
+    fn tcp(&mut self) -> Option<&mut TcpStream> {
+        Some(self.get_mut().0)
+    }
+}
+
+/// Connects to the first address of the host that accepts. `timeout` limits the name lookup, which
+/// fails with `NotFound`, and the attempt at each address.
+pub async fn connect(host: &str, port: u16, timeout: Duration) -> io::Result<TcpStream> {
+    let found = within(timeout, lookup_host((host, port))).await.ok_or(io::ErrorKind::TimedOut)?;
+    let mut failure = io::Error::new(io::ErrorKind::NotFound, "the host has no address");
+    for address in found.map_err(|error| io::Error::new(io::ErrorKind::NotFound, error))? {
+        match within(timeout, TcpStream::connect(address)).await {
+            Some(Ok(socket)) => return socket.set_nodelay(true).map(|()| socket),
+            Some(Err(error)) => failure = error,
+            None => failure = io::ErrorKind::TimedOut.into(),
+        }
+    }
+    Err(failure)
+}
+
+/// Adds TLS if there are settings for it. Errors of TLS itself are `InvalidData`.
+pub fn encrypt<'a>(
+    socket: TcpStream,
+    host: &'a str,
+    tls: Option<&'a ClientTls>,
+) -> Pending<'a, Box<dyn Socket>> {
+    Box::pin(async move {
+        let Some(tls) = tls else { return Ok(Box::new(socket) as Box<dyn Socket>) };
+        let name = tls::server_name(host);
+        let name = name.map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))?;
+        Ok(Box::new(TlsConnector::from(tls.config()).connect(name, socket).await?))
+    })
+}
