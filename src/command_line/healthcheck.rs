@@ -13,9 +13,10 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use clap::Args;
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::TcpStream;
+use hyper::header::HOST;
+use hyper::{Request, StatusCode};
 
 use super::{CommandError, Settings};
 use crate::config::listeners::{Endpoint, SecurityProtocol, parse_address};
@@ -24,6 +25,7 @@ use crate::network::client::{
     CallError, LoginStatus, NodeClient, SecureTransport, Security, Tcp, Transport, try_login,
 };
 use crate::network::exchange::ResponseError;
+use crate::network::{HttpClient, HttpError};
 use crate::node::transports::{own_security, security_for_brokers};
 use crate::protocol::messages::metadata_request::MetadataRequest;
 use crate::protocol::messages::metadata_response::MetadataResponse;
@@ -33,8 +35,8 @@ use ottla_tools::client_security;
 /// The client id, for the broker's log.
 const CLIENT_ID: &str = "ottla-healthcheck";
 
-/// So much of the response to an HTTP request is read.
-const MAX_HTTP_RESPONSE: u64 = 4096;
+/// So much of the body of an HTTP response is read.
+const MAX_BODY_BYTES: usize = 4096;
 
 #[derive(Debug, Args)]
 pub struct Arguments {
@@ -209,6 +211,8 @@ enum Failure {
     Io(#[from] io::Error),
     #[error(transparent)]
     Call(CallError),
+    #[error(transparent)]
+    Http(HttpError),
     #[error("the server is not a Kafka broker, or has another security protocol: {0}")]
     NotKafka(String),
     #[error("{0}; if the listener uses SASL, use --command-config")]
@@ -314,15 +318,16 @@ async fn check_metadata(
 }
 
 async fn check_http((host, port): &Address, path: &'static str) -> Result<String, Failure> {
-    let mut stream = TcpStream::connect((host.as_str(), *port)).await?;
-    stream.write_all(format!("GET {path} HTTP/1.0\r\n\r\n").as_bytes()).await?;
-    let mut response = String::new();
-    stream.take(MAX_HTTP_RESPONSE).read_to_string(&mut response).await?;
-    let (_, body) = response.split_once("\r\n\r\n").unwrap_or_default();
-    let body = body.lines().collect::<Vec<_>>().join("; ");
-    match response.split(' ').nth(1) {
-        Some("200") if path == "/ready" => Ok("according to /ready".to_owned()),
-        Some("200") => Ok(body),
+    let client = HttpClient { host, port: *port, tls: None, max_body_bytes: MAX_BODY_BYTES };
+    let head = Request::get(path).header(HOST, "localhost");
+    let (status, body) = match client.send(head, Bytes::new()).await {
+        Ok((status, body)) | Err(HttpError::TooLong(status, body)) => (status, body),
+        Err(error) => return Err(Failure::Http(error)),
+    };
+    let body = String::from_utf8_lossy(&body).lines().collect::<Vec<_>>().join("; ");
+    match status {
+        StatusCode::OK if path == "/ready" => Ok("according to /ready".to_owned()),
+        StatusCode::OK => Ok(body),
         _ => Err(Failure::NotReady(path, body)),
     }
 }

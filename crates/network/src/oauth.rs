@@ -6,17 +6,13 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use http_body_util::{BodyExt as _, Full, Limited};
-use hyper::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, HOST, USER_AGENT};
+use hyper::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, HOST};
 use hyper::http::request::Builder;
 use hyper::{Method, Request, Uri};
-use hyper_util::rt::TokioIo;
-use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::TcpStream;
-use tokio_rustls::TlsConnector;
 
+use super::{HttpClient, HttpError};
 use crate::security::sasl::{ClientLogin, Endpoint, LoginError, MAX_DOCUMENT_BYTES, TokenRequest};
-use crate::security::tls::{self, ClientTls};
+use crate::security::tls::ClientTls;
 use crate::sys::clock::{wall_now, within};
 use crate::sys::tasks::blocking;
 
@@ -61,47 +57,17 @@ async fn request(endpoint: &Endpoint, head: Builder, body: String) -> Result<Res
     let authority = url.port_u16().map_or_else(|| host.to_owned(), |port| format!("{host}:{port}"));
     let head = head.uri(url.path_and_query().map_or("/", |path| path.as_str()));
     let head = head.header(HOST, authority).header(ACCEPT, "application/json");
-    // Common web firewalls refuse requests without it.
-    let head = head.header(USER_AGENT, concat!("ottla/", env!("CARGO_PKG_VERSION")));
-    let request = head.body(Full::from(body)).map_err(|_| MALFORMED)?;
     let port = url.port_u16().unwrap_or(if is_plain { 80 } else { 443 });
-    let socket = TcpStream::connect((host.trim_matches(['[', ']']), port)).await;
-    let socket = socket.map_err(|error| error.to_string())?;
-    if is_plain {
-        return send(socket, request).await;
+    let tls = if is_plain { None } else { Some(load_tls(endpoint.clone()).await?) };
+    let client = HttpClient { host, port, tls: tls.as_ref(), max_body_bytes: MAX_DOCUMENT_BYTES };
+    match client.send(head, body.into()).await {
+        Ok((status, body)) => Ok((status.as_u16(), body)),
+        Err(HttpError::Request(_)) => Err(MALFORMED.to_owned()),
+        Err(error) => Err(error.to_string()),
     }
-    let endpoint = endpoint.clone();
-    let client = blocking(move || ClientTls::new(&|key| endpoint.tls_setting(key))).await;
-    let client = client.map_err(|error| error.to_string())?.map_err(|error| error.to_string())?;
-    let name = tls::server_name(host).map_err(|error| error.to_string())?;
-    let stream = TlsConnector::from(client.config()).connect(name, socket).await;
-    send(stream.map_err(|error| tls::explain_io(&error))?, request).await
 }
 
-async fn send(
-    stream: impl AsyncRead + AsyncWrite + Unpin,
-    request: Request<Full<Bytes>>,
-) -> Result<Response, String> {
-    let connected = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await;
-    let (mut sender, connection) = connected.map_err(|error| error.to_string())?;
-    let response = async {
-        let response = sender.send_request(request).await.map_err(|error| error.to_string())?;
-        let status = response.status().as_u16();
-        match Limited::new(response.into_body(), MAX_DOCUMENT_BYTES).collect().await {
-            Ok(body) => Ok((status, body.to_bytes())),
-            Err(_) => {
-                Err(format!("the response is incomplete, or above {MAX_DOCUMENT_BYTES} bytes"))
-            }
-        }
-    };
-    let drive = async {
-        // Its error also ends the response, which can still have bytes to read.
-        let _ = connection.await;
-        std::future::pending().await
-    };
-    tokio::select! {
-        biased;
-        response = response => response,
-        never = drive => never,
-    }
+async fn load_tls(endpoint: Endpoint) -> Result<ClientTls, String> {
+    let loaded = blocking(move || ClientTls::new(&|key| endpoint.tls_setting(key))).await;
+    loaded.map_err(|error| error.to_string())?.map_err(|error| error.to_string())
 }

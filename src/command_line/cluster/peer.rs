@@ -4,16 +4,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use http_body_util::{BodyExt as _, Full};
 use hyper::header::{AUTHORIZATION, CONTENT_TYPE, HOST, HeaderValue};
 use hyper::{Method, Request, StatusCode};
-use hyper_util::rt::TokioIo;
 use serde_json::{Value, json};
-use tokio::net::TcpStream;
 
 use super::layout::Layout;
 use crate::config::listeners::parse_address;
 use crate::network::client::{NodeClient, Tcp};
+use crate::network::{HttpClient, HttpError};
 use crate::protocol::messages::metadata_request::MetadataRequest;
 use crate::protocol::messages::metadata_response::MetadataResponse;
 use crate::sys::clock::within;
@@ -79,19 +77,23 @@ impl Caller<'_> {
         path: &str,
         body: Bytes,
     ) -> Result<Option<Value>, Refusal> {
-        let Some(socket) = connect(self.layout, node).await else { return Ok(None) };
+        let Some(client) = client(self.layout, node) else { return Ok(None) };
         let mut head = Request::builder().method(method).uri(path);
         head = head.header(HOST, "localhost").header(CONTENT_TYPE, "application/json");
         if let Some(authorization) = self.authorization {
             head = head.header(AUTHORIZATION, authorization);
         }
-        let request = head.body(Full::new(body));
-        let request =
-            request.map_err(|it| Refusal::new(StatusCode::BAD_REQUEST, it.to_string()))?;
-        let (status, body) = exchange(socket, request).await.map_err(|error| {
-            let reason = format!("The connection to node {node} has ended: {error}.");
-            Refusal::new(StatusCode::BAD_GATEWAY, reason)
-        })?;
+        let (status, body) = match client.send(head, body).await {
+            Ok(response) => response,
+            Err(HttpError::Unreachable(_)) => return Ok(None),
+            Err(HttpError::Request(error)) => {
+                return Err(Refusal::new(StatusCode::BAD_REQUEST, error.to_string()));
+            }
+            Err(error) => {
+                let reason = format!("The connection to node {node} has ended: {error}.");
+                return Err(Refusal::new(StatusCode::BAD_GATEWAY, reason));
+            }
+        };
         match serde_json::from_slice::<Value>(&body) {
             Ok(body) if status.is_success() => Ok(Some(body)),
             Ok(body) if body["error"] == STARTING => Ok(None),
@@ -104,31 +106,17 @@ impl Caller<'_> {
 /// The error of a node that does not serve yet.
 const STARTING: &str = "The broker is starting.";
 
-async fn connect(layout: &Layout, node: u16) -> Option<TcpStream> {
+fn client(layout: &Layout, node: u16) -> Option<HttpClient<'_>> {
     let (host, port) = parse_address(layout.node(node).http.as_deref()?)?;
     let host = if matches!(host, "" | "0.0.0.0" | "::") { "localhost" } else { host };
-    TcpStream::connect((host, port)).await.ok()
-}
-
-async fn exchange(
-    socket: TcpStream,
-    request: Request<Full<Bytes>>,
-) -> hyper::Result<(StatusCode, Bytes)> {
-    let (mut sender, connection) =
-        hyper::client::conn::http1::handshake(TokioIo::new(socket)).await?;
-    // Its error also ends the response.
-    tokio::spawn(connection);
-    let response = sender.send_request(request).await?;
-    let status = response.status();
-    Ok((status, response.into_body().collect().await?.to_bytes()))
+    Some(HttpClient { host, port, tls: None, max_body_bytes: usize::MAX })
 }
 
 /// True if the node serves clients, and names these nodes to them.
 pub async fn is_ready(layout: &Layout, node: u16, others: &[u16]) -> bool {
     let check = async {
-        let request =
-            Request::get("/ready").header(HOST, "localhost").body(Full::default()).ok()?;
-        let (status, _) = exchange(connect(layout, node).await?, request).await.ok()?;
+        let head = Request::get("/ready").header(HOST, "localhost");
+        let (status, _) = client(layout, node)?.send(head, Bytes::new()).await.ok()?;
         if !status.is_success() || !layout.is_plaintext() {
             return Some(status.is_success());
         }

@@ -6,18 +6,13 @@ use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use bytes::Bytes;
 use clap::Args;
-use http_body_util::{BodyExt as _, Full, Limited};
 use hyper::header::{AUTHORIZATION, CONTENT_TYPE, HOST};
 use hyper::{Method, Request, StatusCode, Uri};
-use hyper_util::rt::TokioIo;
 use serde_json::Value;
-use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::TcpStream;
-use tokio_rustls::TlsConnector;
 
-use crate::security::tls::{self, ClientTls};
+use crate::network::{HttpClient, HttpError};
+use crate::security::tls::ClientTls;
 use crate::sys::clock::within;
 use ottla_tools::client_security;
 
@@ -127,12 +122,22 @@ impl Client {
         if let Some(authorization) = &self.authorization {
             head = head.header(AUTHORIZATION, authorization);
         }
-        let request = head.body(Full::from(body.map(|it| it.to_string()).unwrap_or_default()));
-        let request = request.map_err(|error| CallError::Usage(error.to_string()))?;
-        let response = within(self.timeout, self.send(request)).await;
-        let response = response.unwrap_or_else(|| Err(format!("none within {:?}", self.timeout)));
-        let (status, body) =
-            response.map_err(|cause| CallError::Unreachable(address.clone(), cause))?;
+        let client = HttpClient {
+            host: &self.host,
+            port: self.port,
+            tls: self.tls.as_deref(),
+            max_body_bytes: MAX_RESPONSE_BYTES,
+        };
+        let body = body.map(|it| it.to_string()).unwrap_or_default();
+        let unreachable = |cause| Err(CallError::Unreachable(address.clone(), cause));
+        let (status, body) = match within(self.timeout, client.send(head, body.into())).await {
+            Some(Ok(response)) => response,
+            Some(Err(HttpError::Request(error))) => {
+                return Err(CallError::Usage(error.to_string()));
+            }
+            Some(Err(error)) => return unreachable(error.to_string()),
+            None => return unreachable(format!("none within {:?}", self.timeout)),
+        };
         let reason = match serde_json::from_slice::<Value>(&body) {
             Ok(json) if status.is_success() && json.is_object() => return Ok(json),
             Ok(json) if json["error"].is_string() => {
@@ -146,33 +151,7 @@ impl Client {
         };
         Err(CallError::Refused(status, reason))
     }
-
-    async fn send(&self, request: Request<Full<Bytes>>) -> Result<(StatusCode, Bytes), String> {
-        let socket = TcpStream::connect((self.host.trim_matches(['[', ']']), self.port)).await;
-        let socket = socket.map_err(|error| error.to_string())?;
-        let stream: Box<dyn Stream> = match &self.tls {
-            None => Box::new(socket),
-            Some(client) => {
-                let name = tls::server_name(&self.host).map_err(|error| error.to_string())?;
-                let stream = TlsConnector::from(client.config()).connect(name, socket).await;
-                Box::new(stream.map_err(|error| tls::explain_io(&error))?)
-            }
-        };
-        let connected = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await;
-        let (mut sender, connection) = connected.map_err(|error| error.to_string())?;
-        // Its error also ends the response.
-        tokio::spawn(connection);
-        let response = sender.send_request(request).await.map_err(|error| error.to_string())?;
-        let status = response.status();
-        let body = Limited::new(response.into_body(), MAX_RESPONSE_BYTES).collect().await;
-        Ok((status, body.map_err(|error| error.to_string())?.to_bytes()))
-    }
 }
-
-/// A connection with or without TLS.
-trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
-
-impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
 
 #[cfg(test)]
 mod tests {

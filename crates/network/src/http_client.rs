@@ -1,0 +1,80 @@
+//! HTTP requests, each on a connection of its own. Redirects are not followed, and the caller limits
+//! the time.
+
+use std::io;
+use std::time::Duration;
+
+use bytes::Bytes;
+use http_body_util::{BodyExt as _, Full};
+use hyper::StatusCode;
+use hyper::client::conn::http1;
+use hyper::header::USER_AGENT;
+use hyper::http::request::Builder;
+use hyper_util::rt::TokioIo;
+
+use super::client::{connect, encrypt};
+use crate::security::tls::{ClientTls, explain_io};
+
+/// Why there is no complete response. The texts quote nothing of it.
+#[derive(Debug, thiserror::Error)]
+pub enum HttpError {
+    /// The path or a header is invalid.
+    #[error(transparent)]
+    Request(#[from] hyper::http::Error),
+    /// Nothing was sent, because the connection or TLS has failed.
+    #[error("{}", explain_io(.0))]
+    Unreachable(#[from] io::Error),
+    /// The connection has ended, or the response is malformed.
+    #[error(transparent)]
+    Lost(#[from] hyper::Error),
+    /// The body exceeds the limit. This is the status, and the body up to the limit.
+    #[error("the response is above {} bytes", .1.len())]
+    TooLong(StatusCode, Bytes),
+}
+
+/// A client of one server.
+#[derive(Clone, Copy, Debug)]
+pub struct HttpClient<'a> {
+    /// A name or an address; one of IPv6 may be in brackets.
+    pub host: &'a str,
+    /// The server's port.
+    pub port: u16,
+    /// For HTTPS.
+    pub tls: Option<&'a ClientTls>,
+    /// The limit for the body of a response.
+    pub max_body_bytes: usize,
+}
+
+impl HttpClient<'_> {
+    /// Sends a request, whose `head` has the path and `Host`. Returns the status and the body.
+    pub async fn send(self, head: Builder, body: Bytes) -> Result<(StatusCode, Bytes), HttpError> {
+        // Common web firewalls refuse requests without it.
+        let head = head.header(USER_AGENT, concat!("ottla/", env!("CARGO_PKG_VERSION")));
+        let request = head.body(Full::new(body))?;
+        let socket = connect(self.host.trim_matches(['[', ']']), self.port, Duration::MAX).await?;
+        let socket = encrypt(socket, self.host, self.tls).await?;
+        let (mut sender, connection) = http1::handshake(TokioIo::new(socket)).await?;
+        let response = async {
+            let (head, mut incoming) = sender.send_request(request).await?.into_parts();
+            let mut body = Vec::new();
+            while let Some(frame) = incoming.frame().await {
+                body.extend_from_slice(&frame?.into_data().unwrap_or_default());
+                if body.len() > self.max_body_bytes {
+                    body.truncate(self.max_body_bytes);
+                    return Err(HttpError::TooLong(head.status, body.into()));
+                }
+            }
+            Ok((head.status, body.into()))
+        };
+        let drive = async {
+            // Its error also ends the response, which can still have bytes to read.
+            let _ = connection.await;
+            std::future::pending().await
+        };
+        tokio::select! {
+            biased;
+            response = response => response,
+            never = drive => never,
+        }
+    }
+}
