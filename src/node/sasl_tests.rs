@@ -221,11 +221,19 @@ fn login_with_backoff(address: SocketAddr, first_ms: &str, max_ms: &str) -> Clie
 
 const TOKEN: &str = r#"{"access_token": "abc", "expires_in": 900}"#;
 
+fn wait_for_token(tokens: &TokenRefresher, login: &ClientLogin) -> Result<(), String> {
+    let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
+    runtime.block_on(tokens.ready(login)).map_err(|error| error.to_string())
+}
+
 #[test]
 fn a_client_asks_the_token_endpoint_once() {
     let (address, heads) = provider(vec![(200, TOKEN.into())]);
     let (login, tokens) = (login_at(address), TokenRefresher::default());
-    assert_eq!((tokens.ready_blocking(&login), tokens.ready_blocking(&login)), (Ok(()), Ok(())));
+    assert_eq!(
+        (wait_for_token(&tokens, &login), wait_for_token(&tokens, &login)),
+        (Ok(()), Ok(()))
+    );
     let head = heads.recv().unwrap();
     let parts = ["POST /token?realm=a ", "Basic aWQ6c2VjcmV0", "user-agent: ottla/"];
     assert!(parts.iter().all(|part| head.contains(part)), "{head}");
@@ -313,10 +321,10 @@ fn a_silent_issuer_does_not_hold_up_a_token_that_is_due_but_valid() {
     let issuer = TcpListener::bind("127.0.0.1:0").unwrap();
     let (login, tokens) = (login_at(issuer.local_addr().unwrap()), TokenRefresher::default());
     login.token_received(200, TOKEN.as_bytes(), wall_now().0 - 800_000).unwrap();
-    assert_eq!(tokens.ready_blocking(&login), Ok(()));
+    assert_eq!(wait_for_token(&tokens, &login), Ok(()));
     // The refresh has begun, and gets no response.
     let mut socket = issuer.accept().unwrap().0;
-    assert_eq!(tokens.ready_blocking(&login), Ok(()));
+    assert_eq!(wait_for_token(&tokens, &login), Ok(()));
     // It ends with its last user.
     assert!(socket.read(&mut [0; 1000]).unwrap() > 0);
     drop(tokens);

@@ -2,8 +2,7 @@
 
 use std::io;
 
-use super::Address;
-use crate::network::exchange::{HandshakeError, ResponseError};
+use crate::network::exchange::ResponseError;
 use crate::protocol::{ApiError, DecodeError, EncodeError, ErrorCode, Str};
 
 /// Why a call failed.
@@ -108,18 +107,6 @@ impl ClientError {
     /// An error with a message.
     pub fn refused(code: ErrorCode, message: impl Into<String>) -> Self {
         Self::Refused(ApiError::new(code, message))
-    }
-
-    pub(super) fn authentication((host, port): &Address, cause: impl std::fmt::Display) -> Self {
-        Self::Authentication(format!("Connection to {host}:{port} failed authentication: {cause}"))
-    }
-
-    pub(super) fn of_handshake(address: &Address, error: HandshakeError) -> Self {
-        match error {
-            HandshakeError::Request(error) => Self::Request(error),
-            HandshakeError::Response(error) => error.into(),
-            HandshakeError::Login(cause) => Self::authentication(address, cause),
-        }
     }
 
     /// True if the broker has closed the connection.

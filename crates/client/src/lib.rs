@@ -6,28 +6,33 @@
 //!
 //! [`producer`], [`consumer`] and [`share_consumer`] move records. They have requests to several
 //! brokers in flight, so that no broker and no partition holds up the others.
+//!
+//! All of them block, and use the channels of `network::client`: a `link` has the requests to one
+//! broker, and `runtime` runs links on the caller's thread while it waits.
 
 mod connection;
+mod connector;
 pub mod consumer;
 mod error;
 pub mod fetch;
 pub mod groups;
+mod lanes;
 pub mod leaders;
+mod link;
 mod metadata;
 pub mod offsets;
 mod partitioner;
 pub mod producer;
+mod runtime;
 mod session;
 pub mod share_consumer;
 pub mod share_groups;
-mod socket;
 pub mod streams_groups;
 mod target;
 pub mod transactions;
-mod transport;
 
 use std::collections::BTreeMap;
-use std::os::unix::net::UnixStream;
+use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -41,10 +46,12 @@ use ottla_system::sys;
 #[cfg(test)]
 use ottla_system::testing;
 use ottla_types as types;
+use tokio::io::DuplexStream;
 
 pub use self::connection::Connection;
 pub use self::error::{ClientError, check};
-pub use self::transport::Waker;
+pub use self::lanes::Waker;
+use self::runtime::Runtime;
 use crate::network::client::Security;
 use crate::protocol::messages::describe_cluster_request::DescribeClusterRequest;
 use crate::protocol::messages::describe_cluster_response::{
@@ -99,7 +106,7 @@ pub struct LocalBroker {
     /// What stands for it among the bootstrap servers and in [`Client::set_address`].
     pub address: Address,
     /// Opens a connection.
-    pub connect: Arc<dyn Fn() -> io::Result<UnixStream> + Send + Sync>,
+    pub connect: Arc<dyn Fn() -> io::Result<DuplexStream> + Send + Sync>,
 }
 
 impl fmt::Debug for LocalBroker {
@@ -113,8 +120,9 @@ pub type Address = (String, u16);
 
 /// A client of one cluster.
 pub struct Client {
-    settings: ClientSettings,
+    settings: Rc<ClientSettings>,
     clock: Arc<dyn Clock>,
+    runtime: Rc<Runtime>,
     brokers: BTreeMap<i32, Address>,
     /// Addresses that replace those in the metadata.
     own_addresses: BTreeMap<i32, Address>,
@@ -139,8 +147,9 @@ impl Client {
         report: Box<dyn FnMut(&str)>,
     ) -> Self {
         Self {
-            settings,
+            settings: Rc::new(settings),
             clock,
+            runtime: Rc::default(),
             brokers: BTreeMap::new(),
             own_addresses: BTreeMap::new(),
             controller: -1,
@@ -169,8 +178,12 @@ impl Client {
 
     /// Another client of the same cluster, with connections of its own and without warnings.
     pub fn fork(&self) -> Self {
-        let client = Self::new(self.settings.clone(), Arc::clone(&self.clock), Box::new(|_| {}));
-        Self { own_addresses: self.own_addresses.clone(), stop: self.stop_flag(), ..client }
+        Self {
+            runtime: Rc::clone(&self.runtime),
+            own_addresses: self.own_addresses.clone(),
+            stop: self.stop_flag(),
+            ..Self::new((*self.settings).clone(), Arc::clone(&self.clock), Box::new(|_| {}))
+        }
     }
 
     /// Any value but 0 in this flag, such as the number of a signal, ends retries and waits soon.
@@ -245,8 +258,8 @@ impl Client {
     fn connect_to_any(&mut self) -> Result<Connection, ClientError> {
         let mut failure = ClientError::NoServers;
         let servers = &self.settings.bootstrap_servers;
-        for (host, port) in servers.iter().cycle().skip(self.first_server).take(servers.len()) {
-            match Connection::open(host, *port, &self.settings) {
+        for address in servers.iter().cycle().skip(self.first_server).take(servers.len()) {
+            match Connection::open(self, address) {
                 Ok(connection) => return Ok(connection),
                 Err(error @ ClientError::Authentication(_)) => return Err(error),
                 Err(error) => failure = error,
@@ -261,8 +274,7 @@ impl Client {
             self.find_nodes()?;
         }
         let address = self.own_addresses.get(&id).or_else(|| self.brokers.get(&id));
-        let (host, port) = address.ok_or(ErrorCode::BrokerNotAvailable)?;
-        Connection::open(host, *port, &self.settings)
+        Connection::open(self, address.ok_or(ErrorCode::BrokerNotAvailable)?)
     }
 
     /// The connection to the broker with that id.

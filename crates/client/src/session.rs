@@ -1,16 +1,15 @@
-//! What producer and consumer share: a transport, and metadata that is kept up to date.
+//! What producer and consumer share: connections, and metadata that is kept up to date.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use super::lanes::{Call, Lane, Lanes, Waker};
+use super::link::{Reply, decode};
 use super::metadata::Metadata;
-use super::transport::{Call, Lane, Reply, Transport, Waker, decode};
 use super::{Address, BACKOFF, Client, ClientError, metadata_request};
 use crate::protocol::Message;
 use crate::protocol::messages::metadata_response::MetadataResponse;
 
-/// Longest wait of a poll. Timeouts, retries and requests to stop are noticed within this time.
-const TICK: Duration = Duration::from_millis(100);
 /// Longest pause between requests for metadata while it is out of date.
 const MAX_BACKOFF: Duration = Duration::from_secs(1);
 /// After this time, a request that any broker can serve goes to another one.
@@ -25,7 +24,7 @@ pub struct Session<K> {
     /// The metadata so far.
     pub metadata: Metadata,
     /// The key `None` is a request for metadata.
-    transport: Transport<Option<K>>,
+    lanes: Lanes<Option<K>>,
     /// The topics of interest; `None` for all.
     topics: Option<Vec<String>>,
     creates_topics: bool,
@@ -61,7 +60,7 @@ impl<K> Session<K> {
             return Err(ClientError::NoServers);
         }
         Ok(Self {
-            transport: Transport::new(client.settings.clone(), client.clock().clone())?,
+            lanes: Lanes::new(),
             client,
             metadata: Metadata::default(),
             topics,
@@ -82,7 +81,7 @@ impl<K> Session<K> {
 
     /// A handle with which other threads end the wait of [`Self::poll`].
     pub fn waker(&self) -> Waker {
-        self.transport.waker()
+        self.lanes.waker()
     }
 
     /// Changes the topics of interest.
@@ -113,12 +112,12 @@ impl<K> Session<K> {
         build: impl FnOnce(i16) -> Q + 'static,
     ) {
         let addresses = self.addresses();
-        if self.changes_any && self.transport.is_idle(Lane::Any) {
+        if self.changes_any && self.lanes.is_idle(Lane::Any) {
             (self.any, self.changes_any) = ((self.any + 1) % addresses.len().max(1), false);
         }
         let address = addresses.get(self.any).cloned().unwrap_or_default();
         let call = Call::new(key, i16::MAX, self.client.settings.request_timeout.min(ANY_TIMEOUT));
-        self.transport.send(Lane::Any, &address, call, build);
+        self.lanes.send(&self.client, Lane::Any, &address, call, build);
     }
 
     /// The bootstrap servers, then the other brokers.
@@ -148,19 +147,19 @@ impl<K> Session<K> {
         let Call { key, max_version, timeout, has_response } = call;
         let call = Call { key: Some(key), max_version, timeout, has_response };
         let address = self.address(broker);
-        self.transport.send(lane, &address, call, build);
+        self.lanes.send(&self.client, lane, &address, call, build);
     }
 
     /// Holds back the requests of a lane for the throttle time of its last response (KIP-219).
     pub fn throttle(&mut self, lane: Lane, throttle_time_ms: i32) {
         if let Ok(millis @ 1..) = u64::try_from(throttle_time_ms) {
-            self.transport.throttle(lane, Duration::from_millis(millis));
+            self.lanes.throttle(lane, Duration::from_millis(millis));
         }
     }
 
     /// Closes a connection. Its requests fail.
     pub fn disconnect(&mut self, lane: Lane) {
-        self.transport.disconnect(lane);
+        self.lanes.disconnect(lane);
     }
 
     /// Returns the replies to the caller's requests, for which it waits at most that long. It may
@@ -169,7 +168,7 @@ impl<K> Session<K> {
         self.failure.clone().map_or(Ok(()), Err)?;
         self.request_metadata();
         let mut replies = Vec::new();
-        for (key, reply) in self.transport.poll(wait.min(TICK)) {
+        for (key, reply) in self.lanes.poll(&self.client, wait)? {
             if let Err(error) = &reply {
                 self.report(error);
             }

@@ -47,14 +47,6 @@ impl TokenRefresher {
         result.map_err(cannot_run)?.clone().unwrap_or(Ok(()))
     }
 
-    /// As [`Self::ready`], for a thread without a runtime.
-    pub fn ready_blocking(&self, login: &ClientLogin) -> Result<(), LoginError> {
-        if self.pending(login)?.is_none() {
-            return Ok(());
-        }
-        Builder::new_current_thread().build().map_err(cannot_run)?.block_on(self.ready(login))
-    }
-
     /// `None` if there is nothing to wait for.
     fn pending(&self, login: &ClientLogin) -> Result<Option<watch::Receiver<Status>>, LoginError> {
         if login.token_due_ms().is_none() {

@@ -2,12 +2,10 @@
 //! the principal and address of the page's user.
 
 use std::io;
-use std::os::unix::net::UnixStream as BlockingStream;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::UnixStream;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream, duplex};
 use tokio::runtime::Handle;
 use tokio::task::JoinSet;
 
@@ -16,6 +14,9 @@ use crate::handlers;
 use crate::network::{ConnectionInfo, Reply};
 use crate::protocol::{Chunk, Region};
 use crate::sys::page_cache::run_blocking;
+
+/// Most bytes that one side of a connection has written and the other has not read.
+const BUFFER_BYTES: usize = 256 << 10;
 
 /// The tasks that serve such connections; `None` when the broker stops.
 pub struct LocalConnections(Mutex<Option<JoinSet<io::Result<()>>>>);
@@ -33,9 +34,8 @@ impl LocalConnections {
         parts: &Arc<BrokerParts>,
         session: &ConnectionInfo,
         runtime: &Handle,
-    ) -> io::Result<BlockingStream> {
-        let (client, server) = BlockingStream::pair()?;
-        server.set_nonblocking(true)?;
+    ) -> io::Result<DuplexStream> {
+        let (client, server) = duplex(BUFFER_BYTES);
         let mut tasks = self.0.lock();
         let tasks = tasks.as_mut().ok_or(io::ErrorKind::ConnectionRefused)?;
         while tasks.try_join_next().is_some() {}
@@ -54,11 +54,10 @@ impl LocalConnections {
 
 /// The client is this process's own, so its frames need no limit. It obeys throttle times by itself.
 async fn serve(
-    socket: BlockingStream,
+    mut socket: DuplexStream,
     parts: Arc<BrokerParts>,
     session: Arc<ConnectionInfo>,
 ) -> io::Result<()> {
-    let mut socket = UnixStream::from_std(socket)?;
     loop {
         let mut frame = vec![0; socket.read_u32().await? as usize];
         socket.read_exact(&mut frame).await?;

@@ -15,9 +15,10 @@ use std::time::Duration;
 
 pub use self::sender::too_large;
 use self::sender::{InFlight, Sender};
+use super::lanes::{Call, Lane, Waker};
+use super::link::{Reply, decode};
 use super::session::Session;
 use super::transactions::Transaction;
-use super::transport::{Call, Lane, Reply, Waker, decode};
 use super::{BACKOFF, Client, ClientError, check};
 use crate::protocol::ErrorCode;
 use crate::protocol::messages::init_producer_id_request::InitProducerIdRequest;

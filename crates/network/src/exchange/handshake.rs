@@ -1,6 +1,6 @@
 //! The first requests of a connection: ApiVersions, then a login with SASL. `[P]`
 //!
-//! Nodes, tools and `healthcheck` drive the same steps, with or without blocking.
+//! Nodes, tools and `healthcheck` drive the same steps, with `client::handshake`.
 
 use std::time::Duration;
 
