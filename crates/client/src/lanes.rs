@@ -163,3 +163,155 @@ fn collect<K>(
     complete.extend(keys.drain(..).map(|key| (key, Err(error.clone()))));
     false
 }
+
+#[cfg(test)]
+mod tests {
+    use std::io::{Read as _, Write as _};
+    use std::net::{TcpListener, TcpStream};
+
+    use super::*;
+    use crate::link::decode;
+    use crate::protocol::apis::Api;
+    use crate::protocol::messages::api_versions_response::{ApiVersion, ApiVersionsResponse};
+    use crate::protocol::messages::metadata_request::MetadataRequest;
+    use crate::protocol::messages::metadata_response::MetadataResponse;
+    use crate::protocol::request::RequestHeader;
+    use crate::protocol::{Chunk, Reader, response};
+
+    const LONG: Duration = Duration::from_secs(60);
+    const SHORT: Duration = Duration::from_millis(50);
+
+    /// A client, and a broker whose part the test plays.
+    struct Rig {
+        listener: TcpListener,
+        client: Client,
+        lanes: Lanes<i32>,
+    }
+
+    impl Rig {
+        fn new() -> Self {
+            let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+            let client = Client::of(listener.local_addr().unwrap());
+            Self { listener, client, lanes: Lanes::new() }
+        }
+
+        fn send(&mut self, lane: Lane, key: i32, timeout: Duration) {
+            let address = &self.client.settings.bootstrap_servers[0];
+            let call = Call::new(key, i16::MAX, timeout);
+            self.lanes.send(&self.client, lane, address, call, |_| MetadataRequest::default());
+        }
+
+        /// The next replies, each with the controller's id or the error.
+        fn replies(&mut self, count: usize) -> Vec<String> {
+            let mut replies = Vec::new();
+            while replies.len() < count {
+                replies.extend(self.lanes.poll(&self.client, LONG).unwrap());
+            }
+            let text = |(key, reply)| match decode::<MetadataResponse>(reply) {
+                Ok(response) => format!("{key}: {}", response.controller_id),
+                Err(error) => format!("{key}: {error}"),
+            };
+            replies.into_iter().map(text).collect()
+        }
+
+        /// Opens a lane with three requests, and responds only when all have arrived.
+        fn connect(&mut self, lane: Lane) -> TcpStream {
+            (1..=3).for_each(|key| self.send(lane, key, LONG));
+            let listener = self.listener.try_clone().unwrap();
+            std::thread::scope(|scope| {
+                let broker = scope.spawn(move || {
+                    let mut socket = listener.accept().unwrap().0;
+                    socket.set_nodelay(true).unwrap();
+                    let api_key = Api::Metadata.key();
+                    let api_keys =
+                        vec![ApiVersion { api_key, max_version: 9, ..Default::default() }];
+                    let versions = ApiVersionsResponse { api_keys, ..Default::default() };
+                    let first = frame(&receive(&mut socket), &versions);
+                    socket.write_all(&first).unwrap();
+                    let all = [10, 20, 30].map(|id| metadata(&mut socket, id));
+                    socket.write_all(&all.concat()).unwrap();
+                    socket
+                });
+                assert_eq!(self.replies(3), ["1: 10", "2: 20", "3: 30"]);
+                broker.join().unwrap()
+            })
+        }
+    }
+
+    fn receive(socket: &mut TcpStream) -> RequestHeader {
+        let mut size = [0; 4];
+        socket.read_exact(&mut size).unwrap();
+        let mut request = vec![0; u32::from_be_bytes(size) as usize];
+        socket.read_exact(&mut request).unwrap();
+        RequestHeader::decode(&mut Reader::new(request.into())).unwrap()
+    }
+
+    fn frame(header: &RequestHeader, body: &dyn response::AnyResponse) -> Vec<u8> {
+        let chunks = response::encode(header.api, header.api_version, header.correlation_id, body);
+        let [Chunk::Bytes(frame)] = &chunks.unwrap()[..] else { unreachable!() };
+        frame.to_vec()
+    }
+
+    /// Reads a request, and returns its response.
+    fn metadata(socket: &mut TcpStream, controller_id: i32) -> Vec<u8> {
+        frame(&receive(socket), &MetadataResponse { controller_id, ..Default::default() })
+    }
+
+    #[test]
+    fn a_response_that_waits_for_a_busy_caller_is_no_timeout() {
+        let mut rig = Rig::new();
+        let mut socket = rig.connect(Lane::Any);
+        rig.send(Lane::Any, 4, SHORT);
+        // The request has left without a poll.
+        let response = metadata(&mut socket, 40);
+        socket.write_all(&response).unwrap();
+        rig.client.pause(2 * SHORT);
+        assert_eq!(rig.replies(1), ["4: 40"]);
+    }
+
+    #[test]
+    fn a_broker_that_hangs_fails_only_its_own_requests() {
+        let mut rig = Rig::new();
+        let (mut working, _hanging) = (rig.connect(Lane::Leader(1)), rig.connect(Lane::Leader(2)));
+        rig.send(Lane::Leader(1), 4, LONG);
+        rig.send(Lane::Leader(2), 5, SHORT);
+        assert_eq!(rig.replies(1), ["5: The connection to the broker failed: timed out"]);
+        rig.send(Lane::Leader(2), 6, SHORT);
+        assert!(rig.replies(1)[0].ends_with("could not be established: timed out"));
+        let response = metadata(&mut working, 40);
+        working.write_all(&response).unwrap();
+        assert_eq!(rig.replies(1), ["4: 40"]);
+    }
+
+    #[test]
+    fn a_response_counts_although_the_connection_ends_behind_it() {
+        let mut rig = Rig::new();
+        let mut socket = rig.connect(Lane::Any);
+        (4..=5).for_each(|key| rig.send(Lane::Any, key, LONG));
+        let [response, _] = [40, 50].map(|id| metadata(&mut socket, id));
+        socket.write_all(&response).unwrap();
+        drop(socket);
+        let lost = "5: The connection to the broker failed: unexpected end of file";
+        assert_eq!(rig.replies(2), ["4: 40", lost]);
+    }
+
+    #[test]
+    fn a_throttled_request_waits_without_a_timeout() {
+        let mut rig = Rig::new();
+        let _socket = rig.connect(Lane::Any);
+        let start = rig.client.clock().monotonic();
+        rig.lanes.throttle(Lane::Any, 4 * SHORT);
+        rig.send(Lane::Any, 4, SHORT);
+        assert!(rig.replies(1)[0].ends_with("timed out"));
+        assert!(rig.client.clock().monotonic() >= start + 5 * SHORT);
+    }
+
+    #[test]
+    fn a_web_server_is_no_broker() {
+        let mut rig = Rig::new();
+        let mut socket = rig.connect(Lane::Any);
+        rig.send(Lane::Any, 4, LONG);
+        socket.write_all(b"HTTP/1.1 400 Bad Request\r\n\r\n").unwrap();
+        assert_eq!(rig.replies(1), ["4: The server does not speak the Kafka protocol"]);
+    }
+}

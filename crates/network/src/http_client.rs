@@ -78,3 +78,35 @@ impl HttpClient<'_> {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+    use tokio::net::TcpListener;
+
+    use super::*;
+
+    async fn get(response: &str) -> Result<(StatusCode, Bytes), HttpError> {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let port = listener.local_addr().unwrap().port();
+        let serve = async {
+            let (mut socket, mut head) = (listener.accept().await.unwrap().0, Vec::new());
+            while !head.ends_with(b"\r\n\r\n") {
+                head.push(socket.read_u8().await.unwrap());
+            }
+            socket.write_all(response.as_bytes()).await.unwrap();
+        };
+        let client = HttpClient { host: "127.0.0.1", port, tls: None, max_body_bytes: 4 };
+        tokio::join!(client.send(Builder::new(), Bytes::new()), serve).0
+    }
+
+    #[tokio::test]
+    async fn only_a_whole_body_within_the_limit_is_a_response() {
+        let (status, body) = get("HTTP/1.1 302 Found\r\nlocation: /a\r\n\r\n1234").await.unwrap();
+        assert_eq!((status, &*body), (StatusCode::FOUND, &b"1234"[..]));
+        let long = get("HTTP/1.1 200 OK\r\n\r\n12345").await;
+        assert!(matches!(long, Err(HttpError::TooLong(StatusCode::OK, start)) if start == "1234"));
+        let cut = get("HTTP/1.1 200 OK\r\ncontent-length: 4\r\n\r\n12").await;
+        assert!(matches!(cut, Err(HttpError::Lost(_))), "{cut:?}");
+    }
+}
