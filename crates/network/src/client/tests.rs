@@ -67,7 +67,7 @@ async fn an_idempotent_request_is_resent_once_and_only_after_a_kept_connection()
     assert_eq!(node.requests(), 6);
 }
 
-async fn succeeds_after<Q: Message, R: Message>(event: fn(&MockNode)) {
+async fn succeeds_after<Q: Message, R: crate::protocol::Response>(event: fn(&MockNode)) {
     let (node, clients) = start::<Q, R>(&[]);
     for _ in 0..2 {
         let both = tokio::join!(call::<Q, R>(&clients, 1), call::<Q, R>(&clients, 1));
