@@ -1,11 +1,9 @@
 //! Server-side assignors: which member of a consumer group gets which partition. `[P]`
 
 mod assignment;
-#[cfg(test)]
-pub(crate) mod histories;
 mod range;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 mod uniform;
 
 use std::sync::Arc;

@@ -15,7 +15,9 @@ use super::assignor::Spec;
 use super::state::{Operation, SharePartitionKey, StateStore, StateSummary};
 use super::{Heartbeat, ShareGroup, StateChange};
 use crate::assignor::Assignment;
-use crate::assignor::histories::{self, Group, Shape, Target, to_assignment, to_target, topic_id};
+use crate::assignor::tests::histories::{
+    self, Group, Shape, Target, to_assignment, to_target, topic_id,
+};
 use crate::{Client, Context, Entry, Error, Job, ModernGroup, Outcome, Settings, Topic, Topics};
 
 struct World {

@@ -10,16 +10,12 @@ mod configuration;
 mod creation;
 mod describe;
 mod heartbeat;
-#[cfg(test)]
-mod histories;
 mod member;
 mod membership;
 mod reconcile;
 mod response;
 mod target;
 mod tasks;
-#[cfg(test)]
-mod testing;
 #[cfg(test)]
 mod tests;
 mod topology;

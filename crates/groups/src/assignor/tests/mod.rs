@@ -1,5 +1,7 @@
 //! Properties of the assignors. `[P]`
 
+pub mod histories;
+
 use std::collections::BTreeSet;
 
 use indexmap::IndexSet;
@@ -7,7 +9,7 @@ use proptest::collection::{btree_set, vec};
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 
-use super::histories::{Group, Shape, Target, score, to_assignment, to_target, topic_id};
+use self::histories::{Group, Shape, Target, score, to_assignment, to_target, topic_id};
 use super::*;
 
 /// A group with one member for each entry of `members`, which names its subscription.

@@ -9,13 +9,13 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 
-use super::assignor::{Candidate, assign};
-use super::configuration::TaskCount;
-use super::member::Member;
-use super::tasks::{Role, TaskId, Tasks};
-use super::testing::*;
+use super::*;
 use crate::ModernGroup;
-use crate::assignor::histories::{Group, History, Parts, Shape, Target, score};
+use crate::assignor::tests::histories::{Group, History, Parts, Shape, Target, score};
+use crate::streams::assignor::{Candidate, assign};
+use crate::streams::configuration::TaskCount;
+use crate::streams::member::Member;
+use crate::streams::tasks::{Role, TaskId, Tasks};
 
 const THREADS: usize = 6;
 const PROCESSES: usize = 3;

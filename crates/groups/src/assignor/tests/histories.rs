@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use uuid::Uuid;
 
-use super::Assignment;
+use crate::assignor::Assignment;
 
 /// Partitions or tasks, each with the index of its topic or subtopology.
 pub type Parts = BTreeSet<(usize, i32)>;

@@ -8,9 +8,9 @@ use ottla_protocol::messages::streams_group_heartbeat_request::{
 };
 use ottla_types::TopicId;
 
-use super::CreationError;
-use super::testing::*;
-use super::validation::{MAX_GROUP_BYTES, MAX_GROUP_OFFSETS, MAX_SUBTOPOLOGIES};
+use super::*;
+use crate::streams::CreationError;
+use crate::streams::validation::{MAX_GROUP_BYTES, MAX_GROUP_OFFSETS, MAX_SUBTOPOLOGIES};
 use crate::{Committer, Entry, ModernGroup, Part};
 
 fn stateless() -> [Subtopology; 1] {

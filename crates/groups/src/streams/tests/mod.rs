@@ -1,5 +1,8 @@
 //! A streams group on a log in memory, and requests for it. `[P]`
 
+mod histories;
+mod requests;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
