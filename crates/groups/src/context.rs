@@ -5,13 +5,9 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_protocol::ErrorCode;
 use ottla_types::Timestamp;
 
 use crate::{Downgrade, Entry, Settings, Topics};
-
-/// Maximum length of a string in a response.
-const MAX_TEXT_BYTES: usize = i16::MAX as usize;
 
 /// The world outside of a group at the time of a decision.
 #[derive(Clone, Copy, Debug)]
@@ -91,41 +87,5 @@ impl JobResult {
     /// The result, if the job has returned a `T`.
     pub fn get<T: Any>(&self) -> Option<&T> {
         self.0.downcast_ref()
-    }
-}
-
-/// An error for a client.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{code}: {}", message.as_deref().unwrap_or_default())]
-pub struct Error {
-    /// Kafka's code.
-    pub code: ErrorCode,
-    /// Kafka's text; `None` where the code says everything.
-    pub message: Option<String>,
-}
-
-impl Error {
-    /// An error with a text. One that quotes long ids is cut off, so that it can be encoded.
-    pub fn new(code: ErrorCode, message: impl Into<String>) -> Self {
-        let mut message = message.into();
-        message.truncate(message.floor_char_boundary(MAX_TEXT_BYTES));
-        Self { code, message: Some(message) }
-    }
-}
-
-impl From<ErrorCode> for Error {
-    fn from(code: ErrorCode) -> Self {
-        Self { code, message: None }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_long_text_is_cut_between_characters() {
-        let error = Error::new(ErrorCode::GroupIdNotFound, "é".repeat(20_000));
-        assert_eq!(error.message, Some("é".repeat(16_383)));
     }
 }

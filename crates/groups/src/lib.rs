@@ -16,7 +16,7 @@ pub mod streams;
 mod timers;
 mod topics;
 
-pub use self::context::{Client, Context, Error, Job, JobResult, Outcome};
+pub use self::context::{Client, Context, Job, JobResult, Outcome};
 pub use self::group::{CommittedPartition, Committer, Kind, MemberIdentity, ModernGroup};
 pub use self::migration::{ClassicMember, ClassicState, Downgrade};
 pub use self::quoted::Quoted;

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use ottla_groups::{Error, Kind};
+use ottla_groups::Kind;
 
 use super::require_protocol;
 use crate::broker::authorizer::{Operation, ResourceType};
@@ -15,7 +15,7 @@ use crate::protocol::messages::consumer_group_describe_request::ConsumerGroupDes
 use crate::protocol::messages::consumer_group_describe_response::{
     ConsumerGroupDescribeResponse, DescribedGroup, Member, TopicPartitions,
 };
-use crate::protocol::{ErrorCode, Str};
+use crate::protocol::{ApiError, ErrorCode, Str};
 
 /// Answers a ConsumerGroupDescribe.
 pub async fn handle(
@@ -38,7 +38,7 @@ pub async fn handle(
                 ..group
             },
             Ok(group) => group,
-            Err(Error { code, message }) => {
+            Err(ApiError { code, message }) => {
                 let (error_code, error_message) = (code.code(), message.map(Str::from));
                 DescribedGroup { error_code, error_message, group_id, ..Default::default() }
             }
@@ -51,7 +51,7 @@ async fn describe(
     context: &RequestContext<'_>,
     id: &Str,
     limit: &mut AnswerLimit,
-) -> Result<DescribedGroup, Error> {
+) -> Result<DescribedGroup, ApiError> {
     if !context.is_allowed(Operation::Describe, ResourceType::Group, id) {
         return Err(ErrorCode::GroupAuthorizationFailed.into());
     }
@@ -63,11 +63,11 @@ async fn describe(
     if context.has_authorizer() && !may_describe_topics(context, &group) {
         let text =
             "The group has described topic(s) that the client is not authorized to describe.";
-        return Err(Error::new(ErrorCode::TopicAuthorizationFailed, text));
+        return Err(ApiError::new(ErrorCode::TopicAuthorizationFailed, text));
     }
     if limit.take(group.members.iter().map(estimated_size).sum()).is_err() {
         let text = "The response would be too large. Request less at a time.";
-        return Err(Error::new(ErrorCode::InvalidRequest, text));
+        return Err(ApiError::new(ErrorCode::InvalidRequest, text));
     }
     Ok(group)
 }

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use ottla_groups::consumer::{Heartbeat, TopicFilter};
-use ottla_groups::{Client, Error, Kind};
+use ottla_groups::{Client, Kind};
 
 use super::answers::client_host;
 use super::require_protocol;
@@ -16,7 +16,7 @@ use crate::handlers::RequestContext;
 use crate::protocol::apis::Api;
 use crate::protocol::messages::consumer_group_heartbeat_request::ConsumerGroupHeartbeatRequest;
 use crate::protocol::messages::consumer_group_heartbeat_response::ConsumerGroupHeartbeatResponse;
-use crate::protocol::{ErrorCode, Str};
+use crate::protocol::{ApiError, ErrorCode, Str};
 use crate::security::Principal;
 use crate::types::uuid_text;
 
@@ -25,7 +25,7 @@ pub async fn handle(
     context: &RequestContext<'_>,
     request: ConsumerGroupHeartbeatRequest,
 ) -> ConsumerGroupHeartbeatResponse {
-    beat(context, request).await.unwrap_or_else(|Error { code, message }| {
+    beat(context, request).await.unwrap_or_else(|ApiError { code, message }| {
         let (error_code, error_message) = (code.code(), message.map(Str::from));
         ConsumerGroupHeartbeatResponse { error_code, error_message, ..Default::default() }
     })
@@ -34,7 +34,7 @@ pub async fn handle(
 async fn beat(
     context: &RequestContext<'_>,
     request: ConsumerGroupHeartbeatRequest,
-) -> Result<ConsumerGroupHeartbeatResponse, Error> {
+) -> Result<ConsumerGroupHeartbeatResponse, ApiError> {
     let command = translate(context, request)?;
     let group = command.group.clone();
     let repetition = command.heartbeat.is_join().then(|| command.clone());
@@ -52,7 +52,7 @@ async fn beat(
 fn translate(
     context: &RequestContext<'_>,
     request: ConsumerGroupHeartbeatRequest,
-) -> Result<ConsumerHeartbeat, Error> {
+) -> Result<ConsumerHeartbeat, ApiError> {
     require_protocol(context, Kind::Consumer)?;
     let may_describe =
         |name: &Str| context.is_allowed(Operation::Describe, ResourceType::Topic, name);

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use ottla_groups::{Error, Kind};
+use ottla_groups::Kind;
 
 use crate::broker::authorizer::{Operation, ResourceType};
 use crate::coordinator::group::command::{Describe, Description, KindOf};
@@ -14,7 +14,7 @@ use crate::protocol::messages::describe_groups_request::DescribeGroupsRequest;
 use crate::protocol::messages::describe_groups_response::{
     DescribeGroupsResponse, DescribedGroup, DescribedGroupMember,
 };
-use crate::protocol::{ErrorCode, Str};
+use crate::protocol::{ApiError, ErrorCode, Str};
 
 /// First version in which an unknown group is an error instead of a dead group (KIP-1043).
 const UNKNOWN_GROUP_FROM: i16 = 6;
@@ -68,12 +68,12 @@ async fn describe(
     }
 }
 
-async fn not_found(context: &RequestContext<'_>, id: &Arc<str>) -> Error {
+async fn not_found(context: &RequestContext<'_>, id: &Arc<str>) -> ApiError {
     let text = match context.submit_to_group(id, KindOf(id.clone())).await {
         Ok(Some(kind)) if kind != Kind::Classic => format!("Group {id} is not a classic group."),
         _ => format!("Group {id} not found."),
     };
-    Error::new(ErrorCode::GroupIdNotFound, text)
+    ApiError::new(ErrorCode::GroupIdNotFound, text)
 }
 
 /// Approximate size of the members in the response.

@@ -2,20 +2,20 @@
 
 use std::sync::Once;
 
-use ottla_groups::{Error, Kind};
+use ottla_groups::Kind;
 use tracing::warn;
 
 use crate::cluster::ClusterImage;
 use crate::cluster::features::{self, GROUP_VERSION, SHARE_VERSION, STREAMS_VERSION};
 use crate::config::{Config, Value, keys};
 use crate::handlers::RequestContext;
-use crate::protocol::ErrorCode;
+use crate::protocol::{ApiError, ErrorCode};
 
 /// Refuses requests of a kind that is disabled.
 ///
 /// Kafka's error has no text. In a cluster without any of the three features, as earlier versions of
 /// Ottla created them, it says how to enable the kind. Some clients drop it, so it is logged, too.
-fn require_kind(config: &Config, image: &ClusterImage, kind: Kind) -> Result<(), Error> {
+fn require_kind(config: &Config, image: &ClusterImage, kind: Kind) -> Result<(), ApiError> {
     let feature = match kind {
         Kind::Classic => return Ok(()),
         Kind::Consumer => GROUP_VERSION,
@@ -40,11 +40,11 @@ fn require_kind(config: &Config, image: &ClusterImage, kind: Kind) -> Result<(),
     }
     let all = [GROUP_VERSION, SHARE_VERSION, STREAMS_VERSION];
     let is_old = all.iter().all(|feature| image.feature_level(feature) == 0);
-    Err(Error { code: ErrorCode::UnsupportedVersion, message: is_old.then_some(text) })
+    Err(ApiError { code: ErrorCode::UnsupportedVersion, message: is_old.then_some(text) })
 }
 
 /// `require_kind` with the broker's present settings and metadata.
-pub fn require_protocol(context: &RequestContext<'_>, kind: Kind) -> Result<(), Error> {
+pub fn require_protocol(context: &RequestContext<'_>, kind: Kind) -> Result<(), ApiError> {
     require_kind(&context.broker.config.current(), &context.image(), kind)
 }
 

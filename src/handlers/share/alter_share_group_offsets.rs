@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use ottla_groups::Error;
 use ottla_groups::share::state::{self, Outcome, SharePartitionKey};
 
 use super::require_share_groups;
@@ -12,12 +11,12 @@ use crate::broker::authorizer::Operation;
 use crate::coordinator::group::share::AlterShareOffsets;
 use crate::handlers::RequestContext;
 use crate::handlers::duplicates::merge_topics;
-use crate::protocol::ErrorCode;
 use crate::protocol::messages::alter_share_group_offsets_request::AlterShareGroupOffsetsRequest;
 use crate::protocol::messages::alter_share_group_offsets_response::{
     AlterShareGroupOffsetsResponse, AlterShareGroupOffsetsResponsePartition as ResponsePartition,
     AlterShareGroupOffsetsResponseTopic as ResponseTopic,
 };
+use crate::protocol::{ApiError, ErrorCode};
 use crate::types::Offset;
 
 /// Answers an AlterShareGroupOffsets.
@@ -36,7 +35,7 @@ pub async fn handle(
 async fn alter(
     context: &RequestContext<'_>,
     request: AlterShareGroupOffsetsRequest,
-) -> Result<Vec<ResponseTopic>, Error> {
+) -> Result<Vec<ResponseTopic>, ApiError> {
     require_share_groups(context)?;
     if request.group_id.is_empty() {
         return Err(ErrorCode::InvalidGroupId.into());

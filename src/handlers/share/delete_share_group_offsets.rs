@@ -3,19 +3,17 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use ottla_groups::Error;
-
 use super::require_share_groups;
 use super::state_change::{self, code_and_message};
 use crate::broker::authorizer::Operation;
 use crate::coordinator::group::share::DeleteShareOffsets;
 use crate::handlers::RequestContext;
 use crate::handlers::duplicates::Named;
-use crate::protocol::ErrorCode;
 use crate::protocol::messages::delete_share_group_offsets_request::DeleteShareGroupOffsetsRequest;
 use crate::protocol::messages::delete_share_group_offsets_response::{
     DeleteShareGroupOffsetsResponse, DeleteShareGroupOffsetsResponseTopic as ResponseTopic,
 };
+use crate::protocol::{ApiError, ErrorCode};
 
 /// Answers a DeleteShareGroupOffsets.
 pub async fn handle(
@@ -33,7 +31,7 @@ pub async fn handle(
 async fn delete(
     context: &RequestContext<'_>,
     request: DeleteShareGroupOffsetsRequest,
-) -> Result<Vec<ResponseTopic>, Error> {
+) -> Result<Vec<ResponseTopic>, ApiError> {
     require_share_groups(context)?;
     if request.group_id.is_empty() {
         return Err(ErrorCode::InvalidGroupId.into());
@@ -61,10 +59,10 @@ async fn delete(
     }
     let results = named.into_iter().map(|(topic_name, id)| {
         let (topic_id, error) = match id.map(|id| errors.remove_entry(&id)) {
-            Ok(Some((id, error))) => (Some(id), error.map(Error::from)),
+            Ok(Some((id, error))) => (Some(id), error.map(ApiError::from)),
             Ok(None) => {
                 let text = "There is no offset information to delete.";
-                (None, Some(Error::new(ErrorCode::UnknownTopicOrPartition, text)))
+                (None, Some(ApiError::new(ErrorCode::UnknownTopicOrPartition, text)))
             }
             Err(error) => (None, Some(error.into())),
         };

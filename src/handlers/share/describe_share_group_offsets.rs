@@ -2,8 +2,6 @@
 
 use std::sync::Arc;
 
-use ottla_groups::Error;
-
 use super::require_share_groups;
 use super::state_change::code_and_message;
 use crate::broker::authorizer::{Operation, ResourceType};
@@ -20,7 +18,7 @@ use crate::protocol::messages::describe_share_group_offsets_response::{
     DescribeShareGroupOffsetsResponsePartition as ResponsePartition,
     DescribeShareGroupOffsetsResponseTopic as ResponseTopic,
 };
-use crate::protocol::{ErrorCode, Str};
+use crate::protocol::{ApiError, ErrorCode, Str};
 use crate::types::{Offset, TopicPartition};
 
 /// Upper estimate for a partition of the response, in memory.
@@ -38,7 +36,7 @@ pub async fn handle(
         let mut result = ResponseGroup { group_id: group.group_id, ..Default::default() };
         match described {
             Ok(topics) => result.topics = topics,
-            Err(Error { code, message }) => {
+            Err(ApiError { code, message }) => {
                 (result.error_code, result.error_message) = (code.code(), message.map(Str::from));
             }
         }
@@ -53,7 +51,7 @@ async fn describe(
     group: &Str,
     topics: Option<Vec<RequestTopic>>,
     limit: &mut AnswerLimit,
-) -> Result<Vec<ResponseTopic>, Error> {
+) -> Result<Vec<ResponseTopic>, ApiError> {
     require_share_groups(context)?;
     if !context.is_allowed(Operation::Describe, ResourceType::Group, group) {
         return Err(ErrorCode::GroupAuthorizationFailed.into());
@@ -82,7 +80,7 @@ async fn describe(
     }
     limit
         .take(partitions.len() * PARTITION_BYTES)
-        .map_err(|error| Error::new(error.code, error.message.unwrap_or_default()))?;
+        .map_err(|error| ApiError::new(error.code, error.message.unwrap_or_default()))?;
     let mut topics = look_up(context, &image, &group, &partitions).await;
     topics.extend(denied);
     Ok(topics)

@@ -16,12 +16,13 @@ mod state_change;
 #[cfg(test)]
 mod state_tests;
 
-use ottla_groups::{Error, Kind};
+use ottla_groups::Kind;
 
 pub use self::state_change::delete_group_state;
 use super::RequestContext;
 use super::groups::require_protocol;
+use crate::protocol::ApiError;
 
-fn require_share_groups(context: &RequestContext<'_>) -> Result<(), Error> {
+fn require_share_groups(context: &RequestContext<'_>) -> Result<(), ApiError> {
     require_protocol(context, Kind::Share)
 }

@@ -3,8 +3,6 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use ottla_groups::Error;
-
 use super::require_share_groups;
 use crate::broker::authorizer::{Operation, ResourceType};
 use crate::coordinator::group::share::DescribeShareGroup;
@@ -15,7 +13,7 @@ use crate::protocol::messages::share_group_describe_request::ShareGroupDescribeR
 use crate::protocol::messages::share_group_describe_response::{
     DescribedGroup, Member, ShareGroupDescribeResponse,
 };
-use crate::protocol::{ErrorCode, Str};
+use crate::protocol::{ApiError, ErrorCode, Str};
 
 /// Answers a ShareGroupDescribe.
 pub async fn handle(
@@ -38,7 +36,7 @@ pub async fn handle(
                 ..group
             },
             Ok(group) => group,
-            Err(Error { code, message }) => {
+            Err(ApiError { code, message }) => {
                 let (error_code, error_message) = (code.code(), message.map(Str::from));
                 DescribedGroup { error_code, error_message, group_id, ..Default::default() }
             }
@@ -51,7 +49,7 @@ async fn describe(
     context: &RequestContext<'_>,
     id: &Str,
     limit: &mut AnswerLimit,
-) -> Result<DescribedGroup, Error> {
+) -> Result<DescribedGroup, ApiError> {
     if !context.is_allowed(Operation::Describe, ResourceType::Group, id) {
         return Err(ErrorCode::GroupAuthorizationFailed.into());
     }
@@ -66,11 +64,11 @@ async fn describe(
     {
         let text =
             "The group has described topic(s) that the client is not authorized to describe.";
-        return Err(Error::new(ErrorCode::TopicAuthorizationFailed, text));
+        return Err(ApiError::new(ErrorCode::TopicAuthorizationFailed, text));
     }
     limit
         .take(group.members.iter().map(estimated_size).sum())
-        .map_err(|error| Error::new(error.code, error.message.unwrap_or_default()))?;
+        .map_err(|error| ApiError::new(error.code, error.message.unwrap_or_default()))?;
     Ok(group)
 }
 

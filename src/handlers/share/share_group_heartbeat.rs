@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_groups::Client;
 use ottla_groups::share::Heartbeat;
-use ottla_groups::{Client, Error};
 use tokio::task::JoinHandle;
 
 use super::require_share_groups;
@@ -15,7 +15,7 @@ use crate::handlers::RequestContext;
 use crate::handlers::groups::client_host;
 use crate::protocol::messages::share_group_heartbeat_request::ShareGroupHeartbeatRequest;
 use crate::protocol::messages::share_group_heartbeat_response::ShareGroupHeartbeatResponse;
-use crate::protocol::{ErrorCode, Str};
+use crate::protocol::{ApiError, ErrorCode, Str};
 use crate::sys::clock::within;
 
 /// Maximum time that a response waits for the state of new partitions.
@@ -26,7 +26,7 @@ pub async fn handle(
     context: &RequestContext<'_>,
     request: ShareGroupHeartbeatRequest,
 ) -> ShareGroupHeartbeatResponse {
-    heartbeat(context, request).await.unwrap_or_else(|Error { code, message }| {
+    heartbeat(context, request).await.unwrap_or_else(|ApiError { code, message }| {
         let (error_code, error_message) = (code.code(), message.map(Str::from));
         ShareGroupHeartbeatResponse { error_code, error_message, ..Default::default() }
     })
@@ -35,7 +35,7 @@ pub async fn handle(
 async fn heartbeat(
     context: &RequestContext<'_>,
     request: ShareGroupHeartbeatRequest,
-) -> Result<ShareGroupHeartbeatResponse, Error> {
+) -> Result<ShareGroupHeartbeatResponse, ApiError> {
     // Kafka's response has no text. Ours helps real members, which name a group.
     require_share_groups(context)
         .map_err(|error| if request.group_id.is_empty() { error.code.into() } else { error })?;
@@ -67,7 +67,7 @@ async fn submit(
     context: &RequestContext<'_>,
     group: &Arc<str>,
     heartbeat: Heartbeat,
-) -> Result<(ShareGroupHeartbeatResponse, Option<JoinHandle<Changed>>), Error> {
+) -> Result<(ShareGroupHeartbeatResponse, Option<JoinHandle<Changed>>), ApiError> {
     let client = Client { id: context.client_id.into(), host: client_host(context) };
     let command = ShareHeartbeat { group: group.clone(), client, heartbeat };
     let (response, change) = context.submit_to_group(group, command).await??;

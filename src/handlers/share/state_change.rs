@@ -2,17 +2,16 @@
 
 use std::sync::Arc;
 
-use ottla_groups::Error;
 use ottla_groups::share::StateChange;
 use ottla_groups::share::state::{Outcome, SharePartitionKey, StateError};
 use tokio::task::JoinHandle;
 
 use crate::coordinator::group::share::{DeleteShareOffsets, ShareStateChanged};
 use crate::handlers::RequestContext;
-use crate::protocol::{ErrorCode, Str};
+use crate::protocol::{ApiError, ErrorCode, Str};
 
 /// The result for each partition, once the group has recorded them.
-pub type Changed = Result<Vec<(SharePartitionKey, Outcome)>, Error>;
+pub type Changed = Result<Vec<(SharePartitionKey, Outcome)>, ApiError>;
 
 /// Starts a change in a task of its own, because the group waits for its end even if the client
 /// disconnects.
@@ -57,7 +56,7 @@ pub async fn delete_group_state(
 }
 
 /// The code and message of a response that must have a message.
-pub fn code_and_message(Error { code, message }: Error) -> (i16, Option<Str>) {
+pub fn code_and_message(ApiError { code, message }: ApiError) -> (i16, Option<Str>) {
     let message = message.unwrap_or_else(|| StateError::from(code).message.into_owned());
     (code.code(), Some(message.into()))
 }

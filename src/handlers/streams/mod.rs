@@ -7,12 +7,11 @@ pub mod streams_group_heartbeat;
 mod tests;
 pub mod topology_description_update;
 
-use ottla_groups::Error;
 use ottla_groups::streams::bounded_text;
 
-use crate::protocol::Str;
+use crate::protocol::{ApiError, Str};
 
 /// The fields of a response for an error.
-fn code_and_text(error: Error) -> (i16, Option<Str>) {
+fn code_and_text(error: ApiError) -> (i16, Option<Str>) {
     (error.code.code(), error.message.map(bounded_text))
 }

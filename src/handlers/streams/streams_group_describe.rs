@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use ottla_groups::{Error, Kind};
+use ottla_groups::Kind;
 
 use super::code_and_text;
 use crate::broker::authorizer::{Operation, ResourceType};
@@ -15,7 +15,7 @@ use crate::protocol::messages::streams_group_describe_request::StreamsGroupDescr
 use crate::protocol::messages::streams_group_describe_response::{
     DescribedGroup, Member, StreamsGroupDescribeResponse, Subtopology, TopicInfo,
 };
-use crate::protocol::{ErrorCode, Str};
+use crate::protocol::{ApiError, ErrorCode, Str};
 
 /// The status of a topology description on a broker without Kafka's plugin for them (KIP-1331).
 const NOT_STORED: i8 = 1;
@@ -53,7 +53,7 @@ async fn describe(
     context: &RequestContext<'_>,
     id: &Str,
     limit: &mut AnswerLimit,
-) -> Result<DescribedGroup, Error> {
+) -> Result<DescribedGroup, ApiError> {
     require_protocol(context, Kind::Streams)?;
     if !context.is_allowed(Operation::Describe, ResourceType::Group, id) {
         return Err(ErrorCode::GroupAuthorizationFailed.into());
@@ -66,11 +66,11 @@ async fn describe(
     let may_describe = |it: &Str| context.is_allowed(Operation::Describe, ResourceType::Topic, it);
     if !subtopologies(&group).flat_map(topics).all(may_describe) {
         let text = "The described group uses topics that the client is not authorized to describe.";
-        return Err(Error::new(ErrorCode::TopicAuthorizationFailed, text));
+        return Err(ApiError::new(ErrorCode::TopicAuthorizationFailed, text));
     }
     let members = group.members.iter().map(member_size);
     let size = subtopologies(&group).map(subtopology_size).chain(members).sum();
-    limit.take(size).map_err(|error| Error { code: error.code, message: error.message })?;
+    limit.take(size).map_err(|error| ApiError { code: error.code, message: error.message })?;
     Ok(group)
 }
 

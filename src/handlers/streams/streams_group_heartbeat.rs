@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use indexmap::IndexSet;
-use ottla_groups::{Client, Error, Kind, streams};
+use ottla_groups::{Client, Kind, streams};
 
 use super::{code_and_text, internal_topics};
 use crate::broker::authorizer::{Operation, ResourceType};
@@ -17,7 +17,7 @@ use crate::protocol::messages::streams_group_heartbeat_request::{
     StreamsGroupHeartbeatRequest, Topology,
 };
 use crate::protocol::messages::streams_group_heartbeat_response::StreamsGroupHeartbeatResponse;
-use crate::protocol::{ErrorCode, Str};
+use crate::protocol::{ApiError, ErrorCode, Str};
 
 /// Answers a StreamsGroupHeartbeat.
 pub async fn handle(
@@ -33,7 +33,7 @@ pub async fn handle(
 async fn beat(
     context: &RequestContext<'_>,
     request: StreamsGroupHeartbeatRequest,
-) -> Result<StreamsGroupHeartbeatResponse, Error> {
+) -> Result<StreamsGroupHeartbeatResponse, ApiError> {
     require_protocol(context, Kind::Streams)?;
     if let Some(topology) = &request.topology {
         check_topics(context, topology)?;
@@ -54,7 +54,7 @@ async fn beat(
 }
 
 /// The topics must have valid names, and the client must have the right to describe them.
-fn check_topics(context: &RequestContext<'_>, topology: &Topology) -> Result<(), Error> {
+fn check_topics(context: &RequestContext<'_>, topology: &Topology) -> Result<(), ApiError> {
     let names = topology.subtopologies.iter().flat_map(|part| {
         let internal = part.repartition_source_topics.iter().chain(&part.state_changelog_topics);
         let others = part.source_topics.iter().chain(&part.repartition_sink_topics);
@@ -77,5 +77,5 @@ fn check_topics(context: &RequestContext<'_>, topology: &Topology) -> Result<(),
     } else {
         return Err(ErrorCode::TopicAuthorizationFailed.into());
     };
-    Err(Error::new(ErrorCode::StreamsInvalidTopology, text))
+    Err(ApiError::new(ErrorCode::StreamsInvalidTopology, text))
 }

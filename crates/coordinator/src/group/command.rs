@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
-use ottla_groups::{Error, Job, JobResult, Kind, MemberIdentity};
+use ottla_groups::{Job, JobResult, Kind, MemberIdentity};
 
 pub use super::classic::command::*;
 pub use super::offsets::command::*;
 use super::{GroupMachine, consumer, share, streams};
-use crate::protocol::ErrorCode;
 use crate::replicated::commands;
+use crate::protocol::{ApiError, ErrorCode};
 
 commands! {
     for GroupMachine;
@@ -50,7 +50,7 @@ commands! {
 }
 
 /// Defines `Command` and `Answer` of one kind of group. Each row has the struct of a command, with a
-/// field `group`, and the type of its response. Callers get that response or an [`Error`].
+/// field `group`, and the type of its response. Callers get that response or an [`ApiError`].
 macro_rules! kind_commands {
     (for $kind:ident; $($command:ident => $response:ty,)*) => {
         /// Any command to a group of this kind.
@@ -91,7 +91,7 @@ macro_rules! kind_commands {
             impl $crate::replicated::TypedCommand<$crate::group::GroupMachine>
                 for $command
             {
-                type Answer = Result<$response, ottla_groups::Error>;
+                type Answer = Result<$response, $crate::protocol::ApiError>;
 
                 fn answer(answer: $crate::group::command::Answer) -> Option<Self::Answer> {
                     use $crate::group::command::Answer as Any;
@@ -251,7 +251,7 @@ pub enum Answer {
     /// To a command of a streams group.
     Streams(streams::Answer),
     /// To a command of one of these three kinds that fails.
-    Failed(Error),
+    Failed(ApiError),
 }
 
 /// A group in ListGroups.

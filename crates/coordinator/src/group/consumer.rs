@@ -4,16 +4,16 @@
 
 use std::sync::Arc;
 
+use ottla_groups::Client;
 use ottla_groups::consumer::{
     ClassicIdentity, ClassicJoin, ClassicJoined, ConsumerGroup, Heartbeat, HeartbeatAnswer,
 };
-use ottla_groups::{Client, Error};
 
 use super::classic::{refuse_join, refuse_sync};
 use super::command::{self, Identity, Join, Joined, Leaver, Sync, Synced, kind_commands};
 use super::{Access, GroupMachine, Out};
-use crate::protocol::ErrorCode;
 use crate::protocol::messages::consumer_group_describe_response::DescribedGroup;
+use crate::protocol::{ApiError, ErrorCode};
 use crate::replicated::{Now, Ticket};
 use crate::types::uuid_text;
 
@@ -71,7 +71,7 @@ impl GroupMachine {
                 |group: &mut ConsumerGroup, context, _| {
                     if group.description_size() > MAX_DESCRIPTION_BYTES {
                         let text = "The description of the group would be too large.";
-                        return Err(Error::new(ErrorCode::InvalidRequest, text));
+                        return Err(ApiError::new(ErrorCode::InvalidRequest, text));
                     }
                     Ok(DescribeConsumerGroup::respond(group.describe(context)))
                 },

@@ -8,14 +8,14 @@ use ottla_protocol::messages::consumer_group_heartbeat_request::ConsumerGroupHea
 use ottla_protocol::messages::consumer_group_heartbeat_response::{
     self as response, ConsumerGroupHeartbeatResponse,
 };
-use ottla_protocol::{ErrorCode, Str};
+use ottla_protocol::{ApiError, ErrorCode, Str};
 
 use super::member::{AWAY, Current, Held, JOINING, LEFT, Metadata, State, millis};
 use super::subscriptions::{TopicNames, topic_names};
 use super::update::Change;
 use super::{ConsumerGroup, TopicFilter, regex};
 use crate::assignor::Assignment;
-use crate::{Client, Context, Error, Outcome, Quoted};
+use crate::{Client, Context, Outcome, Quoted};
 
 /// First version in which clients choose their member ids (KIP-1082).
 const CLIENT_CHOOSES_ID_FROM: i16 = 1;
@@ -62,9 +62,9 @@ impl Heartbeat {
         request: &ConsumerGroupHeartbeatRequest,
         version: i16,
         client: Client,
-    ) -> Result<Self, Error> {
+    ) -> Result<Self, ApiError> {
         if let Some(text) = fault(request, version) {
-            return Err(Error::new(ErrorCode::InvalidRequest, text));
+            return Err(ApiError::new(ErrorCode::InvalidRequest, text));
         }
         if let Some(regex) = &request.subscribed_topic_regex
             && request.member_epoch >= JOINING
@@ -150,7 +150,7 @@ impl ConsumerGroup {
         context: &Context<'_>,
         request: &Heartbeat,
         out: &mut Outcome,
-    ) -> Result<HeartbeatAnswer, Error> {
+    ) -> Result<HeartbeatAnswer, ApiError> {
         check_assignor(context, request)?;
         let mut response = ConsumerGroupHeartbeatResponse {
             member_id: Some(Str::from(&request.member)),
@@ -201,7 +201,7 @@ impl ConsumerGroup {
         Some(response::Assignment { topic_partitions: topics.collect(), ..Default::default() })
     }
 
-    fn identify(&self, context: &Context<'_>, request: &Heartbeat) -> Result<Change, Error> {
+    fn identify(&self, context: &Context<'_>, request: &Heartbeat) -> Result<Change, ApiError> {
         let (id, instance) = (&request.member, request.instance_id.as_deref());
         self.check_room(context, id, instance)?;
         if !request.is_join() {
@@ -218,7 +218,7 @@ impl ConsumerGroup {
                 "Static member {id} with instance id {instance} cannot join the group because the \
                  instance id is owned by {holder} member."
             );
-            return Err(Error::new(ErrorCode::UnreleasedInstanceId, text));
+            return Err(ApiError::new(ErrorCode::UnreleasedInstanceId, text));
         }
         Ok(change)
     }
@@ -251,7 +251,7 @@ impl ConsumerGroup {
         context: &Context<'_>,
         request: &Heartbeat,
         out: &mut Outcome,
-    ) -> Result<(), Error> {
+    ) -> Result<(), ApiError> {
         let (id, member) = self.find(&request.member, request.instance_id.as_deref())?;
         let (group, name) = (Quoted(&self.id), Quoted(id));
         if request.epoch == LEFT {
@@ -269,7 +269,7 @@ impl ConsumerGroup {
     }
 }
 
-fn check_assignor(context: &Context<'_>, request: &Heartbeat) -> Result<(), Error> {
+fn check_assignor(context: &Context<'_>, request: &Heartbeat) -> Result<(), ApiError> {
     let supported = &context.settings.consumer.assignors;
     match &request.assignor {
         Some(name) if !supported.iter().any(|it| **it == **name) => {
@@ -277,13 +277,13 @@ fn check_assignor(context: &Context<'_>, request: &Heartbeat) -> Result<(), Erro
                 "ServerAssignor {name} is not supported. Supported assignors: {}.",
                 supported.join(", ")
             );
-            Err(Error::new(ErrorCode::UnsupportedAssignor, text))
+            Err(ApiError::new(ErrorCode::UnsupportedAssignor, text))
         }
         _ => Ok(()),
     }
 }
 
-fn check_epoch(request: &Heartbeat, current: &Current) -> Result<(), Error> {
+fn check_epoch(request: &Heartbeat, current: &Current) -> Result<(), ApiError> {
     let has_missed_a_response = || {
         let is_assigned = |owned: &Assignment| owned.iter().all(|it| current.assigned.contains(it));
         request.epoch == current.previous_epoch && request.owned.as_ref().is_some_and(is_assigned)
@@ -303,7 +303,7 @@ fn check_epoch(request: &Heartbeat, current: &Current) -> Result<(), Error> {
     let text = format!(
         "The consumer group member {fault}. The member must abandon all its partitions and rejoin."
     );
-    Err(Error::new(ErrorCode::FencedMemberEpoch, text))
+    Err(ApiError::new(ErrorCode::FencedMemberEpoch, text))
 }
 
 /// Members with the same expression share its matches, which another member's rights may have found,

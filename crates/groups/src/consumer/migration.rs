@@ -8,7 +8,7 @@ use ottla_protocol::messages::consumer_protocol_assignment::{
     ConsumerProtocolAssignment, TopicPartition,
 };
 use ottla_protocol::messages::consumer_protocol_subscription::ConsumerProtocolSubscription;
-use ottla_protocol::{ErrorCode, Message, Reader, Str, Writer};
+use ottla_protocol::{ApiError, ErrorCode, Message, Reader, Str, Writer};
 use ottla_types::Timestamp;
 
 use super::heartbeat::MAX_TOPICS;
@@ -18,9 +18,7 @@ use super::target::{target_epoch_record, target_record};
 use super::update::{Change, epoch_record};
 use super::{ConsumerGroup, INITIAL_EPOCH};
 use crate::assignor::Assignment;
-use crate::{
-    ClassicMember, ClassicState, Context, Downgrade, Error, ModernGroup as _, Outcome, Topics,
-};
+use crate::{ClassicMember, ClassicState, Context, Downgrade, ModernGroup as _, Outcome, Topics};
 
 /// The protocol type of classic groups whose subscriptions and assignments the broker can read.
 pub const CONSUMER: &str = "consumer";
@@ -157,11 +155,11 @@ impl ConsumerGroup {
         classic: &ClassicState,
         context: &Context<'_>,
         out: &mut Outcome,
-    ) -> Result<Self, Error> {
+    ) -> Result<Self, ApiError> {
         let converted = convert_all(context, classic).map_err(|reason| {
             let text =
                 format!("Cannot upgrade classic group {id} to consumer group because {reason}");
-            Error::new(ErrorCode::GroupIdNotFound, text)
+            ApiError::new(ErrorCode::GroupIdNotFound, text)
         })?;
         let members = || classic.members.iter().map(|member| &member.id).zip(&converted);
         let names = converted.iter().flat_map(|(metadata, _)| metadata.topics.iter());

@@ -9,14 +9,14 @@ use std::time::Duration;
 
 use indexmap::IndexMap;
 use ottla_protocol::messages::consumer_group_regular_expression_value::ConsumerGroupRegularExpressionValue;
-use ottla_protocol::{ErrorCode, Str};
+use ottla_protocol::{ApiError, ErrorCode, Str};
 use ottla_types::Offset;
 
 use super::ConsumerGroup;
 use super::subscriptions::TopicNames;
 use super::update::epoch_record;
 use crate::pattern::{self, Pattern};
-use crate::{Context, Entry, Error, Job, Outcome, Quoted};
+use crate::{Context, Entry, Job, Outcome, Quoted};
 
 /// Topics that are created within this time are found together.
 const MIN_REFRESH_INTERVAL: Duration = Duration::from_secs(1);
@@ -45,13 +45,13 @@ pub struct Resolution {
     topics: TopicNames,
 }
 
-pub fn validate(regex: &str) -> Result<(), Error> {
+pub fn validate(regex: &str) -> Result<(), ApiError> {
     pattern::validate(regex).map_err(|error| {
         // Strings of messages have at most 32,767 bytes, and this one may nearly have them.
         let regex = &regex[..regex.floor_char_boundary(4096)];
         let text =
             format!("SubscribedTopicRegex `{regex}` is not a valid regular expression: {error}.");
-        Error::new(ErrorCode::InvalidRegularExpression, text)
+        ApiError::new(ErrorCode::InvalidRegularExpression, text)
     })
 }
 

@@ -3,8 +3,8 @@
 
 use std::sync::Arc;
 
-use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::consumer_group_metadata_value::ConsumerGroupMetadataValue;
+use ottla_protocol::{ApiError, ErrorCode};
 
 use super::ConsumerGroup;
 use super::member::{Current, JOINING, Member, Metadata};
@@ -12,7 +12,7 @@ use super::reconcile::Step;
 use super::removal::tombstones;
 use super::target::target_record;
 use crate::assignor::Assignment;
-use crate::{Context, Entry, Error, Outcome, Quoted};
+use crate::{Context, Entry, Outcome, Quoted};
 
 /// Approximate maximum memory of the members and subscriptions of a group. Kafka has no such limit.
 const MAX_GROUP_BYTES: usize = 128 << 20;
@@ -58,25 +58,25 @@ impl ConsumerGroup {
         &self,
         id: &str,
         instance: Option<&str>,
-    ) -> Result<(&Arc<str>, &Member), Error> {
+    ) -> Result<(&Arc<str>, &Member), ApiError> {
         if let Some(instance) = instance {
             let holder = self.holder_of(instance)?;
             if **holder != *id {
                 let text = format!(
                     "Static member {id} with instance id {instance} was fenced by member {holder}."
                 );
-                return Err(Error::new(ErrorCode::FencedInstanceId, text));
+                return Err(ApiError::new(ErrorCode::FencedInstanceId, text));
             }
         }
         self.members.get_key_value(id).ok_or_else(|| {
             let text = format!("Member {id} is not a member of group {}.", self.id);
-            Error::new(ErrorCode::UnknownMemberId, text)
+            ApiError::new(ErrorCode::UnknownMemberId, text)
         })
     }
 
-    pub(super) fn holder_of(&self, instance: &str) -> Result<&Arc<str>, Error> {
+    pub(super) fn holder_of(&self, instance: &str) -> Result<&Arc<str>, ApiError> {
         self.static_members.get(instance).ok_or_else(|| {
-            Error::new(ErrorCode::UnknownMemberId, format!("Instance id {instance} is unknown."))
+            ApiError::new(ErrorCode::UnknownMemberId, format!("Instance id {instance} is unknown."))
         })
     }
 
@@ -85,7 +85,7 @@ impl ConsumerGroup {
         context: &Context<'_>,
         id: &str,
         instance: Option<&str>,
-    ) -> Result<(), Error> {
+    ) -> Result<(), ApiError> {
         let max_size = context.settings.consumer.membership.max_size;
         if self.members.len() < max_size
             || self.members.contains_key(id)
@@ -95,11 +95,11 @@ impl ConsumerGroup {
         }
         let text =
             format!("The consumer group has reached its maximum capacity of {max_size} members.");
-        Err(Error::new(ErrorCode::GroupMaxSizeReached, text))
+        Err(ApiError::new(ErrorCode::GroupMaxSizeReached, text))
     }
 
     /// A member that joins: a new one, a known one, or the successor of a static one.
-    pub(super) fn admit(&self, id: &Arc<str>, instance: Option<&str>) -> Result<Change, Error> {
+    pub(super) fn admit(&self, id: &Arc<str>, instance: Option<&str>) -> Result<Change, ApiError> {
         let holder = instance.and_then(|instance| self.static_members.get(instance));
         match (self.members.get(id), holder.filter(|holder| *holder != id)) {
             (Some(member), None) => Ok(Change::of(id, member)),
@@ -115,12 +115,12 @@ impl ConsumerGroup {
             }
             (Some(_), Some(_)) => {
                 let text = format!("MemberId {id} belongs to another member.");
-                Err(Error::new(ErrorCode::InvalidRequest, text))
+                Err(ApiError::new(ErrorCode::InvalidRequest, text))
             }
         }
     }
 
-    pub(super) fn check_memory(&self, change: &Change) -> Result<(), Error> {
+    pub(super) fn check_memory(&self, change: &Change) -> Result<(), ApiError> {
         let (old, new) = (change.old.metadata.estimated_size(), change.metadata.estimated_size());
         // The matches of a new expression count once they are known.
         let has_new_subscription = change.has_new_topics() || change.has_new_regex();
@@ -135,7 +135,7 @@ impl ConsumerGroup {
             "The members and subscriptions of the consumer group would exceed {} MiB.",
             MAX_GROUP_BYTES >> 20
         );
-        Err(Error::new(ErrorCode::GroupMaxSizeReached, text))
+        Err(ApiError::new(ErrorCode::GroupMaxSizeReached, text))
     }
 
     /// Writes what has changed, and returns the member's new epoch and partitions.

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::share_group_current_member_assignment_value::{
     self as current, ShareGroupCurrentMemberAssignmentValue,
 };
@@ -12,13 +11,14 @@ use ottla_protocol::messages::share_group_heartbeat_response::{
     self as response, ShareGroupHeartbeatResponse,
 };
 use ottla_protocol::messages::share_group_member_metadata_value::ShareGroupMemberMetadataValue;
+use ottla_protocol::{ApiError, ErrorCode};
 use ottla_types::JavaTrim as _;
 
 use super::group::{LEAVE_EPOCH, Member, Subscription, subscription};
 use super::target::{Joined, epoch_record, target_epoch_record};
 use super::{ShareGroup, StateChange};
 use crate::assignor::Assignment;
-use crate::{Client, Context, Entry, Error, Outcome, Quoted};
+use crate::{Client, Context, Entry, Outcome, Quoted};
 
 /// Maximum length of a member id: that of a UUID.
 const MAX_MEMBER_ID_LENGTH: usize = 36;
@@ -40,8 +40,8 @@ pub struct Heartbeat {
 
 impl Heartbeat {
     /// Checks what does not depend on the group.
-    pub fn new(request: &ShareGroupHeartbeatRequest) -> Result<Self, Error> {
-        let invalid = |message| Err(Error::new(ErrorCode::InvalidRequest, message));
+    pub fn new(request: &ShareGroupHeartbeatRequest) -> Result<Self, ApiError> {
+        let invalid = |message| Err(ApiError::new(ErrorCode::InvalidRequest, message));
         let (member, topics) = (&request.member_id, request.subscribed_topic_names.as_deref());
         if member.is_empty() || member.encode_utf16().nth(MAX_MEMBER_ID_LENGTH).is_some() {
             return Err(ErrorCode::InvalidRequest.into());
@@ -92,7 +92,7 @@ impl ShareGroup {
         client: &Client,
         heartbeat: &Heartbeat,
         out: &mut Outcome,
-    ) -> Result<(ShareGroupHeartbeatResponse, Option<StateChange>), Error> {
+    ) -> Result<(ShareGroupHeartbeatResponse, Option<StateChange>), ApiError> {
         let (id, settings) = (&heartbeat.member, &context.settings.share.membership);
         self.admit(heartbeat, settings.max_size)?;
         let mut response = ShareGroupHeartbeatResponse {
@@ -138,19 +138,19 @@ impl ShareGroup {
         Ok((response, progress.change))
     }
 
-    fn admit(&self, heartbeat: &Heartbeat, max_size: usize) -> Result<(), Error> {
+    fn admit(&self, heartbeat: &Heartbeat, max_size: usize) -> Result<(), ApiError> {
         let (id, received) = (&heartbeat.member, heartbeat.epoch);
         let Some(Member { epoch, previous_epoch, .. }) = self.stored.members.get(id) else {
             return if !heartbeat.leaves() && self.stored.members.len() >= max_size {
                 let text = format!(
                     "The share group has reached its maximum capacity of {max_size} members."
                 );
-                Err(Error::new(ErrorCode::GroupMaxSizeReached, text))
+                Err(ApiError::new(ErrorCode::GroupMaxSizeReached, text))
             } else if heartbeat.joins() {
                 Ok(())
             } else {
                 let text = format!("Member {id} is not a member of group {}.", self.id);
-                Err(Error::new(ErrorCode::UnknownMemberId, text))
+                Err(ApiError::new(ErrorCode::UnknownMemberId, text))
             };
         };
         if received <= 0 || received == *epoch || received < *epoch && received == *previous_epoch {
@@ -168,7 +168,7 @@ impl ShareGroup {
              by the group coordinator ({epoch}){detail}. The member must abandon all its \
              partitions and rejoin."
         );
-        Err(Error::new(ErrorCode::FencedMemberEpoch, text))
+        Err(ApiError::new(ErrorCode::FencedMemberEpoch, text))
     }
 
     /// Stores what is new about a member. Returns its subscription if that has changed.

@@ -9,17 +9,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::share_group_state_partition_metadata_value::{
     ShareGroupStatePartitionMetadataValue, TopicInfo, TopicPartitionsInfo,
 };
+use ottla_protocol::{ApiError, ErrorCode};
 use ottla_types::{Offset, TopicId};
 
 use super::ShareGroup;
 use super::group::Subscribed;
 use super::state::{self, Operation, SharePartitionKey};
 use super::target::{epoch_record, target_epoch_record};
-use crate::{Context, Entry, Error, ModernGroup, Outcome, Quoted, Topic};
+use crate::{Context, Entry, ModernGroup, Outcome, Quoted, Topic};
 
 /// The pause after an initialization that has failed.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
@@ -207,7 +207,7 @@ impl ShareGroup {
         context: &Context<'_>,
         offsets: &[(TopicId, i32, Offset)],
         out: &mut Outcome,
-    ) -> Result<StateChange, Error> {
+    ) -> Result<StateChange, ApiError> {
         self.check_idle(context)?;
         let (mut partitions, mut operations) = (self.stored.partitions.clone(), Vec::new());
         let mut state_epoch = self.stored.epoch;
@@ -234,7 +234,7 @@ impl ShareGroup {
         context: &Context<'_>,
         topics: Option<&[TopicId]>,
         out: &mut Outcome,
-    ) -> Result<StateChange, Error> {
+    ) -> Result<StateChange, ApiError> {
         self.check_idle(context)?;
         let known = &self.stored.partitions;
         let all = known.initialized.keys().chain(known.initializing.keys());
@@ -285,12 +285,12 @@ impl ShareGroup {
         }
     }
 
-    fn check_idle(&self, context: &Context<'_>) -> Result<(), Error> {
+    fn check_idle(&self, context: &Context<'_>) -> Result<(), ApiError> {
         if !self.is_empty() {
-            Err(Error::new(ErrorCode::NonEmptyGroup, "The group is not empty."))
+            Err(ApiError::new(ErrorCode::NonEmptyGroup, "The group is not empty."))
         } else if self.is_changing_state(context) {
             let text = "The state of the group is being changed.";
-            Err(Error::new(ErrorCode::CoordinatorLoadInProgress, text))
+            Err(ApiError::new(ErrorCode::CoordinatorLoadInProgress, text))
         } else {
             Ok(())
         }

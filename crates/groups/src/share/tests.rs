@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::share_group_heartbeat_request::ShareGroupHeartbeatRequest;
 use ottla_protocol::messages::share_group_heartbeat_response::ShareGroupHeartbeatResponse;
+use ottla_protocol::{ApiError, ErrorCode};
 use ottla_types::{LeaderEpoch, Offset, Timestamp, TopicId};
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
@@ -18,7 +18,7 @@ use crate::assignor::Assignment;
 use crate::assignor::tests::histories::{
     self, Group, Shape, Target, to_assignment, to_target, topic_id,
 };
-use crate::{Client, Context, Entry, Error, Job, ModernGroup, Outcome, Settings, Topic, Topics};
+use crate::{Client, Context, Entry, Job, ModernGroup, Outcome, Settings, Topic, Topics};
 
 struct World {
     group: ShareGroup,
@@ -47,7 +47,7 @@ impl World {
 
     fn decide<T>(
         &mut self,
-        decide: impl FnOnce(&mut ShareGroup, &Context<'_>, &mut Outcome) -> Result<T, Error>,
+        decide: impl FnOnce(&mut ShareGroup, &Context<'_>, &mut Outcome) -> Result<T, ApiError>,
     ) -> Result<T, ErrorCode> {
         let wall = Timestamp(self.now.as_millis().try_into().unwrap());
         let context =

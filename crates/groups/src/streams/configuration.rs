@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use indexmap::IndexMap;
+use ottla_protocol::ApiError;
 use ottla_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use ottla_types::Offset;
 
@@ -14,7 +15,7 @@ use super::response::{Status, StatusCode};
 use super::tasks::Reported;
 use super::topology::{InternalTopic, Topology, sort_as_java};
 use super::validation::{MAX_TASKS, invalid_request, invalid_topology};
-use crate::{Error, Topics};
+use crate::Topics;
 
 /// A status names at most this many topics.
 pub(super) const MAX_NAMED_TOPICS: usize = 3;
@@ -44,7 +45,7 @@ pub(super) struct TaskCount {
 }
 
 impl Configuration {
-    fn new(topology: &Topology, topics: &Topics, hash: i64) -> Result<Self, Error> {
+    fn new(topology: &Topology, topics: &Topics, hash: i64) -> Result<Self, ApiError> {
         let planned = match (Planner { topology, topics, planned: IndexMap::new() }).plan() {
             Ok(configuration) => configuration,
             Err(Failure::Status(status)) => Self { problem: Some(status), ..Self::default() },
@@ -59,7 +60,7 @@ impl Configuration {
     }
 
     /// Refuses tasks that the topology does not have.
-    pub fn check(&self, reported: Option<Reported<'_>>) -> Result<(), Error> {
+    pub fn check(&self, reported: Option<Reported<'_>>) -> Result<(), ApiError> {
         let Some(reported) = reported.filter(|_| self.problem.is_none()) else { return Ok(()) };
         for list in reported.lists() {
             let id = list.subtopology_id.as_str();
@@ -86,7 +87,7 @@ pub(super) struct ConfigurationCache(Option<Cached>);
 struct Cached {
     checked_at: Offset,
     hash: i64,
-    result: Result<Arc<Configuration>, Error>,
+    result: Result<Arc<Configuration>, ApiError>,
 }
 
 impl ConfigurationCache {
@@ -94,7 +95,7 @@ impl ConfigurationCache {
         &mut self,
         topology: &Topology,
         topics: &Topics,
-    ) -> Result<Arc<Configuration>, Error> {
+    ) -> Result<Arc<Configuration>, ApiError> {
         let checked_at = topics.offset();
         if let Some(cached) = self.0.as_ref().filter(|it| it.checked_at == checked_at) {
             return cached.result.clone();

@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::create_topics_request::CreatableTopic;
 use ottla_protocol::messages::streams_group_heartbeat_request::{
     StreamsGroupHeartbeatRequest as Request, TaskOffset,
 };
 use ottla_protocol::messages::streams_group_heartbeat_response::StreamsGroupHeartbeatResponse as Response;
+use ottla_protocol::{ApiError, ErrorCode};
 
 use super::StreamsGroup;
 use super::configuration::{Configuration, ConfigurationCache};
@@ -18,7 +18,7 @@ use super::target::Sender;
 use super::tasks::{Reported, TaskId, Tasks};
 use super::topology::{self, Topology};
 use super::validation::{MAX_GROUP_OFFSETS, invalid_request};
-use crate::{Client, Context, Entry, Error, Outcome, Quoted};
+use crate::{Client, Context, Entry, Outcome, Quoted};
 
 /// The result of a heartbeat.
 #[derive(Clone, Debug, PartialEq)]
@@ -39,7 +39,7 @@ impl StreamsGroup {
         version: i16,
         request: &Request,
         out: &mut Outcome,
-    ) -> Result<Heartbeat, Error> {
+    ) -> Result<Heartbeat, ApiError> {
         if request.member_epoch < 0 {
             // It counts even if the member has been removed since its fatal error.
             self.note_shutdown(request, out);
@@ -106,11 +106,11 @@ impl StreamsGroup {
         context: &Context<'_>,
         request: &Request,
         out: &mut Outcome,
-    ) -> Result<(Arc<Topology>, Arc<Configuration>), Error> {
+    ) -> Result<(Arc<Topology>, Arc<Configuration>), ApiError> {
         let Some(topology) = self.topology.clone() else {
             let Some(record) = request.topology.as_ref().map(topology::to_record) else {
                 let text = "The streams group has no topology. The member must rejoin.";
-                return Err(Error::new(ErrorCode::FencedMemberEpoch, text));
+                return Err(ApiError::new(ErrorCode::FencedMemberEpoch, text));
             };
             let topology = Topology::from_record(&record);
             let configuration = ConfigurationCache::default().get(&topology, context.topics)?;

@@ -3,15 +3,15 @@
 use std::sync::Arc;
 
 use indexmap::IndexMap;
-use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::streams_group_heartbeat_request::StreamsGroupHeartbeatRequest;
+use ottla_protocol::{ApiError, ErrorCode};
 
 use super::StreamsGroup;
 use super::member::{JOIN_EPOCH, Member, MemberState, Progress, STATIC_LEAVE_EPOCH};
 use super::target::target_epoch_record;
 use super::tasks::{Reported, Tasks};
 use super::validation::{MAX_GROUP_BYTES, invalid_request};
-use crate::{Context, Entry, Error, Outcome, Quoted};
+use crate::{Context, Entry, Outcome, Quoted};
 
 impl StreamsGroup {
     /// The sender of a heartbeat that does not leave, and the id under which the group knows it.
@@ -21,7 +21,7 @@ impl StreamsGroup {
         context: &Context<'_>,
         request: &StreamsGroupHeartbeatRequest,
         out: &mut Outcome,
-    ) -> Result<(Member, Arc<str>), Error> {
+    ) -> Result<(Member, Arc<str>), ApiError> {
         let (id, instance) = (request.member_id.as_str(), request.instance_id.as_deref());
         if request.member_epoch != JOIN_EPOCH {
             let member = self.identify(id, instance)?;
@@ -40,14 +40,14 @@ impl StreamsGroup {
                     "Static member {id} with instance id {instance} cannot join the group because \
                      the instance id is owned by {owner} member."
                 );
-                return Err(Error::new(ErrorCode::UnreleasedInstanceId, text));
+                return Err(ApiError::new(ErrorCode::UnreleasedInstanceId, text));
             }
             (_, Some(member)) => member.clone(),
             _ if self.members.len() >= max_size => {
                 let text = format!(
                     "The streams group has reached its maximum capacity of {max_size} members."
                 );
-                return Err(Error::new(ErrorCode::GroupMaxSizeReached, text));
+                return Err(ApiError::new(ErrorCode::GroupMaxSizeReached, text));
             }
             _ => {
                 let (id, group) = (Quoted(id), Quoted(&self.id));
@@ -60,13 +60,13 @@ impl StreamsGroup {
     }
 
     /// Refuses a new or changed member for which the group has no room.
-    pub(super) fn check_size(&self, member: &Member, known_as: &str) -> Result<(), Error> {
+    pub(super) fn check_size(&self, member: &Member, known_as: &str) -> Result<(), ApiError> {
         let before = self.members.get(known_as).map_or(0, Member::estimated_size);
         let growth = member.estimated_size().saturating_sub(before);
         if growth > 0 && self.member_bytes + growth > MAX_GROUP_BYTES {
             let text =
                 format!("The members of the streams group need over {MAX_GROUP_BYTES} bytes.");
-            return Err(Error::new(ErrorCode::GroupMaxSizeReached, text));
+            return Err(ApiError::new(ErrorCode::GroupMaxSizeReached, text));
         }
         Ok(())
     }
@@ -75,8 +75,8 @@ impl StreamsGroup {
         self.members.get(self.static_members.get(instance)?)
     }
 
-    fn identify(&self, id: &str, instance: Option<&str>) -> Result<&Member, Error> {
-        let unknown = |text: String| Error::new(ErrorCode::UnknownMemberId, text);
+    fn identify(&self, id: &str, instance: Option<&str>) -> Result<&Member, ApiError> {
+        let unknown = |text: String| ApiError::new(ErrorCode::UnknownMemberId, text);
         let Some(instance) = instance else {
             let text = || format!("Member {id} is not a member of group {}.", self.id);
             return self.members.get(id).ok_or_else(|| unknown(text()));
@@ -84,7 +84,7 @@ impl StreamsGroup {
         match self.static_member(instance) {
             None => Err(unknown(format!("Instance id {instance} is unknown."))),
             Some(member) if *member.id == *id => Ok(member),
-            Some(Member { id: owner, .. }) => Err(Error::new(
+            Some(Member { id: owner, .. }) => Err(ApiError::new(
                 ErrorCode::FencedInstanceId,
                 format!(
                     "Static member {id} with instance id {instance} was fenced by member {owner}."
@@ -94,7 +94,7 @@ impl StreamsGroup {
     }
 
     /// Gives the tasks of a static member that has left to its next incarnation.
-    fn replace(&self, old: &Member, id: &str, out: &mut Outcome) -> Result<Member, Error> {
+    fn replace(&self, old: &Member, id: &str, out: &mut Outcome) -> Result<Member, ApiError> {
         if *old.id != *id {
             if self.members.contains_key(id) {
                 return Err(invalid_request(format!("Member {id} has another instance id.")));
@@ -119,7 +119,7 @@ impl StreamsGroup {
         &self,
         request: &StreamsGroupHeartbeatRequest,
         out: &mut Outcome,
-    ) -> Result<(), Error> {
+    ) -> Result<(), ApiError> {
         let member = self.identify(&request.member_id, request.instance_id.as_deref())?;
         if request.member_epoch != STATIC_LEAVE_EPOCH {
             self.remove([(member.id.clone(), "it has left")].into(), out);
@@ -187,7 +187,10 @@ fn tombstones(id: &Arc<str>) -> [Entry; 3] {
     ]
 }
 
-fn check_epoch(progress: &Progress, request: &StreamsGroupHeartbeatRequest) -> Result<(), Error> {
+fn check_epoch(
+    progress: &Progress,
+    request: &StreamsGroupHeartbeatRequest,
+) -> Result<(), ApiError> {
     let (sent, known) = (request.member_epoch, progress.epoch);
     let reported = Reported::of(request);
     // The response with the new epoch may have been lost.
@@ -209,5 +212,5 @@ fn check_epoch(progress: &Progress, request: &StreamsGroupHeartbeatRequest) -> R
     } else {
         return Ok(());
     };
-    Err(Error::new(ErrorCode::FencedMemberEpoch, text))
+    Err(ApiError::new(ErrorCode::FencedMemberEpoch, text))
 }

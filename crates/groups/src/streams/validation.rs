@@ -4,10 +4,9 @@ use indexmap::IndexSet;
 use ottla_protocol::messages::streams_group_heartbeat_request::{
     StreamsGroupHeartbeatRequest, Subtopology, Topology,
 };
-use ottla_protocol::{ErrorCode, Str};
+use ottla_protocol::{ApiError, ErrorCode, Str};
 
 use super::member::{JOIN_EPOCH, STATIC_LEAVE_EPOCH};
-use crate::Error;
 
 pub(super) const MAX_SUBTOPOLOGIES: usize = 2000;
 /// Of topics, their settings, copartition groups and their elements together.
@@ -26,20 +25,20 @@ pub(super) const MAX_GROUP_BYTES: usize = 128 << 20;
 /// Of the task offsets that a group keeps. They are only hints, so further ones are ignored.
 pub(super) const MAX_GROUP_OFFSETS: usize = 1_000_000;
 
-pub(super) fn invalid_request(text: impl Into<String>) -> Error {
-    Error::new(ErrorCode::InvalidRequest, text)
+pub(super) fn invalid_request(text: impl Into<String>) -> ApiError {
+    ApiError::new(ErrorCode::InvalidRequest, text)
 }
 
-pub(super) fn invalid_topology(text: impl Into<String>) -> Error {
-    Error::new(ErrorCode::StreamsInvalidTopology, text)
+pub(super) fn invalid_topology(text: impl Into<String>) -> ApiError {
+    ApiError::new(ErrorCode::StreamsInvalidTopology, text)
 }
 
-fn require(condition: bool, text: &str) -> Result<(), Error> {
+fn require(condition: bool, text: &str) -> Result<(), ApiError> {
     if condition { Ok(()) } else { Err(invalid_request(text)) }
 }
 
 /// Checks a heartbeat before it is sent to its group, with Kafka's errors in Kafka's order.
-pub fn validate(request: &StreamsGroupHeartbeatRequest) -> Result<(), Error> {
+pub fn validate(request: &StreamsGroupHeartbeatRequest) -> Result<(), ApiError> {
     let mut parts = request.topology.iter().flat_map(|topology| &topology.subtopologies);
     require(
         parts.all(|part| part.source_topic_regex.is_empty()),
@@ -71,7 +70,7 @@ pub fn validate(request: &StreamsGroupHeartbeatRequest) -> Result<(), Error> {
     validate_tags_and_offsets(request)
 }
 
-fn validate_join(request: &StreamsGroupHeartbeatRequest) -> Result<(), Error> {
+fn validate_join(request: &StreamsGroupHeartbeatRequest) -> Result<(), ApiError> {
     require(
         request.rebalance_timeout_ms != -1,
         "RebalanceTimeoutMs must be provided in first request.",
@@ -89,7 +88,7 @@ fn validate_join(request: &StreamsGroupHeartbeatRequest) -> Result<(), Error> {
     }
 }
 
-fn validate_tags_and_offsets(request: &StreamsGroupHeartbeatRequest) -> Result<(), Error> {
+fn validate_tags_and_offsets(request: &StreamsGroupHeartbeatRequest) -> Result<(), ApiError> {
     let tags = request.client_tags.as_deref().unwrap_or_default();
     if tags.len() > MAX_CLIENT_TAGS {
         return Err(invalid_request(format!("There are more than {MAX_CLIENT_TAGS} client tags.")));
@@ -118,7 +117,7 @@ fn validate_tags_and_offsets(request: &StreamsGroupHeartbeatRequest) -> Result<(
 }
 
 /// Refuses what is too large, and what Kafka could not load or configure.
-fn validate_topology(topology: &Topology) -> Result<(), Error> {
+fn validate_topology(topology: &Topology) -> Result<(), ApiError> {
     let parts = &topology.subtopologies;
     let mut changelogs = parts.iter().flat_map(|part| &part.state_changelog_topics);
     if let Some(topic) = changelogs.find(|topic| topic.partitions != 0) {
@@ -129,7 +128,7 @@ fn validate_topology(topology: &Topology) -> Result<(), Error> {
     }
     if topology.epoch < 0 {
         let text = "Topology epoch must be non-negative.";
-        return Err(Error::new(ErrorCode::StreamsInvalidTopologyEpoch, text));
+        return Err(ApiError::new(ErrorCode::StreamsInvalidTopologyEpoch, text));
     }
     if parts.len() > MAX_SUBTOPOLOGIES {
         let text = format!("The topology has more than {MAX_SUBTOPOLOGIES} subtopologies.");
@@ -173,7 +172,7 @@ fn count_bytes(part: &Subtopology) -> usize {
     texts.sum::<usize>() + 12 * (1 + count_entries(part))
 }
 
-fn validate_subtopology(part: &Subtopology) -> Result<(), Error> {
+fn validate_subtopology(part: &Subtopology) -> Result<(), ApiError> {
     let refuse = |what: String| {
         Err(invalid_topology(format!("Subtopology {} has {what}.", part.subtopology_id)))
     };

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_groups::consumer::ConsumerGroup;
-use ottla_groups::{Context, Error, Kind, ModernGroup, Outcome, Part, Quoted};
+use ottla_groups::{Context, Kind, ModernGroup, Outcome, Part, Quoted};
 
 use super::{Modern, OfKind};
 use crate::group::classic::ClassicGroup;
@@ -16,7 +16,7 @@ use crate::group::command::{Answer, Effect, JobDone, RunJob};
 use crate::group::kind::Group;
 use crate::group::records::{EntryRecord, GroupRecord};
 use crate::group::{GroupMachine, Out, Slot};
-use crate::protocol::ErrorCode;
+use crate::protocol::{ApiError, ErrorCode};
 use crate::replicated::{Decision, Now, Ticket};
 use crate::types::{Offset, Timestamp, TopicId};
 
@@ -38,7 +38,7 @@ pub enum Access {
 }
 
 type Decide<'a> =
-    &'a mut dyn FnMut(&mut dyn ModernGroup, &Context<'_>, &mut Outcome) -> Result<Answer, Error>;
+    &'a mut dyn FnMut(&mut dyn ModernGroup, &Context<'_>, &mut Outcome) -> Result<Answer, ApiError>;
 
 impl GroupMachine {
     /// Lets the group decide about a command, if it is of the kind `G`.
@@ -48,7 +48,7 @@ impl GroupMachine {
         ticket: Ticket,
         id: &Arc<str>,
         access: Access,
-        decide: impl FnOnce(&mut G, &Context<'_>, &mut Outcome) -> Result<Answer, Error>,
+        decide: impl FnOnce(&mut G, &Context<'_>, &mut Outcome) -> Result<Answer, ApiError>,
     ) -> Out {
         let mut decide = Some(decide);
         let decided =
@@ -73,7 +73,7 @@ impl GroupMachine {
         kind: Kind,
         access: Access,
         decide: Decide<'_>,
-    ) -> Result<(Out, Answer), Error> {
+    ) -> Result<(Out, Answer), ApiError> {
         let metadata = self.environment.metadata();
         let context = metadata.context(now, id);
         let (mut out, mut outcome) = (Decision::nothing(), Outcome::default());
@@ -106,7 +106,7 @@ impl GroupMachine {
         access: Access,
         context: &Context<'_>,
         outcome: &mut Outcome,
-    ) -> Result<Modern, Error> {
+    ) -> Result<Modern, ApiError> {
         let new = || Modern::new(kind, id, now.next_offset.0);
         let text = match (self.groups.get(id).map(|slot| &slot.group), access, kind) {
             (None, Access::Create, _) => return Ok(new()),
@@ -126,7 +126,7 @@ impl GroupMachine {
             (None, Access::Existing, Kind::Streams) => format!("Streams group {id} not found."),
             (None, ..) => format!("Group {id} not found."),
         };
-        Err(Error::new(ErrorCode::GroupIdNotFound, text))
+        Err(ApiError::new(ErrorCode::GroupIdNotFound, text))
     }
 
     pub fn modern(&mut self, id: &str) -> Option<&mut Modern> {

@@ -17,15 +17,14 @@ use ottla_protocol::messages::consumer_protocol_assignment::ConsumerProtocolAssi
 use ottla_protocol::messages::consumer_protocol_subscription::{
     ConsumerProtocolSubscription, TopicPartition,
 };
-use ottla_protocol::{ErrorCode, Message as _, Reader, Str, Writer};
+use ottla_protocol::{ApiError, ErrorCode, Message as _, Reader, Str, Writer};
 use ottla_types::{Offset, Timestamp};
 use uuid::Uuid;
 
 use super::{ClassicIdentity, ClassicJoin, ConsumerGroup, Heartbeat, TopicFilter};
 use crate::assignor::Assignment;
 use crate::{
-    Client, Context, Downgrade, Entry, Error, Job, ModernGroup as _, Outcome, Settings, Topic,
-    Topics,
+    Client, Context, Downgrade, Entry, Job, ModernGroup as _, Outcome, Settings, Topic, Topics,
 };
 
 const REBALANCE_TIMEOUT: Duration = Duration::from_secs(20);
@@ -81,7 +80,7 @@ impl Shard {
     /// Decides, and appends and replays the records. A refusal is an error, as for a client.
     fn decide<T>(
         &mut self,
-        decide: impl FnOnce(&mut ConsumerGroup, &Context<'_>, &mut Outcome) -> Result<T, Error>,
+        decide: impl FnOnce(&mut ConsumerGroup, &Context<'_>, &mut Outcome) -> Result<T, ApiError>,
     ) -> Result<T, ErrorCode> {
         let wall = Timestamp(self.now.as_millis() as i64);
         let context =

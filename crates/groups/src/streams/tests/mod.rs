@@ -7,16 +7,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_protocol::Str;
 use ottla_protocol::messages::streams_group_describe_response::DescribedGroup;
 pub use ottla_protocol::messages::streams_group_heartbeat_request::{
     StreamsGroupHeartbeatRequest as Request, Subtopology, TaskIds, TopicInfo, Topology,
 };
 pub use ottla_protocol::messages::streams_group_heartbeat_response::StreamsGroupHeartbeatResponse as Response;
+use ottla_protocol::{ApiError, Str};
 use ottla_types::{Timestamp, TopicId};
 
 use super::{Heartbeat, StreamsGroup, validate};
-use crate::{Client, Context, Entry, Error, Job, ModernGroup, Outcome, Settings, Topic, Topics};
+use crate::{Client, Context, Entry, Job, ModernGroup, Outcome, Settings, Topic, Topics};
 
 /// Subtopology and partition.
 pub type TaskSet = BTreeSet<(String, i32)>;
@@ -62,8 +62,8 @@ impl Shard {
 
     pub fn decide<T>(
         &mut self,
-        decision: impl FnOnce(&mut StreamsGroup, &Context<'_>, &mut Outcome) -> Result<T, Error>,
-    ) -> Result<T, Error> {
+        decision: impl FnOnce(&mut StreamsGroup, &Context<'_>, &mut Outcome) -> Result<T, ApiError>,
+    ) -> Result<T, ApiError> {
         let wall = Timestamp(self.now.as_millis().try_into().unwrap());
         let context =
             Context { wall, now: self.now, topics: &self.topics, settings: &self.settings };
@@ -90,7 +90,7 @@ impl Shard {
         });
     }
 
-    pub fn send(&mut self, request: &Request) -> Result<Heartbeat, Error> {
+    pub fn send(&mut self, request: &Request) -> Result<Heartbeat, ApiError> {
         validate(request)?;
         let client = Client { id: "c".into(), host: "/h".into() };
         self.decide(|group, context, out| group.heartbeat(context, &client, 1, request, out))
