@@ -5,14 +5,19 @@
 pub mod assignor;
 pub mod consumer;
 mod context;
+mod counts;
 mod group;
+mod member;
+mod members;
 mod migration;
 pub mod pattern;
 mod quoted;
 mod records;
 mod settings;
 pub mod share;
+mod sort;
 pub mod streams;
+mod target;
 mod timers;
 mod topics;
 

@@ -28,6 +28,7 @@ use ottla_protocol::messages::{
     streams_group_topology_value::StreamsGroupTopologyValue,
 };
 use ottla_protocol::{DecodeError, EncodeError, Field, Message, Reader, Str, Writer};
+use ottla_types::Timestamp;
 
 use crate::Kind;
 
@@ -156,6 +157,32 @@ entries! {
     StreamsTarget(member, = StreamsGroupTargetAssignmentMemberValue): Streams Target,
     StreamsCurrent(member, = StreamsGroupCurrentMemberAssignmentValue): Streams Current,
     StreamsTopology(= StreamsGroupTopologyValue): Streams Topics,
+}
+
+impl Entry {
+    /// The records that remove a member. Kafka cannot load them in another order.
+    pub(crate) fn member_tombstones(kind: Kind, id: &Arc<str>) -> impl Iterator<Item = Self> {
+        let parts = [Part::Current, Part::Target, Part::Member].into_iter();
+        parts.filter_map(move |part| Self::tombstone(&Key { kind, part, name: Some(id.clone()) }))
+    }
+
+    pub(crate) fn target_epoch(kind: Kind, assignment_epoch: i32, timestamp: Timestamp) -> Self {
+        let assignment_timestamp = timestamp.0.max(0);
+        macro_rules! value {
+            ($value:ident) => {
+                Some($value { assignment_epoch, assignment_timestamp, ..Default::default() })
+            };
+        }
+        match kind {
+            Kind::Share => Self::ShareTargetEpoch(value!(ShareGroupTargetAssignmentMetadataValue)),
+            Kind::Streams => {
+                Self::StreamsTargetEpoch(value!(StreamsGroupTargetAssignmentMetadataValue))
+            }
+            Kind::Consumer | Kind::Classic => {
+                Self::ConsumerTargetEpoch(value!(ConsumerGroupTargetAssignmentMetadataValue))
+            }
+        }
+    }
 }
 
 fn encode_key(record_type: Option<i16>, names: &[&Arc<str>]) -> Result<Bytes, EncodeError> {

@@ -4,6 +4,8 @@
 
 use std::time::Duration;
 
+use crate::Kind;
+
 /// The settings of a group id, for each kind that it may have.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Settings {
@@ -15,6 +17,16 @@ pub struct Settings {
     pub delivery: DeliverySettings,
     /// `group.streams.*` and `streams.*`.
     pub streams: StreamsSettings,
+}
+
+impl Settings {
+    pub(crate) fn membership(&self, kind: Kind) -> &MembershipSettings {
+        match kind {
+            Kind::Share => &self.share.membership,
+            Kind::Streams => &self.streams.membership,
+            Kind::Consumer | Kind::Classic => &self.consumer.membership,
+        }
+    }
 }
 
 /// The settings that each kind has.

@@ -9,6 +9,15 @@ use uuid::Uuid;
 pub struct Assignment(Arc<[(Uuid, i32)]>);
 
 impl Assignment {
+    /// Reads topics with their partitions, as messages list them.
+    pub fn from_topics(topics: &mut dyn Iterator<Item = (Uuid, &Vec<i32>)>) -> Self {
+        let mut partitions = Vec::new();
+        for (topic, indices) in topics {
+            partitions.extend(indices.iter().map(|index| (topic, *index)));
+        }
+        partitions.into()
+    }
+
     /// The number of partitions.
     pub fn len(&self) -> usize {
         self.0.len()

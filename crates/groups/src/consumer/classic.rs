@@ -11,9 +11,11 @@ use indexmap::IndexSet;
 use ottla_protocol::ErrorCode;
 
 use super::ConsumerGroup;
-use super::member::{Classic, Member, Metadata, State, millis};
+use super::member::{Classic, Member, Metadata};
 use super::migration::{CONSUMER, Subscription, encode_assignment};
 use super::update::Change;
+use crate::member::{MemberMetadata as _, State, millis};
+use crate::members::Timeout;
 use crate::{Client, Context, Outcome, Quoted};
 
 /// A JoinGroup with more bytes of protocols is not parsed.
@@ -92,9 +94,9 @@ impl ConsumerGroup {
             return Ok(ClassicJoined { generation, protocol });
         }
         let current = self.update(context, &change, Some(&subscription.owned(context.topics)), out);
-        self.timeouts.revocations.cancel(&change.id);
-        self.timeouts.joins.cancel(&change.id);
-        self.timeouts.syncs.set(&change.id, context.now + join.rebalance_timeout);
+        self.members.timers(Timeout::Revocation).cancel(&change.id);
+        self.members.timers(Timeout::Join).cancel(&change.id);
+        self.members.timers(Timeout::Sync).set(&change.id, context.now + join.rebalance_timeout);
         Ok(ClassicJoined { generation: current.epoch, protocol })
     }
 
@@ -109,7 +111,7 @@ impl ConsumerGroup {
             return Err(ErrorCode::InconsistentGroupProtocol);
         }
         let (id, instance) = (&join.member, join.instance_id.as_deref());
-        self.check_room(context, id, instance).map_err(|error| error.code)?;
+        self.members.check_room(context, id, instance).map_err(|error| error.code)?;
         if classic.estimated_size() > MAX_PROTOCOL_BYTES {
             return Err(ErrorCode::GroupMaxSizeReached);
         }
@@ -124,7 +126,7 @@ impl ConsumerGroup {
             None if join.is_new && join.member_id_required => {
                 return Err(ErrorCode::MemberIdRequired);
             }
-            Some(_) if !join.is_new => self.find(id, instance).map(|(id, it)| Change::of(id, it)),
+            Some(_) if !join.is_new => self.members.find(id, instance).map(Change::of),
             _ => self.admit(id, instance),
         };
         change.map_err(|error| error.code)
@@ -146,23 +148,23 @@ impl ConsumerGroup {
         if !self.may_downgrade(context, &replaced, 1) {
             return None;
         }
-        let is_outdated = self.store(context, change, out) > self.target_epoch;
+        let is_outdated = self.store(context, change, out) > self.target.epoch;
         // The classic group begins with the target assignment, so all must have reached it.
         let mut others = self.members.iter().filter(|(id, _)| !replaced.contains(*id));
         let rebalance =
-            is_outdated || others.any(|(_, it)| !it.current.is_reconciled_to(self.target_epoch));
+            is_outdated || others.any(|(_, it)| !it.current.is_reconciled_to(self.target.epoch));
         self.downgrade(context, &replaced, Some(change), rebalance, out);
         Some(self.epoch)
     }
 
     fn classic_member(&self, who: ClassicIdentity<'_>) -> Result<Change, ErrorCode> {
-        let (id, member) = self.find(who.member, who.instance_id).map_err(|error| error.code)?;
+        let member = self.members.find(who.member, who.instance_id).map_err(|error| error.code)?;
         if member.metadata.classic.is_none() {
             Err(ErrorCode::UnknownMemberId)
         } else if member.current.epoch != who.generation {
             Err(ErrorCode::IllegalGeneration)
         } else {
-            Ok(Change::of(id, member))
+            Ok(Change::of(member))
         }
     }
 
@@ -181,11 +183,11 @@ impl ConsumerGroup {
             .filter(|_| protocol_type.is_none_or(|it| it == CONSUMER))
             .ok_or(ErrorCode::InconsistentGroupProtocol)?;
         // A member that must revoke learns what it keeps first.
-        if member.current.epoch < self.target_epoch && member.current.state != State::Unrevoked {
-            return Err(self.demand_join(context, &id, &member));
+        if member.current.epoch < self.target.epoch && member.current.state != State::Unrevoked {
+            return Err(self.demand_join(context, &member));
         }
-        self.timeouts.syncs.cancel(&id);
-        self.timeouts.extend_session(context, &id, &member.metadata);
+        self.members.timers(Timeout::Sync).cancel(&id);
+        self.members.extend_session(context, &id, &member.metadata);
         Ok(encode_assignment(context.topics, &member.current.assigned.assignment(), subscription))
     }
 
@@ -201,7 +203,7 @@ impl ConsumerGroup {
             Err(error) => return error,
         };
         let Change { id, old: member, .. } = &unchanged;
-        self.timeouts.extend_session(context, id, &member.metadata);
+        self.members.extend_session(context, id, &member.metadata);
         let epoch = self.store(context, &unchanged, out);
         let is_assigned = self.assign(context, epoch, None, out).is_some();
         let current = &member.current;
@@ -211,15 +213,16 @@ impl ConsumerGroup {
             State::Unrevoked | State::Unknown => true,
             State::Unreleased => !self.stored_target(&unchanged).iter().any(is_unreleased),
         };
-        if is_assigned || can_advance || current.epoch < self.target_epoch {
-            return self.demand_join(context, id, member);
+        if is_assigned || can_advance || current.epoch < self.target.epoch {
+            return self.demand_join(context, member);
         }
         ErrorCode::None
     }
 
-    fn demand_join(&mut self, context: &Context<'_>, id: &Arc<str>, member: &Member) -> ErrorCode {
-        if !self.timeouts.joins.contains(id) {
-            self.timeouts.joins.set(id, context.now + member.metadata.rebalance_timeout());
+    fn demand_join(&mut self, context: &Context<'_>, member: &Member) -> ErrorCode {
+        let timers = self.members.timers(Timeout::Join);
+        if !timers.contains(&member.id) {
+            timers.set(&member.id, context.now + member.metadata.rebalance_timeout());
         }
         ErrorCode::RebalanceInProgress
     }
@@ -236,18 +239,17 @@ impl ConsumerGroup {
         let mut errors = Vec::with_capacity(members.len());
         for (id, instance) in members {
             let found = match instance {
-                Some(instance) if id.is_empty() => self.holder_of(instance),
-                _ => self.find(id, *instance).map(|(id, _)| id),
+                Some(instance) if id.is_empty() => {
+                    self.members.holder_of(instance).ok_or(ErrorCode::UnknownMemberId)
+                }
+                _ => self.members.find(id, *instance).map_err(|error| error.code),
             };
-            errors.push(found.as_ref().map_or_else(|error| error.code, |_| ErrorCode::None));
-            leaving.extend(found.ok().cloned());
+            errors.push(found.err().unwrap_or(ErrorCode::None));
+            leaving.extend(found.ok().map(|member| member.id.clone()));
         }
         for member in &leaving {
-            out.notices.push(format!(
-                "Group {}: member {} has left",
-                Quoted(&self.id),
-                Quoted(member)
-            ));
+            let (group, member) = (Quoted(&self.id), Quoted(member));
+            out.notices.push(format!("Group {group}: member {member} has left"));
         }
         self.remove(context, &leaving, out);
         errors

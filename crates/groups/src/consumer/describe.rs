@@ -20,7 +20,7 @@ impl ConsumerGroup {
         let none = Assignment::default();
         // Kafka's order is that of a hash table. Its tests expect the later of two members first.
         let members =
-            self.members.iter().rev().map(|(id, Member { metadata, current })| response::Member {
+            self.members.values().rev().map(|Member { id, metadata, current }| response::Member {
                 member_id: Str::from(id),
                 instance_id: metadata.instance_id.as_ref().map(Str::from),
                 rack_id: metadata.rack_id.as_ref().map(Str::from),
@@ -30,7 +30,7 @@ impl ConsumerGroup {
                 subscribed_topic_names: metadata.topics.iter().map(Str::from).collect(),
                 subscribed_topic_regex: Some(Str::from(&metadata.regex)),
                 assignment: named(context.topics, &current.partitions().collect()),
-                target_assignment: named(context.topics, self.targets.get(id).unwrap_or(&none)),
+                target_assignment: named(context.topics, self.target.get(id).unwrap_or(&none)),
                 member_type: i8::from(metadata.classic.is_none()),
                 ..Default::default()
             });
@@ -38,7 +38,7 @@ impl ConsumerGroup {
             group_id: Str::from(&self.id),
             group_state: Str::from_static(self.state_name()),
             group_epoch: self.epoch,
-            assignment_epoch: self.target_epoch,
+            assignment_epoch: self.target.epoch,
             assignor_name: Str::from_static(self.preferred_assignor(context, None).name()),
             members: members.collect(),
             ..Default::default()
@@ -53,7 +53,7 @@ impl ConsumerGroup {
             let topics = &member.metadata.topics;
             *sizes.entry(Arc::as_ptr(topics)).or_insert_with(|| estimated_size(topics))
         });
-        self.member_bytes + names.sum::<usize>()
+        self.members.bytes + names.sum::<usize>()
     }
 }
 

@@ -1,6 +1,5 @@
 //! ConsumerGroupHeartbeat: joins, reports and leaves. `[P]`
 
-use std::cmp::Ordering;
 use std::sync::Arc;
 
 use indexmap::IndexSet;
@@ -10,12 +9,13 @@ use ottla_protocol::messages::consumer_group_heartbeat_response::{
 };
 use ottla_protocol::{ApiError, ErrorCode, Str};
 
-use super::member::{AWAY, Current, Held, JOINING, LEFT, Metadata, State, millis};
+use super::member::{Current, Held, Member, Metadata};
 use super::subscriptions::{TopicNames, topic_names};
 use super::update::Change;
 use super::{ConsumerGroup, TopicFilter, regex};
 use crate::assignor::Assignment;
-use crate::{Client, Context, Outcome, Quoted};
+use crate::member::{AWAY, JOINING, LEFT, State, check_ids, fenced, invalid_request, millis};
+use crate::{Client, Context, Kind, Outcome, Quoted};
 
 /// First version in which clients choose their member ids (KIP-1082).
 const CLIENT_CHOOSES_ID_FROM: i16 = 1;
@@ -63,24 +63,27 @@ impl Heartbeat {
         version: i16,
         client: Client,
     ) -> Result<Self, ApiError> {
-        if let Some(text) = fault(request, version) {
-            return Err(ApiError::new(ErrorCode::InvalidRequest, text));
+        let epoch = request.member_epoch;
+        let needs_id = version >= CLIENT_CHOOSES_ID_FROM || epoch > JOINING || epoch == LEFT;
+        let (member, group) = (needs_id.then_some(&request.member_id), Some(&request.group_id));
+        check_ids([member, group, request.instance_id.as_ref(), request.rack_id.as_ref()])?;
+        if let Some(text) = fault(request) {
+            return Err(invalid_request(text));
         }
         if let Some(regex) = &request.subscribed_topic_regex
-            && request.member_epoch >= JOINING
+            && epoch >= JOINING
             && !regex.is_empty()
         {
             regex::validate(regex)?;
         }
         let owned = request.topic_partitions.as_ref().map(|topics| {
-            let topics = topics.iter();
-            topics.flat_map(|it| it.partitions.iter().map(|index| (it.topic_id, *index))).collect()
+            Assignment::from_topics(&mut topics.iter().map(|it| (it.topic_id, &it.partitions)))
         });
         Ok(Self {
             member: Arc::from(&request.member_id),
             client,
             filter: None,
-            epoch: request.member_epoch,
+            epoch,
             instance_id: request.instance_id.as_ref().map(Arc::from),
             rack_id: request.rack_id.as_ref().map(Arc::from),
             rebalance_timeout_ms: Some(request.rebalance_timeout_ms).filter(|it| *it != -1),
@@ -110,20 +113,10 @@ impl Heartbeat {
 }
 
 /// Why a request is invalid.
-fn fault(request: &ConsumerGroupHeartbeatRequest, version: i16) -> Option<&'static str> {
-    let is_blank = |text: &Str| text.as_bytes().iter().all(|byte| *byte <= b' ');
+fn fault(request: &ConsumerGroupHeartbeatRequest) -> Option<&'static str> {
     let (epoch, names) = (request.member_epoch, &request.subscribed_topic_names);
-    let needs_id = version >= CLIENT_CHOOSES_ID_FROM || epoch > JOINING || epoch == LEFT;
     let owned = request.topic_partitions.iter().flatten().map(|topic| topic.partitions.len());
-    Some(if needs_id && is_blank(&request.member_id) {
-        "MemberId can't be empty."
-    } else if is_blank(&request.group_id) {
-        "GroupId can't be empty."
-    } else if request.instance_id.as_ref().is_some_and(is_blank) {
-        "InstanceId can't be empty."
-    } else if request.rack_id.as_ref().is_some_and(is_blank) {
-        "RackId can't be empty."
-    } else if epoch == JOINING && request.rebalance_timeout_ms == -1 {
+    Some(if epoch == JOINING && request.rebalance_timeout_ms == -1 {
         "RebalanceTimeoutMs must be provided in first request."
     } else if epoch == JOINING && request.topic_partitions.as_ref().is_none_or(|it| !it.is_empty())
     {
@@ -170,7 +163,7 @@ impl ConsumerGroup {
         response.heartbeat_interval_ms =
             millis(context.settings.consumer.membership.heartbeat_interval);
         response.assignment = self.tell(context, request, &change, &current);
-        let is_provisional = request.is_join() && self.assigning.is_some();
+        let is_provisional = request.is_join() && self.target.job.is_some();
         Ok(HeartbeatAnswer { response, is_provisional })
     }
 
@@ -203,22 +196,22 @@ impl ConsumerGroup {
 
     fn identify(&self, context: &Context<'_>, request: &Heartbeat) -> Result<Change, ApiError> {
         let (id, instance) = (&request.member, request.instance_id.as_deref());
-        self.check_room(context, id, instance)?;
+        self.members.check_room(context, id, instance)?;
         if !request.is_join() {
-            let (id, member) = self.find(id, instance)?;
-            check_epoch(request, &member.current)?;
-            return Ok(Change::of(id, member));
+            let member = self.members.find(id, instance)?;
+            let is_assigned =
+                |it: &Assignment| it.iter().all(|it| member.current.assigned.contains(it));
+            member
+                .check_epoch(request.epoch, &|| request.owned.as_ref().is_some_and(is_assigned))?;
+            if member.current.state == State::Unknown {
+                return Err(fenced(Kind::Consumer, "is in a unknown state", "partitions"));
+            }
+            return Ok(Change::of(member));
         }
         let change = self.admit(id, instance)?;
-        if let (Some(holder), Some(instance)) = (change.replaced(), instance)
-            && change.old.metadata.classic.is_none()
-            && self.members.get(holder).is_some_and(|it| it.current.epoch != AWAY)
-        {
-            let text = format!(
-                "Static member {id} with instance id {instance} cannot join the group because the \
-                 instance id is owned by {holder} member."
-            );
-            return Err(ApiError::new(ErrorCode::UnreleasedInstanceId, text));
+        // A classic member cannot say that it leaves for a restart.
+        if let Some(holder) = change.replaced().filter(|_| change.old.metadata.classic.is_none()) {
+            self.members[holder].check_released(id)?;
         }
         Ok(change)
     }
@@ -252,7 +245,8 @@ impl ConsumerGroup {
         request: &Heartbeat,
         out: &mut Outcome,
     ) -> Result<(), ApiError> {
-        let (id, member) = self.find(&request.member, request.instance_id.as_deref())?;
+        let Member { id, current, .. } =
+            self.members.find(&request.member, request.instance_id.as_deref())?;
         let (group, name) = (Quoted(&self.id), Quoted(id));
         if request.epoch == LEFT {
             out.notices.push(format!("Group {group}: member {name} has left"));
@@ -261,9 +255,8 @@ impl ConsumerGroup {
         }
         out.notices.push(format!("Group {group}: static member {name} has left for a restart"));
         // Its successor has had the partitions in all of its epochs.
-        let assigned = Held::since(JOINING, member.current.assigned.partitions());
-        let away =
-            Current { epoch: AWAY, assigned, revoking: Held::default(), ..member.current.clone() };
+        let assigned = Held::since(JOINING, current.assigned.partitions());
+        let away = Current { epoch: AWAY, assigned, revoking: Held::default(), ..current.clone() };
         out.records.push(away.record(id));
         Ok(())
     }
@@ -283,29 +276,6 @@ fn check_assignor(context: &Context<'_>, request: &Heartbeat) -> Result<(), ApiE
     }
 }
 
-fn check_epoch(request: &Heartbeat, current: &Current) -> Result<(), ApiError> {
-    let has_missed_a_response = || {
-        let is_assigned = |owned: &Assignment| owned.iter().all(|it| current.assigned.contains(it));
-        request.epoch == current.previous_epoch && request.owned.as_ref().is_some_and(is_assigned)
-    };
-    let differs = |how: &str| {
-        format!(
-            "has a {how} member epoch ({}) than the one known by the group coordinator ({})",
-            request.epoch, current.epoch
-        )
-    };
-    let fault = match request.epoch.cmp(&current.epoch) {
-        Ordering::Greater => differs("greater"),
-        Ordering::Less if !has_missed_a_response() => differs("smaller"),
-        _ if current.state == State::Unknown => "is in a unknown state".to_owned(),
-        _ => return Ok(()),
-    };
-    let text = format!(
-        "The consumer group member {fault}. The member must abandon all its partitions and rejoin."
-    );
-    Err(ApiError::new(ErrorCode::FencedMemberEpoch, text))
-}
-
 /// Members with the same expression share its matches, which another member's rights may have found,
 /// so each is told only what its own rights allow.
 fn visible(
@@ -322,6 +292,6 @@ fn visible(
         })
     };
     let assignment = current.assigned.assignment();
-    let topics = assignment.by_topic().filter(|(id, _)| is_visible(*id));
-    topics.flat_map(|(id, indices)| indices.into_iter().map(move |index| (id, index))).collect()
+    let topics: Vec<_> = assignment.by_topic().filter(|(id, _)| is_visible(*id)).collect();
+    Assignment::from_topics(&mut topics.iter().map(|(id, indices)| (*id, indices)))
 }

@@ -16,14 +16,8 @@ use ottla_types::TopicId;
 
 use super::subscriptions::{TopicNames, topic_names};
 use crate::assignor::Assignment;
-use crate::{Client, Entry};
-
-/// The epoch with which a member joins.
-pub const JOINING: i32 = 0;
-/// The epoch with which a member leaves.
-pub const LEFT: i32 = -1;
-/// The epoch of a static member that has left, and keeps its partitions until its session ends.
-pub const AWAY: i32 = -2;
+use crate::member::{CurrentAssignment, MemberMetadata, State, duration, millis};
+use crate::{Client, Entry, Kind};
 
 /// Approximate memory of a member without its texts and partitions.
 const MEMBER_BYTES: usize = 512;
@@ -33,12 +27,12 @@ pub const ELEMENT_BYTES: usize = 64;
 /// A topic and the index of one of its partitions.
 pub type Partition = (TopicId, i32);
 
+/// The number of [`State::Stable`] in records.
+const FIRST_STATE: i8 = 0;
+
 /// Clones share their texts and partitions.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Member {
-    pub metadata: Metadata,
-    pub current: Current,
-}
+pub type Member = crate::member::Member<Metadata>;
+pub type Current = CurrentAssignment<Held>;
 
 /// What a member has told about itself.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -79,14 +73,6 @@ impl Classic {
     pub fn estimated_size(&self) -> usize {
         self.protocols.iter().map(|(name, bytes)| ELEMENT_BYTES + name.len() + bytes.len()).sum()
     }
-}
-
-pub fn duration(millis: i32) -> Duration {
-    Duration::from_millis(u64::try_from(millis).unwrap_or_default())
-}
-
-pub fn millis(duration: Duration) -> i32 {
-    i32::try_from(duration.as_millis()).unwrap_or(i32::MAX)
 }
 
 impl Metadata {
@@ -135,13 +121,32 @@ impl Metadata {
         };
         Entry::ConsumerMember(member.clone(), Some(value))
     }
+}
 
-    pub fn rebalance_timeout(&self) -> Duration {
+impl MemberMetadata for Metadata {
+    type Assigned = Held;
+
+    const KIND: Kind = Kind::Consumer;
+    const NO_PREVIOUS_EPOCH: i32 = -1;
+
+    fn client(&self) -> &Client {
+        &self.client
+    }
+
+    fn instance_id(&self) -> Option<&Arc<str>> {
+        self.instance_id.as_ref()
+    }
+
+    fn classic_session_timeout(&self) -> Option<Duration> {
+        self.classic.as_ref().map(|classic| classic.session_timeout)
+    }
+
+    fn rebalance_timeout(&self) -> Duration {
         duration(self.rebalance_timeout_ms)
     }
 
-    /// Approximate memory without the topics, which members share.
-    pub fn estimated_size(&self) -> usize {
+    /// Without the topics, which members share.
+    fn estimated_size(&self) -> usize {
         let optional = [&self.instance_id, &self.rack_id].into_iter().flatten();
         let texts = optional.chain([&self.client.id, &self.regex]).map(|text| text.len());
         let classic = self.classic.as_ref().map_or(0, |classic| classic.estimated_size());
@@ -149,50 +154,12 @@ impl Metadata {
     }
 }
 
-/// How far a member has followed the target assignment.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum State {
-    /// It has the target assignment of its epoch.
-    Stable = 0,
-    /// It keeps its epoch until it has revoked some partitions.
-    Unrevoked = 1,
-    /// It waits for partitions that others still have.
-    Unreleased = 2,
-    /// A state that a later version has written.
-    Unknown = 127,
-}
-
-/// A member's epoch and partitions.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Current {
-    pub epoch: i32,
-    /// The member may not have got the response with `epoch`.
-    pub previous_epoch: i32,
-    pub state: State,
-    pub assigned: Held,
-    pub revoking: Held,
-}
-
-impl Default for Current {
-    fn default() -> Self {
-        Self {
-            epoch: JOINING,
-            previous_epoch: -1,
-            state: State::Stable,
-            assigned: Held::default(),
-            revoking: Held::default(),
-        }
-    }
-}
-
 impl Current {
     pub fn read(value: &ConsumerGroupCurrentMemberAssignmentValue) -> Self {
-        let known = [State::Stable, State::Unrevoked, State::Unreleased];
-        let state = known.into_iter().find(|state| *state as i8 == value.state);
         Self {
             epoch: value.member_epoch,
             previous_epoch: value.previous_member_epoch,
-            state: state.unwrap_or(State::Unknown),
+            state: State::from_number(value.state, FIRST_STATE),
             assigned: Held::read(&value.assigned_partitions, value.member_epoch),
             revoking: Held::read(&value.partitions_pending_revocation, value.member_epoch),
         }
@@ -202,7 +169,7 @@ impl Current {
         let value = ConsumerGroupCurrentMemberAssignmentValue {
             member_epoch: self.epoch,
             previous_member_epoch: self.previous_epoch,
-            state: self.state as i8,
+            state: self.state.number(FIRST_STATE),
             assigned_partitions: self.assigned.write(),
             partitions_pending_revocation: self.revoking.write(),
             ..Default::default()
@@ -213,15 +180,6 @@ impl Current {
     /// The partitions that no other member may get.
     pub fn partitions(&self) -> impl Iterator<Item = Partition> + '_ {
         self.assigned.partitions().chain(self.revoking.partitions())
-    }
-
-    pub fn is_reconciled_to(&self, epoch: i32) -> bool {
-        self.state == State::Stable && self.epoch == epoch
-    }
-
-    /// True while the group waits for this member to revoke partitions.
-    pub fn is_revoking(&self) -> bool {
-        self.state == State::Unrevoked && self.epoch != AWAY
     }
 }
 

@@ -11,14 +11,18 @@ use ottla_protocol::messages::consumer_protocol_subscription::ConsumerProtocolSu
 use ottla_protocol::{ApiError, ErrorCode, Message, Reader, Str, Writer};
 use ottla_types::Timestamp;
 
+use super::ConsumerGroup;
 use super::heartbeat::MAX_TOPICS;
-use super::member::{Classic, Current, Held, Metadata, millis};
+use super::member::{Classic, Current, Held, Metadata};
 use super::subscriptions::{TopicNames, topic_names};
-use super::target::{target_epoch_record, target_record};
+use super::target::target_record;
 use super::update::{Change, epoch_record};
-use super::{ConsumerGroup, INITIAL_EPOCH};
 use crate::assignor::Assignment;
-use crate::{ClassicMember, ClassicState, Context, Downgrade, ModernGroup as _, Outcome, Topics};
+use crate::member::{MemberMetadata as _, millis};
+use crate::target::INITIAL_EPOCH;
+use crate::{
+    ClassicMember, ClassicState, Context, Downgrade, Entry, Kind, ModernGroup as _, Outcome, Topics,
+};
 
 /// The protocol type of classic groups whose subscriptions and assignments the broker can read.
 pub const CONSUMER: &str = "consumer";
@@ -40,8 +44,7 @@ fn decode<M: Message>(bytes: &Bytes) -> Option<M> {
 
 /// The partitions of those topics that exist.
 fn by_id<'a>(topics: &Topics, named: impl Iterator<Item = (&'a Str, &'a Vec<i32>)>) -> Assignment {
-    let known = named.filter_map(|(name, indices)| Some((topics.get(name)?.id, indices)));
-    known.flat_map(|(id, indices)| indices.iter().map(move |index| (id, *index))).collect()
+    Assignment::from_topics(&mut named.filter_map(|(name, it)| Some((topics.get(name)?.id, it))))
 }
 
 /// What a classic member sends with each of its protocols.
@@ -171,7 +174,7 @@ impl ConsumerGroup {
             members().map(|(id, (metadata, _))| metadata.record(id)).collect();
         records.push(epoch_record(epoch, hash));
         records.extend(members().map(|(id, (_, assignment))| target_record(id, assignment)));
-        records.push(target_epoch_record(epoch, Timestamp(0)));
+        records.push(Entry::target_epoch(Kind::Consumer, epoch, Timestamp(0)));
         for (id, (_, assignment)) in members() {
             let assigned = Held::since(generation, assignment.iter());
             let (epoch, previous_epoch) = (generation, generation);
@@ -216,7 +219,7 @@ impl ConsumerGroup {
             false => target,
         };
         let others = others.map(|(id, member)| {
-            let target = self.targets.get(id).cloned().unwrap_or_default();
+            let target = self.target.get(id).cloned().unwrap_or_default();
             (id, &member.metadata, partitions(&member.current, target))
         });
         let added = added

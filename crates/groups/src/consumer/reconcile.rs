@@ -4,9 +4,10 @@
 //! target, and gets each new partition as soon as no other member has it.
 
 use super::ConsumerGroup;
-use super::member::{Current, Held, JOINING, Metadata, Partition, State};
+use super::member::{Current, Held, Metadata, Partition};
 use crate::Topics;
 use crate::assignor::Assignment;
+use crate::member::{JOINING, State};
 
 /// The inputs of one step.
 pub struct Step<'a> {

@@ -114,7 +114,7 @@ impl ConsumerGroup {
         let (group, count) = (Quoted(&self.id), topics.len());
         out.notices.push(format!("Group {group}: {count} topics match {}", Quoted(regex)));
         // Others must get what a member had from its previous expression.
-        let has_target = |id| self.targets.get(id).is_some_and(|target| !target.is_empty());
+        let has_target = |id: &str| self.target.get(id).is_some_and(|target| !target.is_empty());
         let mut subscribers = self.members.iter().filter(|(_, it)| it.metadata.regex == *regex);
         if old.is_some() || count > 0 || subscribers.any(|(id, _)| has_target(id)) {
             let hash = self.subscriptions.hash(context.topics, old.as_slice(), Some(topics));

@@ -6,9 +6,9 @@ use std::sync::Arc;
 use indexmap::IndexMap;
 use ottla_protocol::Str;
 
-use super::counts::Counts;
 use super::member::{ELEMENT_BYTES, Metadata};
 use crate::Topics;
+use crate::counts::Counts;
 
 /// A set of names. A group stores equal sets once.
 pub type TopicNames = Arc<BTreeSet<Arc<str>>>;

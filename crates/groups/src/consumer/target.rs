@@ -7,15 +7,13 @@ use indexmap::{IndexMap, IndexSet};
 use ottla_protocol::messages::consumer_group_target_assignment_member_value::{
     ConsumerGroupTargetAssignmentMemberValue, TopicPartition,
 };
-use ottla_protocol::messages::consumer_group_target_assignment_metadata_value::ConsumerGroupTargetAssignmentMetadataValue;
-use ottla_types::Timestamp;
 
 use super::ConsumerGroup;
-use super::member::{Metadata, millis};
+use super::member::Metadata;
 use super::subscriptions::TopicNames;
 use super::update::Change;
 use crate::assignor::{Assignment, Assignor, GroupSpec, MemberSpec, TopicSpec};
-use crate::{Context, Entry, Job, Outcome, Quoted, Topics};
+use crate::{Context, Entry, Outcome, Quoted, Topics};
 
 /// An assignment with more members, subscribed topics and partitions than this is left to a job.
 /// Tests reach the jobs with small groups.
@@ -23,7 +21,7 @@ const MAX_INLINE_SIZE: usize = if cfg!(test) { 10 } else { 2000 };
 
 pub fn read_target(value: &ConsumerGroupTargetAssignmentMemberValue) -> Assignment {
     let topics = value.topic_partitions.iter();
-    topics.flat_map(|topic| topic.partitions.iter().map(|index| (topic.topic_id, *index))).collect()
+    Assignment::from_topics(&mut topics.map(|it| (it.topic_id, &it.partitions)))
 }
 
 pub fn target_record(member: &Arc<str>, target: &Assignment) -> Entry {
@@ -34,14 +32,6 @@ pub fn target_record(member: &Arc<str>, target: &Assignment) -> Entry {
         ..Default::default()
     };
     Entry::ConsumerTarget(member.clone(), Some(value))
-}
-
-pub fn target_epoch_record(assignment_epoch: i32, assigned_at: Timestamp) -> Entry {
-    Entry::ConsumerTargetEpoch(Some(ConsumerGroupTargetAssignmentMetadataValue {
-        assignment_epoch,
-        assignment_timestamp: assigned_at.0.max(0),
-        ..Default::default()
-    }))
 }
 
 /// The group at one epoch, as far as the assignment depends on it.
@@ -121,43 +111,25 @@ impl ConsumerGroup {
         change: Option<&Change>,
         out: &mut Outcome,
     ) -> Option<Assignment> {
-        if self.target_epoch >= epoch || self.assigning.is_some() || self.is_too_early(context) {
+        if !self.target.is_due(context, epoch) {
             return None;
         }
         let snapshot = self.snapshot(context, epoch, change);
-        if context.settings.consumer.membership.offload_assignor && snapshot.is_large() {
-            self.assigning = Some(epoch);
-            out.jobs.push(Job::new(move || snapshot.assign()));
-            return None;
-        }
-        let new = snapshot.assign();
-        let mut own = Assignment::default();
-        for MemberSpec { id, target, .. } in &new.members {
-            let mut stored_id = Some(id);
-            if let Some(change) = change.filter(|change| change.id == *id) {
-                (stored_id, own) = (change.stored_id.as_ref(), target.clone());
-            }
-            if stored_id.and_then(|id| self.targets.get(id)) != Some(target) {
-                out.records.push(target_record(id, target));
-            }
-        }
-        self.finish_target(context, &new, out);
-        Some(own)
-    }
-
-    /// Changes within the assignment interval share one assignment. A timestamp in the future comes
-    /// from another broker's clock.
-    fn is_too_early(&self, context: &Context<'_>) -> bool {
-        let interval = millis(context.settings.consumer.membership.assignment_interval);
-        let elapsed = context.wall.0.saturating_sub(self.assigned_at.0);
-        self.assigned_at.0 != 0 && (0..i64::from(interval)).contains(&elapsed)
+        let is_large = snapshot.is_large();
+        let new = self.target.compute(context, epoch, is_large, || snapshot.assign(), out)?;
+        let sender = change.map(|change| (&*change.id, change.stored_id.as_deref()));
+        let mut targets = new.members.iter().map(|member| (&member.id, &member.target));
+        self.target.write(context, epoch, &mut targets, sender, out);
+        self.notice_target(&new, out);
+        let own = change.and_then(|change| new.members.iter().rfind(|it| it.id == change.id));
+        Some(own.map(|member| member.target.clone()).unwrap_or_default())
     }
 
     fn snapshot(&self, context: &Context<'_>, epoch: i32, change: Option<&Change>) -> Snapshot {
         let stored_id = change.and_then(|change| change.stored_id.as_ref());
         let others = self.members.iter().filter(|(id, _)| Some(*id) != stored_id);
-        let others = others.map(|(id, member)| (id, &member.metadata, self.targets.get(id)));
-        let target = stored_id.and_then(|id| self.targets.get(id));
+        let others = others.map(|(id, member)| (id, &member.metadata, self.target.get(id)));
+        let target = stored_id.and_then(|id| self.target.get(id));
         let changed = change.map(|change| (&change.id, &change.metadata, target));
         // Equal sets share their memory, so the address identifies one.
         let mut subscriptions = IndexMap::new();
@@ -184,39 +156,32 @@ impl ConsumerGroup {
         }
     }
 
-    /// Writes the result of a job. If the group has a newer epoch by now, this is still a valid
-    /// target for the older one, so a group that keeps changing makes progress.
+    /// Writes the result of a job, unless the group has given up on it.
     pub(super) fn target_computed(
         &mut self,
         context: &Context<'_>,
         new: &NewTarget,
         out: &mut Outcome,
     ) {
-        if self.assigning.take_if(|epoch| *epoch == new.epoch).is_none()
-            || new.epoch <= self.target_epoch
-            || new.epoch > self.epoch
-        {
+        if self.target.job != Some(new.epoch) || !self.target.finish_job(new.epoch, self.epoch) {
             return;
         }
-        let mut records = Vec::new();
+        let mut targets = Vec::new();
         for MemberSpec { id, instance_id, target, .. } in &new.members {
             // A static member can be replaced within an epoch.
-            let successor = instance_id.as_ref().and_then(|it| self.static_members.get(it));
-            match successor.or_else(|| self.members.contains_key(id).then_some(id)) {
-                Some(id) if self.targets.get(id) != Some(target) => {
-                    records.push(target_record(id, target));
-                }
+            let successor = instance_id.as_ref().and_then(|it| self.members.holder_of(it));
+            match successor.or_else(|| self.members.get(id)) {
+                Some(member) => targets.push((&member.id, target)),
                 // No later assignment would hand out its partitions, so this one is repeated.
                 None if new.epoch == self.epoch => return,
-                _ => {}
+                None => {}
             }
         }
-        out.records.append(&mut records);
-        self.finish_target(context, new, out);
+        self.target.write(context, new.epoch, &mut targets.into_iter(), None, out);
+        self.notice_target(new, out);
     }
 
-    fn finish_target(&self, context: &Context<'_>, new: &NewTarget, out: &mut Outcome) {
-        out.records.push(target_epoch_record(new.epoch, context.wall));
+    fn notice_target(&self, new: &NewTarget, out: &mut Outcome) {
         out.notices.push(format!(
             "Group {}: {} has assigned {} partitions to {} members for epoch {}",
             Quoted(&self.id),

@@ -7,15 +7,13 @@ use ottla_protocol::messages::consumer_group_metadata_value::ConsumerGroupMetada
 use ottla_protocol::{ApiError, ErrorCode};
 
 use super::ConsumerGroup;
-use super::member::{Current, JOINING, Member, Metadata};
+use super::member::{Current, Member, Metadata};
 use super::reconcile::Step;
-use super::removal::tombstones;
 use super::target::target_record;
 use crate::assignor::Assignment;
-use crate::{Context, Entry, Outcome, Quoted};
-
-/// Approximate maximum memory of the members and subscriptions of a group. Kafka has no such limit.
-const MAX_GROUP_BYTES: usize = 128 << 20;
+use crate::member::{MemberMetadata as _, invalid_request};
+use crate::members::MAX_GROUP_BYTES;
+use crate::{Context, Entry, Kind, Outcome, Quoted};
 
 /// A member with what its request changes. The group itself changes only when the records are
 /// replayed.
@@ -28,9 +26,9 @@ pub struct Change {
 }
 
 impl Change {
-    pub fn of(id: &Arc<str>, member: &Member) -> Self {
+    pub fn of(member: &Member) -> Self {
         let (old, metadata) = (member.clone(), member.metadata.clone());
-        Self { id: id.clone(), stored_id: Some(id.clone()), old, metadata }
+        Self { id: member.id.clone(), stored_id: Some(member.id.clone()), old, metadata }
     }
 
     /// The static member that this one replaces.
@@ -53,71 +51,18 @@ pub fn epoch_record(epoch: i32, metadata_hash: i64) -> Entry {
 }
 
 impl ConsumerGroup {
-    /// The member that a request names. A static one must not have been replaced.
-    pub(super) fn find(
-        &self,
-        id: &str,
-        instance: Option<&str>,
-    ) -> Result<(&Arc<str>, &Member), ApiError> {
-        if let Some(instance) = instance {
-            let holder = self.holder_of(instance)?;
-            if **holder != *id {
-                let text = format!(
-                    "Static member {id} with instance id {instance} was fenced by member {holder}."
-                );
-                return Err(ApiError::new(ErrorCode::FencedInstanceId, text));
-            }
-        }
-        self.members.get_key_value(id).ok_or_else(|| {
-            let text = format!("Member {id} is not a member of group {}.", self.id);
-            ApiError::new(ErrorCode::UnknownMemberId, text)
-        })
-    }
-
-    pub(super) fn holder_of(&self, instance: &str) -> Result<&Arc<str>, ApiError> {
-        self.static_members.get(instance).ok_or_else(|| {
-            ApiError::new(ErrorCode::UnknownMemberId, format!("Instance id {instance} is unknown."))
-        })
-    }
-
-    pub(super) fn check_room(
-        &self,
-        context: &Context<'_>,
-        id: &str,
-        instance: Option<&str>,
-    ) -> Result<(), ApiError> {
-        let max_size = context.settings.consumer.membership.max_size;
-        if self.members.len() < max_size
-            || self.members.contains_key(id)
-            || instance.is_some_and(|instance| self.static_members.contains_key(instance))
-        {
-            return Ok(());
-        }
-        let text =
-            format!("The consumer group has reached its maximum capacity of {max_size} members.");
-        Err(ApiError::new(ErrorCode::GroupMaxSizeReached, text))
-    }
-
     /// A member that joins: a new one, a known one, or the successor of a static one.
     pub(super) fn admit(&self, id: &Arc<str>, instance: Option<&str>) -> Result<Change, ApiError> {
-        let holder = instance.and_then(|instance| self.static_members.get(instance));
-        match (self.members.get(id), holder.filter(|holder| *holder != id)) {
-            (Some(member), None) => Ok(Change::of(id, member)),
-            (None, None) => {
-                let (old, metadata) = Default::default();
-                Ok(Change { id: id.clone(), stored_id: None, old, metadata })
-            }
-            (None, Some(holder)) => {
-                let mut change = Change::of(holder, self.find(holder, None)?.1);
-                change.id = id.clone();
-                (change.old.current.epoch, change.old.current.previous_epoch) = (JOINING, JOINING);
-                Ok(change)
-            }
+        let holder = instance.and_then(|instance| self.members.holder_of(instance));
+        let (member, stored) = match (self.members.get(id), holder.filter(|it| it.id != *id)) {
+            (Some(member), None) => return Ok(Change::of(member)),
+            (None, None) => (Member::new(id.clone()), None),
+            (None, Some(holder)) => (holder.successor(id.clone()), Some(holder.id.clone())),
             (Some(_), Some(_)) => {
-                let text = format!("MemberId {id} belongs to another member.");
-                Err(ApiError::new(ErrorCode::InvalidRequest, text))
+                return Err(invalid_request(format!("MemberId {id} belongs to another member.")));
             }
-        }
+        };
+        Ok(Change { stored_id: stored, ..Change::of(&member) })
     }
 
     pub(super) fn check_memory(&self, change: &Change) -> Result<(), ApiError> {
@@ -128,7 +73,7 @@ impl ConsumerGroup {
             return Ok(());
         }
         let subscriptions = self.subscriptions.estimated_size_with(&change.metadata.topics);
-        if self.member_bytes + change.id.len() + new + subscriptions <= MAX_GROUP_BYTES {
+        if self.members.bytes + change.id.len() + new + subscriptions <= MAX_GROUP_BYTES {
             return Ok(());
         }
         let text = format!(
@@ -149,9 +94,9 @@ impl ConsumerGroup {
         let Change { id, old, metadata, .. } = change;
         let epoch = self.store(context, change, out);
         let new_target = self.assign(context, epoch, Some(change), out);
-        let target_epoch = if new_target.is_some() { epoch } else { self.target_epoch };
+        let target_epoch = if new_target.is_some() { epoch } else { self.target.epoch };
         let has_new_subscription = change.has_new_topics() || change.has_new_regex();
-        self.timeouts.extend_session(context, id, metadata);
+        self.members.extend_session(context, id, metadata);
         if !has_new_subscription && old.current.is_reconciled_to(target_epoch) {
             return old.current.clone();
         }
@@ -164,13 +109,13 @@ impl ConsumerGroup {
             next = revoking.filter(Current::is_revoking).unwrap_or(next);
             self.must_revoke_all.swap_remove(id);
         }
-        self.timeouts.start_revocation(context, id, metadata, &next);
+        self.members.start_revocation(context, id, metadata, &next);
         out.records.push(next.record(id));
         next
     }
 
     pub(super) fn stored_target(&self, change: &Change) -> Assignment {
-        change.stored_id.as_ref().and_then(|id| self.targets.get(id)).cloned().unwrap_or_default()
+        change.stored_id.as_ref().and_then(|id| self.target.get(id)).cloned().unwrap_or_default()
     }
 
     /// Writes the member's metadata, and returns the group epoch after that.
@@ -182,7 +127,7 @@ impl ConsumerGroup {
     ) -> i32 {
         let Change { id, old, metadata, .. } = change;
         if let Some(replaced) = change.replaced() {
-            out.records.extend(tombstones(replaced));
+            out.records.extend(Entry::member_tombstones(Kind::Consumer, replaced));
             out.records.push(old.metadata.record(id));
             out.records.push(target_record(id, &self.stored_target(change)));
             out.records.push(old.current.record(id));
@@ -232,10 +177,8 @@ impl ConsumerGroup {
         let changes_assignor = || {
             self.preferred_assignor(context, None) != self.preferred_assignor(context, Some(change))
         };
-        // Only a part of the records of its join was written.
-        let was_forgotten = self.target_epoch >= self.epoch
-            && !metadata.topics.is_empty()
-            && change.stored_id.as_ref().is_some_and(|id| !self.targets.contains_key(id));
+        let was_forgotten = !metadata.topics.is_empty()
+            && change.stored_id.as_ref().is_some_and(|id| self.target.has_left_out(id, self.epoch));
         change.has_new_topics()
             || change.has_new_regex() && has_known_regex()
             || old.metadata.assignor != metadata.assignor && changes_assignor()
@@ -244,7 +187,7 @@ impl ConsumerGroup {
 
     /// A damaged log can have a target assignment without the record of its group.
     pub(super) fn next_epoch(&self) -> i32 {
-        self.epoch.max(self.target_epoch).saturating_add(1)
+        self.epoch.max(self.target.epoch).saturating_add(1)
     }
 
     fn notice_join(&self, change: &Change, out: &mut Outcome) {

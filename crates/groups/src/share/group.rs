@@ -6,21 +6,21 @@ use std::time::Duration;
 
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::share_group_describe_response::{self as describe, DescribedGroup};
-use ottla_types::{Offset, Timestamp, TopicId};
+use ottla_types::{Offset, TopicId};
 
 use super::assignor;
 use super::offsets::StatePartitions;
-use super::target::{epoch_record, target_epoch_record};
+use super::target::{epoch_record, read_target, target_record};
 use crate::assignor::Assignment;
+use crate::member::{CurrentAssignment, LEFT, MemberMetadata};
+use crate::members::Members;
+use crate::target::{INITIAL_EPOCH, TargetAssignment};
 use crate::{
-    Client, CommittedPartition, Committer, Context, Entry, JobResult, MemberIdentity, ModernGroup,
-    Outcome, Timers,
+    Client, CommittedPartition, Committer, Context, Entry, JobResult, Kind, MemberIdentity,
+    ModernGroup, Outcome, sort,
 };
 
-/// The epoch of a new group, and of its empty assignment. Members use 0 to join.
-const INITIAL_EPOCH: i32 = 1;
-/// The epoch of a member that leaves.
-pub(super) const LEAVE_EPOCH: i32 = -1;
+pub(super) type Member = crate::member::Member<Metadata>;
 
 /// Names of topics, sorted and distinct.
 pub type Subscription = Arc<[Arc<str>]>;
@@ -33,8 +33,14 @@ pub(super) struct Subscribed(BTreeMap<Arc<str>, usize>);
 #[derive(Debug)]
 pub struct ShareGroup {
     pub(super) id: Arc<str>,
-    pub(super) stored: Stored,
-    pub(super) sessions: Timers,
+    pub(super) epoch: i32,
+    pub(super) metadata_hash: i64,
+    pub(super) members: Members<Metadata>,
+    pub(super) target: TargetAssignment<Assignment>,
+    pub(super) subscribed: Subscribed,
+    pub(super) partitions: StatePartitions,
+
+    // The rest is not replicated.
     /// The offset of the topics with which hash, state and targets were last found to agree.
     pub(super) checked: Option<Offset>,
     /// One change of share state runs at a time, so that none undoes another. It counts as lost at
@@ -42,32 +48,25 @@ pub struct ShareGroup {
     pub(super) changing_until: Option<Duration>,
     /// A failed initialization is not repeated before this time.
     pub(super) retry_at: Duration,
-    pub(super) is_assigning: bool,
 }
 
-/// What only records change.
-#[derive(Debug, Default, PartialEq, Eq)]
-pub(super) struct Stored {
-    pub epoch: i32,
-    pub metadata_hash: i64,
-    pub assignment_epoch: i32,
-    /// 0 if the next assignment need not wait.
-    pub assigned_at: Timestamp,
-    pub members: BTreeMap<Arc<str>, Member>,
-    pub subscribed: Subscribed,
-    pub targets: BTreeMap<Arc<str>, Assignment>,
-    pub partitions: StatePartitions,
-}
-
-#[derive(Debug, Default, PartialEq, Eq)]
-pub(super) struct Member {
+/// What a member has told about itself.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Metadata {
     pub client: Client,
     pub rack: Option<Arc<str>>,
     pub topics: Subscription,
-    pub epoch: i32,
-    /// Still accepted, because the response with the newer one may have been lost.
-    pub previous_epoch: i32,
-    pub assigned: Assignment,
+}
+
+impl MemberMetadata for Metadata {
+    type Assigned = Assignment;
+
+    const KIND: Kind = Kind::Share;
+    const NAMES_PREVIOUS_EPOCH: bool = true;
+
+    fn client(&self) -> &Client {
+        &self.client
+    }
 }
 
 /// Sorts names, and removes repeated ones.
@@ -100,24 +99,25 @@ impl ShareGroup {
     /// A group without members and state.
     pub fn new(id: Arc<str>) -> Self {
         Self {
-            id,
-            stored: Stored {
-                epoch: INITIAL_EPOCH,
-                assignment_epoch: INITIAL_EPOCH,
-                ..Stored::default()
-            },
-            sessions: Timers::default(),
+            id: id.clone(),
+            epoch: INITIAL_EPOCH,
+            metadata_hash: 0,
+            members: Members::new(id),
+            target: TargetAssignment::new(Kind::Share, target_record),
+            subscribed: Subscribed::default(),
+            partitions: StatePartitions::default(),
             checked: None,
             changing_until: None,
             retry_at: Duration::ZERO,
-            is_assigning: false,
         }
     }
 
     /// The group for ShareGroupDescribe.
     pub fn describe(&self, context: &Context<'_>) -> DescribedGroup {
-        let members = self.stored.members.iter().map(|(id, member)| {
-            let topics = member.assigned.by_topic().filter_map(|(topic_id, partitions)| {
+        let mut members = Vec::from_iter(self.members.values());
+        sort::by_name(&mut members, |member| &member.id);
+        let members = members.into_iter().map(|Member { id, metadata, current }| {
+            let topics = current.assigned.by_topic().filter_map(|(topic_id, partitions)| {
                 Some(describe::TopicPartitions {
                     topic_id,
                     topic_name: (&context.topics.by_id(topic_id)?.name).into(),
@@ -127,11 +127,11 @@ impl ShareGroup {
             });
             describe::Member {
                 member_id: id.into(),
-                rack_id: member.rack.as_ref().map(Into::into),
-                member_epoch: member.epoch,
-                client_id: (&member.client.id).into(),
-                client_host: (&member.client.host).into(),
-                subscribed_topic_names: member.topics.iter().map(Into::into).collect(),
+                rack_id: metadata.rack.as_ref().map(Into::into),
+                member_epoch: current.epoch,
+                client_id: (&metadata.client.id).into(),
+                client_host: (&metadata.client.host).into(),
+                subscribed_topic_names: metadata.topics.iter().map(Into::into).collect(),
                 assignment: describe::Assignment {
                     topic_partitions: topics.collect(),
                     ..Default::default()
@@ -142,8 +142,8 @@ impl ShareGroup {
         DescribedGroup {
             group_id: (&self.id).into(),
             group_state: self.state_name().into(),
-            group_epoch: self.stored.epoch,
-            assignment_epoch: self.stored.assignment_epoch,
+            group_epoch: self.epoch,
+            assignment_epoch: self.target.epoch,
             assignor_name: assignor::NAME.into(),
             members: members.collect(),
             ..Default::default()
@@ -151,51 +151,45 @@ impl ShareGroup {
     }
 }
 
-fn assignment<'a>(topics: impl Iterator<Item = (TopicId, &'a Vec<i32>)>) -> Assignment {
-    topics.flat_map(|(id, partitions)| partitions.iter().map(move |index| (id, *index))).collect()
-}
-
-impl Stored {
+impl ModernGroup for ShareGroup {
     fn replay(&mut self, entry: &Entry) {
         match entry {
             Entry::ShareGroup(Some(value)) => {
                 (self.epoch, self.metadata_hash) = (value.epoch, value.metadata_hash);
             }
             Entry::ShareTargetEpoch(Some(value)) => {
-                self.assignment_epoch = value.assignment_epoch;
-                self.assigned_at = Timestamp(value.assignment_timestamp);
+                self.target.set_epoch(Some((value.assignment_epoch, value.assignment_timestamp)));
             }
             Entry::ShareMember(id, Some(value)) => {
-                let member = self.members.entry(id.clone()).or_default();
-                let topics = subscription(&value.subscribed_topic_names);
-                self.subscribed.replace(&member.topics, &topics);
-                member.topics = topics;
-                member.rack = value.rack_id.as_ref().map(Arc::from);
-                member.client =
+                let client =
                     Client { id: (&value.client_id).into(), host: (&value.client_host).into() };
+                let rack = value.rack_id.as_ref().map(Arc::from);
+                let topics = subscription(&value.subscribed_topic_names);
+                let old = self.members.set_metadata(id, Metadata { client, rack, topics });
+                let new = &self.members[id].metadata;
+                self.subscribed.replace(&old.unwrap_or_default().topics, &new.topics);
             }
             Entry::ShareMember(id, None) => {
                 if let Some(member) = self.members.remove(id) {
-                    self.subscribed.replace(&member.topics, &[]);
+                    self.subscribed.replace(&member.metadata.topics, &[]);
                 }
             }
-            Entry::ShareTarget(id, Some(value)) => {
-                let topics = value.topic_partitions.iter().map(|it| (it.topic_id, &it.partitions));
-                self.targets.insert(id.clone(), assignment(topics));
-            }
-            Entry::ShareTarget(id, None) => _ = self.targets.remove(id),
+            Entry::ShareTarget(id, value) => self.target.set(id, value.as_ref().map(read_target)),
             Entry::ShareCurrent(id, Some(value)) => {
-                let member = self.members.entry(id.clone()).or_default();
                 let topics = value.assigned_partitions.iter();
-                member.assigned = assignment(topics.map(|it| (it.topic_id, &it.partitions)));
-                member.epoch = value.member_epoch;
-                member.previous_epoch = value.previous_member_epoch;
+                let current = CurrentAssignment {
+                    epoch: value.member_epoch,
+                    previous_epoch: value.previous_member_epoch,
+                    assigned: Assignment::from_topics(
+                        &mut topics.map(|it| (it.topic_id, &it.partitions)),
+                    ),
+                    ..Default::default()
+                };
+                self.members.set_current(id, current);
             }
-            Entry::ShareCurrent(id, None) => {
-                if let Some(member) = self.members.get_mut(id) {
-                    (member.epoch, member.previous_epoch) = (LEAVE_EPOCH, LEAVE_EPOCH);
-                    member.assigned = Assignment::default();
-                }
+            Entry::ShareCurrent(id, None) if self.members.contains_key(id) => {
+                self.members
+                    .set_current(id, CurrentAssignment { epoch: LEFT, ..Default::default() });
             }
             Entry::SharePartitions(value) => {
                 self.partitions = value.as_ref().map(StatePartitions::from).unwrap_or_default();
@@ -203,59 +197,41 @@ impl Stored {
             // The other tombstones are only written when the group is deleted.
             _ => {}
         }
-    }
-}
-
-impl ModernGroup for ShareGroup {
-    fn replay(&mut self, entry: &Entry) {
-        self.stored.replay(entry);
-        if let Entry::ShareMember(id, None) = entry {
-            self.sessions.cancel(id);
-        }
         if !matches!(entry, Entry::ShareCurrent(..)) {
             self.checked = None;
         }
     }
 
     fn activate(&mut self, context: &Context<'_>) {
-        let deadline = context.now + context.settings.share.membership.session_timeout;
-        self.stored.members.keys().for_each(|id| self.sessions.set(id, deadline));
+        self.members.activate(context);
     }
 
     fn deadline(&self) -> Option<Duration> {
-        self.sessions.deadline()
+        self.members.deadline()
     }
 
     fn expire(&mut self, context: &Context<'_>, out: &mut Outcome) {
-        let mut due = self.sessions.due(context.now);
-        for never_stored in due.extract_if(.., |id| !self.stored.members.contains_key(id)) {
-            self.sessions.cancel(&never_stored);
-        }
-        if !due.is_empty() {
-            self.remove_members(context, &due, "its session has expired", out);
+        let late = Vec::from_iter(self.members.expired(context.now).late.into_keys());
+        if !late.is_empty() {
+            self.remove_members(context, &late, "its session has expired", out);
         }
     }
 
     fn members(&self) -> Vec<MemberIdentity> {
-        let members = self.stored.members.iter().map(|(id, member)| MemberIdentity {
-            id: id.clone(),
-            instance: None,
-            client: member.client.id.clone(),
-        });
-        members.collect()
+        let mut members = self.members.identities();
+        sort::by_name(&mut members, |member| &member.id);
+        members
     }
 
     fn expire_members(&mut self, context: &Context<'_>, ids: &[Arc<str>], out: &mut Outcome) {
-        ids.iter().for_each(|id| self.sessions.set(id, context.now));
+        self.members.end_sessions(context, ids);
         self.expire(context, out);
     }
 
     fn rebalance(&mut self, out: &mut Outcome) {
-        let epoch = self.stored.epoch.saturating_add(1);
-        out.records.push(epoch_record(epoch, self.stored.metadata_hash));
-        if self.stored.assignment_epoch >= self.stored.epoch {
-            out.records.push(target_epoch_record(epoch, Some(self.stored.assigned_at)));
-        }
+        let epoch = self.epoch.saturating_add(1);
+        out.records.push(epoch_record(epoch, self.metadata_hash));
+        self.target.carry_over(self.epoch, epoch, out);
     }
 
     fn job_done(&mut self, context: &Context<'_>, result: &JobResult, out: &mut Outcome) {
@@ -263,13 +239,13 @@ impl ModernGroup for ShareGroup {
     }
 
     fn interrupted(&mut self) {
-        (self.checked, self.changing_until, self.is_assigning) = (None, None, false);
+        (self.checked, self.changing_until, self.target.job) = (None, None, None);
     }
 
     fn topics_deleted(&mut self, _: &Context<'_>, ids: &[TopicId], out: &mut Outcome) {
         // The share coordinators delete the state themselves.
-        if ids.iter().any(|id| self.stored.partitions.knows(*id)) {
-            let mut partitions = self.stored.partitions.clone();
+        if ids.iter().any(|id| self.partitions.knows(*id)) {
+            let mut partitions = self.partitions.clone();
             ids.iter().for_each(|id| partitions.forget(*id));
             out.records.push(partitions.record());
         }
@@ -280,7 +256,7 @@ impl ModernGroup for ShareGroup {
     }
 
     fn is_empty(&self) -> bool {
-        self.stored.members.is_empty()
+        self.members.is_empty()
     }
 
     fn validate_commit(
@@ -296,6 +272,6 @@ impl ModernGroup for ShareGroup {
     }
 
     fn is_subscribed_to(&self, topic: &str) -> bool {
-        self.stored.subscribed.0.contains_key(topic)
+        self.subscribed.0.contains_key(topic)
     }
 }

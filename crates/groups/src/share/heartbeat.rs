@@ -12,13 +12,13 @@ use ottla_protocol::messages::share_group_heartbeat_response::{
 };
 use ottla_protocol::messages::share_group_member_metadata_value::ShareGroupMemberMetadataValue;
 use ottla_protocol::{ApiError, ErrorCode};
-use ottla_types::JavaTrim as _;
 
-use super::group::{LEAVE_EPOCH, Member, Subscription, subscription};
-use super::target::{Joined, epoch_record, target_epoch_record};
+use super::group::{Member, Subscription, subscription};
+use super::target::{Joined, epoch_record};
 use super::{ShareGroup, StateChange};
 use crate::assignor::Assignment;
-use crate::{Client, Context, Entry, Outcome, Quoted};
+use crate::member::{JOINING, LEFT, check_ids, invalid_request, millis};
+use crate::{Client, Context, Entry, Kind, Outcome, Quoted};
 
 /// Maximum length of a member id: that of a UUID.
 const MAX_MEMBER_ID_LENGTH: usize = 36;
@@ -41,19 +41,15 @@ pub struct Heartbeat {
 impl Heartbeat {
     /// Checks what does not depend on the group.
     pub fn new(request: &ShareGroupHeartbeatRequest) -> Result<Self, ApiError> {
-        let invalid = |message| Err(ApiError::new(ErrorCode::InvalidRequest, message));
+        let invalid = |message| Err(invalid_request(message));
         let (member, topics) = (&request.member_id, request.subscribed_topic_names.as_deref());
         if member.is_empty() || member.encode_utf16().nth(MAX_MEMBER_ID_LENGTH).is_some() {
             return Err(ErrorCode::InvalidRequest.into());
-        } else if member.java_trim().is_empty() {
-            return invalid("MemberId can't be empty.");
-        } else if request.group_id.java_trim().is_empty() {
-            return invalid("GroupId can't be empty.");
-        } else if request.rack_id.as_ref().is_some_and(|rack| rack.java_trim().is_empty()) {
-            return invalid("RackId can't be empty.");
-        } else if request.member_epoch == 0 && topics.is_none_or(<[_]>::is_empty) {
+        }
+        check_ids([Some(member), Some(&request.group_id), None, request.rack_id.as_ref()])?;
+        if request.member_epoch == JOINING && topics.is_none_or(<[_]>::is_empty) {
             return invalid("SubscribedTopicNames must be set in first request.");
-        } else if request.member_epoch < LEAVE_EPOCH {
+        } else if request.member_epoch < LEFT {
             return invalid("MemberEpoch is invalid.");
         } else if topics.is_some_and(|topics| topics.len() > MAX_SUBSCRIBED_TOPICS) {
             return invalid("SubscribedTopicNames has too many topics.");
@@ -69,12 +65,12 @@ impl Heartbeat {
 
     /// True if it may create the group.
     pub fn joins(&self) -> bool {
-        self.epoch == 0
+        self.epoch == JOINING
     }
 
     /// True if the member leaves the group.
     pub fn leaves(&self) -> bool {
-        self.epoch == LEAVE_EPOCH
+        self.epoch == LEFT
     }
 
     /// The heartbeat that the member would send next, if it got a response with this epoch.
@@ -94,38 +90,36 @@ impl ShareGroup {
         out: &mut Outcome,
     ) -> Result<(ShareGroupHeartbeatResponse, Option<StateChange>), ApiError> {
         let (id, settings) = (&heartbeat.member, &context.settings.share.membership);
-        self.admit(heartbeat, settings.max_size)?;
+        let Member { metadata, current: old, .. } = self.admit(context, heartbeat)?;
         let mut response = ShareGroupHeartbeatResponse {
             member_id: Some(id.into()),
-            member_epoch: LEAVE_EPOCH,
+            member_epoch: LEFT,
             ..Default::default()
         };
         if heartbeat.leaves() {
             self.remove_members(context, std::slice::from_ref(id), "it has left", out);
             return Ok((response, None));
         }
-        self.sessions.set(id, context.now + settings.session_timeout);
+        self.members.extend_session(context, id, &metadata);
         let topics = self.update_member(client, heartbeat, out);
         let joined = topics.as_ref().map(|topics| Joined { member: id, topics });
         let progress = self.advance(context, joined, heartbeat.joins(), out);
 
-        let new = Member::default();
-        let member = self.stored.members.get(id).unwrap_or(&new);
-        let (epoch, targets) = match &progress.targets {
-            Some(targets) => (progress.epoch, targets),
-            None => (self.stored.assignment_epoch, &self.stored.targets),
+        let (epoch, target) = match &progress.targets {
+            Some(targets) => (progress.epoch, targets.get(id)),
+            None => (self.target.epoch, self.target.get(id)),
         };
-        let (mut assigned, mut has_changed) = (member.assigned.clone(), false);
-        if epoch != member.epoch || progress.epoch != self.stored.epoch {
-            let topics = topics.as_ref().unwrap_or(&member.topics);
-            assigned = subscribed_part(context, targets.get(id), topics);
-            has_changed = assigned != member.assigned;
+        let (mut assigned, mut has_changed) = (old.assigned.clone(), false);
+        if epoch != old.epoch || progress.epoch != self.epoch {
+            let topics = topics.as_ref().unwrap_or(&metadata.topics);
+            assigned = subscribed_part(context, target, topics);
+            has_changed = assigned != old.assigned;
         }
-        if epoch != member.epoch {
-            let previous = heartbeat.known_epoch.unwrap_or(member.epoch);
+        if epoch != old.epoch {
+            let previous = heartbeat.known_epoch.unwrap_or(old.epoch);
             out.records.push(current_record(id, epoch, previous, &assigned));
         } else if has_changed {
-            out.records.push(current_record(id, epoch, member.previous_epoch, &assigned));
+            out.records.push(current_record(id, epoch, old.previous_epoch, &assigned));
         }
 
         let mut interval = settings.heartbeat_interval;
@@ -133,42 +127,25 @@ impl ShareGroup {
             interval = interval.min(WAITING_INTERVAL);
         }
         response.member_epoch = epoch;
-        response.heartbeat_interval_ms = interval.as_millis().try_into().unwrap_or(i32::MAX);
+        response.heartbeat_interval_ms = millis(interval);
         response.assignment = (has_changed || heartbeat.topics.is_some()).then(|| wire(&assigned));
         Ok((response, progress.change))
     }
 
-    fn admit(&self, heartbeat: &Heartbeat, max_size: usize) -> Result<(), ApiError> {
-        let (id, received) = (&heartbeat.member, heartbeat.epoch);
-        let Some(Member { epoch, previous_epoch, .. }) = self.stored.members.get(id) else {
-            return if !heartbeat.leaves() && self.stored.members.len() >= max_size {
-                let text = format!(
-                    "The share group has reached its maximum capacity of {max_size} members."
-                );
-                Err(ApiError::new(ErrorCode::GroupMaxSizeReached, text))
-            } else if heartbeat.joins() {
-                Ok(())
-            } else {
-                let text = format!("Member {id} is not a member of group {}.", self.id);
-                Err(ApiError::new(ErrorCode::UnknownMemberId, text))
-            };
-        };
-        if received <= 0 || received == *epoch || received < *epoch && received == *previous_epoch {
-            return Ok(());
+    /// The sender as it was before this heartbeat.
+    fn admit(&self, context: &Context<'_>, heartbeat: &Heartbeat) -> Result<Member, ApiError> {
+        let id = &heartbeat.member;
+        if !heartbeat.leaves() {
+            self.members.check_room(context, id, None)?;
         }
-        let (relation, detail) = match received > *epoch {
-            true => ("greater", String::new()),
-            false => (
-                "smaller",
-                format!(", and it does not match the previous member epoch ({previous_epoch})"),
-            ),
-        };
-        let text = format!(
-            "The share group member has a {relation} member epoch ({received}) than the one known \
-             by the group coordinator ({epoch}){detail}. The member must abandon all its \
-             partitions and rejoin."
-        );
-        Err(ApiError::new(ErrorCode::FencedMemberEpoch, text))
+        if heartbeat.joins() && !self.members.contains_key(id) {
+            return Ok(Member::new(id.clone()));
+        }
+        let member = self.members.find(id, None)?;
+        if heartbeat.epoch > JOINING {
+            member.check_epoch(heartbeat.epoch, &|| true)?;
+        }
+        Ok(member.clone())
     }
 
     /// Stores what is new about a member. Returns its subscription if that has changed.
@@ -178,7 +155,7 @@ impl ShareGroup {
         heartbeat: &Heartbeat,
         out: &mut Outcome,
     ) -> Option<Subscription> {
-        let known = self.stored.members.get(&heartbeat.member);
+        let known = self.members.get(&heartbeat.member).map(|member| &member.metadata);
         let rack = heartbeat.rack.as_ref().or_else(|| known?.rack.as_ref());
         let topics = heartbeat.topics.as_ref();
         let changed = topics.filter(|topics| known.is_none_or(|it| it.topics != **topics));
@@ -215,23 +192,18 @@ impl ShareGroup {
         reason: &str,
         out: &mut Outcome,
     ) {
-        let (mut subscribed, mut epoch) = (self.stored.subscribed.clone(), self.stored.epoch);
-        for (id, member) in ids.iter().filter_map(|id| self.stored.members.get_key_value(id)) {
-            // Kafka cannot load them in another order.
-            out.records.extend([
-                Entry::ShareCurrent(id.clone(), None),
-                Entry::ShareTarget(id.clone(), None),
-                Entry::ShareMember(id.clone(), None),
-            ]);
+        let (mut subscribed, mut epoch) = (self.subscribed.clone(), self.epoch);
+        for (id, member) in ids.iter().filter_map(|id| self.members.get_key_value(id)) {
+            out.records.extend(Entry::member_tombstones(Kind::Share, id));
             let (member_id, group) = (Quoted(id), Quoted(&self.id));
             out.notices
                 .push(format!("Removed member {member_id} from share group {group}: {reason}"));
-            subscribed.replace(&member.topics, &[]);
+            subscribed.replace(&member.metadata.topics, &[]);
             epoch = epoch.saturating_add(1);
         }
         out.records.push(epoch_record(epoch, context.topics.group_hash(subscribed.names())));
-        if ids.len() == self.stored.members.len() {
-            out.records.push(target_epoch_record(epoch, None));
+        if ids.len() == self.members.len() {
+            out.records.push(self.target.empty_record(epoch));
         }
     }
 }

@@ -18,7 +18,7 @@ use ottla_types::{Offset, TopicId};
 use super::ShareGroup;
 use super::group::Subscribed;
 use super::state::{self, Operation, SharePartitionKey};
-use super::target::{epoch_record, target_epoch_record};
+use super::target::epoch_record;
 use crate::{Context, Entry, ModernGroup, Outcome, Quoted, Topic};
 
 /// The pause after an initialization that has failed.
@@ -162,7 +162,7 @@ impl StatePartitions {
 impl ShareGroup {
     /// The partitions that have state, by topic.
     pub fn initialized_partitions(&self) -> Vec<(TopicId, Vec<i32>)> {
-        let topics = self.stored.partitions.initialized.iter();
+        let topics = self.partitions.initialized.iter();
         topics.map(|(id, (_, partitions))| (*id, partitions.iter().copied().collect())).collect()
     }
 
@@ -178,7 +178,7 @@ impl ShareGroup {
         state_epoch: i32,
         out: &mut Outcome,
     ) -> Option<StateChange> {
-        let known = &self.stored.partitions;
+        let known = &self.partitions;
         let topics = subscribed.names().filter_map(|name| context.topics.get(name));
         let all = topics.flat_map(|topic| (0..topic.partitions).map(move |index| (topic, index)));
         let mut missing = all.filter(|(it, index)| !known.is_initialized(it.id, *index)).peekable();
@@ -209,13 +209,13 @@ impl ShareGroup {
         out: &mut Outcome,
     ) -> Result<StateChange, ApiError> {
         self.check_idle(context)?;
-        let (mut partitions, mut operations) = (self.stored.partitions.clone(), Vec::new());
-        let mut state_epoch = self.stored.epoch;
+        let (mut partitions, mut operations) = (self.partitions.clone(), Vec::new());
+        let mut state_epoch = self.epoch;
         // Leaders may still have the old state, and their writes must be fenced.
         if offsets.iter().any(|(id, ..)| partitions.knows(*id)) {
             state_epoch = state_epoch.saturating_add(1);
-            out.records.push(epoch_record(state_epoch, self.stored.metadata_hash));
-            out.records.push(target_epoch_record(state_epoch, None));
+            out.records.push(epoch_record(state_epoch, self.metadata_hash));
+            out.records.push(self.target.empty_record(state_epoch));
         }
         for &(id, index, start_offset) in offsets {
             let Some(topic) = context.topics.by_id(id) else { continue };
@@ -236,7 +236,7 @@ impl ShareGroup {
         out: &mut Outcome,
     ) -> Result<StateChange, ApiError> {
         self.check_idle(context)?;
-        let known = &self.stored.partitions;
+        let known = &self.partitions;
         let all = known.initialized.keys().chain(known.initializing.keys());
         let topics: BTreeSet<TopicId> = match topics {
             Some(topics) => topics.iter().copied().filter(|id| known.knows(*id)).collect(),
@@ -262,14 +262,14 @@ impl ShareGroup {
         out: &mut Outcome,
     ) {
         self.changing_until = None;
-        let mut partitions = self.stored.partitions.clone();
+        let mut partitions = self.partitions.clone();
         for &(topic, index) in &changed.done {
             match changed.cause {
                 Cause::Deletion => _ = partitions.deleting.remove(&topic),
                 _ => partitions.finish_initializing(topic, index),
             }
         }
-        if partitions != self.stored.partitions {
+        if partitions != self.partitions {
             out.records.push(partitions.record());
         }
         if let Some(error) = changed.failed.values().next() {
@@ -308,7 +308,7 @@ impl ShareGroup {
         operations: Vec<(SharePartitionKey, Operation)>,
         out: &mut Outcome,
     ) -> StateChange {
-        if *partitions != self.stored.partitions {
+        if *partitions != self.partitions {
             out.records.push(partitions.record());
         }
         if !operations.is_empty() {

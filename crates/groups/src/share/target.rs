@@ -1,26 +1,24 @@
 //! When a share group gets a new epoch and a new target assignment. `[P]`
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use indexmap::IndexMap;
 use ottla_protocol::messages::share_group_metadata_value::ShareGroupMetadataValue;
 use ottla_protocol::messages::share_group_target_assignment_member_value::{
     ShareGroupTargetAssignmentMemberValue, TopicPartition,
 };
-use ottla_protocol::messages::share_group_target_assignment_metadata_value::ShareGroupTargetAssignmentMetadataValue;
-use ottla_types::Timestamp;
 
 use super::assignor::Spec;
 use super::group::{Subscribed, Subscription};
 use super::offsets::StatePartitions;
 use super::{ShareGroup, StateChange};
 use crate::assignor::Assignment;
-use crate::{Context, Entry, Job, JobResult, Outcome, Quoted};
+use crate::{Context, Entry, JobResult, Outcome, Quoted, sort};
 
 /// An assignment of more partitions and subscribed topics than this is computed in a job.
 const MAX_INLINE_SIZE: usize = 10_000;
 
-type Targets = BTreeMap<Arc<str>, Assignment>;
+type Targets = IndexMap<Arc<str>, Assignment>;
 
 /// A member with a subscription that is not replayed yet.
 #[derive(Clone, Copy)]
@@ -52,20 +50,20 @@ impl ShareGroup {
         is_join: bool,
         out: &mut Outcome,
     ) -> Progress {
-        let mut progress = Progress { epoch: self.stored.epoch, targets: None, change: None };
+        let mut progress = Progress { epoch: self.epoch, targets: None, change: None };
         let is_checked = joined.is_none() && self.checked == Some(context.topics.offset());
-        if is_checked && (self.stored.assignment_epoch >= progress.epoch || !self.is_due(context)) {
+        if is_checked && !self.target.is_due(context, progress.epoch) {
             return progress;
         }
-        let mut subscribed = self.stored.subscribed.clone();
+        let mut subscribed = self.subscribed.clone();
         if let Some(Joined { member, topics }) = joined {
-            let old = self.stored.members.get(member).map(|it| &*it.topics);
+            let old = self.members.get(member).map(|it| &*it.metadata.topics);
             subscribed.replace(old.unwrap_or_default(), topics);
         }
         let hash = context.topics.group_hash(subscribed.names());
         if joined.is_some()
-            || hash != self.stored.metadata_hash
-            || self.lacks_partitions(context, &subscribed, &self.stored.partitions)
+            || hash != self.metadata_hash
+            || self.lacks_partitions(context, &subscribed, &self.partitions)
         {
             progress.epoch = progress.epoch.saturating_add(1);
             out.records.push(epoch_record(progress.epoch, hash));
@@ -75,8 +73,8 @@ impl ShareGroup {
         let can_wait = progress.change.is_some()
             && !is_join
             && !context.settings.share.membership.assignment_interval.is_zero();
-        if self.stored.assignment_epoch < progress.epoch && self.is_due(context) && !can_wait {
-            let (ids, spec) = self.spec(context, &subscribed, &self.stored.partitions, joined);
+        if self.target.is_due(context, progress.epoch) && !can_wait {
+            let (ids, spec) = self.spec(context, &subscribed, &self.partitions, joined);
             progress.targets = self.assign(context, progress.epoch, ids, spec, out);
         }
         progress
@@ -90,22 +88,15 @@ impl ShareGroup {
         partitions: &StatePartitions,
         out: &mut Outcome,
     ) {
-        let mut epoch = self.stored.epoch;
-        if self.lacks_partitions(context, &self.stored.subscribed, partitions) {
+        let mut epoch = self.epoch;
+        if self.lacks_partitions(context, &self.subscribed, partitions) {
             epoch = epoch.saturating_add(1);
-            out.records.push(epoch_record(epoch, self.stored.metadata_hash));
+            out.records.push(epoch_record(epoch, self.metadata_hash));
         }
-        if self.stored.assignment_epoch < epoch && !self.is_assigning {
-            let (ids, spec) = self.spec(context, &self.stored.subscribed, partitions, None);
+        if self.target.is_needed(epoch) {
+            let (ids, spec) = self.spec(context, &self.subscribed, partitions, None);
             self.assign(context, epoch, ids, spec, out);
         }
-    }
-
-    fn is_due(&self, context: &Context<'_>) -> bool {
-        let interval = context.settings.share.membership.assignment_interval;
-        // A clock that was set back must not stop assignments.
-        let elapsed = context.wall.0.abs_diff(self.stored.assigned_at.0);
-        !self.is_assigning && u128::from(elapsed) >= interval.as_millis()
     }
 
     /// True if the targets are of the group's epoch, but miss a partition that can be assigned.
@@ -115,10 +106,10 @@ impl ShareGroup {
         subscribed: &Subscribed,
         partitions: &StatePartitions,
     ) -> bool {
-        if self.stored.assignment_epoch < self.stored.epoch {
+        if self.target.epoch < self.epoch {
             return false;
         }
-        let targets = self.stored.members.keys().filter_map(|id| self.stored.targets.get(id));
+        let targets = self.members.keys().filter_map(|id| self.target.get(id));
         let assigned: Assignment = targets.flat_map(Assignment::iter).collect();
         let mut topics = subscribed.names().filter_map(|name| context.topics.get(name));
         topics.any(|it| partitions.initialized(it.id).any(|at| !assigned.contains(it.id, at)))
@@ -131,13 +122,15 @@ impl ShareGroup {
         partitions: &StatePartitions,
         joined: Option<Joined<'_>>,
     ) -> (Vec<Arc<str>>, Spec) {
-        let mut members: BTreeMap<_, _> =
-            self.stored.members.iter().map(|(id, member)| (id, &member.topics)).collect();
+        let others =
+            self.members.values().filter(|it| joined.is_none_or(|own| *own.member != it.id));
+        let mut members = Vec::from_iter(others.map(|it| (&it.id, &it.metadata.topics)));
         members.extend(joined.map(|it| (it.member, it.topics)));
-        let ids = members.keys().map(|id| Arc::clone(id)).collect();
-        let members = members.into_iter().map(|(id, topics)| {
-            (topics.clone(), self.stored.targets.get(id).cloned().unwrap_or_default())
-        });
+        sort::by_name(&mut members, |(id, _)| id);
+        let ids = members.iter().map(|(id, _)| Arc::clone(id)).collect();
+        let members = members
+            .into_iter()
+            .map(|(id, topics)| (topics.clone(), self.target.get(id).cloned().unwrap_or_default()));
         let topics = subscribed.names().filter_map(|name| context.topics.get(name));
         let topics =
             topics.map(|it| (it.name.clone(), (it.id, partitions.initialized(it.id).collect())));
@@ -157,12 +150,8 @@ impl ShareGroup {
         let size: usize = partitions.chain(spec.members.iter().map(|(it, _)| it.len())).sum();
         let work =
             move || Assigned { epoch, targets: ids.into_iter().zip(spec.assign()).collect() };
-        if size > MAX_INLINE_SIZE && context.settings.share.membership.offload_assignor {
-            self.is_assigning = true;
-            out.jobs.push(Job::new(work));
-            return None;
-        }
-        let targets = work().targets;
+        let targets =
+            self.target.compute(context, epoch, size > MAX_INLINE_SIZE, work, out)?.targets;
         self.write_targets(context, epoch, &mut targets.iter(), out);
         Some(targets)
     }
@@ -173,12 +162,10 @@ impl ShareGroup {
         result: &JobResult,
         out: &mut Outcome,
     ) {
-        self.is_assigning = false;
         if let Some(Assigned { epoch, targets }) = result.get()
-            && (self.stored.assignment_epoch + 1..=self.stored.epoch).contains(epoch)
+            && self.target.finish_job(*epoch, self.epoch)
         {
-            let mut targets =
-                targets.iter().filter(|(id, _)| self.stored.members.contains_key(*id));
+            let mut targets = targets.iter().filter(|(id, _)| self.members.contains_key(*id));
             self.write_targets(context, *epoch, &mut targets, out);
         }
     }
@@ -190,24 +177,11 @@ impl ShareGroup {
         targets: &mut dyn Iterator<Item = (&Arc<str>, &Assignment)>,
         out: &mut Outcome,
     ) {
-        let before = out.records.len();
-        for (id, target) in targets.filter(|(id, it)| self.stored.targets.get(*id) != Some(*it)) {
-            let topics = target.by_topic().map(|(topic_id, partitions)| TopicPartition {
-                topic_id,
-                partitions,
-                ..Default::default()
-            });
-            let value = ShareGroupTargetAssignmentMemberValue {
-                topic_partitions: topics.collect(),
-                ..Default::default()
-            };
-            out.records.push(Entry::ShareTarget(id.clone(), Some(value)));
-        }
-        let (group, changed) = (Quoted(&self.id), out.records.len() - before);
+        let changed = self.target.write(context, epoch, targets, None, out);
+        let group = Quoted(&self.id);
         out.notices.push(format!(
             "Share group {group} has a new assignment in epoch {epoch}; members affected: {changed}"
         ));
-        out.records.push(target_epoch_record(epoch, Some(context.wall)));
     }
 }
 
@@ -215,11 +189,17 @@ pub(super) fn epoch_record(epoch: i32, metadata_hash: i64) -> Entry {
     Entry::ShareGroup(Some(ShareGroupMetadataValue { epoch, metadata_hash, ..Default::default() }))
 }
 
-/// Without a time, the next assignment need not wait.
-pub(super) fn target_epoch_record(assignment_epoch: i32, time: Option<Timestamp>) -> Entry {
-    Entry::ShareTargetEpoch(Some(ShareGroupTargetAssignmentMetadataValue {
-        assignment_epoch,
-        assignment_timestamp: time.unwrap_or_default().0,
+pub(super) fn read_target(value: &ShareGroupTargetAssignmentMemberValue) -> Assignment {
+    let topics = value.topic_partitions.iter();
+    Assignment::from_topics(&mut topics.map(|it| (it.topic_id, &it.partitions)))
+}
+
+pub(super) fn target_record(member: &Arc<str>, target: &Assignment) -> Entry {
+    let topic =
+        |(topic_id, partitions)| TopicPartition { topic_id, partitions, ..Default::default() };
+    let value = ShareGroupTargetAssignmentMemberValue {
+        topic_partitions: target.by_topic().map(topic).collect(),
         ..Default::default()
-    }))
+    };
+    Entry::ShareTarget(member.clone(), Some(value))
 }

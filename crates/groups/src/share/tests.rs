@@ -142,13 +142,19 @@ impl World {
         let compacted: BTreeMap<_, _> = self.log.iter().map(|it| (it.key(), it)).collect();
         let mut group = ShareGroup::new("g".into());
         compacted.values().filter(|it| !it.is_tombstone()).for_each(|it| group.replay(it));
-        assert_eq!(group.stored, self.group.stored);
+        let epochs =
+            |it: &ShareGroup| (it.epoch, it.metadata_hash, it.target.epoch, it.target.timestamp);
+        assert_eq!(epochs(&group), epochs(&self.group));
+        assert_eq!(*group.members, *self.group.members);
+        assert_eq!(group.target.targets, self.group.target.targets);
+        assert_eq!(group.subscribed, self.group.subscribed);
+        assert_eq!(group.partitions, self.group.partitions);
         (self.group, self.change) = (group, None);
         self.run(|group, context, _| group.activate(context));
     }
 
     fn keep_alive(&mut self) {
-        let members = self.group.stored.members.iter().map(|(id, it)| (id.clone(), it.epoch));
+        let members = self.group.members.iter().map(|(id, it)| (id.clone(), it.current.epoch));
         for (id, epoch) in members.collect::<Vec<_>>() {
             self.heartbeat(&id, epoch, None).unwrap();
         }
@@ -260,7 +266,7 @@ fn offsets_change_only_in_an_empty_group_and_one_change_at_a_time() {
         world.change_state(failing);
     }
     assert_eq!(world.state(topic, 0), None);
-    assert!(!world.group.stored.partitions.knows(topic));
+    assert!(!world.group.partitions.knows(topic));
 }
 
 #[test]
@@ -306,7 +312,7 @@ proptest! {
         let mut world = World::new();
         for next in steps {
             step(&mut world, next);
-            for (topic, index) in world.group.stored.members.values().flat_map(|it| it.assigned.iter()) {
+            for (topic, index) in world.group.members.values().flat_map(|it| it.current.assigned.iter()) {
                 prop_assert!(world.state(topic, index).is_some());
             }
         }
@@ -316,12 +322,12 @@ proptest! {
             world.pass(31);
         }
         world.reload();
-        let stored = &world.group.stored;
-        let assigned: Assignment = stored.members.values().flat_map(|it| it.assigned.iter()).collect();
-        let topics = stored.subscribed.names().filter_map(|name| world.topics.get(name));
+        let group = &world.group;
+        let assigned: Assignment = group.members.values().flat_map(|it| it.current.assigned.iter()).collect();
+        let topics = group.subscribed.names().filter_map(|name| world.topics.get(name));
         let all = topics.flat_map(|it| (0..it.partitions).map(|index| (it.id, index)));
         prop_assert_eq!(assigned, all.collect());
-        prop_assert!(stored.members.values().all(|member| member.epoch == stored.epoch));
+        prop_assert!(group.members.values().all(|member| member.current.epoch == group.epoch));
     }
 
     #[test]

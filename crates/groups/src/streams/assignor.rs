@@ -350,7 +350,7 @@ fn list_tasks(members: &[Candidate], subtopologies: &BTreeMap<Arc<str>, TaskCoun
                 tasks[index].claims.push(Claim { source, offset: Reverse(offset), member: at });
             }
         };
-        let assigned = &member.progress.assigned.0;
+        let assigned = &member.current.assigned.0;
         for (task, grant) in assigned {
             let source = if grant.role == Role::Active { Source::Active } else { Source::Replica };
             claim(task, source, offsets.as_ref().and_then(|it| it.get(task)).map_or(0, |it| *it));
@@ -417,7 +417,7 @@ impl Loads {
         let mut processes: IndexMap<&str, Process> = IndexMap::new();
         let mut process_of = Vec::with_capacity(members.len());
         for (at, (member, _)) in members.iter().enumerate() {
-            let entry = processes.entry(&member.profile.process);
+            let entry = processes.entry(&member.metadata.process);
             process_of.push(entry.index());
             entry.or_default().members.insert((0, at));
         }

@@ -14,8 +14,9 @@ use ottla_types::Offset;
 use super::response::{Status, StatusCode};
 use super::tasks::Reported;
 use super::topology::{InternalTopic, Topology, sort_as_java};
-use super::validation::{MAX_TASKS, invalid_request, invalid_topology};
+use super::validation::{MAX_TASKS, invalid_topology};
 use crate::Topics;
+use crate::member::invalid_request;
 
 /// A status names at most this many topics.
 pub(super) const MAX_NAMED_TOPICS: usize = 3;

@@ -31,7 +31,7 @@ impl StreamsGroup {
             group_id: Str::from(&self.id),
             group_state: Str::from_static(self.state_name()),
             group_epoch: self.metadata.epoch,
-            assignment_epoch: self.assignment_epoch,
+            assignment_epoch: self.target.epoch,
             topology: Some(topology.unwrap_or_else(none)),
             members,
             assignor_name: Some(Str::from_static(assignor::NAME)),
@@ -40,26 +40,26 @@ impl StreamsGroup {
     }
 
     fn describe_member(&self, member: &Member) -> message::Member {
-        let (profile, report) = (&member.profile, self.reports.get(&member.id));
-        let target = self.targets.get(&member.id);
+        let (metadata, report) = (&member.metadata, self.reports.get(&member.id));
+        let target = self.target.get(&member.id);
         message::Member {
             member_id: Str::from(&member.id),
-            member_epoch: member.progress.epoch,
-            instance_id: profile.instance.as_ref().map(Str::from),
-            rack_id: profile.rack.as_ref().map(Str::from),
-            client_id: Str::from(&profile.client.id),
-            client_host: Str::from(&profile.client.host),
-            topology_epoch: profile.topology_epoch,
-            process_id: Str::from(&profile.process),
-            user_endpoint: profile.endpoint.as_ref().map(|(host, port)| Endpoint {
+            member_epoch: member.current.epoch,
+            instance_id: metadata.instance.as_ref().map(Str::from),
+            rack_id: metadata.rack.as_ref().map(Str::from),
+            client_id: Str::from(&metadata.client.id),
+            client_host: Str::from(&metadata.client.host),
+            topology_epoch: metadata.topology_epoch,
+            process_id: Str::from(&metadata.process),
+            user_endpoint: metadata.endpoint.as_ref().map(|(host, port)| Endpoint {
                 host: host.into(),
                 port: *port,
                 ..Default::default()
             }),
-            client_tags: profile.tags.iter().map(|(key, value)| key_value(key, value)).collect(),
+            client_tags: metadata.tags.iter().map(|(key, value)| key_value(key, value)).collect(),
             task_offsets: describe_offsets(report.and_then(|it| it.offsets.as_ref())),
             task_end_offsets: describe_offsets(report.and_then(|it| it.end_offsets.as_ref())),
-            assignment: describe_tasks(&member.progress.assigned),
+            assignment: describe_tasks(&member.current.assigned),
             target_assignment: target.map(|tasks| describe_tasks(tasks)).unwrap_or_default(),
             ..Default::default()
         }

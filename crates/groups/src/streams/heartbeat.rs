@@ -11,13 +11,14 @@ use ottla_protocol::{ApiError, ErrorCode};
 
 use super::StreamsGroup;
 use super::configuration::{Configuration, ConfigurationCache};
-use super::member::{JOIN_EPOCH, Member, TaskOffsets};
+use super::member::{Member, TaskOffsets};
 use super::reconcile::{Target, reconcile};
 use super::response::{self, Status, StatusCode};
 use super::target::Sender;
 use super::tasks::{Reported, TaskId, Tasks};
 use super::topology::{self, Topology};
-use super::validation::{MAX_GROUP_OFFSETS, invalid_request};
+use super::validation::MAX_GROUP_OFFSETS;
+use crate::member::{JOINING, invalid_request};
 use crate::{Client, Context, Entry, Outcome, Quoted};
 
 /// The result of a heartbeat.
@@ -48,10 +49,10 @@ impl StreamsGroup {
         }
         let (before, known_as) = self.admit(context, request, out)?;
         let mut member =
-            Member { profile: before.profile.updated(client, request), ..before.clone() };
-        if member.profile != before.profile {
+            Member { metadata: before.metadata.updated(client, request), ..before.clone() };
+        if member.metadata != before.metadata {
             self.check_size(&member, &known_as)?;
-            out.records.push(member.profile_record());
+            out.records.push(member.metadata_record());
         }
         let (topology, configuration) = self.agree_on_topology(context, request, out)?;
         configuration.check(Reported::of(request))?;
@@ -65,17 +66,15 @@ impl StreamsGroup {
                 self.initial_delay_ends.get_or_insert(ends);
             }
         }
-        self.sessions.set(&member.id, context.now + settings.membership.session_timeout);
+        self.members.extend_session(context, &member.id, &member.metadata);
         self.note_shutdown(request, out);
         self.note_offsets(&member.id, request, &topology);
 
         let has_changed = match request.instance_id {
-            Some(_) => member.profile.differs_for_assignment(&before.profile),
-            None => member.profile != before.profile,
+            Some(_) => member.metadata.differs_for_assignment(&before.metadata),
+            None => member.metadata != before.metadata,
         };
-        // Without a target in an epoch that is assigned, its join was cut short in the log.
-        let is_left_out =
-            self.assignment_epoch >= self.metadata.epoch && !self.targets.contains_key(&known_as);
+        let is_left_out = self.target.has_left_out(&known_as, self.metadata.epoch);
         let epoch = self.group_epoch(context, &configuration, has_changed || is_left_out, out);
         let sender = Sender { member: &member, known_as: &known_as };
         let delay = self.assignment_delay(context, epoch).map(|reason| {
@@ -88,7 +87,7 @@ impl StreamsGroup {
         };
         let (epoch, tasks) = match assignment {
             Some(new) => (new.epoch, new.targets.get(&member.id).cloned()),
-            None => (self.assignment_epoch, self.targets.get(&known_as).cloned()),
+            None => (self.target.epoch, self.target.get(&known_as).cloned()),
         };
         let none = Tasks::default();
         let target = Target { epoch, tasks: tasks.as_deref().unwrap_or(&none) };
@@ -156,12 +155,10 @@ impl StreamsGroup {
         request: &Request,
         out: &mut Outcome,
     ) {
-        if let Some(progress) = reconcile(member, target, &self.holders, Reported::of(request)) {
-            member.progress = progress;
-            out.records.push(member.progress_record());
-            if member.progress.must_revoke() {
-                self.revocations.set(&member.id, context.now + member.profile.rebalance_timeout());
-            }
+        if let Some(current) = reconcile(member, target, &self.holders, Reported::of(request)) {
+            member.current = current;
+            out.records.push(member.current_record());
+            self.members.start_revocation(context, &member.id, &member.metadata, &member.current);
         }
     }
 
@@ -206,16 +203,16 @@ impl StreamsGroup {
         before: &Member,
         member: &Member,
     ) -> bool {
-        let assigned = &member.progress.assigned;
+        let assigned = &member.current.assigned;
         let since = self.reports.get(&member.id).and_then(|report| report.disagrees_since);
         let disagrees = match Reported::of(request) {
             Some(reported) => !reported.equals(assigned),
             None => since.is_some(),
         };
         let grace = context.settings.streams.membership.heartbeat_interval;
-        let must_send = request.member_epoch == JOIN_EPOCH
-            || request.member_epoch != before.progress.epoch
-            || *assigned != before.progress.assigned
+        let must_send = request.member_epoch == JOINING
+            || request.member_epoch != before.current.epoch
+            || *assigned != before.current.assigned
             || (disagrees && since.is_some_and(|since| since + grace <= context.now));
         let next = (disagrees && !must_send).then(|| since.unwrap_or(context.now));
         if next != since {

@@ -14,52 +14,29 @@ use ottla_protocol::messages::streams_group_member_metadata_value::{
 };
 
 use super::tasks::{Grant, ROLES, Role, TaskId, TaskList, Tasks};
-use crate::{Client, Entry};
+use crate::member::{CurrentAssignment, JOINING, MemberMetadata, State, duration};
+use crate::{Client, Entry, Kind};
 
-/// The member epoch of a heartbeat that joins.
-pub(super) const JOIN_EPOCH: i32 = 0;
-/// The member epoch of a heartbeat that leaves.
-pub(super) const LEAVE_EPOCH: i32 = -1;
-/// The epoch of a static member that has left and keeps its tasks until its session ends.
-pub(super) const STATIC_LEAVE_EPOCH: i32 = -2;
+/// The number of [`State::Stable`] in records.
+const FIRST_STATE: i8 = 1;
 
 /// One stream thread. A clone shares its data.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Member {
-    pub id: Arc<str>,
-    pub profile: Arc<Profile>,
-    pub progress: Progress,
-}
+pub(super) type Member = crate::member::Member<Arc<Metadata>>;
+pub(super) type Current = CurrentAssignment<Arc<Tasks>>;
 
 impl Member {
-    pub fn new(id: Arc<str>) -> Self {
-        let profile =
-            Profile { rebalance_timeout_ms: -1, topology_epoch: -1, ..Default::default() };
-        Self { id, profile: Arc::new(profile), progress: Progress::default() }
+    pub fn metadata_record(&self) -> Entry {
+        Entry::StreamsMember(self.id.clone(), Some(self.metadata.to_record()))
     }
 
-    /// The memory that it needs without its tasks, roughly.
-    pub fn estimated_size(&self) -> usize {
-        let Profile { instance, rack, client, process, endpoint, tags, .. } = &*self.profile;
-        let optional = [instance.as_ref(), rack.as_ref(), endpoint.as_ref().map(|(host, _)| host)];
-        let texts =
-            [&self.id, &client.id, process].into_iter().chain(optional.into_iter().flatten());
-        let texts = texts.chain(tags.iter().flat_map(|(key, value)| [key, value]));
-        1000 + texts.map(|text| 32 + text.len()).sum::<usize>()
-    }
-
-    pub fn profile_record(&self) -> Entry {
-        Entry::StreamsMember(self.id.clone(), Some(self.profile.to_record()))
-    }
-
-    pub fn progress_record(&self) -> Entry {
-        Entry::StreamsCurrent(self.id.clone(), Some(self.progress.to_record()))
+    pub fn current_record(&self) -> Entry {
+        Entry::StreamsCurrent(self.id.clone(), Some(self.current.to_record()))
     }
 }
 
 /// What a member has said about itself.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Profile {
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Metadata {
     pub instance: Option<Arc<str>>,
     pub rack: Option<Arc<str>>,
     pub client: Client,
@@ -72,12 +49,51 @@ pub(super) struct Profile {
     pub tags: BTreeMap<Arc<str>, Arc<str>>,
 }
 
-impl Profile {
-    pub fn rebalance_timeout(&self) -> Duration {
-        Duration::from_millis(u64::try_from(self.rebalance_timeout_ms).unwrap_or_default())
+impl Default for Metadata {
+    fn default() -> Self {
+        let (instance, rack, client, process, endpoint, tags) = Default::default();
+        let (rebalance_timeout_ms, topology_epoch) = (-1, -1);
+        Self {
+            instance,
+            rack,
+            client,
+            rebalance_timeout_ms,
+            topology_epoch,
+            process,
+            endpoint,
+            tags,
+        }
+    }
+}
+
+impl MemberMetadata for Arc<Metadata> {
+    type Assigned = Arc<Tasks>;
+
+    const KIND: Kind = Kind::Streams;
+
+    fn client(&self) -> &Client {
+        &self.client
     }
 
-    /// The profile after a heartbeat, whose null fields have not changed.
+    fn instance_id(&self) -> Option<&Arc<str>> {
+        self.instance.as_ref()
+    }
+
+    fn rebalance_timeout(&self) -> Duration {
+        duration(self.rebalance_timeout_ms)
+    }
+
+    fn estimated_size(&self) -> usize {
+        let Metadata { instance, rack, client, process, endpoint, tags, .. } = &**self;
+        let host = endpoint.as_ref().map(|(host, _)| host);
+        let texts = [Some(&client.id), Some(process), instance.as_ref(), rack.as_ref(), host];
+        let tags = tags.iter().map(|(key, value)| 64 + key.len() + value.len());
+        1032 + texts.iter().flatten().map(|text| 32 + text.len()).chain(tags).sum::<usize>()
+    }
+}
+
+impl Metadata {
+    /// The metadata after a heartbeat, whose null fields have not changed.
     pub fn updated(
         self: &Arc<Self>,
         client: &Client,
@@ -106,7 +122,7 @@ impl Profile {
         if let Some(topology) = &request.topology {
             Arc::make_mut(&mut new).topology_epoch = topology.epoch;
         }
-        if request.user_endpoint.is_some() || request.member_epoch == JOIN_EPOCH {
+        if request.user_endpoint.is_some() || request.member_epoch == JOINING {
             let endpoint = request.user_endpoint.as_ref();
             Arc::make_mut(&mut new).endpoint = endpoint.map(|it| (Arc::from(&it.host), it.port));
         }
@@ -162,37 +178,7 @@ impl Profile {
     }
 }
 
-/// What a member waits for. The numbers are those of the record.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) enum MemberState {
-    /// It has its target of its epoch.
-    #[default]
-    Stable = 1,
-    /// It must give up tasks before it gets a new epoch.
-    UnrevokedTasks = 2,
-    /// Other members still have tasks of its target.
-    UnreleasedTasks = 3,
-    /// A later version of Kafka has written the state.
-    Unknown = 127,
-}
-
-/// How far a member has come towards its target. Kafka calls it the current assignment.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Progress {
-    pub epoch: i32,
-    pub previous_epoch: i32,
-    pub state: MemberState,
-    pub assigned: Arc<Tasks>,
-    /// Tasks that it was told to give up, and may still have.
-    pub revoking: Arc<Tasks>,
-}
-
-impl Progress {
-    /// Whether its rebalance timeout runs.
-    pub fn must_revoke(&self) -> bool {
-        self.state == MemberState::UnrevokedTasks && self.epoch >= 0
-    }
-
+impl Current {
     pub fn held(&self) -> impl Iterator<Item = (&TaskId, &Grant)> {
         self.assigned.0.iter().chain(&self.revoking.0)
     }
@@ -214,12 +200,7 @@ impl Progress {
         Self {
             epoch: value.member_epoch,
             previous_epoch: value.previous_member_epoch,
-            state: match value.state {
-                1 => MemberState::Stable,
-                2 => MemberState::UnrevokedTasks,
-                3 => MemberState::UnreleasedTasks,
-                _ => MemberState::Unknown,
-            },
+            state: State::from_number(value.state, FIRST_STATE),
             assigned: read([&value.active_tasks, &value.standby_tasks, &value.warmup_tasks]),
             revoking: read([
                 &value.active_tasks_pending_revocation,
@@ -241,7 +222,7 @@ impl Progress {
         CurrentValue {
             member_epoch: self.epoch,
             previous_member_epoch: self.previous_epoch,
-            state: self.state as i8,
+            state: self.state.number(FIRST_STATE),
             active_tasks,
             standby_tasks,
             warmup_tasks,

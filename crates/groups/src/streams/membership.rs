@@ -2,16 +2,15 @@
 
 use std::sync::Arc;
 
-use indexmap::IndexMap;
 use ottla_protocol::messages::streams_group_heartbeat_request::StreamsGroupHeartbeatRequest;
 use ottla_protocol::{ApiError, ErrorCode};
 
 use super::StreamsGroup;
-use super::member::{JOIN_EPOCH, Member, MemberState, Progress, STATIC_LEAVE_EPOCH};
-use super::target::target_epoch_record;
+use super::member::{Current, Member};
 use super::tasks::{Reported, Tasks};
-use super::validation::{MAX_GROUP_BYTES, invalid_request};
-use crate::{Context, Entry, Outcome, Quoted};
+use crate::member::{AWAY, JOINING, State, fenced, invalid_request};
+use crate::members::{Expired, MAX_GROUP_BYTES, Timeout};
+use crate::{Context, Entry, Kind, Outcome, Quoted};
 
 impl StreamsGroup {
     /// The sender of a heartbeat that does not leave, and the id under which the group knows it.
@@ -23,38 +22,31 @@ impl StreamsGroup {
         out: &mut Outcome,
     ) -> Result<(Member, Arc<str>), ApiError> {
         let (id, instance) = (request.member_id.as_str(), request.instance_id.as_deref());
-        if request.member_epoch != JOIN_EPOCH {
-            let member = self.identify(id, instance)?;
-            check_epoch(&member.progress, request)?;
+        if request.member_epoch != JOINING {
+            let member = self.members.find(id, instance)?;
+            let has_revoked = |reported: Reported<'_>| reported.is_within(&member.current.assigned);
+            let reported = Reported::of(request);
+            member.check_epoch(request.member_epoch, &|| reported.is_some_and(has_revoked))?;
+            if member.current.state == State::Unknown
+                && !reported.is_some_and(|reported| reported.equals(&Tasks::default()))
+            {
+                return Err(fenced(Kind::Streams, "is in a unknown state", "tasks"));
+            }
             return Ok((member.clone(), member.id.clone()));
         }
-        let max_size = context.settings.streams.membership.max_size;
-        let member = match (instance.and_then(|it| self.static_member(it)), self.members.get(id)) {
-            (Some(old), _) if old.progress.epoch == STATIC_LEAVE_EPOCH => {
-                return Ok((self.replace(old, id, out)?, old.id.clone()));
-            }
-            // The same member may join again: it was fenced, or the response was lost.
-            (Some(old), _) if *old.id != *id => {
-                let (instance, owner) = (instance.unwrap_or_default(), &old.id);
-                let text = format!(
-                    "Static member {id} with instance id {instance} cannot join the group because \
-                     the instance id is owned by {owner} member."
-                );
-                return Err(ApiError::new(ErrorCode::UnreleasedInstanceId, text));
-            }
-            (_, Some(member)) => member.clone(),
-            _ if self.members.len() >= max_size => {
-                let text = format!(
-                    "The streams group has reached its maximum capacity of {max_size} members."
-                );
-                return Err(ApiError::new(ErrorCode::GroupMaxSizeReached, text));
-            }
-            _ => {
-                let (id, group) = (Quoted(id), Quoted(&self.id));
-                out.notices.push(format!("Member {id} joins the streams group {group}."));
-                Member::new(Arc::from(&request.member_id))
-            }
-        };
+        self.members.check_room(context, id, instance)?;
+        // The same member may join again: it was fenced, or the response was lost.
+        if let Some(old) = instance.and_then(|instance| self.members.holder_of(instance))
+            && (*old.id != *id || old.current.epoch == AWAY)
+        {
+            old.check_released(id)?;
+            return Ok((self.replace(old, id, out)?, old.id.clone()));
+        }
+        let member = self.members.get(id).cloned().unwrap_or_else(|| {
+            let (member, group) = (Quoted(id), Quoted(&self.id));
+            out.notices.push(format!("Member {member} joins the streams group {group}."));
+            Member::new(id.into())
+        });
         let known_as = member.id.clone();
         Ok((member, known_as))
     }
@@ -63,34 +55,12 @@ impl StreamsGroup {
     pub(super) fn check_size(&self, member: &Member, known_as: &str) -> Result<(), ApiError> {
         let before = self.members.get(known_as).map_or(0, Member::estimated_size);
         let growth = member.estimated_size().saturating_sub(before);
-        if growth > 0 && self.member_bytes + growth > MAX_GROUP_BYTES {
+        if growth > 0 && self.members.bytes + growth > MAX_GROUP_BYTES {
             let text =
                 format!("The members of the streams group need over {MAX_GROUP_BYTES} bytes.");
             return Err(ApiError::new(ErrorCode::GroupMaxSizeReached, text));
         }
         Ok(())
-    }
-
-    fn static_member(&self, instance: &str) -> Option<&Member> {
-        self.members.get(self.static_members.get(instance)?)
-    }
-
-    fn identify(&self, id: &str, instance: Option<&str>) -> Result<&Member, ApiError> {
-        let unknown = |text: String| ApiError::new(ErrorCode::UnknownMemberId, text);
-        let Some(instance) = instance else {
-            let text = || format!("Member {id} is not a member of group {}.", self.id);
-            return self.members.get(id).ok_or_else(|| unknown(text()));
-        };
-        match self.static_member(instance) {
-            None => Err(unknown(format!("Instance id {instance} is unknown."))),
-            Some(member) if *member.id == *id => Ok(member),
-            Some(Member { id: owner, .. }) => Err(ApiError::new(
-                ErrorCode::FencedInstanceId,
-                format!(
-                    "Static member {id} with instance id {instance} was fenced by member {owner}."
-                ),
-            )),
-        }
     }
 
     /// Gives the tasks of a static member that has left to its next incarnation.
@@ -99,13 +69,12 @@ impl StreamsGroup {
             if self.members.contains_key(id) {
                 return Err(invalid_request(format!("Member {id} has another instance id.")));
             }
-            out.records.extend(tombstones(&old.id));
+            out.records.extend(Entry::member_tombstones(Kind::Streams, &old.id));
         }
-        let progress = Progress { epoch: 0, previous_epoch: 0, ..old.progress.clone() };
-        let member = Member { id: id.into(), profile: old.profile.clone(), progress };
-        let target = self.targets.get(&old.id).map(|it| it.to_target()).unwrap_or_default();
-        let target = Entry::StreamsTarget(member.id.clone(), Some(target));
-        out.records.extend([member.profile_record(), target, member.progress_record()]);
+        let member = old.successor(id.into());
+        let target = self.target.get(&old.id).cloned().unwrap_or_default();
+        let target = Tasks::target_record(&member.id, &target);
+        out.records.extend([member.metadata_record(), target, member.current_record()]);
         out.notices.push(format!(
             "Static member {} replaces member {} in the streams group {}.",
             Quoted(id),
@@ -120,97 +89,49 @@ impl StreamsGroup {
         request: &StreamsGroupHeartbeatRequest,
         out: &mut Outcome,
     ) -> Result<(), ApiError> {
-        let member = self.identify(&request.member_id, request.instance_id.as_deref())?;
-        if request.member_epoch != STATIC_LEAVE_EPOCH {
-            self.remove([(member.id.clone(), "it has left")].into(), out);
+        let member = self.members.find(&request.member_id, request.instance_id.as_deref())?;
+        if request.member_epoch != AWAY {
+            self.remove(&[(&member.id, "it has left")], out);
             return Ok(());
         }
         // Its successor begins with epoch 0, and must be able to commit.
-        let mut assigned = Tasks::clone(&member.progress.assigned);
+        let mut assigned = Tasks::clone(&member.current.assigned);
         assigned.0.values_mut().for_each(|grant| grant.epoch = 0);
-        let progress = Progress {
-            epoch: STATIC_LEAVE_EPOCH,
+        let current = Current {
+            epoch: AWAY,
             assigned: Arc::new(assigned),
             revoking: Arc::default(),
-            ..member.progress
+            ..member.current
         };
-        out.records.push(Member { progress, ..member.clone() }.progress_record());
+        out.records.push(Member { current, ..member.clone() }.current_record());
         let (id, group) = (Quoted(&member.id), Quoted(&self.id));
         out.notices.push(format!("Static member {id} has left the streams group {group} for now."));
         Ok(())
     }
 
     pub(super) fn remove_expired_members(&mut self, context: &Context<'_>, out: &mut Outcome) {
-        let mut expired = IndexMap::new();
-        // A timer can be left from a decision whose records were not appended.
-        for id in self.sessions.due(context.now) {
-            if self.members.contains_key(&id) {
-                expired.insert(id, "its session has expired");
-            } else {
-                self.forget_member(&id);
-            }
-        }
-        for id in self.revocations.due(context.now) {
-            if self.members.get(&id).is_some_and(|member| member.progress.must_revoke()) {
-                expired.entry(id).or_insert("it did not revoke tasks within its rebalance timeout");
-            } else {
-                self.revocations.cancel(&id);
-            }
-        }
-        self.remove(expired, out);
+        let Expired { late, never_stored } = self.members.expired(context.now);
+        never_stored.iter().for_each(|id| self.remove_member(id));
+        let late = late.iter().map(|(id, timeout)| match timeout {
+            Timeout::Revocation => (id, "it did not revoke tasks within its rebalance timeout"),
+            _ => (id, "its session has expired"),
+        });
+        self.remove(&Vec::from_iter(late), out);
     }
 
     /// Removes members, each for a reason.
-    fn remove(&self, members: IndexMap<Arc<str>, &str>, out: &mut Outcome) {
+    fn remove(&self, members: &[(&Arc<str>, &str)], out: &mut Outcome) {
         let mut metadata = self.metadata.clone();
-        for (id, reason) in &members {
+        for (id, reason) in members {
             metadata.epoch = metadata.epoch.saturating_add(1);
-            out.records.extend(tombstones(id));
+            out.records.extend(Entry::member_tombstones(Kind::Streams, id));
             out.records.push(metadata.record());
             let (id, group) = (Quoted(id), Quoted(&self.id));
             out.notices
                 .push(format!("Removed member {id} from the streams group {group}: {reason}."));
         }
-        // Without a timestamp, the next member need not wait for the assignment interval.
         if !members.is_empty() && members.len() == self.members.len() {
-            out.records.push(target_epoch_record(metadata.epoch, 0));
+            out.records.push(self.target.empty_record(metadata.epoch));
         }
     }
-}
-
-/// Kafka cannot load them in any other order.
-fn tombstones(id: &Arc<str>) -> [Entry; 3] {
-    [
-        Entry::StreamsCurrent(id.clone(), None),
-        Entry::StreamsTarget(id.clone(), None),
-        Entry::StreamsMember(id.clone(), None),
-    ]
-}
-
-fn check_epoch(
-    progress: &Progress,
-    request: &StreamsGroupHeartbeatRequest,
-) -> Result<(), ApiError> {
-    let (sent, known) = (request.member_epoch, progress.epoch);
-    let reported = Reported::of(request);
-    // The response with the new epoch may have been lost.
-    let is_retry = sent < known
-        && sent == progress.previous_epoch
-        && reported.is_some_and(|reported| reported.is_within(&progress.assigned));
-    let text = if sent != known && !is_retry {
-        let relation = if sent > known { "greater" } else { "smaller" };
-        format!(
-            "The streams group member has a {relation} member epoch ({sent}) than the one known by \
-             the group coordinator ({known}). The member must abandon all its partitions and rejoin."
-        )
-    } else if progress.state == MemberState::Unknown
-        && !reported.is_some_and(|reported| reported.equals(&Tasks::default()))
-    {
-        "The streams group member is in a unknown state. The member must abandon all its tasks and \
-         rejoin."
-            .to_owned()
-    } else {
-        return Ok(());
-    };
-    Err(ApiError::new(ErrorCode::FencedMemberEpoch, text))
 }

@@ -5,7 +5,6 @@
 //! future owners, and `reconcile.rs` moves one member towards that target.
 
 mod assignor;
-mod commits;
 mod configuration;
 mod creation;
 mod describe;
@@ -21,7 +20,6 @@ mod tests;
 mod topology;
 mod validation;
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -32,46 +30,33 @@ use self::configuration::ConfigurationCache;
 use self::creation::Creation;
 pub use self::creation::CreationError;
 pub use self::heartbeat::Heartbeat;
-use self::member::{LEAVE_EPOCH, Member, MemberState, Profile, Progress, Report};
+use self::member::{Current, Metadata, Report};
 pub use self::response::bounded_text;
-use self::target::Metadata;
-use self::tasks::{Holders, Tasks};
+use self::target::{Assignment, GroupMetadata};
+use self::tasks::{Holders, Role, TaskId, Tasks};
 use self::topology::Topology;
 pub use self::validation::validate;
+use crate::member::LEFT;
+use crate::members::Members;
+use crate::target::TargetAssignment;
 use crate::{
-    CommittedPartition, Committer, Context, Entry, JobResult, MemberIdentity, ModernGroup, Outcome,
-    Timers,
+    CommittedPartition, Committer, Context, Entry, JobResult, Kind, MemberIdentity, ModernGroup,
+    Outcome,
 };
-
-/// The epoch of a new group and of its empty assignment.
-const FIRST_EPOCH: i32 = 1;
 
 /// The members of one Kafka Streams application, its topology and the owners of its tasks.
 #[derive(Debug)]
 pub struct StreamsGroup {
     id: Arc<str>,
-    metadata: Metadata,
+    metadata: GroupMetadata,
     topology: Option<Arc<Topology>>,
-    members: IndexMap<Arc<str>, Member>,
-    targets: IndexMap<Arc<str>, Arc<Tasks>>,
-    /// The group epoch for which the targets were computed.
-    assignment_epoch: i32,
-    /// When they were computed, on the wall clock; 0 if the next ones need not wait.
-    assignment_timestamp: i64,
-
-    /// The member with each instance id.
-    static_members: IndexMap<Arc<str>, Arc<str>>,
+    members: Members<Arc<Metadata>>,
+    target: TargetAssignment<Arc<Tasks>>,
+    /// Derived from the members.
     holders: Holders,
-    /// The number of stable members in each epoch.
-    stable_members: BTreeMap<i32, usize>,
-    /// The estimated size of all members.
-    member_bytes: usize,
 
     // The rest is not replicated.
-    sessions: Timers,
-    revocations: Timers,
     initial_delay_ends: Option<Duration>,
-    is_assigning: bool,
     configuration: ConfigurationCache,
     creation: Creation,
     reports: IndexMap<Arc<str>, Report>,
@@ -86,21 +71,13 @@ impl StreamsGroup {
     /// A group without records.
     pub fn new(id: Arc<str>) -> Self {
         Self {
-            id,
-            metadata: Metadata::default(),
+            id: id.clone(),
+            metadata: GroupMetadata::default(),
             topology: None,
-            members: IndexMap::new(),
-            targets: IndexMap::new(),
-            assignment_epoch: FIRST_EPOCH,
-            assignment_timestamp: 0,
-            static_members: IndexMap::new(),
+            members: Members::new(id),
+            target: TargetAssignment::new(Kind::Streams, Tasks::target_record),
             holders: Holders::default(),
-            stable_members: BTreeMap::new(),
-            member_bytes: 0,
-            sessions: Timers::default(),
-            revocations: Timers::default(),
             initial_delay_ends: None,
-            is_assigning: false,
             configuration: ConfigurationCache::default(),
             creation: Creation::default(),
             reports: IndexMap::new(),
@@ -110,45 +87,20 @@ impl StreamsGroup {
         }
     }
 
-    /// Changes a member. After compaction either of its records can be the first.
-    fn update_member(&mut self, id: &Arc<str>, change: impl FnOnce(&mut Member)) {
-        let mut member = self.remove_member(id).unwrap_or_else(|| Member::new(id.clone()));
-        change(&mut member);
-        if let Some(instance) = &member.profile.instance {
-            self.static_members.insert(instance.clone(), member.id.clone());
+    fn update_member(&mut self, id: &Arc<str>, change: impl FnOnce(&mut Members<Arc<Metadata>>)) {
+        if let Some(member) = self.members.get(id) {
+            self.holders.remove(member);
         }
-        self.holders.add(&member);
-        self.member_bytes += member.estimated_size();
-        if member.progress.state == MemberState::Stable {
-            *self.stable_members.entry(member.progress.epoch).or_default() += 1;
-        }
-        self.members.insert(member.id.clone(), member);
+        change(&mut self.members);
+        self.members.make_last(id);
+        self.holders.add(&self.members[id]);
     }
 
-    fn remove_member(&mut self, id: &str) -> Option<Member> {
-        let member = self.members.swap_remove(id)?;
-        if let Some(instance) = &member.profile.instance
-            && self.static_members.get(instance) == Some(&member.id)
-        {
-            self.static_members.swap_remove(instance);
+    /// Also drops what is not replicated about an id that is no member.
+    fn remove_member(&mut self, id: &Arc<str>) {
+        if let Some(member) = self.members.remove(id) {
+            self.holders.remove(&member);
         }
-        self.holders.remove(&member);
-        self.member_bytes -= member.estimated_size();
-        if member.progress.state == MemberState::Stable
-            && let Some(count) = self.stable_members.get_mut(&member.progress.epoch)
-        {
-            *count -= 1;
-            if *count == 0 {
-                self.stable_members.remove(&member.progress.epoch);
-            }
-        }
-        Some(member)
-    }
-
-    /// Drops what is not replicated about a member.
-    fn forget_member(&mut self, id: &str) {
-        self.sessions.cancel(id);
-        self.revocations.cancel(id);
         self.reported_offsets -= self.reports.swap_remove(id).map_or(0, |it| it.offset_count());
     }
 }
@@ -157,58 +109,41 @@ impl ModernGroup for StreamsGroup {
     fn replay(&mut self, entry: &Entry) {
         match entry {
             Entry::StreamsGroup(value) => {
-                self.metadata = value.as_ref().map(Metadata::from_record).unwrap_or_default();
+                self.metadata = value.as_ref().map(GroupMetadata::from_record).unwrap_or_default();
             }
             Entry::StreamsTopology(value) => {
                 self.topology = value.as_ref().map(|value| Arc::new(Topology::from_record(value)));
                 self.configuration = ConfigurationCache::default();
             }
             Entry::StreamsMember(id, Some(value)) => {
-                self.update_member(id, |it| it.profile = Arc::new(Profile::from_record(value)));
+                let metadata = Arc::new(Metadata::from_record(value));
+                self.update_member(id, |members| _ = members.set_metadata(id, metadata));
             }
-            Entry::StreamsMember(id, None) => {
-                self.remove_member(id);
-                self.forget_member(id);
+            Entry::StreamsMember(id, None) => self.remove_member(id),
+            Entry::StreamsCurrent(id, value)
+                if value.is_some() || self.members.contains_key(id) =>
+            {
+                let left = || Current { epoch: LEFT, ..Current::default() };
+                let current = value.as_ref().map_or_else(left, Current::from_record);
+                self.update_member(id, |members| _ = members.set_current(id, current));
             }
-            Entry::StreamsCurrent(id, Some(value)) => {
-                let progress = Progress::from_record(value);
-                if !progress.must_revoke() {
-                    self.revocations.cancel(id);
-                }
-                self.update_member(id, |it| it.progress = progress);
+            Entry::StreamsTarget(id, value) => {
+                self.target.set(id, value.as_ref().map(|it| Arc::new(Tasks::from_target(it))));
             }
-            Entry::StreamsCurrent(id, None) if self.members.contains_key(id) => {
-                let gone = Progress { epoch: LEAVE_EPOCH, ..Progress::default() };
-                self.update_member(id, |it| it.progress = gone);
-            }
-            Entry::StreamsTarget(id, Some(value)) => {
-                self.targets.insert(id.clone(), Arc::new(Tasks::from_target(value)));
-            }
-            Entry::StreamsTarget(id, None) => drop(self.targets.swap_remove(id)),
             Entry::StreamsTargetEpoch(value) => {
-                (self.assignment_epoch, self.assignment_timestamp) = match value {
-                    Some(value) => (value.assignment_epoch, value.assignment_timestamp),
-                    // Members need an epoch above 0, should the group's deletion not complete.
-                    None => (FIRST_EPOCH, 0),
-                };
+                let value = value.as_ref().map(|it| (it.assignment_epoch, it.assignment_timestamp));
+                self.target.set_epoch(value);
             }
             _ => {}
         }
     }
 
     fn activate(&mut self, context: &Context<'_>) {
-        let session_ends = context.now + context.settings.streams.membership.session_timeout;
-        for (id, member) in &self.members {
-            self.sessions.set(id, session_ends);
-            if member.progress.must_revoke() {
-                self.revocations.set(id, context.now + member.profile.rebalance_timeout());
-            }
-        }
+        self.members.activate(context);
     }
 
     fn deadline(&self) -> Option<Duration> {
-        let all = [self.sessions.deadline(), self.revocations.deadline(), self.initial_delay_ends];
-        all.into_iter().flatten().min()
+        self.members.deadline().into_iter().chain(self.initial_delay_ends).min()
     }
 
     fn expire(&mut self, context: &Context<'_>, out: &mut Outcome) {
@@ -222,16 +157,11 @@ impl ModernGroup for StreamsGroup {
     }
 
     fn members(&self) -> Vec<MemberIdentity> {
-        let members = self.members.values().map(|Member { id, profile, .. }| MemberIdentity {
-            id: id.clone(),
-            instance: profile.instance.clone(),
-            client: profile.client.id.clone(),
-        });
-        members.collect()
+        self.members.identities()
     }
 
     fn expire_members(&mut self, context: &Context<'_>, ids: &[Arc<str>], out: &mut Outcome) {
-        ids.iter().for_each(|id| self.sessions.set(id, context.now));
+        self.members.end_sessions(context, ids);
         self.remove_expired_members(context, out);
     }
 
@@ -239,35 +169,27 @@ impl ModernGroup for StreamsGroup {
         let mut next = self.metadata.clone();
         next.epoch = next.epoch.saturating_add(1);
         out.records.push(next.record());
-        if self.assignment_epoch >= self.metadata.epoch {
-            out.records.push(target::target_epoch_record(next.epoch, self.assignment_timestamp));
-        }
+        self.target.carry_over(self.metadata.epoch, next.epoch, out);
     }
 
     fn job_done(&mut self, context: &Context<'_>, result: &JobResult, out: &mut Outcome) {
-        self.is_assigning = false;
-        if let Some(assignment) = result.get() {
-            self.finish_assignment(context, assignment, out);
+        if let Some(assignment) = result.get::<Assignment>()
+            && self.target.finish_job(assignment.epoch, self.metadata.epoch)
+        {
+            self.write_targets(context, assignment, None, out);
         }
     }
 
     fn interrupted(&mut self) {
-        self.is_assigning = false;
+        self.target.job = None;
     }
 
     fn state_name(&self) -> &'static str {
         let validated = self.metadata.validated_topology_epoch;
-        if self.members.is_empty() {
-            "Empty"
-        } else if self.topology.as_ref().is_none_or(|topology| topology.epoch != validated) {
-            "NotReady"
-        } else if self.metadata.epoch > self.assignment_epoch {
-            "Assigning"
-        } else if self.stable_members.get(&self.assignment_epoch) == Some(&self.members.len()) {
-            "Stable"
-        } else {
-            "Reconciling"
+        if !self.is_empty() && self.topology.as_ref().is_none_or(|it| it.epoch != validated) {
+            return "NotReady";
         }
+        self.members.state_name(self.metadata.epoch, self.target.epoch)
     }
 
     fn is_empty(&self) -> bool {
@@ -279,11 +201,14 @@ impl ModernGroup for StreamsGroup {
         committer: &Committer<'_>,
         partitions: &mut dyn Iterator<Item = CommittedPartition<'_>>,
     ) -> Result<(), ErrorCode> {
-        self.check_commit(committer, partitions)
+        self.members.check_commit(committer, partitions, &|tasks, (topic, _, partition)| {
+            let task = TaskId::new(self.topology.as_ref()?.reader_of(topic)?, partition);
+            tasks.0.get(&task).filter(|grant| grant.role == Role::Active).map(|grant| grant.epoch)
+        })
     }
 
     fn validate_fetch(&self, member: Option<&str>, epoch: i32) -> Result<(), ErrorCode> {
-        self.check_fetch(member, epoch)
+        self.members.check_fetch(member, epoch)
     }
 
     fn is_subscribed_to(&self, topic: &str) -> bool {

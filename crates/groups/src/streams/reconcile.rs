@@ -6,8 +6,9 @@
 
 use std::sync::Arc;
 
-use super::member::{Member, MemberState, Progress};
+use super::member::{Current, Member};
 use super::tasks::{Grant, Holders, Reported, Role, TaskId, Tasks};
+use crate::member::State;
 
 /// The tasks that a member shall have in an epoch.
 #[derive(Clone, Copy, Debug)]
@@ -16,33 +17,33 @@ pub(super) struct Target<'a> {
     pub tasks: &'a Tasks,
 }
 
-/// The member's next progress; `None` if it stays as it is.
+/// The member's next assignment; `None` if it stays as it is.
 pub(super) fn reconcile(
     member: &Member,
     target: Target<'_>,
     holders: &Holders,
     reported: Option<Reported<'_>>,
-) -> Option<Progress> {
-    let progress = &member.progress;
+) -> Option<Current> {
+    let current = &member.current;
     let may_have = |tasks: &Tasks| reported.is_none_or(|reported| reported.overlaps(tasks));
-    let epoch_while_revoking = match progress.state {
-        MemberState::Stable if progress.epoch == target.epoch => return None,
-        MemberState::UnrevokedTasks if may_have(&progress.revoking) => return None,
-        MemberState::Stable | MemberState::UnreleasedTasks => progress.epoch,
-        MemberState::UnrevokedTasks => progress.epoch.saturating_add(1),
-        MemberState::Unknown => target.epoch,
+    let epoch_while_revoking = match current.state {
+        State::Stable if current.epoch == target.epoch => return None,
+        State::Unrevoked if may_have(&current.revoking) => return None,
+        State::Stable | State::Unreleased => current.epoch,
+        State::Unrevoked => current.epoch.saturating_add(1),
+        State::Unknown => target.epoch,
     };
     let Step { mut keep, revoke, mut add, must_wait } = Step::new(member, target, holders);
     let (epoch, state, revoking) = if !revoke.0.is_empty() && may_have(&revoke) {
-        (epoch_while_revoking, MemberState::UnrevokedTasks, revoke)
+        (epoch_while_revoking, State::Unrevoked, revoke)
     } else {
         keep.0.append(&mut add.0);
-        let state = if must_wait { MemberState::UnreleasedTasks } else { MemberState::Stable };
+        let state = if must_wait { State::Unreleased } else { State::Stable };
         (target.epoch, state, Tasks::default())
     };
     let (assigned, revoking) = (Arc::new(keep), Arc::new(revoking));
-    let next = Progress { epoch, previous_epoch: progress.epoch, state, assigned, revoking };
-    (next != *progress).then_some(next)
+    let next = Current { epoch, previous_epoch: current.epoch, state, assigned, revoking };
+    (next != *current).then_some(next)
 }
 
 /// The difference between a member's tasks and its target.
@@ -59,7 +60,7 @@ struct Step {
 
 impl Step {
     fn new(member: &Member, target: Target<'_>, holders: &Holders) -> Self {
-        let assigned = &member.progress.assigned;
+        let assigned = &member.current.assigned;
         let mut step = Self::default();
         for (task, grant) in &assigned.0 {
             let stays = target.tasks.role(task).is_some_and(|wanted| {
@@ -94,10 +95,10 @@ impl Step {
 
 /// Whether the member must wait before it has the task in another role than now.
 fn is_taken(task: &TaskId, wanted: Role, member: &Member, holders: &Holders) -> bool {
-    let held = member.progress.assigned.role(task);
+    let held = member.current.assigned.role(task);
     holders.of(task).iter().any(|(role, process)| match (*role, wanted) {
         (Role::Active, Role::Active) => true,
-        _ if *process != member.profile.process => false,
+        _ if *process != member.metadata.process => false,
         (Role::Active, Role::Warmup) => true,
         _ => held != Some(*role),
     })

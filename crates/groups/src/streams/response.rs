@@ -1,7 +1,5 @@
 //! The response to a heartbeat: tasks, statuses, and the endpoints for interactive queries. `[P]`
 
-use std::time::Duration;
-
 use ottla_protocol::Str;
 use ottla_protocol::messages::streams_group_heartbeat_request::StreamsGroupHeartbeatRequest as Request;
 use ottla_protocol::messages::streams_group_heartbeat_response::{
@@ -16,6 +14,7 @@ use super::member::Member;
 use super::target::Sender;
 use super::tasks::{Role, TaskList};
 use super::topology::Topology;
+use crate::member::millis;
 use crate::{Context, Topics};
 
 /// Texts quote what clients have sent, and must fit into a string of the protocol.
@@ -76,10 +75,6 @@ pub(super) fn left(request: &Request) -> Response {
     }
 }
 
-fn millis(duration: Duration) -> i32 {
-    i32::try_from(duration.as_millis()).unwrap_or(i32::MAX)
-}
-
 impl StreamsGroup {
     /// The response without statuses, for a member that the heartbeat has changed from `before`.
     pub(super) fn respond(
@@ -92,7 +87,7 @@ impl StreamsGroup {
         let (settings, member) = (&context.settings.streams, sender.member);
         let mut response = Response {
             member_id: request.member_id.clone(),
-            member_epoch: member.progress.epoch,
+            member_epoch: member.current.epoch,
             heartbeat_interval_ms: millis(settings.membership.heartbeat_interval),
             task_offset_interval_ms: millis(settings.task_offset_interval),
             acceptable_recovery_lag: settings.acceptable_recovery_lag,
@@ -105,11 +100,11 @@ impl StreamsGroup {
                 ..Default::default()
             };
             [response.active_tasks, response.standby_tasks, response.warmup_tasks] =
-                member.progress.assigned.by_role(convert).map(Some);
+                member.current.assigned.by_role(convert).map(Some);
         }
-        let endpoint = &member.profile.endpoint;
-        let has_moved = *endpoint != before.profile.endpoint
-            || (endpoint.is_some() && member.progress.assigned != before.progress.assigned);
+        let endpoint = &member.metadata.endpoint;
+        let has_moved = *endpoint != before.metadata.endpoint
+            || (endpoint.is_some() && member.current.assigned != before.current.assigned);
         let epoch = self.endpoint_epoch.wrapping_add(has_moved.into());
         if epoch != request.endpoint_information_epoch {
             let members = self.members_with(Some(sender));
@@ -132,7 +127,7 @@ impl StreamsGroup {
         delay: Option<Status>,
         configuration: &Configuration,
     ) -> Vec<message::Status> {
-        let own = member.profile.topology_epoch;
+        let own = member.metadata.topology_epoch;
         let stale = self.topology.as_ref().filter(|topology| own < topology.epoch).map(|it| {
             let detail = format!(
                 "The member's topology epoch {own} is behind the group's topology epoch {}.",
@@ -153,7 +148,7 @@ impl StreamsGroup {
             Status::new(StatusCode::ShutdownApplication, detail)
         });
         let tags = context.settings.streams.rack_aware_assignment_tags.iter().map(String::as_str);
-        let tags: Vec<_> = tags.filter(|tag| !member.profile.tags.contains_key(*tag)).collect();
+        let tags: Vec<_> = tags.filter(|tag| !member.metadata.tags.contains_key(*tag)).collect();
         let tags = (version >= MISSING_CLIENT_TAGS_FROM && !tags.is_empty()).then(|| {
             let detail = format!(
                 "Missing required client tags for rack-aware standby assignment: [{}]. Configure \
@@ -177,10 +172,10 @@ fn endpoint_of(
     topology: &Topology,
     topics: &Topics,
 ) -> Option<EndpointToPartitions> {
-    let (host, port) = member.profile.endpoint.as_ref()?;
+    let (host, port) = member.metadata.endpoint.as_ref()?;
     let partitions = |roles: &[Role]| {
         let mut all = Vec::new();
-        for list in member.progress.assigned.lists(roles) {
+        for list in member.current.assigned.lists(roles) {
             let part = topology.subtopologies.get(list.subtopology_id.as_str());
             for topic in part.iter().flat_map(|it| it.inputs()).filter_map(|it| topics.get(it)) {
                 // The inputs of a subtopology can have different numbers of partitions.

@@ -7,14 +7,14 @@ use ottla_protocol::Str;
 use ottla_protocol::messages::streams_group_metadata_value::{
     LastAssignmentConfig, StreamsGroupMetadataValue,
 };
-use ottla_protocol::messages::streams_group_target_assignment_metadata_value::StreamsGroupTargetAssignmentMetadataValue;
 
+use super::StreamsGroup;
 use super::assignor::{self, Candidate};
 use super::configuration::Configuration;
 use super::member::Member;
 use super::tasks::Tasks;
-use super::{FIRST_EPOCH, StreamsGroup};
-use crate::{Context, Entry, Job, Outcome, Quoted, StreamsSettings};
+use crate::target::INITIAL_EPOCH;
+use crate::{Context, Entry, Outcome, Quoted, StreamsSettings};
 
 /// An assignment with more members, replicas and reported offsets than this is computed in a job.
 const MAX_INLINE_WORK: usize = 2000;
@@ -24,7 +24,7 @@ const RACK_AWARE_TAGS: &str = "rack.aware.assignment.tags";
 
 /// The group epoch, and the inputs of the assignment whose change begins a new one.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Metadata {
+pub(super) struct GroupMetadata {
     pub epoch: i32,
     topics_hash: i64,
     /// The topology's epoch if its topics are in order, else -1.
@@ -35,10 +35,10 @@ pub(super) struct Metadata {
     description_epochs: (i32, i32),
 }
 
-impl Default for Metadata {
+impl Default for GroupMetadata {
     fn default() -> Self {
         Self {
-            epoch: FIRST_EPOCH,
+            epoch: INITIAL_EPOCH,
             topics_hash: 0,
             validated_topology_epoch: -1,
             standby_replicas: None,
@@ -48,7 +48,7 @@ impl Default for Metadata {
     }
 }
 
-impl Metadata {
+impl GroupMetadata {
     pub fn from_record(value: &StreamsGroupMetadataValue) -> Self {
         let setting = |key: &str| {
             let mut settings = value.last_assignment_configs.iter().flatten();
@@ -109,14 +109,6 @@ impl Metadata {
     }
 }
 
-pub(super) fn target_epoch_record(assignment_epoch: i32, assignment_timestamp: i64) -> Entry {
-    Entry::StreamsTargetEpoch(Some(StreamsGroupTargetAssignmentMetadataValue {
-        assignment_epoch,
-        assignment_timestamp,
-        ..Default::default()
-    }))
-}
-
 /// The sender of a heartbeat as it will be when the records of the decision are replayed.
 #[derive(Clone, Copy)]
 pub(super) struct Sender<'a> {
@@ -145,7 +137,7 @@ impl Assignment {
         members.sort_unstable_by(|(a, _), (b, _)| a.id.cmp(&b.id));
         let targets = assignor::assign(&members, &configuration.tasks, standby_replicas);
         let instances = members.iter().filter_map(|(member, _)| {
-            member.profile.instance.clone().map(|instance| (instance, member.id.clone()))
+            member.metadata.instance.clone().map(|instance| (instance, member.id.clone()))
         });
         let ids = members.iter().map(|(member, _)| member.id.clone());
         let targets = ids.zip(targets.into_iter().map(Arc::new)).collect();
@@ -154,7 +146,7 @@ impl Assignment {
 
     /// The target of a member, or of the static member that it has replaced since.
     fn target_of(&self, member: &Member) -> Option<&Arc<Tasks>> {
-        let predecessor = || self.static_members.get(member.profile.instance.as_ref()?);
+        let predecessor = || self.static_members.get(member.metadata.instance.as_ref()?);
         self.targets.get(&member.id).or_else(|| self.targets.get(predecessor()?))
     }
 }
@@ -165,11 +157,8 @@ impl StreamsGroup {
         if self.initial_delay_ends.is_some() {
             return Some("initial rebalance delay");
         }
-        let interval = context.settings.streams.membership.assignment_interval.as_millis();
-        // A clock that was set back must not stop assignments.
-        let elapsed = u128::try_from(context.wall.0.saturating_sub(self.assignment_timestamp));
-        let is_early = self.assignment_timestamp != 0 && elapsed.is_ok_and(|it| it < interval);
-        (epoch > self.assignment_epoch && is_early).then_some("assignment interval")
+        let is_early = epoch > self.target.epoch && self.target.is_too_early(context);
+        is_early.then_some("assignment interval")
     }
 
     /// Computes the targets for a group epoch, unless they exist. Returns `None` then, and also
@@ -181,7 +170,7 @@ impl StreamsGroup {
         sender: Option<Sender<'_>>,
         out: &mut Outcome,
     ) -> Option<Assignment> {
-        if epoch <= self.assignment_epoch || self.is_assigning {
+        if !self.target.is_needed(epoch) {
             return None;
         }
         let candidate = |member: &Member| {
@@ -193,16 +182,10 @@ impl StreamsGroup {
         let tasks = configuration.tasks.values().map(|it| it.count.unsigned_abs() as usize);
         let offsets = members.iter().map(|(_, offsets)| offsets.as_ref().map_or(0, |it| it.len()));
         let work = tasks.sum::<usize>().saturating_mul(replicas + 1).saturating_add(members.len());
-        if settings.membership.offload_assignor
-            && work.saturating_add(offsets.sum()) > MAX_INLINE_WORK
-        {
-            let configuration = configuration.clone();
-            let work = move || Assignment::new(epoch, members, &configuration, replicas);
-            out.jobs.push(Job::new(work));
-            self.is_assigning = true;
-            return None;
-        }
-        let assignment = Assignment::new(epoch, members, configuration, replicas);
+        let is_large = work.saturating_add(offsets.sum()) > MAX_INLINE_WORK;
+        let configuration = configuration.clone();
+        let assign = move || Assignment::new(epoch, members, &configuration, replicas);
+        let assignment = self.target.compute(context, epoch, is_large, assign, out)?;
         self.write_targets(context, &assignment, sender, out);
         Some(assignment)
     }
@@ -219,19 +202,6 @@ impl StreamsGroup {
         }
     }
 
-    /// Uses the result of a job even if the group has changed, so that a group whose members keep
-    /// changing gets assignments, too.
-    pub(super) fn finish_assignment(
-        &self,
-        context: &Context<'_>,
-        assignment: &Assignment,
-        out: &mut Outcome,
-    ) {
-        if self.assignment_epoch < assignment.epoch && assignment.epoch <= self.metadata.epoch {
-            self.write_targets(context, assignment, None, out);
-        }
-    }
-
     pub(super) fn members_with<'a>(
         &'a self,
         sender: Option<Sender<'a>>,
@@ -241,7 +211,7 @@ impl StreamsGroup {
         others.chain(sender.map(|sender| sender.member))
     }
 
-    fn write_targets(
+    pub(super) fn write_targets(
         &self,
         context: &Context<'_>,
         assignment: &Assignment,
@@ -249,15 +219,10 @@ impl StreamsGroup {
         out: &mut Outcome,
     ) {
         let none = Arc::default();
-        for member in self.members_with(sender) {
-            let own = sender.filter(|sender| sender.member.id == member.id);
-            let old = self.targets.get(own.map_or(&*member.id, |sender| sender.known_as));
-            let new = assignment.target_of(member).unwrap_or(&none);
-            if old != Some(new) {
-                out.records.push(Entry::StreamsTarget(member.id.clone(), Some(new.to_target())));
-            }
-        }
-        out.records.push(target_epoch_record(assignment.epoch, context.wall.0.max(0)));
+        let members = self.members_with(sender);
+        let mut targets = members.map(|it| (&it.id, assignment.target_of(it).unwrap_or(&none)));
+        let sender = sender.map(|sender| (&*sender.member.id, Some(sender.known_as)));
+        self.target.write(context, assignment.epoch, &mut targets, sender, out);
         out.notices.push(format!(
             "Streams group {} has a new target assignment for epoch {} with {} members.",
             Quoted(&self.id),

@@ -13,10 +13,11 @@ use ottla_protocol::messages::streams_group_target_assignment_member_value::{
 };
 
 use super::member::Member;
+use crate::Entry;
 
 /// The work of one subtopology on the partitions with one number.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(super) struct TaskId {
+pub struct TaskId {
     pub subtopology: Arc<str>,
     pub partition: i32,
 }
@@ -29,7 +30,7 @@ impl TaskId {
 
 /// What a member does with a task.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Role {
+pub enum Role {
     /// It processes the records.
     Active,
     /// It keeps a copy of the state.
@@ -41,7 +42,7 @@ pub(super) enum Role {
 
 /// A task of a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Grant {
+pub struct Grant {
     pub role: Role,
     /// The epoch since which the member has an active task; 0 for other roles, and in targets.
     pub epoch: i32,
@@ -55,10 +56,10 @@ impl From<Role> for Grant {
 
 /// Tasks of one member, which has each in one role at most.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Tasks(pub BTreeMap<TaskId, Grant>);
+pub struct Tasks(pub BTreeMap<TaskId, Grant>);
 
 /// The tasks of one subtopology, as messages list them.
-pub(super) struct TaskList {
+pub struct TaskList {
     pub subtopology_id: Str,
     pub partitions: Vec<i32>,
     pub epochs: Vec<i32>,
@@ -117,14 +118,15 @@ impl Tasks {
         tasks
     }
 
-    pub fn to_target(&self) -> TargetValue {
+    pub fn target_record(member: &Arc<str>, tasks: &Arc<Self>) -> Entry {
         let [active_tasks, standby_tasks, warmup_tasks] =
-            self.by_role(|_, TaskList { subtopology_id, partitions, .. }| TargetTaskIds {
+            tasks.by_role(|_, TaskList { subtopology_id, partitions, .. }| TargetTaskIds {
                 subtopology_id,
                 partitions,
                 ..Default::default()
             });
-        TargetValue { active_tasks, standby_tasks, warmup_tasks, ..Default::default() }
+        let value = TargetValue { active_tasks, standby_tasks, warmup_tasks, ..Default::default() };
+        Entry::StreamsTarget(member.clone(), Some(value))
     }
 }
 
@@ -184,16 +186,16 @@ impl Holders {
     }
 
     pub fn add(&mut self, member: &Member) {
-        for (task, grant) in member.progress.held() {
+        for (task, grant) in member.current.held() {
             let holders = self.0.entry(task.clone()).or_default();
-            holders.push((grant.role, member.profile.process.clone()));
+            holders.push((grant.role, member.metadata.process.clone()));
         }
     }
 
     pub fn remove(&mut self, member: &Member) {
-        for (task, grant) in member.progress.held() {
+        for (task, grant) in member.current.held() {
             let Some(holders) = self.0.get_mut(task) else { continue };
-            let own = (grant.role, &member.profile.process);
+            let own = (grant.role, &member.metadata.process);
             if let Some(at) = holders.iter().position(|(role, process)| (*role, process) == own) {
                 holders.swap_remove(at);
             }

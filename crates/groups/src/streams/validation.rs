@@ -6,7 +6,7 @@ use ottla_protocol::messages::streams_group_heartbeat_request::{
 };
 use ottla_protocol::{ApiError, ErrorCode, Str};
 
-use super::member::{JOIN_EPOCH, STATIC_LEAVE_EPOCH};
+use crate::member::{AWAY, JOINING, check_ids, invalid_request};
 
 pub(super) const MAX_SUBTOPOLOGIES: usize = 2000;
 /// Of topics, their settings, copartition groups and their elements together.
@@ -20,14 +20,8 @@ const MAX_SUBTOPOLOGY_ID_BYTES: usize = 255;
 pub(super) const MAX_TASKS: usize = 100_000;
 const MAX_CLIENT_TAGS: usize = 100;
 const MAX_CLIENT_TAG_BYTES: usize = 1024;
-/// Of what all members of a group have said about themselves.
-pub(super) const MAX_GROUP_BYTES: usize = 128 << 20;
 /// Of the task offsets that a group keeps. They are only hints, so further ones are ignored.
 pub(super) const MAX_GROUP_OFFSETS: usize = 1_000_000;
-
-pub(super) fn invalid_request(text: impl Into<String>) -> ApiError {
-    ApiError::new(ErrorCode::InvalidRequest, text)
-}
 
 pub(super) fn invalid_topology(text: impl Into<String>) -> ApiError {
     ApiError::new(ErrorCode::StreamsInvalidTopology, text)
@@ -44,15 +38,12 @@ pub fn validate(request: &StreamsGroupHeartbeatRequest) -> Result<(), ApiError> 
         parts.all(|part| part.source_topic_regex.is_empty()),
         "Regular expressions for source topics are not supported yet.",
     )?;
-    let has_text = |text: &Str| text.as_bytes().iter().any(|byte| *byte > b' ');
-    require(has_text(&request.member_id), "MemberId can't be empty.")?;
-    require(has_text(&request.group_id), "GroupId can't be empty.")?;
-    require(request.instance_id.as_ref().is_none_or(has_text), "InstanceId can't be empty.")?;
-    require(request.rack_id.as_ref().is_none_or(has_text), "RackId can't be empty.")?;
+    let (member, group) = (Some(&request.member_id), Some(&request.group_id));
+    check_ids([member, group, request.instance_id.as_ref(), request.rack_id.as_ref()])?;
     match request.member_epoch {
-        JOIN_EPOCH => validate_join(request)?,
-        STATIC_LEAVE_EPOCH => require(request.instance_id.is_some(), "InstanceId can't be null.")?,
-        epoch if epoch < STATIC_LEAVE_EPOCH => {
+        JOINING => validate_join(request)?,
+        AWAY => require(request.instance_id.is_some(), "InstanceId can't be null.")?,
+        epoch if epoch < AWAY => {
             let text = format!("MemberEpoch is {epoch}, but must be greater than or equal to -2.");
             return Err(invalid_request(text));
         }
@@ -64,7 +55,7 @@ pub fn validate(request: &StreamsGroupHeartbeatRequest) -> Result<(), ApiError> 
         "If one task-type is non-null, all must be non-null.",
     )?;
     require(
-        request.member_epoch == JOIN_EPOCH || request.topology.is_none(),
+        request.member_epoch == JOINING || request.topology.is_none(),
         "Topology can only be provided when (re-)joining.",
     )?;
     validate_tags_and_offsets(request)

@@ -4,8 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
 
 use crate::consumer::ConsumerGroup;
-use crate::consumer::counts::Counts;
-use crate::consumer::member::{Current, LEFT};
+use crate::consumer::member::Current;
+use crate::counts::Counts;
+use crate::member::LEFT;
 use crate::{Entry, ModernGroup as _};
 
 /// The log with only the last record of each key before `end`.
@@ -31,13 +32,13 @@ pub fn state(group: &ConsumerGroup) -> String {
     let matches = group.members.values().map(|it| group.subscriptions.matches(&it.metadata.regex));
     let subscribed = ["a", "b", "c", "d"].map(|topic| group.is_subscribed_to(topic));
     let parts: [&dyn Debug; 8] = [
-        &(group.epoch, group.metadata_hash, group.target_epoch, group.assigned_at),
-        &(group.state_name(), group.classic_members, group.member_bytes, subscribed),
-        &BTreeMap::from_iter(&group.members),
-        &BTreeMap::from_iter(&group.targets),
-        &BTreeMap::from_iter(&group.static_members),
+        &(group.epoch, group.metadata_hash, group.target.epoch, group.target.timestamp),
+        &(group.state_name(), group.classic_members, group.members.bytes, subscribed),
+        &BTreeMap::from_iter(group.members.iter()),
+        &BTreeMap::from_iter(&group.target.targets),
+        &BTreeMap::from_iter(&group.members.static_members),
         &BTreeSet::from_iter(matches),
-        &(sorted(&group.owned), sorted(&group.stable_epochs)),
+        &(sorted(&group.owned), sorted(&group.members.stable_epochs)),
         &(sorted(&group.assignor_votes), sorted(&group.classic_protocols)),
     ];
     format!("{parts:?}")

@@ -144,7 +144,7 @@ fn a_join_whose_records_were_written_in_part_is_completed() {
         shard.room = Some(room);
         assert_eq!(shard.beat(join("z", &["a"])), "COORDINATOR_NOT_AVAILABLE");
         shard.beat(join("z", &["a"]));
-        assert_eq!(shard.text(&shard.group.targets["z"]), " a-1");
+        assert_eq!(shard.text(&shard.group.target.targets["z"]), " a-1");
     }
 }
 
@@ -257,7 +257,7 @@ fn bad_requests_change_nothing() {
     }
     let unknown = Request { server_assignor: Some("sticky".into()), ..join("z", &["a"]) };
     assert_eq!(shard.beat(unknown), "UNSUPPORTED_ASSIGNOR");
-    shard.group.member_bytes += 128 << 20;
+    shard.group.members.bytes += 128 << 20;
     assert_eq!(shard.beat(join("z", &["a"])), "GROUP_MAX_SIZE_REACHED");
     assert_eq!(shard.beat(matching("b", at("y", 3))), "GROUP_MAX_SIZE_REACHED");
     assert_eq!(written(&mut shard), "");

@@ -176,17 +176,20 @@ impl World {
 
         self.shard.wait(60_000);
         let group = &self.shard.group;
-        assert!(group.is_empty() && group.targets.is_empty() && group.reports.is_empty());
-        assert!(group.static_members.is_empty() && group.stable_members.is_empty());
-        assert_eq!(group.member_bytes, 0);
+        assert!(group.is_empty() && group.target.targets.is_empty() && group.reports.is_empty());
+        assert!(
+            group.members.static_members.is_empty()
+                && group.members.stable_epochs.iter().count() == 0
+        );
+        assert_eq!(group.members.bytes, 0);
     }
 }
 
 fn candidates(processes: &[u8], tasks: &[Tasks]) -> Vec<Candidate> {
     let members = processes.iter().enumerate().map(|(at, process)| {
         let mut member = Member::new(at.to_string().into());
-        Arc::make_mut(&mut member.profile).process = process.to_string().into();
-        member.progress.assigned = Arc::new(tasks.get(at).cloned().unwrap_or_default());
+        Arc::make_mut(&mut member.metadata).process = process.to_string().into();
+        member.current.assigned = Arc::new(tasks.get(at).cloned().unwrap_or_default());
         (member, None)
     });
     members.collect()
@@ -204,10 +207,10 @@ fn assign_in_history(group: &Group) -> Vec<Target> {
         |(subtopology, partition): &(usize, i32)| TaskId::new(&ids[*subtopology], *partition);
     let members = group.members.iter().map(|known| {
         let mut member = Member::new(known.id.as_str().into());
-        Arc::make_mut(&mut member.profile).process = known.process.to_string().into();
+        Arc::make_mut(&mut member.metadata).process = known.process.to_string().into();
         let roles = known.target.iter().zip(ROLES);
         let tasks = roles.flat_map(|(all, role)| all.iter().map(move |it| (task(it), role.into())));
-        member.progress.assigned = Arc::new(Tasks(tasks.collect()));
+        member.current.assigned = Arc::new(Tasks(tasks.collect()));
         (member, Some(Arc::new(known.on_disk.iter().map(|it| (task(it), 100)).collect())))
     });
     let counts = group.topics.iter().map(|&(count, is_stateful)| TaskCount { count, is_stateful });

@@ -9,8 +9,9 @@ use ottla_protocol::messages::streams_group_heartbeat_request::{
 use ottla_types::TopicId;
 
 use super::*;
+use crate::members::MAX_GROUP_BYTES;
 use crate::streams::CreationError;
-use crate::streams::validation::{MAX_GROUP_BYTES, MAX_GROUP_OFFSETS, MAX_SUBTOPOLOGIES};
+use crate::streams::validation::{MAX_GROUP_OFFSETS, MAX_SUBTOPOLOGIES};
 use crate::{Committer, Entry, ModernGroup, Part};
 
 fn stateless() -> [Subtopology; 1] {
@@ -162,7 +163,7 @@ fn a_static_member_is_replaced_without_a_new_epoch_even_during_a_job() {
     let response = shard.accept(&fixed(beat("b", 1)));
     assert_eq!((response.member_epoch, assigned(&response).unwrap()[0].len()), (2, 3000));
     assert_eq!(refusal(&mut shard, &fixed(beat("a", 2))).0, ErrorCode::FencedInstanceId);
-    assert_eq!((shard.group.state_name(), shard.group.targets.len()), ("Stable", 1));
+    assert_eq!((shard.group.state_name(), shard.group.target.targets.len()), ("Stable", 1));
 }
 
 #[test]
@@ -285,7 +286,8 @@ fn a_full_group_refuses_to_grow_and_ignores_task_offsets() {
     for tags in [many, vec![tag("k".repeat(1025))], vec![tag("k".into()); 2]] {
         assert_eq!(refusal(&mut shard, &tagged(tags)).0, ErrorCode::InvalidRequest);
     }
-    (shard.group.member_bytes, shard.group.reported_offsets) = (MAX_GROUP_BYTES, MAX_GROUP_OFFSETS);
+    (shard.group.members.bytes, shard.group.reported_offsets) =
+        (MAX_GROUP_BYTES, MAX_GROUP_OFFSETS);
     for request in [join("b", "p", &stateless()), tagged(vec![tag("k".into())])] {
         assert_eq!(refusal(&mut shard, &request).0, ErrorCode::GroupMaxSizeReached);
     }
