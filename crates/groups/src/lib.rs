@@ -15,7 +15,6 @@ mod quoted;
 mod records;
 mod settings;
 pub mod share;
-mod sort;
 pub mod streams;
 mod target;
 mod timers;

@@ -1,12 +1,12 @@
 //! Deadlines of members. `[P]`
 
 use std::borrow::Borrow;
-use std::collections::BTreeSet;
 use std::hash::Hash;
 use std::sync::Arc;
 use std::time::Duration;
 
 use indexmap::IndexMap;
+use ottla_types::SortedSet;
 
 /// A timer that has fired and was not cancelled fires again after this time, because the records
 /// about it may not have been appended.
@@ -17,7 +17,7 @@ const RETRY_DELAY: Duration = Duration::from_secs(1);
 pub struct Timers<K = Arc<str>> {
     timers: IndexMap<K, Timer>,
     /// Each key by the time at which it is looked at next.
-    queue: BTreeSet<(Duration, K)>,
+    queue: SortedSet<(Duration, K)>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -29,7 +29,7 @@ struct Timer {
 
 impl<K> Default for Timers<K> {
     fn default() -> Self {
-        Self { timers: IndexMap::new(), queue: BTreeSet::new() }
+        Self { timers: IndexMap::new(), queue: SortedSet::new() }
     }
 }
 

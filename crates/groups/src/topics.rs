@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use indexmap::IndexMap;
-use ottla_types::{Offset, TopicId};
+use ottla_types::{Offset, Sort as _, TopicId};
 use twox_hash::XxHash3_64;
 
 /// A topic.
@@ -42,7 +42,7 @@ impl Topic {
         for partition in 0..partitions {
             input.put(partition.to_be_bytes());
             let mut racks = racks(partition);
-            racks.sort_by(|a, b| a.encode_utf16().cmp(b.encode_utf16()));
+            racks.order_by(|a, b| a.encode_utf16().cmp(b.encode_utf16()));
             for rack in racks {
                 input.put_length(rack);
                 input.put_str(rack);
@@ -94,7 +94,7 @@ impl Topics {
         if topics.is_empty() {
             return 0;
         }
-        topics.sort_by_key(|topic| &topic.name);
+        topics.order_by(|a, b| a.name.cmp(&b.name));
         topics.dedup_by_key(|topic| topic.id);
         let mut input = HashInput(Vec::with_capacity(8 * topics.len()));
         topics.iter().for_each(|topic| input.put(topic.hash.to_be_bytes()));

@@ -13,18 +13,17 @@ pub fn assign(group: &GroupSpec) -> Vec<Assignment> {
         topics.iter().for_each(|topic| subscribers[*topic] += size);
     }
     // Static members come first and are ordered by instance id, so a restart keeps their ranges.
-    let mut order: Vec<usize> = (0..group.members.len()).collect();
-    order.sort_by_key(|index| {
-        let member = &group.members[*index];
-        (member.instance_id.is_none(), member.instance_id.as_ref().unwrap_or(&member.id))
+    let mut order = Vec::from_iter(group.members.iter().enumerate());
+    order.sort_by_key(|(_, it)| {
+        (it.instance_id.is_none(), it.instance_id.as_ref().unwrap_or(&it.id))
     });
     let mut open = group.subscriptions.clone();
     let mut next = vec![0_i32; group.topics.len()];
     let mut assignments = vec![Assignment::default(); group.members.len()];
-    for index in order {
+    for (index, member) in order {
         let mut partitions = Vec::new();
         // Exhausted topics are dropped, or many members on many small topics would cost the product.
-        open[group.members[index].subscription].retain(|topic| {
+        open[member.subscription].retain(|topic| {
             let (spec, start) = (group.topics[*topic], next[*topic]);
             let (rest, takers) = (spec.partitions - start, subscribers[*topic]);
             let end = start + rest / takers + i32::from(rest % takers > 0);

@@ -10,6 +10,7 @@ use std::collections::BinaryHeap;
 use std::iter;
 
 use indexmap::IndexMap;
+use ottla_types::Sort as _;
 
 use super::{Assignment, GroupSpec};
 
@@ -37,7 +38,7 @@ pub fn assign(group: &GroupSpec) -> Vec<Assignment> {
         loads[*member] += held.len();
     }
     // Topics with few subscribers leave the least choice.
-    pools.sort_by_key(|pool| pool.subscribers.len());
+    pools.order_by_key(|pool| pool.subscribers.len());
     for pool in &mut pools {
         pool.fill(&mut loads);
     }

@@ -2,12 +2,11 @@
 //!
 //! A heartbeat starts the job for the expression of its own member, with that member's rights.
 
-use std::collections::BTreeSet;
 use std::fmt::Debug;
 use std::sync::Arc;
 use std::time::Duration;
 
-use indexmap::IndexMap;
+use indexmap::{IndexMap, IndexSet};
 use ottla_protocol::messages::consumer_group_regular_expression_value::ConsumerGroupRegularExpressionValue;
 use ottla_protocol::{ApiError, ErrorCode, Str};
 use ottla_types::Offset;
@@ -33,7 +32,7 @@ pub trait TopicFilter: Debug + Send + Sync {
 /// What was resolved since the group was loaded.
 #[derive(Debug, Default)]
 pub struct Resolver {
-    running: BTreeSet<Arc<str>>,
+    running: IndexSet<Arc<str>>,
     /// When each expression was last resolved, and the offset of the topics at that time.
     resolved: IndexMap<Arc<str>, (Duration, Offset)>,
 }
@@ -96,7 +95,7 @@ impl ConsumerGroup {
         out: &mut Outcome,
     ) {
         let Resolution { regex, offset, topics } = resolution;
-        if !self.resolver.running.remove(regex) || self.subscriptions.subscribers(regex) == 0 {
+        if !self.resolver.running.swap_remove(regex) || self.subscriptions.subscribers(regex) == 0 {
             return;
         }
         self.resolver.resolved.insert(regex.clone(), (context.now, *offset));

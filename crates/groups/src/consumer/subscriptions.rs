@@ -1,17 +1,17 @@
 //! The topics that the members of a group subscribe to, by name or by regular expression. `[P]`
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use indexmap::IndexMap;
 use ottla_protocol::Str;
+use ottla_types::SortedSet;
 
 use super::member::{ELEMENT_BYTES, Metadata};
 use crate::Topics;
 use crate::counts::Counts;
 
 /// A set of names. A group stores equal sets once.
-pub type TopicNames = Arc<BTreeSet<Arc<str>>>;
+pub type TopicNames = Arc<SortedSet<Arc<str>>>;
 
 pub fn topic_names(names: &[Str]) -> TopicNames {
     Arc::new(names.iter().map(Arc::from).collect())

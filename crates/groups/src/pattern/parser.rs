@@ -1,7 +1,6 @@
 //! Reads the syntax of RE2. `[P]`
 
-use std::collections::BTreeSet;
-
+use ottla_types::SortedSet;
 use regex_syntax::hir::{Class, ClassUnicode, Hir, Look, Repetition};
 
 use super::{MAX_DEPTH, MAX_SIZE, PatternError, classes};
@@ -15,7 +14,7 @@ type Result<T> = std::result::Result<T, PatternError>;
 
 pub fn parse(text: &str) -> Result<Hir> {
     let mut parser =
-        Parser { rest: text, flags: Flags::default(), names: BTreeSet::new(), work: 0 };
+        Parser { rest: text, flags: Flags::default(), names: SortedSet::new(), work: 0 };
     let whole = parser.alternatives(0)?;
     if parser.rest.is_empty() { Ok(whole.hir) } else { Err(PatternError::UnexpectedParenthesis) }
 }
@@ -71,7 +70,7 @@ struct Parser<'a> {
     rest: &'a str,
     flags: Flags,
     /// The names of the groups so far.
-    names: BTreeSet<&'a str>,
+    names: SortedSet<&'a str>,
     /// The cost of building the classes so far, which can be much more than their size.
     work: usize,
 }

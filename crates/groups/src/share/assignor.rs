@@ -7,12 +7,11 @@
 //! If all have the same subscription, both rules hold for all partitions together, too. What is
 //! left to choose is who gets the *extras*: the partitions of a topic that do not divide evenly.
 
-use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::{iter, mem};
 
-use ottla_types::TopicId;
+use ottla_types::{SortedMap, TopicId};
 
 use super::group::Subscription;
 use crate::assignor::Assignment;
@@ -24,7 +23,7 @@ pub const NAME: &str = "simple";
 #[derive(Debug, Default)]
 pub struct Spec {
     /// The sorted partitions to assign, by the name of their topic. Each topic has a subscriber.
-    pub topics: BTreeMap<Arc<str>, (TopicId, Vec<i32>)>,
+    pub topics: SortedMap<Arc<str>, (TopicId, Vec<i32>)>,
     /// Each member's subscription and previous target.
     pub members: Vec<(Subscription, Assignment)>,
 }
@@ -109,6 +108,11 @@ impl Spec {
     }
 }
 
+/// Stable, and descending with the sign -1. One closure, because a sort is compiled for each.
+fn sort_by_load(members: &mut [usize], loads: &[usize], sign: isize) {
+    members.sort_by_key(|member| sign * loads[*member].cast_signed());
+}
+
 impl Pool<'_> {
     /// Sizes the topics, and leaves extras with the members that have enough partitions for one.
     fn keep_extras(&mut self, loads: &mut [usize]) {
@@ -129,7 +133,7 @@ impl Pool<'_> {
     fn fill_extras(&mut self, loads: &mut [usize]) {
         for topic in &mut self.topics {
             let mut holders = Vec::from_iter(topic.extras.iter().copied());
-            holders.sort_by_key(|member| loads[*member]);
+            sort_by_load(&mut holders, loads, 1);
             for member in holders.into_iter().skip(topic.places() % self.members.len()) {
                 topic.extras.remove(&member);
                 loads[member] -= 1;
@@ -152,7 +156,7 @@ impl Pool<'_> {
     /// member with more extras than another has one of a topic of which the other has none.
     fn balance_extras(&mut self, loads: &mut [usize]) {
         let mut members = self.members.clone();
-        members.sort_by_key(|member| Reverse(loads[*member]));
+        sort_by_load(&mut members, loads, -1);
         let total: usize = loads.iter().sum();
         let mut quotas = vec![total / members.len(); members.len()];
         members[..total % members.len()].iter().for_each(|member| quotas[*member] += 1);
@@ -167,7 +171,7 @@ impl Pool<'_> {
                 let givers = topic.extras.iter().copied().filter(|it| loads[*it] > quotas[*it]);
                 let mut givers: Vec<_> =
                     givers.filter(|it| !(only_new && topic.had_extra(*it))).collect();
-                givers.sort_by_key(|member| Reverse(loads[*member]));
+                sort_by_load(&mut givers, loads, -1);
                 let free = takers.iter().copied().filter(|(_, it)| !topic.extras.contains(it));
                 for (giver, (load, taker)) in givers.into_iter().zip(free).collect::<Vec<_>>() {
                     topic.extras.remove(&giver);

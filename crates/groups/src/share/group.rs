@@ -1,12 +1,11 @@
 //! The state of a share group, as its records make it. `[P]`
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::share_group_describe_response::{self as describe, DescribedGroup};
-use ottla_types::{Offset, TopicId};
+use ottla_types::{Offset, Sort as _, SortedMap, TopicId};
 
 use super::assignor;
 use super::offsets::StatePartitions;
@@ -17,7 +16,7 @@ use crate::members::Members;
 use crate::target::{INITIAL_EPOCH, TargetAssignment};
 use crate::{
     Client, CommittedPartition, Committer, Context, Entry, JobResult, Kind, MemberIdentity,
-    ModernGroup, Outcome, sort,
+    ModernGroup, Outcome,
 };
 
 pub(super) type Member = crate::member::Member<Metadata>;
@@ -27,7 +26,7 @@ pub type Subscription = Arc<[Arc<str>]>;
 
 /// The number of members that subscribe to each topic.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Subscribed(BTreeMap<Arc<str>, usize>);
+pub(super) struct Subscribed(SortedMap<Arc<str>, usize>);
 
 /// A share group.
 #[derive(Debug)]
@@ -72,7 +71,7 @@ impl MemberMetadata for Metadata {
 /// Sorts names, and removes repeated ones.
 pub(super) fn subscription(names: &[ottla_protocol::Str]) -> Subscription {
     let mut names: Vec<Arc<str>> = names.iter().map(Arc::from).collect();
-    names.sort_unstable();
+    names.order();
     names.dedup();
     names.into()
 }
@@ -115,7 +114,7 @@ impl ShareGroup {
     /// The group for ShareGroupDescribe.
     pub fn describe(&self, context: &Context<'_>) -> DescribedGroup {
         let mut members = Vec::from_iter(self.members.values());
-        sort::by_name(&mut members, |member| &member.id);
+        members.order_by(|a, b| a.id.cmp(&b.id));
         let members = members.into_iter().map(|Member { id, metadata, current }| {
             let topics = current.assigned.by_topic().filter_map(|(topic_id, partitions)| {
                 Some(describe::TopicPartitions {
@@ -219,7 +218,7 @@ impl ModernGroup for ShareGroup {
 
     fn members(&self) -> Vec<MemberIdentity> {
         let mut members = self.members.identities();
-        sort::by_name(&mut members, |member| &member.id);
+        members.order_by(|a, b| a.id.cmp(&b.id));
         members
     }
 

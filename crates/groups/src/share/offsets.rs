@@ -5,7 +5,6 @@
 //! After a crash between them, the next heartbeat initializes again and the next deletion deletes
 //! again.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,7 +12,7 @@ use ottla_protocol::messages::share_group_state_partition_metadata_value::{
     ShareGroupStatePartitionMetadataValue, TopicInfo, TopicPartitionsInfo,
 };
 use ottla_protocol::{ApiError, ErrorCode};
-use ottla_types::{Offset, TopicId};
+use ottla_types::{Offset, SortedMap, SortedSet, TopicId};
 
 use super::ShareGroup;
 use super::group::Subscribed;
@@ -25,14 +24,15 @@ use crate::{Context, Entry, ModernGroup, Outcome, Quoted, Topic};
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// Name and partitions of each topic.
-type Partitions = BTreeMap<TopicId, (Arc<str>, BTreeSet<i32>)>;
+type Partitions = SortedMap<TopicId, (Arc<str>, SortedSet<i32>)>;
 
 /// The partitions that have state, or may have.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct StatePartitions {
     initializing: Partitions,
     initialized: Partitions,
-    deleting: BTreeMap<TopicId, Arc<str>>,
+    /// Whole topics, so it lists no partitions.
+    deleting: Partitions,
 }
 
 /// Operations for the share coordinators, whose results go to [`ShareGroup::state_changed`].
@@ -48,7 +48,7 @@ pub struct StateChange {
 pub struct StateChanged {
     done: Vec<(TopicId, i32)>,
     /// The first error of each topic.
-    failed: BTreeMap<TopicId, ErrorCode>,
+    failed: SortedMap<TopicId, ErrorCode>,
     cause: Cause,
 }
 
@@ -62,7 +62,7 @@ enum Cause {
 impl StateChange {
     /// `outcomes` are in the order of the operations.
     pub fn completed(&self, outcomes: &[state::Outcome]) -> StateChanged {
-        let (mut done, mut failed, cause) = (Vec::new(), BTreeMap::new(), self.cause);
+        let (mut done, mut failed, cause) = (Vec::new(), SortedMap::new(), self.cause);
         for ((key, _), outcome) in self.operations.iter().zip(outcomes) {
             match outcome.as_ref().map_err(|error| error.code) {
                 Ok(_) => done.push((key.topic_id, key.partition)),
@@ -81,14 +81,23 @@ impl StateChange {
 
 impl From<&ShareGroupStatePartitionMetadataValue> for StatePartitions {
     fn from(value: &ShareGroupStatePartitionMetadataValue) -> Self {
-        let read = |it: &TopicPartitionsInfo| {
-            (it.topic_id, ((&it.topic_name).into(), it.partitions.iter().copied().collect()))
+        let read = |topics: &[TopicPartitionsInfo]| {
+            topics
+                .iter()
+                .map(|it| {
+                    (
+                        it.topic_id,
+                        ((&it.topic_name).into(), it.partitions.iter().copied().collect()),
+                    )
+                })
+                .collect()
         };
+        let deleting = value.deleting_topics.iter();
         let deleting =
-            value.deleting_topics.iter().map(|it| (it.topic_id, (&it.topic_name).into()));
+            deleting.map(|it| (it.topic_id, ((&it.topic_name).into(), SortedSet::new())));
         Self {
-            initializing: value.initializing_topics.iter().map(read).collect(),
-            initialized: value.initialized_topics.iter().map(read).collect(),
+            initializing: read(&value.initializing_topics),
+            initialized: read(&value.initialized_topics),
             deleting: deleting.collect(),
         }
     }
@@ -105,7 +114,7 @@ impl StatePartitions {
             });
             topics.collect()
         };
-        let deleting = self.deleting.iter().map(|(id, name)| TopicInfo {
+        let deleting = self.deleting.iter().map(|(id, (name, _))| TopicInfo {
             topic_id: *id,
             topic_name: name.into(),
             ..Default::default()
@@ -141,7 +150,7 @@ impl StatePartitions {
     fn begin_initializing(&mut self, topic: &Topic, partition: i32) {
         self.deleting.remove(&topic.id);
         if !self.is_initialized(topic.id, partition) {
-            let new = || (topic.name.clone(), BTreeSet::new());
+            let new = || (topic.name.clone(), SortedSet::new());
             self.initializing.entry(topic.id).or_insert_with(new).1.insert(partition);
         }
     }
@@ -150,7 +159,7 @@ impl StatePartitions {
         // If it is missing, its deletion has begun meanwhile.
         let Some((name, partitions)) = self.initializing.get_mut(&topic) else { return };
         if partitions.remove(&partition) {
-            let new = || (name.clone(), BTreeSet::new());
+            let new = || (name.clone(), SortedSet::new());
             self.initialized.entry(topic).or_insert_with(new).1.insert(partition);
         }
         if partitions.is_empty() {
@@ -238,7 +247,7 @@ impl ShareGroup {
         self.check_idle(context)?;
         let known = &self.partitions;
         let all = known.initialized.keys().chain(known.initializing.keys());
-        let topics: BTreeSet<TopicId> = match topics {
+        let topics: SortedSet<TopicId> = match topics {
             Some(topics) => topics.iter().copied().filter(|id| known.knows(*id)).collect(),
             None => all.chain(known.deleting.keys()).copied().collect(),
         };
@@ -247,7 +256,7 @@ impl ShareGroup {
             partitions.forget(id);
             // The state of a deleted topic is deleted with it.
             let Some(topic) = context.topics.by_id(id) else { continue };
-            partitions.deleting.insert(id, topic.name.clone());
+            partitions.deleting.insert(id, (topic.name.clone(), SortedSet::new()));
             operations
                 .extend((0..topic.partitions).map(|at| (self.key(topic, at), Operation::Delete)));
         }

@@ -7,13 +7,14 @@ use ottla_protocol::messages::share_group_metadata_value::ShareGroupMetadataValu
 use ottla_protocol::messages::share_group_target_assignment_member_value::{
     ShareGroupTargetAssignmentMemberValue, TopicPartition,
 };
+use ottla_types::Sort as _;
 
 use super::assignor::Spec;
 use super::group::{Subscribed, Subscription};
 use super::offsets::StatePartitions;
 use super::{ShareGroup, StateChange};
 use crate::assignor::Assignment;
-use crate::{Context, Entry, JobResult, Outcome, Quoted, sort};
+use crate::{Context, Entry, JobResult, Outcome, Quoted};
 
 /// An assignment of more partitions and subscribed topics than this is computed in a job.
 const MAX_INLINE_SIZE: usize = 10_000;
@@ -126,7 +127,7 @@ impl ShareGroup {
             self.members.values().filter(|it| joined.is_none_or(|own| *own.member != it.id));
         let mut members = Vec::from_iter(others.map(|it| (&it.id, &it.metadata.topics)));
         members.extend(joined.map(|it| (it.member, it.topics)));
-        sort::by_name(&mut members, |(id, _)| id);
+        members.order_by_key(|(id, _)| *id);
         let ids = members.iter().map(|(id, _)| Arc::clone(id)).collect();
         let members = members
             .into_iter()

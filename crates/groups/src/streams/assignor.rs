@@ -6,11 +6,12 @@
 //! spread over the members, and the standbys of each process over all other processes.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::mem;
 use std::sync::Arc;
 
 use indexmap::IndexMap;
+use ottla_types::SortedMap;
 
 use super::configuration::TaskCount;
 use super::member::{Member, TaskOffsets};
@@ -35,7 +36,7 @@ pub(super) type Candidate = (Member, Option<TaskOffsets>);
 /// The target of each member, in the order of `members`.
 pub(super) fn assign(
     members: &[Candidate],
-    subtopologies: &BTreeMap<Arc<str>, TaskCount>,
+    subtopologies: &SortedMap<Arc<str>, TaskCount>,
     standby_replicas: usize,
 ) -> Vec<Tasks> {
     let mut tasks = list_tasks(members, subtopologies);
@@ -329,7 +330,7 @@ impl Task {
 }
 
 /// All tasks in the order of their ids.
-fn list_tasks(members: &[Candidate], subtopologies: &BTreeMap<Arc<str>, TaskCount>) -> Vec<Task> {
+fn list_tasks(members: &[Candidate], subtopologies: &SortedMap<Arc<str>, TaskCount>) -> Vec<Task> {
     let mut tasks = Vec::new();
     let mut ranges = IndexMap::new();
     for (id, TaskCount { count, is_stateful }) in subtopologies {

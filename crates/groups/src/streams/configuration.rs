@@ -3,13 +3,12 @@
 //! The numbers must be Kafka's even where those are arbitrary, because either broker checks the
 //! topics that the other has created.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use indexmap::IndexMap;
 use ottla_protocol::ApiError;
 use ottla_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
-use ottla_types::Offset;
+use ottla_types::{Offset, SortedMap, SortedSet};
 
 use super::response::{Status, StatusCode};
 use super::tasks::Reported;
@@ -30,7 +29,7 @@ pub(super) struct Configuration {
     /// Why no tasks can be assigned.
     pub problem: Option<Status>,
     /// The tasks of each subtopology; empty if there is a problem.
-    pub tasks: BTreeMap<Arc<str>, TaskCount>,
+    pub tasks: SortedMap<Arc<str>, TaskCount>,
     /// The number of partitions that each internal topic must have.
     pub partitions: IndexMap<Arc<str>, i32>,
     /// The internal topics to create.
@@ -132,14 +131,14 @@ impl<'a> Planner<'a> {
     fn plan(mut self) -> Result<Configuration, Failure> {
         let parts = &self.topology.subtopologies;
         let sources = parts.values().flat_map(|part| &part.sources).map(|name| &**name);
-        let missing: BTreeSet<&str> = sources.filter(|it| self.topics.get(it).is_none()).collect();
+        let missing: SortedSet<&str> = sources.filter(|it| self.topics.get(it).is_none()).collect();
         if !missing.is_empty() {
             let detail = format!("Source topics {} are missing.", summary(missing.into_iter()));
             return Err(Failure::Status(Status::new(StatusCode::MissingSourceTopics, detail)));
         }
         self.plan_repartition_topics()?;
         self.enforce_copartitioning()?;
-        let mut tasks = BTreeMap::new();
+        let mut tasks = SortedMap::new();
         for (id, part) in parts {
             let Some(count) = part.inputs().map(|topic| self.partitions(topic)).max() else {
                 return Err(Failure::Invalid(format!(
@@ -231,11 +230,11 @@ impl<'a> Planner<'a> {
         }
         // Kafka looks at the fixed topics of the whole topology here, not at those of the join.
         let fixed = is_fixed.iter().filter(|(_, is_fixed)| **is_fixed);
-        let fixed: BTreeSet<i32> = fixed.map(|(name, _)| self.partitions(name)).collect();
+        let fixed: SortedSet<i32> = fixed.map(|(name, _)| self.partitions(name)).collect();
         let parts = self.topology.subtopologies.values();
         for group in parts.flat_map(|part| &part.copartition_groups) {
             let counts = group.iter().map(|name| (&**name, self.partitions(name)));
-            let (internal, external): (BTreeMap<_, _>, BTreeMap<_, _>) =
+            let (internal, external): (SortedMap<_, _>, SortedMap<_, _>) =
                 counts.partition(|(name, _)| is_fixed.contains_key(name));
             let count = match (external.values().next(), fixed.first(), internal.values().max()) {
                 (Some(first), ..) if external.values().all(|count| count == first) => *first,
@@ -298,7 +297,7 @@ fn creatable(topic: &InternalTopic, num_partitions: i32) -> CreatableTopic {
     }
 }
 
-fn unequal(counts: &BTreeMap<&str, i32>) -> Failure {
+fn unequal(counts: &SortedMap<&str, i32>) -> Failure {
     let counts: Vec<_> = counts.iter().map(|(name, count)| format!("{name}={count}")).collect();
     incorrectly_partitioned(format!(
         "Following topics do not have the same number of partitions: [{{{}}}]",

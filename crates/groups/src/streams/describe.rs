@@ -7,6 +7,7 @@ use ottla_protocol::messages::streams_group_describe_response::{
     self as message, Assignment, DescribedGroup, Endpoint, KeyValue, Subtopology, TaskIds,
     TaskOffset, TopicInfo,
 };
+use ottla_types::Sort as _;
 
 use super::configuration::Configuration;
 use super::member::{Member, TaskOffsets};
@@ -26,7 +27,7 @@ impl StreamsGroup {
         let none = || message::Topology { subtopologies: Some(Vec::new()), ..Default::default() };
         let mut members: Vec<_> =
             self.members.values().map(|it| self.describe_member(it)).collect();
-        members.sort_unstable_by(|a, b| a.member_id.cmp(&b.member_id));
+        members.order_by(|a, b| a.member_id.cmp(&b.member_id));
         DescribedGroup {
             group_id: Str::from(&self.id),
             group_state: Str::from_static(self.state_name()),
@@ -98,7 +99,7 @@ fn describe_offsets(offsets: Option<&TaskOffsets>) -> Vec<TaskOffset> {
 fn describe_topology(topology: &Topology, configuration: &Configuration) -> message::Topology {
     let names = |names: &[Arc<str>]| {
         let mut names: Vec<Str> = names.iter().map(Str::from).collect();
-        names.sort_unstable();
+        names.order();
         names
     };
     let topics = |topics: &[InternalTopic]| {
@@ -110,7 +111,7 @@ fn describe_topology(topology: &Topology, configuration: &Configuration) -> mess
             ..Default::default()
         });
         let mut described: Vec<_> = described.collect();
-        described.sort_unstable_by(|a, b| a.name.cmp(&b.name));
+        described.order_by(|a, b| a.name.cmp(&b.name));
         described
     };
     let parts = topology.subtopologies.iter().map(|(id, part)| Subtopology {
@@ -122,6 +123,6 @@ fn describe_topology(topology: &Topology, configuration: &Configuration) -> mess
         ..Default::default()
     });
     let mut parts: Vec<_> = parts.collect();
-    parts.sort_unstable_by(|a, b| a.subtopology_id.cmp(&b.subtopology_id));
+    parts.order_by(|a, b| a.subtopology_id.cmp(&b.subtopology_id));
     message::Topology { epoch: topology.epoch, subtopologies: Some(parts), ..Default::default() }
 }

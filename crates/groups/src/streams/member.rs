@@ -1,6 +1,5 @@
 //! A member and its two records. `[P]`
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,6 +11,7 @@ use ottla_protocol::messages::streams_group_heartbeat_request::StreamsGroupHeart
 use ottla_protocol::messages::streams_group_member_metadata_value::{
     Endpoint, KeyValue, StreamsGroupMemberMetadataValue as MemberValue,
 };
+use ottla_types::SortedMap;
 
 use super::tasks::{Grant, ROLES, Role, TaskId, TaskList, Tasks};
 use crate::member::{CurrentAssignment, JOINING, MemberMetadata, State, duration};
@@ -46,7 +46,7 @@ pub struct Metadata {
     pub process: Arc<str>,
     /// Host and port for interactive queries.
     pub endpoint: Option<(Arc<str>, u16)>,
-    pub tags: BTreeMap<Arc<str>, Arc<str>>,
+    pub tags: SortedMap<Arc<str>, Arc<str>>,
 }
 
 impl Default for Metadata {
@@ -235,7 +235,7 @@ impl Current {
 }
 
 /// For each task, the sum of offsets of its changelog partitions.
-pub(super) type TaskOffsets = Arc<BTreeMap<TaskId, i64>>;
+pub(super) type TaskOffsets = Arc<SortedMap<TaskId, i64>>;
 
 /// What a member has reported and no record has.
 #[derive(Debug, Default)]

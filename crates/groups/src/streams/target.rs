@@ -7,6 +7,7 @@ use ottla_protocol::Str;
 use ottla_protocol::messages::streams_group_metadata_value::{
     LastAssignmentConfig, StreamsGroupMetadataValue,
 };
+use ottla_types::Sort as _;
 
 use super::StreamsGroup;
 use super::assignor::{self, Candidate};
@@ -134,7 +135,7 @@ impl Assignment {
         standby_replicas: usize,
     ) -> Self {
         // The order of the group's members depends on compaction, which the result must not.
-        members.sort_unstable_by(|(a, _), (b, _)| a.id.cmp(&b.id));
+        members.order_by(|(a, _), (b, _)| a.id.cmp(&b.id));
         let targets = assignor::assign(&members, &configuration.tasks, standby_replicas);
         let instances = members.iter().filter_map(|(member, _)| {
             member.metadata.instance.clone().map(|instance| (instance, member.id.clone()))

@@ -1,6 +1,5 @@
 //! Tasks, their roles, and the processes that hold them. `[P]`
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use indexmap::IndexMap;
@@ -11,6 +10,7 @@ use ottla_protocol::messages::streams_group_heartbeat_request::{
 use ottla_protocol::messages::streams_group_target_assignment_member_value::{
     StreamsGroupTargetAssignmentMemberValue as TargetValue, TaskIds as TargetTaskIds,
 };
+use ottla_types::SortedMap;
 
 use super::member::Member;
 use crate::Entry;
@@ -56,7 +56,7 @@ impl From<Role> for Grant {
 
 /// Tasks of one member, which has each in one role at most.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Tasks(pub BTreeMap<TaskId, Grant>);
+pub struct Tasks(pub SortedMap<TaskId, Grant>);
 
 /// The tasks of one subtopology, as messages list them.
 pub struct TaskList {

@@ -8,6 +8,7 @@ use ottla_protocol::messages::streams_group_heartbeat_request as request;
 use ottla_protocol::messages::streams_group_topology_value::{
     self as record, StreamsGroupTopologyValue,
 };
+use ottla_types::Sort as _;
 
 /// What all members of a group run.
 #[derive(Debug, PartialEq, Eq)]
@@ -116,11 +117,14 @@ impl Topology {
 /// Orders a map as Java iterates over a `HashMap` into which its keys were inserted.
 pub(super) fn sort_as_java<V>(map: &mut IndexMap<Arc<str>, V>) {
     let buckets = (map.len() * 4).div_ceil(3).next_power_of_two().max(16);
-    map.sort_by_cached_key(|key, _| {
+    let bucket = |key: &str| {
         let units = key.encode_utf16();
         let hash = units.fold(0u32, |hash, unit| hash.wrapping_mul(31).wrapping_add(unit.into()));
         (hash ^ (hash >> 16)) as usize % buckets
-    });
+    };
+    let mut entries = Vec::from_iter(map.drain(..).map(|entry| (bucket(&entry.0), entry)));
+    entries.order_by_key(|(bucket, _)| *bucket);
+    map.extend(entries.into_iter().map(|(_, entry)| entry));
 }
 
 /// The record for the topology in a request.

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::streams_group_heartbeat_request::CopartitionGroup;
+use ottla_types::SortedMap;
 use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
@@ -298,7 +299,7 @@ proptest! {
     ) {
         let counts = counts.into_iter().map(|(count, is_stateful)| TaskCount { count, is_stateful });
         let ids = (0..).map(|id: i32| Arc::from(id.to_string()));
-        let parts: BTreeMap<Arc<str>, _> = ids.zip(counts).collect();
+        let parts: SortedMap<Arc<str>, _> = ids.zip(counts).collect();
         let old = assign(&candidates(&processes[..processes.len() - 1], &[]), &parts, standbys);
         let new = assign(&candidates(&processes, &old), &parts, standbys);
 
