@@ -7,8 +7,6 @@
 mod classic;
 pub mod command;
 pub mod consumer;
-#[cfg(test)]
-mod histories;
 mod kind;
 mod metadata;
 mod modern;

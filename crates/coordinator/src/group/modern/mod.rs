@@ -4,8 +4,6 @@
 //! keeps for each of them; `shard.rs` runs their decisions, and `history.rs` loads and repairs them.
 
 mod history;
-#[cfg(test)]
-mod kafka_loader;
 mod shard;
 #[cfg(test)]
 mod tests;

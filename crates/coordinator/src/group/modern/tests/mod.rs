@@ -1,12 +1,14 @@
 //! One id that changes its kind, and whether Kafka and Ottla can load what is left of it.
 
+mod kafka_loader;
+
 use std::time::Duration;
 
 use bytes::Bytes;
 use ottla_groups::{Entry, Kind};
 use uuid::Uuid;
 
-use super::kafka_loader::{compact, load};
+use self::kafka_loader::{compact, load};
 use crate::group::classic::empty_record;
 use crate::group::command::{
     Answer, Command, Delete, FetchOffsets, Identity, Join, KindOf, List, ValidateFetch,

@@ -9,13 +9,13 @@ use bytes::Bytes;
 use proptest::prelude::*;
 use uuid::Uuid;
 
-use super::command::{
+use super::{Rig, config};
+use crate::group::command::{
     Answer, Command, Commit, FetchOffsets, Heartbeat, Identity, Join, Leave, Leaver, OffsetErrors,
     PartitionCommit, Sync, Synced, WantedOffset,
 };
-use super::records::GroupRecord;
-use super::tests::{Rig, config};
-use super::{ClassicConfig, GroupConfig, Out};
+use crate::group::records::GroupRecord;
+use crate::group::{ClassicConfig, GroupConfig, Out};
 use crate::protocol::ErrorCode;
 use crate::types::{LeaderEpoch, Offset};
 

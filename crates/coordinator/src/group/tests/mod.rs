@@ -1,5 +1,7 @@
 //! Groups with scripts, and with random sequences of events.
 
+mod histories;
+
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::sync::Arc;
