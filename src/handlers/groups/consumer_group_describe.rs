@@ -1,12 +1,10 @@
 //! ConsumerGroupDescribe (69): epochs, members and assignments of consumer groups.
 
-use std::collections::BTreeSet;
-use std::sync::Arc;
-
 use ottla_groups::Kind;
 
+use super::modern::{check_assigned_topics, describable_id};
 use super::require_protocol;
-use crate::broker::authorizer::{Operation, ResourceType};
+use crate::broker::authorizer::ResourceType;
 use crate::coordinator::group::consumer::DescribeConsumerGroup;
 use crate::handlers::RequestContext;
 use crate::handlers::answer_limit::AnswerLimit;
@@ -15,23 +13,18 @@ use crate::protocol::messages::consumer_group_describe_request::ConsumerGroupDes
 use crate::protocol::messages::consumer_group_describe_response::{
     ConsumerGroupDescribeResponse, DescribedGroup, Member, TopicPartitions,
 };
-use crate::protocol::{ApiError, ErrorCode, Str};
+use crate::protocol::{ApiError, Str};
 
 /// Answers a ConsumerGroupDescribe.
 pub async fn handle(
     context: &RequestContext<'_>,
     request: ConsumerGroupDescribeRequest,
 ) -> ConsumerGroupDescribeResponse {
-    let enabled = require_protocol(context, Kind::Consumer);
     let mut response = ConsumerGroupDescribeResponse::default();
     let mut limit = AnswerLimit::new();
     // Each group once, because a description can be long.
     for group_id in request.group_ids.into_iter().collect::<Named<_>>().distinct() {
-        let described = match enabled.clone() {
-            Ok(()) => describe(context, &group_id, &mut limit).await,
-            Err(error) => Err(error),
-        };
-        response.groups.push(match described {
+        response.groups.push(match describe(context, &group_id, &mut limit).await {
             Ok(group) if request.include_authorized_operations => DescribedGroup {
                 authorized_operations: context
                     .authorized_operations(ResourceType::Group, &group_id),
@@ -52,35 +45,19 @@ async fn describe(
     id: &Str,
     limit: &mut AnswerLimit,
 ) -> Result<DescribedGroup, ApiError> {
-    if !context.is_allowed(Operation::Describe, ResourceType::Group, id) {
-        return Err(ErrorCode::GroupAuthorizationFailed.into());
-    }
-    if id.is_empty() {
-        return Err(ErrorCode::InvalidGroupId.into());
-    }
-    let id: Arc<str> = Arc::from(id);
+    require_protocol(context, Kind::Consumer)?;
+    let id = describable_id(context, id)?;
     let group = context.submit_to_group(&id, DescribeConsumerGroup { group: id.clone() }).await??;
-    if context.has_authorizer() && !may_describe_topics(context, &group) {
-        let text =
-            "The group has described topic(s) that the client is not authorized to describe.";
-        return Err(ApiError::new(ErrorCode::TopicAuthorizationFailed, text));
-    }
-    if limit.take(group.members.iter().map(estimated_size).sum()).is_err() {
-        let text = "The response would be too large. Request less at a time.";
-        return Err(ApiError::new(ErrorCode::InvalidRequest, text));
-    }
+    let assigned = group.members.iter().flat_map(topics);
+    check_assigned_topics(context, &mut assigned.map(|topic| &topic.topic_name))?;
+    let size = group.members.iter().map(estimated_size).sum();
+    limit.take(size).map_err(|error| ApiError { code: error.code, message: error.message })?;
     Ok(group)
 }
 
 /// The topics of a member's current and target assignment.
 fn topics(member: &Member) -> impl Iterator<Item = &TopicPartitions> {
     member.assignment.topic_partitions.iter().chain(&member.target_assignment.topic_partitions)
-}
-
-fn may_describe_topics(context: &RequestContext<'_>, group: &DescribedGroup) -> bool {
-    let names: BTreeSet<&Str> =
-        group.members.iter().flat_map(topics).map(|it| &it.topic_name).collect();
-    names.into_iter().all(|name| context.is_allowed(Operation::Describe, ResourceType::Topic, name))
 }
 
 fn estimated_size(member: &Member) -> usize {

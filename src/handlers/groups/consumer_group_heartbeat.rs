@@ -4,10 +4,10 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use ottla_groups::Kind;
 use ottla_groups::consumer::{Heartbeat, TopicFilter};
-use ottla_groups::{Client, Kind};
 
-use super::answers::client_host;
+use super::modern::{client, may_describe_topic};
 use super::require_protocol;
 use crate::broker::authorizer::{Action, Authorizer, Operation, Purpose, ResourceType};
 use crate::coordinator::group::command::AwaitJobs;
@@ -54,13 +54,11 @@ fn translate(
     request: ConsumerGroupHeartbeatRequest,
 ) -> Result<ConsumerHeartbeat, ApiError> {
     require_protocol(context, Kind::Consumer)?;
-    let may_describe =
-        |name: &Str| context.is_allowed(Operation::Describe, ResourceType::Topic, name);
+    let may_describe = |name: &Str| may_describe_topic(context, name);
     if !request.subscribed_topic_names.iter().flatten().all(may_describe) {
         return Err(ErrorCode::TopicAuthorizationFailed.into());
     }
-    let client = Client { id: Arc::from(context.client_id), host: client_host(context) };
-    let mut heartbeat = Heartbeat::new(&request, context.api_version, client)?;
+    let mut heartbeat = Heartbeat::new(&request, context.api_version, client(context))?;
     if heartbeat.member.is_empty() && heartbeat.is_join() {
         heartbeat.member = uuid_text(context.broker.random.uuid()).into();
     }

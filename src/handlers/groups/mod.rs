@@ -12,10 +12,10 @@ pub mod join_group;
 mod leadership;
 pub mod leave_group;
 pub mod list_groups;
+pub mod modern;
 pub mod offset_commit;
 pub mod offset_delete;
 pub mod offset_fetch;
 pub mod sync_group;
 
-pub use self::answers::client_host;
 pub use self::enabled::require_protocol;

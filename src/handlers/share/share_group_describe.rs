@@ -1,35 +1,28 @@
 //! ShareGroupDescribe (77): epochs, members and assignments of share groups.
 
-use std::collections::BTreeSet;
-use std::sync::Arc;
-
 use super::require_share_groups;
-use crate::broker::authorizer::{Operation, ResourceType};
+use crate::broker::authorizer::ResourceType;
 use crate::coordinator::group::share::DescribeShareGroup;
 use crate::handlers::RequestContext;
 use crate::handlers::answer_limit::AnswerLimit;
 use crate::handlers::duplicates::Named;
+use crate::handlers::groups::modern::{check_assigned_topics, describable_id};
 use crate::protocol::messages::share_group_describe_request::ShareGroupDescribeRequest;
 use crate::protocol::messages::share_group_describe_response::{
     DescribedGroup, Member, ShareGroupDescribeResponse,
 };
-use crate::protocol::{ApiError, ErrorCode, Str};
+use crate::protocol::{ApiError, Str};
 
 /// Answers a ShareGroupDescribe.
 pub async fn handle(
     context: &RequestContext<'_>,
     request: ShareGroupDescribeRequest,
 ) -> ShareGroupDescribeResponse {
-    let enabled = require_share_groups(context).map_err(|error| error.code);
     let mut response = ShareGroupDescribeResponse::default();
     let mut limit = AnswerLimit::new();
     // Each group once, because a description can be long.
     for group_id in request.group_ids.into_iter().collect::<Named<_>>().distinct() {
-        let described = match enabled {
-            Ok(()) => describe(context, &group_id, &mut limit).await,
-            Err(code) => Err(code.into()),
-        };
-        response.groups.push(match described {
+        response.groups.push(match describe(context, &group_id, &mut limit).await {
             Ok(group) if request.include_authorized_operations => DescribedGroup {
                 authorized_operations: context
                     .authorized_operations(ResourceType::Group, &group_id),
@@ -50,25 +43,13 @@ async fn describe(
     id: &Str,
     limit: &mut AnswerLimit,
 ) -> Result<DescribedGroup, ApiError> {
-    if !context.is_allowed(Operation::Describe, ResourceType::Group, id) {
-        return Err(ErrorCode::GroupAuthorizationFailed.into());
-    }
-    if id.is_empty() {
-        return Err(ErrorCode::InvalidGroupId.into());
-    }
-    let id: Arc<str> = Arc::from(id);
+    require_share_groups(context).map_err(|error| error.code)?;
+    let id = describable_id(context, id)?;
     let group = context.submit_to_group(&id, DescribeShareGroup { group: id.clone() }).await??;
     let topics = group.members.iter().flat_map(|member| &member.assignment.topic_partitions);
-    let names: BTreeSet<&Str> = topics.map(|topic| &topic.topic_name).collect();
-    if !names.iter().all(|name| context.is_allowed(Operation::Describe, ResourceType::Topic, name))
-    {
-        let text =
-            "The group has described topic(s) that the client is not authorized to describe.";
-        return Err(ApiError::new(ErrorCode::TopicAuthorizationFailed, text));
-    }
-    limit
-        .take(group.members.iter().map(estimated_size).sum())
-        .map_err(|error| ApiError::new(error.code, error.message.unwrap_or_default()))?;
+    check_assigned_topics(context, &mut topics.map(|topic| &topic.topic_name))?;
+    let size = group.members.iter().map(estimated_size).sum();
+    limit.take(size).map_err(|error| ApiError { code: error.code, message: error.message })?;
     Ok(group)
 }
 

@@ -3,16 +3,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_groups::Client;
 use ottla_groups::share::Heartbeat;
 use tokio::task::JoinHandle;
 
 use super::require_share_groups;
 use super::state_change::{self, Changed};
-use crate::broker::authorizer::{Operation, ResourceType};
 use crate::coordinator::group::share::ShareHeartbeat;
 use crate::handlers::RequestContext;
-use crate::handlers::groups::client_host;
+use crate::handlers::groups::modern::{client, may_describe_topic};
 use crate::protocol::messages::share_group_heartbeat_request::ShareGroupHeartbeatRequest;
 use crate::protocol::messages::share_group_heartbeat_response::ShareGroupHeartbeatResponse;
 use crate::protocol::{ApiError, ErrorCode, Str};
@@ -39,8 +37,7 @@ async fn heartbeat(
     // Kafka's response has no text. Ours helps real members, which name a group.
     require_share_groups(context)
         .map_err(|error| if request.group_id.is_empty() { error.code.into() } else { error })?;
-    let may_describe =
-        |name: &Str| context.is_allowed(Operation::Describe, ResourceType::Topic, name);
+    let may_describe = |name: &Str| may_describe_topic(context, name);
     if !request.subscribed_topic_names.iter().flatten().all(may_describe) {
         return Err(ErrorCode::TopicAuthorizationFailed.into());
     }
@@ -68,8 +65,7 @@ async fn submit(
     group: &Arc<str>,
     heartbeat: Heartbeat,
 ) -> Result<(ShareGroupHeartbeatResponse, Option<JoinHandle<Changed>>), ApiError> {
-    let client = Client { id: context.client_id.into(), host: client_host(context) };
-    let command = ShareHeartbeat { group: group.clone(), client, heartbeat };
+    let command = ShareHeartbeat { group: group.clone(), client: client(context), heartbeat };
     let (response, change) = context.submit_to_group(group, command).await??;
     Ok((response, change.map(|change| state_change::start(context, group.clone(), change))))
 }

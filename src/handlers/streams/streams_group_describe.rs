@@ -1,15 +1,14 @@
 //! StreamsGroupDescribe (89): topology, members and tasks of streams groups.
 
-use std::sync::Arc;
-
 use ottla_groups::Kind;
 
 use super::code_and_text;
-use crate::broker::authorizer::{Operation, ResourceType};
+use crate::broker::authorizer::ResourceType;
 use crate::coordinator::group::streams::DescribeStreamsGroup;
 use crate::handlers::RequestContext;
 use crate::handlers::answer_limit::AnswerLimit;
 use crate::handlers::duplicates::Named;
+use crate::handlers::groups::modern::{describable_id, may_describe_topic};
 use crate::handlers::groups::require_protocol;
 use crate::protocol::messages::streams_group_describe_request::StreamsGroupDescribeRequest;
 use crate::protocol::messages::streams_group_describe_response::{
@@ -55,16 +54,9 @@ async fn describe(
     limit: &mut AnswerLimit,
 ) -> Result<DescribedGroup, ApiError> {
     require_protocol(context, Kind::Streams)?;
-    if !context.is_allowed(Operation::Describe, ResourceType::Group, id) {
-        return Err(ErrorCode::GroupAuthorizationFailed.into());
-    }
-    if id.is_empty() {
-        return Err(ErrorCode::InvalidGroupId.into());
-    }
-    let id: Arc<str> = Arc::from(id);
+    let id = describable_id(context, id)?;
     let group = context.submit_to_group(&id, DescribeStreamsGroup { group: id.clone() }).await??;
-    let may_describe = |it: &Str| context.is_allowed(Operation::Describe, ResourceType::Topic, it);
-    if !subtopologies(&group).flat_map(topics).all(may_describe) {
+    if !subtopologies(&group).flat_map(topics).all(|name| may_describe_topic(context, name)) {
         let text = "The described group uses topics that the client is not authorized to describe.";
         return Err(ApiError::new(ErrorCode::TopicAuthorizationFailed, text));
     }

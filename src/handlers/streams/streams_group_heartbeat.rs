@@ -4,14 +4,14 @@
 use std::sync::Arc;
 
 use indexmap::IndexSet;
-use ottla_groups::{Client, Kind, streams};
+use ottla_groups::{Kind, streams};
 
 use super::{code_and_text, internal_topics};
-use crate::broker::authorizer::{Operation, ResourceType};
 use crate::controller::invalid_name;
 use crate::coordinator::group::streams::StreamsHeartbeat;
 use crate::handlers::RequestContext;
-use crate::handlers::groups::{client_host, require_protocol};
+use crate::handlers::groups::modern::{client, may_describe_topic};
+use crate::handlers::groups::require_protocol;
 use crate::handlers::topics::view::is_internal;
 use crate::protocol::messages::streams_group_heartbeat_request::{
     StreamsGroupHeartbeatRequest, Topology,
@@ -40,9 +40,9 @@ async fn beat(
     }
     streams::validate(&request)?;
     let group: Arc<str> = Arc::from(&request.group_id);
-    let client = Client { id: Arc::from(context.client_id), host: client_host(context) };
     let version = context.api_version;
-    let command = StreamsHeartbeat { group: group.clone(), client, version, request };
+    let command =
+        StreamsHeartbeat { group: group.clone(), client: client(context), version, request };
     let mut heartbeat = context.submit_to_group(&group, command).await??;
     if let Some(missing) = heartbeat.missing_topics.take() {
         match internal_topics::unauthorized(context, &missing).as_slice() {
@@ -69,10 +69,7 @@ fn check_topics(context: &RequestContext<'_>, topology: &Topology) -> Result<(),
         format!("Use of Kafka internal topics {names} in a Kafka Streams topology is prohibited.")
     } else if let Some(names) = list(|name| invalid_name(name).is_some()) {
         format!("Topic names {names} are not valid topic names.")
-    } else if names
-        .iter()
-        .all(|it| context.is_allowed(Operation::Describe, ResourceType::Topic, it))
-    {
+    } else if names.iter().all(|name| may_describe_topic(context, name)) {
         return Ok(());
     } else {
         return Err(ErrorCode::TopicAuthorizationFailed.into());

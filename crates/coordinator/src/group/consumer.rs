@@ -4,10 +4,10 @@
 
 use std::sync::Arc;
 
-use ottla_groups::Client;
 use ottla_groups::consumer::{
     ClassicIdentity, ClassicJoin, ClassicJoined, ConsumerGroup, Heartbeat, HeartbeatAnswer,
 };
+use ottla_groups::{Client, Context, Outcome};
 
 use super::classic::{refuse_join, refuse_sync};
 use super::command::{self, Identity, Join, Joined, Leaver, Sync, Synced, kind_commands};
@@ -45,38 +45,41 @@ kind_commands! {
 
 impl GroupMachine {
     pub(super) fn consumer_command(&mut self, now: Now, ticket: Ticket, command: Command) -> Out {
-        match command {
-            Command::ConsumerHeartbeat(it) => {
-                let access = match &it.heartbeat {
-                    heartbeat if heartbeat.is_join() => Access::Create,
-                    // Kafka words the error for a missing group as for a read.
-                    heartbeat if heartbeat.is_leave() => Access::Read,
-                    _ => Access::Existing,
-                };
-                self.update(
-                    now,
-                    ticket,
-                    &it.group,
-                    access,
-                    |group: &mut ConsumerGroup, context, out| {
-                        group.heartbeat(context, &it.heartbeat, out).map(ConsumerHeartbeat::respond)
-                    },
-                )
-            }
-            Command::DescribeConsumerGroup(it) => self.update(
-                now,
-                ticket,
-                &it.group,
-                Access::Read,
-                |group: &mut ConsumerGroup, context, _| {
-                    if group.description_size() > MAX_DESCRIPTION_BYTES {
-                        let text = "The description of the group would be too large.";
-                        return Err(ApiError::new(ErrorCode::InvalidRequest, text));
-                    }
+        let access = match &command {
+            Command::ConsumerHeartbeat(it) if it.heartbeat.is_join() => Access::Create,
+            Command::ConsumerHeartbeat(it) if !it.heartbeat.is_leave() => Access::Existing,
+            // For a member that leaves, Kafka words the error for a missing group as for a read.
+            _ => Access::Read,
+        };
+        let decide =
+            |group: &mut ConsumerGroup, context: &Context<'_>, out: &mut Outcome| match &command {
+                Command::ConsumerHeartbeat(it) => {
+                    group.heartbeat(context, &it.heartbeat, out).map(ConsumerHeartbeat::respond)
+                }
+                Command::DescribeConsumerGroup(_)
+                    if group.description_size() > MAX_DESCRIPTION_BYTES =>
+                {
+                    let text = "The description of the group would be too large.";
+                    Err(ApiError::new(ErrorCode::InvalidRequest, text))
+                }
+                Command::DescribeConsumerGroup(_) => {
                     Ok(DescribeConsumerGroup::respond(group.describe(context)))
-                },
-            ),
-        }
+                }
+            };
+        self.update(now, ticket, command.group(), access, &decide)
+    }
+
+    /// Lets a consumer group decide about a request of the classic protocol.
+    fn classic_request(
+        &mut self,
+        now: Now,
+        ticket: Ticket,
+        id: &Arc<str>,
+        decide: &dyn Fn(&mut ConsumerGroup, &Context<'_>, &mut Outcome) -> command::Answer,
+    ) -> Out {
+        self.update(now, ticket, id, Access::Existing, &|group, context, out| {
+            Ok(decide(group, context, out))
+        })
     }
 
     pub(super) fn join_consumer_group(&mut self, now: Now, ticket: Ticket, join: Join) -> Out {
@@ -92,48 +95,28 @@ impl GroupMachine {
             protocol_type: join.protocol_type,
             protocols: join.protocols,
         };
-        self.update(
-            now,
-            ticket,
-            &join.group,
-            Access::Existing,
-            |group: &mut ConsumerGroup, context, out| {
-                Ok(match group.classic_join(context, &request, out) {
-                    Ok(joined) => join_answer(&request, joined),
-                    Err(error @ ErrorCode::MemberIdRequired) => {
-                        refuse_join(ticket, &request.member, error).1
-                    }
-                    Err(error) => refuse_join(ticket, "", error).1,
-                })
-            },
-        )
+        self.classic_request(now, ticket, &join.group, &|group, context, out| match group
+            .classic_join(context, &request, out)
+        {
+            Ok(joined) => join_answer(&request, joined),
+            Err(error @ ErrorCode::MemberIdRequired) => {
+                refuse_join(ticket, &request.member, error).1
+            }
+            Err(error) => refuse_join(ticket, "", error).1,
+        })
     }
 
     pub(super) fn sync_consumer_group(&mut self, now: Now, ticket: Ticket, sync: Sync) -> Out {
         let Sync { identity: who, protocol_type, protocol, .. } = sync;
-        self.update(
-            now,
-            ticket,
-            &who.group,
-            Access::Existing,
-            |group: &mut ConsumerGroup, context, _| {
-                let synced = group.classic_sync(
-                    context,
-                    sender(&who),
-                    protocol_type.as_deref(),
-                    protocol.as_deref(),
-                );
-                Ok(synced.map_or_else(refuse_sync, |assignment| {
-                    let (protocol_type, protocol) = (protocol_type.clone(), protocol.clone());
-                    command::Answer::Sync(Synced {
-                        error: ErrorCode::None,
-                        protocol_type,
-                        protocol,
-                        assignment,
-                    })
-                }))
-            },
-        )
+        self.classic_request(now, ticket, &who.group, &|group, context, _| {
+            let (of_type, name) = (protocol_type.as_deref(), protocol.as_deref());
+            let synced = group.classic_sync(context, sender(&who), of_type, name);
+            synced.map_or_else(refuse_sync, |assignment| {
+                let (protocol_type, protocol) = (protocol_type.clone(), protocol.clone());
+                let synced = Synced { error: ErrorCode::None, protocol_type, protocol, assignment };
+                command::Answer::Sync(synced)
+            })
+        })
     }
 
     pub(super) fn heartbeat_consumer_group(
@@ -142,15 +125,9 @@ impl GroupMachine {
         ticket: Ticket,
         who: &Identity,
     ) -> Out {
-        self.update(
-            now,
-            ticket,
-            &who.group,
-            Access::Existing,
-            |group: &mut ConsumerGroup, context, out| {
-                Ok(command::Answer::Done(group.classic_heartbeat(context, sender(who), out)))
-            },
-        )
+        self.classic_request(now, ticket, &who.group, &|group, context, out| {
+            command::Answer::Done(group.classic_heartbeat(context, sender(who), out))
+        })
     }
 
     pub(super) fn leave_consumer_group(
@@ -162,8 +139,8 @@ impl GroupMachine {
     ) -> Out {
         let members: Vec<_> =
             leavers.iter().map(|it| (&*it.member, it.instance.as_deref())).collect();
-        self.update(now, ticket, id, Access::Existing, |group: &mut ConsumerGroup, context, out| {
-            Ok(command::Answer::Left(group.classic_leave(context, &members, out)))
+        self.classic_request(now, ticket, id, &|group, context, out| {
+            command::Answer::Left(group.classic_leave(context, &members, out))
         })
     }
 }

@@ -2,15 +2,11 @@
 
 use std::sync::Arc;
 
-use ottla_groups::consumer::ConsumerGroup;
-use ottla_groups::share::ShareGroup;
-use ottla_groups::streams::StreamsGroup;
-use ottla_groups::{Context, Kind, MemberIdentity, ModernGroup, Outcome};
+use ottla_groups::{Context, MemberIdentity, ModernGroup, Outcome};
 
 use super::classic::{ClassicConfig, ClassicGroup};
 use super::command::{Answer, ExpireMembers};
 use super::kind::Group;
-use super::modern::OfKind;
 use super::{Access, GroupMachine, Out};
 use crate::protocol::ErrorCode;
 use crate::replicated::{Decision, Now, Ticket};
@@ -73,29 +69,23 @@ impl GroupMachine {
             None => return Decision::answer(ticket, Answer::Done(ErrorCode::GroupIdNotFound)),
             Some(Group::Classic(group)) => group,
             Some(Group::Modern(group)) => {
-                return match group.kind {
-                    Kind::Share => self.change_modern::<ShareGroup>(now, ticket, id, modern),
-                    Kind::Streams => self.change_modern::<StreamsGroup>(now, ticket, id, modern),
-                    _ => self.change_modern::<ConsumerGroup>(now, ticket, id, modern),
-                };
+                let kind = group.kind;
+                return self.update_kind(
+                    now,
+                    ticket,
+                    id,
+                    kind,
+                    Access::Existing,
+                    &|group, context, out| {
+                        modern(group, context, out);
+                        Ok(Answer::Done(ErrorCode::None))
+                    },
+                );
             }
         };
         let mut out = Decision::answer(ticket, Answer::Done(ErrorCode::None));
         classic(group, &self.config.classic, &mut out);
         self.arm(id);
         out
-    }
-
-    fn change_modern<G: OfKind>(
-        &mut self,
-        now: Now,
-        ticket: Ticket,
-        id: &Arc<str>,
-        change: ChangeModern<'_>,
-    ) -> Out {
-        self.update(now, ticket, id, Access::Existing, |group: &mut G, context, out| {
-            change(group, context, out);
-            Ok(Answer::Done(ErrorCode::None))
-        })
     }
 }

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use ottla_groups::Client;
 use ottla_groups::share::{Heartbeat, ShareGroup, StateChange, StateChanged};
+use ottla_groups::{Client, Context, Outcome};
 
 use super::command::kind_commands;
 use super::{Access, GroupMachine, Out};
@@ -74,13 +74,8 @@ impl GroupMachine {
             | Command::ListSharePartitions(_)
             | Command::DeleteShareOffsets(_) => Access::Read,
         };
-        let id = command.group();
-        self.update(
-            now,
-            ticket,
-            id,
-            access,
-            |group: &mut ShareGroup, context, out| match &command {
+        let decide =
+            |group: &mut ShareGroup, context: &Context<'_>, out: &mut Outcome| match &command {
                 Command::ShareHeartbeat(it) => group
                     .heartbeat(context, &it.client, &it.heartbeat, out)
                     .map(ShareHeartbeat::respond),
@@ -100,7 +95,7 @@ impl GroupMachine {
                     group.state_changed(context, &it.changed, out);
                     Ok(ShareStateChanged::respond(()))
                 }
-            },
-        )
+            };
+        self.update(now, ticket, command.group(), access, &decide)
     }
 }

@@ -71,6 +71,6 @@ impl GroupMachine {
                 }
             })
         };
-        self.update(now, ticket, command.group(), access, decide)
+        self.update(now, ticket, command.group(), access, &decide)
     }
 }

@@ -37,8 +37,8 @@ pub enum Access {
     Read,
 }
 
-type Decide<'a> =
-    &'a mut dyn FnMut(&mut dyn ModernGroup, &Context<'_>, &mut Outcome) -> Result<Answer, ApiError>;
+/// A decision about a command to a group of the type `G`.
+type Decide<'a, G> = &'a dyn Fn(&mut G, &Context<'_>, &mut Outcome) -> Result<Answer, ApiError>;
 
 impl GroupMachine {
     /// Lets the group decide about a command, if it is of the kind `G`.
@@ -48,17 +48,26 @@ impl GroupMachine {
         ticket: Ticket,
         id: &Arc<str>,
         access: Access,
-        decide: impl FnOnce(&mut G, &Context<'_>, &mut Outcome) -> Result<Answer, ApiError>,
+        decide: Decide<'_, G>,
     ) -> Out {
-        let mut decide = Some(decide);
-        let decided =
-            self.try_update(now, id, G::KIND, access, &mut |group, context, outcome| match (
-                decide.take(),
-                (group as &mut dyn Any).downcast_mut(),
-            ) {
-                (Some(decide), Some(group)) => decide(group, context, outcome),
-                _ => Err(ErrorCode::UnknownServerError.into()),
-            });
+        self.update_kind(now, ticket, id, G::KIND, access, &|group, context, outcome| {
+            let group =
+                (group as &mut dyn Any).downcast_mut().ok_or(ErrorCode::UnknownServerError)?;
+            decide(group, context, outcome)
+        })
+    }
+
+    /// As [`Self::update`], for a decision that all kinds can make.
+    pub fn update_kind(
+        &mut self,
+        now: Now,
+        ticket: Ticket,
+        id: &Arc<str>,
+        kind: Kind,
+        access: Access,
+        decide: Decide<'_, dyn ModernGroup>,
+    ) -> Out {
+        let decided = self.try_update(now, id, kind, access, decide);
         self.arm(id);
         let (mut out, answer) =
             decided.unwrap_or_else(|error| (Decision::nothing(), Answer::Failed(error)));
@@ -72,7 +81,7 @@ impl GroupMachine {
         id: &Arc<str>,
         kind: Kind,
         access: Access,
-        decide: Decide<'_>,
+        decide: Decide<'_, dyn ModernGroup>,
     ) -> Result<(Out, Answer), ApiError> {
         let metadata = self.environment.metadata();
         let context = metadata.context(now, id);
