@@ -4,7 +4,6 @@
 //! clock readings and a few instructions, independent of the number of threads. Readers add the
 //! counters of all threads.
 
-use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -14,6 +13,7 @@ use histogram::{AtomicHistogram, Histogram};
 use thread_local::ThreadLocal;
 
 use crate::protocol::apis::Api;
+use crate::types::SortedMap;
 
 /// The width of a bucket is at most an eighth of its lowest value.
 const GROUPING_POWER: u8 = 3;
@@ -139,17 +139,17 @@ impl RequestMetrics {
     }
 
     /// The sums of all threads by API, without APIs that were never called.
-    pub fn all(&self) -> BTreeMap<Api, RequestTimes> {
+    pub fn all(&self) -> SortedMap<Api, RequestTimes> {
         self.sums(Api::ALL)
     }
 
     /// The fetches of all threads by sender, without senders that have sent none.
-    pub fn fetches(&self) -> BTreeMap<Fetcher, RequestTimes> {
+    pub fn fetches(&self) -> SortedMap<Fetcher, RequestTimes> {
         self.sums(&FETCHERS)
     }
 
-    fn sums<K: RequestKind>(&self, kinds: &[K]) -> BTreeMap<K, RequestTimes> {
-        let mut all = BTreeMap::<_, RequestTimes>::new();
+    fn sums<K: RequestKind>(&self, kinds: &[K]) -> SortedMap<K, RequestTimes> {
+        let mut all = SortedMap::<_, RequestTimes>::new();
         for thread in &self.threads {
             for kind in kinds {
                 let counts = thread.slots.get(kind.slot()).and_then(OnceLock::get);

@@ -10,7 +10,7 @@
 //! A request is never given up early to send its entries again: a marker that arrives after its
 //! copy could end the producer's next transaction.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::VecDeque;
 use std::fmt::Debug;
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,7 +22,7 @@ use tracing::debug;
 use crate::cluster::Endpoint;
 use crate::network::client::{CallError, NodeClients};
 use crate::sys::clock::within;
-use crate::types::TopicPartition;
+use crate::types::{Sort as _, SortedMap, SortedSet, TopicPartition};
 
 /// Maximum number of entries in a request.
 const MAX_ENTRIES: usize = 500;
@@ -64,7 +64,7 @@ pub struct Batcher<E: Entry> {
     clients: NodeClients,
     timeout: Duration,
     /// Only those with entries that wait or are being sent.
-    queues: Mutex<BTreeMap<Address, Queue<E>>>,
+    queues: Mutex<SortedMap<Address, Queue<E>>>,
 }
 
 impl<E: Entry> Batcher<E> {
@@ -123,13 +123,13 @@ impl<E: Entry> Batcher<E> {
 /// The entries for one broker.
 #[derive(Debug)]
 struct Queue<E: Entry> {
-    waiting: BTreeMap<TopicPartition, VecDeque<Waiting<E>>>,
+    waiting: SortedMap<TopicPartition, VecDeque<Waiting<E>>>,
     arrivals: u64,
     /// Number of requests in flight, and their partitions.
     requests: usize,
-    in_flight: BTreeSet<TopicPartition>,
+    in_flight: SortedSet<TopicPartition>,
     /// Partitions that have stalled in their last request.
-    stalled: BTreeSet<TopicPartition>,
+    stalled: SortedSet<TopicPartition>,
 }
 
 #[derive(Debug)]
@@ -152,7 +152,7 @@ impl<E: Entry> Batch<E> {
 
     /// Takes the first entries of one partition; false if it has taken none.
     fn fill(&mut self, waiting: &mut VecDeque<Waiting<E>>) -> bool {
-        let mut keys = BTreeSet::new();
+        let mut keys = SortedSet::new();
         while !self.is_full()
             && let Some(next) = waiting.pop_front()
         {
@@ -205,7 +205,7 @@ impl<E: Entry> Queue<E> {
             self.stalled.contains(partition) == stalled && !self.in_flight.contains(partition)
         });
         let mut ready: Vec<_> = ready.collect();
-        ready.sort_by_key(|(_, waiting)| waiting.front().map(|first| first.arrival));
+        ready.order_by_key(|(_, waiting)| waiting.front().map(|first| first.arrival));
         let mut batch = Batch { entries: Vec::new(), senders: Vec::new(), bytes: 0 };
         for (partition, waiting) in ready {
             if batch.fill(waiting) {

@@ -1,6 +1,5 @@
 //! Markers and verifications as entries of requests to other brokers.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::batcher::Entry;
@@ -17,7 +16,7 @@ use crate::protocol::messages::write_txn_markers_request::{
 };
 use crate::protocol::messages::write_txn_markers_response::WriteTxnMarkersResponse;
 use crate::sys::hash::HashMap;
-use crate::types::{ProducerId, TopicPartition};
+use crate::types::{ProducerId, Sort as _, SortedMap, TopicPartition};
 
 /// Upper estimate for the numbers and lengths of an entry.
 const ENTRY_BYTES: usize = 20;
@@ -61,7 +60,7 @@ impl Entry for MarkerEntry {
 impl MarkerEntry {
     fn request(entries: &[Self]) -> WriteTxnMarkersRequest {
         let mut entries: Vec<_> = entries.iter().collect();
-        entries.sort_by_key(|entry| entry.key());
+        entries.order_by_key(|entry| entry.key());
         let markers = entries.chunk_by(|a, b| a.marker == b.marker).filter_map(|same| {
             let Marker { producer, end, transaction_version } = same.first()?.marker;
             let topics = by_topic(same.iter().map(|entry| &entry.partition)).into_iter();
@@ -184,8 +183,8 @@ fn estimated_size(partition: &TopicPartition) -> usize {
     partition.topic.len() + 2 * size_of::<i32>()
 }
 
-fn by_topic<'a>(all: impl Iterator<Item = &'a TopicPartition>) -> BTreeMap<&'a str, Vec<i32>> {
-    let mut topics: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
+fn by_topic<'a>(all: impl Iterator<Item = &'a TopicPartition>) -> SortedMap<&'a str, Vec<i32>> {
+    let mut topics: SortedMap<&str, Vec<i32>> = SortedMap::new();
     for partition in all {
         topics.entry(&partition.topic).or_default().push(partition.partition);
     }

@@ -1,6 +1,5 @@
 //! Writes transaction markers, which end a transaction in each partition that it wrote to.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -24,7 +23,7 @@ use crate::protocol::ErrorCode;
 use crate::records::append_plan::AppendOrigin;
 use crate::records::control::EndTransactionMarker;
 use crate::sys::clock::{Clock, sleep, within};
-use crate::types::{BrokerId, LeaderEpoch, Offset, TopicPartition};
+use crate::types::{BrokerId, LeaderEpoch, Offset, SortedMap, TopicPartition};
 
 /// First pause before markers are written again after an error. It doubles each time.
 const FIRST_PAUSE: Duration = Duration::from_millis(20);
@@ -227,8 +226,8 @@ impl MarkerWriter {
         &self,
         image: &ClusterImage,
         partitions: Vec<TopicPartition>,
-    ) -> BTreeMap<Option<BrokerId>, Vec<TopicPartition>> {
-        let mut by_leader: BTreeMap<_, Vec<_>> = BTreeMap::new();
+    ) -> SortedMap<Option<BrokerId>, Vec<TopicPartition>> {
+        let mut by_leader: SortedMap<_, Vec<_>> = SortedMap::new();
         for it in partitions {
             let leader = self.other_brokers.other_leader(image, &it.topic, it.partition);
             by_leader.entry(leader).or_default().push(it);

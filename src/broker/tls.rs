@@ -4,7 +4,6 @@
 //! same values: that is how Kafka is told that a file has changed. Besides, a
 //! periodic job reloads the listeners whose files have changed.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
@@ -15,6 +14,7 @@ use crate::cluster::Settings;
 use crate::config::listeners::SecurityProtocol;
 use crate::config::{Config, RuntimeConfig};
 use crate::security::tls::{ClientTls, SETTINGS, ServerTls, TlsError, fingerprint};
+use crate::types::{Sort as _, SortedMap};
 
 /// Settings that relax the checks of a reload. Only their static values count.
 const ALLOWED_CHANGES: [&str; 2] = ["ssl.allow.dn.changes", "ssl.allow.san.changes"];
@@ -32,7 +32,7 @@ pub struct ListenerTlsError {
 /// The TLS material of a node.
 #[derive(Debug, Default)]
 pub struct Tls {
-    listeners: Mutex<BTreeMap<String, Material>>,
+    listeners: Mutex<SortedMap<String, Material>>,
     /// The dynamic settings of the last call of [`Self::follow`]; `None` before the first.
     applied: Mutex<Option<Option<Settings>>>,
 }
@@ -44,7 +44,7 @@ struct Material {
     server: Option<Arc<ServerTls>>,
     client: Option<Arc<ClientTls>>,
     has_sasl: bool,
-    allowed_changes: BTreeMap<&'static str, String>,
+    allowed_changes: SortedMap<&'static str, String>,
     /// Locked during a reload.
     files: Arc<Mutex<Files>>,
 }
@@ -271,7 +271,7 @@ impl Material {
     fn warnings(&self) -> Vec<String> {
         let mut all: Vec<_> = self.server.iter().flat_map(|server| server.warnings()).collect();
         all.extend(self.client.iter().flat_map(|client| client.warnings()));
-        all.sort();
+        all.order();
         all.dedup();
         all
     }

@@ -1,7 +1,7 @@
 //! The current leader of a partition, for clients that asked another broker (KIP-951). `[P]`
 
 use crate::cluster::{BrokerRegistration, ClusterImage};
-use crate::types::{BrokerId, LeaderEpoch};
+use crate::types::{BrokerId, LeaderEpoch, Sort as _};
 
 /// The leader of a partition in the metadata log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -43,7 +43,7 @@ pub fn nodes<'a>(
     listener: &'a str,
     mut brokers: Vec<BrokerId>,
 ) -> impl Iterator<Item = LeaderEndpoint<'a>> {
-    brokers.sort_unstable();
+    brokers.order();
     brokers.dedup();
     brokers.into_iter().filter_map(move |id| node(image.broker(id)?, listener))
 }

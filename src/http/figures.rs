@@ -1,6 +1,6 @@
 //! Collects the values of all metrics from the parts of a node.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -19,7 +19,7 @@ use crate::partition::traffic::Traffic;
 use crate::protocol::apis::Api;
 use crate::raft::QuorumStatus;
 use crate::sys::process::{self, DiskBytes};
-use crate::types::BrokerId;
+use crate::types::{BrokerId, SortedMap};
 
 /// Durations of requests cover the last five minutes, as in Kafka.
 const WINDOW: Duration = Duration::from_secs(300);
@@ -27,7 +27,7 @@ const WINDOW: Duration = Duration::from_secs(300);
 const STEP: Duration = Duration::from_secs(30);
 
 /// Requests by Kafka's name for their kind.
-type Requests = BTreeMap<&'static str, RequestTimes>;
+type Requests = SortedMap<&'static str, RequestTimes>;
 
 /// The values of all metrics.
 pub struct Figures {
@@ -46,7 +46,7 @@ pub struct Figures {
     /// The cluster metadata that this node has applied.
     pub image: Arc<ClusterImage>,
     /// Open connections by listener.
-    pub connections: BTreeMap<String, usize>,
+    pub connections: SortedMap<String, usize>,
     /// Logins by SASL listener.
     pub logins: Vec<(String, LoginCounts)>,
     /// Partitions with a usable replica on this broker.

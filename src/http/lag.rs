@@ -3,7 +3,6 @@
 //! Only a partition's leader knows its end: a follower may be behind by any amount. So other leaders
 //! are asked, all at the same time and with a short timeout.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -22,7 +21,7 @@ use crate::protocol::messages::list_offsets_request::{
 };
 use crate::protocol::messages::list_offsets_response::ListOffsetsResponse;
 use crate::sys::clock::within;
-use crate::types::{BrokerId, Offset, TopicPartition};
+use crate::types::{BrokerId, Offset, SortedMap, SortedSet, TopicPartition};
 
 /// Maximum total length of the names in a metric, because clients choose the number of groups and
 /// their names. Further groups are omitted.
@@ -223,10 +222,10 @@ impl Leaders {
         &self,
         parts: &BrokerParts,
         image: &ClusterImage,
-        wanted: BTreeSet<&TopicPartition>,
-    ) -> BTreeMap<TopicPartition, Offset> {
-        let mut ends = BTreeMap::new();
-        let mut questions = BTreeMap::<BrokerId, Vec<ListOffsetsTopic>>::new();
+        wanted: SortedSet<&TopicPartition>,
+    ) -> SortedMap<TopicPartition, Offset> {
+        let mut ends = SortedMap::new();
+        let mut questions = SortedMap::<BrokerId, Vec<ListOffsetsTopic>>::new();
         for name in wanted {
             let Some(partition) = image.partition(&name.topic, name.partition) else { continue };
             let Some(leader) = partition.leader else { continue };
@@ -274,7 +273,7 @@ fn own_end(parts: &BrokerParts, name: &TopicPartition) -> Option<Offset> {
     figures.committed_end.filter(|_| figures.is_online)
 }
 
-fn add_ends(response: &ListOffsetsResponse, ends: &mut BTreeMap<TopicPartition, Offset>) {
+fn add_ends(response: &ListOffsetsResponse, ends: &mut SortedMap<TopicPartition, Offset>) {
     for topic in &response.topics {
         let name = Arc::<str>::from(topic.name.as_str());
         for listed in topic.partitions.iter().filter(|it| it.error_code == 0 && it.offset >= 0) {

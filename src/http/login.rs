@@ -3,7 +3,6 @@
 //! Each request carries its credentials, and there are no sessions or cookies. So a removed user or an
 //! expired token loses access at once, and a browser adds no password to requests of other sites.
 
-use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,6 +16,7 @@ use parking_lot::Mutex;
 use super::Started;
 use crate::network::client::Security;
 use crate::network::{Authenticator, Principal};
+use crate::types::SortedMap;
 
 /// Maximum number of failed logins of one address in a [`WINDOW`]. Logins in progress count as failed,
 /// so it exceeds the number of requests that run at a time.
@@ -141,7 +141,7 @@ fn network_of(address: IpAddr) -> IpAddr {
 
 /// For each address, the end of its window and the failures in it.
 #[derive(Default)]
-struct Failures(BTreeMap<IpAddr, (Duration, u32)>);
+struct Failures(SortedMap<IpAddr, (Duration, u32)>);
 
 impl Failures {
     /// False if the address has no attempt left.

@@ -8,7 +8,7 @@ use crate::cluster::{ClusterImage, PartitionRegistration};
 use crate::network::client::{LoginStatus, try_login};
 use crate::sys::clock::{sleep, within};
 use crate::sys::watch;
-use crate::types::BrokerId;
+use crate::types::{BrokerId, Sort as _};
 
 /// Pause after a login that was accepted, and after any other result.
 const ACCEPTED_PAUSE: Duration = Duration::from_secs(10);
@@ -61,7 +61,7 @@ fn other_brokers(broker: &Started) -> Vec<(String, u16)> {
     let (parts, config) = (&broker.parts, broker.parts.config.current());
     let (image, listener) = (parts.controller.image(), &config.node().inter_broker_listener);
     let mut others: Vec<_> = image.unfenced_brokers().filter(|it| it.id != parts.node_id).collect();
-    others.sort_by_key(|other| (other.id < parts.node_id, other.id));
+    others.order_by_key(|other| (other.id < parts.node_id, other.id));
     let endpoints = others.iter().flat_map(|other| &other.endpoints);
     let endpoints = endpoints.filter(|endpoint| *endpoint.listener == **listener);
     endpoints.map(|endpoint| (endpoint.host.to_string(), endpoint.port)).collect()

@@ -1,6 +1,5 @@
 //! Health and metrics of a whole broker over HTTP.
 
-use std::collections::BTreeSet;
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
 use std::os::unix::fs::FileExt as _;
@@ -32,7 +31,7 @@ use crate::records::batch_builder::{BatchBuilder, BatchOptions};
 use crate::testing::attempts;
 use crate::testing::client::Client;
 use crate::testing::node::Node;
-use crate::types::{Timestamp, TopicPartition};
+use crate::types::{SortedSet, Timestamp, TopicPartition};
 
 const RECORDS: usize = 3;
 
@@ -310,10 +309,10 @@ fn the_dashboard_asks_for_metrics_that_exist() {
     use_topic(&mut node.client(), "orders", "readers");
     let dashboard = include_str!("../../config/grafana-dashboard.json");
     let words = dashboard.split(|character: char| !character.is_alphanumeric() && character != '_');
-    let asked: BTreeSet<_> = words.filter(|word| word.starts_with("kafka_")).collect();
+    let asked: SortedSet<_> = words.filter(|word| word.starts_with("kafka_")).collect();
     assert!(asked.len() > 10, "{asked:?}");
     let answer = ask(&node, "GET /metrics");
-    let given: BTreeSet<_> =
+    let given: SortedSet<_> =
         answer.lines().filter_map(|line| line.split(['{', ' ']).next()).collect();
     assert_eq!(asked.difference(&given).collect::<Vec<_>>(), Vec::<&&str>::new());
 }

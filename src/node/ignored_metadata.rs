@@ -1,10 +1,9 @@
 //! Finds what the metadata log holds and this node ignores: settings without effect, and ACLs and
 //! tokens that its settings do not enable. `[P]`
 
-use std::collections::BTreeSet;
-
 use crate::cluster::{ClusterDelta, ClusterImage, ConfigResource, ResourceType};
 use crate::config::{Config, Scope, ignored};
+use crate::types::SortedSet;
 
 /// Maximum number of warnings about settings, because clients can store any key for a broker.
 const MAX_SETTINGS: usize = 500;
@@ -12,8 +11,8 @@ const MAX_SETTINGS: usize = 500;
 /// Remembers its warnings, so that each is given once, however many topics have the same key.
 #[derive(Debug, Default)]
 pub struct IgnoredMetadata {
-    settings: BTreeSet<String>,
-    kinds: BTreeSet<&'static str>,
+    settings: SortedSet<String>,
+    kinds: SortedSet<&'static str>,
 }
 
 impl IgnoredMetadata {

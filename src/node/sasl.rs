@@ -1,6 +1,5 @@
 //! SASL from a node's settings: the logins at its listeners, and its own at other nodes.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
@@ -19,6 +18,7 @@ use crate::security::sasl::{
 };
 use crate::sys::clock::SystemClock;
 use crate::sys::watch;
+use crate::types::SortedMap;
 
 /// Keys that Kafka reads only with the prefix of a listener and a mechanism.
 const OF_ONE_MECHANISM: [&str; 4] = [
@@ -154,7 +154,7 @@ struct MetadataUsers {
     /// `delegation.token.secret.key`; without it, tokens are disabled.
     token_secret: Option<String>,
     /// The hashed passwords of existing tokens that have been used.
-    token_credentials: Mutex<BTreeMap<(ScramHash, Arc<str>), ScramCredential>>,
+    token_credentials: Mutex<SortedMap<(ScramHash, Arc<str>), ScramCredential>>,
 }
 
 impl StoredUsers for MetadataUsers {

@@ -251,7 +251,8 @@ fn a_login_waits_for_the_retries_that_its_settings_allow() {
         let failures = statuses.iter().map(|status| (*status, String::new()));
         let (address, _heads) = provider(failures.chain([(200, TOKEN.into())]).collect());
         let login = login_with_backoff(address, first_ms, max_ms);
-        match (TokenRefresher::default().ready_blocking(&login), error) {
+        let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
+        match (runtime.block_on(TokenRefresher::default().ready(&login)), error) {
             (Ok(()), None) => {}
             (Err(found), Some(status))
                 if found.0.contains(&format!("status {status}"))

@@ -1,7 +1,5 @@
 //! What the client makes of the description of a streams group.
 
-use std::collections::BTreeSet;
-
 use crate::client::Client;
 use crate::client::streams_groups::describe;
 use crate::protocol::Request;
@@ -10,7 +8,7 @@ use crate::protocol::messages::requests;
 use crate::protocol::messages::streams_group_heartbeat_request::{Subtopology, Topology};
 use crate::testing::attempts;
 use crate::testing::node::Node;
-use crate::types::TopicPartition;
+use crate::types::{SortedSet, TopicPartition};
 
 fn call<Q: Request>(node: &Node, version: i16, request: &Q) -> Q::Response {
     node.client().call(version, request)
@@ -50,5 +48,5 @@ fn a_member_reads_only_partitions_that_exist() {
     let group = describe(&mut Client::of(node.address()), "g", false).unwrap().group;
     let read = [("large", 0), ("large", 1), ("small", 0)];
     let read = read.map(|(topic, index)| TopicPartition::new(topic, index));
-    assert_eq!(group.members[0].assigned, BTreeSet::from(read));
+    assert_eq!(group.members[0].assigned, SortedSet::from(read));
 }

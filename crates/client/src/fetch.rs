@@ -1,7 +1,5 @@
 //! The records that a fetch returned for one partition. `[P]`
 
-use std::collections::BTreeSet;
-
 use bytes::Bytes;
 
 use super::ClientError;
@@ -11,7 +9,7 @@ use crate::records::batch::{BatchError, BatchView, batches};
 use crate::records::compression::stored_records;
 use crate::records::control::EndTransactionMarker;
 use crate::records::record::{Record, Records};
-use crate::types::TopicPartition;
+use crate::types::{Sort as _, SortedSet, TopicPartition};
 
 /// Where reading continues.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -119,15 +117,15 @@ impl Fetched {
 pub struct Aborted<'a> {
     /// Those that begin later, ordered by their first offset.
     ahead: Vec<&'a AbortedTransaction>,
-    producers: BTreeSet<i64>,
+    producers: SortedSet<i64>,
 }
 
 impl<'a> Aborted<'a> {
     /// The aborted transactions that a fetch response lists for a partition.
     pub fn new(all: &'a [AbortedTransaction]) -> Self {
         let mut ahead: Vec<_> = all.iter().collect();
-        ahead.sort_by_key(|transaction| transaction.first_offset);
-        Self { ahead, producers: BTreeSet::new() }
+        ahead.order_by_key(|transaction| transaction.first_offset);
+        Self { ahead, producers: SortedSet::new() }
     }
 
     /// True for batches that consumers must skip. Call it for each batch of the response in order.

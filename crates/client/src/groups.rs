@@ -1,7 +1,5 @@
 //! Groups and their committed offsets.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use super::consumer::decode_assignment;
 use super::leaders::by_topic;
 use super::streams_groups::Tasks;
@@ -27,7 +25,7 @@ use crate::protocol::messages::offset_delete_response::OffsetDeleteResponse;
 use crate::protocol::messages::offset_fetch_request::OffsetFetchRequest;
 use crate::protocol::messages::offset_fetch_response::OffsetFetchResponse;
 use crate::protocol::{ErrorCode, Str};
-use crate::types::TopicPartition;
+use crate::types::{SortedMap, SortedSet, TopicPartition};
 
 /// The newest version that identifies topics by name and has a single group.
 pub(super) const OFFSET_FETCH: i16 = 7;
@@ -47,7 +45,7 @@ pub struct Committed {
 pub fn committed(
     client: &mut Client,
     group: &str,
-) -> Result<BTreeMap<TopicPartition, Committed>, ClientError> {
+) -> Result<SortedMap<TopicPartition, Committed>, ClientError> {
     let request = OffsetFetchRequest { group_id: group.into(), topics: None, ..Default::default() };
     client.retry(|client| {
         let coordinator = client.coordinator(group)?;
@@ -57,9 +55,9 @@ pub fn committed(
 
 pub(super) fn committed_offsets(
     answer: &OffsetFetchResponse,
-) -> Result<BTreeMap<TopicPartition, Committed>, ClientError> {
+) -> Result<SortedMap<TopicPartition, Committed>, ClientError> {
     check(answer.error_code, None)?;
-    let mut committed = BTreeMap::new();
+    let mut committed = SortedMap::new();
     for topic in &answer.topics {
         for partition in &topic.partitions {
             if partition.error_code == ErrorCode::UnknownTopicOrPartition.code() {
@@ -81,7 +79,7 @@ pub(super) fn committed_offsets(
 pub fn commit(
     client: &mut Client,
     group: &str,
-    offsets: &BTreeMap<TopicPartition, i64>,
+    offsets: &SortedMap<TopicPartition, i64>,
 ) -> Result<(), ClientError> {
     let request = commit_request(group, offsets);
     client.retry(|client| {
@@ -93,7 +91,7 @@ pub fn commit(
 /// A commit by no member.
 pub(super) fn commit_request(
     group: &str,
-    offsets: &BTreeMap<TopicPartition, i64>,
+    offsets: &SortedMap<TopicPartition, i64>,
 ) -> OffsetCommitRequest {
     let topics = by_topic(offsets.keys()).into_iter().map(|(name, indexes)| {
         let partitions = indexes.into_iter().filter_map(|partition_index| {
@@ -181,9 +179,9 @@ pub struct GroupMember {
     /// The address that it connects from.
     pub host: String,
     /// Its partitions. In a streams group, those that its active tasks read.
-    pub assigned: BTreeSet<TopicPartition>,
+    pub assigned: SortedSet<TopicPartition>,
     /// The partitions that it will have; empty in classic and share groups.
-    pub target: BTreeSet<TopicPartition>,
+    pub target: SortedSet<TopicPartition>,
     /// Its epoch; `None` with the classic protocol.
     pub epoch: Option<i32>,
     /// Whether it uses the protocol of its consumer or streams group, and not the classic one.
@@ -338,8 +336,8 @@ pub fn delete(client: &mut Client, group: &str) -> Result<(), ClientError> {
 pub fn delete_offsets(
     client: &mut Client,
     group: &str,
-    partitions: &BTreeSet<TopicPartition>,
-) -> Result<BTreeMap<TopicPartition, Result<(), ClientError>>, ClientError> {
+    partitions: &SortedSet<TopicPartition>,
+) -> Result<SortedMap<TopicPartition, Result<(), ClientError>>, ClientError> {
     let mut topics = Vec::<OffsetDeleteRequestTopic>::new();
     for name in partitions {
         if topics.last().is_none_or(|topic| *topic.name != *name.topic) {

@@ -1,6 +1,6 @@
 //! Requests to several brokers at once, on one thread. A broker that hangs delays only its own.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::io;
 use std::pin::pin;
 use std::sync::Arc;
@@ -11,6 +11,7 @@ use tokio::sync::Notify;
 use super::link::{Encode, Expectation, Link, Reply, encode, version_of};
 use super::{Address, Client, ClientError};
 use crate::protocol::Message;
+use crate::types::SortedMap;
 
 /// The purpose of a connection. Brokers respond in order, so requests that they hold back, such as
 /// Fetch and JoinGroup, must not share one.
@@ -58,7 +59,7 @@ impl Waker {
 /// Connections with requests in flight. `K` identifies requests for the caller.
 pub struct Lanes<K> {
     /// Each with the keys of its requests, in order.
-    links: BTreeMap<Lane, (Link, VecDeque<K>)>,
+    links: SortedMap<Lane, (Link, VecDeque<K>)>,
     complete: Vec<(K, Reply)>,
     waker: Waker,
 }
@@ -66,7 +67,7 @@ pub struct Lanes<K> {
 impl<K> Lanes<K> {
     /// No connections yet.
     pub fn new() -> Self {
-        Self { links: BTreeMap::new(), complete: Vec::new(), waker: Waker::default() }
+        Self { links: SortedMap::new(), complete: Vec::new(), waker: Waker::default() }
     }
 
     /// A handle for other threads.

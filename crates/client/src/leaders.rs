@@ -1,24 +1,23 @@
 //! Requests to the leaders of partitions.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::{Client, ClientError};
 use crate::protocol::ErrorCode;
-use crate::types::TopicPartition;
+use crate::types::{SortedMap, SortedSet, TopicPartition};
 
 /// How long a partition without a leader is waited for: enough for an election, while one whose
 /// replicas are all down does not hold up the results of the others.
 const ELECTION_TIME: Duration = Duration::from_secs(3);
 
 /// The result for each partition.
-pub type Results<T> = BTreeMap<TopicPartition, Result<T, ClientError>>;
+pub type Results<T> = SortedMap<TopicPartition, Result<T, ClientError>>;
 
 /// The partitions of each topic, for requests that are ordered by topic.
 pub fn by_topic<'n>(
     names: impl IntoIterator<Item = &'n TopicPartition>,
-) -> BTreeMap<&'n str, Vec<i32>> {
-    let mut topics = BTreeMap::<&str, Vec<i32>>::new();
+) -> SortedMap<&'n str, Vec<i32>> {
+    let mut topics = SortedMap::<&str, Vec<i32>>::new();
     for name in names {
         topics.entry(&name.topic).or_default().push(name.partition);
     }
@@ -29,7 +28,7 @@ pub fn by_topic<'n>(
 /// temporary errors; other errors are returned for the partition.
 pub fn ask_leaders<T>(
     client: &mut Client,
-    names: &BTreeSet<TopicPartition>,
+    names: &SortedSet<TopicPartition>,
     mut ask: impl FnMut(&mut Client, i32, &[TopicPartition]) -> Result<Results<T>, ClientError>,
 ) -> Result<Results<T>, ClientError> {
     let mut results = Results::new();
@@ -69,8 +68,8 @@ pub fn ask_leaders<T>(
 /// Those of the partitions that exist and have no leader.
 pub fn without_leader(
     client: &mut Client,
-    names: &BTreeSet<TopicPartition>,
-) -> Result<BTreeSet<TopicPartition>, ClientError> {
+    names: &SortedSet<TopicPartition>,
+) -> Result<SortedSet<TopicPartition>, ClientError> {
     let all = client.retry(|client| leaders(client, names))?.into_iter();
     let offline = all.filter(|(leader, _)| *leader == Err(ErrorCode::LeaderNotAvailable));
     Ok(offline.flat_map(|(_, names)| names).collect())
@@ -80,12 +79,15 @@ pub fn without_leader(
 type Led = (Result<i32, ErrorCode>, Vec<TopicPartition>);
 
 /// The partitions of each leader.
-fn leaders(client: &mut Client, names: &BTreeSet<TopicPartition>) -> Result<Vec<Led>, ClientError> {
+fn leaders(
+    client: &mut Client,
+    names: &SortedSet<TopicPartition>,
+) -> Result<Vec<Led>, ClientError> {
     let topics: Vec<&str> = by_topic(names).into_keys().collect();
     if topics.is_empty() {
         return Ok(Vec::new());
     }
-    let (mut known, mut denied) = (BTreeMap::new(), BTreeSet::new());
+    let (mut known, mut denied) = (SortedMap::new(), SortedSet::new());
     for topic in &client.metadata(Some(&topics))?.topics {
         let name = topic.name.as_deref().unwrap_or_default();
         if topic.error_code == ErrorCode::TopicAuthorizationFailed.code() {
@@ -95,7 +97,7 @@ fn leaders(client: &mut Client, names: &BTreeSet<TopicPartition>) -> Result<Vec<
             known.insert(TopicPartition::new(name, partition.partition_index), partition.leader_id);
         }
     }
-    let mut leaders = BTreeMap::<Option<i32>, Vec<TopicPartition>>::new();
+    let mut leaders = SortedMap::<Option<i32>, Vec<TopicPartition>>::new();
     let (denied, names): (Vec<_>, Vec<_>) =
         names.iter().cloned().partition(|name| denied.contains(&*name.topic));
     for name in &names {

@@ -31,7 +31,6 @@ pub mod streams_groups;
 mod target;
 pub mod transactions;
 
-use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -67,7 +66,7 @@ use crate::protocol::messages::metadata_response::{
 };
 use crate::protocol::{ErrorCode, Message, Str};
 use crate::sys::clock::Clock;
-use crate::types::uuid_text;
+use crate::types::{Sort as _, SortedMap, uuid_text};
 
 /// Pause between retries; Kafka's `retry.backoff.ms`.
 const BACKOFF: Duration = Duration::from_millis(100);
@@ -123,11 +122,11 @@ pub struct Client {
     settings: Rc<ClientSettings>,
     clock: Arc<dyn Clock>,
     runtime: Rc<Runtime>,
-    brokers: BTreeMap<i32, Address>,
+    brokers: SortedMap<i32, Address>,
     /// Addresses that replace those in the metadata.
-    own_addresses: BTreeMap<i32, Address>,
+    own_addresses: SortedMap<i32, Address>,
     controller: i32,
-    connections: BTreeMap<i32, Connection>,
+    connections: SortedMap<i32, Connection>,
     /// A connection to any bootstrap server.
     first: Option<Connection>,
     /// The index of the bootstrap server that is tried first.
@@ -150,10 +149,10 @@ impl Client {
             settings: Rc::new(settings),
             clock,
             runtime: Rc::default(),
-            brokers: BTreeMap::new(),
-            own_addresses: BTreeMap::new(),
+            brokers: SortedMap::new(),
+            own_addresses: SortedMap::new(),
             controller: -1,
-            connections: BTreeMap::new(),
+            connections: SortedMap::new(),
             first: None,
             first_server: 0,
             report,
@@ -211,7 +210,7 @@ impl Client {
     }
 
     /// The brokers by id, according to the last metadata.
-    pub fn brokers(&self) -> &BTreeMap<i32, Address> {
+    pub fn brokers(&self) -> &SortedMap<i32, Address> {
         &self.brokers
     }
 
@@ -329,7 +328,7 @@ impl Client {
     /// All topics by name.
     pub fn topics(&mut self) -> Result<Vec<MetadataResponseTopic>, ClientError> {
         let mut topics = self.retry(|client| client.metadata(None))?.topics;
-        topics.sort_by(|a, b| a.name.cmp(&b.name));
+        topics.order_by(|a, b| a.name.cmp(&b.name));
         Ok(topics)
     }
 
@@ -385,7 +384,7 @@ impl Client {
             }
             Ok(groups)
         })?;
-        groups.sort_by(|a, b| a.group_id.cmp(&b.group_id));
+        groups.order_by(|a, b| a.group_id.cmp(&b.group_id));
         Ok(groups)
     }
 

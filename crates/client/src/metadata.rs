@@ -3,13 +3,12 @@
 //! Responses come from any broker, and one that is cut off from the others has old metadata. So a
 //! leader is only replaced by one with at least its epoch.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::{Address, ClientError};
 use crate::protocol::ErrorCode;
 use crate::protocol::messages::metadata_response::{MetadataResponse, MetadataResponseTopic};
-use crate::types::TopicId;
+use crate::types::{SortedMap, TopicId};
 
 /// The leader of a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -35,11 +34,11 @@ pub struct Topic {
 #[derive(Debug, Default)]
 pub struct Metadata {
     /// The last known address of each broker.
-    pub brokers: BTreeMap<i32, Address>,
+    pub brokers: SortedMap<i32, Address>,
     /// The topics of the last response.
-    pub topics: BTreeMap<Arc<str>, Topic>,
+    pub topics: SortedMap<Arc<str>, Topic>,
     /// Why the other topics of that response are not available.
-    pub errors: BTreeMap<Arc<str>, ErrorCode>,
+    pub errors: SortedMap<Arc<str>, ErrorCode>,
     /// Number of responses so far.
     pub version: u64,
 }

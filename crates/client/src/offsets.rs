@@ -1,7 +1,5 @@
 //! Offsets of partitions by timestamp, and deletion of records before an offset.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use super::leaders::{Results, ask_leaders, by_topic};
 use super::{Client, ClientError, check};
 use crate::protocol::messages::delete_records_request::{
@@ -12,7 +10,7 @@ use crate::protocol::messages::list_offsets_request::{
     ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic,
 };
 use crate::protocol::messages::list_offsets_response::ListOffsetsResponse;
-use crate::types::TopicPartition;
+use crate::types::{SortedMap, SortedSet, TopicPartition};
 
 /// Stands for the end of a partition instead of a timestamp.
 pub const LATEST: i64 = -1;
@@ -25,14 +23,14 @@ const TIMEOUT_MS: i32 = 30_000;
 /// The first offset at or after the timestamp of each partition; -1 if there is none.
 pub fn list_offsets(
     client: &mut Client,
-    wanted: &BTreeMap<TopicPartition, i64>,
+    wanted: &SortedMap<TopicPartition, i64>,
 ) -> Result<Results<i64>, ClientError> {
     let partition = |topic: &str, partition_index: i32| ListOffsetsPartition {
         partition_index,
         timestamp: of(wanted, topic, partition_index),
         ..Default::default()
     };
-    let names: BTreeSet<_> = wanted.keys().cloned().collect();
+    let names: SortedSet<_> = wanted.keys().cloned().collect();
     ask_leaders(client, &names, |client, leader, names| {
         let topics = by_topic(names).into_iter().map(|(name, indexes)| ListOffsetsTopic {
             name: name.into(),
@@ -61,14 +59,14 @@ pub fn list_offsets(
 /// Returns the new start of each.
 pub fn delete_records(
     client: &mut Client,
-    offsets: &BTreeMap<TopicPartition, i64>,
+    offsets: &SortedMap<TopicPartition, i64>,
 ) -> Result<Results<i64>, ClientError> {
     let partition = |topic: &str, partition_index: i32| DeleteRecordsPartition {
         partition_index,
         offset: of(offsets, topic, partition_index),
         ..Default::default()
     };
-    let names: BTreeSet<_> = offsets.keys().cloned().collect();
+    let names: SortedSet<_> = offsets.keys().cloned().collect();
     ask_leaders(client, &names, |client, leader, names| {
         let topics = by_topic(names).into_iter().map(|(name, indexes)| DeleteRecordsTopic {
             name: name.into(),
@@ -88,6 +86,6 @@ pub fn delete_records(
     })
 }
 
-fn of(values: &BTreeMap<TopicPartition, i64>, topic: &str, partition: i32) -> i64 {
+fn of(values: &SortedMap<TopicPartition, i64>, topic: &str, partition: i32) -> i64 {
     values.get(&TopicPartition::new(topic, partition)).copied().unwrap_or_default()
 }

@@ -1,6 +1,5 @@
 //! What producer and consumer share: connections, and metadata that is kept up to date.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::lanes::{Call, Lane, Lanes, Waker};
@@ -9,6 +8,7 @@ use super::metadata::Metadata;
 use super::{Address, BACKOFF, Client, ClientError, metadata_request};
 use crate::protocol::Message;
 use crate::protocol::messages::metadata_response::MetadataResponse;
+use crate::types::SortedMap;
 
 /// Longest pause between requests for metadata while it is out of date.
 const MAX_BACKOFF: Duration = Duration::from_secs(1);
@@ -34,7 +34,7 @@ pub struct Session<K> {
     any: usize,
     changes_any: bool,
     /// Since when addresses are unreachable; `None` after the report.
-    unreachable: BTreeMap<Address, Option<Duration>>,
+    unreachable: SortedMap<Address, Option<Duration>>,
     /// A failed authentication, which ends the session.
     failure: Option<ClientError>,
 }
@@ -69,7 +69,7 @@ impl<K> Session<K> {
             refresh: Refresh { is_urgent: true, ..Refresh::default() },
             any: 0,
             changes_any: false,
-            unreachable: BTreeMap::new(),
+            unreachable: SortedMap::new(),
             failure: None,
         })
     }

@@ -1,7 +1,5 @@
 //! Administration of share groups: their members and start offsets.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use super::groups::{Group, GroupMember, GroupType};
 use super::leaders::{Results, by_topic};
 use super::{Client, ClientError, check};
@@ -23,7 +21,7 @@ use crate::protocol::messages::share_group_describe_request::ShareGroupDescribeR
 use crate::protocol::messages::share_group_describe_response::{
     Member, ShareGroupDescribeResponse,
 };
-use crate::types::TopicPartition;
+use crate::types::{SortedMap, SortedSet, TopicPartition};
 
 /// Describes a share group.
 ///
@@ -108,7 +106,7 @@ pub fn start_offsets(
 pub fn alter_offsets(
     client: &mut Client,
     group: &str,
-    offsets: &BTreeMap<TopicPartition, i64>,
+    offsets: &SortedMap<TopicPartition, i64>,
 ) -> Result<(), ClientError> {
     let topics = by_topic(offsets.keys()).into_iter().map(|(name, indexes)| {
         let partitions = indexes.into_iter().filter_map(|partition_index| {
@@ -142,8 +140,8 @@ pub fn alter_offsets(
 pub fn delete_offsets(
     client: &mut Client,
     group: &str,
-    topics: &BTreeSet<&str>,
-) -> Result<BTreeMap<String, Result<(), ClientError>>, ClientError> {
+    topics: &SortedSet<&str>,
+) -> Result<SortedMap<String, Result<(), ClientError>>, ClientError> {
     let topics = topics.iter().map(|name| DeleteShareGroupOffsetsRequestTopic {
         topic_name: (*name).into(),
         ..Default::default()

@@ -1,7 +1,5 @@
 //! The description of streams groups. Their offsets are committed as those of consumers are.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use super::groups::{Group, GroupMember, GroupType};
 use super::{Client, ClientError, check};
 use crate::protocol::ErrorCode;
@@ -9,7 +7,7 @@ use crate::protocol::messages::streams_group_describe_request::StreamsGroupDescr
 use crate::protocol::messages::streams_group_describe_response::{
     Assignment, Member, StreamsGroupDescribeResponse, Subtopology, TopologyDescription,
 };
-use crate::types::TopicPartition;
+use crate::types::{SortedMap, SortedSet, TopicPartition};
 
 /// Tasks of one subtopology that a member has in the same role.
 #[derive(Clone, Debug)]
@@ -37,16 +35,16 @@ pub struct StreamsGroup {
 
 impl StreamsGroup {
     /// The topics that the application reads, and others write.
-    pub fn input_topics(&self) -> BTreeSet<&str> {
+    pub fn input_topics(&self) -> SortedSet<&str> {
         self.subtopologies.iter().flat_map(|it| &it.source_topics).map(|it| it.as_str()).collect()
     }
 
     /// The repartition and changelog topics. An input topic that serves as a changelog is not one.
-    pub fn internal_topics(&self) -> BTreeSet<&str> {
+    pub fn internal_topics(&self) -> SortedSet<&str> {
         let topics = self.subtopologies.iter().flat_map(|subtopology| {
             subtopology.repartition_source_topics.iter().chain(&subtopology.state_changelog_topics)
         });
-        &topics.map(|topic| topic.name.as_str()).collect::<BTreeSet<_>>() - &self.input_topics()
+        &topics.map(|topic| topic.name.as_str()).collect::<SortedSet<_>>() - &self.input_topics()
     }
 }
 
@@ -112,7 +110,7 @@ fn member(member: &Member, inputs: &Inputs<'_>) -> GroupMember {
 }
 
 /// For each subtopology, the topics that it reads, with their numbers of partitions.
-type Inputs<'a> = BTreeMap<&'a str, BTreeMap<&'a str, i32>>;
+type Inputs<'a> = SortedMap<&'a str, SortedMap<&'a str, i32>>;
 
 /// A subtopology has as many tasks as its largest input has partitions, so a task need not have a
 /// partition of each. Where there is only one input, the number does not matter.
@@ -121,7 +119,7 @@ fn inputs<'a>(
     subtopologies: &'a [Subtopology],
 ) -> Result<Inputs<'a>, ClientError> {
     let merging = subtopologies.iter().filter(|it| source_topics(it).count() > 1);
-    let names = Vec::from_iter(merging.flat_map(source_topics).collect::<BTreeSet<_>>());
+    let names = Vec::from_iter(merging.flat_map(source_topics).collect::<SortedSet<_>>());
     let topics = match names.is_empty() {
         true => Vec::new(),
         false => client.retry(|client| client.metadata(Some(&names)))?.topics,
@@ -129,7 +127,7 @@ fn inputs<'a>(
     let counts = topics.iter().filter(|topic| topic.error_code == 0).filter_map(|topic| {
         Some((topic.name.as_deref()?, i32::try_from(topic.partitions.len()).ok()?))
     });
-    let counts: BTreeMap<&str, i32> = counts.collect();
+    let counts: SortedMap<&str, i32> = counts.collect();
     let counted = |name: &'a str| (name, counts.get(name).copied().unwrap_or(i32::MAX));
     let inputs = subtopologies
         .iter()
@@ -138,8 +136,8 @@ fn inputs<'a>(
 }
 
 /// The partitions that the active tasks read.
-fn partitions(assignment: &Assignment, inputs: &Inputs<'_>) -> BTreeSet<TopicPartition> {
-    let mut names = BTreeSet::new();
+fn partitions(assignment: &Assignment, inputs: &Inputs<'_>) -> SortedSet<TopicPartition> {
+    let mut names = SortedSet::new();
     for tasks in &assignment.active_tasks {
         for (topic, count) in inputs.get(tasks.subtopology_id.as_str()).into_iter().flatten() {
             let indexes = tasks.partitions.iter().filter(|index| *index < count);

@@ -1,13 +1,12 @@
 //! The partitions that the coordinator of a consumer or share group wants a member to read. `[P]`
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use super::BACKOFF;
 use super::leaders::by_topic;
 use super::metadata::Metadata;
-use crate::types::{TopicId, TopicPartition};
+use crate::types::{SortedMap, SortedSet, TopicId, TopicPartition};
 
 /// The epochs with which a heartbeat joins, leaves, and leaves in order to return.
 pub const JOIN_EPOCH: i32 = 0;
@@ -17,21 +16,21 @@ pub const STATIC_LEAVE_EPOCH: i32 = -2;
 /// An assignment. Heartbeats name its topics by id.
 #[derive(Debug, Default)]
 pub struct Target {
-    partitions: BTreeMap<TopicId, Vec<i32>>,
+    partitions: SortedMap<TopicId, Vec<i32>>,
     /// The topics of the last metadata.
-    names: BTreeMap<TopicId, Arc<str>>,
+    names: SortedMap<TopicId, Arc<str>>,
     last_pause: Duration,
 }
 
 impl Target {
-    pub fn set(&mut self, mut partitions: BTreeMap<TopicId, Vec<i32>>) {
+    pub fn set(&mut self, mut partitions: SortedMap<TopicId, Vec<i32>>) {
         partitions.retain(|_, indexes| !indexes.is_empty());
         self.partitions = partitions;
     }
 
     /// Forgets the partitions, for a member that joins again.
     pub fn clear(&mut self) {
-        (self.partitions, self.last_pause) = (BTreeMap::new(), Duration::ZERO);
+        (self.partitions, self.last_pause) = (SortedMap::new(), Duration::ZERO);
     }
 
     pub fn is_empty(&self) -> bool {
@@ -49,7 +48,7 @@ impl Target {
     }
 
     /// The partitions whose topics are known.
-    pub fn named(&self) -> BTreeSet<TopicPartition> {
+    pub fn named(&self) -> SortedSet<TopicPartition> {
         let known = self.partitions.iter().filter_map(|(id, all)| Some((self.names.get(id)?, all)));
         let partitions = known.flat_map(|(name, indexes)| {
             indexes.iter().map(|index| TopicPartition::new(Arc::clone(name), *index))
@@ -58,7 +57,7 @@ impl Target {
     }
 
     /// These partitions by the ids of their topics, as far as those are known.
-    pub fn by_id(&self, partitions: &BTreeSet<TopicPartition>) -> Vec<(TopicId, Vec<i32>)> {
+    pub fn by_id(&self, partitions: &SortedSet<TopicPartition>) -> Vec<(TopicId, Vec<i32>)> {
         let mut topics = by_topic(partitions);
         self.names.iter().filter_map(|(id, name)| Some((*id, topics.remove(&**name)?))).collect()
     }

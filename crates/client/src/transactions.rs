@@ -1,6 +1,5 @@
 //! Transactions: those of a producer, and what coordinators and partitions know of any.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::leaders::{Results, ask_leaders, by_topic};
@@ -32,7 +31,7 @@ use crate::protocol::messages::write_txn_markers_request::{
     WritableTxnMarker, WritableTxnMarkerTopic, WriteTxnMarkersRequest,
 };
 use crate::protocol::messages::write_txn_markers_response::WriteTxnMarkersResponse;
-use crate::types::{ProducerEpoch, ProducerId, TopicPartition};
+use crate::types::{ProducerEpoch, ProducerId, SortedSet, TopicPartition};
 
 /// The newest versions with which a transaction keeps the producer's epoch.
 const ADD_PARTITIONS: i16 = 3;
@@ -166,7 +165,7 @@ pub fn terminate(client: &mut Client, id: &str) -> Result<(), ClientError> {
 /// The active producers of partitions, from their leaders or from the given broker.
 pub fn producers(
     client: &mut Client,
-    names: &BTreeSet<TopicPartition>,
+    names: &SortedSet<TopicPartition>,
     broker: Option<i32>,
 ) -> Result<Results<Vec<ProducerState>>, ClientError> {
     match broker {
@@ -222,7 +221,7 @@ pub fn abort(
         ..Default::default()
     };
     let request = WriteTxnMarkersRequest { markers: vec![marker], ..Default::default() };
-    let results = ask_leaders(client, &BTreeSet::from([name.clone()]), |client, leader, _| {
+    let results = ask_leaders(client, &SortedSet::from([name.clone()]), |client, leader, _| {
         let answer: WriteTxnMarkersResponse = client.call_broker(leader, &request)?;
         let topics = answer.markers.iter().flat_map(|marker| &marker.topics);
         let results = topics.flat_map(|topic| {

@@ -14,6 +14,7 @@
 //! `not_yet.txt` lists the keys that are accepted but have no effect yet.
 
 use crate::sys::hash::HashMap;
+use crate::types::Sort as _;
 use std::sync::LazyLock;
 
 use super::accepted::Accepted;
@@ -161,7 +162,7 @@ fn read_table() -> Table {
     for (scope, text) in FILES {
         read_file(scope, text, &mut definitions);
     }
-    definitions.sort_by_key(|definition: &Definition| definition.name);
+    definitions.order_by_key(|definition: &Definition| definition.name);
     let by_name =
         definitions.iter().enumerate().map(|(i, key)| ((key.scope, key.name), i)).collect();
     Table { definitions, by_name }

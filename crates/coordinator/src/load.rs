@@ -4,7 +4,6 @@
 //! machine does not know, and unreadable ones, are ignored and stay in the log. Their number is
 //! logged.
 
-use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::io;
 use std::sync::Arc;
@@ -21,7 +20,7 @@ use crate::records::compression::{CompressionError, decompress};
 use crate::records::control::EndTransactionMarker;
 use crate::records::record::{RecordError, Records};
 use crate::sys::tasks;
-use crate::types::{LeaderEpoch, Offset};
+use crate::types::{LeaderEpoch, Offset, SortedMap};
 
 /// Number of bytes per read (`offsets.load.buffer.size`).
 const LOAD_BUFFER: usize = 5 * 1024 * 1024;
@@ -123,7 +122,7 @@ fn read(
 pub(super) struct Loading<M> {
     pub(super) machine: M,
     /// Number of ignored records by type.
-    pub(super) ignored: BTreeMap<i16, u64>,
+    pub(super) ignored: SortedMap<i16, u64>,
     /// Number of unreadable records, and the error of the first one.
     pub(super) unreadable: Option<(u64, String)>,
 }
@@ -131,7 +130,7 @@ pub(super) struct Loading<M> {
 impl<M: ShardMachine> Loading<M> {
     /// Starts to load a machine.
     pub fn into(machine: M) -> Self {
-        Self { machine, ignored: BTreeMap::new(), unreadable: None }
+        Self { machine, ignored: SortedMap::new(), unreadable: None }
     }
 
     /// Replays whole batches, beginning at an offset.

@@ -3,9 +3,9 @@
 //! A machine replays its records as soon as they are appended, because the next decision depends on
 //! them. A change of leader can still discard them, so clients must not read them.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
-use crate::types::Offset;
+use crate::types::{Offset, SortedMap};
 
 /// The earlier values of the entries of a map. Empty while all records are committed; the journal
 /// limits how many can be uncommitted.
@@ -15,7 +15,7 @@ pub struct UndoLog<K, V> {
     /// The changed keys, in the order of the log.
     changes: VecDeque<(Offset, K)>,
     /// The value before each change of a key; the first one is committed.
-    replaced: BTreeMap<K, VecDeque<Option<V>>>,
+    replaced: SortedMap<K, VecDeque<Option<V>>>,
 }
 
 impl<K, V> Default for UndoLog<K, V> {
@@ -24,7 +24,7 @@ impl<K, V> Default for UndoLog<K, V> {
         Self {
             high_watermark: Offset(i64::MAX),
             changes: VecDeque::new(),
-            replaced: BTreeMap::new(),
+            replaced: SortedMap::new(),
         }
     }
 }

@@ -15,7 +15,7 @@
 //! its `connection_creation_rate` are closed, except on the controller's listeners.
 
 use crate::sys::hash::{HashMap, HashSet};
-use std::collections::BTreeMap;
+use crate::types::SortedMap;
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -108,7 +108,7 @@ struct ConnectionCounts {
     controller: RoleCounts,
     listeners: HashMap<String, usize>,
     /// Connections that may be closed for those of other nodes.
-    evictable: BTreeMap<u64, Arc<Activity>>,
+    evictable: SortedMap<u64, Arc<Activity>>,
     next_id: u64,
     /// Listeners whose full limit has been logged. It is logged again only after there was much
     /// room.
@@ -311,7 +311,7 @@ impl Admissions {
     }
 
     /// Number of open connections by listener.
-    pub fn by_listener(&self) -> BTreeMap<String, usize> {
+    pub fn by_listener(&self) -> SortedMap<String, usize> {
         let state = self.state.lock();
         state.listeners.iter().map(|(listener, count)| (listener.clone(), *count)).collect()
     }

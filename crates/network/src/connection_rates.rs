@@ -1,12 +1,12 @@
 //! How fast listeners accept connections: `max.connection.creation.rate` for a role and for single
 //! listeners (KIP-612). `[P]`
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::ListenerInfo;
 use crate::protocol::apis::ListenerKind;
 use crate::security::quota::TokenBucket;
+use crate::types::SortedMap;
 
 /// Connections per second.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -14,7 +14,7 @@ pub struct RateLimits {
     /// For the broker's listeners together, and separately for the controller's.
     pub total: Option<u32>,
     /// By the listener's name.
-    pub listeners: BTreeMap<String, u32>,
+    pub listeners: SortedMap<String, u32>,
     /// The connections of this time can arrive at once.
     pub burst: Duration,
     /// The same for `connection_creation_rate`. It is longer, because those above it fail.
@@ -27,7 +27,7 @@ pub struct ConnectionRates {
     limits: RateLimits,
     broker: Option<TokenBucket>,
     controller: Option<TokenBucket>,
-    listeners: BTreeMap<String, TokenBucket>,
+    listeners: SortedMap<String, TokenBucket>,
 }
 
 impl ConnectionRates {

@@ -3,13 +3,14 @@
 //! A change wakes only one fetch: of those that need the fewest bytes, the one that has waited longest.
 //! If that leaves records behind, it wakes the next. So a hundred members cost no more than one.
 
-use std::collections::BTreeMap;
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::Mutex;
 use tokio::sync::Notify;
+
+use crate::types::SortedMap;
 
 /// A fetch that waits in the queues of one or more partitions.
 #[derive(Debug, Default)]
@@ -60,7 +61,7 @@ pub struct FetchQueue {
 
 #[derive(Debug, Default)]
 struct Line {
-    waiting: BTreeMap<Ticket, Arc<QueuedFetch>>,
+    waiting: SortedMap<Ticket, Arc<QueuedFetch>>,
     next_number: u64,
 }
 

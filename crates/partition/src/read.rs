@@ -1,7 +1,6 @@
 //! Reading from a partition: records for consumers and followers, offsets for timestamps, ends of
 //! epochs.
 
-use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
 
@@ -14,7 +13,7 @@ use crate::log::{
     AbortedTransaction, LogSlice, OffsetFor, OffsetSpec, TimeSearch, TimestampAndOffset,
 };
 use crate::sys::page_cache::{CacheMisses, OnMiss, run_blocking};
-use crate::types::{BrokerId, LeaderEpoch, Offset, ProducerId};
+use crate::types::{BrokerId, LeaderEpoch, Offset, ProducerId, SortedSet};
 
 /// Number of loads during a lookup by time; usually there is one for each segment.
 const LOOKUP_RETRIES: usize = 10_000;
@@ -242,7 +241,7 @@ impl Partition {
     pub fn possible_successors(
         &self,
         epoch: LeaderEpoch,
-    ) -> Result<Option<BTreeSet<BrokerId>>, PartitionError> {
+    ) -> Result<Option<SortedSet<BrokerId>>, PartitionError> {
         let state = self.state.lock();
         let replicas = state.leader_in(epoch)?;
         let minimum = replicas.effective_min_in_sync(min_in_sync(&state.log));

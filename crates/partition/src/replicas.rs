@@ -8,18 +8,17 @@
 //!
 //! `isr.rs` has the changes of the in-sync replicas.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::types::{BrokerId, Offset};
+use crate::types::{BrokerId, Offset, SortedMap};
 
 /// The broker epoch of a follower that has not sent any.
 pub const NO_BROKER_EPOCH: i64 = -1;
 
 /// The brokers that are neither fenced nor shutting down, as far as this broker knows, with the
 /// epochs of their registrations.
-pub type ActiveBrokers = Arc<BTreeMap<BrokerId, i64>>;
+pub type ActiveBrokers = Arc<SortedMap<BrokerId, i64>>;
 
 /// The progress of a follower, as its fetches show.
 #[derive(Clone, Debug, PartialEq, Eq)]

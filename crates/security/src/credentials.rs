@@ -2,13 +2,11 @@
 //!
 //! Errors quote nothing of their input, because any part of it can be a part of a password.
 
-use std::collections::BTreeMap;
-
 use base64::Engine as _;
 use base64::engine::general_purpose::PAD;
 use base64::engine::{DecodePaddingMode, GeneralPurpose};
 use ottla_protocol::messages::user_scram_credential_record::UserScramCredentialRecord;
-use ottla_types::JavaTrim as _;
+use ottla_types::{JavaTrim as _, SortedMap};
 
 use crate::sasl::{ScramHash, random_salt};
 
@@ -84,8 +82,8 @@ pub fn parse_argument(text: &str) -> Result<UserScramCredentialRecord, String> {
 }
 
 /// The values of `a=b,c="d"`, without their quotes.
-fn components(list: &str) -> Result<BTreeMap<&str, &str>, &'static str> {
-    let mut parts = BTreeMap::new();
+fn components(list: &str) -> Result<SortedMap<&str, &str>, &'static str> {
+    let mut parts = SortedMap::new();
     for part in list.trim_end_matches(',').split(',') {
         let (key, value) = part.split_once('=').ok_or("No equals sign found in SCRAM component")?;
         if !["name", "password", "saltedpassword", "salt", "iterations"].contains(&key) {

@@ -4,7 +4,7 @@
 //! warning, so none is ignored silently.
 
 use std::cell::RefCell;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::io::{self, Write as _};
 use std::str::FromStr;
 use std::sync::Arc;
@@ -21,7 +21,7 @@ use crate::config::{Sources, java_options};
 use crate::dates::duration_millis;
 use crate::network::client::Security;
 use crate::sys::clock::SystemClock;
-use crate::types::JavaTrim as _;
+use crate::types::{JavaTrim as _, SortedSet};
 use crate::{Failure, Properties, Servers};
 use ottla_records::compression::{Codec, Compression};
 use ottla_security::sasl::{ClientLogin, strimzi_warnings};
@@ -52,7 +52,7 @@ pub struct ClientConfig {
     properties: BTreeMap<String, String>,
     /// Why a config provider has failed.
     unresolved: Option<String>,
-    read: RefCell<BTreeSet<String>>,
+    read: RefCell<SortedSet<String>>,
     warnings: Vec<String>,
 }
 

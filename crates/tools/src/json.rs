@@ -8,7 +8,7 @@ use serde_json::Value;
 
 use crate::Failure;
 use crate::text_file::read_text;
-use crate::types::TopicPartition;
+use crate::types::{Sort as _, TopicPartition};
 
 /// A partition in such a file.
 #[derive(Clone, Debug, Deserialize)]
@@ -67,7 +67,7 @@ fn locate<F: DeserializeOwned>(text: &str) -> Option<String> {
 /// The elements that occur more than once, each once.
 pub fn repeated<T: Ord + Clone>(all: impl IntoIterator<Item = T>) -> Vec<T> {
     let mut all: Vec<T> = all.into_iter().collect();
-    all.sort();
+    all.order();
     let mut repeated: Vec<T> =
         all.windows(2).filter(|pair| pair[0] == pair[1]).map(|pair| pair[0].clone()).collect();
     repeated.dedup();

@@ -1,7 +1,6 @@
 //! Signs of life of other nodes: when their heartbeats have arrived, and whether their connections
 //! to this controller are open.
 
-use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -9,14 +8,14 @@ use parking_lot::Mutex;
 
 use crate::controller::Controller;
 use crate::network::{CloseHook, ConnectionInfo};
-use crate::types::BrokerId;
+use crate::types::{BrokerId, SortedMap};
 
 /// What this node has last received of each other one, for the detection of failures.
 #[derive(Debug, Default)]
 pub struct LastHeartbeats {
-    heartbeats: Mutex<BTreeMap<BrokerId, Heartbeat>>,
+    heartbeats: Mutex<SortedMap<BrokerId, Heartbeat>>,
     /// The newest connection on which each node fetches the metadata log.
-    fetches: Mutex<BTreeMap<BrokerId, Link>>,
+    fetches: Mutex<SortedMap<BrokerId, Link>>,
 }
 
 #[derive(Debug)]

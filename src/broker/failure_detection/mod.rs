@@ -21,7 +21,6 @@ mod successors;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
 use std::future::pending;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -40,7 +39,7 @@ use crate::controller::{Controller, FenceBroker, FenceReplacedBroker};
 use crate::network::client::Transport;
 use crate::sys::clock::{Clock, sleep, within};
 use crate::sys::watch;
-use crate::types::{BrokerId, Timestamp};
+use crate::types::{BrokerId, SortedMap, Timestamp};
 
 /// How long a process is not watched after an alarm. It doubles with each one, and starts over when
 /// there has been none for the longest of these times.
@@ -67,7 +66,7 @@ pub async fn run(parts: Arc<BrokerParts>, transport: Arc<dyn Transport>) {
     drop(parts);
     let mut images = controller.watch();
     // By id and epoch: a task lasts while its broker is fenced, to remember its alarms.
-    let mut watched: BTreeMap<(BrokerId, i64), AbortHandle> = BTreeMap::new();
+    let mut watched: SortedMap<(BrokerId, i64), AbortHandle> = SortedMap::new();
     loop {
         let (image, is_active) = (images.borrow_and_update().clone(), controller.is_active());
         watched.retain(|(id, epoch), task| {

@@ -1,7 +1,6 @@
 //! Processes that want to register with the directories and listeners of a broker that still has its
 //! session.
 
-use std::collections::BTreeMap;
 use std::future::pending;
 use std::net::IpAddr;
 
@@ -10,7 +9,7 @@ use parking_lot::Mutex;
 use crate::cluster::ClusterImage;
 use crate::controller::RegisterBroker;
 use crate::sys::watch;
-use crate::types::BrokerId;
+use crate::types::{BrokerId, SortedMap};
 
 /// A process whose registration was refused.
 #[derive(Clone, Copy, Debug)]
@@ -24,14 +23,14 @@ pub struct Successor {
 /// At most one for each registered broker, until the detection of failures has looked at it.
 #[derive(Debug)]
 pub struct Successors {
-    waiting: watch::Sender<BTreeMap<BrokerId, Successor>>,
+    waiting: watch::Sender<SortedMap<BrokerId, Successor>>,
     /// The epochs of registrations that any other process has asked for.
-    contested: Mutex<BTreeMap<BrokerId, i64>>,
+    contested: Mutex<SortedMap<BrokerId, i64>>,
 }
 
 impl Default for Successors {
     fn default() -> Self {
-        Self { waiting: watch::Sender::new(BTreeMap::new()), contested: Mutex::default() }
+        Self { waiting: watch::Sender::new(SortedMap::new()), contested: Mutex::default() }
     }
 }
 
@@ -61,7 +60,7 @@ impl Successors {
 
     /// Waits for a successor of the broker with this epoch, and removes it.
     pub async fn next(&self, id: BrokerId, epoch: i64) -> Successor {
-        let find = |all: &BTreeMap<BrokerId, Successor>| {
+        let find = |all: &SortedMap<BrokerId, Successor>| {
             all.get(&id).copied().filter(|successor| successor.epoch == epoch)
         };
         let mut all = self.waiting.subscribe();

@@ -6,6 +6,7 @@ use super::apis::{self, GROUP, PARTITION, TOPIC, TRANSACTIONAL_ID};
 use super::names::{self, ALL_APIS};
 use crate::protocol::ErrorCode;
 use crate::protocol::apis::Api;
+use crate::types::Sort as _;
 
 /// Maximum delay of a response: Kafka's default of `connections.max.idle.ms`.
 const MAX_DELAY: Duration = Duration::from_secs(600);
@@ -219,7 +220,7 @@ impl Rule {
 /// Says that a name is not valid, and which ones are.
 pub fn unknown<'a>(problem: &str, name: &str, valid: impl Iterator<Item = &'a str>) -> String {
     let mut valid: Vec<_> = valid.collect();
-    valid.sort_unstable();
+    valid.order();
     let hint = names::nearest(name, &valid).map(|it| format!(" Did you mean {it}?"));
     let valid = if valid.is_empty() { "none".to_owned() } else { valid.join(", ") };
     format!("{problem} {name:?}.{} Valid choices: {valid}.", hint.unwrap_or_default())

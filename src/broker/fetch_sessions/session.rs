@@ -14,12 +14,12 @@
 //! on the owner of the session must [`mark`](Session::mark) it when it changes. Full fetches are
 //! sessions that are not stored.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
 use crate::sys::hash::HashMap;
-use crate::types::{LeaderEpoch, Offset, TopicId};
+use crate::types::{LeaderEpoch, Offset, SortedSet, TopicId};
 
 /// "No session" on the wire.
 pub const NO_SESSION: i32 = 0;
@@ -304,8 +304,8 @@ pub struct SessionCache<S> {
     /// Number of partitions in all sessions.
     partitions: usize,
     sessions: HashMap<i32, CachedSession<S>>,
-    by_use: BTreeSet<(Duration, i32)>,
-    by_priority: BTreeSet<Priority>,
+    by_use: SortedSet<(Duration, i32)>,
+    by_priority: SortedSet<Priority>,
 }
 
 /// The priority of a session: followers before consumers, large before small.
@@ -333,8 +333,8 @@ impl<S> SessionCache<S> {
             slots,
             partitions: 0,
             sessions: HashMap::default(),
-            by_use: BTreeSet::new(),
-            by_priority: BTreeSet::new(),
+            by_use: SortedSet::new(),
+            by_priority: SortedSet::new(),
         }
     }
 

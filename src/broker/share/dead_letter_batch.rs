@@ -2,7 +2,6 @@
 //! if the group wants that, the log still has it, and it fits into the topic.
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 
@@ -15,7 +14,7 @@ use crate::records::batch::{BatchView, HEADER_LEN, MAGIC_V2, batches};
 use crate::records::batch_builder::{BatchBuilder, BatchOptions};
 use crate::records::compression::{Codec, decompress};
 use crate::records::record::Records;
-use crate::types::{LeaderEpoch, Offset, Timestamp};
+use crate::types::{LeaderEpoch, Offset, SortedMap, Timestamp};
 
 /// Number of bytes that are read for one batch, and after which it takes no further letter.
 const ROUND_BYTES: usize = 1 << 20;
@@ -54,7 +53,7 @@ pub(super) fn build(
 ) -> io::Result<(Bytes, Offset)> {
     let (mut originals, known_end) = match source.copies_records {
         true => read_originals(&source.log, letters),
-        false => (BTreeMap::new(), Offset(i64::MAX)),
+        false => (SortedMap::new(), Offset(i64::MAX)),
     };
     let each = letters.iter().flat_map(|it| {
         (it.first_offset.0..=it.last_offset.0).map(move |offset| (Offset(offset), it))
@@ -100,8 +99,8 @@ fn headers(source: &Source, offset: Offset, letter: &DeadLetters) -> [(&'static 
 fn read_originals(
     log: &Partition,
     letters: &[DeadLetters],
-) -> (BTreeMap<Offset, Original>, Offset) {
-    let (mut originals, mut size) = (BTreeMap::new(), 0);
+) -> (SortedMap<Offset, Original>, Offset) {
+    let (mut originals, mut size) = (SortedMap::new(), 0);
     let Some(first) = letters.first() else { return (originals, Offset::NONE) };
     let reader = Reader { isolation: Isolation::HighWatermark, leader_only: false, follower: None };
     let position = Position {

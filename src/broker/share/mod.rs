@@ -30,7 +30,6 @@ mod partition;
 pub mod persister;
 mod task;
 
-use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
@@ -51,7 +50,7 @@ use crate::network::client::NodeClients;
 use crate::network::{CloseHook, ConnectionInfo};
 use crate::protocol::ErrorCode;
 use crate::sys::hash::HashMap;
-use crate::types::Offset;
+use crate::types::{Offset, SortedMap};
 
 /// Maximum number of share partitions in memory.
 const MAX_PARTITIONS: usize = 100_000;
@@ -96,7 +95,7 @@ struct Registry {
 
 #[derive(Debug, Default)]
 struct Group {
-    partitions: BTreeMap<PartitionId, Arc<LedPartition>>,
+    partitions: SortedMap<PartitionId, Arc<LedPartition>>,
     /// With the metadata offset and the configuration that they were made from.
     settings: Option<(Offset, Arc<Config>, Arc<DeliverySettings>)>,
 }

@@ -1,6 +1,5 @@
 //! The clients that take part in telemetry, and Kafka's rules for their requests. `[P]`
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,6 +8,7 @@ use uuid::Uuid;
 use super::series::{Push, Series};
 use super::subscriptions::{Assignment, Subscription};
 use crate::protocol::ErrorCode;
+use crate::types::{SortedMap, SortedSet};
 
 /// Maximum number of clients, as in Kafka. The least recently used one makes room.
 pub const MAX_INSTANCES: usize = 16_384;
@@ -99,8 +99,8 @@ pub struct Instances {
     subscriptions: Vec<Subscription>,
     /// Counts the changes of the subscriptions.
     generation: u64,
-    by_id: BTreeMap<Uuid, Instance>,
-    by_use: BTreeSet<(Duration, Uuid)>,
+    by_id: SortedMap<Uuid, Instance>,
+    by_use: SortedSet<(Duration, Uuid)>,
     series: usize,
     dropped: u64,
     next_sweep: Duration,

@@ -2,10 +2,9 @@
 //!
 //! The name of a client's metric becomes a label, so that it cannot pose as one of the broker.
 
-use std::collections::BTreeMap;
-
 use super::otlp::{self, Attribute, Malformed, Point};
 use super::subscriptions::Assignment;
+use crate::types::SortedMap;
 
 /// Maximum number of series of one client.
 pub const MAX_SERIES_PER_CLIENT: usize = 1000;
@@ -31,7 +30,7 @@ pub struct Reading {
     pub is_delta: bool,
 }
 
-pub type Series = BTreeMap<SeriesKey, Reading>;
+pub type Series = SortedMap<SeriesKey, Reading>;
 
 /// The contents of one PushTelemetry.
 #[derive(Debug, Default)]
@@ -69,7 +68,7 @@ impl Push {
 
 /// The first of equal names counts. For Prometheus an empty label is a missing one.
 fn labels(attributes: &[Attribute<'_>]) -> Vec<(String, String)> {
-    let mut labels = BTreeMap::new();
+    let mut labels = SortedMap::new();
     for (key, value) in attributes.iter().filter(|(_, value)| !value.is_empty()) {
         let mut name = key.replace(|c: char| !c.is_ascii_alphanumeric(), "_");
         if !name.starts_with(|c: char| c.is_ascii_alphabetic()) || OWN_LABELS.contains(&&*name) {

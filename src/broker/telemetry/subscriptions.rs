@@ -1,6 +1,5 @@
 //! Which metrics a client is asked for: the `client-metrics` resources that match it. `[P]`
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use flate2::Crc;
@@ -8,6 +7,7 @@ use regex_lite::Regex;
 use uuid::Uuid;
 
 use crate::cluster::Settings;
+use crate::types::SortedSet;
 
 /// `interval.ms` where no subscription has a shorter one.
 const DEFAULT_INTERVAL_MS: i32 = 300_000;
@@ -64,7 +64,7 @@ impl Assignment {
         instance: Uuid,
         attribute: impl Fn(&str) -> Option<String>,
     ) -> Self {
-        let (mut prefixes, mut interval_ms) = (BTreeSet::<Arc<str>>::new(), DEFAULT_INTERVAL_MS);
+        let (mut prefixes, mut interval_ms) = (SortedSet::<Arc<str>>::new(), DEFAULT_INTERVAL_MS);
         let matches = |(name, pattern): &(String, Regex)| {
             attribute(name).is_some_and(|value| pattern.is_match(&value))
         };

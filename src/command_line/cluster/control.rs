@@ -27,6 +27,7 @@ use super::peer::{Caller, Refusal};
 use super::processes::{Processes, State};
 use crate::http::faults::{MAX_BODY_BYTES, check_site};
 use crate::sys::clock::{sleep, within};
+use crate::types::Sort as _;
 
 const NODE_ACTIONS: [&str; 4] = ["kill-node", "pause-node", "resume-node", "restart-node"];
 
@@ -218,7 +219,7 @@ impl Control {
             }
         }
         let mut partitions = partitions.ok_or_else(|| Refusal::unavailable("No leader runs."))?;
-        partitions.sort_by_key(|it| (it["topic"].to_string(), it["partition"].as_i64()));
+        partitions.order_by_key(|it| (it["topic"].to_string(), it["partition"].as_i64()));
         Ok(json!({ "partitions": partitions }))
     }
 

@@ -4,7 +4,7 @@
 //! requests are collected here, so that they outlive a process, and a node that was paused or
 //! restarted gets the rules that it lacks.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::VecDeque;
 
 use bytes::Bytes;
 use hyper::header::HeaderValue;
@@ -13,6 +13,7 @@ use serde_json::{Value, json};
 
 use super::peer::{Caller, Refusal};
 use super::processes::Processes;
+use crate::types::{Sort as _, SortedMap, SortedSet};
 
 const RULES: &str = "/faults/rules";
 
@@ -24,7 +25,7 @@ struct Rule {
     /// As the nodes have accepted it, without id and hits.
     fields: Value,
     /// Of each copy: by node, by the number of its process, and by its id there.
-    hits: BTreeMap<(u16, u64, u64), u64>,
+    hits: SortedMap<(u16, u64, u64), u64>,
 }
 
 /// What one process of a node has.
@@ -33,20 +34,20 @@ struct Copies {
     /// The number of the process.
     start: u64,
     /// Its id for each rule of the cluster.
-    local_ids: BTreeMap<u64, u64>,
+    local_ids: SortedMap<u64, u64>,
     /// The reverse, also for the last removed rules, which requests can still name.
-    ids: BTreeMap<u64, u64>,
+    ids: SortedMap<u64, u64>,
     /// Its id of the last request that was collected.
     last_request: u64,
 }
 
 #[derive(Default)]
 pub struct Ledger {
-    rules: BTreeMap<u64, Rule>,
+    rules: SortedMap<u64, Rule>,
     last_rule: u64,
     requests: VecDeque<Value>,
     last_request: u64,
-    nodes: BTreeMap<u16, Copies>,
+    nodes: SortedMap<u16, Copies>,
     /// The nodes have accepted a request without credentials.
     is_open: bool,
     /// The last credentials that they have accepted.
@@ -113,7 +114,7 @@ impl Ledger {
         let Some(listed) = caller.call(node, Method::GET, RULES, Bytes::new()).await? else {
             return Ok(());
         };
-        let mut present = BTreeSet::new();
+        let mut present = SortedSet::new();
         for copy in listed["rules"].as_array().into_iter().flatten() {
             self.count_hits(processes, node, copy);
             present.insert(number(&copy["id"]));
@@ -191,7 +192,7 @@ impl Ledger {
             if let Some(fields) = fields.as_object_mut() {
                 fields.retain(|key, _| key != "id" && key != "hits");
             }
-            self.rules.insert(id, Rule { fields, hits: BTreeMap::new() });
+            self.rules.insert(id, Rule { fields, hits: SortedMap::new() });
             self.sync(processes, caller).await?;
             return self.rule(&id.to_string());
         }
@@ -269,7 +270,7 @@ impl Ledger {
                 new.push((end, request));
             }
         }
-        new.sort_by_key(|(end, _)| *end);
+        new.order_by_key(|(end, _)| *end);
         for (_, mut request) in new {
             self.last_request += 1;
             request["id"] = self.last_request.into();

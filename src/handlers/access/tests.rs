@@ -1,6 +1,5 @@
 //! Access rules, with a whole node and an authorizer that denies all but a list of rights.
 
-use std::collections::BTreeSet;
 use std::fmt::Debug;
 use std::ops::RangeInclusive;
 use std::path::Path;
@@ -24,7 +23,7 @@ use crate::records::batch_builder::BatchOptions;
 use crate::testing::attempts;
 use crate::testing::client::{Client, decode, encode};
 use crate::testing::node::Node;
-use crate::types::{ProducerEpoch, ProducerId, TopicId};
+use crate::types::{ProducerEpoch, ProducerId, SortedSet, TopicId};
 
 const TOPIC_DENIED: i16 = 29;
 const GROUP_DENIED: i16 = 30;
@@ -102,7 +101,7 @@ struct Secured {
     node: Node,
     rights: Arc<Rights>,
     topics: [(&'static str, TopicId); 2],
-    refused: BTreeSet<Api>,
+    refused: SortedSet<Api>,
 }
 
 impl Secured {
@@ -115,7 +114,7 @@ impl Secured {
         let topics = ["t", "u"].map(|name| (name, create(&mut node.client(), name)));
         let rights = Arc::new(Rights::default());
         node.parts().authorizer.set(rights.clone()).unwrap();
-        Self { node, rights, topics, refused: BTreeSet::new() }
+        Self { node, rights, topics, refused: SortedSet::new() }
     }
 
     fn create(&self, name: &str) {
@@ -180,7 +179,7 @@ impl Secured {
             ResourceType::TransactionalId => TRANSACTION_DENIED,
             other => panic!("no rule for whole requests concerns a {other}"),
         };
-        assert_eq!(BTreeSet::from_iter(errors(response)), [code].into(), "{response:?}");
+        assert_eq!(SortedSet::from_iter(errors(response)), [code].into(), "{response:?}");
         let missing: Vec<_> =
             missing.iter().map(|right| (principal.to_owned(), right.clone())).collect();
         assert_eq!(std::mem::take(&mut *self.rights.denied.lock()), missing, "{response:?}");

@@ -1,7 +1,6 @@
 //! AlterReplicaLogDirs: moves replicas to other log directories of this broker
 //! (KIP-113).
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::broker::error_code::alter_dir_error;
@@ -13,7 +12,7 @@ use crate::protocol::messages::alter_replica_log_dirs_response::{
     AlterReplicaLogDirPartitionResult, AlterReplicaLogDirTopicResult, AlterReplicaLogDirsResponse,
 };
 use crate::sys::page_cache::run_blocking;
-use crate::types::TopicPartition;
+use crate::types::{SortedMap, TopicPartition};
 
 /// Maximum number of log lines for one request.
 const WARNINGS: usize = 10;
@@ -24,7 +23,7 @@ pub async fn handle(
     request: AlterReplicaLogDirsRequest,
 ) -> AlterReplicaLogDirsResponse {
     // The last entry for a partition counts.
-    let mut wishes = BTreeMap::new();
+    let mut wishes = SortedMap::new();
     for dir in &request.dirs {
         for topic in &dir.topics {
             let topic_name: Arc<str> = topic.name.to_string().into();
@@ -79,7 +78,7 @@ pub async fn handle(
 
 fn plan(
     context: &RequestContext<'_>,
-    wishes: BTreeMap<TopicPartition, &str>,
+    wishes: SortedMap<TopicPartition, &str>,
 ) -> Vec<(TopicPartition, Result<DirectoryChange, AlterDirError>)> {
     let broker = context.broker;
     let plan = |(name, path): (TopicPartition, &str)| {

@@ -1,6 +1,5 @@
 //! ApiVersions: the APIs, versions and features that this listener supports.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::cluster::features::KRAFT_VERSION;
@@ -14,6 +13,7 @@ use crate::protocol::messages::api_versions_request::ApiVersionsRequest;
 use crate::protocol::messages::api_versions_response::{
     ApiVersion, ApiVersionsResponse, FinalizedFeatureKey, SupportedFeatureKey,
 };
+use crate::types::SortedMap;
 
 /// First version with the name of the client's software (KIP-511).
 const NAMES_SOFTWARE: i16 = 3;
@@ -84,7 +84,7 @@ fn advertised(api: Api) -> ApiVersion {
 fn answer(
     listener: ListenerKind,
     version: i16,
-    supported: &BTreeMap<Arc<str>, VersionRange>,
+    supported: &SortedMap<Arc<str>, VersionRange>,
     image: &ClusterImage,
 ) -> ApiVersionsResponse {
     let served = Api::ALL.iter().filter(|api| is_served(**api, listener));
@@ -110,7 +110,7 @@ fn answer(
 /// The finalized levels of the features that this node supports. A directory that Apache Kafka
 /// wrote may contain others, which clients must not use here.
 fn finalized(
-    supported: &BTreeMap<Arc<str>, VersionRange>,
+    supported: &SortedMap<Arc<str>, VersionRange>,
     image: &ClusterImage,
 ) -> Vec<FinalizedFeatureKey> {
     let kraft: Arc<str> = KRAFT_VERSION.into();
@@ -149,7 +149,7 @@ mod tests {
         image
     }
 
-    fn supported() -> BTreeMap<Arc<str>, VersionRange> {
+    fn supported() -> SortedMap<Arc<str>, VersionRange> {
         [
             ("metadata.version".into(), VersionRange { min: 7, max: 33 }),
             ("transaction.version".into(), VersionRange { min: 0, max: 2 }),

@@ -1,6 +1,5 @@
 //! DescribeLogDirs: the replicas in each log directory, and the free space of its volume.
 
-use std::collections::BTreeMap;
 use std::path::Path;
 
 use crate::cluster::records::level;
@@ -13,7 +12,7 @@ use crate::protocol::messages::describe_log_dirs_response::{
 };
 use crate::protocol::{ErrorCode, Str};
 use crate::sys::hash::{HashMap, HashSet};
-use crate::types::TopicPartition;
+use crate::types::{Sort as _, SortedMap, TopicPartition};
 
 /// For a copy whose original is not available.
 const UNKNOWN_LAG: i64 = -1;
@@ -56,7 +55,7 @@ fn describe(
         let error_code = ErrorCode::KafkaStorageError.code();
         return DescribeLogDirsResult { error_code, log_dir, ..Default::default() };
     }
-    let mut topics = BTreeMap::<_, Vec<_>>::new();
+    let mut topics = SortedMap::<_, Vec<_>>::new();
     for log in directory.logs.into_iter().filter(|log| is_wanted(&log.name)) {
         topics.entry(log.name.topic).or_default().push(DescribeLogDirsPartition {
             partition_index: log.name.partition,
@@ -67,7 +66,7 @@ fn describe(
         });
     }
     let topics = topics.into_iter().map(|(name, mut partitions)| {
-        partitions.sort_by_key(|partition| partition.partition_index);
+        partitions.order_by_key(|partition| partition.partition_index);
         DescribeLogDirsTopic { name: (&name).into(), partitions, ..Default::default() }
     });
     let (total, usable) = directory.space.unwrap_or_default();

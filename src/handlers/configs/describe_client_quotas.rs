@@ -1,6 +1,5 @@
 //! DescribeClientQuotas: the stored quotas (KIP-546).
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::controller::{IP, QUOTA_ENTITY_TYPES, QuotaMatch, matching_quotas};
@@ -12,6 +11,7 @@ use crate::protocol::messages::describe_client_quotas_response::{
     DescribeClientQuotasResponse, EntityData, EntryData, ValueData,
 };
 use crate::protocol::{ApiError, ErrorCode};
+use crate::types::{Sort as _, SortedMap};
 
 /// Answers from the image.
 pub async fn handle(
@@ -25,7 +25,7 @@ pub async fn handle(
     let mut found =
         Vec::from_iter(matching_quotas(&context.image().security, &filter, request.strict));
     // Kafka's order is that of a hash table, but a client's test suite expects a user before its clients.
-    found.sort_by_key(|(entity, _)| entity.len());
+    found.order_by_key(|(entity, _)| entity.len());
     let entries = found.into_iter().map(|(entity, values)| EntryData {
         entity: (entity.iter())
             .map(|(kind, name)| EntityData {
@@ -58,13 +58,13 @@ fn in_order(mut values: Vec<(Arc<str>, f64)>) -> Vec<(Arc<str>, f64)> {
         "request_percentage",
     ];
     let order = if values.len() < ALL.len() { &FEW } else { &ALL };
-    values.sort_by_key(|(key, _)| order.iter().position(|known| *known == &**key));
+    values.order_by_key(|(key, _)| order.iter().position(|known| *known == &**key));
     values
 }
 
 /// The filter of the request, or the error for an invalid one.
-fn filter(components: &[ComponentData]) -> Result<BTreeMap<String, QuotaMatch>, ApiError> {
-    let mut filter = BTreeMap::new();
+fn filter(components: &[ComponentData]) -> Result<SortedMap<String, QuotaMatch>, ApiError> {
+    let mut filter = SortedMap::new();
     for component in components {
         let kind = component.entity_type.to_string();
         if kind.is_empty() {

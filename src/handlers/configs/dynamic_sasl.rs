@@ -13,7 +13,8 @@ use crate::cluster::{self, ClusterImage, ConfigResource};
 use crate::config::listener_config::{ListenerKey, definition_of};
 use crate::config::listeners::SecurityProtocol;
 use crate::config::{Config, Definition};
-use crate::controller::{ApiError, SettingChange};
+use crate::controller::SettingChange;
+use crate::protocol::ApiError;
 use crate::security::sasl::secrets_equal;
 use crate::types::BrokerId;
 
@@ -60,7 +61,7 @@ pub fn check(
 /// The definition of a key of SASL that has an effect when it is static.
 fn sasl_key(name: &str) -> Option<&'static Definition> {
     let is_of_sasl =
-        ListenerKey::parse(name).map_or(name.starts_with("sasl."), ListenerKey::is_of_sasl);
+        ListenerKey::parse(name).map_or_else(|| name.starts_with("sasl."), ListenerKey::is_of_sasl);
     definition_of(name).filter(|key| is_of_sasl && key.effective)
 }
 

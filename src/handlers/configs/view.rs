@@ -1,11 +1,12 @@
 //! Settings as DescribeConfigs returns them: the current value and its source. `[P]`
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::alteration::base_name;
 use crate::config::{Config, Definition, Scope, Source, Type, UpdateMode, Value, table, topic};
 use crate::logging::loggers::LogLevel;
+use crate::types::{SortedMap, SortedSet};
 
 /// Settings of one resource, as in the image.
 pub type Settings = BTreeMap<Arc<str>, Arc<str>>;
@@ -189,9 +190,9 @@ pub fn broker_entries(config: &Config, own: &Settings, all: &Settings) -> Vec<En
             entry
         })
         .collect();
-    let given: BTreeMap<_, _> = config.others().map(|(name, text, _)| (name, text)).collect();
+    let given: SortedMap<_, _> = config.others().map(|(name, text, _)| (name, text)).collect();
     let names = own.keys().chain(all.keys()).map(|name| &**name).chain(given.keys().copied());
-    let others: BTreeSet<_> =
+    let others: SortedSet<_> =
         names.filter(|name| table().get(Scope::Broker, name).is_none()).collect();
     entries.extend(others.into_iter().map(|name| {
         let layers = [

@@ -1,12 +1,11 @@
 //! Requests with a list of topics, groups or transactional ids, each of which can fail alone. `[P]`
 
-use std::collections::BTreeSet;
-
 use super::target::{Keep, Target};
 use crate::broker::faults::rule::Part;
 use crate::cluster::ResourceType;
 use crate::protocol::Str;
 use crate::protocol::messages::requests;
+use crate::types::SortedSet;
 
 /// First version of FindCoordinator with several keys (KIP-699).
 const KEYS_FROM: i16 = 4;
@@ -36,7 +35,7 @@ fn resource(kind: i8, name: &str) -> Part<'_> {
 
 /// Adds the failed results, in place of any others with their keys.
 fn replace<T, K: Ord>(served: &mut Vec<T>, failed: Vec<T>, key: impl Fn(&T) -> K) {
-    let keys: BTreeSet<_> = failed.iter().map(&key).collect();
+    let keys: SortedSet<_> = failed.iter().map(&key).collect();
     served.retain(|result| !keys.contains(&key(result)));
     served.extend(failed);
 }
@@ -90,8 +89,8 @@ impl Target for requests::DeleteTopics {
 
     fn merge(served: &mut Self::Response, failed: Self::Response) {
         // A served result has name and id, and a failed one only what the request has.
-        let ids: BTreeSet<_> = failed.responses.iter().map(|it| it.topic_id).collect();
-        let names: BTreeSet<_> = failed.responses.iter().map(|it| &it.name).collect();
+        let ids: SortedSet<_> = failed.responses.iter().map(|it| it.topic_id).collect();
+        let names: SortedSet<_> = failed.responses.iter().map(|it| &it.name).collect();
         served.responses.retain(|it| {
             (it.topic_id.is_nil() || !ids.contains(&it.topic_id))
                 && (it.name.is_none() || !names.contains(&it.name))

@@ -1,7 +1,5 @@
 //! Requests with partitions of topics, each of which can fail alone.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use uuid::Uuid;
 
 use super::target::{Keep, Target};
@@ -18,6 +16,7 @@ use crate::protocol::messages::{
     txn_offset_commit_request as txn_request, txn_offset_commit_response as txn_response,
 };
 use crate::protocol::{ErrorCode, ErrorResponse as _, Str};
+use crate::types::{SortedMap, SortedSet};
 
 /// The name and id of a topic. A version has one of them, and the other is empty.
 pub type TopicKey = (Str, Uuid);
@@ -88,11 +87,11 @@ pub fn results<T: Topic, R: Topic>(topics: &[T], result: impl Fn(i32) -> R::Part
 
 /// Adds the failed partitions to their topics, in place of any other results for them.
 pub fn merge<R: Topic>(served: &mut Vec<R>, failed: Vec<R>) {
-    let mut replaced = BTreeMap::<TopicKey, BTreeSet<i32>>::new();
+    let mut replaced = SortedMap::<TopicKey, SortedSet<i32>>::new();
     for topic in &failed {
         replaced.entry(topic.key()).or_default().extend(topic.partitions().iter().map(R::index));
     }
-    let mut positions = BTreeMap::new();
+    let mut positions = SortedMap::new();
     for (position, topic) in served.iter_mut().enumerate() {
         if let Some(indexes) = replaced.get(&topic.key()) {
             topic.partitions_mut().retain(|it| !indexes.contains(&R::index(it)));

@@ -3,8 +3,6 @@
 //! The session must see the request unchanged. So its partitions are read, which changes nothing, and
 //! the failed ones are replaced in the response. One with records stays pending for the next fetch.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use uuid::Uuid;
 
 use super::by_partition::{Topic, TopicKey, merge, results, retain, topics};
@@ -15,6 +13,7 @@ use crate::handlers::RequestContext;
 use crate::protocol::messages::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
 use crate::protocol::messages::fetch_response::{FetchableTopicResponse, PartitionData};
 use crate::protocol::{ErrorCode, Records, Str};
+use crate::types::{SortedMap, SortedSet};
 
 /// First version with sessions (KIP-227).
 const SESSIONS_FROM: i16 = 7;
@@ -69,7 +68,7 @@ impl Target for FetchRequest {
         let Some(known) = context.broker.fetch_sessions.partitions(self.session_id) else {
             return Some(Self::default());
         };
-        let mut all = BTreeMap::<TopicKey, BTreeSet<i32>>::new();
+        let mut all = SortedMap::<TopicKey, SortedSet<i32>>::new();
         for key in known {
             let topic = match &key.topic {
                 session::TopicKey::Name(name) => (name.into(), Uuid::nil()),

@@ -1,13 +1,12 @@
 //! Errors for topics in Metadata. The request is always served, because clients need the brokers.
 
-use std::collections::BTreeSet;
-
 use super::target::{Keep, Target};
 use crate::broker::authorizer::{Operation, ResourceType};
 use crate::broker::faults::rule::Part;
 use crate::handlers::RequestContext;
 use crate::protocol::messages::metadata_request::{MetadataRequest, MetadataRequestTopic};
 use crate::protocol::{ErrorCode, ErrorResponse as _, Str};
+use crate::types::SortedSet;
 
 /// First version in which an empty list means no topic instead of all.
 const EMPTY_IS_NONE: i16 = 1;
@@ -34,10 +33,10 @@ impl Target for MetadataRequest {
     }
 
     fn merge(served: &mut Self::Response, failed: Self::Response) {
-        let mut names: BTreeSet<_> = failed.topics.iter().map(|it| it.name.clone()).collect();
+        let mut names: SortedSet<_> = failed.topics.iter().map(|it| it.name.clone()).collect();
         names.insert(Some(Str::default()));
         let ids = failed.topics.iter().map(|it| it.topic_id).filter(|id| !id.is_nil());
-        let ids: BTreeSet<_> = ids.collect();
+        let ids: SortedSet<_> = ids.collect();
         served.topics.retain(|it| !names.contains(&it.name) && !ids.contains(&it.topic_id));
         served.topics.extend(failed.topics);
         served.error_code = failed.error_code;

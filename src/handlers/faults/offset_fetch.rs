@@ -1,7 +1,5 @@
 //! Errors in an OffsetFetch, which concern either partitions or their group. `[P]`
 
-use std::collections::BTreeMap;
-
 use super::by_partition::{Topic, TopicKey, merge, retain, topics};
 use super::target::{Keep, Target};
 use crate::broker::faults::rule::Part;
@@ -12,6 +10,7 @@ use crate::protocol::messages::offset_fetch_response::{
     OffsetFetchResponsePartition, OffsetFetchResponsePartitions, OffsetFetchResponseTopic,
     OffsetFetchResponseTopics,
 };
+use crate::types::SortedMap;
 
 /// First version with a list of groups (KIP-709).
 const BATCHED_FROM: i16 = 8;
@@ -51,7 +50,7 @@ impl Target for OffsetFetchRequest {
         }
         merge(&mut served.topics, failed.topics);
         let ids = served.groups.iter().map(|group| group.group_id.clone());
-        let positions: BTreeMap<_, _> = ids.zip(0..).collect();
+        let positions: SortedMap<_, _> = ids.zip(0..).collect();
         for group in failed.groups {
             let position: Option<&usize> = positions.get(&group.group_id);
             match position.and_then(|position| served.groups.get_mut(*position)) {

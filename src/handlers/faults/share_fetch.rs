@@ -3,8 +3,7 @@
 //! Reading a partition would lock its records. So the failed ones leave the session while the rest is
 //! served, and then return to it.
 
-use std::collections::{BTreeMap, BTreeSet};
-
+use crate::types::{SortedMap, SortedSet};
 use ottla_groups::share::sessions::{FINAL_EPOCH, INITIAL_EPOCH, SessionKey};
 use uuid::Uuid;
 
@@ -86,8 +85,8 @@ impl Target for ShareFetchRequest {
         }
         let known =
             context.broker.shares.read_session(&session_key(self)?, |it| it.partitions(0))?;
-        let mentioned = BTreeSet::from_iter(forgotten(self).chain(named(self)));
-        let mut others = BTreeMap::<Uuid, Vec<_>>::new();
+        let mentioned = SortedSet::from_iter(forgotten(self).chain(named(self)));
+        let mut others = SortedMap::<Uuid, Vec<_>>::new();
         for (id, partition_index) in known.into_iter().filter(|it| !mentioned.contains(it)) {
             others
                 .entry(id)
@@ -109,7 +108,7 @@ impl Target for ShareFetchRequest {
     }
 
     fn withhold(&self, rest: &mut Self) -> Option<Afterwards> {
-        let (key, leaving) = (session_key(self)?, BTreeSet::from_iter(forgotten(self)));
+        let (key, leaving) = (session_key(self)?, SortedSet::from_iter(forgotten(self)));
         let withheld = Vec::from_iter(named(self).filter(|it| !leaving.contains(it)));
         rest.forgotten_topics_data.extend(self.topics.iter().map(|topic| ForgottenTopic {
             topic_id: topic.topic_id,

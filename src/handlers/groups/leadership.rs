@@ -6,7 +6,6 @@
 //! leader epoch, and the controller if too few of them answer. Apache Kafka 4.4 answers both
 //! questions, but does not ask them.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -23,7 +22,7 @@ use crate::protocol::messages::list_offsets_request::{
     ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic,
 };
 use crate::sys::clock::{sleep, within};
-use crate::types::{BrokerId, LeaderEpoch, Timestamp};
+use crate::types::{BrokerId, LeaderEpoch, SortedMap, SortedSet, Timestamp};
 
 /// After this time without enough answers, the leadership is [`Leadership::Unknown`].
 const TIMEOUT: Duration = Duration::from_secs(1);
@@ -51,7 +50,7 @@ pub enum Leadership {
 
 /// The results for the shards that one request has needed so far.
 #[derive(Debug, Default)]
-pub struct Confirmations(BTreeMap<i32, Leadership>);
+pub struct Confirmations(SortedMap<i32, Leadership>);
 
 impl Confirmations {
     /// Finds out whether another broker has taken over the group.
@@ -78,10 +77,10 @@ impl Confirmations {
 #[derive(Debug)]
 struct Witnesses {
     /// Those that have not confirmed this broker's epoch.
-    silent: BTreeSet<BrokerId>,
+    silent: SortedSet<BrokerId>,
     has_confirmation: bool,
     /// Those that can be elected; `None` if any can.
-    successors: Option<BTreeSet<BrokerId>>,
+    successors: Option<SortedSet<BrokerId>>,
     min_in_sync: usize,
 }
 
@@ -214,7 +213,7 @@ mod tests {
 
     #[test]
     fn witnesses_suffice_if_the_silent_replicas_cannot_commit() {
-        let ids = |ids: &[i32]| ids.iter().copied().map(BrokerId).collect::<BTreeSet<_>>();
+        let ids = |ids: &[i32]| ids.iter().copied().map(BrokerId).collect::<SortedSet<_>>();
         let suffice =
             |others: &[i32], successors: Option<&[i32]>, min_in_sync, confirming: &[i32]| {
                 let (silent, successors) = (ids(others), successors.map(ids));

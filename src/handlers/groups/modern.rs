@@ -1,8 +1,8 @@
 //! What the heartbeats and descriptions of consumer, share and streams groups have in common.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use crate::types::SortedSet;
 use ottla_groups::Client;
 
 use super::answers::client_host;
@@ -33,7 +33,7 @@ pub fn check_assigned_topics(
     names: &mut dyn Iterator<Item = &Str>,
 ) -> Result<(), ApiError> {
     if !context.has_authorizer()
-        || BTreeSet::from_iter(names).iter().all(|name| may_describe_topic(context, name))
+        || SortedSet::from_iter(names).iter().all(|name| may_describe_topic(context, name))
     {
         return Ok(());
     }

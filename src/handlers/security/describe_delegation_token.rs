@@ -1,7 +1,5 @@
 //! DescribeDelegationToken: the tokens that the client may see, with their passwords.
 
-use std::collections::BTreeSet;
-
 use super::tokens::{REQUESTER_FROM, requester};
 use crate::broker::authorizer::{Operation, ResourceType};
 use crate::controller::TokenSettings;
@@ -12,6 +10,7 @@ use crate::protocol::messages::describe_delegation_token_response::{
     DescribeDelegationTokenResponse, DescribedDelegationToken, DescribedDelegationTokenRenewer,
 };
 use crate::protocol::{ErrorCode, Str};
+use crate::types::SortedSet;
 
 /// Tokens whose passwords are derived before other requests get their turn.
 const TOKENS_PER_TURN: usize = 256;
@@ -30,7 +29,7 @@ pub async fn handle(
     if settings.secret_key.is_none() {
         return ErrorCode::DelegationTokenAuthDisabled.into();
     }
-    let wanted: Option<BTreeSet<_>> = request.owners.map(|owners| {
+    let wanted: Option<SortedSet<_>> = request.owners.map(|owners| {
         owners.iter().map(|it| format!("{}:{}", it.principal_type, it.principal_name)).collect()
     });
     let may = |operation, kind, name: &str| context.is_allowed_quietly(operation, kind, name);

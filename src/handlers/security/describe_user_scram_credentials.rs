@@ -1,7 +1,6 @@
 //! DescribeUserScramCredentials: the credentials in the metadata log, without their secrets
 //! (KIP-554).
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use crate::cluster::Security;
@@ -12,6 +11,7 @@ use crate::protocol::messages::describe_user_scram_credentials_response::{
     CredentialInfo, DescribeUserScramCredentialsResponse, DescribeUserScramCredentialsResult,
 };
 use crate::protocol::{ErrorCode, Str};
+use crate::types::SortedSet;
 
 /// SCRAM-SHA-256 and SCRAM-SHA-512, by Kafka's numbers.
 const MECHANISMS: [i8; 2] = [1, 2];
@@ -24,7 +24,7 @@ pub async fn handle(
     let image = context.image();
     let users = request.users.unwrap_or_default();
     let named: Named<Arc<str>> = if users.is_empty() {
-        let all: BTreeSet<_> = image.security.scram.keys().map(|(_, user)| user.clone()).collect();
+        let all: SortedSet<_> = image.security.scram.keys().map(|(_, user)| user.clone()).collect();
         all.into_iter().collect()
     } else {
         users.iter().map(|user| (&user.name).into()).collect()

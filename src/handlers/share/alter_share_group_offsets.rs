@@ -1,6 +1,5 @@
 //! AlterShareGroupOffsets (91): sets the start offsets of a share group without members.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use ottla_groups::share::state::{self, Outcome, SharePartitionKey};
@@ -17,7 +16,7 @@ use crate::protocol::messages::alter_share_group_offsets_response::{
     AlterShareGroupOffsetsResponseTopic as ResponseTopic,
 };
 use crate::protocol::{ApiError, ErrorCode};
-use crate::types::Offset;
+use crate::types::{Offset, SortedMap};
 
 /// Answers an AlterShareGroupOffsets.
 pub async fn handle(
@@ -75,7 +74,7 @@ async fn alter(
     let change = context.submit_to_group(&group, alter).await??;
     let changed = state_change::run(context, group, change).await?;
     store_leader_epochs(context, &changed).await;
-    let mut changed: BTreeMap<_, _> = changed
+    let mut changed: SortedMap<_, _> = changed
         .into_iter()
         .map(|(key, outcome)| ((key.topic_id, key.partition), outcome))
         .collect();

@@ -1,6 +1,5 @@
 //! DeleteShareGroupOffsets (92): deletes the state that a share group without members has for topics.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::require_share_groups;
@@ -14,6 +13,7 @@ use crate::protocol::messages::delete_share_group_offsets_response::{
     DeleteShareGroupOffsetsResponse, DeleteShareGroupOffsetsResponseTopic as ResponseTopic,
 };
 use crate::protocol::{ApiError, ErrorCode};
+use crate::types::SortedMap;
 
 /// Answers a DeleteShareGroupOffsets.
 pub async fn handle(
@@ -52,7 +52,7 @@ async fn delete(
     let delete = DeleteShareOffsets { group: group.clone(), topics };
     let change = context.submit_to_group(&group, delete).await??;
     // The first error of each topic that had state.
-    let mut errors = BTreeMap::<_, Option<ErrorCode>>::new();
+    let mut errors = SortedMap::<_, Option<ErrorCode>>::new();
     for (key, outcome) in state_change::run(context, group, change).await? {
         let first = errors.entry(key.topic_id).or_default();
         *first = first.or_else(|| outcome.err().map(|error| error.code));

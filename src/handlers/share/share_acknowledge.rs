@@ -1,9 +1,9 @@
 //! ShareAcknowledge: a member accepts, releases or rejects records, or renews their locks. A
 //! ShareFetch can do the same, with the functions here.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use crate::types::SortedMap;
 use ottla_groups::DeliverySettings;
 use ottla_groups::share::partition::{Acknowledgement, AcknowledgementBatch};
 use ottla_groups::share::sessions::{FINAL_EPOCH, PartitionId, SessionKey};
@@ -29,7 +29,7 @@ const MAX_MEMBER_ID_LEN: usize = 36;
 pub(super) type Acknowledged = Vec<(PartitionId, Result<(), ApiError>)>;
 
 /// The acknowledgements of a request; `None` for malformed ones.
-pub(super) type Acknowledgements = BTreeMap<PartitionId, Option<Acknowledgement>>;
+pub(super) type Acknowledgements = SortedMap<PartitionId, Option<Acknowledgement>>;
 
 /// Answers a ShareAcknowledge.
 pub async fn handle(
@@ -56,7 +56,7 @@ pub async fn handle(
 }
 
 fn parse(request: ShareAcknowledgeRequest) -> Acknowledgements {
-    let mut parsed = BTreeMap::new();
+    let mut parsed = SortedMap::new();
     for topic in &request.topics {
         for partition in &topic.partitions {
             let batches = partition.acknowledgement_batches.iter().map(|it| AcknowledgementBatch {

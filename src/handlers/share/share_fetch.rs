@@ -4,10 +4,10 @@
 //! Unlike Kafka, it acquires only after its acknowledgements are stored. The response has to wait for
 //! them anyway, and locks that expire meanwhile would count as deliveries that no member has seen.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::types::SortedMap;
 use ottla_groups::DeliverySettings;
 use ottla_groups::share::partition::{Acknowledgement, AcknowledgementBatch, AcquireMode, Demand};
 use ottla_groups::share::sessions::{FINAL_EPOCH, INITIAL_EPOCH, PartitionId, SessionKey};
@@ -242,7 +242,7 @@ fn respond(
         records: Some(Records::default()),
         ..Default::default()
     };
-    let mut partitions = BTreeMap::new();
+    let mut partitions = SortedMap::new();
     for (id, result) in fetched {
         let data = partitions.entry(id).or_insert_with(|| empty(id.1));
         let error = result.map(|delivery| fill(data, delivery)).err().unwrap_or(ErrorCode::None);

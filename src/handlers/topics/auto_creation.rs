@@ -15,6 +15,7 @@ use crate::protocol::messages::create_topics_request::{
     CreatableTopic, CreatableTopicConfig, CreateTopicsRequest,
 };
 use crate::protocol::{ApiError, ErrorCode};
+use crate::types::Sort as _;
 
 /// The version of CreateTopics that is forwarded; every controller has it.
 const VERSION: i16 = 7;
@@ -87,7 +88,7 @@ async fn forward(
     });
     let request = CreateTopicsRequest { topics: topics.collect(), ..Default::default() };
     let mut results = forwarding::ask_for(broker, client, VERSION, &request).await?.topics;
-    results.sort_by(|a, b| a.name.cmp(&b.name));
+    results.order_by(|a, b| a.name.cmp(&b.name));
     let result = |topic: &CreatableTopic| {
         let at = results.binary_search_by(|result| result.name.cmp(&topic.name));
         let result = &results[at.map_err(|_| ErrorCode::UnknownServerError)?];

@@ -1,7 +1,5 @@
 //! DescribeTopicPartitions: describes partitions of topics in pages (KIP-966).
 
-use std::collections::BTreeSet;
-
 use super::view::{NO_LEADER, View, ids, is_internal};
 use crate::broker::authorizer::{Operation, ResourceType};
 use crate::cluster::{PartitionRegistration, Topic};
@@ -14,6 +12,7 @@ use crate::protocol::messages::describe_topic_partitions_response::{
     DescribeTopicPartitionsResponseTopic,
 };
 use crate::protocol::{ErrorCode, ErrorResponse as _, Str};
+use crate::types::SortedSet;
 
 /// Returns one page: topics in the order of their names, beginning at the cursor.
 pub async fn handle(
@@ -53,7 +52,7 @@ fn page(
     };
     let Ok(first_partition) = first_partition else { return invalid_cursor() };
     let all = request.topics.is_empty();
-    let names: BTreeSet<&str> = if all {
+    let names: SortedSet<&str> = if all {
         view.image.topics.range_from(first_topic).map(|(name, _)| &**name).collect()
     } else {
         request.topics.iter().map(|topic| &*topic.name).filter(|n| *n >= first_topic).collect()

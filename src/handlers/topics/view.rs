@@ -97,7 +97,7 @@ pub mod tests {
                     port: 9092,
                     security_protocol: SecurityProtocol::Plaintext,
                 }],
-                features: std::collections::BTreeMap::new(),
+                features: crate::types::SortedMap::new(),
                 rack: None,
                 fenced,
                 in_controlled_shutdown: false,

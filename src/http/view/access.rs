@@ -176,7 +176,7 @@ mod tests {
             epoch: 0,
             incarnation_id: uuid::Uuid::nil(),
             endpoints: vec![endpoint],
-            features: std::collections::BTreeMap::new(),
+            features: crate::types::SortedMap::new(),
             rack: None,
             fenced: false,
             in_controlled_shutdown: false,

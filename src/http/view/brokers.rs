@@ -1,7 +1,5 @@
 //! Settings with their origin, and the log directories of brokers.
 
-use std::collections::BTreeMap;
-
 use serde::{Deserialize, Serialize};
 
 use super::{Refusal, Source};
@@ -16,7 +14,7 @@ use crate::protocol::messages::describe_log_dirs_request::{
     DescribableLogDirTopic, DescribeLogDirsRequest,
 };
 use crate::protocol::messages::describe_log_dirs_response::DescribeLogDirsResponse;
-use crate::types::TopicPartition;
+use crate::types::{Sort as _, SortedMap, TopicPartition};
 
 #[derive(Deserialize)]
 pub struct Query {
@@ -110,7 +108,7 @@ pub fn settings(
             description: config.documentation.map(|text| text.to_string()),
         }));
     }
-    settings.sort_by_key(|setting| setting.origin == DEFAULT);
+    settings.order_by_key(|setting| setting.origin == DEFAULT);
     Ok(settings)
 }
 
@@ -129,9 +127,9 @@ fn origin(source: i8) -> &'static str {
 
 /// The sizes of partitions in bytes at their leaders, of those that answer. None without the right to
 /// describe the cluster.
-pub fn sizes(source: &mut Source<'_>, topics: &[&Topic]) -> BTreeMap<TopicPartition, i64> {
+pub fn sizes(source: &mut Source<'_>, topics: &[&Topic]) -> SortedMap<TopicPartition, i64> {
     if !source.may_describe_cluster() {
-        return BTreeMap::new();
+        return SortedMap::new();
     }
     let topics = topics.iter().map(|topic| DescribableLogDirTopic {
         topic: (&topic.name).into(),
@@ -139,7 +137,7 @@ pub fn sizes(source: &mut Source<'_>, topics: &[&Topic]) -> BTreeMap<TopicPartit
         ..Default::default()
     });
     let request = DescribeLogDirsRequest { topics: Some(topics.collect()), ..Default::default() };
-    let mut sizes = BTreeMap::new();
+    let mut sizes = SortedMap::new();
     for broker in source.image.unfenced_brokers() {
         let described = source.client.call_broker(broker.id.0, &request);
         let Ok(DescribeLogDirsResponse { results, .. }) = described else { continue };

@@ -1,8 +1,6 @@
 //! What the page can change if `ottla.http.view.write.enable` is set: topics and their settings,
 //! records, and groups and their offsets.
 
-use std::collections::BTreeMap;
-
 use hyper::StatusCode;
 use serde::Deserialize;
 
@@ -25,7 +23,7 @@ use crate::protocol::messages::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
 };
 use crate::protocol::messages::incremental_alter_configs_response::IncrementalAlterConfigsResponse;
-use crate::types::TopicPartition;
+use crate::types::{SortedMap, TopicPartition};
 
 const TIMEOUT_MS: i32 = TIMEOUT.as_millis() as i32;
 /// Stands for the cluster's default number of partitions or replicas.
@@ -158,9 +156,9 @@ fn reset_offsets(source: &mut Source<'_>, form: &Form) -> Result<(), Refusal> {
             let times = names.iter().map(|name| Ok((name.clone(), at()?.max(0))));
             list_offsets(&mut source.client, &times.collect::<Result<_, Refusal>>()?)?
         }
-        _ => BTreeMap::new(),
+        _ => SortedMap::new(),
     };
-    let mut new = BTreeMap::new();
+    let mut new = SortedMap::new();
     for name in names {
         let (Some(&start), Some(&end)) = (starts.get(&name), ends.get(&name)) else {
             return Err(conflict(format!("{name} has no leader, so no offset was changed.")));

@@ -1,6 +1,5 @@
 //! Groups: the list of them, those that read a topic, and the members and offsets of one.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -16,7 +15,7 @@ use crate::client::share_groups::{StartOffset, start_offsets};
 use crate::client::streams_groups::{self, Tasks};
 use crate::protocol::ErrorCode;
 use crate::protocol::messages::list_groups_response::ListedGroup;
-use crate::types::TopicPartition;
+use crate::types::{SortedMap, SortedSet, TopicPartition};
 
 /// Maximum number of groups in a response. Each takes several requests to its coordinator.
 const GROUPS: usize = 50;
@@ -88,7 +87,7 @@ impl Progress {
 }
 
 /// A group with its offsets.
-type Found = (ListedGroup, Group, BTreeMap<TopicPartition, Progress>);
+type Found = (ListedGroup, Group, SortedMap<TopicPartition, Progress>);
 
 /// The groups that the user may describe.
 fn visible(source: &mut Source<'_>) -> Result<Vec<ListedGroup>, ClientError> {
@@ -132,8 +131,8 @@ pub fn progress(
     source: &mut Source<'_>,
     group: &str,
     kind: GroupType,
-) -> Result<BTreeMap<TopicPartition, Progress>, ClientError> {
-    let mut all: BTreeMap<_, _> = if kind == GroupType::Share {
+) -> Result<SortedMap<TopicPartition, Progress>, ClientError> {
+    let mut all: SortedMap<_, _> = if kind == GroupType::Share {
         let starts = start_offsets(&mut source.client, group)?.into_iter();
         starts.map(|(name, it)| (name, it.map_or(Progress::Unknown, Progress::Shared))).collect()
     } else {
@@ -166,7 +165,7 @@ fn look_up(source: &mut Source<'_>, group: ListedGroup) -> Result<Found, Refusal
     let described = described.and_then(|it| hide_topics(source, name, it)).unwrap_or_default();
     // An error here must not look like a group without lag.
     let progress = match progress(source, name, kind) {
-        Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) => BTreeMap::new(),
+        Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) => SortedMap::new(),
         progress => progress?,
     };
     Ok((group, described, progress))
@@ -200,14 +199,14 @@ pub fn of_topic(source: &mut Source<'_>, query: &Query) -> Result<Consumers, Ref
 }
 
 fn rows(source: &mut Source<'_>, found: &[Found]) -> Result<Vec<Row>, Refusal> {
-    let names: BTreeSet<_> = found.iter().flat_map(|(.., progress)| progress.keys()).collect();
+    let names: SortedSet<_> = found.iter().flat_map(|(.., progress)| progress.keys()).collect();
     let ends = offsets(source, &names.into_iter().cloned().collect::<Vec<_>>(), LATEST)?;
     let groups = found.iter().map(|(group, described, progress)| Row {
         name: group.group_id.to_string(),
         kind: type_of(group).name(),
         state: group.group_state.to_string(),
         members: described.members.len(),
-        topics: progress.keys().map(|name| &name.topic).collect::<BTreeSet<_>>().len(),
+        topics: progress.keys().map(|name| &name.topic).collect::<SortedSet<_>>().len(),
         lag: progress.iter().filter_map(|(name, it)| it.lag(ends.get(name))).sum(),
         unknown: progress.iter().filter(|(name, it)| it.is_unknown(ends.get(name))).count(),
     });
@@ -276,11 +275,11 @@ pub fn describe(source: &mut Source<'_>, query: &Query) -> Result<Description, R
     let Group { kind, state, assignor, coordinator, members, epochs } =
         hide_topics(source, &query.name, group)?;
     let progress = progress(source, &query.name, kind)?;
-    let mut readers = BTreeMap::<_, Vec<_>>::new();
+    let mut readers = SortedMap::<_, Vec<_>>::new();
     for member in &members {
         member.assigned.iter().for_each(|name| readers.entry(name).or_default().push(&member.id));
     }
-    let names: BTreeSet<_> = progress.keys().chain(readers.keys().copied()).cloned().collect();
+    let names: SortedSet<_> = progress.keys().chain(readers.keys().copied()).cloned().collect();
     let ends = offsets(source, &names.iter().cloned().collect::<Vec<_>>(), LATEST)?;
     let partitions = names.iter().map(|name| {
         let (progress, end) = (progress.get(name), ends.get(name));
@@ -322,7 +321,7 @@ fn member(member: &GroupMember, kind: GroupType) -> Member {
 }
 
 /// `orders: 0, 1`
-fn topic_lines(partitions: &BTreeSet<TopicPartition>) -> Vec<String> {
+fn topic_lines(partitions: &SortedSet<TopicPartition>) -> Vec<String> {
     let lines = by_topic(partitions).into_iter().map(|(topic, indexes)| {
         format!("{topic}: {}", Vec::from_iter(indexes.iter().map(i32::to_string)).join(", "))
     });
@@ -331,7 +330,7 @@ fn topic_lines(partitions: &BTreeSet<TopicPartition>) -> Vec<String> {
 
 /// `active: 0_1, 1_1`, with the ids that Kafka Streams gives its tasks.
 fn task_lines(all: &[Tasks]) -> Vec<String> {
-    let mut by_role = BTreeMap::<_, BTreeSet<_>>::new();
+    let mut by_role = SortedMap::<_, SortedSet<_>>::new();
     for tasks in all {
         for index in &tasks.partitions {
             by_role.entry(tasks.role).or_default().insert((&tasks.subtopology, index));

@@ -1,12 +1,11 @@
 //! The state of the cluster, and counters from which the page derives rates.
 
-use std::collections::BTreeMap;
-
 use serde::Serialize;
 
 use super::Source;
 use crate::cluster::{BrokerRegistration, PartitionRegistration};
 use crate::config::keys;
+use crate::types::SortedMap;
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -63,7 +62,7 @@ struct Counters {
 
 pub fn overview(source: &Source<'_>) -> Overview {
     let (parts, image) = (&source.broker.parts, &source.image);
-    let (mut partitions, mut under_replicated, mut leads) = (0, 0, BTreeMap::new());
+    let (mut partitions, mut under_replicated, mut leads) = (0, 0, SortedMap::new());
     let topics =
         Vec::from_iter(image.topics.values().filter(|it| source.may_describe_topic(&it.name)));
     for partition in topics.iter().flat_map(|topic| &topic.partitions) {

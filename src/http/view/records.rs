@@ -5,7 +5,7 @@
 //! step by step.
 
 use std::borrow::Cow;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::ops::Range;
 use std::time::Duration;
 
@@ -24,7 +24,7 @@ use crate::protocol::ErrorCode;
 use crate::records::batch::{BatchHeader, BatchView, batches};
 use crate::records::compression::{Codec, decompress};
 use crate::records::record::{Record, Records};
-use crate::types::TopicPartition;
+use crate::types::{SortedMap, TopicPartition};
 
 /// Maximum number of records in a response.
 const RECORDS: usize = 50;
@@ -173,7 +173,7 @@ fn begin(
 ) -> Result<Vec<(TopicPartition, i64)>, Refusal> {
     let from_time = match query.from {
         Start::Time => offsets(source, &names, query.at.max(0))?,
-        _ => BTreeMap::new(),
+        _ => SortedMap::new(),
     };
     let at = |name: &TopicPartition| match query.from {
         Start::Newest | Start::End => i64::MAX,

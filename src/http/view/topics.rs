@@ -1,6 +1,5 @@
 //! Topics: the list of them, and the partitions and settings of one.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
@@ -12,7 +11,7 @@ use crate::broker::authorizer::{self, Operation};
 use crate::client::ClientError;
 use crate::client::offsets::{EARLIEST, LATEST, list_offsets};
 use crate::cluster::{PartitionRegistration, ResourceType, Topic};
-use crate::types::{BrokerId, TopicPartition, uuid_text};
+use crate::types::{BrokerId, SortedMap, TopicPartition, uuid_text};
 
 /// Maximum number of topics in a response.
 const TOPICS: usize = 100;
@@ -100,8 +99,8 @@ pub fn partitions(topic: &Topic) -> impl Iterator<Item = TopicPartition> {
 /// The first and the next offset of partitions. Those without a leader are missing.
 #[derive(Default)]
 pub struct Ends {
-    start: BTreeMap<TopicPartition, i64>,
-    end: BTreeMap<TopicPartition, i64>,
+    start: SortedMap<TopicPartition, i64>,
+    end: SortedMap<TopicPartition, i64>,
 }
 
 impl Ends {
@@ -140,7 +139,7 @@ pub fn offsets(
     source: &mut Source<'_>,
     partitions: &[TopicPartition],
     time: i64,
-) -> Result<BTreeMap<TopicPartition, i64>, ClientError> {
+) -> Result<SortedMap<TopicPartition, i64>, ClientError> {
     let has_leader = |name: &&TopicPartition| {
         let partition = source.image.partition(&name.topic, name.partition);
         partition.is_some_and(|partition| partition.leader.is_some())

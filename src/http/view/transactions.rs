@@ -1,8 +1,6 @@
 //! What became of the transactions of records, so that the page can mark those that consumers with
 //! `read_committed` do not get.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use serde::Serialize;
 
 use crate::client::consumer::Consumer;
@@ -10,6 +8,7 @@ use crate::client::fetch::{Aborted, Fetched};
 use crate::client::{Client, ClientError, transactions};
 use crate::records::batch::{BatchHeader, batches};
 use crate::records::control::EndTransactionMarker;
+use crate::types::{SortedMap, SortedSet};
 
 /// The state of a record's transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
@@ -27,10 +26,10 @@ pub fn statuses(
     fetched: &Fetched,
     consumer: &mut Consumer,
     client: &mut Client,
-) -> Result<BTreeMap<i64, Status>, ClientError> {
-    let mut statuses = BTreeMap::new();
+) -> Result<SortedMap<i64, Status>, ClientError> {
+    let mut statuses = SortedMap::new();
     // The batches of each producer whose marker is not in this response.
-    let mut undecided = BTreeMap::<i64, Vec<i64>>::new();
+    let mut undecided = SortedMap::<i64, Vec<i64>>::new();
     for batch in batches(&fetched.bytes).map_while(Result::ok) {
         let BatchHeader { attributes, producer_id, base_offset, .. } = *batch.header();
         if attributes.is_transactional() && !attributes.is_control() {
@@ -59,7 +58,8 @@ pub fn statuses(
     if undecided.values().all(Vec::is_empty) {
         return Ok(statuses);
     }
-    let producers = transactions::producers(client, &BTreeSet::from([fetched.name.clone()]), None)?;
+    let producers =
+        transactions::producers(client, &SortedSet::from([fetched.name.clone()]), None)?;
     let producers: Vec<_> = producers.into_values().flatten().flatten().collect();
     for (id, offsets) in undecided {
         let producer = producers.iter().find(|producer| producer.producer_id == id);

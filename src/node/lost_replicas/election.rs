@@ -4,7 +4,6 @@
 //! respond, until `ottla.unclean.recovery.timeout.ms` is over. The controller accepts the result only
 //! if the partition has not changed and the chosen broker has not restarted in the meantime.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use tracing::{info, warn};
@@ -18,7 +17,7 @@ use crate::config::keys;
 use crate::controller::AlterPartition;
 use crate::protocol::ErrorCode;
 use crate::sys::clock::within;
-use crate::types::{BrokerId, LeaderEpoch, TopicId};
+use crate::types::{BrokerId, LeaderEpoch, Sort as _, SortedMap, TopicId};
 
 /// Longest pause between two attempts.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
@@ -62,7 +61,7 @@ pub async fn run(parts: &BrokerParts) {
     let mut leaderless = Selection::new(parts, |partition, node| {
         partition.leader.is_none() && (partition.replicas.len() > 1 || partition.is_lost(node))
     });
-    let mut since = BTreeMap::<(TopicId, i32, LeaderEpoch), Duration>::new();
+    let mut since = SortedMap::<(TopicId, i32, LeaderEpoch), Duration>::new();
     let mut next_warning = Duration::ZERO;
     while leaderless.update(RETRY_INTERVAL).await {
         let (image, now) = (&*leaderless.image, parts.clock.monotonic());
@@ -140,7 +139,7 @@ impl Case<'_> {
     fn compare(
         &self,
         image: &ClusterImage,
-        answers: &BTreeMap<BrokerId, LogEnds>,
+        answers: &SortedMap<BrokerId, LogEnds>,
     ) -> Result<Choice<'_>, Obstacle> {
         let (mut ends, mut without) = (Vec::new(), self.replicas(image, false).first().copied());
         for id in self.replicas(image, true) {
@@ -152,7 +151,7 @@ impl Case<'_> {
             }
         }
         // Of logs with the same end, one without signs of a loss is better.
-        ends.sort_by_key(|(id, _)| self.partition.is_lost(*id));
+        ends.order_by_key(|(id, _)| self.partition.is_lost(*id));
         match (most_complete(&ends), without) {
             (best, Some(id)) if best.is_empty() => Err(Obstacle::Silent(id)),
             (best, without) => Ok(Choice { case: self, best, without }),
@@ -194,8 +193,8 @@ async fn ask_all(
     parts: &BrokerParts,
     image: &ClusterImage,
     cases: &[&Case<'_>],
-) -> BTreeMap<BrokerId, LogEnds> {
-    let mut questions = BTreeMap::<_, Vec<Question>>::new();
+) -> SortedMap<BrokerId, LogEnds> {
+    let mut questions = SortedMap::<_, Vec<Question>>::new();
     for case in cases {
         for id in case.replicas(image, true) {
             let question = (case.replica.name.clone(), case.partition.leader_epoch);
@@ -208,7 +207,7 @@ async fn ask_all(
     let tasks = questions.into_iter().filter_map(|(id, questions)| {
         Some((id, tokio::spawn(log_ends::ask(log_ends::client(parts, image, id)?, questions))))
     });
-    let mut answers = BTreeMap::from_iter(own);
+    let mut answers = SortedMap::from_iter(own);
     for (id, task) in tasks.collect::<Vec<_>>() {
         answers.insert(id, task.await.unwrap_or_default());
     }
@@ -269,7 +268,7 @@ async fn elect<'a>(
 
 /// Logs one line for each new leader.
 fn report(elected: &[Choice<'_>]) {
-    let mut groups = BTreeMap::new();
+    let mut groups = SortedMap::new();
     for Choice { case, best, without } in elected {
         let Some(leader) = best.first() else { continue };
         groups.entry((*leader, *without)).or_insert((&case.replica.name, 0)).1 += 1;
@@ -287,7 +286,7 @@ fn report(elected: &[Choice<'_>]) {
 }
 
 fn warn_about(waiting: Vec<(Obstacle, &Case<'_>)>) {
-    let mut groups = BTreeMap::new();
+    let mut groups = SortedMap::new();
     for (obstacle, case) in waiting {
         groups.entry(obstacle).or_insert((&case.replica.name, 0)).1 += 1;
     }

@@ -1,6 +1,5 @@
 //! Asks the replicas of partitions without a leader where their logs end.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,7 +13,7 @@ use crate::protocol::messages::list_offsets_request::{
 };
 use crate::protocol::messages::list_offsets_response::ListOffsetsResponse;
 use crate::records::batch::batches;
-use crate::types::{BrokerId, LeaderEpoch, Offset, TopicPartition};
+use crate::types::{BrokerId, LeaderEpoch, Offset, SortedMap, TopicPartition};
 
 /// The replica id with which followers can be read, too.
 pub const DEBUGGING_REPLICA: i32 = -2;
@@ -39,7 +38,7 @@ pub struct LogEnd {
 /// changes its log, and others respond with an error.
 pub type Question = (TopicPartition, LeaderEpoch);
 
-pub type LogEnds = BTreeMap<TopicPartition, LogEnd>;
+pub type LogEnds = SortedMap<TopicPartition, LogEnd>;
 
 /// A client of a broker's listener for other brokers. It connects with its first request.
 pub fn client(parts: &BrokerParts, image: &ClusterImage, broker: BrokerId) -> Option<NodeClient> {
@@ -137,7 +136,7 @@ async fn last_epochs(
     client: &mut NodeClient,
     questions: &[&Question],
     ends: &LogEnds,
-) -> Result<BTreeMap<TopicPartition, LeaderEpoch>, CallError> {
+) -> Result<SortedMap<TopicPartition, LeaderEpoch>, CallError> {
     let partition = |(name, epoch): &&Question| FetchPartition {
         partition: name.partition,
         current_leader_epoch: epoch.0,
@@ -153,7 +152,7 @@ async fn last_epochs(
     let (replica_id, topics) = (DEBUGGING_REPLICA, topics.collect());
     let request = FetchRequest { replica_id, topics, max_bytes: FETCH_BYTES, ..Default::default() };
     let response: FetchResponse = client.call(Some(FETCH_VERSION), &request).await?;
-    let mut epochs = BTreeMap::new();
+    let mut epochs = SortedMap::new();
     for topic in &response.responses {
         for fetched in &topic.partitions {
             let name = TopicPartition::new(Arc::<str>::from(&topic.topic), fetched.partition_index);

@@ -13,7 +13,6 @@ mod election;
 pub(super) mod log_ends;
 mod selection;
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -30,7 +29,7 @@ use crate::config::keys;
 use crate::controller::DirectoryAssignment;
 use crate::log_manager::LogStore;
 use crate::sys::clock::within;
-use crate::types::{DirectoryId, TopicId, TopicPartition};
+use crate::types::{DirectoryId, SortedMap, TopicId, TopicPartition};
 
 /// Longest interval between checks of the replicas that are still lost.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
@@ -97,7 +96,7 @@ async fn mark(parts: &BrokerParts, is_clean: bool) -> Option<()> {
 /// The replicas that may lack records, each with the directory to assign it to.
 fn find(parts: &BrokerParts, image: &ClusterImage, is_clean: bool) -> Vec<(Replica, DirectoryId)> {
     let (node, store) = (parts.node_id, &*parts.log_store);
-    let (mut lost, mut reasons) = (Vec::new(), BTreeMap::new());
+    let (mut lost, mut reasons) = (Vec::new(), SortedMap::new());
     if image.metadata_version() < level::DIRECTORY_ASSIGNMENT {
         return lost;
     }

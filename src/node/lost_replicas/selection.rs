@@ -1,6 +1,5 @@
 //! The replicas of this broker that are in a certain state, kept up to date with the metadata.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,7 +8,7 @@ use crate::broker::BrokerParts;
 use crate::cluster::{Change, ClusterImage, PartitionRegistration, Topic};
 use crate::sys::clock::within;
 use crate::sys::watch;
-use crate::types::{BrokerId, TopicPartition};
+use crate::types::{BrokerId, SortedMap, TopicPartition};
 
 /// Pause before the next attempt after a change of the selection. It doubles with each attempt.
 const FIRST_PAUSE: Duration = Duration::from_millis(5);
@@ -24,7 +23,7 @@ pub struct Selection {
     images: watch::Receiver<Arc<ClusterImage>>,
     /// The metadata that this broker had applied at the last update.
     pub image: Arc<ClusterImage>,
-    by_topic: BTreeMap<Arc<str>, Vec<Replica>>,
+    by_topic: SortedMap<Arc<str>, Vec<Replica>>,
     pause: Duration,
 }
 
@@ -33,7 +32,7 @@ impl Selection {
     pub fn new(parts: &BrokerParts, filter: Filter) -> Self {
         let (mut images, image) = (parts.image.subscribe(), Arc::new(ClusterImage::empty("")));
         images.mark_changed();
-        let (node, by_topic) = (parts.node_id, BTreeMap::new());
+        let (node, by_topic) = (parts.node_id, SortedMap::new());
         Self { node, filter, images, image, by_topic, pause: FIRST_PAUSE }
     }
 

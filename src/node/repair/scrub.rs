@@ -11,7 +11,7 @@ use crate::log::Log;
 use crate::log::check::SegmentCheck;
 use crate::partition::Partition;
 use crate::sys::clock::sleep;
-use crate::types::Offset;
+use crate::types::{Offset, Sort as _};
 
 /// The first round waits so long, or for the interval if that is shorter. A start has other work.
 const FIRST_DELAY: Duration = Duration::from_secs(60);
@@ -34,7 +34,7 @@ pub async fn run(parts: &BrokerParts) {
     loop {
         let began = parts.clock.monotonic();
         let mut partitions = parts.partitions.online();
-        partitions.sort_by(|a, b| a.name().cmp(b.name()));
+        partitions.order_by(|a, b| a.name().cmp(b.name()));
         // A broker that is restarted often would otherwise never get to the last ones.
         let first = parts.random.below(partitions.len().max(1) as u64);
         partitions.rotate_left(usize::try_from(first).unwrap_or(0));

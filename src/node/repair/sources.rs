@@ -1,6 +1,5 @@
 //! Fetches the batches for a damaged range from the other replicas.
 
-use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 
@@ -19,7 +18,7 @@ use crate::protocol::ErrorCode;
 use crate::protocol::messages::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
 use crate::protocol::messages::fetch_response::FetchResponse;
 use crate::records::batch::{BatchHeader, BatchView, MAGIC_V2, batches};
-use crate::types::{BrokerId, Offset, TopicPartition};
+use crate::types::{BrokerId, Offset, Sort as _, SortedMap, TopicPartition};
 
 /// Maximum size of a response, unless its first batch is larger.
 const FETCH_BYTES: i32 = 1 << 20;
@@ -48,7 +47,7 @@ pub struct Sources<'a> {
     parts: &'a BrokerParts,
     image: Arc<ClusterImage>,
     /// `None` after a failure, so that a silent broker costs only one timeout.
-    clients: BTreeMap<BrokerId, Option<NodeClient>>,
+    clients: SortedMap<BrokerId, Option<NodeClient>>,
 }
 
 /// What is searched, and what counts as found.
@@ -69,7 +68,7 @@ struct Wanted<'a> {
 impl<'a> Sources<'a> {
     /// Connects when a broker is first asked.
     pub fn new(parts: &'a BrokerParts) -> Self {
-        Self { parts, image: parts.controller.image(), clients: BTreeMap::new() }
+        Self { parts, image: parts.controller.image(), clients: SortedMap::new() }
     }
 
     fn registration(&self, partition: &Partition) -> Option<&PartitionRegistration> {
@@ -88,7 +87,7 @@ impl<'a> Sources<'a> {
         let is_other =
             |id: &BrokerId| *id != self.parts.node_id && self.image.broker(*id).is_some();
         let mut others: Vec<_> = state.replicas.iter().copied().filter(is_other).collect();
-        others.sort_by_key(|id| (state.leader != Some(*id), !state.isr.contains(id)));
+        others.order_by_key(|id| (state.leader != Some(*id), !state.isr.contains(id)));
         Some(others)
     }
 

@@ -1,6 +1,5 @@
 //! Whole nodes on directories and in clusters with features that they do not have.
 
-use std::collections::BTreeMap;
 use std::fs;
 use std::time::Duration;
 
@@ -9,7 +8,7 @@ use crate::config::{Config, Sources};
 use crate::node::Broker;
 use crate::node::tests::{client, create};
 use crate::sys::clock::within;
-use crate::types::{Timestamp, TopicId};
+use crate::types::{SortedMap, Timestamp, TopicId};
 
 /// The metadata log of one node of Kafka 4.4.0, whose topic `tiered` has remote segments.
 const TIERED: &[u8] = include_bytes!("kafka-4.4.0-metadata.log");
@@ -42,8 +41,8 @@ fn write_tiered_log(dir: &Path) {
 }
 
 /// All files and folders below `dir`, with their contents.
-fn files(dir: &Path) -> BTreeMap<PathBuf, Option<Vec<u8>>> {
-    let mut found = BTreeMap::new();
+fn files(dir: &Path) -> SortedMap<PathBuf, Option<Vec<u8>>> {
+    let mut found = SortedMap::new();
     for path in fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path()) {
         if path.is_dir() {
             found.extend(files(&path));

@@ -107,7 +107,7 @@ impl Host {
             cluster_id: cluster_id.clone(),
             incarnation_id: platform.random.uuid(),
             endpoints: Vec::new(),
-            features: BTreeMap::new(),
+            features: Default::default(),
             rack: None,
             directories: store.online().map(|directory| directory.id()).collect(),
             previous_epoch: store.previous_broker_epoch(),

@@ -1,7 +1,5 @@
 //! How the leader of a group with the classic protocol divides partitions among the members. `[P]`
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use bytes::Bytes;
 
 use crate::ClientError;
@@ -13,13 +11,13 @@ use crate::protocol::messages::consumer_protocol_subscription::{
     ConsumerProtocolSubscription, TopicPartition as Owned,
 };
 use crate::protocol::{Message, Reader, Writer};
-use crate::types::TopicPartition;
+use crate::types::{Sort as _, SortedMap, SortedSet, TopicPartition};
 
 /// The first version of subscriptions with a generation. Later ones only add fields at the end.
 const VERSION: i16 = 2;
 
 /// Partitions in order.
-pub type Partitions = BTreeSet<TopicPartition>;
+pub type Partitions = SortedSet<TopicPartition>;
 
 /// A strategy, of those that Kafka's clients have.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -36,7 +34,7 @@ pub enum Assignor {
 /// What a member tells the leader.
 #[derive(Clone, Debug, Default)]
 pub struct Subscription {
-    pub topics: BTreeSet<String>,
+    pub topics: SortedSet<String>,
     pub owned: Partitions,
     /// In which it got `owned`.
     pub generation: i32,
@@ -56,7 +54,7 @@ impl Assignor {
     pub fn assign(
         self,
         members: &[Subscription],
-        counts: &BTreeMap<String, i32>,
+        counts: &SortedMap<String, i32>,
     ) -> Vec<Partitions> {
         // Each partition with the members that can have it.
         let mut all = Vec::new();
@@ -117,10 +115,10 @@ fn cooperative_sticky<'t>(
 ) -> Vec<(&'t TopicPartition, usize)> {
     // Of several members that claim a partition, the one with the latest generation has it.
     let mut by_generation: Vec<_> = members.iter().enumerate().collect();
-    by_generation.sort_by_key(|(_, member)| member.generation);
+    by_generation.order_by_key(|(_, member)| member.generation);
     let claims = by_generation.iter().flat_map(|(at, it)| it.owned.iter().map(|name| (name, *at)));
-    let claims: BTreeMap<&TopicPartition, usize> = claims.collect();
-    let mut loads = BTreeMap::<usize, usize>::new();
+    let claims: SortedMap<&TopicPartition, usize> = claims.collect();
+    let mut loads = SortedMap::<usize, usize>::new();
     let mut places = Vec::new();
     for (names, subscribers) in topics {
         for name in names {
@@ -132,7 +130,7 @@ fn cooperative_sticky<'t>(
         }
     }
     // Partitions without an owner are placed first, and also moved first.
-    places.sort_by_key(|(_, _, owner)| owner.is_some());
+    places.order_by_key(|(_, _, owner)| owner.is_some());
     let mut has_moved = true;
     while std::mem::take(&mut has_moved) {
         for (_, subscribers, owner) in &mut places {
@@ -217,12 +215,12 @@ mod tests {
     use crate::testing::fuzz::{each_seed, fuzz};
 
     fn member(owned: &[i32]) -> Subscription {
-        let topics = BTreeSet::from(["t".to_owned()]);
+        let topics = SortedSet::from(["t".to_owned()]);
         Subscription { topics, owned: names("t", owned).collect(), generation: 1 }
     }
 
     fn assign(assignor: Assignor, members: &[Subscription], count: i32) -> Vec<Vec<i32>> {
-        let assigned = assignor.assign(members, &BTreeMap::from([("t".to_owned(), count)]));
+        let assigned = assignor.assign(members, &SortedMap::from([("t".to_owned(), count)]));
         assigned.iter().map(|all| all.iter().map(|name| name.partition).collect()).collect()
     }
 

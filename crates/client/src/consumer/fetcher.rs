@@ -4,7 +4,6 @@
 //! alone. A position moves only when the caller has taken records, so a response that is dropped is
 //! simply fetched again.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::{FetchSettings, Reset};
@@ -18,7 +17,7 @@ use crate::protocol::messages::list_offsets_request::{
     ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic,
 };
 use crate::protocol::messages::list_offsets_response::ListOffsetsResponse;
-use crate::types::{Timestamp, TopicId, TopicPartition};
+use crate::types::{Sort as _, SortedMap, SortedSet, Timestamp, TopicId, TopicPartition};
 use crate::{BACKOFF, ClientError, check};
 
 /// Timeout of the broker for ListOffsets.
@@ -81,11 +80,11 @@ struct Wanted<'f> {
 #[derive(Debug)]
 pub struct Fetcher {
     pub settings: FetchSettings,
-    partitions: BTreeMap<TopicPartition, Partition>,
+    partitions: SortedMap<TopicPartition, Partition>,
     /// For each leader, the states that its request was made from.
-    in_flight: BTreeMap<i32, BTreeMap<TopicPartition, State>>,
+    in_flight: SortedMap<i32, SortedMap<TopicPartition, State>>,
     /// Number of partitions of the topics in the first metadata.
-    first_counts: Option<BTreeMap<String, i32>>,
+    first_counts: Option<SortedMap<String, i32>>,
     pub needs_metadata: bool,
     /// Messages for the user.
     pub warnings: Vec<String>,
@@ -95,8 +94,8 @@ impl Fetcher {
     pub fn new(settings: FetchSettings) -> Self {
         Self {
             settings,
-            partitions: BTreeMap::new(),
-            in_flight: BTreeMap::new(),
+            partitions: SortedMap::new(),
+            in_flight: SortedMap::new(),
             first_counts: None,
             needs_metadata: false,
             warnings: Vec::new(),
@@ -108,7 +107,7 @@ impl Fetcher {
     }
 
     /// The offset after the last record that was taken, of the partitions where it is known.
-    pub fn positions(&self) -> BTreeMap<TopicPartition, i64> {
+    pub fn positions(&self) -> SortedMap<TopicPartition, i64> {
         let position = |(name, partition): (&TopicPartition, &Partition)| match partition.state {
             State::At(position) => Some((name.clone(), position.offset)),
             _ => None,
@@ -123,7 +122,7 @@ impl Fetcher {
     }
 
     /// Drops all partitions but these.
-    pub fn retain(&mut self, names: &BTreeSet<TopicPartition>) {
+    pub fn retain(&mut self, names: &SortedSet<TopicPartition>) {
         self.partitions.retain(|name, _| names.contains(name));
     }
 
@@ -135,7 +134,8 @@ impl Fetcher {
     /// Reads a partition that has no offset. One that was created after the consumer began is read
     /// from its start, since all of its records are new.
     pub fn add(&mut self, name: TopicPartition, wall: Timestamp) -> Result<(), ClientError> {
-        let count = |counts: &BTreeMap<String, i32>| counts.get(&*name.topic).copied().unwrap_or(0);
+        let count =
+            |counts: &SortedMap<String, i32>| counts.get(&*name.topic).copied().unwrap_or(0);
         let is_new = self.first_counts.as_ref().is_some_and(|it| name.partition >= count(it));
         match self.settings.reset {
             Reset::Latest if is_new => self.reset(name, Reset::Earliest, wall),
@@ -195,7 +195,7 @@ impl Fetcher {
 
     /// A request for each leader that has none in flight.
     pub fn requests(&mut self, metadata: &Metadata, now: Duration) -> Vec<(i32, Request)> {
-        let mut by_leader = BTreeMap::<i32, Vec<Wanted<'_>>>::new();
+        let mut by_leader = SortedMap::<i32, Vec<Wanted<'_>>>::new();
         for (name, partition) in &mut self.partitions {
             let topic_id = metadata.topics.get(&name.topic).map(|topic| topic.id);
             if topic_id.zip(partition.topic_id).is_some_and(|(new, old)| new != old) {
@@ -223,7 +223,7 @@ impl Fetcher {
                 wanted.retain(is_lookup);
                 Request::Offsets(offsets_request(&self.settings, &wanted))
             } else {
-                wanted.sort_by_key(|one| one.last_served);
+                wanted.order_by_key(|one| one.last_served);
                 Request::Fetch(fetch_request(&self.settings, &wanted, leaders))
             };
             let states = wanted.iter().map(|one| (one.name.clone(), one.state));
@@ -234,7 +234,7 @@ impl Fetcher {
     }
 
     /// The partitions of a request that have not moved since it was made.
-    fn take_in_flight(&mut self, leader: i32) -> BTreeMap<TopicPartition, State> {
+    fn take_in_flight(&mut self, leader: i32) -> SortedMap<TopicPartition, State> {
         let mut asked = self.in_flight.remove(&leader).unwrap_or_default();
         asked.retain(|name, state| {
             self.partitions.get(name).is_some_and(|it| it.state == *state && it.ahead.is_none())

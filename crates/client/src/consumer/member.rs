@@ -3,7 +3,6 @@
 //! It has one request in flight. Nothing is read during a rebalance, and offsets are committed
 //! before it, which suits eager, cooperative and consumer groups alike.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::assignor::{Assignor, Partitions, Subscription, decode_assignment, encode_assignment};
@@ -32,7 +31,7 @@ use crate::protocol::messages::sync_group_request::{SyncGroupRequest, SyncGroupR
 use crate::protocol::messages::sync_group_response::SyncGroupResponse;
 use crate::protocol::{ErrorCode, Str};
 use crate::target::{JOIN_EPOCH, LEAVE_EPOCH, STATIC_LEAVE_EPOCH, Target};
-use crate::types::{Timestamp, TopicPartition};
+use crate::types::{SortedMap, SortedSet, Timestamp, TopicPartition};
 use crate::{BACKOFF, ClientError, check, metadata_request};
 
 const PROTOCOL_TYPE: &str = "consumer";
@@ -103,9 +102,9 @@ pub struct Member {
     assignor: Option<Assignor>,
     subscription: Subscription,
     /// The topics that it last joined with.
-    joined_topics: BTreeSet<String>,
+    joined_topics: SortedSet<String>,
     /// If it leads, the number of partitions that it has assigned of each topic.
-    pub assigned_counts: BTreeMap<String, i32>,
+    pub assigned_counts: SortedMap<String, i32>,
     /// It has missed a rebalance, so others may have had its partitions.
     was_expelled: bool,
     /// It gave up partitions that others get only in a further rebalance.
@@ -116,8 +115,8 @@ pub struct Member {
     next_commit: Duration,
     wants_commit: bool,
     /// The offsets of the commit in flight.
-    committing: Option<BTreeMap<TopicPartition, i64>>,
-    committed: BTreeMap<TopicPartition, i64>,
+    committing: Option<SortedMap<TopicPartition, i64>>,
+    committed: SortedMap<TopicPartition, i64>,
     /// Why the last commit was refused.
     pub commit_error: Option<ClientError>,
     pub events: Vec<Event>,
@@ -136,8 +135,8 @@ impl Member {
             target: (!is_classic).then(Target::default),
             assignor: None,
             subscription: Subscription { generation: -1, ..Subscription::default() },
-            joined_topics: BTreeSet::new(),
-            assigned_counts: BTreeMap::new(),
+            joined_topics: SortedSet::new(),
+            assigned_counts: SortedMap::new(),
             was_expelled: false,
             must_rejoin: false,
             is_in_flight: false,
@@ -146,7 +145,7 @@ impl Member {
             next_commit: Duration::ZERO,
             wants_commit: false,
             committing: None,
-            committed: BTreeMap::new(),
+            committed: SortedMap::new(),
             commit_error: None,
             events: Vec::new(),
         }
@@ -183,7 +182,7 @@ impl Member {
     }
 
     /// Joins again if the subscribed topics have changed, or partitions that it has assigned.
-    pub fn update(&mut self, topics: BTreeSet<String>, metadata: &Metadata) {
+    pub fn update(&mut self, topics: SortedSet<String>, metadata: &Metadata) {
         if let Some(target) = &mut self.target {
             target.update_names(metadata);
             if topics != self.subscription.topics {
@@ -307,7 +306,7 @@ impl Member {
             }
             State::Assigning(members) => {
                 let topics = members.iter().flat_map(|(_, member)| &member.topics);
-                let topics: BTreeSet<&str> = topics.map(String::as_str).collect();
+                let topics: SortedSet<&str> = topics.map(String::as_str).collect();
                 Request::Metadata(metadata_request(Some(&Vec::from_iter(topics)), false))
             }
             State::Syncing(assignments) => Request::Sync(self.sync_request(assignments.clone())),
@@ -399,7 +398,7 @@ impl Member {
         })
     }
 
-    fn commit_request(&self, offsets: &BTreeMap<TopicPartition, i64>) -> OffsetCommitRequest {
+    fn commit_request(&self, offsets: &SortedMap<TopicPartition, i64>) -> OffsetCommitRequest {
         OffsetCommitRequest {
             generation_id_or_member_epoch: self.generation,
             member_id: self.id.clone(),

@@ -10,7 +10,6 @@ mod member;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 pub use self::assignor::{Assignor, decode_assignment};
@@ -27,7 +26,7 @@ use crate::protocol::messages::fetch_request::FetchRequest;
 use crate::protocol::messages::fetch_response::FetchResponse;
 use crate::protocol::messages::leave_group_request::{LeaveGroupRequest, MemberIdentity};
 use crate::protocol::{ErrorCode, Message, Str};
-use crate::types::TopicPartition;
+use crate::types::{Sort as _, SortedSet, TopicPartition};
 
 /// The newest version that identifies topics by name, and the first with the last fetched epoch.
 const FETCH: i16 = 12;
@@ -260,7 +259,7 @@ impl Consumer {
         read_committed: bool,
     ) -> Result<Fetched, ClientError> {
         let deadline = self.session.now().saturating_add(self.client().settings.request_timeout);
-        self.fetcher.retain(&BTreeSet::new());
+        self.fetcher.retain(&SortedSet::new());
         self.fetcher.settings.read_committed = read_committed;
         self.fetcher.seek(name.clone(), offset);
         while self.session.now() < deadline {
@@ -334,7 +333,7 @@ impl Consumer {
         let mut replies = self.session.poll(wait)?;
         let time = (self.session.now(), self.client().clock().wall());
         // The group comes first, because it decides which records are still wanted.
-        replies.sort_by_key(|(key, _)| matches!(key, Key::Offsets(_) | Key::Fetch(_)));
+        replies.order_by_key(|(key, _)| matches!(key, Key::Offsets(_) | Key::Fetch(_)));
         let mut fetched = Vec::new();
         for (key, reply) in replies {
             let response = match key {
@@ -392,8 +391,8 @@ impl Consumer {
         topic.and_then(|topic| metadata.permanent_error(topic)).map_or(Ok(()), Err)?;
         self.fetcher.needs_metadata |= topic.is_some_and(|it| metadata.partition_count(it) == 0);
         let wall = client.clock().wall();
-        let topics: BTreeSet<String> = match &self.source {
-            Source::Topic(topic) => BTreeSet::from([topic.clone()]),
+        let topics: SortedSet<String> = match &self.source {
+            Source::Topic(topic) => SortedSet::from([topic.clone()]),
             Source::Matching(is_wanted) => {
                 let all = metadata.topics.iter();
                 let wanted = all.filter(|(name, topic)| is_wanted(name, topic.is_internal));
@@ -421,7 +420,7 @@ impl Consumer {
         };
         // The leader of a group watches the topics of all members.
         let watched = topic.map(|_| topics.iter().chain(member.assigned_counts.keys()).cloned());
-        let watched = watched.map(|all| Vec::from_iter(all.collect::<BTreeSet<_>>()));
+        let watched = watched.map(|all| Vec::from_iter(all.collect::<SortedSet<_>>()));
         member.update(topics, metadata);
         self.session.set_topics(watched);
         Ok(())

@@ -1,19 +1,17 @@
 //! The fetcher against changing leaders.
 
-use std::collections::BTreeMap;
-
 use super::*;
 use crate::metadata::Metadata;
 use crate::metadata::tests::response;
 use crate::protocol::messages::list_offsets_response::{
     ListOffsetsPartitionResponse, ListOffsetsResponse, ListOffsetsTopicResponse,
 };
-use crate::types::Timestamp;
+use crate::types::{SortedMap, Timestamp};
 
 const DEADLINE: Duration = Duration::from_secs(60);
 
 /// For each leader the partitions of its request, each with the offset or time that is asked for.
-fn asked(fetcher: &mut Fetcher, leaders: &[i32]) -> BTreeMap<i32, Vec<(i32, i64)>> {
+fn asked(fetcher: &mut Fetcher, leaders: &[i32]) -> SortedMap<i32, Vec<(i32, i64)>> {
     let mut metadata = Metadata::default();
     metadata.update(&response(1, 0, leaders));
     let partitions = |request| match request {

@@ -10,7 +10,6 @@ mod sender;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 pub use self::sender::too_large;
@@ -26,7 +25,7 @@ use crate::protocol::messages::init_producer_id_response::InitProducerIdResponse
 use crate::protocol::messages::produce_response::ProduceResponse;
 use crate::records::compression::Compression;
 use crate::sys::random::Random;
-use crate::types::{ProducerEpoch, ProducerId, Timestamp};
+use crate::types::{ProducerEpoch, ProducerId, SortedSet, Timestamp};
 
 /// The newest version that identifies topics by name and does not begin transactions by itself.
 const PRODUCE: i16 = 11;
@@ -154,7 +153,7 @@ pub struct Producer<T> {
     last_poll: Duration,
     transaction: Option<Transaction>,
     /// The partitions of the open transaction.
-    added: BTreeSet<i32>,
+    added: SortedSet<i32>,
     /// The first error of a record in the open transaction.
     failure: Option<ClientError>,
 }
@@ -176,7 +175,7 @@ impl<T> Producer<T> {
             request_id_at: Some(Duration::ZERO),
             last_poll: Duration::ZERO,
             transaction: None,
-            added: BTreeSet::new(),
+            added: SortedSet::new(),
             failure: None,
         })
     }

@@ -13,7 +13,7 @@
 //! As with Kafka's producer, the last rule assumes that no broker reads a request from a closed
 //! connection after its delivery timeout has passed.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::time::Duration;
 
 use super::batch::{Batch, Sequence, max_size};
@@ -21,7 +21,7 @@ use super::{NewRecord, Outcome, ProducerSettings};
 use crate::protocol::ErrorCode;
 use crate::protocol::messages::produce_response::PartitionProduceResponse;
 use crate::records::batch::HEADER_LEN;
-use crate::types::{ProducerEpoch, Timestamp};
+use crate::types::{ProducerEpoch, SortedMap, Timestamp};
 use crate::{ClientError, check};
 
 /// What the queues of a producer share.
@@ -235,7 +235,7 @@ impl<T> Queue<T> {
     fn remove_invalid(
         &mut self,
         index: usize,
-        invalid: &BTreeMap<usize, ClientError>,
+        invalid: &SortedMap<usize, ClientError>,
         error: ClientError,
         shared: &mut Shared<T>,
     ) {
@@ -293,7 +293,7 @@ fn offset(response: &PartitionProduceResponse) -> Result<i64, ClientError> {
 }
 
 /// The errors of single records, by their index in the batch.
-fn invalid_records(response: &PartitionProduceResponse) -> BTreeMap<usize, ClientError> {
+fn invalid_records(response: &PartitionProduceResponse) -> SortedMap<usize, ClientError> {
     let errors = response.record_errors.iter().filter_map(|record| {
         let message = record.batch_index_error_message.as_ref();
         let error = check(response.error_code, message).err()?;

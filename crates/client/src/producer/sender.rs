@@ -1,6 +1,5 @@
 //! Chooses the partition of each record, and the batches of each request. `[P]`
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::batch::{Sequence, max_size};
@@ -15,7 +14,7 @@ use crate::protocol::messages::produce_request::{
 use crate::protocol::messages::produce_response::{PartitionProduceResponse, ProduceResponse};
 use crate::protocol::{ErrorCode, Records, Str};
 use crate::records::batch::HEADER_LEN;
-use crate::types::{ProducerEpoch, ProducerId, Timestamp};
+use crate::types::{ProducerEpoch, ProducerId, SortedMap, Timestamp};
 
 /// A request without a response.
 #[derive(Debug)]
@@ -41,7 +40,7 @@ pub struct Sender<T> {
     /// By partition.
     queues: Vec<Queue<T>>,
     /// Number of requests in flight, by leader.
-    in_flight: BTreeMap<i32, usize>,
+    in_flight: SortedMap<i32, usize>,
     last_request: u64,
     /// The partition of the next record that is not placed by its key.
     cursor: usize,
@@ -63,7 +62,7 @@ impl<T> Sender<T> {
             outcomes: Vec::new(),
             needs_metadata: false,
         };
-        let (topic, queues, in_flight) = (topic.into(), Vec::new(), BTreeMap::new());
+        let (topic, queues, in_flight) = (topic.into(), Vec::new(), SortedMap::new());
         Self {
             topic,
             shared,
@@ -259,7 +258,7 @@ impl<T> Sender<T> {
         self.in_flight.entry(request.leader).and_modify(|count| *count -= 1);
         let topics = response.iter().flatten().flat_map(|response| &response.responses);
         let results = topics.flat_map(|topic| &topic.partition_responses);
-        let results: BTreeMap<_, _> = results.map(|result| (result.index, result)).collect();
+        let results: SortedMap<_, _> = results.map(|result| (result.index, result)).collect();
         let written = PartitionProduceResponse { base_offset: -1, ..Default::default() };
         for partition in &request.partitions {
             let result = match (response, results.get(partition)) {

@@ -1,6 +1,6 @@
 //! The producer's decisions against a model of brokers that fail in every way.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
 use super::*;
 use crate::metadata::Metadata;
@@ -11,6 +11,7 @@ use crate::protocol::messages::produce_response::{
 };
 use crate::records::batch::{BatchHeader, BatchView};
 use crate::testing::fuzz::each_seed;
+use crate::types::SortedMap;
 
 const MAX_MESSAGE_BYTES: usize = 300;
 const RECORDS: usize = 300;
@@ -69,8 +70,8 @@ impl Log {
 struct World {
     dice: Random,
     sender: Sender<usize>,
-    logs: BTreeMap<i32, Log>,
-    in_flight: BTreeMap<i32, VecDeque<(InFlight, ProduceRequest)>>,
+    logs: SortedMap<i32, Log>,
+    in_flight: SortedMap<i32, VecDeque<(InFlight, ProduceRequest)>>,
     /// Requests of closed connections, which a broker can still read.
     stale: Vec<ProduceRequest>,
     now: Duration,

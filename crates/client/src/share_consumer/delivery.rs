@@ -8,7 +8,7 @@ use crate::protocol::messages::fetch_response;
 use crate::protocol::messages::share_fetch_response::{AcquiredRecords, PartitionData};
 use crate::records::batch::BatchView;
 use crate::records::record::Record;
-use crate::types::{TopicId, TopicPartition};
+use crate::types::{Sort as _, TopicId, TopicPartition};
 
 /// What is to become of a record. The numbers are those of the protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -56,7 +56,7 @@ impl Delivery {
         mut data: PartitionData,
     ) -> Result<Option<Self>, ClientError> {
         data.acquired_records.retain(|range| range.first_offset <= range.last_offset);
-        data.acquired_records.sort_by_key(|range| range.first_offset);
+        data.acquired_records.order_by_key(|range| range.first_offset);
         let Some(first) = data.acquired_records.first() else { return Ok(None) };
         let records = fetch_response::PartitionData { records: data.records, ..Default::default() };
         let fetched = Fetched::new(name, Position::at(first.first_offset), records)?;

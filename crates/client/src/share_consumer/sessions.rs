@@ -3,7 +3,6 @@
 //! Each leader has one request in flight. Acknowledgements count only in the session that acquired
 //! their records. If that is lost, so are they, and the broker delivers the records again.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::ShareSettings;
@@ -18,7 +17,7 @@ use crate::protocol::messages::share_fetch_request::{
 };
 use crate::protocol::messages::share_fetch_response::ShareFetchResponse;
 use crate::protocol::{ErrorCode, Str};
-use crate::types::{TopicId, TopicPartition};
+use crate::types::{SortedMap, SortedSet, TopicId, TopicPartition};
 use crate::{BACKOFF, ClientError, check};
 
 /// The epochs of the requests that open and close a session.
@@ -41,7 +40,7 @@ const RETRIABLE: [ErrorCode; 11] = [
 ];
 
 type Key = (TopicId, i32);
-type Partitions = BTreeMap<Key, TopicPartition>;
+type Partitions = SortedMap<Key, TopicPartition>;
 
 /// A request to a leader.
 #[derive(Debug)]
@@ -54,7 +53,7 @@ pub enum Request {
 #[derive(Clone, Copy, Debug)]
 pub enum Purpose<'a> {
     /// More records of these partitions.
-    Fetch(&'a BTreeSet<TopicPartition>, &'a Metadata),
+    Fetch(&'a SortedSet<TopicPartition>, &'a Metadata),
     /// Only acknowledgements, because the caller still has records.
     Acknowledge,
     /// The last acknowledgements. The broker releases the records that have none.
@@ -66,7 +65,7 @@ struct Session {
     /// Of the next request, or of the one in flight.
     epoch: i32,
     partitions: Partitions,
-    acknowledgements: BTreeMap<Key, Vec<Run>>,
+    acknowledgements: SortedMap<Key, Vec<Run>>,
     /// While a request is in flight, whether it has acknowledgements.
     in_flight: Option<bool>,
     retry_at: Duration,
@@ -76,7 +75,7 @@ struct Session {
 pub struct Sessions {
     settings: ShareSettings,
     member_id: Str,
-    by_leader: BTreeMap<i32, Session>,
+    by_leader: SortedMap<i32, Session>,
     pub needs_metadata: bool,
     /// Why acknowledgements have failed, the last time that they did.
     pub failure: Option<ClientError>,
@@ -84,7 +83,7 @@ pub struct Sessions {
 
 impl Sessions {
     pub fn new(settings: ShareSettings, member_id: &str) -> Self {
-        let (member_id, by_leader) = (member_id.into(), BTreeMap::new());
+        let (member_id, by_leader) = (member_id.into(), SortedMap::new());
         Self { settings, member_id, by_leader, needs_metadata: false, failure: None }
     }
 
@@ -112,7 +111,7 @@ impl Sessions {
     pub fn requests(&mut self, purpose: Purpose<'_>, now: Duration) -> Vec<(i32, Request)> {
         let mut wanted = match purpose {
             Purpose::Fetch(names, metadata) => self.by_their_leaders(names, metadata),
-            Purpose::Acknowledge | Purpose::Close => BTreeMap::new(),
+            Purpose::Acknowledge | Purpose::Close => SortedMap::new(),
         };
         let leaders = i32::try_from(wanted.len()).unwrap_or(i32::MAX).max(1);
         let ids = (Some(Str::from(self.settings.group.as_str())), Some(self.member_id.clone()));
@@ -147,10 +146,10 @@ impl Sessions {
 
     fn by_their_leaders(
         &mut self,
-        names: &BTreeSet<TopicPartition>,
+        names: &SortedSet<TopicPartition>,
         metadata: &Metadata,
-    ) -> BTreeMap<i32, Partitions> {
-        let mut wanted = BTreeMap::<i32, Partitions>::new();
+    ) -> SortedMap<i32, Partitions> {
+        let mut wanted = SortedMap::<i32, Partitions>::new();
         for name in names {
             let leader = metadata.leader(&name.topic, name.partition);
             let Some((leader, topic)) = leader.zip(metadata.topics.get(&name.topic)) else {

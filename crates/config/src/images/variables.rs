@@ -8,7 +8,7 @@ use crate::keys;
 use crate::listener_config::definition_of;
 use crate::properties;
 use crate::sources::{Given, GivenSettings};
-use crate::types::JavaTrim as _;
+use crate::types::{JavaTrim as _, Sort as _};
 
 /// Set by Ottla's image.
 const IMAGE: &str = "OTTLA_IMAGE";
@@ -107,7 +107,7 @@ impl<'e> Variables<'e> {
         }
         let mut all: Vec<_> = self.0.iter().filter(|it| it.0.starts_with("KAFKA_")).collect();
         if self.is_in_image() {
-            all.sort_by_key(|(name, _)| !name.starts_with("KAFKA_CFG_"));
+            all.order_by_key(|(name, _)| !name.starts_with("KAFKA_CFG_"));
         }
         for (index, (name, value)) in all.iter().enumerate() {
             let other = match name.strip_prefix("KAFKA_CFG_") {

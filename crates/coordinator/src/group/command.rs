@@ -7,8 +7,8 @@ use ottla_groups::{Job, JobResult, Kind, MemberIdentity};
 pub use super::classic::command::*;
 pub use super::offsets::command::*;
 use super::{GroupMachine, consumer, share, streams};
-use crate::replicated::commands;
 use crate::protocol::{ApiError, ErrorCode};
+use crate::replicated::commands;
 
 commands! {
     for GroupMachine;

@@ -2,7 +2,6 @@
 //!
 //! Classic groups are in `classic/`. The other kinds have one interface, and share `modern/`.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,7 +13,7 @@ use super::modern::Modern;
 use super::records::GroupRecord;
 use crate::protocol::ErrorCode;
 use crate::replicated::Now;
-use crate::types::{Offset, Timestamp};
+use crate::types::{Offset, SortedSet, Timestamp};
 
 /// A group of any kind. All kinds share one namespace of ids.
 #[derive(Debug)]
@@ -27,7 +26,7 @@ pub enum Group {
 /// The topics that a group reads. Their offsets neither expire nor can be deleted.
 #[derive(Debug)]
 pub enum SubscribedTopics<'a> {
-    Known(BTreeSet<Arc<str>>),
+    Known(SortedSet<Arc<str>>),
     /// The members may read any topic.
     Unknown,
     /// Those that this group says.

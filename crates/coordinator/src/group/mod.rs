@@ -20,7 +20,7 @@ pub mod streams;
 mod tests;
 
 use crate::sys::hash::HashMap;
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::VecDeque;
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
@@ -43,7 +43,7 @@ pub use self::settings::delivery_settings;
 use crate::config::{Config, keys};
 use crate::protocol::ErrorCode;
 use crate::replicated::{Decision, Machine, Now, Refusal, Ticket};
-use crate::types::Offset;
+use crate::types::{Offset, Sort as _, SortedSet};
 use crate::undo_log::UndoLog;
 use crate::{GROUP_TOPIC, ShardMachine};
 
@@ -129,7 +129,7 @@ pub struct GroupMachine {
     /// Each [`AwaitJobs`] without an answer, by its deadline.
     job_waiters: VecDeque<(Duration, Arc<str>, Ticket)>,
     /// The next timeout of each group.
-    timers: BTreeSet<(Duration, Arc<str>)>,
+    timers: SortedSet<(Duration, Arc<str>)>,
     next_retention_check: Duration,
     /// The last record before the latest periodic [`CheckTopics`].
     topics_checked_at: Offset,
@@ -148,7 +148,7 @@ impl GroupMachine {
             loading: Some(LoadingGroups::default()),
             histories: Histories::default(),
             job_waiters: VecDeque::new(),
-            timers: BTreeSet::new(),
+            timers: SortedSet::new(),
             next_retention_check: Duration::ZERO,
             topics_checked_at: Offset::NONE,
         }
@@ -286,7 +286,7 @@ impl GroupMachine {
         let changed = self.listings.changed_from(Arc::default());
         let mut groups: Vec<Listing> =
             unchanged.chain(changed.filter_map(|(_, it)| it.cloned())).collect();
-        groups.sort_by(|a, b| a.group.cmp(&b.group));
+        groups.order_by(|a, b| a.group.cmp(&b.group));
         groups
     }
 

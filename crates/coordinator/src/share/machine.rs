@@ -1,6 +1,5 @@
 //! One shard of the share coordinator, and the timers of its maintenance. `[P]`
 
-use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::time::Duration;
 
@@ -10,7 +9,7 @@ use super::SHARE_STATE_TOPIC;
 use crate::config::{Config, keys};
 use crate::protocol::{DecodeError, EncodeError, ErrorCode};
 use crate::replicated::{Decision, DecisionOf, Machine, Now, Refusal, Ticket, commands};
-use crate::types::{Offset, TopicId};
+use crate::types::{Offset, SortedSet, TopicId};
 use crate::{KeyValue, Producer, ShardMachine, ShardRecord};
 
 /// The settings `share.coordinator.*` that a shard needs.
@@ -46,7 +45,7 @@ pub struct Execute {
 
 /// Deletes the state of these topics.
 #[derive(Clone, Debug)]
-pub struct TopicsDeleted(pub BTreeSet<TopicId>);
+pub struct TopicsDeleted(pub SortedSet<TopicId>);
 
 commands! {
     for ShareMachine;
@@ -64,7 +63,7 @@ pub enum Answer {
 #[derive(Debug)]
 pub struct Prune {
     pub before: Offset,
-    pub topics: BTreeSet<TopicId>,
+    pub topics: SortedSet<TopicId>,
 }
 
 /// The share partitions of one partition of `__share_group_state`. Its timers only run after writes.

@@ -5,7 +5,6 @@
 
 mod machine;
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use ottla_groups::share::state::{Operation, Outcome, SharePartitionKey};
@@ -20,7 +19,7 @@ use crate::partition::PartitionError;
 use crate::protocol::ErrorCode;
 use crate::sys::clock::Clock;
 use crate::sys::watch;
-use crate::types::{BrokerId, LeaderEpoch, Offset, TopicId};
+use crate::types::{BrokerId, LeaderEpoch, Offset, SortedSet, TopicId};
 
 /// The topic with the state of share partitions.
 pub const SHARE_STATE_TOPIC: &str = "__share_group_state";
@@ -74,7 +73,7 @@ impl ShareCoordinator {
     }
 
     /// Removes the state of deleted topics.
-    pub async fn topics_deleted(&self, topics: BTreeSet<TopicId>) {
+    pub async fn topics_deleted(&self, topics: SortedSet<TopicId>) {
         for shard in self.once_loaded().await {
             // After a failure, the next pruning of this shard or its successor removes it.
             let _ = shard.submit(TopicsDeleted(topics.clone())).await;

@@ -2,8 +2,6 @@
 //! from `__consumer_offsets` equals the live one in all that is durable, and groups with
 //! members have their committed offsets.
 
-use std::collections::BTreeMap;
-
 use tokio::task::JoinHandle;
 
 use super::loaded::{Loaded, difference};
@@ -14,6 +12,7 @@ use crate::group::command::{
 use crate::protocol::messages::consumer_protocol_subscription::ConsumerProtocolSubscription;
 use crate::protocol::{Message as _, Writer};
 use crate::sys::random::Random;
+use crate::types::SortedMap;
 use ottla_system::testing::fuzz::each_seed;
 
 /// A member waits for one answer, whichever command it has sent.
@@ -105,7 +104,7 @@ struct History {
     epoch: i32,
     members: Vec<Member>,
     /// What was committed last.
-    committed: BTreeMap<Key, i64>,
+    committed: SortedMap<Key, i64>,
     commits: i64,
     steps: Vec<String>,
 }
@@ -119,7 +118,7 @@ impl History {
             random: Random::from_seed(seed),
             epoch: 0,
             members: (0..MEMBERS).map(Member::new).collect(),
-            committed: BTreeMap::new(),
+            committed: SortedMap::new(),
             commits: 0,
             steps: Vec::new(),
         }

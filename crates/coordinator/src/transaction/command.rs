@@ -1,13 +1,12 @@
 //! Commands to the transactions of one shard, and their responses. `[P]`
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::TransactionMachine;
 use super::state::{ProducerIdAndEpoch, Transaction, TransactionState};
 use crate::protocol::ErrorCode;
 use crate::replicated::commands;
-use crate::types::{ProducerId, TopicPartition};
+use crate::types::{ProducerId, SortedSet, TopicPartition};
 
 commands! {
     for TransactionMachine;
@@ -150,7 +149,7 @@ pub struct Markers {
     /// True to commit, false to abort.
     pub commit: bool,
     /// The partitions to write them to.
-    pub partitions: Arc<BTreeSet<TopicPartition>>,
+    pub partitions: Arc<SortedSet<TopicPartition>>,
     /// `transaction.version`, which determines how partitions check the epoch.
     pub transaction_version: i16,
 }

@@ -2,7 +2,6 @@
 //! requests, a coordinator that restarts before all markers are written, and partitions that check
 //! producers as the real ones do.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use proptest::prelude::*;
@@ -19,7 +18,9 @@ use crate::records::append_plan::{AppendOrigin, BatchFacts};
 use crate::records::batch::{Attributes, BatchHeader, MAGIC_V2, TimestampType};
 use crate::records::compression::Codec;
 use crate::records::control::EndTransactionMarker;
-use crate::types::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Timestamp, TopicPartition};
+use crate::types::{
+    LeaderEpoch, Offset, ProducerEpoch, ProducerId, SortedMap, Timestamp, TopicPartition,
+};
 
 const PARTITIONS: usize = 3;
 const CLIENTS: usize = 4;
@@ -31,7 +32,7 @@ type Uid = u32;
 #[derive(Clone, Debug, Default)]
 struct Client {
     producer: Option<ProducerIdAndEpoch>,
-    sequences: BTreeMap<usize, i32>,
+    sequences: SortedMap<usize, i32>,
     uid: Uid,
     /// Partitions that a client of an old version has added.
     added: Vec<usize>,
@@ -65,8 +66,8 @@ struct Partition {
     producers: Producers,
     end: Offset,
     /// Transactions with records and without a marker.
-    open: BTreeMap<ProducerId, Vec<Uid>>,
-    decided: BTreeMap<Uid, bool>,
+    open: SortedMap<ProducerId, Vec<Uid>>,
+    decided: SortedMap<Uid, bool>,
 }
 
 struct World {
@@ -80,7 +81,7 @@ struct World {
     coordinator_epoch: i32,
     last_uid: Uid,
     /// The outcomes that clients have been told.
-    told: BTreeMap<Uid, bool>,
+    told: SortedMap<Uid, bool>,
 }
 
 fn partition(index: usize) -> TopicPartition {
@@ -98,7 +99,7 @@ impl World {
             sending: Vec::new(),
             coordinator_epoch: 0,
             last_uid: 0,
-            told: BTreeMap::new(),
+            told: SortedMap::new(),
         }
     }
 
@@ -416,7 +417,7 @@ proptest! {
         world.tick(100);
         world.settle();
         prop_assert_eq!(world.rig.restart().len(), 0, "not completed");
-        let mut outcomes = BTreeMap::new();
+        let mut outcomes = SortedMap::new();
         for partition in &world.partitions {
             prop_assert!(partition.open.is_empty(), "a transaction stays open");
             prop_assert_eq!(partition.producers.first_unstable_offset(), None);

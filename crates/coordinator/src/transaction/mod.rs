@@ -14,7 +14,6 @@ pub mod state;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::fmt::Debug;
 use std::sync::Arc;
@@ -35,7 +34,7 @@ use crate::config::{Config, keys};
 use crate::protocol::ErrorCode;
 use crate::replicated::{Decision, DecisionOf, Machine, Now, Refusal, Ticket};
 use crate::sys::hash::HashMap;
-use crate::types::{Offset, ProducerId, Timestamp, TopicPartition};
+use crate::types::{Offset, ProducerId, SortedSet, Timestamp, TopicPartition};
 use crate::undo_log::UndoLog;
 
 /// The topic that stores transactional ids and their transactions.
@@ -90,7 +89,7 @@ pub struct TransactionMachine {
     transactions: HashMap<Arc<str>, Transaction>,
     undo: UndoLog<Arc<str>, Transaction>,
     /// Open transactions by the time at which they time out.
-    timeouts: BTreeSet<(Timestamp, Arc<str>)>,
+    timeouts: SortedSet<(Timestamp, Arc<str>)>,
     next_timeout_check: Duration,
     next_expiration_check: Duration,
 }
@@ -103,7 +102,7 @@ impl TransactionMachine {
             cluster,
             transactions: HashMap::default(),
             undo: UndoLog::default(),
-            timeouts: BTreeSet::new(),
+            timeouts: SortedSet::new(),
             next_timeout_check: Duration::ZERO,
             next_expiration_check: Duration::ZERO,
         }

@@ -1,6 +1,5 @@
 //! Keys and values of `__transaction_state`, as Kafka writes them. `[P]`
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -10,7 +9,7 @@ use crate::group::records::prefixed;
 use crate::protocol::messages::transaction_log_key::TransactionLogKey;
 use crate::protocol::messages::transaction_log_value::{PartitionsSchema, TransactionLogValue};
 use crate::protocol::{DecodeError, EncodeError, Message as _, Reader, Str};
-use crate::types::{ProducerEpoch, ProducerId, Timestamp, TopicPartition};
+use crate::types::{ProducerEpoch, ProducerId, SortedMap, SortedSet, Timestamp, TopicPartition};
 use crate::{KeyValue, Producer, ShardRecord};
 
 /// The record type, the first two bytes of a key.
@@ -99,7 +98,7 @@ impl ShardRecord for TransactionRecord {
 }
 
 fn message(transaction: &Transaction, version: i16) -> TransactionLogValue {
-    let mut topics = BTreeMap::<&Arc<str>, Vec<i32>>::new();
+    let mut topics = SortedMap::<&Arc<str>, Vec<i32>>::new();
     for TopicPartition { topic, partition } in transaction.partitions.iter() {
         topics.entry(topic).or_default().push(*partition);
     }
@@ -130,7 +129,7 @@ fn message(transaction: &Transaction, version: i16) -> TransactionLogValue {
 fn transaction(value: &TransactionLogValue) -> Result<Transaction, RecordError> {
     let state = TransactionState::from_id(value.transaction_status);
     let state = state.ok_or(RecordError::Status(value.transaction_status))?;
-    let mut partitions = BTreeSet::new();
+    let mut partitions = SortedSet::new();
     for topic in value.transaction_partitions.iter().flatten() {
         let name: Arc<str> = Arc::from(&topic.topic);
         let of_topic = topic.partition_ids.iter();

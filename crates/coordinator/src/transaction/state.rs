@@ -17,11 +17,10 @@
 //! With `transaction.version` 2, each end of a transaction increments the epoch, and a client can
 //! abort without an open transaction, because it may not know whether one is open.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use crate::protocol::ErrorCode;
-use crate::types::{ProducerEpoch, ProducerId, Timestamp, TopicPartition};
+use crate::types::{ProducerEpoch, ProducerId, SortedSet, Timestamp, TopicPartition};
 
 /// Since this `transaction.version`, the epoch is incremented with each transaction.
 pub const EPOCH_BUMP_FROM: i16 = 2;
@@ -138,7 +137,7 @@ pub struct Transaction {
     /// Its state.
     pub state: TransactionState,
     /// The partitions that it writes to.
-    pub partitions: Arc<BTreeSet<TopicPartition>>,
+    pub partitions: Arc<SortedSet<TopicPartition>>,
     /// When it began; -1 before the first.
     pub started: Timestamp,
     /// When it last changed.

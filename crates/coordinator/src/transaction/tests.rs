@@ -1,7 +1,6 @@
 //! Runs scripts of commands against the state machine, and provides a machine with a log for random
 //! histories.
 
-use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::io;
 use std::sync::atomic::{AtomicI16, AtomicI64, Ordering};
@@ -21,7 +20,7 @@ use crate::replicated::{
     Appended, Decision, DecisionOf, Journal, Machine as _, Now, Observer, Refusal, Runtime, Ticket,
 };
 use crate::sys::clock::ManualClock;
-use crate::types::{Offset, ProducerEpoch, ProducerId, Timestamp, TopicPartition};
+use crate::types::{Offset, ProducerEpoch, ProducerId, SortedMap, Timestamp, TopicPartition};
 use crate::{ShardMachine as _, ShardRecord as _};
 use ottla_system::testing::script;
 
@@ -165,7 +164,7 @@ impl Rig {
 }
 
 /// `key=value` words of an input line.
-struct Words<'a>(BTreeMap<&'a str, &'a str>);
+struct Words<'a>(SortedMap<&'a str, &'a str>);
 
 impl Words<'_> {
     fn number(&self, key: &str, default: i64) -> i64 {

@@ -12,7 +12,7 @@ use ottla_protocol::messages::consumer_group_current_member_assignment_value::{
 use ottla_protocol::messages::consumer_group_member_metadata_value::{
     ClassicMemberMetadata, ClassicProtocol, ConsumerGroupMemberMetadataValue,
 };
-use ottla_types::TopicId;
+use ottla_types::{Sort as _, TopicId};
 
 use super::subscriptions::{TopicNames, topic_names};
 use crate::assignor::Assignment;
@@ -249,7 +249,7 @@ impl From<Vec<(Partition, i32)>> for Held {
         if held.is_empty() {
             return Self::default();
         }
-        held.sort_unstable();
+        held.order();
         held.dedup_by_key(|(partition, _)| *partition);
         Self(held.into())
     }

@@ -7,11 +7,10 @@
 //! If all have the same subscription, both rules hold for all partitions together, too. What is
 //! left to choose is who gets the *extras*: the partitions of a topic that do not divide evenly.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::{iter, mem};
 
-use ottla_types::{SortedMap, TopicId};
+use ottla_types::{Sort as _, SortedMap, SortedSet, TopicId};
 
 use super::group::Subscription;
 use crate::assignor::Assignment;
@@ -40,13 +39,13 @@ struct Topic<'a> {
     id: TopicId,
     partitions: &'a [i32],
     /// The members that had some of it, with positions in `partitions`.
-    previous: BTreeMap<usize, Vec<usize>>,
+    previous: SortedMap<usize, Vec<usize>>,
     /// The number of members that each partition gets.
     sharing: usize,
     /// The number of partitions that each subscriber gets.
     each: usize,
     /// The members that get one more.
-    extras: BTreeSet<usize>,
+    extras: SortedSet<usize>,
 }
 
 impl Spec {
@@ -72,7 +71,7 @@ impl Spec {
 
     fn pools(&self) -> Vec<Pool<'_>> {
         let is_uniform = self.members.windows(2).all(|pair| pair[0].0 == pair[1].0);
-        let (mut pools, mut places) = (Vec::<Pool<'_>>::new(), BTreeMap::new());
+        let (mut pools, mut places) = (Vec::<Pool<'_>>::new(), SortedMap::new());
         for (id, partitions) in self.topics.values() {
             if pools.is_empty() || !is_uniform {
                 pools.push(Pool::default());
@@ -110,7 +109,7 @@ impl Spec {
 
 /// Stable, and descending with the sign -1. One closure, because a sort is compiled for each.
 fn sort_by_load(members: &mut [usize], loads: &[usize], sign: isize) {
-    members.sort_by_key(|member| sign * loads[*member].cast_signed());
+    members.order_by_key(|member| sign * loads[*member].cast_signed());
 }
 
 impl Pool<'_> {
@@ -139,7 +138,7 @@ impl Pool<'_> {
                 loads[member] -= 1;
             }
         }
-        let mut queue: BTreeSet<_> = self.members.iter().map(|it| (loads[*it], *it)).collect();
+        let mut queue: SortedSet<_> = self.members.iter().map(|it| (loads[*it], *it)).collect();
         for topic in &mut self.topics {
             let missing = topic.places() % self.members.len() - topic.extras.len();
             let takers = queue.iter().filter(|(_, member)| !topic.extras.contains(member));
@@ -160,7 +159,7 @@ impl Pool<'_> {
         let total: usize = loads.iter().sum();
         let mut quotas = vec![total / members.len(); members.len()];
         members[..total % members.len()].iter().for_each(|member| quotas[*member] += 1);
-        let mut takers: BTreeSet<_> = members
+        let mut takers: SortedSet<_> = members
             .iter()
             .filter(|it| loads[**it] < quotas[**it])
             .map(|it| (loads[*it], *it))
@@ -200,9 +199,9 @@ impl Topic<'_> {
     fn keep(
         &self,
         gets_extra: impl Fn(usize) -> bool,
-    ) -> (BTreeMap<usize, Vec<usize>>, Vec<usize>) {
+    ) -> (SortedMap<usize, Vec<usize>>, Vec<usize>) {
         let mut free = vec![self.sharing; self.partitions.len()];
-        let mut kept = BTreeMap::<_, Vec<_>>::new();
+        let mut kept = SortedMap::<_, Vec<_>>::new();
         for is_extra in [false, true] {
             for (member, had) in self.previous.iter().filter(|it| !is_extra || gets_extra(*it.0)) {
                 let kept = kept.entry(*member).or_default();

@@ -4,12 +4,11 @@
 //! and names only the partitions that change. A session ends with epoch -1, or with the connection
 //! that opened it.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use indexmap::IndexMap;
 use ottla_protocol::ErrorCode;
-use ottla_types::TopicId;
+use ottla_types::{SortedMap, TopicId};
 
 /// The epoch that opens a session.
 pub const INITIAL_EPOCH: i32 = 0;
@@ -72,7 +71,7 @@ impl Session {
 /// The sessions of one broker.
 #[derive(Debug, Default)]
 pub struct Sessions {
-    sessions: BTreeMap<SessionKey, Session>,
+    sessions: SortedMap<SessionKey, Session>,
     /// Number of partitions in all of them.
     partitions: usize,
 }
@@ -115,7 +114,7 @@ impl Sessions {
         let partitions: IndexMap<_, _> = partitions.iter().map(|it| (*it, false)).collect();
         self.partitions = others + partitions.len();
         let session = Session { epoch: next_epoch(INITIAL_EPOCH), connection, partitions };
-        Ok(self.sessions.entry(key.clone()).insert_entry(session).into_mut())
+        Ok(self.sessions.entry(key.clone()).set(session))
     }
 
     /// Checks the epoch of a request that does not open a session, and changes the partitions. With

@@ -1,13 +1,12 @@
 //! Share groups, with their log and a share coordinator in memory. `[P]`
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_protocol::messages::share_group_heartbeat_request::ShareGroupHeartbeatRequest;
 use ottla_protocol::messages::share_group_heartbeat_response::ShareGroupHeartbeatResponse;
 use ottla_protocol::{ApiError, ErrorCode};
-use ottla_types::{LeaderEpoch, Offset, Timestamp, TopicId};
+use ottla_types::{LeaderEpoch, Offset, SortedMap, SortedSet, Timestamp, TopicId};
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 
@@ -139,7 +138,7 @@ impl World {
 
     /// Loads the last value of each key, in the order of the keys.
     fn reload(&mut self) {
-        let compacted: BTreeMap<_, _> = self.log.iter().map(|it| (it.key(), it)).collect();
+        let compacted: SortedMap<_, _> = self.log.iter().map(|it| (it.key(), it)).collect();
         let mut group = ShareGroup::new("g".into());
         compacted.values().filter(|it| !it.is_tombstone()).for_each(|it| group.replay(it));
         let epochs =
@@ -341,7 +340,7 @@ proptest! {
             group.members.resize(members, histories::Member::default());
             group.members.iter_mut().for_each(|it| it.topics = (0..partitions.len()).collect());
             let targets = assign_in_history(&group);
-            let is_even = |counts: BTreeSet<usize>| counts.last().unwrap() - counts.first().unwrap() <= 1;
+            let is_even = |counts: SortedSet<usize>| counts.last().unwrap() - counts.first().unwrap() <= 1;
             prop_assert!(is_even(targets.iter().map(|[it, _]| it.len()).collect()));
             let sharing = members.div_ceil(usize::try_from(partitions.iter().sum::<i32>()).unwrap());
             for (topic, count) in partitions.into_iter().enumerate() {

@@ -6,12 +6,11 @@
 //! spread over the members, and the standbys of each process over all other processes.
 
 use std::cmp::Reverse;
-use std::collections::BTreeSet;
 use std::mem;
 use std::sync::Arc;
 
 use indexmap::IndexMap;
-use ottla_types::SortedMap;
+use ottla_types::{SortedMap, SortedSet};
 
 use super::configuration::TaskCount;
 use super::member::{Member, TaskOffsets};
@@ -393,7 +392,7 @@ struct Loads {
     process_of: Vec<usize>,
     processes: Vec<Process>,
     /// The processes, that with the least loaded member first.
-    queue: BTreeSet<(Rank, usize)>,
+    queue: SortedSet<(Rank, usize)>,
 }
 
 /// The tasks of a process's least loaded member, and then the average of all its members.
@@ -402,7 +401,7 @@ type Rank = (usize, u64);
 #[derive(Default)]
 struct Process {
     /// Each member after its number of tasks.
-    members: BTreeSet<(usize, usize)>,
+    members: SortedSet<(usize, usize)>,
     tasks: u64,
 }
 

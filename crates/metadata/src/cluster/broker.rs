@@ -1,11 +1,10 @@
 //! Brokers and controllers in the metadata log. `[P]`
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use uuid::Uuid;
 
-use crate::types::{BrokerId, DirectoryId, directory};
+use crate::types::{BrokerId, DirectoryId, SortedMap, directory};
 
 /// The registration of a broker, and its state.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -20,7 +19,7 @@ pub struct BrokerRegistration {
     /// Advertised listeners, in the broker's order.
     pub endpoints: Vec<Endpoint>,
     /// Feature levels that the broker supports.
-    pub features: BTreeMap<Arc<str>, VersionRange>,
+    pub features: SortedMap<Arc<str>, VersionRange>,
     /// `broker.rack`.
     pub rack: Option<Arc<str>>,
     /// A fenced broker leads nothing, joins no ISR, and is hidden from clients.
@@ -43,7 +42,7 @@ pub struct ControllerRegistration {
     /// Its controller listeners.
     pub endpoints: Vec<Endpoint>,
     /// Feature levels that the controller supports.
-    pub features: BTreeMap<Arc<str>, VersionRange>,
+    pub features: SortedMap<Arc<str>, VersionRange>,
 }
 
 /// One advertised listener.

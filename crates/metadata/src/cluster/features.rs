@@ -1,9 +1,9 @@
 //! Features with levels: those of Kafka 4.4, and the defaults of a new cluster. `[P]`
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::{METADATA_VERSION, METADATA_VERSIONS, VersionRange};
+use crate::types::SortedMap;
 
 /// The feature for the protocol of the controller quorum.
 pub const KRAFT_VERSION: &str = "kraft.version";
@@ -58,6 +58,6 @@ pub fn find(name: &str) -> Option<&'static Feature> {
 }
 
 /// The feature levels that this node reports.
-pub fn supported() -> BTreeMap<Arc<str>, VersionRange> {
+pub fn supported() -> SortedMap<Arc<str>, VersionRange> {
     FEATURES.iter().map(|feature| (Arc::from(feature.name), feature.levels)).collect()
 }

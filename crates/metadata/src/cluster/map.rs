@@ -7,9 +7,10 @@
 
 use std::borrow::Borrow;
 use std::cmp::Ordering;
-use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
+
+use crate::types::SortedSet;
 
 /// Maximum number of entries in a leaf, and of children in a branch.
 const WIDTH: usize = 32;
@@ -381,8 +382,8 @@ fn expand<'a, K, V>(nodes: &[&'a Arc<Node<K, V>>]) -> Vec<&'a Arc<Node<K, V>>> {
 
 /// Drops nodes that are in both lists.
 fn drop_shared<K, V>(before: &mut Vec<&Arc<Node<K, V>>>, after: &mut Vec<&Arc<Node<K, V>>>) {
-    let old: BTreeSet<_> = before.iter().map(|node| Arc::as_ptr(node)).collect();
-    let shared: BTreeSet<_> =
+    let old: SortedSet<_> = before.iter().map(|node| Arc::as_ptr(node)).collect();
+    let shared: SortedSet<_> =
         after.iter().map(|node| Arc::as_ptr(node)).filter(|node| old.contains(node)).collect();
     before.retain(|node| !shared.contains(&Arc::as_ptr(node)));
     after.retain(|node| !shared.contains(&Arc::as_ptr(node)));
@@ -426,7 +427,7 @@ fn merge<'a, K: Ord, V: PartialEq>(
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeMap;
+    use ottla_types::SortedMap;
 
     use proptest::prelude::*;
 
@@ -447,8 +448,8 @@ mod tests {
         ]
     }
 
-    fn expected_changes(old: &BTreeMap<u16, u8>, new: &BTreeMap<u16, u8>) -> Vec<String> {
-        let keys: BTreeSet<_> = old.keys().chain(new.keys()).collect();
+    fn expected_changes(old: &SortedMap<u16, u8>, new: &SortedMap<u16, u8>) -> Vec<String> {
+        let keys: SortedSet<_> = old.keys().chain(new.keys()).collect();
         let change = |key: &u16| match (old.get(key), new.get(key)) {
             (None, Some(new)) => Some(format!("{:?}", Change::Added(key, new))),
             (Some(old), None) => Some(format!("{:?}", Change::Removed(key, old))),
@@ -466,7 +467,7 @@ mod tests {
         fn behaves_like_a_btree_map_and_keeps_old_copies(
             steps in prop::collection::vec(step(), 0..1500),
         ) {
-            let mut plain = BTreeMap::new();
+            let mut plain = SortedMap::new();
             let mut shared = SharedMap::default();
             let mut remembered = vec![(plain.clone(), shared.clone())];
             for step in steps {

@@ -27,7 +27,7 @@ pub use self::security::{QuotaEntity, Security};
 pub use self::snapshot::feature_level;
 pub use self::topic::{LeaderRecoveryState, PartitionRegistration, Topic, is_internal_topic};
 pub use crate::types::directory;
-use crate::types::{BrokerId, LeaderEpoch, Offset, Timestamp, TopicId};
+use crate::types::{BrokerId, LeaderEpoch, Offset, SortedMap, Timestamp, TopicId};
 
 /// The feature for the format of the metadata log.
 pub const METADATA_VERSION: &str = "metadata.version";
@@ -49,7 +49,7 @@ pub struct ClusterImage {
     /// Level of `kraft.version`, which is in control records only.
     pub kraft_version: i16,
     /// Finalized feature levels, including `metadata.version`. Level 0 is left out.
-    pub features: Arc<BTreeMap<Arc<str>, i16>>,
+    pub features: Arc<SortedMap<Arc<str>, i16>>,
     /// Registered brokers, including fenced ones.
     pub brokers: SharedMap<BrokerId, Arc<BrokerRegistration>>,
     /// Registered controllers.

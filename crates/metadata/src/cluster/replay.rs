@@ -2,7 +2,6 @@
 //!
 //! A record that contradicts the image is an error, because then log and state have diverged.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use uuid::Uuid;
@@ -20,7 +19,7 @@ use crate::protocol::messages::{
     partition_record::PartitionRecord, register_broker_record::RegisterBrokerRecord,
     register_controller_record::RegisterControllerRecord,
 };
-use crate::types::{BrokerId, LeaderEpoch, Offset, TopicId};
+use crate::types::{BrokerId, LeaderEpoch, Offset, SortedMap, TopicId};
 
 /// Levels of `metadata.version` that Kafka 4.4 supports: 3.3-IV3 to 4.4-IV2.
 pub const METADATA_VERSIONS: VersionRange = VersionRange { min: 7, max: 33 };
@@ -443,4 +442,4 @@ fn read_feature(name: &Str, min: i16, max: i16) -> (Arc<str>, VersionRange) {
 }
 
 /// The features in `RegisterBroker` and similar records.
-pub(super) type Features = BTreeMap<Arc<str>, VersionRange>;
+pub(super) type Features = SortedMap<Arc<str>, VersionRange>;

@@ -3,7 +3,6 @@
 //! They are stored as records, because snapshots must contain them even if this broker does not use
 //! them.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use uuid::Uuid;
@@ -15,9 +14,10 @@ use crate::protocol::messages::{
     user_scram_credential_record::UserScramCredentialRecord,
 };
 use crate::security::acl::AclIndex;
+use crate::types::SortedMap;
 
 /// The entity of a quota: names by type of entity, `None` for the default.
-pub type QuotaEntity = BTreeMap<Arc<str>, Option<Arc<str>>>;
+pub type QuotaEntity = SortedMap<Arc<str>, Option<Arc<str>>>;
 
 /// The metadata about security and quotas.
 #[derive(Clone, Debug, Default, PartialEq)]

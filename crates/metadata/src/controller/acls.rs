@@ -1,6 +1,5 @@
 //! Creates and deletes access control entries. `[P]`
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::command::Answer;
@@ -9,6 +8,7 @@ use crate::cluster::records::level;
 use crate::protocol::messages::remove_access_control_entry_record::RemoveAccessControlEntryRecord;
 use crate::protocol::{ApiError, ErrorCode};
 use crate::security::acl::{Acl, AclFilter, InvalidAcl, validate};
+use crate::types::SortedSet;
 
 /// Maximum number of ACLs in the answer to a deletion, which lists an ACL for each of its filters.
 const MAX_MATCHES: usize = 10 * RECORDS_PER_REQUEST;
@@ -36,7 +36,7 @@ impl ControllerMachine {
     pub(super) fn delete_acls(&self, filters: &[AclFilter]) -> Result<Written, ApiError> {
         check_count(filters.len())?;
         let invalid = |text: &str| ApiError::new(ErrorCode::InvalidRequest, text);
-        let (mut ids, mut matches, mut results) = (BTreeSet::new(), 0, Vec::new());
+        let (mut ids, mut matches, mut results) = (SortedSet::new(), 0, Vec::new());
         for filter in filters {
             let index = &self.image.security.acl_index;
             let selected: Result<Vec<_>, _> =

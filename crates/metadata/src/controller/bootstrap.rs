@@ -1,6 +1,5 @@
 //! The records with which a new cluster is formatted.
 
-use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -13,10 +12,10 @@ use crate::protocol::EncodeError;
 use crate::protocol::messages::user_scram_credential_record::UserScramCredentialRecord;
 use crate::raft::{self, FormatRequest, SnapshotError, VoterSet};
 use crate::sys::disk::Disk;
-use crate::types::Timestamp;
+use crate::types::{Sort as _, SortedMap, Timestamp};
 
 /// Feature levels by name.
-pub type Levels = BTreeMap<String, i16>;
+pub type Levels = SortedMap<String, i16>;
 
 /// Why a directory cannot be formatted.
 #[derive(Debug, thiserror::Error)]
@@ -62,7 +61,7 @@ pub fn levels(asked: &Levels, dynamic: bool) -> Result<Levels, FormatError> {
         let feature = features::find(name).ok_or_else(|| {
             let known = FEATURES.iter().map(|feature| feature.name);
             let mut known: Vec<_> = known.filter(|name| *name != METADATA_VERSION).collect();
-            known.sort_unstable();
+            known.order();
             FormatError::UnknownFeature { name: name.clone(), known: known.join(", ") }
         })?;
         if !feature.levels.contains(*level) {

@@ -23,8 +23,7 @@ use crate::protocol::messages::{
 };
 use crate::protocol::{ApiError, ErrorCode};
 use crate::replicated::Now;
-use crate::types::{BrokerId, DirectoryId, Offset};
-use std::collections::BTreeSet;
+use crate::types::{BrokerId, DirectoryId, Offset, SortedSet};
 
 /// `fenced` of a registration change that fences.
 const FENCE: i8 = 1;
@@ -143,7 +142,7 @@ impl ControllerMachine {
         if directories.iter().any(|id| directory::is_reserved(*id)) {
             return refused("Reserved directory ID in request".into());
         }
-        if directories.iter().collect::<BTreeSet<_>>().len() != directories.len() {
+        if directories.iter().collect::<SortedSet<_>>().len() != directories.len() {
             return refused("Duplicate directory ID in request".into());
         }
         for broker in self.image.brokers.values().filter(|broker| broker.id != request.id) {

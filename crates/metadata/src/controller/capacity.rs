@@ -3,14 +3,13 @@
 //! The limits only refuse new partitions. Whatever is in the log is replayed, and reassignments can
 //! always move replicas.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::cluster::records::MetadataRecord;
 use crate::cluster::{ClusterImage, PartitionRegistration, is_internal_topic};
 use crate::config::{Config, Key, keys};
 use crate::protocol::{ApiError, ErrorCode};
-use crate::types::BrokerId;
+use crate::types::{BrokerId, SortedMap};
 
 /// The maximum numbers of partitions.
 #[derive(Clone, Copy, Debug)]
@@ -46,7 +45,7 @@ impl PartitionLimits {
 pub(super) struct PartitionCounts {
     total: usize,
     /// Only brokers that have any.
-    by_broker: BTreeMap<BrokerId, usize>,
+    by_broker: SortedMap<BrokerId, usize>,
 }
 
 impl PartitionCounts {

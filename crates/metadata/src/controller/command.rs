@@ -17,7 +17,7 @@ use crate::protocol::messages::delegation_token_record::DelegationTokenRecord;
 use crate::protocol::{ApiError, Str};
 use crate::replicated::commands;
 use crate::security::acl::{Acl, AclFilter};
-use crate::types::{BrokerId, DirectoryId, LeaderEpoch, Offset, ProducerId, TopicId};
+use crate::types::{BrokerId, DirectoryId, LeaderEpoch, Offset, ProducerId, SortedMap, TopicId};
 
 commands! {
     for ControllerMachine;
@@ -354,7 +354,7 @@ pub struct RegisterBroker {
     /// Advertised listeners.
     pub endpoints: Vec<Endpoint>,
     /// Feature levels that it supports.
-    pub features: BTreeMap<Arc<str>, VersionRange>,
+    pub features: SortedMap<Arc<str>, VersionRange>,
     /// `broker.rack`.
     pub rack: Option<Arc<str>>,
     /// Its log directories.
@@ -446,7 +446,7 @@ pub struct RegisterController {
     /// Its controller listeners.
     pub endpoints: Vec<Endpoint>,
     /// Feature levels that it supports.
-    pub features: BTreeMap<Arc<str>, VersionRange>,
+    pub features: SortedMap<Arc<str>, VersionRange>,
 }
 
 /// How a feature's level may change, with Kafka's numbers.

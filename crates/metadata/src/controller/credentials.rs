@@ -1,6 +1,5 @@
 //! SCRAM credentials of users (KIP-554). `[P]`
 
-use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
@@ -13,6 +12,7 @@ use crate::protocol::messages::remove_user_scram_credential_record::RemoveUserSc
 use crate::protocol::{ApiError, ErrorCode};
 use crate::security::credentials::from_salted_password;
 use crate::security::sasl::ScramHash;
+use crate::types::SortedMap;
 
 /// Maximum number of credentials in a cluster. A user has one for each mechanism.
 pub(super) const MAX_CREDENTIALS: usize = 100_000;
@@ -55,7 +55,7 @@ impl ControllerMachine {
         changes: &[AlterCredential],
     ) -> Result<Written, ApiError> {
         check_count(changes.len())?;
-        let mut by_user = BTreeMap::<&str, Result<MetadataRecord, ApiError>>::new();
+        let mut by_user = SortedMap::<&str, Result<MetadataRecord, ApiError>>::new();
         for change in changes {
             let result = match by_user.get(&*change.user) {
                 None => self.credential_record(change),

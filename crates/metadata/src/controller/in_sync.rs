@@ -9,7 +9,7 @@ use super::partitions::Cause;
 use crate::cluster::records::MetadataRecord;
 use crate::cluster::{LeaderRecoveryState, PartitionRegistration, Topic};
 use crate::protocol::{ApiError, ErrorCode};
-use crate::types::BrokerId;
+use crate::types::{BrokerId, Sort as _};
 
 /// The broker epoch of a replica whose fetches the leader has not seen; it is not checked.
 const UNKNOWN_EPOCH: i64 = -1;
@@ -130,7 +130,7 @@ fn check(
         return Err(ErrorCode::InvalidUpdateVersion);
     }
     let mut isr = wanted.isr.iter().map(|(broker, _)| *broker).collect::<Vec<_>>();
-    isr.sort_unstable();
+    isr.order();
     let is_repeated = isr.windows(2).any(|pair| pair[0] == pair[1]);
     let is_foreign = isr.iter().any(|broker| !partition.replicas.contains(broker));
     let recovering = LeaderRecoveryState::Recovering;

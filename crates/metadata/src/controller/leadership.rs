@@ -4,12 +4,10 @@
 //! their order: complete a reassignment, update eligible leader replicas (KIP-966), elect a leader,
 //! write the differences.
 
-use std::collections::BTreeSet;
-
 use crate::cluster::records::level;
 use crate::cluster::{LeaderRecoveryState, PartitionRegistration};
 use crate::protocol::messages::partition_change_record::PartitionChangeRecord;
-use crate::types::{BrokerId, DirectoryId, TopicId};
+use crate::types::{BrokerId, DirectoryId, SortedSet, TopicId};
 
 /// The `leader` of a change that keeps the leader.
 const LEADER_UNCHANGED: i32 = -2;
@@ -139,7 +137,7 @@ impl PartitionChange<'_> {
             target.elr.clear();
             return;
         }
-        let held: BTreeSet<_> = target.elr.iter().chain(&self.partition.isr).copied().collect();
+        let held: SortedSet<_> = target.elr.iter().chain(&self.partition.isr).copied().collect();
         let stays = |replica: &BrokerId| {
             !target.isr.contains(replica)
                 && self.unclean_shutdown != Some(*replica)

@@ -4,7 +4,6 @@
 //! one), and data that only the active controller needs, in memory. The other files in this
 //! directory contain its decisions by subject: topics, brokers, leadership, settings, producer ids.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
@@ -29,7 +28,7 @@ use crate::protocol::messages::{
 use crate::protocol::{ApiError, ErrorCode};
 use crate::replicated::{Decision, Machine, Now, Refusal, Ticket};
 use crate::sys::random::Random;
-use crate::types::{BrokerId, Offset, ProducerId};
+use crate::types::{BrokerId, Offset, ProducerId, SortedMap, SortedSet};
 
 /// Maximum number of records that one request may write.
 pub const RECORDS_PER_REQUEST: usize = 10_000;
@@ -117,10 +116,10 @@ pub struct ControllerMachine {
     pub(super) sessions: Sessions,
     pub(super) tokens: Tokens,
     /// Offset of each broker's registration in the log.
-    pub(super) registered_at: BTreeMap<BrokerId, Offset>,
+    pub(super) registered_at: SortedMap<BrokerId, Offset>,
     /// Topics whose names contain `.` or `_`, by the name with `_` for every `.`: the names of
     /// their metrics would collide.
-    pub(super) collisions: BTreeMap<String, BTreeSet<Arc<str>>>,
+    pub(super) collisions: SortedMap<String, SortedSet<Arc<str>>>,
     pub(super) partition_counts: PartitionCounts,
     /// When the next no-op record is due; `None` while this node is not active.
     next_idle: Option<Duration>,
@@ -151,7 +150,7 @@ impl ControllerMachine {
             sessions,
             tokens: Tokens::default(),
             registered_at,
-            collisions: BTreeMap::new(),
+            collisions: SortedMap::new(),
             next_idle: None,
             next_balance: None,
             next_unclean: None,

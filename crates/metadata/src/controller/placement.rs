@@ -6,11 +6,10 @@
 //! as there are unfenced brokers, the order is shuffled, so that not the same brokers always share
 //! partitions.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::sys::random::Random;
-use crate::types::BrokerId;
+use crate::types::{BrokerId, Sort as _, SortedMap};
 
 /// A broker that can have replicas.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -111,7 +110,7 @@ struct Racks {
 
 impl Racks {
     fn new(random: &Random, brokers: &[UsableBroker]) -> Self {
-        let mut racks: BTreeMap<Option<&str>, Rack> = BTreeMap::new();
+        let mut racks: SortedMap<Option<&str>, Rack> = SortedMap::new();
         for broker in brokers {
             let rack = racks.entry(broker.rack.as_deref()).or_default();
             let circle = if broker.fenced { &mut rack.fenced } else { &mut rack.unfenced };
@@ -120,7 +119,7 @@ impl Racks {
         let mut racks: Vec<Rack> = racks.into_values().collect();
         for rack in &mut racks {
             for circle in [&mut rack.unfenced, &mut rack.fenced] {
-                circle.brokers.sort_unstable();
+                circle.brokers.order();
                 circle.start = below(random, circle.brokers.len());
             }
         }
@@ -188,7 +187,7 @@ fn shuffle<T>(random: &Random, items: &mut [T]) {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::{BTreeMap, BTreeSet};
+    use ottla_types::{SortedMap, SortedSet};
 
     use super::*;
 
@@ -204,7 +203,7 @@ mod tests {
         for seed in 0..50 {
             let placed = place(&Random::from_seed(seed), &brokers, 40, 5).unwrap();
             for replicas in placed {
-                let distinct: BTreeSet<_> = replicas.iter().collect();
+                let distinct: SortedSet<_> = replicas.iter().collect();
                 assert_eq!((replicas.len(), distinct.len()), (5, 5));
                 assert!(replicas.first().unwrap().0 % 3 != 2);
             }
@@ -217,15 +216,15 @@ mod tests {
         let brokers: Vec<_> =
             (0..9).map(|id| broker(id, Some(racks[id as usize / 3]), false)).collect();
         let placed = place(&Random::from_seed(7), &brokers, 9, 3).unwrap();
-        let mut count = BTreeMap::new();
+        let mut count = SortedMap::new();
         for replicas in &placed {
-            let racks: BTreeSet<_> = replicas.iter().map(|id| id.0 / 3).collect();
+            let racks: SortedSet<_> = replicas.iter().map(|id| id.0 / 3).collect();
             assert_eq!(racks.len(), 3);
             for id in replicas {
                 *count.entry(id.0).or_insert(0) += 1;
             }
         }
-        assert_eq!(count.into_values().collect::<BTreeSet<_>>(), BTreeSet::from([3]));
+        assert_eq!(count.into_values().collect::<SortedSet<_>>(), SortedSet::from([3]));
     }
 
     #[test]

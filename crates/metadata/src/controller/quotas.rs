@@ -1,6 +1,5 @@
 //! Quotas of users, clients and addresses. `[P]`
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::command::{AlterQuota, Answer};
@@ -9,6 +8,7 @@ use crate::cluster::records::MetadataRecord;
 use crate::cluster::{QuotaEntity, Security};
 use crate::protocol::messages::client_quota_record::{ClientQuotaRecord, EntityData};
 use crate::protocol::{ApiError, ErrorCode};
+use crate::types::{Sort as _, SortedMap, SortedSet};
 
 /// The types of entities that can have quotas.
 pub const QUOTA_ENTITY_TYPES: [&str; 3] = [USER, CLIENT_ID, IP];
@@ -38,9 +38,9 @@ impl ControllerMachine {
         validate_only: bool,
     ) -> Result<Written, ApiError> {
         let mut records = Vec::new();
-        let mut seen = BTreeSet::new();
+        let mut seen = SortedSet::new();
         let alter = |alteration: &AlterQuota| {
-            let keys: BTreeSet<_> = alteration.changes.iter().map(|(key, _)| key).collect();
+            let keys: SortedSet<_> = alteration.changes.iter().map(|(key, _)| key).collect();
             let repeats_key = keys.len() < alteration.changes.len();
             if !seen.insert(alteration.entity.clone()) || repeats_key {
                 return refuse(format!("Ignoring duplicate entity {}", text(&alteration.entity)));
@@ -160,10 +160,10 @@ pub enum QuotaMatch {
 /// The quotas of all entities that match. `strict` excludes entities that also have other types.
 pub fn matching_quotas(
     security: &Security,
-    filter: &BTreeMap<String, QuotaMatch>,
+    filter: &SortedMap<String, QuotaMatch>,
     strict: bool,
-) -> BTreeMap<QuotaEntity, Vec<(Arc<str>, f64)>> {
-    let mut found = BTreeMap::<_, Vec<_>>::new();
+) -> SortedMap<QuotaEntity, Vec<(Arc<str>, f64)>> {
+    let mut found = SortedMap::<_, Vec<_>>::new();
     for ((entity, key), value) in security.client_quotas.iter() {
         let fits = filter.iter().all(|(kind, wanted)| match (entity.get(kind.as_str()), wanted) {
             (None, _) => false,
@@ -175,7 +175,7 @@ pub fn matching_quotas(
         }
     }
     let place = |key: &str| OF_USERS_AND_CLIENTS.iter().position(|(name, _)| *name == key);
-    found.values_mut().for_each(|values| values.sort_by_key(|(key, _)| place(key)));
+    found.values_mut().for_each(|values| values.order_by_key(|(key, _)| place(key)));
     found
 }
 
@@ -190,7 +190,7 @@ mod tests {
         for (key, _) in OF_USERS_AND_CLIENTS.iter().rev() {
             security.client_quotas.insert((user.clone(), Arc::from(*key)), 1.0);
         }
-        let found = matching_quotas(&security, &BTreeMap::new(), false);
+        let found = matching_quotas(&security, &SortedMap::new(), false);
         let keys: Vec<_> = found[&user].iter().map(|(key, _)| &**key).collect();
         let order = [
             "producer_byte_rate",

@@ -9,8 +9,6 @@
 //! During a reassignment, the replicas of a partition are the new ones, followed by those that will
 //! be removed. If replicas are only reordered or removed, it is complete at once.
 
-use std::collections::BTreeSet;
-
 use indexmap::IndexMap;
 
 use super::command::{Answer, Reassignment};
@@ -20,7 +18,7 @@ use super::partitions::Cause;
 use crate::cluster::records::MetadataRecord;
 use crate::cluster::{PartitionRegistration, Topic};
 use crate::protocol::{ApiError, ErrorCode};
-use crate::types::BrokerId;
+use crate::types::{BrokerId, SortedSet};
 
 impl ControllerMachine {
     /// Starts and cancels reassignments, independently for each partition. As in Kafka, each item is
@@ -76,7 +74,7 @@ impl ControllerMachine {
         target: &[BrokerId],
     ) -> Option<MetadataRecord> {
         let sorted = |ids: &[BrokerId], without: &[BrokerId]| -> Vec<BrokerId> {
-            let ids: BTreeSet<_> = ids.iter().filter(|id| !without.contains(id)).collect();
+            let ids: SortedSet<_> = ids.iter().filter(|id| !without.contains(id)).collect();
             ids.into_iter().copied().collect()
         };
         let removing = sorted(&partition.replicas, target);

@@ -3,7 +3,6 @@
 //! Brokers send it their own requests as Kafka's messages. Requests of clients are forwarded as they
 //! are, in an Envelope (KIP-590).
 
-use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -31,7 +30,7 @@ use crate::protocol::messages::{
 };
 use crate::protocol::{ApiError, ErrorCode, Message};
 use crate::raft::{Raft, Standing};
-use crate::types::{BrokerId, LeaderEpoch, ProducerId};
+use crate::types::{BrokerId, LeaderEpoch, ProducerId, SortedMap};
 
 /// Sends requests to the active controller on another node.
 #[derive(Debug)]
@@ -211,7 +210,7 @@ fn assignment(
     assignments: &[DirectoryAssignment],
 ) -> assign_replicas_to_dirs_request::AssignReplicasToDirsRequest {
     use assign_replicas_to_dirs_request::{DirectoryData, PartitionData, TopicData};
-    let mut grouped = BTreeMap::<_, BTreeMap<_, Vec<_>>>::new();
+    let mut grouped = SortedMap::<_, SortedMap<_, Vec<_>>>::new();
     for assignment in assignments {
         let topics = grouped.entry(assignment.directory).or_default();
         let data = PartitionData { partition_index: assignment.partition, ..Default::default() };
@@ -236,7 +235,7 @@ fn assigned(
     assignments: &[DirectoryAssignment],
     response: &AssignReplicasToDirsResponse,
 ) -> Results<()> {
-    let mut codes = BTreeMap::new();
+    let mut codes = SortedMap::new();
     for directory in &response.directories {
         for topic in &directory.topics {
             let key = |partition| (directory.id, topic.topic_id, partition);

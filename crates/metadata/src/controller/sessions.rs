@@ -7,10 +7,9 @@
 //! They end in the order of [`Successor`], so that a broker that has stopped cleanly leaves the ISR last
 //! and leads without the others. The order only saves time: any other replica has the logs compared.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::types::{BrokerId, Offset};
+use crate::types::{BrokerId, Offset, SortedMap};
 
 /// What is known of the next process of a broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -42,13 +41,13 @@ pub struct Session {
 #[derive(Clone, Debug, Default)]
 pub struct Sessions {
     timeout: Duration,
-    by_broker: BTreeMap<BrokerId, Session>,
+    by_broker: SortedMap<BrokerId, Session>,
 }
 
 impl Sessions {
     /// No sessions. Each expires `timeout` after the last heartbeat.
     pub fn new(timeout: Duration) -> Self {
-        Self { timeout, by_broker: BTreeMap::new() }
+        Self { timeout, by_broker: SortedMap::new() }
     }
 
     /// The session of a broker with this epoch.

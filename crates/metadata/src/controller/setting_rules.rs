@@ -1,6 +1,6 @@
 //! Which settings of topics, groups and client metrics the controller accepts.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::ConfigRules;
@@ -8,6 +8,7 @@ use crate::cluster::{ConfigResource, ResourceType};
 pub use crate::config::rules::SettingRules;
 use crate::config::{Config, Definition, FromValue, Scope, Type, Value, group, table, topic};
 use crate::protocol::{ApiError, ErrorCode};
+use crate::types::SortedSet;
 
 type Settings = BTreeMap<Arc<str>, Arc<str>>;
 
@@ -101,7 +102,7 @@ fn check_topic(broker: &Config, settings: &Settings) -> Result<(), ApiError> {
 
 fn check_group(broker: &Config, settings: &Settings) -> Result<(), ApiError> {
     if let Some(Ok(Value::List(tags))) = settings.get(TAGS).map(|it| Value::parse(Type::List, it))
-        && tags.iter().collect::<BTreeSet<_>>().len() < tags.len()
+        && tags.iter().collect::<SortedSet<_>>().len() < tags.len()
     {
         return config(format!("{TAGS} must not contain duplicate tag keys."));
     }

@@ -3,7 +3,6 @@
 //! A token's password is the HMAC of its id. It is not stored: each node derives it from
 //! `delegation.token.secret.key`.
 
-use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,7 +19,7 @@ use crate::protocol::messages::remove_delegation_token_record::RemoveDelegationT
 use crate::protocol::{ApiError, ErrorCode, Str};
 use crate::replicated::Now;
 use crate::security::sasl::{secrets_equal, token_hmac};
-use crate::types::uuid_text;
+use crate::types::{SortedMap, uuid_text};
 
 /// Maximum number of tokens in a cluster.
 pub(super) const MAX_TOKENS: usize = 20_000;
@@ -109,7 +108,7 @@ pub(super) struct Tokens {
     /// When expired tokens are removed; `None` while this node is not active.
     next_check: Option<Duration>,
     /// Requests name a token by its password, and deriving all of them for each is too slow.
-    hmacs: BTreeMap<Arc<str>, Hmac>,
+    hmacs: SortedMap<Arc<str>, Hmac>,
     /// The tokens of `hmacs`.
     known: SharedMap<Arc<str>, Token>,
 }

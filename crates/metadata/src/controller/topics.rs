@@ -1,6 +1,6 @@
 //! Topics: creation, deletion, additional partitions. `[P]`
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::capacity::PartitionCounts;
@@ -13,7 +13,7 @@ use crate::protocol::messages::{
     remove_topic_record::RemoveTopicRecord, topic_record::TopicRecord,
 };
 use crate::protocol::{ApiError, ErrorCode};
-use crate::types::{BrokerId, DirectoryId, LeaderEpoch};
+use crate::types::{BrokerId, DirectoryId, LeaderEpoch, Sort as _, SortedMap, SortedSet};
 
 /// Maximum number of partitions that one request may create.
 const PARTITIONS_PER_REQUEST: i64 = 10_000;
@@ -33,7 +33,7 @@ impl ControllerMachine {
         self.check_partition_count(topics)?;
         let mut records = Vec::new();
         let mut counts = self.partition_counts.clone();
-        let mut seen = BTreeMap::<&str, usize>::new();
+        let mut seen = SortedMap::<&str, usize>::new();
         for topic in topics {
             *seen.entry(&topic.name).or_default() += 1;
         }
@@ -203,7 +203,7 @@ impl ControllerMachine {
             return Err(ambiguous("numPartitions"));
         }
         let refused = |text: String| ApiError::new(ErrorCode::InvalidReplicaAssignment, text);
-        let mut partitions = BTreeMap::new();
+        let mut partitions = SortedMap::new();
         let mut replication_factor = None;
         for (number, replicas) in &topic.assignments {
             if partitions.contains_key(number) {
@@ -252,7 +252,7 @@ impl ControllerMachine {
             return refused("an empty replica list.".into());
         }
         let mut sorted = replicas.to_vec();
-        sorted.sort_unstable();
+        sorted.order();
         let mut before = None;
         for id in sorted {
             let Some(broker) = self.image.broker(id) else {
@@ -317,7 +317,7 @@ impl ControllerMachine {
     /// Deletes topics independently of each other.
     pub(super) fn delete_topics(&mut self, topics: &[TopicRef]) -> Result<Written, ApiError> {
         let mut records = Vec::new();
-        let mut deleted = BTreeSet::new();
+        let mut deleted = SortedSet::new();
         let mut results = Vec::with_capacity(topics.len());
         for topic in topics {
             results.push(self.find_topic(topic).and_then(|topic| {

@@ -5,7 +5,6 @@
 //! writes a batch to the page cache, and this thread syncs everything that was appended since its
 //! last sync. So many commands share a sync, and followers fetch meanwhile.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -34,7 +33,7 @@ use crate::records::append_plan::AppendOrigin;
 use crate::records::batch::batches;
 use crate::sys::clock::{sleep, within};
 use crate::sys::random::Random;
-use crate::types::{BrokerId, LeaderEpoch, Offset, Timestamp};
+use crate::types::{BrokerId, LeaderEpoch, Offset, SortedMap, SortedSet, Timestamp};
 
 /// Maximum time for which a leader that stops waits until the others know it.
 const RESIGN_TIMEOUT: Duration = Duration::from_millis(200);
@@ -86,13 +85,13 @@ pub struct Driver {
     committed: watch::Sender<Offset>,
     /// The log is durable up to here.
     synced: Offset,
-    owed: BTreeMap<Ticket, Owed>,
+    owed: SortedMap<Ticket, Owed>,
     next_ticket: Ticket,
     copy: Option<SnapshotCopy>,
     /// The node that refused the last connection.
     refused: Option<BrokerId>,
     /// The nodes that have responded to this process.
-    seen: BTreeSet<BrokerId>,
+    seen: SortedSet<BrokerId>,
 }
 
 impl Driver {
@@ -114,11 +113,11 @@ impl Driver {
             standing,
             committed,
             synced: Offset::ZERO,
-            owed: BTreeMap::new(),
+            owed: SortedMap::new(),
             next_ticket: 0,
             copy: None,
             refused: None,
-            seen: BTreeSet::new(),
+            seen: SortedSet::new(),
         }
     }
 

@@ -1,19 +1,17 @@
 //! The voters over time, from configuration, snapshots and log. `[P]`
 
-use std::collections::BTreeMap;
-
 use super::voters::{Voter, VoterSet};
 use super::wire::Address;
-use crate::types::{BrokerId, Offset};
+use crate::types::{BrokerId, Offset, SortedMap};
 
 /// The voters at each offset of the log. An uncommitted change ends when the log is truncated.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Membership {
     /// Where each set begins, with the level of `kraft.version`. The first one comes from the
     /// configuration or a snapshot.
-    sets: BTreeMap<Offset, (i16, VoterSet)>,
+    sets: SortedMap<Offset, (i16, VoterSet)>,
     /// Their ids are unknown, so they have negative ones, as in Kafka.
-    bootstrap_servers: BTreeMap<BrokerId, Address>,
+    bootstrap_servers: SortedMap<BrokerId, Address>,
     /// The listener of the voters to which this node connects.
     listener: String,
 }
@@ -21,8 +19,8 @@ pub struct Membership {
 impl Membership {
     /// The voters of `controller.quorum.voters`; empty if log and snapshots contain them.
     pub fn new(configured: VoterSet) -> Self {
-        let sets = BTreeMap::from([(Offset::NONE, (0, configured))]);
-        Self { sets, bootstrap_servers: BTreeMap::new(), listener: String::new() }
+        let sets = SortedMap::from([(Offset::NONE, (0, configured))]);
+        Self { sets, bootstrap_servers: SortedMap::new(), listener: String::new() }
     }
 
     /// Chooses among the listeners of a voter, which can have different security protocols.

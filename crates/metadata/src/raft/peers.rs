@@ -3,7 +3,6 @@
 //! Each node has a task with one connection. The protocol never needs more than one request at a
 //! time: a newer request replaces the previous one, whose response would be ignored.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -20,7 +19,7 @@ use super::wire::{self, Address, Answer};
 use super::{ReplicaKey, VoterEndpoint};
 use crate::network::client::{CallError, NodeClient, Transport};
 use crate::protocol::ErrorCode;
-use crate::types::{BrokerId, LeaderEpoch};
+use crate::types::{BrokerId, LeaderEpoch, SortedMap};
 
 /// What requests to other nodes contain, and how they are sent.
 #[derive(Clone, Debug)]
@@ -49,7 +48,7 @@ pub struct Peers {
     me: ReplicaKey,
     settings: Arc<PeerSettings>,
     inputs: mpsc::Sender<Input>,
-    links: BTreeMap<BrokerId, watch::Sender<Option<Call>>>,
+    links: SortedMap<BrokerId, watch::Sender<Option<Call>>>,
 }
 
 #[derive(Clone, Debug)]
@@ -64,7 +63,7 @@ struct Call {
 impl Peers {
     /// No connections yet. Responses go to `inputs`.
     pub fn new(me: ReplicaKey, settings: Arc<PeerSettings>, inputs: mpsc::Sender<Input>) -> Self {
-        Self { me, settings, inputs, links: BTreeMap::new() }
+        Self { me, settings, inputs, links: SortedMap::new() }
     }
 
     /// Sends a request in place of the previous one to this node.

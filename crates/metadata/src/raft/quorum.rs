@@ -1,11 +1,11 @@
 //! The offset that a majority has reached. `[P]`
 
-use crate::types::Offset;
+use crate::types::{Offset, Sort as _};
 
 /// The offset up to which a majority has the log, given the end of each voter's copy; `None`
 /// without voters.
 pub fn majority_end(mut ends: Vec<Offset>) -> Option<Offset> {
-    ends.sort_unstable_by(|a, b| b.cmp(a));
+    ends.order_by(|a, b| b.cmp(a));
     ends.get(ends.len() / 2).copied()
 }
 

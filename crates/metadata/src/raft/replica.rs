@@ -1,6 +1,5 @@
 //! This node's replica of the metadata log: its log, its snapshots, and its place in the quorum.
 
-use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -48,7 +47,7 @@ use crate::records::validate::AppendRules;
 use crate::sys::random::Random;
 use crate::sys::tasks::DiskTask;
 use crate::sys::thread::Priority;
-use crate::types::{BrokerId, LeaderEpoch, Offset, Timestamp};
+use crate::types::{BrokerId, LeaderEpoch, Offset, SortedMap, Timestamp};
 
 /// Levels of `kraft.version` that this node supports.
 pub const KRAFT_VERSIONS: (i16, i16) = (0, 1);
@@ -214,7 +213,7 @@ pub(super) struct State {
     /// The node whose process has ended, as its port refuses connections.
     pub(super) ended: Option<BrokerId>,
     /// The last unexpected response of each other node, described for an operator.
-    pub(super) problems: BTreeMap<BrokerId, String>,
+    pub(super) problems: SortedMap<BrokerId, String>,
     pub(super) closing: bool,
     pub(super) failed: bool,
     /// The error with which the driver has ended.
@@ -337,7 +336,7 @@ impl Raft {
             leading: None,
             leader_address: None,
             ended: None,
-            problems: BTreeMap::new(),
+            problems: SortedMap::new(),
             closing: false,
             failed: false,
             failure: None,

@@ -1,9 +1,7 @@
 //! The list of metadata snapshots, and which can be deleted. `[P]`
 
-use std::collections::BTreeMap;
-
 use crate::log::file_names::{MetadataSnapshot, SnapshotPhase};
-use crate::types::{LeaderEpoch, Offset, Timestamp};
+use crate::types::{LeaderEpoch, Offset, SortedMap, Timestamp};
 
 /// The identity of a snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -57,7 +55,7 @@ pub struct Retention {
 }
 
 /// The complete snapshots, oldest first.
-pub type Snapshots = BTreeMap<SnapshotId, SnapshotFacts>;
+pub type Snapshots = SortedMap<SnapshotId, SnapshotFacts>;
 
 /// The snapshots that can be deleted, oldest first. The newest one always stays. When a snapshot is
 /// deleted, the log can start at the end of the next one.

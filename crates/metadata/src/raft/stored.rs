@@ -12,7 +12,7 @@ use crate::log::file_names::{
 };
 use crate::records::batch::{BatchError, BatchView};
 use crate::sys::disk::{Disk, DiskFile, Open};
-use crate::types::Offset;
+use crate::types::{Offset, Sort as _};
 
 /// Passes the values of the newest snapshot and of all later records, committed or not, to `sink`.
 /// Changes no file.
@@ -42,7 +42,7 @@ pub fn read_stored(
     let files = entries.iter().filter_map(|entry| SegmentFile::parse(&entry.name));
     let mut segments: Vec<_> =
         files.filter(|file| (file.kind, file.phase) == (FileKind::Log, Phase::Live)).collect();
-    segments.sort();
+    segments.order();
     let first = segments.partition_point(|segment| segment.offset <= from).saturating_sub(1);
     for segment in segments.iter().skip(first) {
         let file = disk.open(&dir.join(segment.name()), Open::Read).map_err(failed)?;

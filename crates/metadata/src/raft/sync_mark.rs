@@ -12,7 +12,7 @@ use std::time::Duration;
 use crate::log::file_names::{FileKind, SegmentFile, segment_file};
 use crate::log::{Log, snapshot};
 use crate::sys::disk::{Disk, Entry, Open};
-use crate::types::Offset;
+use crate::types::{Offset, Sort as _};
 
 /// Maximum lag of the mark while records are appended.
 const INTERVAL: Duration = Duration::from_secs(5);
@@ -82,6 +82,6 @@ pub(super) fn live_files(entries: &[Entry], kind: FileKind) -> Vec<Offset> {
     let files = entries.iter().filter_map(|entry| SegmentFile::parse(&entry.name));
     let files = files.filter(|file| *file == SegmentFile::live(file.offset, kind));
     let mut offsets: Vec<_> = files.map(|file| file.offset).collect();
-    offsets.sort_unstable();
+    offsets.order();
     offsets
 }

@@ -1,9 +1,7 @@
 //! The voters of the metadata log. `[P]`
 
-use std::collections::BTreeMap;
-
 use crate::protocol::messages::voters_record::{self, VotersRecord};
-use crate::types::{BrokerId, DirectoryId};
+use crate::types::{BrokerId, DirectoryId, SortedMap};
 
 /// The identity of a replica of the metadata log: the node and, since `kraft.version` 1, the
 /// directory of its log. A node that lost its disk is another replica.
@@ -48,12 +46,12 @@ impl Voter {
 /// The voters, by id.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct VoterSet {
-    voters: BTreeMap<BrokerId, Voter>,
+    voters: SortedMap<BrokerId, Voter>,
 }
 
 impl VoterSet {
     /// No voters.
-    pub const EMPTY: Self = Self { voters: BTreeMap::new() };
+    pub const EMPTY: Self = Self { voters: SortedMap::new() };
 
     /// A set of voters.
     pub fn new(voters: impl IntoIterator<Item = Voter>) -> Self {

@@ -1,6 +1,5 @@
 //! A few lasting connections to each node, shared by concurrent requests.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,6 +9,7 @@ use tokio::sync::Semaphore;
 use super::{CallError, NodeClient, Transport};
 use crate::protocol::Message;
 use crate::sys::clock::within;
+use crate::types::SortedMap;
 
 /// Sends requests to any nodes, several at a time. Requests that must not wait for each other need
 /// pools of their own.
@@ -18,7 +18,7 @@ pub struct NodeClients {
     transport: Arc<dyn Transport>,
     client_id: String,
     timeout: Duration,
-    peers: Mutex<BTreeMap<(String, u16), Arc<Peer>>>,
+    peers: Mutex<SortedMap<(String, u16), Arc<Peer>>>,
 }
 
 #[derive(Debug)]

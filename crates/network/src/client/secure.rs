@@ -4,7 +4,6 @@
 //! expires, so that its client opens another one. After a failed handshake, the next ones with that
 //! address wait, and the cause is logged once.
 
-use std::collections::BTreeMap;
 use std::io;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -21,6 +20,7 @@ use crate::exchange::{Exchange, Handshake};
 use crate::security::sasl::ClientLogin;
 use crate::security::tls::{self, ClientTls};
 use crate::sys::clock::{Clock, sleep};
+use crate::types::SortedMap;
 
 /// Pauses after failed handshakes; the defaults of Kafka's `reconnect.backoff.ms` and its maximum.
 const BACKOFF: RangeInclusive<Duration> = Duration::from_millis(50)..=Duration::from_secs(1);
@@ -64,7 +64,7 @@ struct Shared {
     listener: String,
     security: Result<Security, String>,
     clock: Arc<dyn Clock>,
-    failures: Mutex<BTreeMap<(String, u16), Failure>>,
+    failures: Mutex<SortedMap<(String, u16), Failure>>,
 }
 
 #[derive(Debug, Default)]

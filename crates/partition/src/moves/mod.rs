@@ -11,7 +11,6 @@
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::sync::{Arc, Weak};
@@ -26,7 +25,7 @@ use super::{Partition, PartitionError};
 use crate::log_manager::{FutureLog, LogStore, may_move};
 use crate::sys::clock::Clock;
 use crate::sys::thread::{Priority, spawn};
-use crate::types::{DirectoryId, TopicId, TopicPartition};
+use crate::types::{DirectoryId, SortedMap, TopicId, TopicPartition};
 
 /// The copy is synced after so many bytes, so that the final swap is short.
 const SYNC_BYTES: usize = 16 << 20;
@@ -98,12 +97,12 @@ pub struct Moves {
 
 #[derive(Default)]
 struct Queue {
-    moves: BTreeMap<TopicPartition, Move>,
+    moves: SortedMap<TopicPartition, Move>,
     threads: Vec<JoinHandle<()>>,
     at_work: usize,
     stopped: bool,
     /// Copies whose move has failed.
-    failed: BTreeMap<TopicPartition, Weak<FutureLog>>,
+    failed: SortedMap<TopicPartition, Weak<FutureLog>>,
 }
 
 #[derive(Clone)]

@@ -13,11 +13,10 @@
 //! new partitions seldom come alone. Only the other requests are given up for a new partition, so
 //! never two in a row: a slow response arrives, however often partitions come.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use crate::Position;
-use crate::types::TopicId;
+use crate::types::{SortedMap, SortedSet, TopicId};
 
 /// "No session" on the wire.
 const NO_SESSION: i32 = 0;
@@ -84,12 +83,12 @@ enum Status {
 /// The partitions that are fetched from one leader.
 #[derive(Debug)]
 pub struct FetchPlan {
-    partitions: BTreeMap<PartitionId, Followed>,
+    partitions: SortedMap<PartitionId, Followed>,
     /// Paused partitions by the end of their pause.
-    paused: BTreeSet<(Duration, PartitionId)>,
+    paused: SortedSet<(Duration, PartitionId)>,
     /// Active partitions whose position the session does not have.
-    changed: BTreeSet<PartitionId>,
-    forgotten: BTreeSet<PartitionId>,
+    changed: SortedSet<PartitionId>,
+    forgotten: SortedSet<PartitionId>,
     active: usize,
     session_id: i32,
     session_epoch: i32,
@@ -103,10 +102,10 @@ impl FetchPlan {
     /// A plan without partitions. Pauses are at most `replica.fetch.backoff.ms`.
     pub fn new(longest_pause: Duration) -> Self {
         Self {
-            partitions: BTreeMap::new(),
-            paused: BTreeSet::new(),
-            changed: BTreeSet::new(),
-            forgotten: BTreeSet::new(),
+            partitions: SortedMap::new(),
+            paused: SortedSet::new(),
+            changed: SortedSet::new(),
+            forgotten: SortedSet::new(),
             active: 0,
             session_id: NO_SESSION,
             session_epoch: OPENING,

@@ -1,6 +1,5 @@
 //! Fetches partitions from one leader and stores them, on a thread that may wait for the disk.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI16, AtomicI64, Ordering};
 use std::time::Duration;
@@ -24,7 +23,7 @@ use crate::protocol::messages::list_offsets_request::{
 };
 use crate::protocol::messages::list_offsets_response::ListOffsetsResponse;
 use crate::sys::clock::{Clock, within};
-use crate::types::{BrokerId, LeaderEpoch, Offset};
+use crate::types::{BrokerId, LeaderEpoch, Offset, SortedMap, SortedSet};
 use crate::{Partition, Position};
 
 /// The longest pause of a partition whose rate is limited.
@@ -202,10 +201,10 @@ pub struct Fetcher {
     orders: Arc<Orders>,
     endpoint: Option<Endpoint>,
     client: Option<NodeClient>,
-    partitions: BTreeMap<PartitionId, Arc<Partition>>,
+    partitions: SortedMap<PartitionId, Arc<Partition>>,
     plan: FetchPlan,
     /// Partitions that have not reached the leader's high watermark. Only they can be throttled.
-    lagging: BTreeSet<PartitionId>,
+    lagging: SortedSet<PartitionId>,
     /// The throttled ones among them are paused until then.
     throttled_until: Duration,
     /// Requests that have failed since the last success.
@@ -222,9 +221,9 @@ impl Fetcher {
             orders,
             endpoint: None,
             client: None,
-            partitions: BTreeMap::new(),
+            partitions: SortedMap::new(),
             plan,
-            lagging: BTreeSet::new(),
+            lagging: SortedSet::new(),
             throttled_until: Duration::ZERO,
             errors: 0,
         }
@@ -450,7 +449,7 @@ impl Fetcher {
         &mut self,
         ids: &[PartitionId],
         timestamp: i64,
-    ) -> BTreeMap<PartitionId, Offset> {
+    ) -> SortedMap<PartitionId, Offset> {
         let asked = |id: &PartitionId| {
             let partition = self.partitions.get(id)?;
             Some((*id, partition.name().clone(), self.plan.position(*id)?.current_leader_epoch))
@@ -471,17 +470,17 @@ impl Fetcher {
             topics: topics.collect(),
             ..Default::default()
         };
-        let Some(client) = &mut self.client else { return BTreeMap::new() };
+        let Some(client) = &mut self.client else { return SortedMap::new() };
         let response: ListOffsetsResponse = match client.call(None, &request).await {
             Ok(response) => response,
             Err(error) => {
                 tracing::warn!(leader = %self.leader, %error, "cannot ask the leader for offsets");
                 self.plan.lost();
-                return BTreeMap::new();
+                return SortedMap::new();
             }
         };
         let by_name = asked.iter().map(|(id, name, _)| ((&*name.topic, name.partition), *id));
-        let (by_name, mut found) = (by_name.collect::<BTreeMap<_, _>>(), BTreeMap::new());
+        let (by_name, mut found) = (by_name.collect::<SortedMap<_, _>>(), SortedMap::new());
         for topic in &response.topics {
             for part in topic.partitions.iter().filter(|part| part.error_code == 0) {
                 if let Some(id) = by_name.get(&(&*topic.name, part.partition_index)) {

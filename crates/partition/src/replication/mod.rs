@@ -17,8 +17,7 @@ pub mod outcome;
 pub mod throttle;
 
 use crate::sys::hash::HashMap;
-use std::collections::BTreeMap;
-use std::collections::btree_map::Entry;
+use ottla_types::sorted::Entry;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI16, AtomicI64, Ordering};
 use std::time::Duration;
@@ -36,7 +35,7 @@ use crate::network::client::Transport;
 use crate::sys::clock::Clock;
 use crate::sys::tasks::DiskTask;
 use crate::sys::thread::Priority;
-use crate::types::{BrokerId, LeaderEpoch};
+use crate::types::{BrokerId, LeaderEpoch, SortedMap};
 
 /// One of the fetchers of a leader.
 type FetcherId = (BrokerId, u32);
@@ -55,7 +54,7 @@ pub struct ReplicaFetchers {
 
 #[derive(Debug, Default)]
 struct State {
-    fetchers: BTreeMap<FetcherId, Running>,
+    fetchers: SortedMap<FetcherId, Running>,
     followed: HashMap<PartitionId, (FetcherId, LeaderEpoch)>,
     stopped: bool,
 }

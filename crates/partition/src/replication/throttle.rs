@@ -4,7 +4,6 @@
 //! reassignment leaves bandwidth to clients, and does not slow down acks=all. The bytes of those in
 //! sync count against the limit, as in Kafka.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -15,7 +14,7 @@ use parking_lot::Mutex;
 use crate::cluster::{ClusterImage, ResourceType};
 use crate::move_pace::MovePace;
 use crate::sys::clock::Clock;
-use crate::types::{BrokerId, TopicPartition};
+use crate::types::{BrokerId, SortedMap, SortedSet, TopicPartition};
 
 /// The bytes of a second are spread over at least so many responses, if the batches allow it.
 const RESPONSES_PER_SECOND: i64 = 10;
@@ -55,14 +54,14 @@ pub struct Throttle {
     /// False while nothing is limited, so that nothing else needs a look.
     is_active: AtomicBool,
     per_second: Mutex<(Option<i64>, MovePace)>,
-    replicas: ArcSwap<BTreeMap<Arc<str>, Replicas>>,
+    replicas: ArcSwap<SortedMap<Arc<str>, Replicas>>,
 }
 
 /// The limited replicas of a topic on this broker.
 #[derive(Debug, PartialEq, Eq)]
 enum Replicas {
     All,
-    Of(BTreeSet<i32>),
+    Of(SortedSet<i32>),
 }
 
 impl Default for Throttles {
@@ -91,7 +90,7 @@ impl Throttle {
         let replicas = topics.filter_map(|(topic, settings)| {
             Some((Arc::clone(&topic.name), parse(settings.get(self.setting)?, local)))
         });
-        let replicas = replicas.collect::<BTreeMap<_, _>>();
+        let replicas = replicas.collect::<SortedMap<_, _>>();
         self.is_active.store(per_second.is_some() && !replicas.is_empty(), Ordering::Relaxed);
         self.replicas.store(Arc::new(replicas));
         self.per_second.lock().0 = per_second;

@@ -11,6 +11,7 @@ use std::sync::Arc;
 use super::host::Host;
 use super::{Acl, AclFilter, PatternType, ResourceType, WILDCARD};
 use crate::Principal;
+use ottla_types::Sort as _;
 
 /// An ACL, prepared for checks.
 #[derive(Clone)]
@@ -291,7 +292,7 @@ impl AclIndex {
     fn sorted(&self) -> Vec<&Arc<Acl>> {
         let all = self.root.iter().flat_map(|root| root.all());
         let mut all: Vec<_> = all.map(|entry| &entry.acl).collect();
-        all.sort_by_key(|acl| acl.id);
+        all.order_by_key(|acl| acl.id);
         all
     }
 

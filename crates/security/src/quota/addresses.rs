@@ -1,10 +1,10 @@
 //! `connection_creation_rate`: how fast each IP address may connect. `[P]`
 
 use core::net::IpAddr;
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::bucket::TokenBucket;
+use ottla_types::SortedMap;
 
 /// Maximum number of addresses with a bucket of their own for the default quota.
 pub(super) const MAX_ADDRESSES: usize = 10_000;
@@ -15,14 +15,14 @@ pub struct AddressLimits {
     /// For each address that has no quota of its own.
     pub default: Option<u32>,
     /// For single addresses.
-    pub addresses: BTreeMap<IpAddr, u32>,
+    pub addresses: SortedMap<IpAddr, u32>,
 }
 
 /// The quotas of addresses, and their recent connections.
 #[derive(Debug, Default)]
 pub struct AddressQuota {
     limits: AddressLimits,
-    buckets: BTreeMap<IpAddr, TokenBucket>,
+    buckets: SortedMap<IpAddr, TokenBucket>,
     /// Shared by the addresses that find no room.
     overflow: Option<TokenBucket>,
     next_sweep: Duration,

@@ -1,11 +1,11 @@
 //! What users and client ids have used of their quotas. `[P]`
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::bucket::TokenBucket;
 use super::limits::{Client, ClientLimits, EntityName};
 use super::samples::{Samples, Window};
+use ottla_types::{Sort as _, SortedMap};
 
 /// Maximum number of sensors of one kind, besides those of entities that are named in a quota.
 pub(super) const MAX_SENSORS: usize = 10_000;
@@ -111,11 +111,11 @@ pub struct ClientQuota {
     kind: QuotaKind,
     window: Window,
     limits: ClientLimits,
-    sensors: BTreeMap<SensorKey, Sensor>,
+    sensors: SortedMap<SensorKey, Sensor>,
     name_bytes: usize,
     /// Clients that find no room share one sensor for each rate. A sensor in use is never dropped
     /// for them, because its debt would be lost.
-    overflow: BTreeMap<u64, Sensor>,
+    overflow: SortedMap<u64, Sensor>,
     next_sweep: Duration,
     /// Reused, so that a lookup does not allocate.
     key: SensorKey,
@@ -128,9 +128,9 @@ impl ClientQuota {
             kind,
             window,
             limits: ClientLimits::default(),
-            sensors: BTreeMap::new(),
+            sensors: SortedMap::new(),
             name_bytes: 0,
-            overflow: BTreeMap::new(),
+            overflow: SortedMap::new(),
             next_sweep: Duration::ZERO,
             key: SensorKey::default(),
         }
@@ -196,7 +196,7 @@ impl ClientQuota {
         let mut shown: Vec<_> = shown
             .map(|(key, sensor)| (sensor.samples.rate(self.window, now), key, sensor))
             .collect();
-        shown.sort_by(|one, other| other.0.total_cmp(&one.0));
+        shown.order_by(|one, other| other.0.total_cmp(&one.0));
         let usage = shown.into_iter().take(count).map(|(rate, key, sensor)| Usage {
             user: key.user.clone(),
             client_id: key.client_id.clone(),

@@ -1,6 +1,6 @@
 //! The quotas of one kind for users and client ids, and which of them applies. `[P]`
 
-use std::collections::BTreeMap;
+use ottla_types::SortedMap;
 
 /// The sender of a request.
 #[derive(Clone, Copy, Debug)]
@@ -25,7 +25,7 @@ pub enum EntityName<'a> {
 /// A value for each [`EntityName`].
 #[derive(Clone, Debug, Default)]
 struct ByName<T> {
-    exact: BTreeMap<String, T>,
+    exact: SortedMap<String, T>,
     default: T,
     absent: T,
 }

@@ -7,12 +7,12 @@
 //!
 //! Errors name a line and never quote the text, which contains passwords.
 
-use std::collections::BTreeMap;
 use std::fmt;
 use std::iter::Peekable;
 use std::str::Chars;
 
 use super::{Settings, SettingsError};
+use ottla_types::SortedMap;
 
 /// A login module with its options.
 #[derive(Clone, Default, PartialEq, Eq)]
@@ -20,7 +20,7 @@ pub struct Entry {
     /// The name of its Java class.
     pub module: String,
     /// Its options. The last value of a key counts.
-    pub options: BTreeMap<String, String>,
+    pub options: SortedMap<String, String>,
 }
 
 impl fmt::Debug for Entry {
@@ -46,10 +46,10 @@ pub fn parse_entries(text: &str) -> Result<Vec<Entry>, SettingsError> {
 pub fn parse_file(
     text: &str,
     java: Settings<'_>,
-) -> Result<BTreeMap<String, Vec<Entry>>, SettingsError> {
+) -> Result<SortedMap<String, Vec<Entry>>, SettingsError> {
     let mut parser = Parser::new(text.trim_start_matches('\u{feff}'));
     parser.java = Some(java);
-    let mut sections = BTreeMap::new();
+    let mut sections = SortedMap::new();
     loop {
         let name = match parser.token()? {
             Token::Text(name) if sections.contains_key(&name) => {
@@ -110,7 +110,7 @@ impl<'a> Parser<'a> {
             Token::Text(flag) if FLAGS.contains(&flag.to_ascii_lowercase().as_str()) => {}
             _ => return Err(self.expected("'required' or another flag after the login module")),
         }
-        let mut options = BTreeMap::new();
+        let mut options = SortedMap::new();
         loop {
             let key = match self.token()? {
                 Token::Text(key) => key,

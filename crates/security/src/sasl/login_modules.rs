@@ -1,10 +1,9 @@
 //! Finds the JAAS entries of a client or listener: in its settings, or in the JAAS file.
 
-use std::collections::BTreeMap;
-
 use super::endpoint::read_file;
 use super::jaas::{self, Entry};
 use super::{Mechanism, PACKAGE, Settings, SettingsError, class, text};
+use ottla_types::SortedMap;
 
 /// The system property with the path of the JAAS file.
 const FILE_PROPERTY: &str = "java.security.auth.login.config";
@@ -14,7 +13,7 @@ const SCRAM: &str = "scram.ScramLoginModule";
 const OAUTHBEARER: &str = "oauthbearer.OAuthBearerLoginModule";
 
 /// The options of a login module.
-pub type Options = BTreeMap<String, String>;
+pub type Options = SortedMap<String, String>;
 
 /// The entries in force for one mechanism; there can be none.
 pub struct LoginModules {

@@ -1,14 +1,13 @@
 //! The mechanism PLAIN (RFC 4616). `[P]`
 
-use std::collections::BTreeMap;
-
 use super::login_modules::Options;
 use super::server::{Identity, Rejection};
 use super::{ScramHash, quoted, secrets_equal};
+use ottla_types::SortedMap;
 
 /// The users of a listener, with digests of their passwords: comparing those takes the same time
 /// whatever the length of a password.
-pub struct Users(BTreeMap<String, Vec<u8>>);
+pub struct Users(SortedMap<String, Vec<u8>>);
 
 impl Users {
     /// Those with an option `user_NAME="PASSWORD"`.

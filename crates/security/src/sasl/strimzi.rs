@@ -2,10 +2,9 @@
 //!
 //! An option that could let fewer clients in, and that nothing here obeys, is refused.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
-use ottla_types::JavaTrim as _;
+use ottla_types::{JavaTrim as _, SortedMap};
 use serde_json::Value;
 
 use super::bearer::Jws;
@@ -210,7 +209,7 @@ pub fn validator(
         }
         false => given.get("valid.issuer.uri").unwrap_or_default(),
     };
-    let settings = BTreeMap::from([
+    let settings = SortedMap::from([
         (JWKS_URL, url.clone()),
         ("sasl.oauthbearer.jwks.endpoint.refresh.ms", given.millis("jwks.refresh.seconds", 300)?),
         ("sasl.oauthbearer.clock.skew.seconds", "0".to_owned()),
@@ -281,7 +280,7 @@ pub fn token_source(
         given.warn_of(&[OF_VALIDATOR, UNSUPPORTED_BY_VALIDATOR], "in a login");
     }
     let mut settings =
-        BTreeMap::from([("sasl.oauthbearer.scope", given.get("scope").unwrap_or_default())]);
+        SortedMap::from([("sasl.oauthbearer.scope", given.get("scope").unwrap_or_default())]);
     // The defaults are Kafka's. With Strimzi's, a request that hangs would delay the next for two minutes.
     for (kind, key) in
         [("connect", "sasl.login.connect.timeout.ms"), ("read", "sasl.login.read.timeout.ms")]

@@ -2,7 +2,6 @@
 //!
 //! Signatures and names are compared as the bytes that were sent, so the fields are slices of them.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use rustls::CertificateError;
@@ -15,6 +14,8 @@ use x509_cert::ext::pkix::{
     BasicConstraints, InhibitAnyPolicy, NameConstraints, PolicyConstraints, SubjectAltName,
 };
 use x509_cert::time::Validity;
+
+use ottla_types::{Sort as _, SortedSet};
 
 const KEY_USAGE: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.5.29.15");
 pub const ALTERNATIVE_NAMES: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.5.29.17");
@@ -120,7 +121,7 @@ pub fn share_a_policy(path: &[&Certificate<'_>]) -> bool {
     let (any, allows_any) = (ANY_POLICY, !has(INHIBIT_ANY_POLICY));
     let lists = path.iter().map(|certificate| certificate.policies().unwrap_or_default());
     let limiting = lists.filter(|list| !(allows_any && list.contains(any.as_bytes())));
-    let common = limiting.reduce(|common, list| &common & &list);
+    let common = limiting.reduce(|common, list| common.intersection(&list).copied().collect());
     !has(POLICY_MAPPINGS) && common.is_none_or(|all| all.iter().any(|it| *it != any.as_bytes()))
 }
 
@@ -158,7 +159,7 @@ impl<'a> Certificate<'a> {
             None => Extensions::new(),
         };
         let mut ids: Vec<_> = extensions.iter().map(|extension| extension.extn_id).collect();
-        ids.sort_unstable();
+        ids.order();
         ids.dedup();
         if ids.len() < extensions.len()
             || (is_v1 && !optional.is_empty())
@@ -266,7 +267,7 @@ impl<'a> Certificate<'a> {
     }
 
     /// `None` if the extension is missing or malformed.
-    fn policies(&self) -> Option<BTreeSet<&[u8]>> {
+    fn policies(&self) -> Option<SortedSet<&[u8]>> {
         let are_qualifiers = |list: Element<'_>| {
             Vec::<PolicyQualifierInfo>::from_der(list.encoded).is_ok_and(|it| !it.is_empty())
         };

@@ -15,6 +15,7 @@ use super::stores::{Keys, load_javas_trusted, load_trusted, system_roots};
 use super::verifier::{ClientVerifier, Trust};
 use super::{ClientTls, Lookup, Reloadable, TlsError, non_blank, server_name};
 use crate::Principal;
+use ottla_types::Sort as _;
 
 /// A listener's keys, and what it asks of its clients.
 pub struct ServerTls {
@@ -197,7 +198,7 @@ impl fmt::Debug for ServerTls {
 fn subjects(leaves: &[Certificate<'_>]) -> Result<Vec<String>, TlsError> {
     let subjects = leaves.iter().map(|leaf| distinguished_name(leaf.subject));
     let mut subjects = subjects.collect::<Result<Vec<_>, _>>()?;
-    subjects.sort();
+    subjects.order();
     Ok(subjects)
 }
 

@@ -4,11 +4,11 @@
 //! transaction can begin in an earlier segment. It is right if it hides what the batches say is
 //! aborted, and nothing else.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
 use super::AbortedTransaction;
 use crate::records::append_plan::BatchFacts;
-use crate::types::{Offset, ProducerId};
+use crate::types::{Offset, ProducerId, SortedMap};
 
 /// The comparison, which sees each batch in order.
 #[derive(Debug)]
@@ -16,9 +16,9 @@ pub struct AbortCheck {
     /// The entries that no marker has matched yet.
     entries: VecDeque<AbortedTransaction>,
     /// The first offset of each open transaction.
-    open: BTreeMap<ProducerId, Offset>,
+    open: SortedMap<ProducerId, Offset>,
     /// The end of each producer's last transaction in this segment.
-    ended: BTreeMap<ProducerId, Offset>,
+    ended: SortedMap<ProducerId, Offset>,
     /// The segment's base offset, if all transactions that were open there are known.
     known_from: Option<Offset>,
     log_start: Offset,
@@ -29,11 +29,11 @@ impl AbortCheck {
     /// `start` is the segment's base offset with the transactions that were open there, if known.
     pub fn new(
         entries: Vec<AbortedTransaction>,
-        start: Option<(Offset, BTreeMap<ProducerId, Offset>)>,
+        start: Option<(Offset, SortedMap<ProducerId, Offset>)>,
         log_start: Offset,
     ) -> Self {
         let (known_from, open) = start.unzip();
-        let (open, ended) = (open.unwrap_or_default(), BTreeMap::new());
+        let (open, ended) = (open.unwrap_or_default(), SortedMap::new());
         Self { entries: entries.into(), open, ended, known_from, log_start, is_wrong: false }
     }
 

@@ -3,7 +3,7 @@
 //! [`Log::begin_check`] takes the job, [`SegmentCheck::step`] reads without the log's lock, and
 //! [`Log::finish_check`] rebuilds wrong indexes and notes damage.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::io;
 use std::sync::Arc;
 
@@ -22,7 +22,7 @@ use super::{Log, LogError};
 use crate::records::batch::MAGIC_V2;
 use crate::sys::disk::is_exhaustion;
 use crate::sys::page_cache::OnMiss;
-use crate::types::{LeaderEpoch, Offset, ProducerId, Timestamp};
+use crate::types::{LeaderEpoch, Offset, ProducerId, SortedMap, Timestamp};
 
 /// Calls its argument with a log, while holding the log's lock.
 pub type WithLog<'w> = dyn Fn(&mut dyn FnMut(&mut Log)) + 'w;
@@ -162,7 +162,7 @@ impl SegmentCheck {
 
     /// The transactions that were open at the start of the segment; `None` if that is unknown, or if
     /// compaction may have removed their markers.
-    fn open_transactions(&self) -> io::Result<Option<BTreeMap<ProducerId, Offset>>> {
+    fn open_transactions(&self) -> io::Result<Option<SortedMap<ProducerId, Offset>>> {
         if self.base() < self.around.cleaned_to {
             return Ok(None);
         }

@@ -4,7 +4,6 @@
 //! segment. A [`FileSlot`] has the name, and [`OpenFiles`] keeps recently opened files open. A file
 //! that it drops is closed when it is no longer read, and opened again on demand.
 
-use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -14,7 +13,7 @@ use parking_lot::Mutex;
 
 use super::file_names::{FileKind, Phase, SegmentFile};
 use crate::sys::disk::{Disk, DiskFile, Open, is_exhaustion};
-use crate::types::Offset;
+use crate::types::{Offset, SortedMap};
 
 /// The disk and its open files, shared by many logs.
 #[derive(Debug)]
@@ -27,7 +26,7 @@ pub struct OpenFiles {
 /// Files that are kept open, in the order in which they were opened.
 #[derive(Debug, Default)]
 struct OpenFileList {
-    files: BTreeMap<u64, Arc<dyn DiskFile>>,
+    files: SortedMap<u64, Arc<dyn DiskFile>>,
     next: u64,
 }
 

@@ -26,7 +26,7 @@ use crate::sys::memory_disk::MemoryDisk;
 use crate::sys::page_cache::OnMiss;
 use crate::sys::random::Random;
 use crate::testing::fuzz::{damage, fuzz, pick, times};
-use crate::types::{ProducerEpoch, ProducerId, TopicPartition};
+use crate::types::{ProducerEpoch, ProducerId, Sort as _, TopicPartition};
 
 const CODECS: [Codec; 5] = [Codec::None, Codec::Gzip, Codec::Snappy, Codec::Lz4, Codec::Zstd];
 const NOW: Timestamp = Timestamp(1_700_000_000_000);
@@ -269,7 +269,7 @@ fn files_of(disk: &MemoryDisk) -> Vec<(PathBuf, Vec<u8>)> {
     let entries = disk.list(Path::new(DIR)).unwrap();
     let mut paths: Vec<PathBuf> =
         entries.iter().map(|entry| Path::new(DIR).join(&entry.name)).collect();
-    paths.sort();
+    paths.order();
     paths.into_iter().map(|path| (path.clone(), disk.bytes(&path))).collect()
 }
 

@@ -4,7 +4,6 @@
 //! The order of the steps is Kafka's and matters. A crash can interrupt compaction, deletion or
 //! rolling at any point, and loading either completes or undoes each of them.
 
-use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
@@ -22,13 +21,13 @@ use super::side_files::{EpochFile, TopicIdFile, read_topic_id};
 use super::{Log, LogError, LogKind, LogMarks, LogOptions};
 use crate::sys::disk::{Entry, Open};
 use crate::sys::page_cache::OnMiss;
-use crate::types::{LeaderEpoch, Offset, TopicId};
+use crate::types::{LeaderEpoch, Offset, SortedMap, TopicId};
 
 /// A log while it is loaded.
 pub(super) struct Loader {
     pub(super) folder: Arc<Folder>,
     pub(super) options: LogOptions,
-    pub(super) segments: BTreeMap<Offset, Segment>,
+    pub(super) segments: SortedMap<Offset, Segment>,
     pub(super) epochs: EpochFile,
     pub(super) producers: ProducerFiles,
     pub(super) report: RecoveryReport,
@@ -249,9 +248,9 @@ fn is_damage(error: &io::Error) -> bool {
 }
 
 /// Removes deleted files, and completes or undoes interrupted compactions.
-fn remove_leftovers(folder: &Folder, entries: &[Entry]) -> io::Result<BTreeMap<SegmentFile, u64>> {
+fn remove_leftovers(folder: &Folder, entries: &[Entry]) -> io::Result<SortedMap<SegmentFile, u64>> {
     let mut files = segment_files(entries);
-    let has = |files: &BTreeMap<SegmentFile, u64>, phase| files.keys().any(|f| f.phase == phase);
+    let has = |files: &SortedMap<SegmentFile, u64>, phase| files.keys().any(|f| f.phase == phase);
     if [Phase::Deleted, Phase::Cleaned, Phase::Swap].into_iter().all(|phase| !has(&files, phase)) {
         return Ok(files);
     }
@@ -282,7 +281,7 @@ fn remove_leftovers(folder: &Folder, entries: &[Entry]) -> io::Result<BTreeMap<S
     Ok(files)
 }
 
-pub(super) fn segment_files(entries: &[Entry]) -> BTreeMap<SegmentFile, u64> {
+pub(super) fn segment_files(entries: &[Entry]) -> SortedMap<SegmentFile, u64> {
     let files = entries.iter().filter(|entry| !entry.is_dir);
     files.filter_map(|entry| Some((SegmentFile::parse(&entry.name)?, entry.len))).collect()
 }
@@ -293,7 +292,7 @@ fn lists(entries: &[Entry], name: &str) -> bool {
 
 fn remove(
     folder: &Folder,
-    files: &mut BTreeMap<SegmentFile, u64>,
+    files: &mut SortedMap<SegmentFile, u64>,
     unwanted: impl Fn(&SegmentFile) -> bool,
 ) -> io::Result<()> {
     for file in files.keys().filter(|file| unwanted(file)).copied().collect::<Vec<_>>() {
@@ -307,7 +306,7 @@ fn remove(
 /// The offset ranges of segments that replace others but have not been renamed yet.
 fn swapped_range(
     folder: &Folder,
-    files: &BTreeMap<SegmentFile, u64>,
+    files: &SortedMap<SegmentFile, u64>,
 ) -> io::Result<Option<(Offset, Offset)>> {
     let mut range: Option<(Offset, Offset)> = None;
     for (file, len) in files {
@@ -356,19 +355,19 @@ pub(super) fn missing_segments(entries: &[Entry], kind: LogKind) -> Vec<Offset> 
         .collect()
 }
 
-type Sorted = (BTreeMap<Offset, Segment>, Vec<Offset>);
+type Sorted = (SortedMap<Offset, Segment>, Vec<Offset>);
 
 /// Creates the segments from their files, and returns the offsets of producer snapshots. Removes
 /// indexes without a log file, except those of `missing` segments.
 fn sort_files(
     folder: &Arc<Folder>,
-    files: BTreeMap<SegmentFile, u64>,
+    files: SortedMap<SegmentFile, u64>,
     missing: &[Offset],
     options: &LogOptions,
 ) -> io::Result<Sorted> {
     let (found, snapshots) = group_files(files);
     let now = options.clock.wall();
-    let mut segments = BTreeMap::new();
+    let mut segments = SortedMap::new();
     for (base, (has_log, lens)) in found {
         let mut segment = Segment::open(folder, base, &lens, now);
         if has_log {
@@ -383,9 +382,9 @@ fn sort_files(
 
 /// For each base offset whether it has a log file, and the sizes; and the offsets of snapshots.
 pub(super) fn group_files(
-    files: BTreeMap<SegmentFile, u64>,
-) -> (BTreeMap<Offset, (bool, SegmentFiles)>, Vec<Offset>) {
-    let mut found = BTreeMap::<Offset, (bool, SegmentFiles)>::new();
+    files: SortedMap<SegmentFile, u64>,
+) -> (SortedMap<Offset, (bool, SegmentFiles)>, Vec<Offset>) {
+    let mut found = SortedMap::<Offset, (bool, SegmentFiles)>::new();
     let mut snapshots = Vec::new();
     for (file, len) in files {
         let (has_log, lens) = match file.kind {

@@ -89,7 +89,6 @@ mod truncation;
 pub mod txn_index;
 pub mod walk;
 
-use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
@@ -113,7 +112,7 @@ pub use self::time_search::{OffsetFor, OffsetSpec, TimeSearch, TimestampAndOffse
 use self::truncation::DeletedSegment;
 pub use self::txn_index::AbortedTransaction;
 use crate::sys::clock::Clock;
-use crate::types::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Timestamp, TopicId};
+use crate::types::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, SortedMap, Timestamp, TopicId};
 
 /// The type of a log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -184,7 +183,7 @@ pub struct Log {
     topic_id_file: TopicIdFile,
     /// In boxes, because an empty map of segments would still use memory for a dozen, and most logs
     /// have none.
-    closed: BTreeMap<Offset, Box<Segment>>,
+    closed: SortedMap<Offset, Box<Segment>>,
     active: Segment,
     log_start: Offset,
     log_end: Offset,

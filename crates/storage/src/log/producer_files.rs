@@ -5,7 +5,6 @@
 //! replays only the last segments. If one is damaged, an older one or the start of the log is used,
 //! and more is replayed.
 
-use std::collections::BTreeSet;
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -17,7 +16,7 @@ use super::snapshot;
 use super::txn_index::{AbortedTransaction, TransactionIndex};
 use crate::records::append_plan::{AppendOrigin, BatchFacts};
 use crate::sys::disk::{DiskFile, Open, read_small_file};
-use crate::types::{Offset, Timestamp};
+use crate::types::{Offset, SortedSet, Timestamp};
 
 /// Maximum size of a snapshot.
 const SIZE_LIMIT: usize = 1 << 30;
@@ -27,9 +26,9 @@ const SIZE_LIMIT: usize = 1 << 30;
 pub(super) struct ProducerFiles {
     folder: Arc<Folder>,
     producers: Producers,
-    snapshots: BTreeSet<Offset>,
+    snapshots: SortedSet<Offset>,
     /// Those that may not be durable.
-    unsynced: BTreeSet<Offset>,
+    unsynced: SortedSet<Offset>,
     /// False for the metadata log, which has no producers.
     tracked: bool,
     /// Where the replay began instead, if a snapshot was damaged or gone.
@@ -51,7 +50,7 @@ impl ProducerFiles {
             folder: folder.clone(),
             producers: Producers::default(),
             snapshots: snapshots.into_iter().collect(),
-            unsynced: BTreeSet::new(),
+            unsynced: SortedSet::new(),
             tracked,
             fell_back_to: None,
             expiration_ms,

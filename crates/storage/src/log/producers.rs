@@ -9,10 +9,8 @@
 //!                └────────── first unstable offset ──────────┘
 //! ```
 
-use std::collections::BTreeMap;
-
 use crate::sys::hash::HashMap;
-use crate::types::{Offset, ProducerEpoch, ProducerId, Timestamp};
+use crate::types::{Offset, ProducerEpoch, ProducerId, Sort as _, SortedMap, Timestamp};
 
 use super::producer_entry::{PendingProducer, Verification};
 use super::snapshot::SnapshotEntry;
@@ -109,8 +107,8 @@ pub struct Producers {
     entries: HashMap<ProducerId, ProducerEntry>,
     verifications: HashMap<ProducerId, Verification>,
     last_guard: u64,
-    ongoing: BTreeMap<Offset, ProducerId>,
-    unreplicated: BTreeMap<Offset, Unreplicated>,
+    ongoing: SortedMap<Offset, ProducerId>,
+    unreplicated: SortedMap<Offset, Unreplicated>,
     end_offset: Offset,
     snapshot_offset: Offset,
 }
@@ -227,7 +225,7 @@ impl Producers {
     fn evict_least_recent(&mut self) {
         let idle = self.entries.iter().filter(|(_, entry)| entry.transaction_start.is_none());
         let mut idle: Vec<_> = idle.map(|(id, entry)| (entry.last_timestamp, *id)).collect();
-        idle.sort_unstable();
+        idle.order();
         for (_, id) in idle.iter().take(MOST_PRODUCERS / 10) {
             self.entries.remove(id);
         }
@@ -424,7 +422,7 @@ impl Producers {
             .iter()
             .map(|(producer_id, entry)| entry.to_snapshot(producer_id))
             .collect::<Vec<_>>();
-        entries.sort_unstable_by_key(|entry| entry.producer_id);
+        entries.order_by_key(|entry| entry.producer_id);
         entries
     }
 

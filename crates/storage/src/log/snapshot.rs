@@ -15,7 +15,7 @@
 #![cfg_attr(not(test), deny(clippy::indexing_slicing))]
 
 use crate::records::crc::crc32c;
-use crate::types::{Offset, ProducerEpoch, ProducerId, Timestamp};
+use crate::types::{Offset, ProducerEpoch, ProducerId, Sort as _, Timestamp};
 
 const VERSION: i16 = 1;
 const CRC_END: usize = 6;
@@ -141,7 +141,7 @@ pub fn stray_snapshots(snapshots: &[Offset], segment_bases: &[Offset]) -> Vec<Of
         .copied()
         .filter(|snapshot| !segment_bases.contains(snapshot))
         .collect::<Vec<_>>();
-    strays.sort_unstable();
+    strays.order();
     let newest_segment = segment_bases.iter().max();
     if let Some(newest) = strays.last()
         && newest_segment.is_none_or(|segment| newest >= segment)

@@ -1,6 +1,5 @@
 //! A log directory: its id, its lock, and its checkpoint files.
 
-use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -17,13 +16,13 @@ use crate::log::file_names::{
 use crate::log::pending_jobs::PendingJobs;
 use crate::log::{DirectoryHealth, LogMarks, Rewound};
 use crate::sys::disk::{Disk, DiskLock, is_exhaustion, read_small_file, replace_file};
-use crate::types::{DirectoryId, Offset, TopicPartition};
+use crate::types::{DirectoryId, Offset, SortedMap, TopicPartition};
 
 /// Maximum size of a checkpoint file.
 const SIZE_LIMIT: usize = 256 << 20;
 
 /// The contents of an offset checkpoint.
-pub type Offsets = BTreeMap<TopicPartition, Offset>;
+pub type Offsets = SortedMap<TopicPartition, Offset>;
 
 /// One log directory.
 #[derive(Debug)]
@@ -37,7 +36,7 @@ pub struct LogDirectory {
     pending_jobs: Arc<PendingJobs>,
     /// Hashes of the last written checkpoints, by file name. Unchanged ones are not written again.
     /// The lock also serializes writers.
-    written: Mutex<BTreeMap<&'static str, u64>>,
+    written: Mutex<SortedMap<&'static str, u64>>,
     /// A log in it was not closed cleanly.
     unclean: AtomicBool,
     /// The checkpoint files may name logs that are no longer here.
@@ -48,7 +47,7 @@ pub struct LogDirectory {
 
 #[derive(Debug, Default)]
 struct Logs {
-    marks: BTreeMap<TopicPartition, Arc<LogMarks>>,
+    marks: SortedMap<TopicPartition, Arc<LogMarks>>,
     /// Number of logs added and removed.
     changes: u64,
     /// `changes` when the checkpoint of recovery points last named exactly these logs.

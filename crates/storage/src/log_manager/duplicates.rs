@@ -3,7 +3,6 @@
 //! A crash during a move leaves such folders, but so does an operator who moves files or brings back
 //! an old disk. The two cannot be told apart, so nothing is deleted here.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::LogStore;
@@ -13,7 +12,7 @@ use crate::log::checkpoint_text::decode_partition_metadata;
 use crate::log::file_names::{FileKind, PARTITION_METADATA, Phase, SegmentFile};
 use crate::sys::disk::read_small_file;
 use crate::types::directory::{LOST, UNASSIGNED, is_reserved};
-use crate::types::{DirectoryId, Offset, TopicId, TopicPartition};
+use crate::types::{DirectoryId, Offset, SortedMap, TopicId, TopicPartition};
 
 /// `partition.metadata` has two short lines.
 const MAX_METADATA_BYTES: usize = 1024;
@@ -140,8 +139,8 @@ impl LogStore {
 }
 
 /// The folders of partitions that have anything else than exactly one log.
-fn unsettled(lists: &[Listing<'_>]) -> BTreeMap<TopicPartition, Vec<Folder>> {
-    let mut all = BTreeMap::<_, Vec<_>>::new();
+fn unsettled(lists: &[Listing<'_>]) -> SortedMap<TopicPartition, Vec<Folder>> {
+    let mut all = SortedMap::<_, Vec<_>>::new();
     for (at, (directory, found)) in lists.iter().enumerate() {
         let current = found.current.iter().map(|name| (name, name.to_string(), false));
         let futures = found.futures.iter().map(|(name, folder)| (name, folder.clone(), true));

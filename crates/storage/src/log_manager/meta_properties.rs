@@ -3,14 +3,13 @@
 //! Formatting writes it. Every start compares it, so that a broker never uses the data of another
 //! one.
 
-use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 
 use crate::log::file_names::META_PROPERTIES;
 use crate::properties;
 use crate::sys::disk::{Disk, read_small_file, replace_file};
-use crate::types::{BrokerId, DirectoryId, parse_uuid, uuid_text};
+use crate::types::{BrokerId, DirectoryId, SortedMap, parse_uuid, uuid_text};
 
 /// The file's contents, version 1.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -68,8 +67,8 @@ impl MetaProperties {
     }
 
     /// The contents, sorted by key, for `storage info`.
-    pub fn assignments(&self) -> BTreeMap<&'static str, String> {
-        let mut all = BTreeMap::from([
+    pub fn assignments(&self) -> SortedMap<&'static str, String> {
+        let mut all = SortedMap::from([
             ("cluster.id", self.cluster_id.clone()),
             ("node.id", self.node_id.to_string()),
             ("version", "1".to_owned()),
@@ -84,7 +83,7 @@ impl MetaProperties {
     }
 
     fn parse(text: &str) -> Result<Self, String> {
-        let all: BTreeMap<_, _> =
+        let all: SortedMap<_, _> =
             properties::parse(text).into_iter().map(|found| (found.key, found.value)).collect();
         let get = |key: &str| all.get(key).ok_or_else(|| format!("{key} was not found"));
         match all.get("version").map(String::as_str) {

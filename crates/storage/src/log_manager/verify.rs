@@ -12,7 +12,7 @@ use crate::log::file_names::{
 use crate::log::files::OpenFiles;
 use crate::log::offline::{Checkpointed, OfflineReport, check_folder};
 use crate::sys::disk::Disk;
-use crate::types::Offset;
+use crate::types::{Offset, Sort as _};
 
 /// Enough for the files of one segment and its copy.
 const OPEN_FILES: usize = 8;
@@ -42,7 +42,7 @@ pub fn verify(disk: &Arc<dyn Disk>, path: &Path, discards: bool) -> io::Result<O
     let is_clean = disk.exists(&path.join(CLEAN_SHUTDOWN));
     let files = OpenFiles::new(Arc::clone(disk), OPEN_FILES);
     let mut entries = disk.list(path)?;
-    entries.sort_by(|a, b| a.name.cmp(&b.name));
+    entries.order_by(|a, b| a.name.cmp(&b.name));
     for entry in entries.iter().filter(|entry| entry.is_dir && entry.name != METADATA_LOG) {
         let Some(PartitionDirectory { partition, state: DirectoryState::Current }) =
             PartitionDirectory::parse(&entry.name)

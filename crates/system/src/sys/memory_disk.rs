@@ -7,7 +7,6 @@
 //! * of the names created, renamed and removed in a directory since its last `sync_dir`, the first
 //!   ones are durable, in order (a rename is one step).
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, IoSlice};
 use std::os::fd::BorrowedFd;
 use std::path::{Component, Path, PathBuf};
@@ -18,6 +17,7 @@ use parking_lot::{Condvar, Mutex};
 
 use super::disk::{Disk, DiskFile, DiskLock, Entry, Open};
 use super::random::Random;
+use crate::types::{SortedMap, SortedSet};
 
 const SECTOR: usize = 512;
 /// The unit of caching.
@@ -35,7 +35,7 @@ pub struct MemoryDisk {
 
 /// The files of a disk at an earlier time.
 #[derive(Debug)]
-pub struct Snapshot(BTreeMap<PathBuf, Directory>);
+pub struct Snapshot(SortedMap<PathBuf, Directory>);
 
 /// A failure of the disk.
 #[derive(Clone, Debug)]
@@ -78,7 +78,7 @@ impl Fault {
 #[derive(Debug, Default)]
 struct Volume {
     /// Directory contents by path, as the process sees them.
-    directories: BTreeMap<PathBuf, Directory>,
+    directories: SortedMap<PathBuf, Directory>,
     operations: u64,
     syncs: u64,
     fault: Option<Fault>,
@@ -99,7 +99,7 @@ struct Volume {
 
 #[derive(Debug, Default)]
 struct Directory {
-    files: BTreeMap<String, Arc<Mutex<Contents>>>,
+    files: SortedMap<String, Arc<Mutex<Contents>>>,
     /// The steps since the last sync, oldest first, each with what its names meant before. A crash
     /// can undo the last ones.
     history: Vec<Vec<Name>>,
@@ -117,7 +117,7 @@ struct Contents {
     modified: i64,
     read_only: bool,
     /// Pages that are not in memory.
-    cold: BTreeSet<usize>,
+    cold: SortedSet<usize>,
 }
 
 impl MemoryDisk {

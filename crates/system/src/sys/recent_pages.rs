@@ -8,7 +8,6 @@
 //! The table belongs to the process and not to an open file, because a file can be closed between
 //! a load and the read that needed it.
 
-use std::collections::BTreeMap;
 use std::fs::Metadata;
 use std::num::NonZeroU32;
 use std::ops::Range;
@@ -17,6 +16,8 @@ use std::sync::LazyLock;
 use std::time::{Duration, Instant};
 
 use parking_lot::{Mutex, MutexGuard};
+
+use crate::types::SortedMap;
 
 /// The smallest page size of the supported systems.
 const PAGE_BYTES: u64 = 4096;
@@ -61,7 +62,7 @@ fn shard_of(file: FileKey) -> MutexGuard<'static, Shard> {
 }
 
 /// Masks of pages, by file and block.
-type Generation = BTreeMap<(FileKey, u64), u64>;
+type Generation = SortedMap<(FileKey, u64), u64>;
 
 #[derive(Debug, Default)]
 struct Shard {

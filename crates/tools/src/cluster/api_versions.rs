@@ -1,12 +1,11 @@
 //! `kafka-broker-api-versions`: the APIs of each broker.
 
-use std::collections::BTreeMap;
-
 use clap::Parser;
 
 use crate::client::Client;
 use crate::protocol::apis::{Api, ListenerKind};
 use crate::protocol::messages::api_versions_response::ApiVersion;
+use crate::types::SortedMap;
 use crate::{Connect, Console, Failure, Given, Tool};
 
 /// This tool helps to retrieve broker version information.
@@ -50,7 +49,7 @@ pub fn print(
 fn lines(apis: &[ApiVersion]) -> Vec<String> {
     let unsupported = |api: &Api| (api.key(), format!("{api}({}): UNSUPPORTED", api.key()));
     let known = Api::ALL.iter().filter(|api| api.is_on(ListenerKind::Broker));
-    let mut lines: BTreeMap<i16, String> = known.map(unsupported).collect();
+    let mut lines: SortedMap<i16, String> = known.map(unsupported).collect();
     lines.extend(apis.iter().map(|api| (api.api_key, line(api))));
     lines.into_values().collect()
 }

@@ -1,13 +1,11 @@
 //! `kafka-client-metrics`: which metrics brokers request from clients.
 
-use std::collections::BTreeMap;
-
 use clap::Parser;
 use uuid::Uuid;
 
 use super::configs::{self, Resource};
 use crate::client::Client;
-use crate::types::uuid_text;
+use crate::types::{SortedMap, uuid_text};
 use crate::{Connect, Console, Failure, Given, Tool};
 
 /// This tool helps to manipulate and describe client metrics configurations.
@@ -96,7 +94,7 @@ impl Options {
             let values =
                 values.into_iter().filter_map(|(key, value)| Some((key.to_owned(), value?)));
             // An empty value resets a setting.
-            let (deleted, added): (BTreeMap<_, _>, BTreeMap<_, _>) =
+            let (deleted, added): (SortedMap<_, _>, SortedMap<_, _>) =
                 values.partition(|(_, value)| value.is_empty());
             let deleted: Vec<_> = deleted.into_keys().collect();
             configs::alter(client, &Resource::ClientMetrics(name.clone()), &added, &deleted)?;
@@ -106,7 +104,7 @@ impl Options {
         if self.delete {
             let keys: Vec<_> = settings(client, &name)?.into_iter().map(|(key, _)| key).collect();
             let resource = Resource::ClientMetrics(name.clone());
-            configs::alter(client, &resource, &BTreeMap::new(), &keys)?;
+            configs::alter(client, &resource, &SortedMap::new(), &keys)?;
             writeln!(console.out, "Deleted client metrics config for {name}.")?;
             return Ok(());
         }

@@ -1,6 +1,5 @@
 //! `kafka-configs`: shows and changes settings of topics, brokers, groups and others.
 
-use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use clap::Parser;
@@ -23,7 +22,7 @@ use crate::protocol::messages::list_config_resources_response::ListConfigResourc
 use crate::protocol::{ErrorCode, Message, Str};
 use crate::security::quotas;
 use crate::security::scram;
-use crate::types::JavaTrim as _;
+use crate::types::{JavaTrim as _, Sort as _, SortedMap};
 use crate::{ConnectToAny, Console, Failure, Given, Tool, read_properties};
 
 const SET: i8 = 0;
@@ -168,7 +167,7 @@ pub fn describe(
     resources: Vec<Resource>,
     include_synonyms: bool,
 ) -> Result<Vec<Vec<Entry>>, ClientError> {
-    let mut by_broker = BTreeMap::<Option<i32>, Vec<usize>>::new();
+    let mut by_broker = SortedMap::<Option<i32>, Vec<usize>>::new();
     for (index, resource) in resources.iter().enumerate() {
         by_broker.entry(resource.broker()).or_default().push(index);
     }
@@ -289,7 +288,7 @@ impl Options {
         let mut named: Vec<_> = at("entity_name").zip(self.entity_name.clone()).collect();
         let last = at("entity_default").last().unwrap_or_default();
         named.extend((0..self.entity_default).map(|_| (last, String::new())));
-        named.sort_by_key(|(index, _)| *index);
+        named.order_by_key(|(index, _)| *index);
         Entities {
             kinds: (self.entity_type.iter().cloned())
                 .chain(flags.iter().map(|(kind, _)| (*kind).to_owned()))
@@ -417,8 +416,8 @@ impl Options {
     }
 
     /// The settings to add.
-    fn added(&self) -> Result<BTreeMap<String, String>, Failure> {
-        let mut added = BTreeMap::new();
+    fn added(&self) -> Result<SortedMap<String, String>, Failure> {
+        let mut added = SortedMap::new();
         if let Some(file) = &self.add_config_file {
             added.extend(read_properties(file)?);
         }
@@ -524,7 +523,7 @@ impl Options {
                 _ => writeln!(console.out, "{which} configs for {one} {name} are:")?,
             }
             entries.retain(|entry| self.all || entry.config_source == own);
-            entries.sort_by(|a, b| a.name.cmp(&b.name));
+            entries.order_by(|a, b| a.name.cmp(&b.name));
             for entry in &entries {
                 let synonyms = entry.synonyms.iter().map(|other| {
                     let (source, value) = (source(other.source), text(other.value.as_ref()));
@@ -568,7 +567,7 @@ pub fn existing(client: &mut Client, kind: &str) -> Result<Vec<String>, ClientEr
                 Err(ClientError::Unserved(_)) => {}
                 Err(error) => return Err(error),
             }
-            names.sort();
+            names.order();
             names.dedup();
             names
         }
@@ -596,7 +595,7 @@ fn check_loggers<'k>(
 pub fn alter(
     client: &mut Client,
     resource: &Resource,
-    added: &BTreeMap<String, String>,
+    added: &SortedMap<String, String>,
     deleted: &[String],
 ) -> Result<(), ClientError> {
     let deleted = deleted.iter().map(|key| (key, DELETE, ""));

@@ -1,6 +1,5 @@
 //! `kafka-features`: shows and changes the levels of features.
 
-use std::collections::BTreeMap;
 use std::io::Write;
 
 use clap::{Args, Parser, Subcommand};
@@ -9,6 +8,7 @@ use super::release::{LATEST, highest_level, level_of_release, levels_of_features
 use crate::client::{Client, check};
 use crate::protocol::messages::update_features_request::{FeatureUpdateKey, UpdateFeaturesRequest};
 use crate::protocol::messages::update_features_response::UpdateFeaturesResponse;
+use crate::types::{Sort as _, SortedMap};
 use crate::{ConnectToAny, Console, Failure, Given, Syntax, Tool};
 use ottla_metadata::cluster::METADATA_VERSION;
 
@@ -115,7 +115,7 @@ impl Tool for Options {
                 update(&mut connect()?, "downgrade", &levels, kind, change.dry_run, console)
             }
             Command::Disable { feature, r#unsafe, dry_run } => {
-                let mut levels = BTreeMap::new();
+                let mut levels = SortedMap::new();
                 for name in feature {
                     add(&mut levels, name, 0)?;
                 }
@@ -170,7 +170,7 @@ fn name_and_level(text: &str) -> Result<(&str, i16), Failure> {
     Ok((name.trim(), number))
 }
 
-type Levels = BTreeMap<String, i16>;
+type Levels = SortedMap<String, i16>;
 
 fn add(levels: &mut Levels, name: &str, level: i16) -> Result<(), Failure> {
     match levels.insert(name.to_owned(), level) {
@@ -199,7 +199,7 @@ fn describe(
         epoch => epoch.to_string(),
     };
     let mut supported = versions.supported_features;
-    supported.sort_by(|a, b| a.name.cmp(&b.name));
+    supported.order_by(|a, b| a.name.cmp(&b.name));
     for feature in &supported {
         let finalized = versions.finalized_features.iter().find(|one| one.name == feature.name);
         let shown = |level: i16| match &*feature.name {

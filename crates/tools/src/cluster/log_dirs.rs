@@ -1,7 +1,5 @@
 //! `kafka-log-dirs`: the log directories of brokers, and the size of the replicas in them.
 
-use std::collections::BTreeSet;
-
 use clap::Parser;
 use serde::Serialize;
 
@@ -11,7 +9,7 @@ use crate::protocol::messages::describe_log_dirs_request::DescribeLogDirsRequest
 use crate::protocol::messages::describe_log_dirs_response::{
     DescribeLogDirsResponse, DescribeLogDirsResult,
 };
-use crate::types::TopicPartition;
+use crate::types::{SortedSet, TopicPartition};
 use crate::{Connect, Console, Failure, Given, Tool, joined, numbers};
 
 /// This tool helps to query log directory usage on the specified brokers.
@@ -65,10 +63,10 @@ impl Tool for Options {
     fn run(self, given: &Given<'_>, console: &mut Console<'_>) -> Result<(), Failure> {
         given.require(&["bootstrap-server", "describe"])?;
         let topics: Vec<_> = self.topic_list.split(',').filter(|topic| !topic.is_empty()).collect();
-        let wanted: BTreeSet<i32> = numbers(&self.broker_list)?.into_iter().collect();
+        let wanted: SortedSet<i32> = numbers(&self.broker_list)?.into_iter().collect();
         let mut client = self.connect.client("log-dirs-tool")?;
         client.retry(|client| client.cluster(false))?;
-        let known: BTreeSet<i32> = client.brokers().keys().copied().collect();
+        let known: SortedSet<i32> = client.brokers().keys().copied().collect();
         let missing: Vec<_> = wanted.difference(&known).copied().collect();
         if !missing.is_empty() {
             return Err(Failure::Told(format!(

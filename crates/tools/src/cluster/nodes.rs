@@ -11,6 +11,7 @@ use crate::protocol::messages::unregister_broker_request::UnregisterBrokerReques
 use crate::protocol::messages::unregister_broker_response::UnregisterBrokerResponse;
 use crate::protocol::messages::unregister_controller_request::UnregisterControllerRequest;
 use crate::protocol::messages::unregister_controller_response::UnregisterControllerResponse;
+use crate::types::Sort as _;
 use crate::{Console, Failure, Given, Servers, Syntax, Tool, client, read_properties};
 
 /// The Kafka cluster tool.
@@ -143,7 +144,7 @@ impl Tool for Options {
             Command::ApiVersions(connect) => {
                 let mut client = connect.client(console)?;
                 let mut nodes = client.retry(|client| client.cluster(false))?.brokers;
-                nodes.sort_by_key(|node| node.broker_id);
+                nodes.order_by_key(|node| node.broker_id);
                 for node in &nodes {
                     let rack = node.rack.as_deref();
                     let address = (&*node.host, node.port);

@@ -1,6 +1,5 @@
 //! `kafka-transactions`: shows transactions, and ends those that hang.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 
 use clap::{Parser, Subcommand};
@@ -9,7 +8,7 @@ use crate::client::{Client, ClientError, transactions};
 use crate::protocol::ErrorCode;
 use crate::protocol::messages::describe_producers_response::ProducerState;
 use crate::protocol::messages::list_transactions_request::ListTransactionsRequest;
-use crate::types::TopicPartition;
+use crate::types::{SortedMap, SortedSet, TopicPartition};
 use crate::{Connect, Console, Failure, Given, KAFKA_VERSION, Syntax, Tool, table};
 
 /// This tool is used to analyze the transactional state of producers in the cluster. It can be used
@@ -253,7 +252,7 @@ fn producers_of(
     name: &TopicPartition,
     broker: Option<i32>,
 ) -> Result<Vec<ProducerState>, ClientError> {
-    let mut found = transactions::producers(client, &BTreeSet::from([name.clone()]), broker)?;
+    let mut found = transactions::producers(client, &SortedSet::from([name.clone()]), broker)?;
     found.remove(name).unwrap_or_else(|| Err(ErrorCode::UnknownTopicOrPartition.into()))
 }
 
@@ -320,9 +319,9 @@ fn partitions(
     topic: Option<&str>,
     partition: Option<i32>,
     broker: Option<i32>,
-) -> Result<BTreeSet<TopicPartition>, Failure> {
+) -> Result<SortedSet<TopicPartition>, Failure> {
     if let (Some(topic), Some(partition)) = (topic, partition) {
-        return Ok(BTreeSet::from([TopicPartition::new(topic, partition)]));
+        return Ok(SortedSet::from([TopicPartition::new(topic, partition)]));
     }
     let topics = match topic {
         Some(topic) => {
@@ -347,7 +346,7 @@ fn partitions(
 /// Transactions that are open for too long and unknown to their coordinators.
 fn hanging(
     client: &mut Client,
-    names: &BTreeSet<TopicPartition>,
+    names: &SortedSet<TopicPartition>,
     broker: Option<i32>,
     minutes: i32,
 ) -> Result<Vec<(TopicPartition, ProducerState)>, Failure> {
@@ -365,7 +364,7 @@ fn hanging(
         });
         open.extend(producers.map(|producer| (name.clone(), producer)));
     }
-    let ids: BTreeSet<i64> = open.iter().map(|(_, producer)| producer.producer_id).collect();
+    let ids: SortedSet<i64> = open.iter().map(|(_, producer)| producer.producer_id).collect();
     if ids.is_empty() {
         return Ok(open);
     }
@@ -376,13 +375,13 @@ fn hanging(
     let listed = transactions::list(client, &request)
         .map_err(failed(format!("Failed to list transactions for {} producers", ids.len())))?;
     // The partitions of the transactions that coordinators know, by producer.
-    let mut known = BTreeMap::new();
+    let mut known = SortedMap::new();
     for (_, listed) in &listed {
         let described = match transactions::describe(client, &listed.transactional_id) {
             Err(error) if error.code() == Some(ErrorCode::TransactionalIdNotFound) => continue,
             described => described.map_err(failed("Failed to describe transactions"))?,
         };
-        let partitions: BTreeSet<_> = described
+        let partitions: SortedSet<_> = described
             .1
             .topics
             .iter()

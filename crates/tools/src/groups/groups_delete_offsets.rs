@@ -1,14 +1,12 @@
 //! `--delete-offsets` of `kafka-consumer-groups` and `kafka-streams-groups`.
 
-use std::collections::BTreeSet;
-
 use super::group_options::print_error;
 use super::groups_reset;
 use crate::client::groups::delete_offsets;
 use crate::client::leaders::Results;
 use crate::client::{Client, ClientError};
 use crate::protocol::ErrorCode;
-use crate::types::TopicPartition;
+use crate::types::{SortedSet, TopicPartition};
 use crate::{Console, Failure};
 
 /// Deletes the offsets of topics, each given as `TOPIC` or `TOPIC:0,1,2`.
@@ -18,7 +16,7 @@ pub fn of_topics(
     topics: &[String],
     console: &mut Console<'_>,
 ) -> Result<(), Failure> {
-    let (mut partitions, mut results) = (BTreeSet::new(), Results::new());
+    let (mut partitions, mut results) = (SortedSet::new(), Results::new());
     for topic in topics {
         match groups_reset::partitions(client, topic) {
             Ok(found) => partitions.extend(found),
@@ -35,7 +33,7 @@ pub fn of_topics(
 pub fn of_partitions(
     client: &mut Client,
     group: &str,
-    partitions: BTreeSet<TopicPartition>,
+    partitions: SortedSet<TopicPartition>,
     mut results: Results<()>,
     console: &mut Console<'_>,
 ) -> Result<(), Failure> {

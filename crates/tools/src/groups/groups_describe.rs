@@ -1,20 +1,18 @@
 //! What `kafka-consumer-groups --describe` prints.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use super::group_options::{MISSING, print_error};
 use crate::client::groups::{Committed, Group, GroupMember, committed, describe};
 use crate::client::leaders::without_leader;
 use crate::client::offsets::{LATEST, list_offsets};
 use crate::client::{Client, ClientError};
-use crate::types::TopicPartition;
+use crate::types::{Sort as _, SortedMap, SortedSet, TopicPartition};
 use crate::{Console, Failure};
 
 /// The groups by name. The first error ends the command.
 fn described(
     client: &mut Client,
     groups: &[String],
-) -> Result<BTreeMap<String, Group>, ClientError> {
+) -> Result<SortedMap<String, Group>, ClientError> {
     groups.iter().map(|group| Ok((group.clone(), describe(client, group)?))).collect()
 }
 
@@ -109,13 +107,13 @@ pub fn offsets(
 /// with committed offsets.
 fn rows(client: &mut Client, name: &str, group: &Group) -> Result<Vec<Row>, ClientError> {
     let committed = committed(client, name)?;
-    let assigned: BTreeSet<_> = group.members.iter().flat_map(|member| &member.assigned).collect();
+    let assigned: SortedSet<_> = group.members.iter().flat_map(|member| &member.assigned).collect();
     let names = committed.keys().chain(assigned.iter().copied()).cloned().collect();
     let offline = without_leader(client, &names)?;
-    let wanted: BTreeMap<_, _> =
+    let wanted: SortedMap<_, _> =
         names.difference(&offline).map(|it| (it.clone(), LATEST)).collect();
     let ends = match wanted.is_empty() {
-        true => BTreeMap::new(),
+        true => SortedMap::new(),
         false => list_offsets(client, &wanted)?,
     };
     let row = |name: &TopicPartition, member: [String; 3]| Row {
@@ -125,7 +123,7 @@ fn rows(client: &mut Client, name: &str, group: &Group) -> Result<Vec<Row>, Clie
         member,
     };
     let mut members: Vec<_> = group.members.iter().collect();
-    members.sort_by_key(|member| std::cmp::Reverse(member.assigned.len()));
+    members.order_by_key(|member| std::cmp::Reverse(member.assigned.len()));
     let mut rows = Vec::new();
     for member in members {
         let who = [&member.id, &member.host, &member.client_id].map(Clone::clone);
@@ -243,13 +241,13 @@ impl Columns {
 }
 
 /// `orders:0,1;refunds:2`
-pub fn partitions(assigned: &BTreeSet<TopicPartition>) -> String {
-    let mut topics = BTreeMap::<&str, Vec<i32>>::new();
+pub fn partitions(assigned: &SortedSet<TopicPartition>) -> String {
+    let mut topics = SortedMap::<&str, Vec<i32>>::new();
     for name in assigned {
         topics.entry(&name.topic).or_default().push(name.partition);
     }
     let topics = topics.iter().map(|(topic, all)| format!("{topic}:{}", crate::joined(all)));
-    let text = Vec::from_iter(topics.collect::<BTreeSet<_>>()).join(";");
+    let text = Vec::from_iter(topics.collect::<SortedSet<_>>()).join(";");
     if text.is_empty() { MISSING.to_owned() } else { text }
 }
 

@@ -1,6 +1,5 @@
 //! `--reset-offsets` of the tools for groups: finds the new offsets, and prints them.
 
-use std::collections::BTreeMap;
 use std::io;
 use std::path::PathBuf;
 
@@ -15,13 +14,13 @@ use crate::dates::{duration_millis, timestamp_millis};
 use crate::protocol::ErrorCode;
 use crate::table::{self, Column};
 use crate::text_file::read_text;
-use crate::types::TopicPartition;
+use crate::types::{Sort as _, SortedMap, TopicPartition};
 use crate::{Console, Failure};
 
 /// Offsets of partitions.
-pub type Offsets = BTreeMap<TopicPartition, i64>;
+pub type Offsets = SortedMap<TopicPartition, i64>;
 /// The new offsets of each group.
-pub type Plans<'g> = BTreeMap<&'g str, Offsets>;
+pub type Plans<'g> = SortedMap<&'g str, Offsets>;
 
 /// The options that say where offsets are moved to.
 pub const SCENARIOS: [&str; 8] = [
@@ -174,7 +173,7 @@ pub fn partitions(client: &mut Client, text: &str) -> Result<Vec<TopicPartition>
         let indexes = topic.partitions.iter().map(|partition| partition.partition_index);
         found.extend(indexes.map(|index| TopicPartition::new(text, index)));
     }
-    found.sort();
+    found.order();
     Ok(found)
 }
 
@@ -293,7 +292,7 @@ fn unparseable(text: String) -> ClientError {
 fn check_existence(client: &mut Client, names: &[TopicPartition]) -> Result<(), Failure> {
     let mut missing = Vec::new();
     let mut topics: Vec<&str> = names.iter().map(|name| &*name.topic).collect();
-    topics.sort_unstable();
+    topics.order();
     topics.dedup();
     if topics.is_empty() {
         return Ok(());

@@ -3,8 +3,6 @@
 //! As in Kafka, a command that the broker refuses prints the error to standard output and exits
 //! with code 0. Invalid options exit with 1, and so does a reset of a group with members.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use clap::Parser;
 
 use super::group_options::{
@@ -18,6 +16,7 @@ use crate::client::share_groups::{alter_offsets, delete_offsets, describe, start
 use crate::client::{Client, ClientError};
 use crate::protocol::ErrorCode;
 use crate::table::{self, Column};
+use crate::types::{Sort as _, SortedMap, SortedSet};
 use crate::{Console, Failure, Given, Tool};
 
 /// This tool helps to list, describe, delete and manage the offsets of share groups.
@@ -113,7 +112,7 @@ impl Options {
         } else if options.delete_offsets {
             self.delete_offsets(client, options.only_group()?, console)
         } else {
-            let groups = BTreeSet::from_iter(options.names(client, GroupType::Share)?);
+            let groups = SortedSet::from_iter(options.names(client, GroupType::Share)?);
             let listed = groups_of(client, GroupType::Share)?;
             let results = groups.iter().map(|group| {
                 let checked = check_deletion(&listed, GroupType::Share, group);
@@ -124,7 +123,7 @@ impl Options {
     }
 
     fn describe(&self, client: &mut Client, console: &mut Console<'_>) -> Result<(), Failure> {
-        let (options, mut groups) = (&self.groups, BTreeMap::new());
+        let (options, mut groups) = (&self.groups, SortedMap::new());
         for name in options.names(client, GroupType::Share)? {
             let group = describe(client, &name)?;
             groups.insert(name, group);
@@ -260,7 +259,7 @@ fn members(name: &str, group: &Group, verbose: bool) -> Vec<String> {
         ]
     });
     let mut rows = Vec::from_iter(rows);
-    rows.sort();
+    rows.order();
     let columns = [
         Column::growing("GROUP"),
         Column::growing("CONSUMER-ID"),

@@ -1,6 +1,5 @@
 //! What `kafka-streams-groups --describe` prints.
 
-use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
 use super::group_options::{GroupOptions, cell, print_error};
@@ -14,6 +13,7 @@ use crate::protocol::messages::streams_group_describe_response::{
 };
 use crate::protocol::{ErrorCode, Str};
 use crate::table::{self, Column};
+use crate::types::SortedSet;
 use crate::{Console, Failure, joined};
 
 /// Types of the nodes of a topology; the others are processors.
@@ -214,7 +214,7 @@ fn nodes(all: &[&TopologyDescriptionNode]) -> String {
 }
 
 fn sorted<'n>(names: impl IntoIterator<Item = &'n Str>) -> String {
-    Vec::from_iter(names.into_iter().map(Str::as_str).collect::<BTreeSet<_>>()).join(", ")
+    Vec::from_iter(names.into_iter().map(Str::as_str).collect::<SortedSet<_>>()).join(", ")
 }
 
 #[cfg(test)]

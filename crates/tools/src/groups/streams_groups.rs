@@ -4,8 +4,6 @@
 //! Unlike the tools for other groups, it exits with code 1 if a request fails. As in Kafka, a group
 //! or offset that cannot be deleted or reset is only printed.
 
-use std::collections::BTreeSet;
-
 use clap::Parser;
 
 use super::group_options::{
@@ -23,7 +21,7 @@ use crate::client::streams_groups::describe;
 use crate::client::{Client, ClientError};
 use crate::protocol::{ErrorCode, Str};
 use crate::topics::manage as topics;
-use crate::types::TopicPartition;
+use crate::types::{SortedSet, TopicPartition};
 use crate::{Console, Failure, Given, Tool};
 
 /// This tool helps to list, describe, delete and manage the offsets of streams groups.
@@ -235,7 +233,7 @@ impl Options {
     fn delete(
         &self,
         client: &mut Client,
-        groups: &BTreeSet<String>,
+        groups: &SortedSet<String>,
         console: &mut Console<'_>,
     ) -> Result<(), Failure> {
         let listed = groups_of(client, GroupType::Streams)?;

@@ -12,6 +12,7 @@ use crate::client_config::ClientConfig;
 use crate::protocol::messages::create_topics_request::{CreatableTopic, CreateTopicsRequest};
 use crate::protocol::messages::create_topics_response::CreateTopicsResponse;
 use crate::sys::random::Random;
+use crate::types::Sort as _;
 use crate::{Console, Failure, Given, Servers, Tool, read_properties, set};
 
 /// How long a record may take.
@@ -237,7 +238,7 @@ impl Options {
         }
         let total: Duration = latencies.iter().sum();
         let mean = total.as_secs_f64() * 1000.0 / latencies.len() as f64;
-        latencies.sort_unstable();
+        latencies.order();
         let percentile = |thousandths: usize| {
             latencies.get(latencies.len() * thousandths / 1000).map_or(0, Duration::as_millis)
         };

@@ -9,7 +9,7 @@ use super::measure::Rate;
 use crate::client::producer::{NewRecord, Producer, ProducerSettings};
 use crate::client_config::ClientConfig;
 use crate::sys::random::Random;
-use crate::types::uuid_text;
+use crate::types::{Sort as _, uuid_text};
 use crate::{
     Console, Failure, Given, Properties, Servers, Syntax, Tool, lookup, pairs, read_properties,
 };
@@ -435,7 +435,7 @@ impl Stats {
     }
 
     fn print_total(mut self, now: i64, out: &mut dyn Write) -> io::Result<()> {
-        self.latencies.sort_unstable();
+        self.latencies.order();
         let percentile = |thousandths: usize| {
             let index = self.latencies.len() * thousandths / 1000;
             self.latencies.get(index).copied().unwrap_or_default()

@@ -1,6 +1,5 @@
 //! `kafka-verifiable-consumer`: consumes a topic, and prints what it received and committed.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -13,7 +12,7 @@ use crate::client::Client;
 use crate::client::consumer::{Consumer, Event, FetchSettings, Source};
 use crate::client::fetch::Fetched;
 use crate::client_config::ClientConfig;
-use crate::types::TopicPartition;
+use crate::types::{SortedMap, SortedSet, TopicPartition};
 use crate::{
     Console, Failure, Given, Servers, Syntax, Tool, read_properties, set, stop_on_signals,
 };
@@ -159,7 +158,7 @@ fn print_rebalances(consumer: &mut Consumer, console: &mut Console<'_>) -> Resul
 fn print_partitions(
     client: &Client,
     event: &str,
-    names: &BTreeSet<TopicPartition>,
+    names: &SortedSet<TopicPartition>,
     console: &mut Console<'_>,
 ) -> Result<(), Failure> {
     let partitions =
@@ -280,7 +279,7 @@ fn commit(
     console: &mut Console<'_>,
 ) -> Result<(), Failure> {
     let error = consumer.commit()?.map(|error| error.to_string());
-    let ends: BTreeMap<_, _> = ranges
+    let ends: SortedMap<_, _> = ranges
         .iter()
         .map(|range| ((&range.topic, range.partition), range.max_offset + 1))
         .collect();

@@ -1,6 +1,5 @@
 //! `kafka-acls`: lists, adds and removes access control lists.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::io;
 
@@ -13,7 +12,7 @@ use crate::protocol::messages::delete_acls_request::{DeleteAclsFilter, DeleteAcl
 use crate::protocol::messages::delete_acls_response::DeleteAclsResponse;
 use crate::protocol::messages::describe_acls_request::DescribeAclsRequest;
 use crate::protocol::messages::describe_acls_response::DescribeAclsResponse;
-use crate::types::JavaTrim as _;
+use crate::types::{JavaTrim as _, SortedMap, SortedSet};
 use crate::{ConnectToAny, Console, Failure, Given, Tool};
 
 /// This tool helps to manage acls on kafka.
@@ -194,10 +193,10 @@ impl fmt::Display for Entry {
     }
 }
 
-type Acls = BTreeMap<Resource, BTreeSet<Entry>>;
+type Acls = SortedMap<Resource, SortedSet<Entry>>;
 
 /// A line for each entry.
-fn lines(entries: &BTreeSet<Entry>) -> String {
+fn lines(entries: &SortedSet<Entry>) -> String {
     entries.iter().map(|entry| format!("\t{entry}")).collect::<Vec<_>>().join("\n")
 }
 
@@ -281,7 +280,7 @@ impl Options {
     }
 
     /// The resources that are named.
-    fn resources(&self) -> BTreeSet<Resource> {
+    fn resources(&self) -> SortedSet<Resource> {
         let pattern = number(PATTERNS, &self.resource_pattern_type);
         let by_kind = [
             (TOPIC, &self.topic),
@@ -302,8 +301,8 @@ impl Options {
     }
 
     /// Entries for the given principals, hosts and these operations.
-    fn entries(&self, operations: &[i8]) -> Result<BTreeSet<Entry>, Failure> {
-        let mut entries = BTreeSet::new();
+    fn entries(&self, operations: &[i8]) -> Result<SortedSet<Entry>, Failure> {
+        let mut entries = SortedSet::new();
         for (permission, principals, hosts) in [
             (ALLOW, &self.allow_principal, &self.allow_host),
             (DENY, &self.deny_principal, &self.deny_host),
@@ -380,7 +379,7 @@ impl Options {
             )));
         }
         let acls = self.acls()?;
-        if acls.values().any(BTreeSet::is_empty) {
+        if acls.values().any(SortedSet::is_empty) {
             return Err(Failure::Usage(
                 "You must specify one of: --allow-principal, --deny-principal when trying to add \
                  ACLs."
@@ -510,7 +509,7 @@ fn describe(client: &mut Client, filter: &Resource) -> Result<Acls, ClientError>
 fn create(
     client: &mut Client,
     resource: &Resource,
-    entries: &BTreeSet<Entry>,
+    entries: &SortedSet<Entry>,
 ) -> Result<(), ClientError> {
     let creations = entries.iter().map(|entry| AclCreation {
         resource_type: resource.kind,
@@ -534,7 +533,7 @@ fn create(
 fn delete(
     client: &mut Client,
     resource: &Resource,
-    entries: &BTreeSet<Entry>,
+    entries: &SortedSet<Entry>,
 ) -> Result<(), ClientError> {
     let filter = |entry: Option<&Entry>| DeleteAclsFilter {
         resource_type_filter: resource.kind,

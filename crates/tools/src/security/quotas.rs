@@ -1,7 +1,5 @@
 //! Quotas of users, clients and addresses, for `kafka-configs`.
 
-use std::collections::BTreeMap;
-
 use crate::client::{Client, ClientError, check};
 use crate::protocol::messages::alter_client_quotas_request::{
     AlterClientQuotasRequest, EntityData, EntryData, OpData,
@@ -13,6 +11,7 @@ use crate::protocol::messages::describe_client_quotas_request::{
 use crate::protocol::messages::describe_client_quotas_response::{
     DescribeClientQuotasResponse, EntryData as Described,
 };
+use crate::types::SortedMap;
 use crate::{Console, Failure};
 
 /// Keys of quotas for users and clients.
@@ -100,7 +99,7 @@ pub fn alter(
     client: &mut Client,
     kinds: &[String],
     names: &[String],
-    added: &BTreeMap<String, String>,
+    added: &SortedMap<String, String>,
     deleted: &[String],
 ) -> Result<(), Failure> {
     let is_address = kinds.iter().any(|kind| kind == "ips");

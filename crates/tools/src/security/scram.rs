@@ -1,7 +1,5 @@
 //! SCRAM credentials of users, for `kafka-configs`.
 
-use std::collections::BTreeMap;
-
 use crate::client::{Client, ClientError, check};
 use crate::protocol::ErrorCode;
 use crate::protocol::messages::alter_user_scram_credentials_request::{
@@ -12,6 +10,7 @@ use crate::protocol::messages::describe_user_scram_credentials_request::{
     DescribeUserScramCredentialsRequest, UserName,
 };
 use crate::protocol::messages::describe_user_scram_credentials_response::DescribeUserScramCredentialsResponse;
+use crate::types::SortedMap;
 use crate::{Console, Failure};
 use ottla_security::credentials::parse_password;
 use ottla_security::sasl::{ScramHash, random_salt};
@@ -56,7 +55,7 @@ pub fn describe(
 pub fn alter(
     client: &mut Client,
     user: &str,
-    added: &BTreeMap<String, String>,
+    added: &SortedMap<String, String>,
     deleted: &[String],
 ) -> Result<(), Failure> {
     if user.is_empty() {

@@ -1,6 +1,5 @@
 //! `kafka-dump-log`: prints the files of a log.
 
-use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, BufReader, Read as _, Seek as _, SeekFrom};
 use std::path::{Path, PathBuf};
@@ -9,6 +8,7 @@ use clap::Parser;
 
 use crate::log::snapshot;
 use crate::records::internal_records::{Decoder, control_record};
+use crate::types::SortedMap;
 use crate::{Console, Failure, Given, Tool};
 use ottla_records::batch::{BatchHeader, BatchView, TimestampType, advance_sequence};
 use ottla_records::compression::stored_records;
@@ -69,25 +69,25 @@ pub struct Options {
 #[derive(Default)]
 struct Problems {
     /// Offset in the index, and that in the log.
-    index: BTreeMap<PathBuf, Vec<(i64, i64)>>,
+    index: SortedMap<PathBuf, Vec<(i64, i64)>>,
     /// Timestamp in the index, and that in the log.
-    times: BTreeMap<PathBuf, Vec<(i64, i64)>>,
+    times: SortedMap<PathBuf, Vec<(i64, i64)>>,
     /// Timestamp, and the one before it, which is not lower.
-    order: BTreeMap<PathBuf, Vec<(i64, i64)>>,
+    order: SortedMap<PathBuf, Vec<(i64, i64)>>,
     /// Offset in the time index, and that of the batch.
-    missing: BTreeMap<PathBuf, Vec<(i64, i64)>>,
+    missing: SortedMap<PathBuf, Vec<(i64, i64)>>,
     /// Offsets of consecutive records with a gap between them.
-    gaps: BTreeMap<PathBuf, Vec<(i64, i64)>>,
+    gaps: SortedMap<PathBuf, Vec<(i64, i64)>>,
 }
 
-fn note(problems: &mut BTreeMap<PathBuf, Vec<(i64, i64)>>, path: &Path, pair: (i64, i64)) {
+fn note(problems: &mut SortedMap<PathBuf, Vec<(i64, i64)>>, path: &Path, pair: (i64, i64)) {
     let path = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
     problems.entry(path).or_default().push(pair);
 }
 
 impl Problems {
     fn print(&self, console: &mut Console<'_>) -> io::Result<()> {
-        let mut section = |found: &BTreeMap<PathBuf, Vec<(i64, i64)>>, title, a, b| {
+        let mut section = |found: &SortedMap<PathBuf, Vec<(i64, i64)>>, title, a, b| {
             for (path, pairs) in found {
                 writeln!(console.err, "{title}{}", path.display())?;
                 for (first, second) in pairs {

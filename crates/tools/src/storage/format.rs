@@ -1,7 +1,6 @@
 //! `kafka-storage format`: writes `meta.properties` to the log directories, and the first snapshot
 //! of a new cluster to the metadata directory.
 
-use std::collections::BTreeSet;
 use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -17,7 +16,7 @@ use crate::protocol::messages::user_scram_credential_record::UserScramCredential
 use crate::raft::{KRAFT_VERSIONS, ReplicaKey, Voter, VoterEndpoint, VoterSet};
 use crate::sys::disk::Disk;
 use crate::sys::random::Random;
-use crate::types::{BrokerId, DirectoryId, Timestamp, parse_uuid};
+use crate::types::{BrokerId, DirectoryId, SortedSet, Timestamp, parse_uuid};
 use ottla_metadata::cluster::METADATA_VERSION;
 use ottla_security::credentials;
 
@@ -132,7 +131,7 @@ fn kind(dir: &Path, config: &Config, voters: Option<&VoterSet>) -> &'static str 
 }
 
 /// All directories of the node, each once, sorted.
-pub fn directories(config: &Config) -> BTreeSet<PathBuf> {
+pub fn directories(config: &Config) -> SortedSet<PathBuf> {
     let node = config.node();
     node.log_dirs.iter().chain([&node.metadata_log_dir]).cloned().collect()
 }

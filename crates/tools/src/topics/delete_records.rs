@@ -1,6 +1,5 @@
 //! `kafka-delete-records`: deletes the records of partitions before an offset.
 
-use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use clap::Parser;
@@ -8,7 +7,7 @@ use serde::Deserialize;
 
 use crate::client::offsets::delete_records;
 use crate::json::{read_list, repeated};
-use crate::types::TopicPartition;
+use crate::types::{SortedMap, TopicPartition};
 use crate::{Connect, Console, Failure, Given, Tool};
 
 /// This tool helps to delete records of the given partitions down to the specified offset.
@@ -49,7 +48,7 @@ impl Tool for Options {
                 twice.join(",")
             )));
         }
-        let offsets: BTreeMap<_, _> =
+        let offsets: SortedMap<_, _> =
             offsets.iter().map(|offset| (offset.name(), offset.offset)).collect();
         let mut client = self.connect.client("adminclient-1")?;
         writeln!(console.out, "Executing records delete operation")?;

@@ -1,7 +1,5 @@
 //! What `kafka-topics --describe` prints.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use uuid::Uuid;
 
 use crate::client::{Client, ClientError, check};
@@ -16,7 +14,7 @@ use crate::protocol::messages::list_partition_reassignments_response::{
     ListPartitionReassignmentsResponse, OngoingPartitionReassignment,
 };
 use crate::protocol::messages::metadata_response::MetadataResponseTopic;
-use crate::types::uuid_text;
+use crate::types::{Sort as _, SortedMap, SortedSet, uuid_text};
 use crate::{Console, Failure, joined};
 
 /// `config_source` of defaults.
@@ -49,7 +47,7 @@ struct Partition {
 }
 
 /// Reassignments by topic and partition.
-type Reassignments = BTreeMap<(String, i32), OngoingPartitionReassignment>;
+type Reassignments = SortedMap<(String, i32), OngoingPartitionReassignment>;
 
 /// Prints the topics and their partitions. With a `limit` for the size of a response, it uses the
 /// API that also returns eligible leaders.
@@ -68,13 +66,13 @@ pub fn print(
     };
     let resources = names.iter().map(|name| Resource::Topic(name.clone())).collect();
     let settings = configs::describe(client, resources, false)?;
-    let live: BTreeSet<i32> = client.brokers().keys().copied().collect();
+    let live: SortedSet<i32> = client.brokers().keys().copied().collect();
     let reassignments = reassignments(client)?;
     let mut details = details.unwrap_or_default();
     for (topic, settings) in topics.iter().zip(settings) {
         let name = topic.name.as_deref().unwrap_or_default();
         let mut partitions = details.remove(name).unwrap_or_else(|| from_metadata(topic));
-        partitions.sort_by_key(|partition| partition.index);
+        partitions.order_by_key(|partition| partition.index);
         let moving = |index| reassignments.get(&(name.to_owned(), index));
         let chosen: Vec<_> = settings.iter().filter(|entry| !is_default(entry)).collect();
         let shows_partitions = filter.under_replicated
@@ -177,8 +175,8 @@ fn partitions(
     client: &mut Client,
     names: &[String],
     limit: i32,
-) -> Result<Option<BTreeMap<String, Vec<Partition>>>, ClientError> {
-    let mut found = BTreeMap::<String, Vec<Partition>>::new();
+) -> Result<Option<SortedMap<String, Vec<Partition>>>, ClientError> {
+    let mut found = SortedMap::<String, Vec<Partition>>::new();
     let named = |name: &String| TopicRequest { name: name.as_str().into(), ..Default::default() };
     let mut request = DescribeTopicPartitionsRequest {
         topics: names.iter().map(named).collect(),

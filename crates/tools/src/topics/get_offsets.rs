@@ -1,13 +1,12 @@
 //! `kafka-get-offsets`: offsets of partitions by time.
 
-use std::collections::BTreeMap;
 use std::ops::Range;
 
 use clap::Parser;
 
 use crate::client::offsets::list_offsets;
 use crate::pattern::Pattern;
-use crate::types::TopicPartition;
+use crate::types::{Sort as _, SortedMap, TopicPartition};
 use crate::{Connect, Console, Failure, Given, Syntax, Tool};
 
 /// An interactive shell for getting topic-partition offsets.
@@ -61,7 +60,7 @@ impl Options {
         let time = timestamp(&self.time)?;
         let rules = self.rules()?;
         let mut client = self.connect.client("GetOffsetShell")?;
-        let mut wanted = BTreeMap::new();
+        let mut wanted = SortedMap::new();
         for topic in client.topics()? {
             let name = topic.name.as_deref().unwrap_or_default();
             if self.exclude_internal_topics && topic.is_internal {
@@ -95,7 +94,7 @@ impl Options {
             }
         }
         // Kafka's order: 10 stands before 2.
-        lines.sort();
+        lines.order();
         for (_, name, offset) in lines {
             writeln!(console.out, "{}:{}:{offset}", name.topic, name.partition)?;
         }

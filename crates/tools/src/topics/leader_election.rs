@@ -1,6 +1,5 @@
 //! `kafka-leader-election`: elects preferred leaders, or leaders that are not in sync.
 
-use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use clap::Parser;
@@ -11,7 +10,7 @@ use crate::json::{Partition, read_list, repeated};
 use crate::protocol::ErrorCode;
 use crate::protocol::messages::elect_leaders_request::{ElectLeadersRequest, TopicPartitions};
 use crate::protocol::messages::elect_leaders_response::ElectLeadersResponse;
-use crate::types::TopicPartition;
+use crate::types::{SortedSet, TopicPartition};
 use crate::{Console, Failure, Given, Servers, Tool, client, lookup, read_properties};
 
 /// Timeout of the command, in milliseconds.
@@ -76,9 +75,9 @@ impl Options {
     }
 
     /// The chosen partitions; `None` for all.
-    fn partitions(&self) -> Result<Option<BTreeSet<TopicPartition>>, Failure> {
+    fn partitions(&self) -> Result<Option<SortedSet<TopicPartition>>, Failure> {
         if let (Some(topic), Some(partition)) = (&self.topic, self.partition) {
-            return Ok(Some(BTreeSet::from([TopicPartition::new(topic.as_str(), partition)])));
+            return Ok(Some(SortedSet::from([TopicPartition::new(topic.as_str(), partition)])));
         }
         let Some(path) = &self.path_to_json_file else { return Ok(None) };
         let partitions: Vec<Partition> = read_list(path, "partitions")?.ok_or_else(|| {

@@ -1,7 +1,5 @@
 //! `kafka-topics`: creates, lists, describes, extends and deletes topics.
 
-use std::collections::BTreeSet;
-
 use clap::Parser;
 use uuid::Uuid;
 
@@ -20,7 +18,7 @@ use crate::protocol::messages::delete_topics_request::{DeleteTopicState, DeleteT
 use crate::protocol::messages::delete_topics_response::DeleteTopicsResponse;
 use crate::protocol::messages::metadata_response::MetadataResponseTopic;
 use crate::protocol::{ErrorCode, Str};
-use crate::types::parse_uuid;
+use crate::types::{SortedSet, parse_uuid};
 use crate::{Connect, Console, Failure, Given, Tool};
 
 /// Timeout for changes.
@@ -258,7 +256,7 @@ impl Options {
                     .map_err(|_| Failure::Told(format!("For input string: \"{}\"", text.trim())))
             };
             let brokers = brokers.split(':').map(id).collect::<Result<Vec<_>, _>>()?;
-            let repeated: BTreeSet<_> = brokers
+            let repeated: SortedSet<_> = brokers
                 .iter()
                 .filter(|id| brokers.iter().filter(|other| other == id).count() > 1)
                 .copied()

@@ -1,6 +1,5 @@
 //! Moves of replicas between the log directories of a broker, for `kafka-reassign-partitions`.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::time::Duration;
 
@@ -12,7 +11,7 @@ use crate::protocol::messages::alter_replica_log_dirs_request::{
     AlterReplicaLogDir, AlterReplicaLogDirTopic, AlterReplicaLogDirsRequest,
 };
 use crate::protocol::messages::alter_replica_log_dirs_response::AlterReplicaLogDirsResponse;
-use crate::types::TopicPartition;
+use crate::types::{SortedMap, SortedSet, TopicPartition};
 use crate::{Console, Failure};
 
 /// Pause between attempts to start moves.
@@ -32,12 +31,12 @@ impl fmt::Display for Replica {
 }
 
 /// Log directories of replicas.
-pub type Directories = BTreeMap<Replica, String>;
+pub type Directories = SortedMap<Replica, String>;
 
 /// The current directories of all replicas of these brokers, and those that they move to.
 fn find(
     client: &mut Client,
-    brokers: BTreeSet<i32>,
+    brokers: SortedSet<i32>,
 ) -> Result<(Directories, Directories), ClientError> {
     let (mut current, mut future) = (Directories::new(), Directories::new());
     for broker in brokers {
@@ -57,12 +56,12 @@ fn find(
 /// The current directories of the replicas of these partitions.
 pub fn current(
     client: &mut Client,
-    replicas: &BTreeMap<TopicPartition, Vec<i32>>,
+    replicas: &SortedMap<TopicPartition, Vec<i32>>,
 ) -> Result<Directories, ClientError> {
     Ok(find(client, replicas.values().flatten().copied().collect())?.0)
 }
 
-fn brokers(wanted: &Directories) -> BTreeSet<i32> {
+fn brokers(wanted: &Directories) -> SortedSet<i32> {
     wanted.keys().map(|replica| replica.broker).collect()
 }
 
@@ -160,7 +159,7 @@ pub fn start(
 fn request(client: &mut Client, wanted: &Directories) -> Result<Vec<Replica>, Failure> {
     let mut started = Vec::new();
     for broker in brokers(wanted) {
-        let mut by_directory = BTreeMap::<&str, Vec<&TopicPartition>>::new();
+        let mut by_directory = SortedMap::<&str, Vec<&TopicPartition>>::new();
         for (replica, directory) in wanted.iter().filter(|(replica, _)| replica.broker == broker) {
             by_directory.entry(directory).or_default().push(&replica.name);
         }

@@ -1,6 +1,5 @@
 //! `kafka-reassign-partitions`: moves replicas to other brokers or log directories.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -23,7 +22,7 @@ use crate::protocol::messages::list_partition_reassignments_response::{
     ListPartitionReassignmentsResponse, OngoingPartitionReassignment,
 };
 use crate::sys::random::Random;
-use crate::types::{BrokerId, TopicPartition};
+use crate::types::{BrokerId, SortedMap, SortedSet, TopicPartition};
 use crate::{ConnectToAny, Console, Failure, Given, Tool, joined, numbers};
 
 /// This tool helps to move topic partitions between replicas.
@@ -135,7 +134,7 @@ struct Topic {
 }
 
 /// The brokers of partitions.
-type Replicas = BTreeMap<TopicPartition, Vec<i32>>;
+type Replicas = SortedMap<TopicPartition, Vec<i32>>;
 
 /// A requested reassignment: brokers, and the directories of replicas that have one.
 type Request = (Replicas, Directories);
@@ -372,7 +371,7 @@ impl Options {
                  ensure the throttle is removed."
             )?;
         }
-        let set = |client: &mut Client, brokers: BTreeSet<i32>, keys: &[&str], rate: i64| {
+        let set = |client: &mut Client, brokers: SortedSet<i32>, keys: &[&str], rate: i64| {
             let values = keys.iter().map(|key| ((*key).to_owned(), rate.to_string())).collect();
             brokers.into_iter().try_for_each(|broker| {
                 configs::alter(client, &Resource::Broker(broker.to_string()), &values, &[])
@@ -382,8 +381,8 @@ impl Options {
             let limited = Limited::new(wanted, current, active);
             for (topic, [leaders, followers]) in limited.topics {
                 let [leader_key, follower_key] = TOPIC_THROTTLES;
-                let list = |replicas: BTreeSet<String>| Vec::from_iter(replicas).join(",");
-                let values = BTreeMap::from([
+                let list = |replicas: SortedSet<String>| Vec::from_iter(replicas).join(",");
+                let values = SortedMap::from([
                     (leader_key.to_owned(), list(leaders)),
                     (follower_key.to_owned(), list(followers)),
                 ]);
@@ -499,7 +498,7 @@ fn replicas<'t>(
     client: &mut Client,
     topics: impl Iterator<Item = &'t str>,
 ) -> Result<Replicas, ClientError> {
-    let topics = Vec::from_iter(topics.collect::<BTreeSet<_>>());
+    let topics = Vec::from_iter(topics.collect::<SortedSet<_>>());
     let metadata = client.retry(|client| client.metadata(Some(&topics)))?;
     let replicas = metadata.topics.iter().flat_map(|topic| {
         let name = topic.name.as_deref().unwrap_or_default();
@@ -516,7 +515,7 @@ fn existing<'t>(
     client: &mut Client,
     topics: impl Iterator<Item = &'t str>,
 ) -> Result<Replicas, Failure> {
-    let topics: BTreeSet<_> = topics.collect();
+    let topics: SortedSet<_> = topics.collect();
     let replicas = replicas(client, topics.iter().copied())?;
     let known = by_topic(replicas.keys());
     match topics.iter().find(|topic| !known.contains_key(*topic)) {
@@ -526,7 +525,7 @@ fn existing<'t>(
 }
 
 /// Active reassignments.
-type Active = BTreeMap<TopicPartition, OngoingPartitionReassignment>;
+type Active = SortedMap<TopicPartition, OngoingPartitionReassignment>;
 
 fn reassignments(client: &mut Client) -> Result<Active, ClientError> {
     let request = ListPartitionReassignmentsRequest::default();
@@ -618,8 +617,8 @@ fn print_failed(what: &str, failed: Results<()>) -> Result<(), Failure> {
 #[derive(Default)]
 struct Limited {
     /// `PARTITION:BROKER` of those that send and of those that receive, by topic.
-    topics: BTreeMap<String, [BTreeSet<String>; 2]>,
-    brokers: BTreeSet<i32>,
+    topics: SortedMap<String, [SortedSet<String>; 2]>,
+    brokers: SortedSet<i32>,
 }
 
 impl Limited {
@@ -652,12 +651,12 @@ fn remove_throttles(
     console: &mut Console<'_>,
 ) -> Result<(), Failure> {
     client.retry(|client| client.cluster(false))?;
-    let mut brokers: BTreeSet<i32> = client.brokers().keys().copied().collect();
+    let mut brokers: SortedSet<i32> = client.brokers().keys().copied().collect();
     brokers.extend(wanted.values().flatten());
     let s = if brokers.len() == 1 { "" } else { "s" };
     let ids = list(&brokers, ",");
     writeln!(console.out, "Clearing broker-level throttles on broker{s} {ids}")?;
-    let none = BTreeMap::new();
+    let none = SortedMap::new();
     for broker in brokers {
         let resource = Resource::Broker(broker.to_string());
         configs::alter(client, &resource, &none, &BROKER_THROTTLES.map(str::to_owned))?;

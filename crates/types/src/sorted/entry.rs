@@ -40,6 +40,17 @@ impl<'a, K, V> Entry<'a, K, V> {
         self.or_insert_with(V::default)
     }
 
+    /// Inserts or replaces the value.
+    pub fn set(self, value: V) -> &'a mut V {
+        match self {
+            Self::Occupied(mut entry) => {
+                *entry.get_mut() = value;
+                entry.into_mut()
+            }
+            Self::Vacant(entry) => entry.insert(value),
+        }
+    }
+
     pub fn and_modify(mut self, modify: impl FnOnce(&mut V)) -> Self {
         if let Self::Occupied(entry) = &mut self {
             modify(entry.get_mut());

@@ -3,10 +3,13 @@
 use std::borrow::Borrow;
 use std::fmt;
 use std::iter::Map;
-use std::ops::RangeBounds;
+use std::ops::{RangeBounds, Sub};
 
-use super::iter::{IntoIter, Keys};
+use super::iter::{IntoIter, Keys, Range};
 use super::map::SortedMap;
+
+/// Not `impl Iterator`, which would keep the set borrowed to the end of its scope.
+type Elements<'a, T> = Map<Range<'a, T, ()>, fn((&'a T, &'a ())) -> &'a T>;
 
 /// A set in the order of its elements. Its methods are those of `BTreeSet`.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -80,10 +83,7 @@ impl<T: Ord> SortedSet<T> {
         self.0.remove(element).is_some()
     }
 
-    pub fn range<'a, Q: Ord + ?Sized, R: RangeBounds<Q>>(
-        &'a self,
-        range: R,
-    ) -> impl DoubleEndedIterator<Item = &'a T> + Clone + use<'a, T, Q, R>
+    pub fn range<Q: Ord + ?Sized>(&self, range: impl RangeBounds<Q>) -> Elements<'_, T>
     where
         T: Borrow<Q>,
     {
@@ -150,6 +150,14 @@ impl<T: Ord> FromIterator<T> for SortedSet<T> {
 impl<T: Ord, const N: usize> From<[T; N]> for SortedSet<T> {
     fn from(elements: [T; N]) -> Self {
         Self::from_iter(elements)
+    }
+}
+
+impl<T: Ord + Clone> Sub for &SortedSet<T> {
+    type Output = SortedSet<T>;
+
+    fn sub(self, other: Self) -> SortedSet<T> {
+        self.difference(other).cloned().collect()
     }
 }
 

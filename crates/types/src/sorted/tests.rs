@@ -44,7 +44,10 @@ fn a_map_behaves_like_a_btree_map() {
             let range = (bound(key), bound(last));
             // Maps grow for a while, and then shrink.
             match random.random_range(if step % 250 < 170 { 0..16 } else { 6..20 }) {
-                0..5 => both!(ours, std, it => it.insert(key, value)),
+                0 => {
+                    assert_eq!(ours.entry(key).set(value), std.entry(key).insert_entry(value).get())
+                }
+                1..5 => both!(ours, std, it => it.insert(key, value)),
                 5 => both!(ours, std, it => it.extend((key..key + 9).map(|key| (key, value)))),
                 6 => {
                     both!(ours, std, it => it.entry(key).and_modify(|it| *it ^= 1).or_insert(value))
@@ -99,7 +102,7 @@ fn sets_compare_and_combine_like_btree_sets() {
         let mut std = lists.map(BTreeSet::from_iter);
         both!(ours, std, it => {
             let [a, b] = &*it;
-            let combined = (Vec::from_iter(a.difference(b)), Vec::from_iter(a.intersection(b)));
+            let combined = (a - b, Vec::from_iter(a.intersection(b)));
             (a, combined, a.is_subset(b), a.is_disjoint(b), a == b, a.cmp(b), Vec::from_iter(a.range(2..6)))
         });
     }

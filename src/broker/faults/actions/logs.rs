@@ -15,7 +15,7 @@ use crate::log_manager::LogStore;
 use crate::partition::Partition;
 use crate::sys::clock::{sleep, within};
 use crate::sys::tasks::blocking;
-use crate::types::TopicPartition;
+use crate::types::{Sort as _, TopicPartition};
 
 /// After this time, all records that were acknowledged are older than `retention.ms=1`.
 const MIN_AGE: Duration = Duration::from_millis(2);
@@ -94,7 +94,7 @@ async fn maintain(
         let name = &*replica.name().topic;
         topic.map_or_else(|| !is_internal(name), |topic| topic == name) && applies(&image, name)
     });
-    replicas.sort_by(|a, b| a.name().cmp(b.name()));
+    replicas.order_by(|a, b| a.name().cmp(b.name()));
     within(PEER_TIMEOUT, committed(&replicas)).await;
     let names: Vec<_> = replicas.iter().map(|replica| replica.name().clone()).collect();
     let store = Arc::clone(&parts.log_store);

@@ -22,7 +22,7 @@ use crate::protocol::messages::describe_quorum_request::{
     DescribeQuorumRequest, PartitionData, TopicData,
 };
 use crate::sys::clock::within;
-use crate::types::{BrokerId, Offset};
+use crate::types::{BrokerId, Offset, Sort as _};
 
 /// Maximum duration of an action. The HTTP server gives up later, with a less helpful error.
 const TIMEOUT: Duration = Duration::from_secs(20);
@@ -84,7 +84,7 @@ async fn applied(parts: &BrokerParts, offset: Offset) {
 /// The valid choices for an error: the first ones in order, or "none".
 fn choices(names: impl Iterator<Item = String>) -> String {
     let mut names: Vec<_> = names.collect();
-    names.sort_unstable();
+    names.order();
     let more = names.len().saturating_sub(MAX_CHOICES);
     names.truncate(MAX_CHOICES);
     match (names.join(", "), more) {

@@ -26,7 +26,7 @@ use crate::protocol::{ApiError, ErrorCode};
 use crate::sys::clock::{sleep, within};
 use crate::sys::hash::HashSet;
 use crate::sys::tasks::blocking;
-use crate::types::{BrokerId, TopicId};
+use crate::types::{BrokerId, Sort as _, TopicId};
 
 const NO_QUORUM: &str = "the controllers have no majority";
 
@@ -79,7 +79,7 @@ async fn replace_topics(
     let (config, image) = (parts.config.current(), parts.controller.image());
     let mut old: Vec<_> = image.topics.values().collect();
     // Transactions end first, so that they write no markers to the new topics.
-    old.sort_by_key(|topic| !is_internal(&topic.name));
+    old.order_by_key(|topic| !is_internal(&topic.name));
     deleted.extend(old.iter().map(|topic| topic.id));
     created.clear();
     for topics in old.chunks(TOPICS_PER_DELETION) {
@@ -190,7 +190,7 @@ async fn elect(
 ) -> Result<(), ApiError> {
     let only = |results: Results<()>| results.into_iter().collect::<Result<(), _>>();
     let mut replicas = registration.replicas.clone();
-    replicas.sort_by_key(|id| *id != leader);
+    replicas.order_by_key(|id| *id != leader);
     let reordered = vec![Reassignment { at: at.clone(), replicas: Some(replicas) }];
     only(
         parts

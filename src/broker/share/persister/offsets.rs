@@ -1,6 +1,5 @@
 //! How far share groups have come, and where their partitions end.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,7 +14,7 @@ use crate::protocol::messages::list_offsets_request::{
     ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic,
 };
 use crate::sys::clock::within;
-use crate::types::{BrokerId, Offset, TopicPartition};
+use crate::types::{BrokerId, Offset, SortedMap, TopicPartition};
 
 /// The replica id and the timestamp that get the high watermark.
 const CONSUMER: i32 = -1;
@@ -45,7 +44,7 @@ pub async fn summaries_of(
     image: &ClusterImage,
     group: &Arc<str>,
     partitions: &[TopicPartition],
-) -> BTreeMap<TopicPartition, StateSummary> {
+) -> SortedMap<TopicPartition, StateSummary> {
     let (mut names, mut operations) = (Vec::new(), Vec::new());
     for name in partitions {
         let partition = name.partition;
@@ -69,9 +68,9 @@ pub async fn ends(
     broker: &BrokerParts,
     image: &Arc<ClusterImage>,
     partitions: Vec<TopicPartition>,
-) -> BTreeMap<TopicPartition, Result<Offset, ErrorCode>> {
-    let mut ends = BTreeMap::new();
-    let mut questions = BTreeMap::<BrokerId, Vec<ListOffsetsTopic>>::new();
+) -> SortedMap<TopicPartition, Result<Offset, ErrorCode>> {
+    let mut ends = SortedMap::new();
+    let mut questions = SortedMap::<BrokerId, Vec<ListOffsetsTopic>>::new();
     for name in partitions {
         let Some(leader) = broker.other_brokers.other_leader(image, &name.topic, name.partition)
         else {

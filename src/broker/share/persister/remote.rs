@@ -1,6 +1,5 @@
 //! Operations on share partitions as entries of requests to other brokers.
 
-use std::collections::BTreeMap;
 use std::mem::discriminant;
 
 use ottla_groups::share::state::{Operation, Outcome, SharePartitionKey, StateRequest};
@@ -9,7 +8,7 @@ use crate::broker::batcher::Entry;
 use crate::network::client::{CallError, NodeClients};
 use crate::protocol::ErrorCode;
 use crate::protocol::messages::requests;
-use crate::types::TopicPartition;
+use crate::types::{Sort as _, SortedMap, TopicPartition};
 
 /// Upper estimates for an entry without batches, and for a batch.
 const ENTRY_BYTES: usize = 48;
@@ -57,7 +56,7 @@ impl Entry for StateEntry {
             WriteShareGroupState as Write,
         };
         let mut all: Vec<_> = entries.iter().map(|entry| (&entry.key, &entry.operation)).collect();
-        all.sort_by_key(|(key, _)| key.topic_id);
+        all.order_by_key(|(key, _)| key.topic_id);
         let Some((_, kind)) = all.first() else { return Ok(Vec::new()) };
         macro_rules! call {
             ($api:ident) => {
@@ -71,7 +70,7 @@ impl Entry for StateEntry {
             Operation::Delete => call!(Delete),
             Operation::ReadSummary => call!(ReadSummary),
         };
-        let mut outcomes = BTreeMap::from_iter(outcomes);
+        let mut outcomes = SortedMap::from_iter(outcomes);
         let in_order = entries.iter().map(|Self { key, .. }| {
             outcomes.remove(&(key.topic_id, key.partition)).ok_or(ErrorCode::UnknownServerError)?
         });

@@ -14,7 +14,6 @@ mod reads;
 mod shard;
 mod sync;
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -32,7 +31,7 @@ use crate::protocol::ErrorCode;
 use crate::protocol::messages::group_metadata_value::GroupMetadataValue;
 use crate::replicated::{Now, Ticket};
 use crate::sys::hash::{HashMap, HashSet};
-use crate::types::{Offset, Timestamp};
+use crate::types::{Offset, SortedSet, Timestamp};
 
 /// How long a new member can wait for its first answer. Its client may have disconnected and joined
 /// again under another id.
@@ -131,7 +130,7 @@ pub struct ClassicGroup {
     /// New members that got their id and must join with it, each with its deadline.
     pending_join: HashMap<Arc<str>, Duration>,
     /// Members that have not synced in this generation yet.
-    pending_sync: BTreeSet<Arc<str>>,
+    pending_sync: SortedSet<Arc<str>>,
     new_member_added: bool,
     join_timer: Option<JoinTimer>,
     sync_deadline: Option<Duration>,
@@ -155,7 +154,7 @@ impl ClassicGroup {
             subscriptions: None,
             static_members: HashMap::default(),
             pending_join: HashMap::default(),
-            pending_sync: BTreeSet::new(),
+            pending_sync: SortedSet::new(),
             new_member_added: false,
             join_timer: None,
             sync_deadline: None,

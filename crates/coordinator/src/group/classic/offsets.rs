@@ -1,6 +1,5 @@
 //! The rules of classic groups for committing, deleting and expiring offsets. `[P]`
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -11,7 +10,7 @@ use crate::group::kind::SubscribedTopics;
 use crate::protocol::messages::consumer_protocol_subscription::ConsumerProtocolSubscription;
 use crate::protocol::{ErrorCode, Message as _, Reader};
 use crate::replicated::Now;
-use crate::types::Timestamp;
+use crate::types::{SortedSet, Timestamp};
 
 impl ClassicGroup {
     /// Whether the client can commit offsets. A commit also counts as a heartbeat.
@@ -56,7 +55,7 @@ impl ClassicGroup {
         match self.subscriptions.as_deref().and_then(parse_topics) {
             Some(topics) => SubscribedTopics::Known(topics),
             None if self.is_consumer() => SubscribedTopics::Unknown,
-            None => SubscribedTopics::Known(BTreeSet::new()),
+            None => SubscribedTopics::Known(SortedSet::new()),
         }
     }
 
@@ -83,8 +82,8 @@ fn is_anonymous(who: &Identity) -> bool {
 }
 
 /// The topics in the metadata of consumers; `None` if that of a member cannot be parsed.
-fn parse_topics(subscriptions: &[Bytes]) -> Option<BTreeSet<Arc<str>>> {
-    let mut topics = BTreeSet::new();
+fn parse_topics(subscriptions: &[Bytes]) -> Option<SortedSet<Arc<str>>> {
+    let mut topics = SortedSet::new();
     for subscription in subscriptions {
         let mut reader = Reader::new(subscription.clone());
         // Some clients write version 0 whatever the version field says. The topics come first in

@@ -5,7 +5,6 @@
 //! because a classic record follows them. When compaction has removed that record, it mixes them
 //! with later groups of the same id, and cannot load the partition.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -19,7 +18,7 @@ use crate::group::records::{EntryRecord, GroupRecord};
 use crate::group::{GroupMachine, Out, Slot};
 use crate::protocol::messages::group_metadata_value::GroupMetadataValue;
 use crate::replicated::{Decision, Now};
-use crate::types::Offset;
+use crate::types::{Offset, Sort as _, SortedMap, SortedSet};
 
 /// Pause before a repair that was refused or postponed is tried again.
 const REPAIR_RETRY_DELAY: Duration = Duration::from_secs(10);
@@ -27,18 +26,18 @@ const REPAIR_RETRY_DELAY: Duration = Duration::from_secs(10);
 /// The history of each id with records of these kinds. After loading, only of those with orphans.
 #[derive(Debug, Default)]
 pub struct Histories {
-    by_id: BTreeMap<Arc<str>, History>,
+    by_id: SortedMap<Arc<str>, History>,
     /// When to repair which id.
-    repairs: BTreeSet<(Duration, Arc<str>)>,
+    repairs: SortedSet<(Duration, Arc<str>)>,
 }
 
 /// What is left of an id in the log after compaction, without its offsets.
 #[derive(Debug, Default)]
 struct History {
     /// The values of the present group, which are of one kind.
-    live: BTreeMap<Key, (Offset, Box<EntryRecord>)>,
+    live: SortedMap<Key, (Offset, Box<EntryRecord>)>,
     /// The keys of earlier groups that still have a value.
-    orphans: BTreeSet<Key>,
+    orphans: SortedSet<Key>,
     /// The present group, if it is a classic one.
     classic: Option<GroupMetadataValue>,
     /// The group before its first uncommitted record.
@@ -76,7 +75,7 @@ impl History {
     /// The values in the order of the log.
     fn records(&self) -> impl Iterator<Item = &EntryRecord> {
         let mut records: Vec<_> = self.live.values().collect();
-        records.sort_by_key(|(offset, _)| *offset);
+        records.order_by_key(|(offset, _)| *offset);
         records.into_iter().map(|(_, record)| &**record)
     }
 

@@ -8,9 +8,9 @@ mod shard;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use crate::types::SortedSet;
 use ottla_groups::consumer::ConsumerGroup;
 use ottla_groups::share::ShareGroup;
 use ottla_groups::streams::StreamsGroup;
@@ -43,7 +43,7 @@ pub struct Modern {
     pub kind: Kind,
     pub rules: Box<dyn ModernGroup>,
     /// The keys that have a value in the log. The group exists as long as there is one.
-    keys: BTreeSet<Key>,
+    keys: SortedSet<Key>,
     /// The number of those that are members.
     members: usize,
     /// The offset at which it was created or loaded, which tells it from others with its id.
@@ -59,7 +59,7 @@ impl Modern {
             Kind::Streams => Box::new(StreamsGroup::new(id.clone())),
             Kind::Consumer | Kind::Classic => Box::new(ConsumerGroup::new(id.clone())),
         };
-        Self { kind, rules, keys: BTreeSet::new(), members: 0, incarnation, running_jobs: 0 }
+        Self { kind, rules, keys: SortedSet::new(), members: 0, incarnation, running_jobs: 0 }
     }
 
     fn replay(&mut self, entry: &Entry) {
@@ -84,7 +84,7 @@ impl Modern {
 
 /// The tombstones of these keys, and the others that Kafka expects before it removes a member or a
 /// group, in the order that it expects.
-fn tombstones(id: &Arc<str>, keys: &BTreeSet<Key>) -> Vec<GroupRecord> {
+fn tombstones(id: &Arc<str>, keys: &SortedSet<Key>) -> Vec<GroupRecord> {
     const OF_MEMBER: [Part; 3] = [Part::Current, Part::Target, Part::Member];
     let mut all = keys.clone();
     for key in keys {

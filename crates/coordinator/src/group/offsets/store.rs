@@ -1,13 +1,12 @@
 //! Committed offsets of consumer groups, and their expiry. `[P]`
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use uuid::Uuid;
 
 use crate::group::records::{CommittedOffset, GroupRecord};
-use crate::types::{Offset, ProducerId, Timestamp};
+use crate::types::{Offset, ProducerId, SortedMap, SortedSet, Timestamp};
 use crate::undo_log::UndoLog;
 
 /// The committed offsets of the groups of one shard, as replayed from its records.
@@ -15,15 +14,15 @@ use crate::undo_log::UndoLog;
 pub struct Offsets {
     /// All groups that have ever committed an offset, also in a transaction that was aborted: each
     /// exists until its own tombstone, as in Kafka.
-    groups: BTreeMap<Arc<str>, ByPartition>,
+    groups: SortedMap<Arc<str>, ByPartition>,
     /// Offsets committed in open transactions, by producer.
-    pending: BTreeMap<ProducerId, BTreeMap<Arc<str>, ByPartition>>,
+    pending: SortedMap<ProducerId, SortedMap<Arc<str>, ByPartition>>,
     /// What records above the high watermark have replaced in `groups`.
     undo: UndoLog<(Arc<str>, Arc<str>, i32), Recorded>,
 }
 
 /// Commits by topic and partition.
-type ByPartition = BTreeMap<(Arc<str>, i32), Recorded>;
+type ByPartition = SortedMap<(Arc<str>, i32), Recorded>;
 
 /// A commit and its offset in the log. Of two commits the later record counts, even if it belongs
 /// to a transaction that ends long after the other one.
@@ -70,7 +69,7 @@ impl Offsets {
 
     /// Replays the deletion of a group.
     pub fn remove_group(&mut self, group: &str) {
-        if self.groups.get(group).is_some_and(BTreeMap::is_empty) {
+        if self.groups.get(group).is_some_and(SortedMap::is_empty) {
             self.groups.remove(group);
         }
     }
@@ -121,7 +120,7 @@ impl Offsets {
 
     /// Whether any offset of the group comes from a transaction, open or committed.
     pub fn has_transactional(&self, group: &str) -> bool {
-        let mut offsets = self.groups.get(group).into_iter().flat_map(BTreeMap::values);
+        let mut offsets = self.groups.get(group).into_iter().flat_map(SortedMap::values);
         self.has_pending(group) || offsets.any(|recorded| recorded.is_transactional)
     }
 
@@ -157,7 +156,7 @@ impl Offsets {
     }
 
     /// The partitions for which a group has an offset, or may have one at the high watermark.
-    pub fn partitions_of(&self, group: &Arc<str>) -> BTreeSet<(&Arc<str>, i32)> {
+    pub fn partitions_of(&self, group: &Arc<str>) -> SortedSet<(&Arc<str>, i32)> {
         let changed = self.undo.changed_from((group.clone(), Arc::default(), i32::MIN));
         let changed = changed.take_while(|((other, ..), _)| other == group);
         let changed = changed.map(|((_, topic, partition), _)| (topic, *partition));
@@ -169,7 +168,7 @@ impl Offsets {
 
     /// The groups for which the open transaction of a producer has committed offsets.
     pub fn pending_groups(&self, producer: ProducerId) -> impl Iterator<Item = &Arc<str>> {
-        self.pending.get(&producer).into_iter().flat_map(BTreeMap::keys)
+        self.pending.get(&producer).into_iter().flat_map(SortedMap::keys)
     }
 
     /// Whether the group is one of [`Self::groups`].
@@ -201,7 +200,7 @@ impl Offsets {
     pub fn forget_group(&self, group: &Arc<str>) -> Vec<GroupRecord> {
         let pending = self.pending.values().filter_map(|groups| groups.get(group)).flatten();
         let committed = self.groups.get(group).into_iter().flatten();
-        let keys: BTreeSet<_> = committed.chain(pending).map(|(key, _)| key).collect();
+        let keys: SortedSet<_> = committed.chain(pending).map(|(key, _)| key).collect();
         keys.into_iter().map(|(topic, partition)| tombstone(group, topic, *partition)).collect()
     }
 
@@ -212,7 +211,7 @@ impl Offsets {
 
     /// The topics that have offsets, also in open transactions. Old records have a nil id.
     pub fn topics(&self) -> Vec<(Arc<str>, Uuid)> {
-        let mut topics = BTreeSet::new();
+        let mut topics = SortedSet::new();
         for ((topic, _), recorded) in self.all().flat_map(|(_, offsets)| offsets) {
             topics.insert((topic, recorded.value.topic_id));
         }
@@ -226,12 +225,12 @@ impl Offsets {
         topics: &[(Arc<str>, Uuid)],
         is_of: impl Fn(&CommittedOffset, Uuid) -> bool,
     ) -> Vec<GroupRecord> {
-        let mut ids: BTreeMap<&Arc<str>, Vec<Uuid>> = BTreeMap::new();
+        let mut ids: SortedMap<&Arc<str>, Vec<Uuid>> = SortedMap::new();
         for (name, id) in topics {
             ids.entry(name).or_default().push(*id);
         }
         // A tombstone deletes all offsets of its key, so none of them may be of the newer topic.
-        let mut keys = BTreeMap::new();
+        let mut keys = SortedMap::new();
         for (group, offsets) in self.all() {
             for (&name, ids) in &ids {
                 let first = (name.clone(), i32::MIN);

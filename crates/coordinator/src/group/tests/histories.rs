@@ -1,7 +1,6 @@
 //! Groups with random sequences of events: members follow the protocol but crash, stall and return
 //! at any time, and the coordinator restarts.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -17,7 +16,7 @@ use crate::group::command::{
 use crate::group::records::GroupRecord;
 use crate::group::{ClassicConfig, GroupConfig, Out};
 use crate::protocol::ErrorCode;
-use crate::types::{LeaderEpoch, Offset};
+use crate::types::{LeaderEpoch, Offset, SortedMap};
 
 /// Number of members, and of partitions.
 const CLIENTS: usize = 4;
@@ -63,11 +62,11 @@ struct World {
     rig: Rig,
     clients: Vec<Client>,
     /// The owner of each partition in each generation.
-    owners: BTreeMap<(i32, i32), Arc<str>>,
+    owners: SortedMap<(i32, i32), Arc<str>>,
     /// The last accepted commit of each partition.
-    committed: BTreeMap<i32, i64>,
+    committed: SortedMap<i32, i64>,
     /// The client that waits for each ticket, and the offset that it commits.
-    commits: BTreeMap<u64, (i32, i64)>,
+    commits: SortedMap<u64, (i32, i64)>,
 }
 
 impl World {
@@ -83,9 +82,9 @@ impl World {
         Self {
             rig: Rig::new(rules),
             clients: (0..CLIENTS).map(client).collect(),
-            owners: BTreeMap::new(),
-            committed: BTreeMap::new(),
-            commits: BTreeMap::new(),
+            owners: SortedMap::new(),
+            committed: SortedMap::new(),
+            commits: SortedMap::new(),
         }
     }
 

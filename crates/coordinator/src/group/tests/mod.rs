@@ -2,7 +2,6 @@
 
 mod histories;
 
-use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,7 +22,7 @@ use crate::protocol::{Message as _, Writer};
 use crate::records::control::EndTransactionMarker;
 use crate::replicated::{Decision, Machine as _, Now, Ticket};
 use crate::tests::environment;
-use crate::types::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Timestamp};
+use crate::types::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, SortedMap, Timestamp};
 use crate::{Producer, ShardMachine as _};
 use ottla_system::testing::script;
 
@@ -37,13 +36,13 @@ pub struct Rig {
     log: Vec<GroupRecord>,
     high_watermark: Offset,
     /// The commands that have no answer yet.
-    open: BTreeMap<Ticket, Command>,
+    open: SortedMap<Ticket, Command>,
     last_id: u128,
     pub last_ticket: u64,
 }
 
 /// The `key=value` words of an input line.
-struct Words<'a>(BTreeMap<&'a str, &'a str>);
+struct Words<'a>(SortedMap<&'a str, &'a str>);
 
 impl<'a> Words<'a> {
     fn producer(&self) -> Option<Producer> {
@@ -104,7 +103,7 @@ impl Rig {
             now,
             log: Vec::new(),
             high_watermark,
-            open: BTreeMap::new(),
+            open: SortedMap::new(),
             last_id: 0,
             last_ticket: 0,
         }

@@ -3,14 +3,13 @@
 //! The tests hold the scores of Kafka 4.4.0's assignors on the same histories as their bounds. So
 //! a change of the histories or of the scores needs new figures from Kafka.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use uuid::Uuid;
 
 use crate::assignor::Assignment;
+use ottla_types::{SortedMap, SortedSet};
 
 /// Partitions or tasks, each with the index of its topic or subtopology.
-pub type Parts = BTreeSet<(usize, i32)>;
+pub type Parts = SortedSet<(usize, i32)>;
 
 /// What an assignor gives a member: its active parts, and its standbys.
 pub type Target = [Parts; 2];
@@ -128,8 +127,8 @@ impl<'a> History<'a> {
         self.step(true);
     }
 
-    fn state(&self) -> BTreeMap<usize, Parts> {
-        let mut state = BTreeMap::<_, Parts>::new();
+    fn state(&self) -> SortedMap<usize, Parts> {
+        let mut state = SortedMap::<_, Parts>::new();
         for member in &self.group.members {
             let parts = member.target.iter().flatten().chain(&member.on_disk);
             let parts = parts.filter(|(topic, _)| self.group.topics[*topic].1);

@@ -2,8 +2,6 @@
 
 pub mod histories;
 
-use std::collections::BTreeSet;
-
 use indexmap::IndexSet;
 use proptest::collection::{btree_set, vec};
 use proptest::prelude::*;
@@ -11,6 +9,7 @@ use proptest::test_runner::RngSeed;
 
 use self::histories::{Group, Shape, Target, score, to_assignment, to_target, topic_id};
 use super::*;
+use ottla_types::SortedSet;
 
 /// A group with one member for each entry of `members`, which names its subscription.
 fn group(partitions: &[i32], subscriptions: Vec<Vec<usize>>, members: &[usize]) -> GroupSpec {
@@ -137,7 +136,7 @@ fn range_gives_static_members_the_same_partitions_of_each_topic_after_a_restart(
     group.members[2].instance_id = Some("a".into());
     reassign(Assignor::Range, &mut group);
     let ranges = group.members.iter().map(|member| {
-        Vec::from_iter(BTreeSet::from_iter(member.target.by_topic().map(|(_, range)| range)))
+        Vec::from_iter(SortedSet::from_iter(member.target.by_topic().map(|(_, range)| range)))
     });
     assert_eq!(ranges.collect::<Vec<_>>(), [[vec![4]], [vec![2, 3]], [vec![0, 1]]]);
     group.members[1].id = "another".into();
@@ -147,7 +146,7 @@ fn range_gives_static_members_the_same_partitions_of_each_topic_after_a_restart(
 #[test]
 fn uniform_balances_a_thousand_different_subscriptions() {
     let subscription = |member: usize| {
-        Vec::from_iter(BTreeSet::from_iter((0..8).map(|it| (member + it * (member / 100)) % 100)))
+        Vec::from_iter(SortedSet::from_iter((0..8).map(|it| (member + it * (member / 100)) % 100)))
     };
     let members: Vec<usize> = (0..1000).collect();
     let mut group = group(&[100; 100], (0..1000).map(subscription).collect(), &members);

@@ -1,12 +1,11 @@
 //! Random histories with clients of both protocols, lost responses, refused appends, changing topics
 //! and new coordinators. `[P]`
 
-use std::collections::BTreeSet;
-
 use proptest::prelude::RngExt as _;
 use proptest::test_runner::{RngAlgorithm, TestRng};
 
 use super::*;
+use ottla_types::SortedSet;
 
 const SEEDS: u64 = 100;
 const STEPS: usize = 250;
@@ -224,7 +223,7 @@ impl History {
 
     /// Clients that the group has removed are exempt: they do not know yet, and cannot commit.
     fn check_owners(&self) {
-        let mut seen = BTreeSet::new();
+        let mut seen = SortedSet::new();
         for consumer in &self.consumers {
             let Some(member) = self.shard.group.members.get(&*consumer.id) else { continue };
             // A classic member names its partitions by topic, so it cannot keep deleted ones.

@@ -1,12 +1,12 @@
 //! Random histories with failing writes and new leaders, against a model of single records: none is
 //! lost, held twice at once, or delivered after its acceptance was confirmed.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::tests::{RULES, acknowledgement, read};
 use super::*;
 use crate::share::state::{PartitionState, StateBatch, StateWrite};
+use ottla_types::{SortedMap, SortedSet};
 
 const MEMBERS: [&str; 3] = ["a", "b", "c"];
 
@@ -22,18 +22,18 @@ struct World {
     state: SharePartition,
     stored_start: Offset,
     /// Delivery count and state.
-    stored: BTreeMap<i64, (i16, i8)>,
+    stored: SortedMap<i64, (i16, i8)>,
     /// The holders of offsets, with the end of their locks.
-    held: BTreeMap<i64, (&'static str, Duration)>,
+    held: SortedMap<i64, (&'static str, Duration)>,
     /// Acknowledgements for the next write, and those in flight.
     unsent: Vec<(Said, Duration)>,
     in_flight: Option<(StateWrite, Vec<(Said, Duration)>)>,
     /// The last delivery count since the leader began.
-    counts: BTreeMap<i64, i16>,
+    counts: SortedMap<i64, i16>,
     /// Acceptance or rejection was confirmed.
-    finished: BTreeSet<i64>,
+    finished: SortedSet<i64>,
     /// They have an excuse for never being delivered again.
-    excused: BTreeSet<i64>,
+    excused: SortedSet<i64>,
 }
 
 impl World {
@@ -47,13 +47,13 @@ impl World {
             log: Vec::new(),
             state: SharePartition::recover(&stored, LeaderEpoch(0), RULES),
             stored_start: Offset(0),
-            stored: BTreeMap::new(),
-            held: BTreeMap::new(),
+            stored: SortedMap::new(),
+            held: SortedMap::new(),
             unsent: Vec::new(),
             in_flight: None,
-            counts: BTreeMap::new(),
-            finished: BTreeSet::new(),
-            excused: BTreeSet::new(),
+            counts: SortedMap::new(),
+            finished: SortedSet::new(),
+            excused: SortedSet::new(),
         };
         world.rules.delivery_limit = 2 + world.below(6) as i16;
         world.rules.max_in_flight = 5 + world.below(40);

@@ -1,10 +1,9 @@
 //! The records in flight, as spans of offsets with the same state. `[P]`
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_types::Offset;
+use ottla_types::{Offset, SortedMap};
 
 use super::DeadLetterCause;
 
@@ -90,14 +89,14 @@ pub(super) fn count(first: Offset, last: Offset) -> i64 {
 pub(super) struct Window {
     end: Offset,
     /// By their first offsets.
-    spans: BTreeMap<Offset, Span>,
+    spans: SortedMap<Offset, Span>,
     /// No span before it is available.
     search_from: Offset,
 }
 
 impl Window {
     pub fn new(start: Offset) -> Self {
-        Self { end: start, spans: BTreeMap::new(), search_from: start }
+        Self { end: start, spans: SortedMap::new(), search_from: start }
     }
 
     pub fn start(&self) -> Offset {

@@ -1,12 +1,11 @@
 //! The share partitions of one shard: decides about operations, and replays their records. `[P]`
 
 use std::cmp::Ordering;
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use indexmap::IndexMap;
 use ottla_protocol::ErrorCode;
-use ottla_types::{LeaderEpoch, Offset, Timestamp, TopicId};
+use ottla_types::{LeaderEpoch, Offset, SortedSet, Timestamp, TopicId};
 
 use super::batches::{merge, normalize};
 use super::{
@@ -205,12 +204,12 @@ impl StateStore {
     }
 
     /// The topics that have state.
-    pub fn topics(&self) -> BTreeSet<TopicId> {
+    pub fn topics(&self) -> SortedSet<TopicId> {
         self.partitions.keys().map(|key| key.topic_id).collect()
     }
 
     /// The tombstones for all state of these topics.
-    pub fn delete_topics(&self, topics: &BTreeSet<TopicId>) -> Vec<StateRecord> {
+    pub fn delete_topics(&self, topics: &SortedSet<TopicId>) -> Vec<StateRecord> {
         let keys = self.partitions.keys().filter(|key| topics.contains(&key.topic_id));
         keys.map(|key| StateRecord::Snapshot(key.clone(), None)).collect()
     }

@@ -1,11 +1,10 @@
 //! The share coordinator's rules, on a log in memory. `[P]`
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::requests;
-use ottla_types::{LeaderEpoch, Offset, Timestamp, TopicId};
+use ottla_types::{LeaderEpoch, Offset, SortedMap, Timestamp, TopicId};
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 
@@ -187,8 +186,8 @@ fn any_step() -> impl Strategy<Value = Option<Operation>> {
 }
 
 /// The winning count and state of each record.
-fn by_record(batches: &[StateBatch], start: i64) -> BTreeMap<i64, (i16, i8)> {
-    let mut records = BTreeMap::new();
+fn by_record(batches: &[StateBatch], start: i64) -> SortedMap<i64, (i16, i8)> {
+    let mut records = SortedMap::new();
     for batch in batches {
         for offset in batch.first_offset.0.max(start)..=batch.last_offset.0 {
             let winner = records.entry(offset).or_default();

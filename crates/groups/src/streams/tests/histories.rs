@@ -1,11 +1,10 @@
 //! Random histories of a group with model clients, and random inputs of the assignor. `[P]`
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::streams_group_heartbeat_request::CopartitionGroup;
-use ottla_types::SortedMap;
+use ottla_types::{SortedMap, SortedSet};
 use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
@@ -125,7 +124,8 @@ impl World {
             Step::Wait(millis) => self.shard.wait(millis),
             Step::Reload(is_reversed) => {
                 let state = |shard: &mut Shard| {
-                    let members: BTreeMap<_, _> = shard.group.members.clone().into_iter().collect();
+                    let members: SortedMap<_, _> =
+                        shard.group.members.clone().into_iter().collect();
                     (shard.describe(), members, shard.group.metadata.clone())
                 };
                 let before = state(&mut self.shard);
@@ -146,17 +146,17 @@ impl World {
 
     /// Threads that the group has removed do not count: their commits are refused.
     fn check_owners(&self) {
-        let (mut active, mut in_process) = (BTreeSet::new(), BTreeSet::new());
+        let (mut active, mut in_process) = (SortedSet::new(), SortedSet::new());
         for (at, thread) in self.threads.iter().enumerate() {
             if !thread.id.as_ref().is_some_and(|id| self.shard.group.members.contains_key(&**id)) {
                 continue;
             }
             // It may have begun with what it was told.
             let both = || [Some(&thread.owned), thread.pending.as_ref()].into_iter().flatten();
-            for task in both().flat_map(|owned| &owned[0]).collect::<BTreeSet<_>>() {
+            for task in both().flat_map(|owned| &owned[0]).collect::<SortedSet<_>>() {
                 assert!(active.insert(task), "{task:?} is active twice");
             }
-            for task in both().flatten().flatten().collect::<BTreeSet<_>>() {
+            for task in both().flatten().flatten().collect::<SortedSet<_>>() {
                 assert!(in_process.insert((at % PROCESSES, task)), "a process has {task:?} twice");
             }
         }
@@ -196,7 +196,7 @@ fn candidates(processes: &[u8], tasks: &[Tasks]) -> Vec<Candidate> {
     members.collect()
 }
 
-fn active(tasks: &Tasks) -> BTreeSet<(&str, i32)> {
+fn active(tasks: &Tasks) -> SortedSet<(&str, i32)> {
     let active = tasks.0.iter().filter(|(_, grant)| grant.role == Role::Active);
     active.map(|(task, _)| (&*task.subtopology, task.partition)).collect()
 }
@@ -303,23 +303,23 @@ proptest! {
         let old = assign(&candidates(&processes[..processes.len() - 1], &[]), &parts, standbys);
         let new = assign(&candidates(&processes, &old), &parts, standbys);
 
-        let replicas = (standbys + 1).min(BTreeSet::from_iter(&processes).len());
-        let mut holders: BTreeMap<_, Vec<_>> = BTreeMap::new();
+        let replicas = (standbys + 1).min(SortedSet::from_iter(&processes).len());
+        let mut holders: SortedMap<_, Vec<_>> = SortedMap::new();
         for (tasks, process) in new.iter().zip(&processes) {
             tasks.0.keys().for_each(|task| holders.entry(task).or_default().push(process));
         }
         for (task, holders) in &holders {
             let expected = if parts[&task.subtopology].is_stateful { replicas } else { 1 };
             prop_assert_eq!(holders.len(), expected);
-            prop_assert_eq!(BTreeSet::from_iter(holders).len(), expected);
+            prop_assert_eq!(SortedSet::from_iter(holders).len(), expected);
         }
         let total = parts.values().map(|it| it.count as usize).sum::<usize>();
-        prop_assert_eq!(new.iter().flat_map(active).collect::<BTreeSet<_>>().len(), total);
+        prop_assert_eq!(new.iter().flat_map(active).collect::<SortedSet<_>>().len(), total);
         prop_assert_eq!(new.iter().flat_map(active).count(), total);
         let each = total / processes.len();
         prop_assert!(new.iter().all(|tasks| [each, each + 1].contains(&active(tasks).len())));
         // Only what the new member must get has moved.
-        let moved = old.iter().zip(&new).map(|(old, new)| (&active(old) - &active(new)).len());
+        let moved = old.iter().zip(&new).map(|(old, new)| active(old).difference(&active(new)).count());
         prop_assert_eq!(moved.sum::<usize>(), each);
         let again = assign(&candidates(&processes, &new), &parts, standbys);
         prop_assert_eq!(again, new);

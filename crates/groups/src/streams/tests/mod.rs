@@ -3,7 +3,6 @@
 mod histories;
 mod requests;
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,13 +12,13 @@ pub use ottla_protocol::messages::streams_group_heartbeat_request::{
 };
 pub use ottla_protocol::messages::streams_group_heartbeat_response::StreamsGroupHeartbeatResponse as Response;
 use ottla_protocol::{ApiError, Str};
-use ottla_types::{Timestamp, TopicId};
+use ottla_types::{SortedMap, SortedSet, Timestamp, TopicId};
 
 use super::{Heartbeat, StreamsGroup, validate};
 use crate::{Client, Context, Entry, Job, ModernGroup, Outcome, Settings, Topic, Topics};
 
 /// Subtopology and partition.
-pub type TaskSet = BTreeSet<(String, i32)>;
+pub type TaskSet = SortedSet<(String, i32)>;
 
 /// Active and standby tasks.
 pub type Owned = [TaskSet; 2];
@@ -120,7 +119,7 @@ impl Shard {
 
     /// A new coordinator loads the last value of each key, in the order of the log or reversed.
     pub fn reload(&mut self, is_reversed: bool) {
-        let last: BTreeMap<_, _> = self.log.iter().map(Entry::key).zip(0..).collect();
+        let last: SortedMap<_, _> = self.log.iter().map(Entry::key).zip(0..).collect();
         let live = self.log.iter().zip(0..).filter(|(it, at)| last[&it.key()] == *at);
         self.log = live.map(|(it, _)| it.clone()).filter(|it| !it.is_tombstone()).collect();
         if is_reversed {

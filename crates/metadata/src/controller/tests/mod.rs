@@ -24,7 +24,7 @@ use crate::controller::{ConfigRules, ControllerOptions};
 use crate::protocol::{ApiError, ErrorCode};
 use crate::replicated::{Decision, Machine, Now, Ticket};
 use crate::sys::random::Random;
-use crate::types::{BrokerId, Offset, Timestamp};
+use crate::types::{BrokerId, Offset, SortedMap, Timestamp};
 
 /// Knows three keys of topics. `retention.ms` must be a number.
 #[derive(Debug)]

@@ -96,7 +96,7 @@ fn controllers_other_than_the_active_one_can_be_unregistered() {
             id: BrokerId(id),
             incarnation_id: Uuid::from_u128(7),
             endpoints: Vec::new(),
-            features: BTreeMap::new(),
+            features: SortedMap::new(),
         });
     }
     let mut unregister = |id| match rig.ask(UnregisterController(BrokerId(id))) {

@@ -35,7 +35,7 @@ use crate::log::file_names::{
     METADATA_LOG, MetadataSnapshot, PARTITION_METADATA, QUORUM_STATE, SnapshotPhase,
 };
 use crate::sys::disk::{Disk, Entry, read_small_file};
-use crate::types::{LeaderEpoch, Offset};
+use crate::types::{LeaderEpoch, Offset, Sort as _};
 
 /// The former position of a log whose end is lost. No candidate reaches it.
 const UNKNOWN: Position = (LeaderEpoch(i32::MAX), Offset(i64::MAX));
@@ -173,7 +173,7 @@ impl Examination {
         let named = |entry: &Entry| Some((MetadataSnapshot::parse(&entry.name)?, entry.len));
         let mut found: Vec<_> = entries.iter().filter_map(named).collect();
         found.retain(|(name, _)| name.phase == SnapshotPhase::Live);
-        found.sort_unstable();
+        found.order();
         for (name, size) in found {
             let id = SnapshotId { end_offset: name.end_offset, epoch: name.epoch };
             let path = self.dir.join(id.file_name());

@@ -1,6 +1,5 @@
 //! Damaged and torn files of the metadata log.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -24,9 +23,9 @@ use crate::sys::clock::sleep;
 use crate::sys::disk::Open;
 use crate::sys::memory_disk::{Fault, MemoryDisk};
 use crate::sys::random::Random;
-use crate::types::{BrokerId, Timestamp};
+use crate::types::{BrokerId, SortedMap, Timestamp};
 
-type Files = BTreeMap<String, Vec<u8>>;
+type Files = SortedMap<String, Vec<u8>>;
 
 /// The only voter of the logs here, and a node that can fetch from it.
 const SOLE: BrokerId = ME.id;
@@ -171,7 +170,7 @@ async fn missing_segments_sectors_and_snapshots_are_damage() {
     let loses = |change: &dyn Fn(&mut Files)| {
         let mut files = sound.clone();
         change(&mut files);
-        expect_no_silent_loss(&files, &all, &format!("{:?}", files.keys()))
+        expect_no_silent_loss(&files, &all, &format!("{:?}", Vec::from_iter(files.keys())))
     };
     for (number, name) in names.iter().enumerate() {
         let is_needed = number > 0;

@@ -1,13 +1,12 @@
 //! Elections: pre-votes and votes (KIP-595, KIP-996). `[P]`
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::leader::Leader;
 use super::{Node, Output, Role, Turn, VoteRequest};
 use crate::protocol::ErrorCode;
 use crate::raft::{ReplicaKey, VoterSet};
-use crate::types::{BrokerId, LeaderEpoch};
+use crate::types::{BrokerId, LeaderEpoch, SortedMap};
 
 /// The votes that were received in an election.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -18,13 +17,13 @@ pub struct Ballot {
     pub(super) needs_all: bool,
     /// It is won, but another voter goes first until then.
     postponed: Option<Duration>,
-    votes: BTreeMap<BrokerId, bool>,
+    votes: SortedMap<BrokerId, bool>,
 }
 
 impl Ballot {
     /// Contains the vote of the node itself.
     pub(super) fn new(deadline: Duration, me: BrokerId) -> Self {
-        Self { deadline, needs_all: false, postponed: None, votes: BTreeMap::from([(me, true)]) }
+        Self { deadline, needs_all: false, postponed: None, votes: SortedMap::from([(me, true)]) }
     }
 
     pub(super) fn next_tick(&self) -> Duration {

@@ -1,14 +1,13 @@
 //! The role of a leader: tracks the offsets of other replicas, advances the high watermark, and
 //! checks that a majority is connected. `[P]`
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::{Body, FetchRequest, Found, LogView, Node, Request, Role, Ticket, Timeouts, Turn};
 use crate::protocol::ErrorCode;
 use crate::raft::quorum::majority_end;
 use crate::raft::{ReplicaKey, SnapshotId, Voter};
-use crate::types::{BrokerId, LeaderEpoch, Offset};
+use crate::types::{BrokerId, LeaderEpoch, Offset, Sort as _, SortedMap};
 
 /// Maximum number of replicas that a leader tracks; more than any cluster has.
 const MOST_REPLICAS: usize = 10_000;
@@ -28,11 +27,11 @@ pub struct Leader {
     synced: Offset,
     /// All records before it are committed; `None` until a record of this epoch is.
     high_watermark: Option<Offset>,
-    replicas: BTreeMap<ReplicaKey, Progress>,
+    replicas: SortedMap<ReplicaKey, Progress>,
     /// When each voter was last informed about this leader.
-    told: BTreeMap<BrokerId, Duration>,
+    told: SortedMap<BrokerId, Duration>,
     /// Fetches that wait for new records.
-    waiting: BTreeMap<ReplicaKey, Waiting>,
+    waiting: SortedMap<ReplicaKey, Waiting>,
 }
 
 /// The progress of another replica.
@@ -103,7 +102,7 @@ impl Leader {
             false => self.progress(voter).map_or(self.since, |progress| progress.fetched),
         };
         let mut times: Vec<_> = log.voters().iter().map(fetched).collect();
-        times.sort_unstable_by(|a, b| b.cmp(a));
+        times.order_by(|a, b| b.cmp(a));
         times.get(times.len() / 2).copied().unwrap_or(now)
     }
 
@@ -145,7 +144,7 @@ impl Node {
             turn.now < progress.fetched + OBSERVER_TIMEOUT || turn.log.voters().contains(*key)
         });
         let is_over = |waiting: &Waiting| turn.now >= waiting.deadline;
-        let over: Vec<_> = leader.waiting.extract_if(.., |_, waiting| is_over(waiting)).collect();
+        let over = leader.waiting.take_where(|_, waiting| is_over(waiting));
         let last_contact = leader.last_contact(self.me, turn.now, turn.log);
         for (_, waiting) in over {
             self.respond_fetch(waiting.ticket, Found::Nothing, turn);
@@ -161,7 +160,7 @@ impl Node {
         let voters = turn.log.voters().iter().filter(|voter| voter.key.id != self.me.id);
         let end = |voter: &&Voter| leader.progress(voter).map(|progress| progress.log_end);
         let mut voters: Vec<_> = voters.collect();
-        voters.sort_by_key(|voter| std::cmp::Reverse(end(voter)));
+        voters.order_by_key(|voter| std::cmp::Reverse(end(voter)));
         let successors: Vec<_> = voters.iter().map(|voter| voter.key).collect();
         let (me, epoch) = (self.me.id, self.epoch);
         self.step_down(turn);
@@ -281,8 +280,8 @@ impl Node {
         let Role::Leader(leader) = &mut self.role else { return };
         let end = turn.log.end();
         let is_behind = |waiting: &Waiting| waiting.request.offset < end;
-        let behind = leader.waiting.extract_if(.., |_, waiting| is_behind(waiting));
-        for (_, Waiting { ticket, request, .. }) in behind.collect::<Vec<_>>() {
+        let behind = leader.waiting.take_where(|_, waiting| is_behind(waiting));
+        for (_, Waiting { ticket, request, .. }) in behind {
             self.respond_fetch(ticket, Found::Records(request.offset), turn);
         }
     }

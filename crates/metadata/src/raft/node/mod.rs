@@ -17,7 +17,6 @@ mod repair;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use self::early::Early;
@@ -29,7 +28,7 @@ use self::recovery::Recovery;
 use self::repair::Repair;
 use crate::protocol::ErrorCode;
 use crate::raft::{ReplicaKey, SnapshotId, VoterSet};
-use crate::types::{BrokerId, LeaderEpoch, Offset};
+use crate::types::{BrokerId, LeaderEpoch, Offset, SortedMap};
 
 /// The state that must survive a restart, stored in `quorum-state`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -256,7 +255,7 @@ pub struct Node {
     searches: usize,
     /// The state that was written last.
     stored: ElectionState,
-    calls: BTreeMap<BrokerId, Call>,
+    calls: SortedMap<BrokerId, Call>,
     next_call: CallId,
 }
 
@@ -330,7 +329,7 @@ impl Node {
             early: Early::default(),
             searches: 0,
             stored,
-            calls: BTreeMap::new(),
+            calls: SortedMap::new(),
             next_call: 0,
         }
     }
@@ -468,7 +467,7 @@ impl Node {
                 } else {
                     self.role =
                         Role::Unattached { deadline: turn.election_deadline(&self.timeouts) };
-                    (self.leader, self.calls) = (None, BTreeMap::new());
+                    (self.leader, self.calls) = (None, SortedMap::new());
                 }
             }
             Role::Leader(_) => self.lead_on(turn),

@@ -12,10 +12,8 @@
 //! The part of the log that it has fetched by then can end at a time with fewer voters, even with
 //! this node as the only one. So it also waits for as many others as its settings name.
 
-use std::collections::BTreeMap;
-
 use super::{LogView, Node, Output, Position, Turn, VoteRequest};
-use crate::types::{BrokerId, LeaderEpoch, Offset};
+use crate::types::{BrokerId, LeaderEpoch, Offset, SortedMap};
 
 /// Maximum number of candidates whose logs are remembered; more than any quorum has voters.
 const MAX_CANDIDATES: usize = 100;
@@ -23,7 +21,7 @@ const MAX_CANDIDATES: usize = 100;
 /// What a recovering node has learned about the logs of others.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Recovery {
-    positions: BTreeMap<BrokerId, Position>,
+    positions: SortedMap<BrokerId, Position>,
 }
 
 impl Recovery {

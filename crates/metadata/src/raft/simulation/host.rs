@@ -1,6 +1,5 @@
 //! A simulated computer with a node, its disk, and its pending responses.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::log::{Entry, SimulatedLog, Snapshot, Value};
@@ -13,7 +12,7 @@ use crate::raft::node::{
 use crate::raft::quorum::majority_end;
 use crate::raft::{ReplicaKey, Voter, VoterSet};
 use crate::sys::random::Random;
-use crate::types::{BrokerId, Offset};
+use crate::types::{BrokerId, Offset, SortedMap};
 
 /// Maximum number of records in a response.
 const MOST_RECORDS: usize = 5;
@@ -49,7 +48,7 @@ pub struct Host {
     pub is_traced: bool,
     stored: ElectionState,
     repair: Option<Position>,
-    owed: BTreeMap<Ticket, Return>,
+    owed: SortedMap<Ticket, Return>,
     next_ticket: Ticket,
 }
 
@@ -75,7 +74,7 @@ impl Host {
             is_traced: false,
             stored: ElectionState::NONE,
             repair: None,
-            owed: BTreeMap::new(),
+            owed: SortedMap::new(),
             next_ticket: 0,
         }
     }

@@ -8,7 +8,6 @@
 mod host;
 pub mod log;
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use self::host::{Attachment, Done, Host, Return};
@@ -16,7 +15,7 @@ use self::log::{Entry, Value};
 use super::node::{ElectionState, Event, LogView as _, Request, Response};
 use super::{ReplicaKey, Voter, VoterSet};
 use crate::sys::random::Random;
-use crate::types::{BrokerId, DirectoryId, LeaderEpoch};
+use crate::types::{BrokerId, DirectoryId, LeaderEpoch, SortedMap};
 
 /// Number of nodes; not all of them vote.
 const HOSTS: i32 = 6;
@@ -56,26 +55,26 @@ struct World {
     now: Duration,
     dice: Random,
     planted: Planted,
-    hosts: BTreeMap<BrokerId, Host>,
+    hosts: SortedMap<BrokerId, Host>,
     /// Messages that are being sent, by the time of their arrival.
-    mail: BTreeMap<(Duration, u64), (BrokerId, Message)>,
+    mail: SortedMap<(Duration, u64), (BrokerId, Message)>,
     mailed: u64,
     /// Connections that are interrupted until then, by sender and receiver.
-    cut: BTreeMap<(BrokerId, BrokerId), Duration>,
+    cut: SortedMap<(BrokerId, BrokerId), Duration>,
     next_value: u64,
     /// All records that a node has considered committed.
     committed: Vec<Entry>,
     /// The epochs in which they were committed.
     committed_in: Vec<LeaderEpoch>,
-    leaders: BTreeMap<LeaderEpoch, BrokerId>,
-    votes: BTreeMap<(ReplicaKey, LeaderEpoch), ReplicaKey>,
+    leaders: SortedMap<LeaderEpoch, BrokerId>,
+    votes: SortedMap<(ReplicaKey, LeaderEpoch), ReplicaKey>,
     violation: Option<String>,
     /// There are no more failures.
     is_calm: bool,
     /// Elections begin on evidence, too; see `node/early.rs`.
     is_early: bool,
     /// The last process of each node that was told of its start.
-    started: BTreeMap<BrokerId, u64>,
+    started: SortedMap<BrokerId, u64>,
 }
 
 fn key(id: i32, disk: u128) -> ReplicaKey {
@@ -97,18 +96,18 @@ impl World {
             now: Duration::from_secs(1),
             planted,
             hosts: hosts.collect(),
-            mail: BTreeMap::new(),
+            mail: SortedMap::new(),
             mailed: 0,
-            cut: BTreeMap::new(),
+            cut: SortedMap::new(),
             next_value: 0,
             committed: Vec::new(),
             committed_in: Vec::new(),
-            leaders: BTreeMap::new(),
-            votes: BTreeMap::new(),
+            leaders: SortedMap::new(),
+            votes: SortedMap::new(),
             violation: None,
             is_calm: false,
             is_early: planted == Planted::Nothing && seed % 2 == 1,
-            started: BTreeMap::new(),
+            started: SortedMap::new(),
             dice,
         };
         let (now, dice) = (world.now, world.dice.clone());

@@ -83,7 +83,7 @@ proptest! {
     fn quoted_options_are_read_as_they_were(options in btree_map(any::<String>(), any::<String>(), 0..3)) {
         let quote = |(key, value): (&String, &String)| format!("{}={} ", jaas::quote(key), jaas::quote(value));
         let text = format!("M required {};", options.iter().map(quote).collect::<String>());
-        prop_assert_eq!(&jaas::parse_entries(&text).unwrap()[0].options, &options);
+        prop_assert_eq!(&jaas::parse_entries(&text).unwrap()[0].options, &options.into_iter().collect());
     }
 
     #[test]

@@ -7,7 +7,7 @@ use crate::log::txn_index::AbortedTransaction;
 use crate::records::batch::BatchHeader;
 use crate::records::control::ControlType;
 use crate::sys::hash::{HashMap, HashSet};
-use crate::types::ProducerId;
+use crate::types::{ProducerId, Sort as _};
 
 /// The transactions at the present position in the log.
 #[derive(Debug, Default)]
@@ -34,7 +34,7 @@ impl CleanedTransactions {
     /// The state before the first batch. `aborted` are the aborted transactions of the log, in any
     /// order.
     pub fn new(mut aborted: Vec<AbortedTransaction>) -> Self {
-        aborted.sort_by_key(|transaction| std::cmp::Reverse(transaction.first_offset));
+        aborted.order_by_key(|transaction| std::cmp::Reverse(transaction.first_offset));
         Self { coming: aborted, ..Self::default() }
     }
 

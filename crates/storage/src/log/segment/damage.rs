@@ -13,7 +13,7 @@ use crate::log::producer_files::read_snapshot;
 use crate::log::time_index::TimestampOffset;
 use crate::log::walk::{PAGE, SegmentWalk};
 use crate::sys::disk::Open;
-use crate::types::{Offset, Timestamp};
+use crate::types::{Offset, Sort as _, Timestamp};
 
 impl Segment {
     /// How far it is known to be sound.
@@ -73,7 +73,7 @@ impl Segment {
             known.push(damage.clone());
             new.push(damage);
         }
-        known.sort_by_key(|damage| damage.offsets.start);
+        known.order_by_key(|damage| damage.offsets.start);
         self.newest.take_if(|_| !new.is_empty());
         self.damage = known.into();
         new

@@ -1,6 +1,5 @@
 //! Compaction of whole logs: results, and crashes during it.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::*;
@@ -15,6 +14,7 @@ use crate::sys::disk::Disk as _;
 use crate::sys::memory_disk::Fault;
 use crate::sys::page_cache::OnMiss;
 use crate::sys::random::Random;
+use crate::types::SortedMap;
 
 const LIMITS: CleanerLimits =
     CleanerLimits { map_bytes: 1 << 20, load_factor: 0.9, buffer_bytes: 300 };
@@ -121,8 +121,8 @@ fn contents(log: &Log) -> Vec<Found> {
 }
 
 /// The last value of each key that has one, as a consumer sees it.
-fn table(found: &[Found]) -> BTreeMap<String, (i64, String)> {
-    let mut table = BTreeMap::new();
+fn table(found: &[Found]) -> SortedMap<String, (i64, String)> {
+    let mut table = SortedMap::new();
     for (offset, key, value) in found {
         match value {
             Some(value) => table.insert(key.clone(), (*offset, value.clone())),

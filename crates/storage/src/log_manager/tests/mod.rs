@@ -8,7 +8,6 @@ mod model;
 mod moving;
 mod portable;
 
-use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};
@@ -25,7 +24,9 @@ use crate::sys::clock::ManualClock;
 use crate::sys::disk::{Disk, Open};
 use crate::sys::memory_disk::{Fault, MemoryDisk};
 use crate::sys::random::Random;
-use crate::types::{BrokerId, DirectoryId, LeaderEpoch, Offset, TopicId, TopicPartition};
+use crate::types::{
+    BrokerId, DirectoryId, LeaderEpoch, Offset, SortedSet, TopicId, TopicPartition,
+};
 
 /// The owner of a log, in place of a partition.
 #[derive(Debug)]
@@ -99,7 +100,7 @@ impl Site {
         String::from_utf8(self.disk.bytes(Path::new(path))).unwrap()
     }
 
-    pub(super) fn entries(&self, dir: &str) -> BTreeSet<String> {
+    pub(super) fn entries(&self, dir: &str) -> SortedSet<String> {
         let entries = self.disk.list(Path::new(dir)).unwrap();
         entries.into_iter().map(|entry| entry.name).collect()
     }

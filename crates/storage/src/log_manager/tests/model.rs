@@ -1,15 +1,13 @@
 //! Random operations on a log with clean stops, kills and power failures, compared with a list of
 //! the written records.
 
-use std::collections::BTreeMap;
-
 use super::*;
 use crate::log::epochs::Epochs;
 use crate::log::snapshot::SnapshotEntry;
 use crate::records::batch::batches;
 use crate::records::batch_builder::{BatchBuilder, BatchOptions};
 use crate::testing::fuzz::each_seed;
-use crate::types::{ProducerEpoch, ProducerId};
+use crate::types::{ProducerEpoch, ProducerId, SortedMap};
 
 const PRODUCER: ProducerId = ProducerId(5);
 
@@ -29,7 +27,7 @@ struct Run {
     held: Arc<Held>,
     /// All records that were written and not truncated, by offset, including those that retention
     /// or compaction have removed.
-    written: BTreeMap<i64, Written>,
+    written: SortedMap<i64, Written>,
     start: i64,
     /// The offset below which records are committed and not truncated.
     high_watermark: i64,
@@ -58,7 +56,7 @@ impl Run {
             config,
             store,
             held,
-            written: BTreeMap::new(),
+            written: SortedMap::new(),
             start: 0,
             high_watermark: 0,
             end: 0,
@@ -228,9 +226,9 @@ impl Run {
         self.sequence = last.map_or(0, |last| last + 1);
     }
 
-    fn found(&self) -> BTreeMap<i64, Written> {
+    fn found(&self) -> SortedMap<i64, Written> {
         let log = self.held.0.lock();
-        let mut found = BTreeMap::new();
+        let mut found = SortedMap::new();
         let (mut next, end) = (log.log_start_offset(), log.log_end_offset());
         while next < end {
             let slice = log.read(next, end, 300, true).unwrap();
@@ -265,7 +263,7 @@ impl Run {
         let expected = self.written.range(self.start.min(end)..end);
         if self.config.cleanup_policy.compact {
             let newest = |records: &mut dyn Iterator<Item = (&i64, &Written)>| {
-                records.map(|(at, record)| (record.key.clone(), *at)).collect::<BTreeMap<_, _>>()
+                records.map(|(at, record)| (record.key.clone(), *at)).collect::<SortedMap<_, _>>()
             };
             let found = newest(&mut found.iter());
             for (key, offset) in newest(&mut { expected }) {

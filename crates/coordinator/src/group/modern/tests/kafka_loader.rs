@@ -1,8 +1,8 @@
 //! A model of which records of one group id Kafka refuses to load, and of compaction.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use crate::types::{SortedMap, SortedSet};
 use ottla_groups::{Key, Kind, Part};
 
 use crate::ShardRecord as _;
@@ -16,8 +16,8 @@ enum Loaded {
 struct Modern {
     kind: Kind,
     /// Whether the current assignment of each member was deleted.
-    members: BTreeMap<Option<Arc<str>>, bool>,
-    targets: BTreeSet<Option<Arc<str>>>,
+    members: SortedMap<Option<Arc<str>>, bool>,
+    targets: SortedSet<Option<Arc<str>>>,
     is_target_epoch_deleted: bool,
 }
 
@@ -103,7 +103,7 @@ impl Modern {
 /// The log after compaction of the first `cleaned` batches, of which the first `expired` have lost
 /// their tombstones, too.
 pub fn compact(batches: &[Vec<GroupRecord>], cleaned: usize, expired: usize) -> Vec<GroupRecord> {
-    let mut seen = BTreeSet::new();
+    let mut seen = SortedSet::new();
     let mut records = Vec::new();
     for (index, batch) in batches.iter().enumerate().rev() {
         for record in batch.iter().rev() {
