@@ -10,7 +10,7 @@ import sys
 from rig import software
 from rig.steps import total
 
-PORTABLE = (["--lib", "--", "sys::", "network::", "handlers::data_tests"], ["--test", "process"])
+PORTABLE = (["--lib", "--", "sys::", "network::", "handlers::tests::data"], ["--test", "process"])
 
 
 def cargo_test(*selection, **variables):

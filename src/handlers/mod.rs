@@ -11,13 +11,9 @@
 
 mod access;
 mod answer_limit;
-#[cfg(test)]
-mod answer_tests;
 mod cluster;
 mod configs;
 mod controller_call;
-#[cfg(test)]
-mod data_tests;
 mod duplicates;
 mod failover;
 mod faults;
@@ -25,8 +21,6 @@ mod fetch;
 mod forwarding;
 mod groups;
 mod leader_hint;
-#[cfg(test)]
-mod limits_tests;
 mod produce;
 mod quorum;
 mod quotas;
@@ -35,6 +29,8 @@ mod share;
 mod streams;
 mod table;
 mod telemetry;
+#[cfg(test)]
+mod tests;
 mod topics;
 mod transactions;
 

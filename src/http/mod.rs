@@ -16,8 +16,6 @@ mod exporter;
 mod exposition;
 mod families;
 pub mod faults;
-#[cfg(test)]
-mod faults_tests;
 mod figures;
 mod groups;
 mod lag;

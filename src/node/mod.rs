@@ -20,29 +20,17 @@ mod ignored_metadata;
 mod lifecycle;
 mod listeners;
 mod lost_replicas;
-#[cfg(test)]
-mod move_tests;
 mod permissions;
 mod placeholders;
 pub mod quorum;
 mod quorum_servers;
-#[cfg(test)]
-mod quorum_tests;
 mod repair;
 pub mod replication;
-#[cfg(test)]
-mod replication_tests;
 mod sasl;
-#[cfg(test)]
-mod sasl_tests;
-#[cfg(test)]
-mod secured_tests;
 mod start_error;
 pub mod storage;
 #[cfg(test)]
 mod tests;
-#[cfg(test)]
-mod tls_tests;
 mod topics_at_start;
 pub mod transports;
 mod unsupported;

@@ -194,5 +194,5 @@ impl<M: ShardMachine> Loading<M> {
 }
 
 #[cfg(test)]
-#[path = "load_tests.rs"]
+#[path = "tests/load.rs"]
 mod tests;

@@ -49,8 +49,6 @@ mod byte_marks;
 mod damage;
 pub mod fetch_queue;
 pub mod follower;
-#[cfg(test)]
-mod follower_tests;
 pub mod isr;
 mod move_pace;
 mod move_plan;

@@ -10,11 +10,11 @@ mod decoder;
 pub mod down_conversion;
 mod lz4;
 mod message_set;
-#[cfg(test)]
-mod message_set_tests;
 pub mod record;
 mod record_stream;
 mod snappy;
+#[cfg(test)]
+mod tests;
 mod up_conversion;
 pub mod validate;
 

@@ -477,5 +477,5 @@ impl<'a> RecordCheck<'a> {
 }
 
 #[cfg(test)]
-#[path = "validate_tests.rs"]
+#[path = "tests/validate.rs"]
 mod tests;

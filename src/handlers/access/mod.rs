@@ -8,8 +8,6 @@
 //! A handler asks before it looks a name up or validates anything that belongs to it, so that no
 //! error tells whether a resource exists.
 
-#[cfg(test)]
-mod acl_tests;
 pub mod rules;
 #[cfg(test)]
 mod tests;

@@ -12,5 +12,5 @@ pub mod renew_delegation_token;
 pub mod sasl_authenticate;
 pub mod sasl_handshake;
 #[cfg(test)]
-mod token_tests;
+mod tests;
 mod tokens;

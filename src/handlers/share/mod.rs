@@ -3,18 +3,14 @@
 pub mod alter_share_group_offsets;
 pub mod delete_share_group_offsets;
 pub mod describe_share_group_offsets;
-#[cfg(test)]
-mod group_tests;
 pub mod share_acknowledge;
 pub mod share_fetch;
-#[cfg(test)]
-mod share_fetch_tests;
 pub mod share_group_describe;
 pub mod share_group_heartbeat;
 pub mod share_group_state;
 mod state_change;
 #[cfg(test)]
-mod state_tests;
+mod tests;
 
 use ottla_groups::Kind;
 

@@ -1,7 +1,7 @@
 //! Streams groups on a whole node.
 
 use crate::broker::authorizer::{CLUSTER_NAME, Operation, ResourceType};
-use crate::handlers::data_tests::create;
+use crate::handlers::tests::data::create;
 use crate::protocol::messages::create_acls_request::AclCreation;
 use crate::protocol::messages::requests;
 use crate::protocol::messages::streams_group_describe_response::DescribedGroup;

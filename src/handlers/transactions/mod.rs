@@ -3,8 +3,6 @@
 pub mod add_offsets_to_txn;
 pub mod add_partitions_to_txn;
 pub mod allocate_producer_ids;
-#[cfg(test)]
-mod batcher_tests;
 pub mod describe_producers;
 pub mod describe_transactions;
 pub mod end_txn;

@@ -18,8 +18,6 @@ mod local;
 mod overview;
 mod records;
 #[cfg(test)]
-mod secured_tests;
-#[cfg(test)]
 mod tests;
 mod topics;
 mod transactions;

@@ -12,8 +12,6 @@ mod data;
 mod mounts;
 pub mod security;
 #[cfg(test)]
-mod security_tests;
-#[cfg(test)]
 mod tests;
 pub mod variables;
 pub mod zookeeper;

@@ -7,8 +7,6 @@
 //! again; repeated markers have no effect.
 
 pub mod command;
-#[cfg(test)]
-mod histories;
 pub mod records;
 pub mod state;
 #[cfg(test)]

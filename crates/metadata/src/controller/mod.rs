@@ -29,8 +29,6 @@ mod sessions;
 mod setting_rules;
 mod start;
 #[cfg(test)]
-mod start_tests;
-#[cfg(test)]
 mod tests;
 mod tokens;
 mod topics;

@@ -582,10 +582,10 @@ fn fetched(data: PartitionData) -> Result<Fetched, ErrorCode> {
 mod tests {
     use super::*;
     use crate::cluster::SecurityProtocol;
-    use crate::follower_tests::{lead, replica};
     use crate::log::LogConfig;
     use crate::network::client::mock::MockNode;
     use crate::sys::clock::{TimerClock, sleep};
+    use crate::tests::follower::{lead, replica};
     use crate::types::{Timestamp, TopicId};
 
     fn surroundings(transport: Arc<dyn Transport>) -> Arc<Surroundings> {

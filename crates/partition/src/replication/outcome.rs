@@ -76,8 +76,8 @@ pub fn of_replica(changed: Result<Position, PartitionError>) -> Outcome {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::follower_tests::{lead, replica};
     use crate::log::LogConfig;
+    use crate::tests::follower::{lead, replica};
     use crate::types::LeaderEpoch;
 
     /// Starting over at the leader's first local offset would lose epochs and producers.

@@ -62,8 +62,6 @@ mod expiry;
 pub mod file_names;
 pub mod files;
 pub mod flush;
-#[cfg(test)]
-mod fuzz;
 mod gaps;
 mod loading;
 mod marks;

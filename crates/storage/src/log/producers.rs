@@ -438,5 +438,5 @@ impl Producers {
 }
 
 #[cfg(test)]
-#[path = "producers_tests.rs"]
+#[path = "tests/producers.rs"]
 mod tests;

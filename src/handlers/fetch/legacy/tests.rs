@@ -8,7 +8,7 @@ use tokio::runtime::Builder;
 use super::MAX_RESPONSE_BYTES;
 use super::convert::SMALL_RESPONSE_BYTES;
 use crate::broker::down_conversions::MAX_UNSENT_BYTES;
-use crate::handlers::data_tests::{batch_of, create};
+use crate::handlers::tests::data::{batch_of, create};
 use crate::log::ProducerContext;
 use crate::partition::Acks;
 use crate::protocol::messages::fetch_request::{FetchPartition, FetchRequest, FetchTopic};

@@ -18,8 +18,6 @@
 
 mod acknowledge;
 mod acquire;
-#[cfg(test)]
-mod model_tests;
 mod storage;
 #[cfg(test)]
 mod tests;

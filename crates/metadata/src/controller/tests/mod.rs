@@ -6,6 +6,7 @@ mod eligible_leaders;
 mod in_sync;
 mod moves;
 mod registrations;
+pub mod start;
 mod users;
 
 use std::collections::BTreeMap;

@@ -5,6 +5,7 @@ mod checking;
 pub(crate) mod compacting;
 mod crashes;
 mod damage;
+pub mod fuzz;
 mod lying_headers;
 mod recovering;
 mod timestamps;

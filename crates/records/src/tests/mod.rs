@@ -1,0 +1,3 @@
+//! Tests that need more than one file of this folder.
+
+pub mod message_set;
