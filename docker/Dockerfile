@@ -6,7 +6,7 @@ COPY small /
 COPY --chown=1000:1000 data /var/lib/kafka
 # Only their owner can remove these, as the broker does if /tmp is its log directory.
 COPY --chown=1000:1000 tmp /tmp
-# With OTTLA_IMAGE, the broker has the image's defaults, which rank below all other settings: see src/config/images/.
+# With OTTLA_IMAGE, the broker has the image's defaults, which rank below all other settings: see crates/config/src/images/.
 # The cluster id is that of Apache's image.
 ENV OTTLA_IMAGE=true \
     CLUSTER_ID=5L6g3nShT-eMCtK--X86sw

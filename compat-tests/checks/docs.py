@@ -22,6 +22,8 @@ def missing_paths(text, files):
     directories = {parent for file in files for parent in file.parents}
     prefixes = tuple(f"{directory.name}/" for directory in directories if 1 <= len(directory.parts) <= 2)
     known = [f"/{path}" for path in directories.union(files)]
+    # A crate of one layer, such as crates/network/, has that layer's files in its src/.
+    known += [path.replace("/src/", "/") for path in known if path.startswith("/crates/")]
     words = {word for code in CODE.findall(text) for word in code.strip("`").split() if RELATIVE_PATH.fullmatch(word)}
     paths = (word for word in words if word.endswith(SOURCE_SUFFIXES) or word.startswith(prefixes))
     return sorted(path for path in paths if BUILD_DIRECTORIES.isdisjoint(path.split("/")) and not fnmatch.filter(known, "*/" + path.rstrip("/")))

@@ -26,12 +26,14 @@ const IMPURE: &[&str] = &[
 const LONGEST_FILE: usize = 800;
 
 struct Source {
-    /// Path below `src`.
+    /// Path from its layer on.
     path: PathBuf,
     /// All lines, but empty ones in place of unit tests.
     lines: Vec<String>,
     /// Modules for tests that the file declares, as paths below `src` without extension.
     test_modules: Vec<PathBuf>,
+    /// Its crate is one layer, so that `crate::` leads to no other.
+    is_layer_of_its_own: bool,
 }
 
 impl Source {
@@ -71,7 +73,7 @@ impl Source {
             at += 1;
             lines[begin..at].iter_mut().for_each(String::clear);
         }
-        Self { path, lines, test_modules }
+        Self { path, lines, test_modules, is_layer_of_its_own: false }
     }
 
     /// The first part of its path: `log` for `log/mod.rs` and for `log.rs`.
@@ -120,7 +122,10 @@ fn sources_of(root: &Path, with_tests: bool) -> Vec<Source> {
     // A crate of one layer has no folder for it.
     let name = root.parent().unwrap().file_name().unwrap().to_str().unwrap();
     if layers().contains_key(name) {
-        sources.iter_mut().for_each(|source| source.path = Path::new(name).join(&source.path));
+        for source in &mut sources {
+            source.path = Path::new(name).join(&source.path);
+            source.is_layer_of_its_own = true;
+        }
     }
     sources
 }
@@ -160,10 +165,15 @@ fn layers() -> BTreeMap<String, BTreeSet<String>> {
     layers
 }
 
-/// The modules that a line names as `crate::module`.
-fn modules_named(line: &str) -> Vec<&str> {
+/// The modules that a line names as `ottla_module`, `ottla_crate::module` or `crate::module`.
+fn modules_named<'l>(source: &Source, line: &'l str) -> Vec<&'l str> {
+    const CRATES_OF_SEVERAL: [&str; 3] = ["metadata::", "storage::", "system::"];
+    let in_crates = line.split("ottla_").skip(1).map(|rest| {
+        CRATES_OF_SEVERAL.iter().find_map(|name| rest.strip_prefix(name)).unwrap_or(rest)
+    });
+    let in_own_crate = line.split("crate::").skip(1).filter(|_| !source.is_layer_of_its_own);
     let mut named = Vec::new();
-    for rest in line.split("crate::").skip(1) {
+    for rest in in_crates.chain(in_own_crate) {
         let list = match rest.strip_prefix('{') {
             Some(inside) => inside.split('}').next().unwrap_or(inside).split(',').collect(),
             None => vec![rest],
@@ -191,7 +201,7 @@ fn layers_use_only_what_the_architecture_allows() {
             continue;
         };
         for (number, line) in source.code() {
-            let others = modules_named(line).into_iter().filter(|name| *name != layer);
+            let others = modules_named(&source, line).into_iter().filter(|name| *name != layer);
             for other in
                 others.filter(|name| layers.contains_key(*name) && !allowed.contains(*name))
             {
@@ -200,6 +210,21 @@ fn layers_use_only_what_the_architecture_allows() {
         }
     }
     assert_none("uses that the table of layers in architecture.md does not allow", &found);
+}
+
+#[test]
+fn the_dist_profile_inherits_no_lower_level() {
+    let levels = |profile: &str| -> BTreeMap<_, _> {
+        let manifest = include_str!("../../Cargo.toml");
+        let (_, section) = manifest.split_once(&format!("[profile.{profile}.package]\n")).unwrap();
+        let lines = section.lines().take_while(|line| !line.starts_with('['));
+        lines.filter_map(|line| line.split_once(".opt-level = ")).collect()
+    };
+    let mut inherited = levels("release");
+    inherited.extend(levels("dist"));
+    let lower = inherited.iter().filter(|(_, level)| **level != "3");
+    let lower: Vec<_> = lower.map(|(name, _)| (*name).to_owned()).collect();
+    assert_none("crates that [profile.dist.package] must list", &lower);
 }
 
 #[test]
@@ -270,7 +295,8 @@ fn the_tests_of_known_failures_exist() {
 #[test]
 fn the_keys_without_effect_are_those_that_no_code_reads() {
     // These validate, describe or send settings, which is no effect.
-    const NOT_READERS: [&str; 8] = [
+    const NOT_READERS: [&str; 9] = [
+        "tools",
         "config/keys.rs",
         "config/checks.rs",
         "config/ignored.rs",
