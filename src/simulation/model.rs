@@ -177,7 +177,12 @@ impl Model {
         if place.0 == Kind::Recreated && self.recreating {
             return;
         }
-        for (offset, record) in (base_offset..).zip(records) {
+        self.stored(place, (base_offset..).zip(records).collect());
+    }
+
+    /// A client was told that these records are at these offsets. They must stay there.
+    pub fn stored(&mut self, place: Place, records: BTreeMap<i64, Record>) {
+        for (offset, record) in records {
             let known = &mut self.partitions.entry(place).or_default().acknowledged;
             let before = known.insert(offset, record.clone());
             let same = before.as_ref().is_none_or(|before| *before == record);

@@ -61,7 +61,8 @@ impl World {
         self.spawn(move_replicas(moved, removes, self.connection(), self.around.clone()));
     }
 
-    pub(super) fn spawn_clients(&self) {
+    /// Producers with and without transactions, and the members of a group.
+    pub(super) fn spawn_applications(&self) {
         let Applications { members, transactional, .. } = &self.applications;
         let (connection, around) = (|| self.connection(), || self.around.clone());
         self.spawn_producers();
@@ -72,7 +73,13 @@ impl World {
             let connection = self.connection_of(&producer.lock().name());
             self.spawn(transact(producer.clone(), connection, around()));
         }
-        self.spawn(check_always(transactional.clone(), connection(), around()));
+    }
+
+    /// The applications, and clients that check records, change topics and move replicas.
+    pub(super) fn spawn_clients(&self) {
+        let (connection, around) = (|| self.connection(), || self.around.clone());
+        self.spawn_applications();
+        self.spawn(check_always(self.applications.transactional.clone(), connection(), around()));
         let (topics, brokers) = (self.topics.clone(), self.brokers.clone());
         self.spawn(change_topics(connection(), around(), topics, brokers));
         let moved = places().map(|(kind, number)| (kind.topic(), number));

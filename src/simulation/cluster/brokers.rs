@@ -54,6 +54,8 @@ pub struct Brokers {
     /// The metadata that each node has applied to its partitions.
     applied: Arc<Mutex<BTreeMap<BrokerId, Arc<ClusterImage>>>>,
     controllers: Arc<Mutex<Controllers>>,
+    /// A request that is for no particular broker goes to one of the first so many.
+    count: i32,
     /// The broker that gets all requests, if there is one.
     only: Option<i32>,
     transactional_id: Arc<str>,
@@ -69,11 +71,26 @@ struct Controllers {
 }
 
 impl Brokers {
-    pub fn new(transport: Arc<dyn Transport>, random: Random, flips: Arc<Mutex<Flips>>) -> Self {
+    pub fn new(
+        transport: Arc<dyn Transport>,
+        count: i32,
+        random: Random,
+        flips: Arc<Mutex<Flips>>,
+    ) -> Self {
         let image = Arc::new(Mutex::new(Arc::new(ClusterImage::empty(""))));
         let (controllers, transactional_id) = (Arc::default(), Arc::default());
         let applied = Arc::default();
-        Self { transport, random, image, applied, controllers, only: None, transactional_id, flips }
+        Self {
+            transport,
+            random,
+            image,
+            applied,
+            controllers,
+            count,
+            only: None,
+            transactional_id,
+            flips,
+        }
     }
 
     /// The way to one broker.
@@ -153,7 +170,7 @@ impl Brokers {
         partition: Option<(&'static str, i32)>,
         frame: Bytes,
     ) -> Option<Bytes> {
-        let any = 1 + self.random.below(NODES as u64) as i32;
+        let any = 1 + self.random.below(self.count as u64) as i32;
         let is_lost = self.random.below(10) == 0;
         let leader = partition.and_then(|(topic, partition)| {
             self.image().partition(topic, partition).and_then(|partition| partition.leader)
@@ -197,19 +214,21 @@ impl Brokers {
     }
 }
 
-/// Creates the topics that clients use, until all exist.
-pub async fn create_topics(connection: Connection) {
-    while !create(&connection, Kind::ALL.map(|kind| (kind.topic().to_owned(), kind))).await {
+/// Creates the topics of these kinds, until all exist.
+pub async fn create_topics(connection: Connection, kinds: &[Kind], replicas: i32) {
+    while !create(&connection, &named(kinds), replicas).await {
         sleep(Duration::from_millis(500)).await;
     }
 }
 
+/// The topics of these kinds, for [`create`].
+pub fn named(kinds: &[Kind]) -> Vec<(&'static str, Kind)> {
+    kinds.iter().map(|kind| (kind.topic(), *kind)).collect()
+}
+
 /// Returns false if the topics may not exist.
-pub async fn create(
-    connection: &Connection,
-    topics: impl IntoIterator<Item = (String, Kind)>,
-) -> bool {
-    let topic = |(name, kind): (String, Kind)| {
+pub async fn create(connection: &Connection, topics: &[(&str, Kind)], replicas: i32) -> bool {
+    let topic = |&(name, kind): &(&str, Kind)| {
         let of_kind = match kind {
             Kind::Kept | Kind::Recreated => ("retention.ms", "-1".to_owned()),
             Kind::Expiring => ("retention.ms", RETENTION_MS.to_string()),
@@ -223,14 +242,14 @@ pub async fn create(
             ..Default::default()
         };
         CreatableTopic {
-            name: name.into(),
+            name: name.to_owned().into(),
             num_partitions: PARTITIONS,
-            replication_factor: 3,
+            replication_factor: replicas as i16,
             configs: small.into_iter().chain([of_kind]).map(setting).collect(),
             ..Default::default()
         }
     };
-    let topics = topics.into_iter().map(topic).collect();
+    let topics = topics.iter().map(topic).collect();
     let request = CreateTopicsRequest { topics, timeout_ms: 5000, ..Default::default() };
     let response: Option<CreateTopicsResponse> = connection.call(7, &request).await;
     response.is_some_and(|response| {
@@ -256,7 +275,7 @@ pub async fn change_topics(
     loop {
         around.rest(15_000).await;
         let name = format!("more-{}", connection.clock.monotonic().as_millis());
-        if create(&connection, [(name.clone(), Kind::Kept)]).await {
+        if create(&connection, &[(&name, Kind::Kept)], NODES).await {
             around.note(&connection, format!("{name} is created"));
             topics.lock().created.push(name);
         }
@@ -306,6 +325,11 @@ pub async fn delete(connection: &Connection, name: &str) -> Option<ErrorCode> {
     ErrorCode::from_code(response.responses.first()?.error_code)
 }
 
+pub async fn elect_preferred_leaders(connection: Connection) {
+    let request = ElectLeadersRequest { topic_partitions: None, ..Default::default() };
+    let _: Option<ElectLeadersResponse> = connection.call(2, &request).await;
+}
+
 /// Reassigns partitions to two or three brokers, cancels that, and elects preferred leaders. Unless it
 /// `removes` replicas, it only reassigns to all three.
 pub async fn move_replicas(
@@ -318,8 +342,7 @@ pub async fn move_replicas(
     loop {
         around.rest(6000).await;
         if random.below(3) == 0 {
-            let request = ElectLeadersRequest { topic_partitions: None, ..Default::default() };
-            let _: Option<ElectLeadersResponse> = connection.call(2, &request).await;
+            elect_preferred_leaders(connection.clone()).await;
             continue;
         }
         let &(name, partition_index) = pick(random, &all);

@@ -4,7 +4,8 @@
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use super::host::{NODES, Planted, QUANTUM, directory};
+use super::host::{NODES, QUANTUM, directory};
+use super::planted::Planted;
 use super::settings::{self, Settings};
 use crate::config::{Config, Sources};
 use crate::sys::random::Random;
@@ -13,6 +14,8 @@ use crate::types::uuid_text;
 use ottla_system::properties;
 
 pub const CLUSTER_ID: &str = "cluster";
+/// The quantum of deployments with one controller. Fewer steps make their seeds cheaper.
+pub const LONG_QUANTUM: Duration = Duration::from_millis(40);
 
 /// How the controllers first learn who the voters are.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -54,13 +57,17 @@ impl Hazards {
 
 #[derive(Clone, Debug)]
 pub struct Deployment {
-    /// By id, from 1. The last three are controllers. The others are brokers, or else these three.
+    /// By id, from 1. The last ones are controllers. The others are brokers, or else these.
     pub nodes: Vec<NodeSettings>,
+    /// The number of controllers.
+    pub voters: i32,
     pub quorum: Quorum,
     /// New directories get `ottla storage format`. Otherwise the node formats them, as in a container.
     pub uses_format_tool: bool,
     /// What differs from the files in `config/cluster`.
     pub settings: Settings,
+    /// The cluster is formatted with eligible leader replicas (KIP-966).
+    pub has_eligible_replicas: bool,
     pub planted: Planted,
     pub hazards: Hazards,
     /// How far the processes run before they exchange messages: the least latency of the network.
@@ -77,12 +84,27 @@ impl Deployment {
         };
         Self {
             nodes: (1..=nodes).map(node).collect(),
+            voters: NODES,
             quorum: Quorum::Static,
             uses_format_tool: true,
             settings: Settings::new(),
+            has_eligible_replicas: true,
             planted: Planted::Nothing,
             hazards: Hazards::default(),
             quantum: QUANTUM,
+        }
+    }
+
+    /// One controller, and the other nodes as brokers. A sole node has both roles, and reads no file.
+    pub fn with_one_controller(nodes: i32, planted: Planted, settings: &[(&str, &str)]) -> Self {
+        Self {
+            voters: 1,
+            quorum: Quorum::Standalone,
+            uses_format_tool: false,
+            settings: settings.iter().map(|&(key, value)| (key.into(), value.into())).collect(),
+            planted,
+            quantum: LONG_QUANTUM,
+            ..Self::shipped(nodes)
         }
     }
 
@@ -106,7 +128,8 @@ impl Deployment {
         let outages = planted == Planted::MetadataNotSynced;
         let hazards = Hazards { surroundings: outages, outages, ..Hazards::default() };
         let quorum = Quorum::InitialControllers;
-        Self { quorum, settings, planted, hazards, ..Self::shipped(NODES) }
+        let has_eligible_replicas = planted != Planted::NoEligibleReplicas;
+        Self { quorum, settings, has_eligible_replicas, planted, hazards, ..Self::shipped(NODES) }
     }
 
     /// Every third seed keeps the shipped settings.
@@ -149,11 +172,20 @@ impl Deployment {
     }
 
     pub fn brokers(&self) -> RangeInclusive<i32> {
-        1..=NODES.max(self.nodes.len() as i32 - NODES)
+        1..=self.voters.max(self.nodes.len() as i32 - self.voters)
     }
 
     pub fn controllers(&self) -> RangeInclusive<i32> {
-        self.nodes.len() as i32 - 2..=self.nodes.len() as i32
+        self.nodes.len() as i32 - self.voters + 1..=self.nodes.len() as i32
+    }
+
+    /// The number of replicas of the clients' topics.
+    pub fn replicas(&self) -> i32 {
+        NODES.min(*self.brokers().end())
+    }
+
+    fn is_alone(&self) -> bool {
+        self.nodes.len() == 1
     }
 
     pub fn node(&self, id: i32) -> &NodeSettings {
@@ -174,15 +206,16 @@ impl Deployment {
     pub fn first_format_flags(&self, id: i32) -> Option<String> {
         let voter = |id, host: &str| format!("{id}@{host}:9093:{}", uuid_text(directory(id)));
         let flags = match self.quorum {
+            _ if self.is_alone() => return None,
             Quorum::InitialControllers if self.controllers().contains(&id) => {
                 format!("--initial-controllers {}", self.list_controllers(voter))
             }
             Quorum::Standalone if id == *self.controllers().start() => "--standalone".to_owned(),
             _ => return self.format_flags(),
         };
-        Some(match self.planted {
-            Planted::NoEligibleReplicas => flags + " --feature eligible.leader.replicas.version=0",
-            _ => flags,
+        Some(match self.has_eligible_replicas {
+            true => flags,
+            false => flags + " --feature eligible.leader.replicas.version=0",
         })
     }
 
@@ -204,6 +237,7 @@ impl Deployment {
         let NodeSettings { host, log_dirs, metadata_dir } = self.node(id);
         let is_controller = self.controllers().contains(&id);
         let file = match (self.brokers().contains(&id), is_controller) {
+            _ if self.is_alone() => "listeners=PLAINTEXT://:9092,CONTROLLER://:9093",
             (true, true) => include_str!("../../../config/cluster/node.properties"),
             (true, false) => include_str!("../../../config/cluster/broker.properties"),
             (false, _) => include_str!("../../../config/cluster/controller.properties"),
@@ -230,8 +264,8 @@ impl Deployment {
             ("advertised.listeners", settings["listeners"].replace("//", &format!("//{host}"))),
             ("log.dirs", log_dirs.join(",")),
             ("metadata.log.dir", metadata_dir.clone()),
-            quorum,
         ];
+        let own = own.into_iter().chain((!self.is_alone()).then_some(quorum));
         settings.extend(own.map(|(key, value)| (key.to_owned(), value)));
         let env = vec![("CLUSTER_ID".to_owned(), CLUSTER_ID.to_owned())];
         Config::load(Sources { file: None, env, overrides: settings.into_iter().collect() })

@@ -12,6 +12,8 @@ use super::host::{Host, NODES, Process};
 use super::network::{BROKER_PORT, CONTROLLER_PORT};
 use crate::cluster::ClusterImage;
 use crate::sys::memory_disk::Fault;
+use crate::sys::random::Random;
+use crate::sys::tasks::simulated::{SlowDisk, simulate};
 use crate::testing::fuzz::pick;
 use crate::types::BrokerId;
 
@@ -75,6 +77,11 @@ impl World {
             25 if !self.has_only_groups => self.abandon_transactions(),
             _ => self.set_clocks_forward(self.up_to(120_000)),
         }
+    }
+
+    /// Each step on any disk takes up to this time from now on.
+    pub(super) fn set_disk_speed(&self, longest: Duration) {
+        simulate(Some(SlowDisk { random: Random::from_seed(self.random.next_u64()), longest }));
     }
 
     pub(super) fn set_clocks_forward(&mut self, by: Duration) {

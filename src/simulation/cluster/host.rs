@@ -18,6 +18,7 @@ use super::deployment::CLUSTER_ID;
 use super::network::{
     Answer, BROKER_PORT, CONTROLLER_PORT, Envelope, Message, Network, address, unanswered,
 };
+use super::planted::{EpochFiles, Planted, lead_unregistered};
 use crate::broker::BrokerParts;
 use crate::cluster::ClusterImage;
 use crate::config::Config;
@@ -34,21 +35,7 @@ use crate::sys::random::Random;
 use crate::types::{DirectoryId, Offset, Timestamp};
 use ottla_tools::format_storage;
 
-/// An error that the simulation must find.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Planted {
-    Nothing,
-    /// Replicas that leave the ISR below its minimum do not stay eligible (KIP-966).
-    NoEligibleReplicas,
-    /// acks=all is satisfied with the leader alone.
-    NoMinimum,
-    /// Any replica may lead.
-    UncleanElections,
-    /// The metadata log and the votes are not synced.
-    MetadataNotSynced,
-}
-
-/// The number of brokers, and that of controllers.
+/// The usual number of brokers, and that of controllers.
 pub const NODES: i32 = 3;
 /// How far the processes run before they exchange messages.
 pub const QUANTUM: Duration = Duration::from_millis(5);
@@ -91,6 +78,8 @@ impl Timeline {
 enum Standing {
     Starting,
     Running(Box<(Core, Membership)>),
+    /// See [`Planted::LeadsUnregistered`].
+    Unregistered,
     Stopping,
     Stopped,
     /// The broker did not join in `initial.broker.registration.timeout.ms`.
@@ -108,6 +97,7 @@ pub struct Process {
     /// fetches of the metadata log. Others need no identity.
     connections: Mutex<BTreeMap<u64, Arc<ConnectionInfo>>>,
     paused_until: Option<Duration>,
+    planted: Planted,
     pub timeline: Timeline,
 }
 
@@ -117,12 +107,14 @@ impl Process {
         let registration = registration.broker(self.parts.node_id);
         let is_registered =
             registration.is_some_and(|it| it.incarnation_id == self.parts.incarnation_id);
-        port == CONTROLLER_PORT || is_registered
+        port == CONTROLLER_PORT
+            || is_registered
+            || matches!(*self.standing.lock(), Standing::Unregistered)
     }
 
-    fn serves(&self, port: u16) -> bool {
+    pub fn serves(&self, port: u16) -> bool {
         let is_serving = match *self.standing.lock() {
-            Standing::Running(_) | Standing::Stopping => true,
+            Standing::Running(_) | Standing::Unregistered | Standing::Stopping => true,
             Standing::Starting
             | Standing::Stopped
             | Standing::TimedOut(_)
@@ -157,21 +149,30 @@ impl Process {
         };
         let parts = self.parts.clone();
         let (id, call) = (parts.node_id.0, envelope.call);
-        let _runtime = self.timeline.runtime.enter();
-        let mut requests = self.requests.lock();
-        requests.spawn(async move {
+        let is_fetch = port == BROKER_PORT && api == Some(Api::Fetch);
+        let planted =
+            if is_fetch && envelope.from.0 != 0 { self.planted } else { Planted::Nothing };
+        let frame = planted.alter_fetch(frame);
+        self.spawn(async move {
             let answer = tokio::select! {
                 biased;
-                answer = answer(parts, info, frame) => answer,
+                answer = answer(parts, info, frame.clone()) => answer,
                 // A server gives up a waiting request when its connection ends.
                 () = network.closed(link), if is_metadata_fetch => None,
             };
             if let (Some(Api::ShareFetch), Some(response)) = (api, &answer) {
                 network.note_share_fetch(response.clone());
             }
-            let answer = answer.map(Answer::Frame);
+            let answer = answer.map(|it| Answer::Frame(planted.alter_fetched(&frame, it)));
             network.answer(id, call, answer.ok_or_else(|| ErrorKind::ConnectionReset.into()));
         });
+    }
+
+    /// Runs a request in the process. It is given up when the process closes its logs.
+    pub fn spawn(&self, request: impl Future<Output = ()> + Send + 'static) {
+        let _runtime = self.timeline.runtime.enter();
+        let mut requests = self.requests.lock();
+        requests.spawn(request);
         while let Some(ended) = requests.try_join_next() {
             if let Err(error) = ended
                 && error.is_panic()
@@ -198,6 +199,8 @@ pub struct Host {
     last_offsets: Vec<(String, Range<Offset>)>,
     /// By how many milliseconds the wall clock is ahead of the others.
     skew: i64,
+    planted: Planted,
+    old_epochs: EpochFiles,
     pub backup: Option<Snapshot>,
     pub process: Option<Process>,
 }
@@ -206,9 +209,7 @@ impl Host {
     /// A computer with an empty disk.
     pub fn new(id: i32, planted: Planted) -> Self {
         let disk = MemoryDisk::new();
-        if planted == Planted::MetadataNotSynced {
-            disk.ignore_syncs("/data/__cluster_metadata-0".as_ref());
-        }
+        planted.alter_disk(&disk);
         let (has_disk_fault, unexplained_failures) = (false, Vec::new());
         Self {
             id,
@@ -220,6 +221,8 @@ impl Host {
             last_image: None,
             last_offsets: Vec::new(),
             skew: 0,
+            planted,
+            old_epochs: EpochFiles::default(),
             backup: None,
             process: None,
         }
@@ -255,12 +258,23 @@ impl Host {
             transport: network.of((self.id, self.life)),
             ..platform(&self.disk, timeline.clock.clone(), random)
         };
+        let planted = self.planted;
+        if planted == Planted::OldEpochFile {
+            self.old_epochs = EpochFiles::of(&self.disk);
+        }
         let standing = Arc::new(Mutex::new(Standing::Starting));
-        let starting = async { start(config, platform, standing.clone()) };
+        let starting = async { start(config, platform, planted, standing.clone()) };
         let parts = timeline.runtime.block_on(starting).unwrap();
         let (requests, connections) = Default::default();
-        self.process =
-            Some(Process { parts, standing, requests, connections, paused_until: None, timeline });
+        self.process = Some(Process {
+            parts,
+            standing,
+            requests,
+            connections,
+            paused_until: None,
+            planted,
+            timeline,
+        });
     }
 
     /// Runs the process until `now`. Returns why it has ended, if it has: nothing after a clean stop.
@@ -282,7 +296,10 @@ impl Host {
                 Some(reason.clone())
             }
             Standing::TimedOut(reason) | Standing::Failed(reason) => Some(reason.clone()),
-            Standing::Starting | Standing::Running(_) | Standing::Stopping => return None,
+            Standing::Starting
+            | Standing::Running(_)
+            | Standing::Unregistered
+            | Standing::Stopping => return None,
         };
         self.last_image = Some(process.parts.controller.image());
         self.end(if reason.is_some() { End::Killed } else { End::Stopped }, network, None);
@@ -350,6 +367,8 @@ impl Host {
         self.has_power = how != End::PowerLost;
         if self.has_power {
             network.disconnect(self.id, self.life);
+        } else {
+            self.old_epochs.restore(&self.disk);
         }
     }
 
@@ -397,6 +416,7 @@ impl Host {
 fn start(
     config: Config,
     platform: Platform,
+    planted: Planted,
     standing: Arc<Mutex<Standing>>,
 ) -> Result<Arc<BrokerParts>, StartError> {
     let store = open_storage(&config, &platform)?;
@@ -410,6 +430,13 @@ fn start(
         *of_failure.lock() = Standing::Failed(reason);
     });
     tokio::spawn(async move {
+        if planted == Planted::LeadsUnregistered
+            && let Some(fenced) = lead_unregistered(&core.parts).await
+        {
+            *standing.lock() = Standing::Unregistered;
+            fenced.await;
+            return *standing.lock() = Standing::TimedOut("its predecessor is fenced".to_owned());
+        }
         let admissions = Admissions::new(ConnectionLimits::default());
         let joined = core.join(&[], &node.advertised_listeners, &admissions, &platform).await;
         *standing.lock() = match joined {

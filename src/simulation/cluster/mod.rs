@@ -13,8 +13,10 @@
 //! any replica has it intact, which `copies.rs` finds out from the disks.
 //!
 //! `groups/` runs consumer, share and streams groups on the same cluster, with the same faults.
+//! `single_node.rs` and `replication.rs` are smaller deployments with faults and seeds of their own.
+//! `planted.rs` has the errors that test the simulation itself.
 //!
-//! `SEEDS=1000 cargo test --release simulation::cluster` runs that many seeds, `SEED=17` only one, and
+//! `SEEDS=1000 cargo test --release --lib a_cluster_keeps` runs that many seeds, `SEED=17` only one, and
 //! `SEED=17 TRACE=1` shows what happened.
 
 mod admin;
@@ -30,10 +32,13 @@ mod invariants;
 mod network;
 mod operator;
 mod outages;
+mod planted;
 mod progress;
+mod replication;
 mod scale;
 mod scenarios;
 mod settings;
+mod single_node;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -46,11 +51,13 @@ use self::brokers::{Brokers, Topics, check_records, create_topics, places};
 use self::copies::Committed;
 use self::damage::Flips;
 use self::deployment::Deployment;
-use self::host::{Host, Planted, Process, Timeline};
+use self::host::{Host, Process, Timeline};
 use self::invariants::{History, compare_replicas, has_uncommitted_records};
 use self::network::{CLIENTS, Message, Network};
+use self::planted::Planted;
 use super::clients::Surroundings;
 use super::connection::Connection;
+use super::model::Kind;
 use crate::broker::BrokerParts;
 use crate::cluster::ClusterDelta;
 use crate::config::keys;
@@ -115,7 +122,12 @@ impl World {
         simulate(Some(SlowDisk { random: next(), longest: DISK }));
         let flips = Arc::<Mutex<Flips>>::default();
         let mut world = Self {
-            brokers: Arc::new(Brokers::new(network.of(CLIENTS), next(), flips.clone())),
+            brokers: Arc::new(Brokers::new(
+                network.of(CLIENTS),
+                deployment.replicas(),
+                next(),
+                flips.clone(),
+            )),
             network,
             now: Duration::ZERO,
             ahead: Duration::ZERO,
@@ -297,8 +309,13 @@ impl World {
     // ── a run ───────────────────────────────────────────────────────────────
 
     fn start_nodes(&mut self) {
+        self.start_nodes_with(&Kind::ALL);
+    }
+
+    fn start_nodes_with(&mut self, topics: &'static [Kind]) {
         self.deployment.ids().for_each(|id| self.start(id));
-        self.finish("topics are created", create_topics(self.connection()));
+        let creating = create_topics(self.connection(), topics, self.deployment.replicas());
+        self.finish("topics are created", creating);
         self.around.model.lock().topics_exist();
     }
 
@@ -352,8 +369,9 @@ impl World {
         self.expect_no_failure();
         self.wait_for_commits();
         let (connection, around) = (self.connection(), self.around.clone());
+        let image = self.brokers.image();
         self.finish("all records are read", async move {
-            for place in places() {
+            for place in places().filter(|(kind, _)| image.topic(kind.topic()).is_some()) {
                 while !check_records(place, true, &connection, &around).await {
                     around.rest(100).await;
                 }

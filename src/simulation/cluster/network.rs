@@ -32,6 +32,9 @@ pub const BROKER_PORT: u16 = 9092;
 /// Pause until a connection to a computer that does not answer is tried again.
 const NEXT_TRY: Duration = Duration::from_secs(1);
 
+/// The longest that a late message takes, in milliseconds.
+const LATE: u64 = 3000;
+
 /// How long a name server takes to say that it does not know a name.
 const FAILED_LOOKUP: Duration = Duration::from_millis(5);
 
@@ -122,6 +125,8 @@ struct State {
     latency: u64,
     /// One in so many requests breaks its connection; 0 for none.
     breaks: u64,
+    /// One in so many messages takes up to [`LATE`]; 0 for none.
+    late: u64,
     /// The responses to ShareFetch, also those that never arrive.
     share_fetches: Vec<Bytes>,
     /// What controllers have answered, by the calling computer and the key of the API.
@@ -153,6 +158,7 @@ impl Network {
             cuts: BTreeMap::new(),
             latency: 5,
             breaks: 0,
+            late: 0,
             share_fetches: Vec::new(),
             controller_traffic: BTreeMap::new(),
         };
@@ -294,13 +300,18 @@ impl Network {
         (state.latency, state.breaks) = (latency, breaks);
     }
 
+    /// One in so many messages is seconds late, while others overtake it.
+    pub fn delay_some(&self, one_in: u64) {
+        self.state.lock().late = one_in;
+    }
+
     /// Ends all disturbances. What waited for it arrives.
     pub fn heal(&self) {
         let mut state = self.state.lock();
         state.cuts.clear();
         state.lookups_fail.clear();
         state.refusing.clear();
-        (state.latency, state.breaks) = (5, 0);
+        (state.latency, state.breaks, state.late) = (5, 0, 0);
         let now = state.now;
         for envelope in std::mem::take(&mut state.messages).into_values() {
             state.arrives(now, envelope);
@@ -316,7 +327,9 @@ impl State {
 
     fn send(&mut self, from: i32, envelope: Envelope) {
         let cut = self.cuts.get(&(from, envelope.to)).copied().unwrap_or_default();
-        let latency = Duration::from_micros(self.random.below(self.latency * 1000));
+        let is_late = self.late > 0 && self.random.below(self.late) == 0;
+        let longest = if is_late { LATE } else { self.latency };
+        let latency = Duration::from_micros(self.random.below(longest * 1000));
         self.arrives(self.now.max(cut) + latency, envelope);
     }
 

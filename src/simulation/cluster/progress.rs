@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::admin::open_transactions;
-use super::brokers::create;
+use super::brokers::{create, named};
 use super::deployment::Quorum;
 use super::host::NODES;
 use super::network::BROKER_PORT;
@@ -203,8 +203,8 @@ impl World {
         let offset = self.finish("offsets are fetched", offset);
         assert!(offset.is_some() || coordinator(self) != before, "the first OffsetFetch fails");
         for id in 1..=NODES {
-            let (connection, topic) = (self.connection_to(id), Kind::Kept.topic().to_owned());
-            let exists = async move { create(&connection, [(topic, Kind::Kept)]).await };
+            let connection = self.connection_to(id);
+            let exists = async move { create(&connection, &named(&[Kind::Kept]), NODES).await };
             assert!(self.finish("a request is forwarded", exists), "{id} does not forward");
         }
     }

@@ -58,7 +58,7 @@ fn traffic_per_broker(brokers: i32) -> BTreeMap<&'static str, Traffic> {
     assert!(world.process(brokers).unwrap().is_running());
     let topic = world.traffic_of(|world| {
         let connection = world.connection();
-        let creating = async move { create(&connection, [("new".to_owned(), Kind::Kept)]).await };
+        let creating = async move { create(&connection, &[("new", Kind::Kept)], NODES).await };
         assert!(world.finish("a topic is created", creating));
     });
     world.expect_no_failure();

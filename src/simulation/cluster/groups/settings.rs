@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use crate::simulation::cluster::deployment::Deployment;
-use crate::simulation::cluster::host::{self, NODES, QUANTUM};
+use crate::simulation::cluster::host::{NODES, QUANTUM};
+use crate::simulation::cluster::planted;
 use crate::simulation::cluster::settings::Range::{self, Between, OneOf};
 use crate::simulation::cluster::settings::{SWITCH, Settings, draw_from};
 use crate::sys::random::Random;
@@ -117,7 +118,7 @@ pub fn draw(random: &Random) -> Deployment {
 
 /// A set-up that is the same for all seeds.
 pub fn small() -> Deployment {
-    let mut deployment = Deployment::small(host::Planted::Nothing);
+    let mut deployment = Deployment::small(planted::Planted::Nothing);
     deployment.settings.extend(draw_from(ALWAYS, &[], &Random::from_seed(0)));
     let own = [
         ("group.share.delivery.count.limit", "10"),
