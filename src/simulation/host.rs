@@ -1,4 +1,4 @@
-//! What the computers of all simulations have in common: how a process starts and ends.
+//! How a simulated process starts and ends.
 
 use std::sync::Arc;
 

@@ -1,14 +1,11 @@
-//! Deterministic simulations: the real code with a disk in memory and simulated time, from one seed.
+//! A deterministic simulation: the real code with disks in memory and simulated time, from one seed.
 //!
-//! [`single_node`] runs one broker, [`replication`] the replicas of one partition, and [`cluster`] whole
-//! nodes with a network and an operator. The other modules are their hosts, their clients, and the
-//! model of what clients may see.
+//! [`cluster`] runs whole nodes on a network, in several deployments. The other modules are its
+//! processes, its clients, and the model of what clients may see.
 
 mod clients;
 mod cluster;
 pub mod connection;
 pub mod host;
 mod model;
-mod replication;
-mod single_node;
 mod transactions;
