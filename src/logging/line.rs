@@ -9,7 +9,7 @@ use tracing_subscriber::fmt::format::Writer;
 use tracing_subscriber::fmt::{FmtContext, FormatEvent, FormatFields};
 use tracing_subscriber::registry::LookupSpan;
 
-use super::loggers::{logger_of, path_in_broker};
+use super::loggers::{logger_of, target_of};
 use crate::sys::clock::wall_now;
 use crate::types::Date;
 
@@ -33,10 +33,7 @@ where
         let level = level_name(*event.metadata().level());
         let mut fields = JsonFields(String::new());
         event.record(&mut fields);
-        // The target does not tell which crate has the module.
-        let target = event.metadata().target();
-        let target = path_in_broker(target).map_or(target.into(), |path| format!("ottla::{path}"));
-        fields.add("target", target.into());
+        fields.add("target", target_of(event.metadata().target()).into());
         writeln!(writer, r#"{{"timestamp":"{time}","level":"{level}"{}}}"#, fields.0)
     }
 }

@@ -127,9 +127,17 @@ pub fn logger_of(target: &str) -> String {
     alias.unwrap_or(name)
 }
 
+/// The target in JSON lines: the logger as a path, whichever crate or folder has the module.
+pub(super) fn target_of(target: &str) -> String {
+    match path_in_broker(target) {
+        Some(_) => format!("ottla::{}", logger_of(target).replace('.', "::")),
+        None => target.to_owned(),
+    }
+}
+
 /// The path of one of Ottla's modules from its layer on, whichever crate has it: `log::read` for
 /// `ottla_storage::log::read`, and `network::listener` for `ottla_network::listener`.
-pub(super) fn path_in_broker(target: &str) -> Option<&str> {
+fn path_in_broker(target: &str) -> Option<&str> {
     let Some(path) = target.strip_prefix("ottla_") else { return target.strip_prefix("ottla::") };
     match path.split_once("::") {
         Some((name, rest)) if !LAYERS.contains(&name) => Some(rest),
@@ -268,6 +276,7 @@ mod tests {
         assert_eq!(logger_of("ottla::broker::faults::handle::actions"), "faults.actions");
         assert_eq!(logger_of("ottla::broker::faults::actions::topics"), "broker.actions.topics");
         assert_eq!(logger_of("ottla::broker::faults::handler"), "broker.faults.handler");
+        assert_eq!(target_of("ottla::broker::failure_detection"), "ottla::node::broker_watch");
     }
 
     #[test]
