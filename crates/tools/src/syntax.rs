@@ -70,14 +70,16 @@ fn warn_of_options(command: &Command, matches: &ArgMatches, err: &mut dyn Write)
     }
 }
 
+/// Fails if the options do not fit their types; otherwise has the result of the tool.
+type Start = fn(&Given<'_>, &mut Console<'_>) -> Result<Result<(), Failure>, clap::Error>;
+
 /// A tool without its type, so that the code here is compiled once.
 pub struct Entry {
     /// Without `kafka-`.
     pub name: &'static str,
     pub command: fn() -> Command,
     syntax: Syntax,
-    /// Fails if the options do not fit their types; otherwise has the result of the tool.
-    start: fn(&Given<'_>, &mut Console<'_>) -> Result<Result<(), Failure>, clap::Error>,
+    start: Start,
 }
 
 pub const fn entry<T: Tool>(name: &'static str) -> Entry {

@@ -1,5 +1,7 @@
 //! A node for tests of requests between nodes. A function gives its responses.
 
+#![allow(clippy::unwrap_used, reason = "only tests use it")]
+
 use std::io::ErrorKind;
 use std::sync::Arc;
 

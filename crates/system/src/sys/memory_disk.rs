@@ -7,6 +7,8 @@
 //! * of the names created, renamed and removed in a directory since its last `sync_dir`, the first
 //!   ones are durable, in order (a rename is one step).
 
+#![allow(clippy::unwrap_used, reason = "only tests use it")]
+
 use std::io::{self, IoSlice};
 use std::os::fd::BorrowedFd;
 use std::path::{Component, Path, PathBuf};

@@ -66,7 +66,7 @@ macro_rules! whole {
             type Item = $item;
 
             fn next(&mut self) -> Option<$item> {
-                let Some($entry) = self.entries.next() else { return None };
+                let $entry = self.entries.next()?;
                 self.len -= 1;
                 Some($part)
             }
@@ -82,7 +82,7 @@ macro_rules! whole {
 
         impl<$($a,)? K, V> DoubleEndedIterator for $name<$($a,)? K, V> {
             fn next_back(&mut self) -> Option<$item> {
-                let Some($entry) = self.entries.next_back() else { return None };
+                let $entry = self.entries.next_back()?;
                 self.len -= 1;
                 Some($part)
             }

@@ -70,7 +70,7 @@ fn a_map_behaves_like_a_btree_map() {
                 13 => both!(ours, std, it => from_both_ends(it.clone().into_iter(), value)),
                 14 => both!(ours, std, it => from_both_ends(it.iter_mut(), value)),
                 15..18 => both!(ours, std, it => it.remove(&key)),
-                18 => both!(ours, std, it => it.retain(|_, it| (*it ^ value) % 4 > 0)),
+                18 => both!(ours, std, it => it.retain(|_, it| (*it ^ value) & 3 > 0)),
                 _ => {
                     let is_taken = |key: &u32, _: &mut u32| (last / 2..last).contains(key);
                     assert_eq!(
