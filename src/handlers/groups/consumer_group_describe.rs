@@ -51,7 +51,7 @@ async fn describe(
     let assigned = group.members.iter().flat_map(topics);
     check_assigned_topics(context, &mut assigned.map(|topic| &topic.topic_name))?;
     let size = group.members.iter().map(estimated_size).sum();
-    limit.take(size).map_err(|error| ApiError { code: error.code, message: error.message })?;
+    limit.take(size)?;
     Ok(group)
 }
 

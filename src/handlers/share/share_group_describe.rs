@@ -49,7 +49,7 @@ async fn describe(
     let topics = group.members.iter().flat_map(|member| &member.assignment.topic_partitions);
     check_assigned_topics(context, &mut topics.map(|topic| &topic.topic_name))?;
     let size = group.members.iter().map(estimated_size).sum();
-    limit.take(size).map_err(|error| ApiError { code: error.code, message: error.message })?;
+    limit.take(size)?;
     Ok(group)
 }
 

@@ -62,7 +62,7 @@ async fn describe(
     }
     let members = group.members.iter().map(member_size);
     let size = subtopologies(&group).map(subtopology_size).chain(members).sum();
-    limit.take(size).map_err(|error| ApiError { code: error.code, message: error.message })?;
+    limit.take(size)?;
     Ok(group)
 }
 
