@@ -400,33 +400,44 @@ impl Client {
                 Err(error) if error.may_pass() => error,
                 done => return done,
             };
-            if self.is_stopping() {
-                return Err(ClientError::Stopped);
-            }
-            if self.clock.monotonic() + BACKOFF >= deadline {
-                return Err(match error {
-                    // It was reported.
-                    ClientError::Unreachable { .. } if reported => ClientError::NoBroker,
-                    error => ClientError::TimedOut(Box::new(error)),
-                });
-            }
-            if !reported && matches!(error, ClientError::Unreachable { .. }) {
-                reported = true;
-                self.report(&error.to_string());
-            }
-            self.pause(BACKOFF);
-            let may_have_moved = matches!(error, ClientError::Unreachable { .. })
-                || error.code() == Some(ErrorCode::NotController);
-            if self.settings.controllers {
-                // The controller that was asked may be cut off, and never learn of the new leader.
-                let servers = self.settings.bootstrap_servers.len().max(1);
-                (self.first, self.first_server) = (None, (self.first_server + 1) % servers);
-                self.brokers.clear();
-            } else if may_have_moved && !self.brokers.is_empty() {
-                // If this fails, too, the next call reports it.
-                let _ = self.find_nodes();
-            }
+            self.prepare_retry(error, deadline, &mut reported)?;
         }
+    }
+
+    /// Waits for the next attempt, or fails if there is none. Not generic, so that it is compiled once.
+    fn prepare_retry(
+        &mut self,
+        error: ClientError,
+        deadline: Duration,
+        reported: &mut bool,
+    ) -> Result<(), ClientError> {
+        if self.is_stopping() {
+            return Err(ClientError::Stopped);
+        }
+        if self.clock.monotonic() + BACKOFF >= deadline {
+            return Err(match error {
+                // It was reported.
+                ClientError::Unreachable { .. } if *reported => ClientError::NoBroker,
+                error => ClientError::TimedOut(Box::new(error)),
+            });
+        }
+        if !*reported && matches!(error, ClientError::Unreachable { .. }) {
+            *reported = true;
+            self.report(&error.to_string());
+        }
+        self.pause(BACKOFF);
+        let may_have_moved = matches!(error, ClientError::Unreachable { .. })
+            || error.code() == Some(ErrorCode::NotController);
+        if self.settings.controllers {
+            // The controller that was asked may be cut off, and never learn of the new leader.
+            let servers = self.settings.bootstrap_servers.len().max(1);
+            (self.first, self.first_server) = (None, (self.first_server + 1) % servers);
+            self.brokers.clear();
+        } else if may_have_moved && !self.brokers.is_empty() {
+            // If this fails, too, the next call reports it.
+            let _ = self.find_nodes();
+        }
+        Ok(())
     }
 
     /// Sleeps for that time.

@@ -272,18 +272,24 @@ impl<T: Field> Field for Vec<T> {
     }
 }
 
+/// Reads the number of elements, and charges their memory. Not generic, so that it is compiled once.
+fn array_length(r: &mut Reader, flexible: bool, size: usize) -> Result<Option<usize>, DecodeError> {
+    let Some(count) = r.length(flexible, true)? else { return Ok(None) };
+    let remaining = r.remaining();
+    if count > remaining {
+        return Err(DecodeError::TooManyElements { count, remaining });
+    }
+    r.charge(count, size)?;
+    Ok(Some(count))
+}
+
 impl<T: Field> Nullable for Vec<T> {
     fn read_nullable(
         r: &mut Reader,
         version: i16,
         flexible: bool,
     ) -> Result<Option<Self>, DecodeError> {
-        let Some(count) = r.length(flexible, true)? else { return Ok(None) };
-        let remaining = r.remaining();
-        if count > remaining {
-            return Err(DecodeError::TooManyElements { count, remaining });
-        }
-        r.charge(count, size_of::<T>())?;
+        let Some(count) = array_length(r, flexible, size_of::<T>())? else { return Ok(None) };
         let mut elements = Self::with_capacity(count.min(RESERVE_AT_MOST));
         for _ in 0..count {
             elements.push(T::read(r, version, flexible)?);
