@@ -60,7 +60,7 @@ pub fn group_settings(config: &Config, image: &ClusterImage, group: &str) -> Set
     }
 }
 
-/// The part of [`group_settings`] that the partitions of a share group need.
+/// The part of `group_settings` that the partitions of a share group need.
 pub fn delivery_settings(config: &Config, image: &ClusterImage, group: &str) -> DeliverySettings {
     let values = values(config, image, group);
     let reset: String = values.get("share.auto.offset.reset");
