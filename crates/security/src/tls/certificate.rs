@@ -10,9 +10,8 @@ use x509_cert::der::asn1::{AnyRef, BitStringRef, ObjectIdentifier};
 use x509_cert::der::{self, Decode as _, Encode as _, ErrorKind, Length, Reader as _, SliceReader};
 use x509_cert::ext::Extensions;
 use x509_cert::ext::pkix::certpolicy::PolicyQualifierInfo;
-use x509_cert::ext::pkix::{
-    BasicConstraints, InhibitAnyPolicy, NameConstraints, PolicyConstraints, SubjectAltName,
-};
+use x509_cert::ext::pkix::name::GeneralName;
+use x509_cert::ext::pkix::{BasicConstraints, InhibitAnyPolicy, PolicyConstraints};
 use x509_cert::time::Validity;
 
 use ottla_types::{Sort as _, SortedSet};
@@ -107,6 +106,38 @@ fn policy_id(id: Element<'_>) -> Option<&[u8]> {
     let mut numbers = id.content.split_inclusive(|byte| *byte < 0x80);
     let is_complete = id.content.last().is_some_and(|byte| *byte < 0x80);
     (id.tag == OID && is_complete && numbers.all(|it| it[0] != 0x80)).then_some(id.content)
+}
+
+/// The library checks all kinds but those with an OID, for which its type can be too small.
+fn is_general_name(name: Element<'_>) -> bool {
+    const OTHER_NAME: u8 = 0xa0;
+    const EXPLICIT_VALUE: u8 = 0xa0;
+    const REGISTERED_ID: u8 = 0x88;
+    match name.tag {
+        OTHER_NAME => fields(name.content).is_ok_and(|[id, value]| {
+            policy_id(id).is_some()
+                && value.tag == EXPLICIT_VALUE
+                && fields::<1>(value.content).is_ok()
+        }),
+        REGISTERED_ID => policy_id(Element { tag: OID, ..name }).is_some(),
+        _ => GeneralName::from_der(name.encoded).is_ok(),
+    }
+}
+
+/// Permitted subtrees, then excluded ones; each is a name with an optional minimum and maximum.
+fn are_name_constraints(value: &[u8]) -> bool {
+    let tags = |list: &[Element<'_>]| Vec::from_iter(list.iter().map(|it| it.tag));
+    let is_subtree = |subtree: Element<'_>| match sequence(subtree.encoded).as_deref() {
+        Ok([name, bounds @ ..]) => {
+            is_general_name(*name) && matches!(tags(bounds)[..], [] | [0x80 | 0x81] | [0x80, 0x81])
+        }
+        _ => false,
+    };
+    let Ok(lists) = sequence(value) else { return false };
+    matches!(tags(&lists)[..], [] | [0xa0 | 0xa1] | [0xa0, 0xa1])
+        && lists
+            .iter()
+            .all(|it| elements(it.content).is_ok_and(|all| all.into_iter().all(is_subtree)))
 }
 
 /// The DER value with this tag and content.
@@ -258,8 +289,9 @@ impl<'a> Certificate<'a> {
             POLICY_MAPPINGS => self.mapped_policies().is_some(),
             POLICY_CONSTRAINTS => PolicyConstraints::from_der(value).is_ok(),
             INHIBIT_ANY_POLICY => InhibitAnyPolicy::from_der(value).is_ok(),
-            ALTERNATIVE_NAMES => SubjectAltName::from_der(value).is_ok_and(|it| !it.0.is_empty()),
-            NAME_CONSTRAINTS => NameConstraints::from_der(value).is_ok(),
+            ALTERNATIVE_NAMES => sequence(value)
+                .is_ok_and(|names| !names.is_empty() && names.into_iter().all(is_general_name)),
+            NAME_CONSTRAINTS => are_name_constraints(value),
             _ => true,
         };
         let mut critical = self.extensions.iter().filter(|it| it.critical);

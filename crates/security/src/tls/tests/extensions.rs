@@ -90,7 +90,7 @@ fn invalid_policies_and_a_certificate_without_any_name_are_refused() {
 
 #[test]
 fn a_malformed_extension_is_refused_if_it_is_critical() {
-    let cases: [(u64, &[u8]); 17] = [
+    let cases: [(u64, &[u8]); 19] = [
         // A set for the list or for a policy, a number or a cut OID for its id.
         (POLICIES, &[0x31, 6, 0x30, 4, 6, 2, 42, 1]),
         (POLICIES, &[0x30, 6, 0x31, 4, 6, 2, 42, 1]),
@@ -108,6 +108,8 @@ fn a_malformed_extension_is_refused_if_it_is_critical() {
         (INHIBIT_ANY_POLICY, &[5, 0]),
         (ALTERNATIVE_NAMES, &[0x30, 0]),
         (ALTERNATIVE_NAMES, &[0x30, 3, 2, 1, 0]),
+        (ALTERNATIVE_NAMES, &[0x30, 4, 0x88, 2, 42, 0x81]),
+        (ALTERNATIVE_NAMES, &[0x30, 6, 0xa0, 4, 6, 2, 42, 1]),
         (NAME_CONSTRAINTS, &[0x30, 3, 2, 1, 0]),
         (NAME_CONSTRAINTS, &[0x30, 4, 0xa0, 2, 5, 0]),
     ];
@@ -143,6 +145,17 @@ fn a_policy_can_have_qualifiers_and_a_uuid_for_its_id() {
         add(it, POLICY_CONSTRAINTS, &[0x30, 3, 0x80, 1, 0], true);
     };
     assert_eq!(below(with, "ann", with).as_deref(), Ok("CN=ann"));
+}
+
+#[test]
+fn critical_alternative_names_can_have_ids_that_the_library_cannot_hold() {
+    let uuid = [&[6, 20, 0x69, 0x83][..], &[0xff; 17], &[0x7f]].concat();
+    let other_name = [&[0x30, 29, 0xa0, 27][..], &uuid, &[0xa0, 3, 0x0c, 1, b'a']].concat();
+    let registered_id = [0x30, 6, 0x88, 4, 0x88, 0x37, 1, 1];
+    for names in [&other_name[..], &registered_id] {
+        let result = below(|_| (), "ann", |it| add(it, ALTERNATIVE_NAMES, names, true));
+        assert_eq!(result.as_deref(), Ok("CN=ann"));
+    }
 }
 
 #[test]
