@@ -3,6 +3,7 @@
 The clients are Kafka's (clients/java/LiveGroups.java). After each move the groups have the same members, epochs and assignments, process all
 records, and can rebalance. No consumer reads a record twice, and no share consumer gets one whose acceptance was confirmed."""
 
+import contextlib
 import subprocess
 import tempfile
 from pathlib import Path
@@ -13,7 +14,7 @@ from rig import software, wire
 from rig.cluster import Cluster
 from rig.group_members import DESCRIBE, GROUP_RESOURCE, TOPIC_RESOURCE, Admin, require
 from rig.messages import Messages
-from rig.steps import run_steps, until
+from rig.steps import expect, run_steps, until
 
 KAFKA, OTTLA = 1, 2
 TOPIC, PARTITIONS, MEMBERS = "orders", 4, 2
@@ -31,8 +32,8 @@ SETTINGS = [
 class Moves:
     """Each group is named after its kind."""
 
-    def __init__(self, cluster, program):
-        self.cluster, self.program = cluster, program
+    def __init__(self, cluster, program, binary):
+        self.cluster, self.program, self.binary = cluster, program, binary
         messages = Messages(software.jars(*software.KAFKA_COORDINATES))
         self.admins = {node.number: Admin(messages, node.address) for node in cluster.nodes}
         self.admin = self.admins[KAFKA]
@@ -98,6 +99,19 @@ class Moves:
         until("both replicas are compacted", lambda: all(map(has_no_tombstone, self.cluster.nodes)), seconds=120)
         self.admin.configure(TOPIC_RESOURCE, GROUP_TOPIC, dict.fromkeys(COMPACTION))
 
+    def reset_share_group(self):
+        """After a reset, Kafka's share coordinator reports leader epoch 0, and still fences by the epoch before."""
+        def tool(name, *options):
+            return software.sh([self.binary, name, "--bootstrap-server", self.cluster.address, "--group", "reset", "--topic", TOPIC, *options], timeout=120)
+
+        def is_reset():
+            with contextlib.suppress(RuntimeError):
+                return "NEW-OFFSET" in tool("share-groups", "--reset-offsets", "--to-earliest", "--execute")
+        self.lead(OTTLA, lambda topic: topic == TOPIC)
+        for _ in range(2):
+            until("the offsets are reset", is_reset)
+            expect("total of 1 ", tool("console-share-consumer", "--max-messages", "1", "--timeout-ms", "30000"))
+
     def steps(self):
         parts = {"group coordinator": lambda topic: topic == GROUP_TOPIC, "share coordinator": lambda topic: topic == SHARE_TOPIC,
                  "partition leaders": lambda topic: not topic.startswith("__")}
@@ -113,6 +127,7 @@ class Moves:
             yield step("compaction and pruning", self.compact)
             yield step(f"everything to {names[node]}", lambda node=node: self.move(node, lambda _: True))
             yield step(f"members are replaced on {names[node]}", self.replace_members)
+        yield step("a share group is reset on Kafka and read on Ottla", self.reset_share_group)
 
 
 def options(parser):
@@ -130,7 +145,7 @@ def run(arguments):
         until("the topic exists", lambda: wire.created(cluster.ask(wire.create_topics(TOPIC, PARTITIONS, 2))) == 0)
         with subprocess.Popen([*command, directory, cluster.address], stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=log, text=True) as program:
             try:
-                moves = Moves(cluster, program)
+                moves = Moves(cluster, program, arguments.binary or software.ottla())
                 moves.admin.configure(GROUP_RESOURCE, "share", {"share.auto.offset.reset": "earliest"})
                 return run_steps(moves.steps())
             finally:

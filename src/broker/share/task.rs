@@ -84,17 +84,25 @@ async fn take_over(
     let (persister, key, own) = (&parts.share_state, &partition.key, partition.leader_epoch);
     // Fencing replaces the epoch that tells where to cut, so the cut is stored first.
     let last = persister.leader_epoch(key).await?.max(LeaderEpoch(0)).min(own);
-    let mut stored = persister.read(key, last).await?;
-    let mut is_cut = cut(parts, partition, &mut stored, last).await?;
+    let mut stored_cut = None;
     if last < own {
-        let fenced = persister.read(key, own).await?;
-        // The leader before can have written meanwhile.
-        if !is_cut || fenced != (PartitionState { batches: Vec::new(), ..stored }) {
-            stored = fenced;
-            is_cut = cut(parts, partition, &mut stored, last).await?;
+        match persister.read(key, last).await {
+            Ok(mut stored) => {
+                stored_cut = cut(parts, partition, &mut stored, last).await?.then_some(stored);
+            }
+            // After a reset, Kafka's coordinator reports epoch 0, and still fences by the one before.
+            Err(error) if error.code == ErrorCode::FencedLeaderEpoch => {}
+            Err(error) => return Err(error),
         }
     }
-    Ok((stored, is_cut))
+    let mut fenced = persister.read(key, own).await?;
+    match stored_cut {
+        // The leader before can have written meanwhile.
+        Some(stored) if fenced == (PartitionState { batches: Vec::new(), ..stored }) => {
+            Ok((stored, true))
+        }
+        _ => cut(parts, partition, &mut fenced, last).await.map(|is_cut| (fenced, is_cut)),
+    }
 }
 
 /// Takes a state from `epoch` back to that epoch's end if the log has lost records of it.
@@ -114,8 +122,8 @@ async fn cut(
     let (group, name) = (Quoted(&partition.key.group_id), partition.log.name());
     let start = stored.start_offset;
     warn!(
-        "Share group {group} was beyond the end of {name} at offset {limit}, as after an unclean \
-         election. It continues at offset {start}"
+        "Share group {group} was beyond offset {limit} of {name}, from where records may have been \
+         lost, as in an unclean election. It continues at offset {start}"
     );
     parts.share_state.initialize(&partition.key, stored.state_epoch, start).await.map(|()| true)
 }
