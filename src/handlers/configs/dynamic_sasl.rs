@@ -1,8 +1,8 @@
 //! Refuses dynamic settings of SASL that would look applied and change nothing.
 //!
 //! Logins keep their static settings, so a user who was removed by a dynamic one could still get in.
-//! Accepted are deletions, values that are in force or stored already, and values that would have no
-//! effect as static ones either. The log warns of all that are stored.
+//! Accepted are deletions, values that are stored already or in force and no secret, and values that
+//! would have no effect as static ones either. The log warns of all that are stored.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,10 +12,9 @@ use crate::broker::BrokerParts;
 use crate::cluster::{self, ClusterImage, ConfigResource};
 use crate::config::listener_config::{ListenerKey, definition_of};
 use crate::config::listeners::SecurityProtocol;
-use crate::config::{Config, Definition};
+use crate::config::{Config, Definition, Type};
 use crate::controller::SettingChange;
 use crate::protocol::ApiError;
-use crate::security::sasl::secrets_equal;
 use crate::types::BrokerId;
 
 /// As [`check`], for the changes of an IncrementalAlterConfigs.
@@ -47,7 +46,8 @@ pub fn check(
     let refused = settings.iter().filter(|(name, text)| {
         let Some(key) = sasl_key(name) else { return false };
         let prefix = ListenerKey::parse(name);
-        let is_named = |own: &&str| prefix.is_none_or(|it| it.listener == own.to_lowercase());
+        let is_named =
+            |own: &&str| prefix.is_none_or(|it| it.listener.to_lowercase() == own.to_lowercase());
         listeners.as_ref().is_none_or(|all| all.iter().any(is_named))
             && image.settings(resource).and_then(|stored| stored.get(*name)) != Some(text)
             && !fixed.as_ref().is_some_and(|config| is_in_force(config, name, key, text))
@@ -60,18 +60,20 @@ pub fn check(
 
 /// The definition of a key of SASL that has an effect when it is static.
 fn sasl_key(name: &str) -> Option<&'static Definition> {
-    let is_of_sasl =
-        ListenerKey::parse(name).map_or_else(|| name.starts_with("sasl."), ListenerKey::is_of_sasl);
+    let is_bare = || name.starts_with("sasl.") || name == "connections.max.reauth.ms";
+    let is_of_sasl = ListenerKey::parse(name).map_or_else(is_bare, ListenerKey::is_of_sasl);
     definition_of(name).filter(|key| is_of_sasl && key.effective)
 }
 
 fn is_in_force(config: &Config, name: &str, key: &Definition, text: &str) -> bool {
+    // The answer would confirm a guess of what DescribeConfigs hides.
+    if key.kind == Type::Password {
+        return false;
+    }
     let in_force = match ListenerKey::parse(name) {
         None => config.lookup(name).map(|(_, value)| value.to_config_text()),
         // These are not inherited from a shorter prefix.
-        Some(_) if key.name == "sasl.jaas.config" || key.name.ends_with(".class") => {
-            config.text(name)
-        }
+        Some(_) if key.name.ends_with(".class") => config.text(name),
         Some(ListenerKey { listener, mechanism: None, .. }) => {
             config.listener(listener).text(key.name)
         }
@@ -81,7 +83,7 @@ fn is_in_force(config: &Config, name: &str, key: &Definition, text: &str) -> boo
     };
     let parsed = |text: &str| key.parse(text).ok().map(|value| value.to_config_text());
     let both = in_force.as_deref().and_then(parsed).zip(parsed(text));
-    both.is_some_and(|(old, new)| secrets_equal(old.as_bytes(), new.as_bytes()))
+    both.is_some_and(|(old, new)| old == new)
 }
 
 /// The listeners with SASL that this node has, or at which it logs in.

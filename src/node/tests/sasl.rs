@@ -365,7 +365,8 @@ fn a_dynamic_setting_of_sasl_is_refused_unless_it_is_in_force() {
             (jaas, &*without_alice, false),
             ("sasl.enabled.mechanisms", "SCRAM-SHA-256", false),
             ("listener.name.client.plain.connections.max.reauth.ms", "5", false),
-            (jaas, with_alice, true),
+            (jaas, with_alice, false),
+            ("listener.name.CLIENT.plain.sasl.jaas.config", &*without_alice, false),
             ("sasl.enabled.mechanisms", " PLAIN", true),
             ("listener.name.client.sasl.enabled.mechanisms", "PLAIN", true),
             ("sasl.login.refresh.window.factor", "0.80", true),
@@ -377,6 +378,7 @@ fn a_dynamic_setting_of_sasl_is_refused_unless_it_is_in_force() {
             assert!(error.is_none_or(|it| it.contains("restart") && !it.contains("bob")));
             assert_eq!(alter(&mut client, "1", name, None), None);
         }
+        assert!(alter(&mut client, "1", "connections.max.reauth.ms", Some("5")).is_some());
         for broker in ["", "7"] {
             assert!(alter(&mut client, broker, jaas, Some(&without_alice)).is_some());
         }
