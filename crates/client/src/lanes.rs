@@ -146,6 +146,19 @@ impl<K> Lanes<K> {
             });
             !complete.is_empty() || woken.as_mut().poll(cx).is_ready()
         })?;
+        // With one step of a login for each poll of a slow caller, its heartbeat would be too late.
+        if let Some((link, keys)) = links.get_mut(&Lane::Coordinator).filter(|_| wait.is_zero())
+            && link.is_renewing()
+        {
+            let mut result = Ok(());
+            client.runtime.run(Duration::MAX, &mut |cx| {
+                result = link.poll(cx);
+                result.is_err() || !link.is_renewing()
+            })?;
+            if !collect(link, keys, result, complete) {
+                links.remove(&Lane::Coordinator);
+            }
+        }
         Ok(std::mem::take(complete))
     }
 }
@@ -267,6 +280,23 @@ mod tests {
         let response = metadata(&mut socket, 40);
         socket.write_all(&response).unwrap();
         rig.client.pause(2 * SHORT);
+        assert_eq!(rig.replies(1), ["4: 40"]);
+    }
+
+    #[test]
+    fn a_response_that_arrives_while_the_process_is_suspended_is_no_timeout() {
+        let mut rig = Rig::new();
+        let mut socket = rig.connect(Lane::Any);
+        rig.send(Lane::Any, 4, SHORT);
+        let response = metadata(&mut socket, 40);
+        let (link, _) = rig.lanes.links.get_mut(&Lane::Any).unwrap();
+        let suspended = rig.client.runtime.run(Duration::ZERO, &mut |cx| {
+            socket.write_all(&response).unwrap();
+            std::thread::park_timeout(2 * SHORT);
+            link.poll(cx).unwrap();
+            true
+        });
+        suspended.unwrap();
         assert_eq!(rig.replies(1), ["4: 40"]);
     }
 

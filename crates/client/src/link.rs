@@ -95,6 +95,8 @@ pub struct Link {
     /// No request was sent since the login.
     is_new: bool,
     has_responded: bool,
+    /// The last poll found no progress within the timeout.
+    is_overdue: bool,
     /// When bytes last moved, or the link got work.
     last_progress: Duration,
     /// Until then, no request is begun and none times out.
@@ -118,6 +120,7 @@ impl Link {
             logged_in: wall_now(),
             is_new: true,
             has_responded: false,
+            is_overdue: false,
             last_progress: Duration::ZERO,
             throttled_until: Duration::ZERO,
         }
@@ -130,6 +133,11 @@ impl Link {
     /// True if it has connected, and all its requests have their responses.
     pub fn is_idle(&self) -> bool {
         self.channel.is_some() && self.oldest().is_none()
+    }
+
+    /// True while it logs in again.
+    pub fn is_renewing(&self) -> bool {
+        self.channel.is_none() && self.has_responded
     }
 
     fn oldest(&self) -> Option<Expectation> {
@@ -187,9 +195,11 @@ impl Link {
                 continue;
             }
             let still = now.saturating_sub(self.last_progress.max(self.throttled_until));
-            return match still < oldest.timeout {
-                true => Ok(()),
-                false => Err(ClientError::Io(io::ErrorKind::TimedOut.into())),
+            // A process that was suspended learns only with its next wait what has arrived.
+            let was_overdue = std::mem::replace(&mut self.is_overdue, still >= oldest.timeout);
+            return match was_overdue && self.is_overdue {
+                true => Err(ClientError::Io(io::ErrorKind::TimedOut.into())),
+                false => Ok(()),
             };
         }
     }
