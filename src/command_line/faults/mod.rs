@@ -295,6 +295,10 @@ impl Call {
         rule["times"] = json!(scope.times);
         rule["probability"] = json!(scope.probability);
         rule["seed"] = json!(scope.seed);
+        // An older broker refuses fields that it does not know.
+        if let Some(fields) = rule.as_object_mut() {
+            fields.retain(|_, value| !value.is_null());
+        }
         Self {
             method: Method::POST,
             path: "rules".into(),
