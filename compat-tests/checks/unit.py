@@ -10,7 +10,7 @@ import sys
 from rig import software
 from rig.steps import total
 
-PORTABLE = (["--lib", "--", "sys::", "network::", "handlers::tests::data"], ["--test", "process"])
+PORTABLE = (["--lib", "--", "sys::", "handlers::tests::data"], ["--test", "process"])
 
 
 def cargo_test(*selection, **variables):
@@ -25,6 +25,13 @@ def cargo_test(*selection, **variables):
     return passed, failed or int(tests.returncode != 0 or passed == 0), 0
 
 
+def tests_of(crate: str) -> list[str]:
+    """Selects them by name, because `--package` would build the crate again with other features."""
+    listing = software.sh(["cargo", "test", "--workspace", "--lib", "--color=never", "--", "--list"], cwd=software.REPOSITORY)
+    own = listing.split(f"/{crate}-")[1].split("Running")[0]
+    return ["--lib", "--", "--exact", *re.findall(r"(?m)^(\S+): test$", own)]
+
+
 def options(parser):
     parser.add_argument("--all-portable", action="store_true", help="run all tests a second time, with the portable system calls")
 
@@ -32,6 +39,7 @@ def options(parser):
 def run(arguments):
     counts = [cargo_test()]
     if sys.platform == "linux":
-        counts += [cargo_test(*selection, OTTLA_PORTABLE="1") for selection in ([[]] if arguments.all_portable else PORTABLE)]
+        selections = [[]] if arguments.all_portable else [*PORTABLE, tests_of("ottla_network")]
+        counts += [cargo_test(*selection, OTTLA_PORTABLE="1") for selection in selections]
     of_checks = subprocess.run([sys.executable, "-m", "unittest", "discover", "-s", software.HERE, "-p", "*_test.py"], stdin=subprocess.DEVNULL)
     return total([*counts, (of_checks.returncode == 0, of_checks.returncode != 0, 0)])

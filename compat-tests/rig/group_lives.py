@@ -117,8 +117,9 @@ def expire(admin, group):
     until("the group has expired", lambda: group not in admin.kinds(), pause=0.05)
 
 
-def use_and_leave(kind, admin, group):
+def use_and_leave(kind, admin, group, offsets=None):
     (member,) = settled(kind(admin, group, TOPIC))
+    require(offsets is None or admin.offsets(group) == offsets, f"the {kind.kind} group has lost its offsets")
     member.commit(7)
     member.leave()
 
@@ -134,9 +135,12 @@ def ending(kind, end, admin, group):
 
 
 def changing_kind(kinds, admin, group):
-    """Each broker finds the group empty, and uses it with another protocol."""
+    """Each broker finds the group empty, and uses it with another protocol. Its offsets stay."""
+    offsets = None
     for kind in itertools.cycle(kinds):
-        use_and_leave(kind, admin, group)
+        use_and_leave(kind, admin, group, offsets)
+        offsets = admin.offsets(group)
+        require(offsets, "it has committed nothing")
         require(admin.kinds()[group] == kind.kind, f"it is no {kind.kind} group")
         yield
 
