@@ -1,15 +1,16 @@
 //! Ottla is a message broker that speaks the Kafka protocol.
 //!
 //! Most users run the program `ottla` (see the repository's README). This crate is for Rust tests of
-//! applications that use Kafka: [`Broker::start`] runs a complete broker inside the process, and any
-//! Kafka client connects to it.
+//! applications that use Kafka: [`TestBroker::start`] runs a complete broker inside the process, and
+//! any Kafka client connects to it.
 //!
 //! ```
 #![doc = include_str!("../examples/embedded.rs")]
 //! ```
 //!
-//! [`Config`] takes the keys of Kafka's `server.properties`. Data outlives the broker: start another
-//! one with the same `log.dirs`, and topics, records and committed offsets are there.
+//! [`Broker::start`] runs one with any [`Config`], which takes the keys of Kafka's `server.properties`.
+//! Its data outlives it: start another one with the same `log.dirs`, and topics, records and committed
+//! offsets are there.
 //!
 //! [`faults`] makes the broker fail on demand, to test what an application does then.
 //!
@@ -25,6 +26,7 @@ mod node;
 
 pub use broker::faults;
 pub use config::Config;
+pub use node::test_broker::{TestBroker, TestBrokerBuilder, TestBrokerError, TestCluster};
 pub use node::{Broker, StartError};
 
 mod broker;

@@ -1,10 +1,12 @@
 //! The broker as a process: starts it, waits for a signal, stops it.
 
+use std::pin::pin;
 use std::process::ExitCode;
 
 use rustix::process::{WaitOptions, getpid, wait};
 use tokio::runtime::Builder;
 use tokio::signal::unix::{SignalKind, signal};
+use tokio::sync::oneshot;
 use tracing::{error, info, warn};
 
 use crate::config::Config;
@@ -12,23 +14,36 @@ use crate::node::{Broker, StartError};
 use crate::sys::descriptors;
 use crate::sys::signals::Signals;
 
-/// Exit code when the start fails.
-const FAILED: u8 = 1;
+const END_OF_INPUT: &str = "the end of the standard input";
+
+const SECOND_BROKER: &str = ". A first broker has the ports 9092 and 9093; start a second one with \
+                             --port 9192 --data-dir DIRECTORY";
 
 /// Runs a broker until SIGTERM, SIGINT, or SIGHUP unless that is ignored. Returns 0 after a clean
 /// stop, 1 when the broker does not start or fails.
 pub fn run(config: Config) -> ExitCode {
+    let (_, never) = oneshot::channel();
+    run_until(config, never, &mut |_| {}).map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS)
+}
+
+/// As [`run`], but also stops when `stdin_closed` gets a value. Calls `on_ready` when the broker serves
+/// clients. The error has been logged.
+pub(crate) fn run_until(
+    config: Config,
+    stdin_closed: oneshot::Receiver<()>,
+    on_ready: &mut dyn FnMut(&Broker),
+) -> Result<(), String> {
     if let Err((error, limit)) = descriptors::raise_limit() {
         warn!("The limit of open files stays at {limit}: {error}");
     }
     let runtime = match Builder::new_current_thread().enable_all().build() {
         Ok(runtime) => runtime,
-        Err(error) => return failed(&StartError::Thread(error)),
+        Err(error) => return failed(&StartError::Thread(error), ""),
     };
     if getpid().is_init() {
         runtime.spawn(reap_orphans());
     }
-    runtime.block_on(serve(config))
+    runtime.block_on(serve(config, stdin_closed, on_ready))
 }
 
 /// The first process of a container inherits what its health checks leave behind, such as the timer
@@ -43,45 +58,74 @@ async fn reap_orphans() {
     }
 }
 
-async fn serve(config: Config) -> ExitCode {
+async fn serve(
+    config: Config,
+    stdin_closed: oneshot::Receiver<()>,
+    on_ready: &mut dyn FnMut(&Broker),
+) -> Result<(), String> {
     // Before the start, so that a signal during it is not lost.
     let listening = Signals::listen().and_then(|stop| Ok((stop, signal(SignalKind::quit())?)));
-    let (mut stop, mut quit) = match listening {
+    let (mut signals, mut quit) = match listening {
         Ok(signals) => signals,
-        Err(error) => return failed(&StartError::Thread(error)),
+        Err(error) => return failed(&StartError::Thread(error), ""),
     };
+    let mut stop = pin!(async {
+        tokio::select! {
+            name = signals.wait() => Some(name),
+            Ok(()) = stdin_closed => None,
+        }
+    });
+    let has_flags = !config.has_file() && config.container().is_none();
     let started = tokio::select! {
         started = Broker::start(config) => started,
-        name = stop.wait() => {
-            info!("Stopped by {name} during the start");
-            return ExitCode::SUCCESS;
+        signal = &mut stop => {
+            info!("Stopped by {} during the start", signal.unwrap_or(END_OF_INPUT));
+            return Ok(());
         }
     };
     let broker = match started {
         Ok(broker) => broker,
-        Err(error) => return failed(&error),
+        Err(error) if has_flags && is_taken(&error) => return failed(&error, SECOND_BROKER),
+        Err(error) => return failed(&error, ""),
     };
     // Scripts and test containers wait for this line. From now on the broker serves requests.
     info!("[KafkaRaftServer nodeId={}] Kafka Server started", broker.node_id());
-    let code = loop {
+    for line in broker.banner() {
+        info!("{line}");
+    }
+    on_ready(&broker);
+    let result = loop {
         tokio::select! {
-            name = stop.wait() => {
-                info!("Terminating process due to signal {name}");
-                break ExitCode::SUCCESS;
+            signal = &mut stop => {
+                match signal {
+                    Some(name) => info!("Terminating process due to signal {name}"),
+                    None => info!("Terminating process due to {END_OF_INPUT}"),
+                }
+                break Ok(());
             }
             reason = broker.failed() => {
                 error!("The broker failed: {reason}");
-                break ExitCode::from(FAILED);
+                break Err(reason);
             }
             // Kafka prints its threads and continues.
             _ = quit.recv() => info!("{}", broker.summary()),
         }
     };
     broker.stop().await;
-    code
+    result
 }
 
-fn failed(error: &StartError) -> ExitCode {
-    error!("The broker failed to start: {error}");
-    ExitCode::from(FAILED)
+/// True if another process has a port for Kafka's protocol, or a directory.
+fn is_taken(error: &StartError) -> bool {
+    match error {
+        StartError::Bind(reason) => reason.contains("in use") && !reason.contains("HTTP"),
+        StartError::Storage(reason) => reason.contains("another process"),
+        _ => false,
+    }
+}
+
+fn failed(error: &StartError, advice: &str) -> Result<(), String> {
+    let reason = format!("The broker failed to start: {error}{advice}");
+    error!("{reason}");
+    Err(reason)
 }

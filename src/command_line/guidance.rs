@@ -4,9 +4,9 @@ use std::ffi::OsString;
 use std::io::{self, Write};
 use std::path::Path;
 
-use clap::error::{ContextKind, ContextValue};
 use clap::{Command, CommandFactory as _};
 use clap_complete::Shell;
+use ottla_config::nearest::nearest;
 
 use super::{Arguments, tools};
 
@@ -48,8 +48,7 @@ pub fn help(arguments: &[OsString]) -> Option<String> {
 /// What the user may have meant, if the first argument is neither a command nor a file.
 pub fn hint(arguments: &[OsString]) -> Option<String> {
     let given = arguments.get(1)?.to_str()?;
-    let all = || all_commands().mut_arg("file", |file| file.long("file").index(None));
-    let is_command = || given == "help" || all().find_subcommand(given).is_some();
+    let is_command = || given == "help" || all_commands().find_subcommand(given).is_some();
     if given.starts_with('-') || Path::new(given).exists() || is_command() {
         return None;
     }
@@ -59,18 +58,9 @@ pub fn hint(arguments: &[OsString]) -> Option<String> {
     } else if word.contains(['/', '.']) {
         return None;
     } else {
-        let similar = match all()
-            .args_conflicts_with_subcommands(false)
-            .try_get_matches_from(["ottla", word])
-        {
-            _ if all().find_subcommand(word).is_some() => word.to_owned(),
-            Err(error) => match error.get(ContextKind::SuggestedSubcommand)? {
-                // The most similar is last.
-                ContextValue::Strings(names) => names.last()?.clone(),
-                _ => return None,
-            },
-            Ok(_) => return None,
-        };
+        let all = all_commands();
+        let names = || all.get_subcommands().map(Command::get_name);
+        let similar = nearest(word, names()).or_else(|| names().find(|it| it.contains(word)))?;
         format!("Did you mean `ottla {similar}`? `ottla help` lists all commands.")
     };
     Some(format!("error: '{given}' is neither a command nor a file. {advice}"))

@@ -1,13 +1,17 @@
 //! The command line.
 //!
 //! [`run`] executes every command except the default one, for which it returns the configuration of
-//! the broker to start. Exit codes: 0 on success, 1 on failure, 2 for invalid arguments.
+//! the broker to start, unless that is one for tests.
+//!
+//! Exit codes: 0 on success, 1 on failure, 2 for invalid arguments.
 
 mod cluster;
+mod config;
 mod faults;
+mod fixture;
 mod guidance;
 mod healthcheck;
-mod print;
+mod serve;
 
 use std::ffi::OsString;
 use std::io::{self, Write};
@@ -16,6 +20,7 @@ use std::path::{Path, PathBuf};
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{Args, Parser, Subcommand};
 
+use ottla_config::flags::Flags;
 use ottla_tools as tools;
 
 use crate::config::{Config, Sources};
@@ -29,7 +34,7 @@ use crate::config::{Config, Sources};
 #[command(after_help = "Kafka's tools are commands, too. `ottla help` lists them all.")]
 struct Arguments {
     #[command(flatten)]
-    settings: Settings,
+    serve: serve::Arguments,
     #[command(subcommand)]
     command: Option<Command>,
 }
@@ -37,10 +42,16 @@ struct Arguments {
 const VERSION: &str = concat!(env!("CARGO_PKG_VERSION"), " (Kafka 4.4.0)");
 
 /// Where settings come from.
-#[derive(Debug, Args)]
+#[derive(Debug, Default, Args)]
 struct Settings {
     /// Properties file. KAFKA_... variables take precedence over it.
     file: Option<PathBuf>,
+    /// Port for clients instead of 9092. With 0, a free one on 127.0.0.1.
+    #[arg(long, conflicts_with = "file")]
+    port: Option<u16>,
+    /// Directory for the data instead of ./ottla-data.
+    #[arg(long, value_name = "DIRECTORY")]
+    data_dir: Option<PathBuf>,
     /// A setting that takes precedence over file and variables. Can be repeated.
     #[arg(long = "override", value_name = "KEY=VALUE", value_parser = key_and_value)]
     overrides: Vec<(String, String)>,
@@ -52,14 +63,16 @@ enum Command {
     Cluster(cluster::Arguments),
     /// Print the script that completes commands and options in a shell.
     Completions { shell: clap_complete::Shell },
-    /// Show the settings that a broker would start with.
-    Config(print::Arguments),
+    /// Explain a setting, or show those that a broker would start with.
+    Config(config::Arguments),
     /// Make a running broker fail on demand, and show what its clients have sent.
     Faults(Box<faults::Arguments>),
     /// Check whether the broker on this computer serves requests. The exit code is the result.
     Healthcheck(healthcheck::Arguments),
     /// List the built-in tools of Kafka. Example: `ottla topics --list …`.
     Tools,
+    /// Print the version.
+    Version,
 }
 
 fn key_and_value(text: &str) -> Result<(String, String), String> {
@@ -71,7 +84,15 @@ fn key_and_value(text: &str) -> Result<(String, String), String> {
 
 impl Settings {
     fn load(self) -> Result<Config, crate::config::ConfigError> {
-        Config::load(Sources::from_process(self.file, self.overrides))
+        self.flags().load(&self.sources())
+    }
+
+    fn sources(&self) -> Sources {
+        Sources::from_process(self.file.clone(), self.overrides.clone())
+    }
+
+    fn flags(&self) -> Flags<'_> {
+        Flags { port: self.port, data_dir: self.data_dir.as_deref(), ..Flags::default() }
     }
 }
 
@@ -129,7 +150,7 @@ pub fn run(
         Some(Command::Completions { shell }) => {
             guidance::completions(shell, out).map(|()| 0).map_err(CommandError::from)
         }
-        Some(Command::Config(arguments)) => print::run(arguments, out),
+        Some(Command::Config(arguments)) => config::run(arguments, out),
         // `requests --follow` has to notice that its output is closed.
         Some(Command::Faults(arguments)) => Ok(faults::run(&arguments, out.0, err)),
         Some(Command::Healthcheck(arguments)) => healthcheck::run(arguments, out),
@@ -137,9 +158,12 @@ pub fn run(
             let listed = tools::names().try_for_each(|name| writeln!(out, "{name}"));
             listed.map(|()| 0).map_err(CommandError::from)
         }
-        None => match arguments.settings.load() {
-            Ok(config) => return Action::Serve(Box::new(config)),
-            Err(error) => Err(error.into()),
+        Some(Command::Version) => {
+            writeln!(out, "ottla {VERSION}").map(|()| 0).map_err(CommandError::from)
+        }
+        None => match serve::run(&arguments.serve, out, err) {
+            Ok(action) => return action,
+            Err(error) => Err(error),
         },
     };
     match done {
@@ -246,6 +270,7 @@ mod tests {
         let (action, out, _) = ottla(&["--version"]);
         assert_eq!(code(&action), Some(0));
         assert!(out.starts_with("ottla "), "{out}");
+        assert_eq!(ottla(&["version"]).1, out);
         let (action, out, _) = ottla(&["storage", "format", "--help"]);
         assert_eq!(code(&action), Some(0));
         assert!(out.contains("--ignore-formatted"), "{out}");
@@ -276,12 +301,37 @@ mod tests {
             (&["topic", "--list"], "`ottla topics`"),
             (&["kafka-topics.sh", "--list"], "`ottla topics`"),
             (&["consumer-group"], "`ottla consumer-groups`"),
+            (&["verison"], "`ottla version`"),
+            (&["reassign"], "`ottla reassign-partitions`"),
             (&["start"], "run `ottla` alone"),
         ] {
             let (action, _, err) = ottla(arguments);
             assert_eq!(code(&action), Some(2), "{arguments:?}");
             assert!(err.contains(hint), "{arguments:?}: {err}");
         }
+    }
+
+    #[test]
+    fn a_setting_is_explained_by_any_of_its_names() {
+        for (name, facts) in [
+            ("num.partitions", &["int, at least 1", "Default: 1\n", "Effect:  yes", "restart"][..]),
+            ("KAFKA_NUM_IO_THREADS", &["num.io.threads (broker", "Effect:  none"]),
+            ("min.insync.replicas", &["(broker setting)", "(topic setting)"]),
+            ("listener.name.a.ssl.client.auth", &["required, requested, none"]),
+            ("log.dirs", &["without a file ottla-data"]),
+            ("super.users", &["semicolons"]),
+        ] {
+            let (action, out, _) = ottla(&["config", name]);
+            assert_eq!(code(&action), Some(0), "{name}");
+            assert!(facts.iter().all(|fact| out.contains(fact)), "{out}");
+        }
+        for (text, meant) in
+            [("retention", "log.retention.ms"), ("num.partitons", "num.partitions")]
+        {
+            let (action, out, _) = ottla(&["config", text]);
+            assert!(code(&action) == Some(1) && out.contains(meant), "{out}");
+        }
+        assert_eq!(code(&ottla(&["config", "log.dirs", "--override", "a=b"]).0), Some(2));
     }
 
     #[test]

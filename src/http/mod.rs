@@ -311,11 +311,16 @@ impl HttpState {
             return answer;
         }
         match (request.uri.path(), peer) {
+            // GET /health: succeeds while the process runs
             ("/health", _) => text(StatusCode::OK, format!("{}\n", self.state())),
+            // GET /ready: succeeds while the node serves clients
             ("/ready", _) => probed(self.ready().await.map(|_| "ready".to_owned())),
+            // GET /in-sync: succeeds while it is also in the ISR of all its partitions
             ("/in-sync", _) => probed(self.in_sync(peer).await),
             (_, None) => text(StatusCode::FORBIDDEN, USE_HTTPS),
+            // GET /metrics: metrics for Prometheus
             ("/metrics", Some(peer)) => self.metrics(peer, &request.headers).await,
+            // GET /: the web UI, with its files `/view.css` and `/view.js`
             (_, Some(peer)) => match self.view.answer(self, peer, &request, form).await {
                 Some(answer) => answer,
                 None => text(StatusCode::NOT_FOUND, ROUTES),

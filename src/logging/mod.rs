@@ -41,9 +41,16 @@ impl Drop for Log {
 ///
 /// The thread that writes the log cannot be started.
 pub fn init() -> io::Result<Log> {
-    let variable = |name: &str| std::env::var(name).ok();
+    start(&[], false)
+}
+
+/// As [`init`], without the `ignored` variables, and on the standard error if `uses_stderr`.
+pub(crate) fn start(ignored: &[String], uses_stderr: bool) -> io::Result<Log> {
+    let variable =
+        |name: &str| std::env::var(name).ok().filter(|_| ignored.iter().all(|it| it != name));
     loggers().set_from(variable("RUST_LOG").or_else(|| variable("KAFKA_LOG4J_ROOT_LOGLEVEL")));
-    let output = Output::start(io::stdout())?;
+    let output =
+        if uses_stderr { Output::start(io::stderr()) } else { Output::start(io::stdout()) }?;
     let layer = fmt::layer()
         .with_ansi(false)
         .with_writer(Arc::clone(&output))

@@ -70,16 +70,22 @@ fn bind_one(
 
 /// Starts the HTTP server on `ottla.http.listener`, if that is set.
 pub fn serve_http(config: &Config, descriptors: usize) -> Result<Option<Http>, StartError> {
-    let Some(address) = config.get(keys::OTTLA_HTTP_LISTENER) else { return Ok(None) };
+    let key = keys::OTTLA_HTTP_LISTENER;
+    let Some(address) = config.get(key).filter(|it| !it.is_empty()) else { return Ok(None) };
     let (host, port) = parse_address(&address).ok_or_else(|| {
         StartError::Bind(format!("ottla.http.listener is {address}, which is not HOST:PORT"))
     })?;
-    let info = ListenerInfo { name: "HTTP".to_owned(), kind: ListenerKind::Broker };
-    let settings = SocketSettings { backlog: 128, ..SocketSettings::default() };
-    let bound = Listener::bind(info, host, port, settings);
-    let listener = match bound.and_then(|listener| listener.listen().map(|()| listener)) {
+    let listen = |port| {
+        let info = ListenerInfo { name: "HTTP".to_owned(), kind: ListenerKind::Broker };
+        let settings = SocketSettings { backlog: 128, ..SocketSettings::default() };
+        let listener = Listener::bind(info, host, port, settings)?;
+        listener.listen().map(|()| listener)
+    };
+    let can_move = config.is_implied(key.name);
+    let listener = match listen(port).or_else(|error| if can_move { listen(0) } else { Err(error) })
+    {
         // Containers on the host's network share the port, and their users have not asked for it.
-        Err(error) if config.origin(keys::OTTLA_HTTP_LISTENER.name) == Some(images::ORIGIN) => {
+        Err(error) if can_move || config.origin(key.name) == Some(images::ORIGIN) => {
             warn!("{error}. For probes and metrics, set ottla.http.listener to a free port");
             return Ok(None);
         }
@@ -125,12 +131,7 @@ pub fn exposure_warning<'l>(
 pub fn inter_broker_address(config: &Config, listeners: &[Listener]) -> Option<SocketAddr> {
     let name = &config.node().inter_broker_listener;
     let listener = listeners.iter().find(|listener| listener.info().name == *name)?;
-    let mut address = listener.local_address();
-    if address.ip().is_unspecified() {
-        // Sockets on all addresses accept IPv4, and containers often have no `::1`.
-        address.set_ip(Ipv4Addr::LOCALHOST.into());
-    }
-    Some(address)
+    Some(super::local::reachable(listener.local_address()))
 }
 
 /// The configured size of a socket's buffer; `None` leaves it to the kernel, as for Kafka's default

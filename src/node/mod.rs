@@ -9,6 +9,7 @@ mod added_directories;
 mod aliases;
 mod authorizer;
 pub mod background;
+mod banner;
 mod cleaner;
 pub mod core;
 mod directories;
@@ -19,6 +20,7 @@ mod http_security;
 mod ignored_metadata;
 mod lifecycle;
 mod listeners;
+pub mod local;
 mod lost_replicas;
 mod permissions;
 mod placeholders;
@@ -29,6 +31,7 @@ pub mod replication;
 mod sasl;
 mod start_error;
 pub mod storage;
+pub mod test_broker;
 #[cfg(test)]
 mod tests;
 mod topics_at_start;
@@ -93,6 +96,8 @@ pub struct Broker {
     membership: Membership,
     clients: Vec<Serving>,
     controllers: Vec<Serving>,
+    /// The addresses for clients, or those of a node that is only a controller.
+    advertised: Vec<Endpoint>,
     http: Option<Http>,
     admissions: Arc<Admissions>,
     runtimes: Runtimes,
@@ -138,8 +143,9 @@ impl Broker {
         }
         let node = config.node();
         let mut told_clients = with_ports(&node.advertised_listeners, &clients);
-        aliases::add(&config, &mut clients, &mut told_clients);
         let told_controllers = with_ports(&node.advertised_controller_listeners, &controllers);
+        let advertised = if node.is_broker { &told_clients } else { &told_controllers }.clone();
+        aliases::add(&config, &mut clients, &mut told_clients);
 
         let runtimes = Runtimes::one_per_core("ottla").map_err(StartError::Thread)?;
         // Clients that keep all threads busy delay neither heartbeats nor rebalances.
@@ -175,7 +181,17 @@ impl Broker {
             http.started(Started { to_brokers: brokers, to_controllers: controllers, ..started });
         }
         info!("[KafkaServer id={}] started", parts.node_id);
-        Ok(Self { core, membership, clients, controllers, http, admissions, runtimes, control })
+        Ok(Self {
+            core,
+            membership,
+            clients,
+            controllers,
+            advertised,
+            http,
+            admissions,
+            runtimes,
+            control,
+        })
     }
 
     /// Waits for a failure that this broker cannot recover from, such as that of the disk with the

@@ -2,6 +2,7 @@
 
 pub mod client;
 pub mod node;
+mod reference;
 pub mod secured;
 mod tidy;
 

@@ -40,11 +40,19 @@ pub fn properties(env: &[(String, String)]) -> BTreeMap<String, String> {
         let value = value.strip_prefix('=').filter(|_| name == JAAS_FILE).unwrap_or(value);
         Some((name.to_owned(), value.trim_start_matches(['"', '\'']).to_owned()))
     };
-    let of_strimzi =
-        env.iter().filter(|(name, _)| name.starts_with("OAUTH_") || name.starts_with("oauth."));
+    let of_strimzi = env.iter().filter(|(name, _)| is_of_strimzi(name));
     let of_strimzi = of_strimzi
         .map(|(name, value)| (name.to_ascii_lowercase().replace('_', "."), value.clone()));
     of_strimzi.chain(words.flat_map(str::split_ascii_whitespace).filter_map(option)).collect()
+}
+
+/// True for a variable that can have options.
+pub fn is_read(variable: &str) -> bool {
+    VARIABLES.contains(&variable) || is_of_strimzi(variable)
+}
+
+fn is_of_strimzi(variable: &str) -> bool {
+    variable.starts_with("OAUTH_") || variable.starts_with("oauth.")
 }
 
 /// The value of one option.

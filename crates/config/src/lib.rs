@@ -21,6 +21,8 @@
 pub mod accepted;
 mod checks;
 pub mod definition;
+pub mod explanation;
+pub mod flags;
 pub mod group;
 pub mod ignored;
 pub mod images;
@@ -29,7 +31,7 @@ pub mod keys;
 pub mod listener_config;
 pub mod listeners;
 pub mod lists;
-mod nearest;
+pub mod nearest;
 mod node;
 pub mod providers;
 pub mod rules;
@@ -65,6 +67,7 @@ pub use runtime::RuntimeConfig;
 pub use sources::Sources;
 pub use value::{FromValue, Type, Value};
 
+use flags::Flags;
 use images::Container;
 use images::security::InitialUser;
 use images::variables::Variables;
@@ -162,14 +165,20 @@ impl Config {
 
     /// `root` is where the files of a container are looked for.
     fn load_under(sources: &Sources, root: &Path) -> Result<Self, ConfigError> {
+        Self::load_with(sources, Flags::default(), root)
+    }
+
+    fn load_with(sources: &Sources, flags: Flags<'_>, root: &Path) -> Result<Self, ConfigError> {
         let (variables, has_file) = (Variables(&sources.env), sources.file.is_some());
         let mut gathered = sources::gather(sources)?;
+        flags.apply(&mut gathered.settings)?;
         let unresolved = sources::resolve(&mut gathered.settings, &sources.env)?;
         let mut container = None;
         if variables.is_in_image() {
             container = Some(images::complete(&mut gathered, has_file, variables, root)?);
         } else if !has_file {
             without_file::complete(&mut gathered.settings, None);
+            flags.add_web_ui(&mut gathered.settings);
         }
         let mut config = Self {
             given: HashMap::default(),

@@ -94,7 +94,7 @@ fn add_share_state_replicas(settings: &mut GivenSettings) {
     }
 }
 
-fn implied(text: impl Into<String>) -> Given {
+pub fn implied(text: impl Into<String>) -> Given {
     Given { text: text.into(), origin: ORIGIN.to_owned() }
 }
 

@@ -2,15 +2,14 @@
 
 use std::fmt::Write as _;
 use std::io;
-use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::net::{Ipv4Addr, TcpListener, ToSocketAddrs as _};
 use std::path::PathBuf;
-
-use socket2::{Domain, Socket, Type};
 
 use super::Arguments;
 use crate::command_line::CommandError;
 use crate::config::listeners::parse_address;
 use crate::config::{Key, keys};
+use crate::node::local::{ReservedPorts, replication_settings};
 use crate::sys::random::Random;
 
 /// Distance between the port for clients and that for controllers.
@@ -34,32 +33,32 @@ pub struct Layout {
     /// The control address, if failures on demand are enabled.
     pub control: Option<TcpListener>,
     overrides: Vec<(String, String)>,
-    _reserved: Vec<Socket>,
+    _reserved: ReservedPorts,
 }
 
 impl Layout {
     pub fn new(arguments: &Arguments) -> Result<Self, CommandError> {
         let control = bind_control(arguments)?;
-        let needs_http = arguments.json || control.is_some();
-        let mut reserved = Vec::new();
+        let needs_http = arguments.fixture.json || control.is_some();
+        let mut reserved = ReservedPorts::default();
         let mut nodes = Vec::new();
         for index in 0..arguments.nodes {
             let mut address = |distance: u16| match arguments.port {
-                0 => reserve(&mut reserved).map(|port| format!("127.0.0.1:{port}")),
+                0 => reserved.reserve().map(|port| format!("127.0.0.1:{port}")),
                 first => Ok(format!("localhost:{}", first + distance + index)),
             };
             let (address, controller) = (address(0)?, address(CONTROLLER_PORTS)?);
             let given = http_listener(arguments, index);
             let http = match given.as_deref().map_or(Some("127.0.0.1"), |it| it.strip_suffix(":0"))
             {
-                Some(host) if needs_http => Some(format!("{host}:{}", reserve(&mut reserved)?)),
+                Some(host) if needs_http => Some(format!("{host}:{}", reserved.reserve()?)),
                 _ => given,
             };
             nodes.push(Addresses { address, controller, http });
         }
-        // Elsewhere a node could not bind its port beside the reservation.
-        if !cfg!(target_os = "linux") {
-            reserved.clear();
+        reserved.hand_over();
+        if arguments.port != 0 {
+            check_ports(&nodes)?;
         }
         let directory = if arguments.temporary {
             let unique = Random::from_system().uuid().simple();
@@ -89,8 +88,6 @@ impl Layout {
         let voters = (1..).zip(&self.nodes).map(|(id, node)| format!("{id}@{}", node.controller));
         let Addresses { address, controller, http } = self.node(id);
         let listeners = format!("PLAINTEXT://{address},CONTROLLER://{controller}");
-        let replicas = self.nodes.len().min(3);
-        let in_sync = replicas.div_ceil(2);
         let mut text = format!(
             "process.roles=broker,controller\nnode.id={id}\ncontroller.quorum.voters={}\n\
              listeners={listeners}\nadvertised.listeners={listeners}\n\
@@ -98,15 +95,7 @@ impl Layout {
             voters.collect::<Vec<_>>().join(","),
             self.directory.join(format!("node-{id}")).display(),
         );
-        for (key, value) in [
-            ("default.replication.factor", replicas),
-            ("min.insync.replicas", in_sync),
-            ("offsets.topic.replication.factor", replicas),
-            ("transaction.state.log.replication.factor", replicas),
-            ("transaction.state.log.min.isr", in_sync),
-            ("share.coordinator.state.topic.replication.factor", replicas),
-            ("share.coordinator.state.topic.min.isr", in_sync),
-        ] {
+        for (key, value) in replication_settings(self.nodes.len()) {
             // Writing to a string cannot fail.
             let _ = writeln!(text, "{key}={value}");
         }
@@ -165,13 +154,19 @@ fn bind_control(arguments: &Arguments) -> Result<Option<TcpListener>, CommandErr
     Ok(Some(listener))
 }
 
-/// Returns a free port. The socket does not listen, so a node can bind the port as well, but the
-/// system gives it to nobody else, even while that node is down.
-fn reserve(reserved: &mut Vec<Socket>) -> io::Result<u16> {
-    let socket = Socket::new(Domain::IPV4, Type::STREAM, None)?;
-    socket.bind(&SocketAddr::from((Ipv4Addr::LOCALHOST, 0)).into())?;
-    socket.set_reuse_address(true)?;
-    let address = socket.local_addr()?.as_socket().ok_or(io::ErrorKind::AddrNotAvailable)?;
-    reserved.push(socket);
-    Ok(address.port())
+/// Refuses ports that another program has, before any file is written.
+fn check_ports(nodes: &[Addresses]) -> Result<(), CommandError> {
+    let is_taken = |address: &&str| {
+        let mut resolved = address.to_socket_addrs().into_iter().flatten();
+        resolved
+            .any(|it| TcpListener::bind(it).is_err_and(|e| e.kind() == io::ErrorKind::AddrInUse))
+    };
+    let addresses = nodes.iter().flat_map(|node| [&*node.address, &*node.controller]);
+    match &addresses.filter(is_taken).collect::<Vec<_>>()[..] {
+        [] => Ok(()),
+        taken => Err(CommandError::Refused(format!(
+            "Already in use: {}. Stop the program there, or choose other ports with --port.",
+            taken.join(", ")
+        ))),
+    }
 }

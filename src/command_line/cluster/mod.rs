@@ -17,32 +17,22 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clap::Args;
-use serde_json::json;
 use tokio::net::TcpListener;
-use tokio::sync::oneshot;
 
 use self::control::Control;
 use self::layout::Layout;
 use self::processes::{Processes, State};
+use super::fixture::{self, Fixture};
 use super::{CommandError, key_and_value};
-use crate::sys::clock::sleep;
+use crate::node::local::OWN_KEYS;
+use crate::sys::clock::{sleep, within};
 use crate::sys::signals::Signals;
-use crate::sys::thread::{self, Priority};
 
 /// Interval between checks whether all nodes run.
 const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
-/// Settings that differ between the nodes or tie them together.
-const OWN_KEYS: [&str; 8] = [
-    "node.id",
-    "process.roles",
-    "controller.quorum.voters",
-    "listeners",
-    "advertised.listeners",
-    "log.dirs",
-    "log.dir",
-    "metadata.log.dir",
-];
+/// Maximum time in which the failure of one node counts as that of the start.
+const START_TIMEOUT: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Args)]
 pub struct Arguments {
@@ -54,7 +44,7 @@ pub struct Arguments {
     #[arg(long, default_value_t = 9092, value_parser = clap::value_parser!(u16).range(0..=60_000))]
     port: u16,
     /// Directory for the data, properties and log output of all nodes. It can be used again.
-    #[arg(long, default_value = "ottla-cluster")]
+    #[arg(long, visible_alias = "data-dir", default_value = "ottla-cluster")]
     directory: PathBuf,
     /// Use a new temporary directory, and remove it at the end.
     #[arg(long, conflicts_with = "directory")]
@@ -66,12 +56,8 @@ pub struct Arguments {
     /// a free one. Needs --override ottla.faults.enable=true.
     #[arg(long, value_name = "PORT")]
     control_port: Option<u16>,
-    /// Print one line of JSON with the addresses when all nodes are ready, and the rest as errors.
-    #[arg(long)]
-    json: bool,
-    /// Stop when the standard input is closed, such as a pipe from a test that has ended.
-    #[arg(long)]
-    stop_with_stdin: bool,
+    #[command(flatten)]
+    fixture: Fixture,
     /// A setting of all nodes. Can be repeated.
     #[arg(long = "override", value_name = "KEY=VALUE", value_parser = setting)]
     overrides: Vec<(String, String)>,
@@ -98,10 +84,11 @@ pub fn run(arguments: &Arguments, out: &mut dyn Write) -> Result<u8, CommandErro
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let code = runtime.block_on(async {
         let mut signals = Signals::listen()?;
-        let stdin_closed = watch_stdin(arguments.stop_with_stdin)?;
+        let stdin_closed = arguments.fixture.watch_stdin()?;
         let mut layout = Layout::new(arguments)?;
         let listener = layout.control.take().map(TcpListener::from_std).transpose()?;
-        let processes = Arc::new(Processes::new(layout)?);
+        let ignored = arguments.fixture.ignored_variables(&mut io::stderr());
+        let processes = Arc::new(Processes::new(layout, ignored)?);
         let code = tokio::select! {
             code = supervise(arguments, &processes, listener, out) => code,
             _ = signals.wait() => Ok(0),
@@ -113,19 +100,6 @@ pub fn run(arguments: &Arguments, out: &mut dyn Write) -> Result<u8, CommandErro
     // Resolving a host name may still block; do not wait for it.
     runtime.shutdown_background();
     code
-}
-
-/// Receives a value at the end of the standard input, if that `is_wanted`.
-fn watch_stdin(is_wanted: bool) -> io::Result<oneshot::Receiver<()>> {
-    let (sender, closed) = oneshot::channel();
-    if is_wanted {
-        thread::spawn("stdin", Priority::Normal, move || {
-            // An error is an end, too.
-            let _ = io::copy(&mut io::stdin(), &mut io::sink());
-            let _ = sender.send(());
-        })?;
-    }
-    Ok(closed)
 }
 
 /// Starts the nodes and reports those that end. Returns if they cannot start, or all have failed.
@@ -144,21 +118,14 @@ async fn supervise(
         tokio::spawn(Control::new(Arc::clone(processes)).serve(listener));
     }
     let mut errors = io::stderr();
-    let reports: &mut dyn Write = if arguments.json {
+    let reports: &mut dyn Write = if arguments.fixture.json {
         if !processes.are_ready(processes.ids().len()).await {
             processes.report_ended(&mut errors)?;
             return Ok(1);
         }
         let Layout { nodes, directory, .. } = &processes.layout;
         let servers: Vec<_> = nodes.iter().map(|node| node.address.as_str()).collect();
-        let line = json!({
-            "bootstrap_servers": servers.join(","),
-            "control": address,
-            "directory": directory.to_string_lossy(),
-            "nodes": processes.describe(),
-        });
-        writeln!(out, "{line}")?;
-        out.flush()?;
+        fixture::print_ready(&servers.join(","), address, directory, &processes.describe(), out)?;
         &mut errors
     } else {
         processes.print(out)?;
@@ -167,6 +134,12 @@ async fn supervise(
         }
         writeln!(out, "Press Ctrl-C to stop all.")?;
         out.flush()?;
+        within(START_TIMEOUT, processes.are_ready(processes.ids().len())).await;
+        if processes.has_failed_start() {
+            processes.report_ended(out)?;
+            writeln!(out, "The cluster has not started, so all nodes stop.")?;
+            return Ok(1);
+        }
         out
     };
     loop {

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use hyper::header::{AUTHORIZATION, CONTENT_TYPE, HOST, HeaderValue};
 use hyper::{Method, Request, StatusCode};
 use serde_json::{Value, json};
+use tokio::net::TcpStream;
 
 use super::layout::Layout;
 use crate::config::listeners::parse_address;
@@ -115,12 +116,18 @@ fn client(layout: &Layout, node: u16) -> Option<HttpClient<'_>> {
 /// True if the node serves clients, and names these nodes to them.
 pub async fn is_ready(layout: &Layout, node: u16, others: &[u16]) -> bool {
     let check = async {
-        let head = Request::get("/ready").header(HOST, "localhost");
-        let (status, _) = client(layout, node)?.send(head, Bytes::new()).await.ok()?;
-        if !status.is_success() || !layout.is_plaintext() {
-            return Some(status.is_success());
-        }
         let (host, port) = parse_address(&layout.node(node).address)?;
+        let serves = match client(layout, node).filter(|http| http.port != 0) {
+            Some(http) => {
+                let head = Request::get("/ready").header(HOST, "localhost");
+                http.send(head, Bytes::new()).await.ok()?.0.is_success()
+            }
+            // A node of a cluster listens only when it has started.
+            None => TcpStream::connect((host, port)).await.is_ok(),
+        };
+        if !serves || !layout.is_plaintext() {
+            return Some(serves);
+        }
         let mut client =
             NodeClient::new(Arc::new(Tcp), CLIENT_ID.into(), host.to_owned(), port, TIMEOUT);
         let no_topics = MetadataRequest { topics: Some(Vec::new()), ..Default::default() };

@@ -16,7 +16,9 @@ use super::layout::{Addresses, Layout};
 use super::peer;
 use super::watchdog::{Leftovers, Watchdog, signal};
 use crate::command_line::CommandError;
+use crate::config::{Config, Sources};
 use crate::log_manager::meta_properties::MetaProperties;
+use crate::node::local::check_replicas;
 use crate::sys::clock::{sleep, within};
 use crate::sys::random::Random;
 use crate::sys::real_disk::RealDisk;
@@ -81,12 +83,13 @@ impl Table {
 pub struct Processes {
     pub layout: Layout,
     program: PathBuf,
+    ignored_variables: Vec<String>,
     table: Mutex<Table>,
 }
 
 impl Processes {
     /// No node runs yet. Call [`Self::stop_all`] at the end.
-    pub fn new(layout: Layout) -> io::Result<Self> {
+    pub fn new(layout: Layout, ignored_variables: Vec<String>) -> io::Result<Self> {
         let program = std::env::current_exe()?;
         let nodes = layout.nodes.iter().map(|_| Node {
             state: State::Stopped,
@@ -98,7 +101,15 @@ impl Processes {
         let watchdog = Watchdog::start(&program)?;
         let mut table = Table { nodes: nodes.collect(), watchdog, is_closed: false };
         table.tell_watchdog(&layout);
-        Ok(Self { layout, program, table: Mutex::new(table) })
+        Ok(Self { layout, program, ignored_variables, table: Mutex::new(table) })
+    }
+
+    fn command(&self) -> Command {
+        let mut command = Command::new(&self.program);
+        for name in &self.ignored_variables {
+            command.env_remove(name);
+        }
+        command
     }
 
     pub fn ids(&self) -> RangeInclusive<u16> {
@@ -153,7 +164,7 @@ impl Processes {
         for id in self.ids() {
             let file = self.layout.file(id);
             fs::write(&file, self.layout.properties(id))?;
-            let mut command = Command::new(&self.program);
+            let mut command = self.command();
             command.args(["storage", "format", "--ignore-formatted", "-t", &cluster_id, "-c"]);
             command.arg(&file).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::piped());
             formatting.push(command.spawn()?);
@@ -164,6 +175,11 @@ impl Processes {
         // The nodes have the same settings, and so the same warnings and errors.
         if let Some(output) = failed.or_else(|| ended.first()) {
             io::stderr().write_all(&output.stderr)?;
+        }
+        if failed.is_none() && self.layout.is_temporary {
+            let mut sources = Sources::from_process(Some(self.layout.file(1)), Vec::new());
+            sources.env.retain(|(name, _)| !self.ignored_variables.contains(name));
+            check_replicas(&Config::load(sources)?, (*self.ids().end()).into())?;
         }
         Ok(failed.is_none())
     }
@@ -179,7 +195,7 @@ impl Processes {
         if node.starts == 0 {
             log.set_len(0)?;
         }
-        let mut command = Command::new(&self.program);
+        let mut command = self.command();
         command.arg(file).stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
         node.process = Some(command.spawn()?);
         (node.state, node.is_told_to_end) = (State::Running, false);
@@ -276,6 +292,12 @@ impl Processes {
             }
             sleep(READY_POLL).await;
         }
+    }
+
+    /// True if a node has ended with an error, and not by a signal. Call it before that is reported.
+    pub fn has_failed_start(&self) -> bool {
+        let table = self.table();
+        table.nodes.iter().filter_map(|node| node.unreported_end?.code()).any(|code| code != 0)
     }
 
     /// The nodes, as the JSON API lists them.

@@ -69,20 +69,27 @@ pub fn apply(source: &mut Source<'_>, change: &str, form: &str) -> Result<(), Re
     }
     let form: Form = parsed(form)?;
     match change {
+        // POST /api/delete-group name: deletes a group
         "delete-group" => {
             source.require(Operation::Delete, Group, &form.name)?;
             groups::delete(&mut source.client, &form.name)?;
         }
+        // POST /api/reset-offsets name to [at] [topic]: resets a group to `earliest`, `latest`, `offset` or `time`
         "reset-offsets" => reset_offsets(source, &form)?,
+        // POST /api/set-broker-setting name key [value]: sets or removes a setting of the broker with this id
         "set-broker-setting" => {
             source.require(Operation::AlterConfigs, Cluster, CLUSTER_NAME)?;
             set(&mut source.client, ResourceType::Broker, form)?;
         }
         _ if form.name.starts_with("__") => return forbidden("Internal topics cannot be changed."),
         // These three go to this broker, which checks them.
+        // POST /api/create-topic name [partitions]: creates a topic
         "create-topic" => create_topic(&mut source.client, form)?,
+        // POST /api/delete-topic name: deletes a topic
         "delete-topic" => delete_topic(&mut source.client, form)?,
+        // POST /api/set-topic-setting name key [value]: sets or removes a setting of a topic
         "set-topic-setting" => set(&mut source.client, ResourceType::Topic, form)?,
+        // POST /api/produce name [key] [value]: writes a record to a topic
         "produce" => produce(source, &form)?,
         _ => return Err(Refusal::not_found("There is no such change.")),
     }

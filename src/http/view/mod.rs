@@ -219,15 +219,25 @@ impl View {
 
 fn respond(source: &mut Source<'_>, name: &str, query: &str) -> Result<Vec<u8>, Refusal> {
     match name {
+        // GET /api/overview: the cluster, its brokers and the load of this one
         "overview" => json(&overview::overview(source)),
+        // GET /api/topics [filter] [internal] [skip]: a page of the list of topics
         "topics" => json(&topics::list(source, &parsed(query)?)?),
+        // GET /api/topic name: the partitions and settings of a topic
         "topic" => json(&topics::describe(source, &parsed(query)?)?),
+        // GET /api/groups [filter] [skip]: a page of the list of groups
         "groups" => json(&groups::list(source, &parsed(query)?)?),
+        // GET /api/group name: the members, offsets and lag of a group
         "group" => json(&groups::describe(source, &parsed(query)?)?),
+        // GET /api/consumers name: the groups that read a topic
         "consumers" => json(&groups::of_topic(source, &parsed(query)?)?),
+        // GET /api/broker id: the log directories and settings of a broker
         "broker" => json(&brokers::describe(source, &parsed(query)?)?),
+        // GET /api/records topic from [at] [partition] [text] [next]: a page of records, from `newest`, `oldest`, `end`, `offset` or `time`
         "records" => json(&records::search(source, &parsed(query)?)?),
+        // GET /api/record topic partition offset: one record
         "record" => json(&records::whole(source, &parsed(query)?)?),
+        // GET /api/faults [filter]: the rules and recent requests of failures on demand
         "faults" => json(&faults::describe(source, &parsed(query)?)?),
         _ => Err(Refusal::not_found("There is no such data.")),
     }

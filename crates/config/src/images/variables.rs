@@ -11,7 +11,7 @@ use crate::sources::{Given, GivenSettings};
 use crate::types::{JavaTrim as _, Sort as _};
 
 /// Set by Ottla's image.
-const IMAGE: &str = "OTTLA_IMAGE";
+pub const IMAGE: &str = "OTTLA_IMAGE";
 
 /// The names of the cluster id: of Apache, Confluent and Debezium; of Bitnami since 4.0 and before.
 const CLUSTER_IDS: [&str; 3] = ["CLUSTER_ID", "KAFKA_CLUSTER_ID", "KAFKA_KRAFT_CLUSTER_ID"];
@@ -198,7 +198,7 @@ fn from_variable((name, value): &(String, String)) -> Vec<(String, Given)> {
 
 /// The key for a variable, by the rule of Kafka's images: after `KAFKA_` (or `KAFKA_CFG_`, as in
 /// other images), in lower case, `_` is a dot, `__` an underscore, `___` a dash.
-fn key_of_variable(name: &str) -> Option<String> {
+pub fn key_of_variable(name: &str) -> Option<String> {
     if NOT_SETTINGS.contains(&name) || CLUSTER_IDS.contains(&name) || name == TOPIC_SEPARATOR {
         return None;
     }

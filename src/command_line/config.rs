@@ -1,23 +1,61 @@
-//! `ottla config --print`: shows every setting with its value and origin.
+//! `ottla config`: explains a setting, or with `--print` shows each with its value and origin.
 
 use std::io::Write;
 
-use clap::Args;
+use clap::{ArgGroup, Args};
+use ottla_config::explanation;
 
 use super::{CommandError, Settings};
 use crate::config::{Scope, UpdateMode, Value, ignored, table};
 
+const ARGUMENT: &str = "A key or its variable, to explain it. With --print, a properties file";
+
 #[derive(Debug, Args)]
+#[command(override_usage = "ottla config --print [OPTIONS] [FILE]\n       ottla config <KEY>")]
+#[command(mut_arg("file", |it| it.required_unless_present("print").help(ARGUMENT)))]
+#[command(group(ArgGroup::new("sources").args(["port", "data_dir", "overrides"]).multiple(true).requires("print")))]
 pub struct Arguments {
     /// Print every key with its current value and where it was set.
-    #[arg(long, required = true)]
+    #[arg(long)]
     print: bool,
     #[command(flatten)]
     settings: Settings,
 }
 
 pub fn run(arguments: Arguments, out: &mut dyn Write) -> Result<u8, CommandError> {
-    let config = arguments.settings.load()?;
+    match &arguments.settings.file {
+        Some(key) if !arguments.print => explain(&key.to_string_lossy(), out),
+        _ => print_all(arguments.settings, out),
+    }
+}
+
+fn explain(name: &str, out: &mut dyn Write) -> Result<u8, CommandError> {
+    let keys = match explanation::find(name) {
+        Ok(keys) => keys,
+        Err(similar) if similar.is_empty() => {
+            return Err(CommandError::Refused(format!(
+                "There is no setting {name:?}. `ottla config --print [FILE]` lists a broker's."
+            )));
+        }
+        Err(similar) => {
+            writeln!(out, "There is no setting {name:?}. Similar:\n  {}", similar.join("\n  "))?;
+            return Ok(1);
+        }
+    };
+    for (index, key) in keys.iter().enumerate() {
+        let gap = if index == 0 { "" } else { "\n" };
+        writeln!(out, "{gap}{} ({} setting)\n  {}", key.name, key.scope, key.description)?;
+        writeln!(out, "  Type:    {}\n  Default: {}", key.values, key.default)?;
+        match key.has_effect {
+            true => writeln!(out, "  Change:  {}\n  Effect:  yes", key.change)?,
+            false => writeln!(out, "  Effect:  none in Ottla; it is accepted for compatibility")?,
+        }
+    }
+    Ok(0)
+}
+
+fn print_all(settings: Settings, out: &mut dyn Write) -> Result<u8, CommandError> {
+    let config = settings.load()?;
     for key in table().of(Scope::Broker) {
         let Some((_, value)) = config.lookup(key.name) else { continue };
         let origin = config.origin(key.name);
@@ -51,7 +89,8 @@ mod tests {
 
     fn print(settings: &[(&str, &str)]) -> String {
         let owned = |(key, value): &(&str, &str)| ((*key).to_owned(), (*value).to_owned());
-        let settings = Settings { file: None, overrides: settings.iter().map(owned).collect() };
+        let settings =
+            Settings { overrides: settings.iter().map(owned).collect(), ..Settings::default() };
         let mut out = Vec::new();
         assert!(run(Arguments { print: true, settings }, &mut out).is_ok());
         String::from_utf8(out).unwrap()

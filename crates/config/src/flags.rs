@@ -1,0 +1,150 @@
+//! The settings that the flags `--port`, `--data-dir` and `--temporary` stand for, and the program's
+//! default for the web UI.
+
+use std::path::Path;
+
+use super::sources::{Given, GivenSettings, OVERRIDE};
+use super::without_file::{self, LISTENERS, entries};
+use super::{Config, ConfigError, Sources, java_options, keys};
+
+/// Shorthands for settings.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Flags<'a> {
+    /// The port for clients; 0 for a free one on 127.0.0.1.
+    pub port: Option<u16>,
+    /// The only log directory.
+    pub data_dir: Option<&'a Path>,
+    /// The same, unless an override names log directories.
+    pub temporary_dir: Option<&'a Path>,
+    /// Serve HTTP on localhost, unless there is a file or the node runs in the image.
+    pub web_ui: bool,
+}
+
+impl Flags<'_> {
+    /// As [`Config::load`], with these flags.
+    pub fn load(self, sources: &Sources) -> Result<Config, ConfigError> {
+        Config::load_with(sources, self, Path::new("/"))
+    }
+
+    pub(crate) fn apply(self, settings: &mut GivenSettings) -> Result<(), ConfigError> {
+        if let Some(port) = self.port {
+            set_port(settings, port)?;
+        }
+        let log_dirs = keys::LOG_DIRS.name;
+        let is_overridden = settings.get(log_dirs).is_some_and(|it| it.origin == OVERRIDE);
+        let (flag, directory) = match (self.data_dir, self.temporary_dir) {
+            (Some(_), _) if is_overridden => {
+                return Err(conflict("--data-dir", log_dirs, OVERRIDE));
+            }
+            (Some(directory), _) => ("--data-dir", directory),
+            (None, Some(directory)) if !is_overridden => ("--temporary", directory),
+            (None, _) => return Ok(()),
+        };
+        // The data would be elsewhere: `log.dirs` is a list, and its entries are trimmed.
+        let Some(text) = directory.to_str().filter(|text| entries(text).eq([*text])) else {
+            return Err(ConfigError::Conflict(format!(
+                "{flag}: the path {directory:?} must be UTF-8, without commas and outer blanks"
+            )));
+        };
+        // A metadata log that outlives its partitions, or belongs to others, does damage.
+        let metadata = keys::METADATA_LOG_DIR.name;
+        if let Some(other) = settings.get(metadata).filter(|it| it.origin != OVERRIDE) {
+            return Err(conflict(flag, metadata, &other.origin));
+        }
+        settings.insert(log_dirs.to_owned(), Given { text: text.into(), origin: flag.into() });
+        Ok(())
+    }
+
+    /// For the completed settings of a node without a file.
+    pub(crate) fn add_web_ui(self, settings: &mut GivenSettings) {
+        if !self.web_ui {
+            return;
+        }
+        let listeners = settings.get(LISTENERS).map_or("", |it| &it.text);
+        // A broker on a free port is one of a test, and leaves the known port to others.
+        let is_free = entries(listeners).next().is_some_and(|it| it.ends_with(":0"))
+            || entries(listeners).any(|it| it.ends_with(":9404"));
+        let address = if is_free { "127.0.0.1:0" } else { "127.0.0.1:9404" };
+        let key = keys::OTTLA_HTTP_LISTENER.name.to_owned();
+        settings.entry(key).or_insert_with(|| without_file::implied(address));
+    }
+}
+
+fn set_port(settings: &mut GivenSettings, port: u16) -> Result<(), ConfigError> {
+    let quorum =
+        [keys::CONTROLLER_QUORUM_VOTERS.name, keys::CONTROLLER_QUORUM_BOOTSTRAP_SERVERS.name];
+    for key in [LISTENERS].into_iter().chain(quorum) {
+        // Test libraries always ask for a free port, and pass the settings of a test as overrides.
+        if let Some(other) = settings.get(key).filter(|it| port != 0 || it.origin != OVERRIDE) {
+            return Err(conflict("--port", key, &other.origin));
+        }
+    }
+    let host = if port == 0 { "127.0.0.1" } else { "" };
+    let text = format!("PLAINTEXT://{host}:{port},CONTROLLER://127.0.0.1:0");
+    settings.entry(LISTENERS.to_owned()).or_insert_with(|| Given { text, origin: "--port".into() });
+    Ok(())
+}
+
+fn conflict(flag: &str, key: &str, origin: &str) -> ConfigError {
+    ConfigError::Conflict(format!(
+        "{flag} cannot be used with {key} ({origin}); remove one of them"
+    ))
+}
+
+/// True for a variable that changes the settings of a node. In a test, it is meant for the application.
+pub fn is_setting_variable(name: &str) -> bool {
+    name.starts_with("KAFKA_")
+        || ["CLUSTER_ID", super::images::variables::IMAGE].contains(&name)
+        || java_options::is_read(name)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    type Pairs<'a> = &'a [(&'a str, &'a str)];
+
+    fn load(flags: Flags<'_>, env: Pairs<'_>, overrides: Pairs<'_>) -> Result<Config, String> {
+        let owned = |all: Pairs<'_>| all.iter().map(|it| (it.0.into(), it.1.into())).collect();
+        let sources = Sources { file: None, env: owned(env), overrides: owned(overrides) };
+        flags.load(&sources).map_err(|error| error.to_string())
+    }
+
+    #[test]
+    fn a_port_is_refused_beside_listeners_except_a_free_one_beside_an_override() {
+        let port = |port| Flags { port: Some(port), ..Flags::default() };
+        let config = load(port(9192), &[], &[]).unwrap();
+        assert_eq!(config.node().advertised_listeners[0].to_string(), "PLAINTEXT://localhost:9192");
+        assert_eq!(config.node().controller_listeners[0].port, 0);
+        let given = [("listeners", "PLAINTEXT://:7")];
+        assert_eq!(load(port(0), &[], &given).unwrap().node().listeners[0].port, 7);
+        assert!(load(port(9192), &[], &given).unwrap_err().contains("listeners (--override)"));
+        let error = load(port(0), &[("KAFKA_LISTENERS", "PLAINTEXT://:7")], &[]).unwrap_err();
+        assert!(error.contains("KAFKA_LISTENERS"), "{error}");
+    }
+
+    #[test]
+    fn all_data_is_in_the_named_directory_or_the_start_fails() {
+        let at = |path: &'static str| Flags { data_dir: Some(path.as_ref()), ..Flags::default() };
+        let config = load(at("my data"), &[("KAFKA_LOG_DIRS", "/other")], &[]).unwrap();
+        assert_eq!(config.node().log_dirs, [Path::new("my data")]);
+        for path in ["a,b", "a,", " a", ""] {
+            assert!(load(at(path), &[], &[]).unwrap_err().contains("commas"), "{path:?}");
+        }
+        assert!(load(at("a"), &[], &[("log.dirs", "b")]).is_err());
+        assert!(load(at("a"), &[("KAFKA_METADATA_LOG_DIR", "b")], &[]).is_err());
+    }
+
+    #[test]
+    fn only_the_program_has_a_web_ui_by_default() {
+        let address = |web_ui, port, overrides| {
+            let config = load(Flags { web_ui, port, ..Flags::default() }, &[], overrides).unwrap();
+            config.get(keys::OTTLA_HTTP_LISTENER)
+        };
+        assert_eq!(address(false, None, &[]), None);
+        assert_eq!(address(true, Some(9192), &[]).unwrap(), "127.0.0.1:9404");
+        assert_eq!(address(true, Some(0), &[]).unwrap(), "127.0.0.1:0");
+        assert_eq!(address(true, Some(9404), &[]).unwrap(), "127.0.0.1:0");
+        assert_eq!(address(true, None, &[("ottla.http.listener", ":80")]).unwrap(), ":80");
+    }
+}

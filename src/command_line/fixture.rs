@@ -1,0 +1,70 @@
+//! What test libraries rely on, for a single node and a cluster alike: addresses as JSON, an end with
+//! the parent, and no settings from the variables of the application under test.
+
+use std::io::{self, Write};
+use std::net::SocketAddr;
+use std::path::Path;
+
+use clap::Args;
+use ottla_config::flags::is_setting_variable;
+use serde_json::{Value, json};
+use tokio::sync::oneshot;
+
+use crate::sys::thread::{self, Priority};
+
+#[derive(Debug, Args)]
+pub struct Fixture {
+    /// Print one line of JSON with the addresses when ready, and all else to the standard error.
+    #[arg(long)]
+    pub json: bool,
+    /// Stop when the standard input is closed, such as a pipe from a test that has ended. With --json,
+    /// also ignore KAFKA_... variables.
+    #[arg(long)]
+    pub stop_with_stdin: bool,
+}
+
+impl Fixture {
+    /// The names of the variables that must not reach a node. A line in `err` lists them.
+    pub fn ignored_variables(&self, err: &mut dyn Write) -> Vec<String> {
+        if !(self.json && self.stop_with_stdin) {
+            return Vec::new();
+        }
+        let names = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());
+        let names: Vec<_> = names.filter(|name| is_setting_variable(name)).collect();
+        if !names.is_empty() {
+            let _ = writeln!(err, "A broker for tests ignores the variables {}.", names.join(", "));
+        }
+        names
+    }
+
+    /// Receives a value at the end of the standard input, if that stops the nodes.
+    pub fn watch_stdin(&self) -> io::Result<oneshot::Receiver<()>> {
+        let (sender, closed) = oneshot::channel();
+        if self.stop_with_stdin {
+            thread::spawn("stdin", Priority::Normal, move || {
+                // An error is an end, too.
+                let _ = io::copy(&mut io::stdin(), &mut io::sink());
+                let _ = sender.send(());
+            })?;
+        }
+        Ok(closed)
+    }
+}
+
+/// Prints the line of `--json`. `control` serves failures on demand.
+pub fn print_ready(
+    bootstrap_servers: &str,
+    control: Option<SocketAddr>,
+    directory: &Path,
+    nodes: &[Value],
+    out: &mut dyn Write,
+) -> io::Result<()> {
+    let line = json!({
+        "bootstrap_servers": bootstrap_servers,
+        "control": control,
+        "directory": directory.to_string_lossy(),
+        "nodes": nodes,
+    });
+    writeln!(out, "{line}")?;
+    out.flush()
+}

@@ -1,0 +1,72 @@
+//! `ottla` without a command: a single node, for people or for a test library.
+
+use std::io::Write;
+
+use clap::Args;
+use ottla_config::flags::Flags;
+use serde_json::json;
+use tracing::Level;
+
+use super::fixture::{self, Fixture};
+use super::{Action, CommandError, Settings};
+use crate::config::keys;
+use crate::node::{Broker, local};
+use crate::{logging, server};
+
+#[derive(Debug, Args)]
+#[group(id = "serve")]
+pub struct Arguments {
+    #[command(flatten)]
+    settings: Settings,
+    /// Keep the data in a new temporary directory, and remove it at the end.
+    #[arg(long, conflicts_with_all = ["file", "data_dir"])]
+    temporary: bool,
+    #[command(flatten)]
+    fixture: Fixture,
+}
+
+/// Returns the configuration to start with. A broker that needs more than that runs here.
+pub fn run(
+    arguments: &Arguments,
+    out: &mut dyn Write,
+    err: &mut dyn Write,
+) -> Result<Action, CommandError> {
+    let Arguments { settings, temporary, fixture } = arguments;
+    let directory = temporary.then(local::temporary_directory).transpose()?;
+    let ignored = fixture.ignored_variables(err);
+    let mut sources = settings.sources();
+    sources.env.retain(|(name, _)| !ignored.contains(name));
+    let temporary_dir = directory.as_ref().map(|it| it.path());
+    let config = Flags { temporary_dir, web_ui: true, ..settings.flags() }.load(&sources)?;
+    if !(*temporary || fixture.json || fixture.stop_with_stdin) {
+        return Ok(Action::Serve(Box::new(config)));
+    }
+    let _log = logging::start(&ignored, fixture.json)?;
+    let mut announce = |broker: &Broker| {
+        if fixture.json {
+            // If nobody reads it, the parent has ended, which the standard input tells.
+            let _ = print_addresses(broker, out);
+        }
+    };
+    match server::run_until(config, fixture.watch_stdin()?, &mut announce) {
+        Ok(()) => Ok(Action::Exit(0)),
+        Err(_) if tracing::enabled!(target: "ottla::server", Level::ERROR) => Ok(Action::Exit(1)),
+        // The caller's RUST_LOG must not hide the reason.
+        Err(reason) => Err(CommandError::Refused(reason)),
+    }
+}
+
+fn print_addresses(broker: &Broker, out: &mut dyn Write) -> std::io::Result<()> {
+    let (config, address) = (broker.config(), broker.bootstrap_server());
+    let http = broker.http_address().map(local::reachable);
+    let node = json!({
+        "id": broker.node_id(),
+        "address": address,
+        "http": http,
+        "pid": std::process::id(),
+        "state": "running",
+        "log": null,
+    });
+    let control = http.filter(|_| config.get(keys::OTTLA_FAULTS_ENABLE));
+    fixture::print_ready(&address, control, &config.node().metadata_log_dir, &[node], out)
+}

@@ -1,0 +1,92 @@
+//! Ports, directories and settings for nodes that run on this computer, for development and tests.
+
+use std::fs::Permissions;
+use std::io;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::os::unix::fs::PermissionsExt as _;
+
+use socket2::{Domain, Socket, Type};
+use tempfile::TempDir;
+
+use crate::config::{Config, ConfigError, keys};
+
+/// Settings that differ between the nodes of a cluster or tie them together.
+pub const OWN_KEYS: [&str; 8] = [
+    "node.id",
+    "process.roles",
+    "controller.quorum.voters",
+    "listeners",
+    "advertised.listeners",
+    "log.dirs",
+    "log.dir",
+    "metadata.log.dir",
+];
+
+/// Settings that give all topics up to three replicas, of which a majority must be in sync.
+pub fn replication_settings(nodes: usize) -> [(&'static str, usize); 7] {
+    let replicas = nodes.min(3);
+    let in_sync = replicas.div_ceil(2);
+    [
+        ("default.replication.factor", replicas),
+        ("min.insync.replicas", in_sync),
+        ("offsets.topic.replication.factor", replicas),
+        ("transaction.state.log.replication.factor", replicas),
+        ("transaction.state.log.min.isr", in_sync),
+        ("share.coordinator.state.topic.replication.factor", replicas),
+        ("share.coordinator.state.topic.min.isr", in_sync),
+    ]
+}
+
+/// Refuses topics at start with more replicas than `nodes`. These would wait a minute for others.
+pub fn check_replicas(config: &Config, nodes: i32) -> Result<(), ConfigError> {
+    for topic in config.topics_at_start() {
+        let replicas = match topic.replication_factor {
+            -1 => config.get(keys::DEFAULT_REPLICATION_FACTOR),
+            given => given.into(),
+        };
+        if replicas > nodes {
+            let name = &topic.name;
+            let reason = format!("topic {name} cannot have {replicas} replicas on {nodes} nodes");
+            return Err(ConfigError::Conflict(reason));
+        }
+    }
+    Ok(())
+}
+
+/// Sockets that do not listen, so a node can bind their ports as well. The system gives them to
+/// nobody else, even while that node is down.
+#[derive(Debug, Default)]
+pub struct ReservedPorts(Vec<Socket>);
+
+impl ReservedPorts {
+    /// Returns a free port of 127.0.0.1.
+    pub fn reserve(&mut self) -> io::Result<u16> {
+        let socket = Socket::new(Domain::IPV4, Type::STREAM, None)?;
+        socket.bind(&SocketAddr::from((Ipv4Addr::LOCALHOST, 0)).into())?;
+        socket.set_reuse_address(true)?;
+        let address = socket.local_addr()?.as_socket().ok_or(io::ErrorKind::AddrNotAvailable)?;
+        self.0.push(socket);
+        Ok(address.port())
+    }
+
+    /// Call this before the nodes start. Only Linux lets them bind beside a reservation.
+    pub fn hand_over(&mut self) {
+        if !cfg!(target_os = "linux") {
+            self.0.clear();
+        }
+    }
+}
+
+/// A new directory that other users cannot read.
+pub fn temporary_directory() -> io::Result<TempDir> {
+    tempfile::Builder::new().prefix("ottla-").permissions(Permissions::from_mode(0o700)).tempdir()
+}
+
+/// Where this computer reaches a socket that is bound to this address.
+pub fn reachable(mut address: SocketAddr) -> SocketAddr {
+    if address.ip().is_unspecified() {
+        // Sockets on all addresses accept IPv4, and containers often have no `::1`.
+        address.set_ip(Ipv4Addr::LOCALHOST.into());
+    }
+    address
+}

@@ -1,0 +1,149 @@
+//! Several nodes inside the process of a test.
+
+use std::io;
+use std::sync::mpsc;
+
+use ottla_config::flags::Flags;
+use tempfile::TempDir;
+
+use super::thread::{NodeThread, print_warnings};
+use super::{TestBrokerBuilder, TestBrokerError};
+use crate::config::{Config, ConfigError};
+use crate::faults::Faults;
+use crate::node::local::{self, ReservedPorts};
+use crate::sys::random::Random;
+use crate::types::uuid_text;
+
+/// Nodes like [`TestBroker`](super::TestBroker) that form a cluster; each is broker and controller.
+///
+/// Methods panic for an id that no node has.
+///
+/// ```
+/// let mut kafka = ottla::TestBroker::builder().topic("orders", 3).start_cluster(3)?;
+/// kafka.stop_node(2);
+/// kafka.restart_node(2)?;
+/// # Ok::<(), ottla::TestBrokerError>(())
+/// ```
+#[derive(Debug)]
+#[must_use = "the cluster stops when it is dropped"]
+pub struct TestCluster {
+    bootstrap_servers: String,
+    nodes: Vec<Node>,
+    _ports: ReservedPorts,
+    _directory: TempDir,
+}
+
+#[derive(Debug)]
+struct Node {
+    config: Config,
+    /// False after `stop_node`.
+    is_wanted: bool,
+    faults: Option<Faults>,
+    thread: Option<NodeThread>,
+}
+
+impl TestCluster {
+    pub(super) fn start(builder: &TestBrokerBuilder, count: u8) -> Result<Self, TestBrokerError> {
+        if count == 0 {
+            return Err(ConfigError::Conflict("a cluster needs a node".to_owned()).into());
+        }
+        if let Some((key, _)) = builder.settings.iter().find(|it| local::OWN_KEYS.contains(&&*it.0))
+        {
+            return Err(ConfigError::Conflict(format!("a cluster chooses {key} itself")).into());
+        }
+        let directory = local::temporary_directory()?;
+        let mut ports = ReservedPorts::default();
+        let mut reserve = || -> io::Result<Vec<_>> {
+            (0..count).map(|_| Ok(format!("127.0.0.1:{}", ports.reserve()?))).collect()
+        };
+        let brokers = reserve()?;
+        let controllers = reserve()?;
+        ports.hand_over();
+        let voters: Vec<_> = (1..).zip(&controllers).map(|(id, at)| format!("{id}@{at}")).collect();
+        let cluster_id = uuid_text(Random::from_system().uuid());
+        let mut nodes = Vec::new();
+        for (id, (broker, controller)) in (1..=count).zip(brokers.iter().zip(&controllers)) {
+            let mut defaults = vec![
+                ("node.id".to_owned(), id.to_string()),
+                ("controller.quorum.voters".to_owned(), voters.join(",")),
+                ("listeners".to_owned(), format!("PLAINTEXT://{broker},CONTROLLER://{controller}")),
+            ];
+            let replication = local::replication_settings(count.into());
+            defaults.extend(replication.map(|(key, value)| (key.to_owned(), value.to_string())));
+            let mut sources = builder.sources(defaults);
+            sources.env.push(("CLUSTER_ID".to_owned(), cluster_id.clone()));
+            let path = directory.path().join(format!("node-{id}"));
+            let config = Flags { temporary_dir: Some(&path), ..Flags::default() }.load(&sources)?;
+            nodes.push(Node { config, is_wanted: true, faults: None, thread: None });
+        }
+        local::check_replicas(&nodes[0].config, count.into())?;
+        print_warnings(&nodes[0].config);
+        let bootstrap_servers = brokers.join(",");
+        let mut cluster = Self { bootstrap_servers, nodes, _ports: ports, _directory: directory };
+        cluster.start_wanted()?;
+        Ok(cluster)
+    }
+
+    /// The value of a client's `bootstrap.servers`: all nodes, in the order of their ids.
+    pub fn bootstrap_servers(&self) -> &str {
+        &self.bootstrap_servers
+    }
+
+    /// The rules, recent requests and actions of a node. They end when it stops.
+    ///
+    /// # Panics
+    ///
+    /// If the node does not run.
+    pub fn faults(&self, id: i32) -> Faults {
+        let faults = self.nodes[self.index(id)].faults.clone();
+        faults.unwrap_or_else(|| panic!("node {id} does not run"))
+    }
+
+    /// Stops a node cleanly. It keeps its data and its ports.
+    pub fn stop_node(&mut self, id: i32) {
+        let index = self.index(id);
+        let node = &mut self.nodes[index];
+        node.is_wanted = false;
+        node.faults = None;
+        node.thread = None;
+    }
+
+    /// Stops a node if it runs, starts it again, and waits until it serves clients. Without a majority
+    /// of the nodes it cannot, and starts with the one that completes the majority.
+    pub fn restart_node(&mut self, id: i32) -> Result<(), TestBrokerError> {
+        self.stop_node(id);
+        let index = self.index(id);
+        self.nodes[index].is_wanted = true;
+        self.start_wanted()
+    }
+
+    fn start_wanted(&mut self) -> Result<(), TestBrokerError> {
+        let wanted = self.nodes.iter().filter(|node| node.is_wanted).count();
+        if wanted <= self.nodes.len() / 2 {
+            return Ok(());
+        }
+        let (sender, starts) = mpsc::channel();
+        let mut starting = 0;
+        for node in self.nodes.iter_mut().filter(|it| it.is_wanted && it.thread.is_none()) {
+            node.thread = Some(NodeThread::spawn(node.config.clone(), wanted, sender.clone())?);
+            starting += 1;
+        }
+        for (id, running) in starts.iter().take(starting) {
+            let index = self.index(id);
+            self.nodes[index].faults = Some(running?.faults);
+        }
+        Ok(())
+    }
+
+    fn index(&self, id: i32) -> usize {
+        let index = self.nodes.iter().position(|node| node.config.node().id == id);
+        index.unwrap_or_else(|| panic!("there is no node {id}"))
+    }
+}
+
+impl Drop for TestCluster {
+    fn drop(&mut self) {
+        // One after another, the last ones would wait for a quorum that is gone.
+        self.nodes.iter_mut().flat_map(|node| &mut node.thread).for_each(NodeThread::begin_stop);
+    }
+}

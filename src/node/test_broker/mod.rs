@@ -1,0 +1,129 @@
+//! Temporary brokers and clusters inside the process of a Rust test.
+
+mod cluster;
+#[cfg(test)]
+mod tests;
+mod thread;
+
+use std::io;
+use std::sync::mpsc;
+
+use ottla_config::flags::Flags;
+use tempfile::TempDir;
+
+pub use self::cluster::TestCluster;
+use self::thread::{NodeThread, Running};
+use super::{StartError, local};
+use crate::config::{ConfigError, Sources, keys};
+use crate::faults::{FaultError, Faults};
+
+/// A broker on a free port of 127.0.0.1, with temporary data and failures on demand.
+///
+/// It has its own threads, so it works with and without an async runtime, and it reads no environment
+/// variables. Dropping it stops it and removes its data.
+///
+/// ```
+/// let kafka = ottla::TestBroker::start()?;
+/// std::net::TcpStream::connect(kafka.bootstrap_servers())?;
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
+#[derive(Debug)]
+#[must_use = "the broker stops when it is dropped"]
+pub struct TestBroker {
+    running: Running,
+    // In this order, so that the broker stops before its data is removed.
+    _thread: NodeThread,
+    _directory: TempDir,
+}
+
+impl TestBroker {
+    /// Starts a broker, and waits until it serves clients.
+    pub fn start() -> Result<Self, TestBrokerError> {
+        Self::builder().start()
+    }
+
+    /// For a broker with settings or topics, or a cluster.
+    pub fn builder() -> TestBrokerBuilder {
+        TestBrokerBuilder::default()
+    }
+
+    /// The value of a client's `bootstrap.servers`.
+    pub fn bootstrap_servers(&self) -> &str {
+        &self.running.address
+    }
+
+    /// Its rules, recent requests and actions.
+    pub fn faults(&self) -> Faults {
+        self.running.faults.clone()
+    }
+}
+
+/// The settings and topics of a [`TestBroker`] or [`TestCluster`].
+#[derive(Clone, Debug, Default)]
+#[must_use]
+pub struct TestBrokerBuilder {
+    settings: Vec<(String, String)>,
+    topics: Vec<String>,
+}
+
+impl TestBrokerBuilder {
+    /// Sets a key of Kafka's `server.properties`.
+    pub fn setting(mut self, key: &str, value: impl ToString) -> Self {
+        match key == keys::OTTLA_CREATE_TOPICS.name {
+            true => self.topics.push(value.to_string()),
+            false => self.settings.push((key.to_owned(), value.to_string())),
+        }
+        self
+    }
+
+    /// Creates a topic before clients are served.
+    pub fn topic(mut self, name: &str, partitions: u16) -> Self {
+        self.topics.push(format!("{name}:{partitions}"));
+        self
+    }
+
+    /// Starts a broker, and waits until it serves clients.
+    pub fn start(self) -> Result<TestBroker, TestBrokerError> {
+        let directory = local::temporary_directory()?;
+        let flags =
+            Flags { port: Some(0), temporary_dir: Some(directory.path()), ..Flags::default() };
+        let config = flags.load(&self.sources(Vec::new()))?;
+        thread::print_warnings(&config);
+        let (sender, starts) = mpsc::channel();
+        let thread = NodeThread::spawn(config, 1, sender)?;
+        let (_, running) = starts.recv().map_err(io::Error::other)?;
+        Ok(TestBroker { running: running?, _thread: thread, _directory: directory })
+    }
+
+    /// Starts so many nodes, with ids from 1, and waits until all serve clients. Topics have up to
+    /// three replicas by default.
+    pub fn start_cluster(self, nodes: u8) -> Result<TestCluster, TestBrokerError> {
+        TestCluster::start(&self, nodes)
+    }
+
+    fn sources(&self, defaults: Vec<(String, String)>) -> Sources {
+        let mut overrides = defaults;
+        overrides.push((keys::OTTLA_FAULTS_ENABLE.name.to_owned(), true.to_string()));
+        overrides.push((keys::OTTLA_CREATE_TOPICS.name.to_owned(), self.topics.join(",")));
+        overrides.extend_from_slice(&self.settings);
+        Sources { overrides, ..Sources::default() }
+    }
+}
+
+/// Why a node of a test does not start.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum TestBrokerError {
+    /// A setting or topic is invalid.
+    #[error(transparent)]
+    Config(#[from] ConfigError),
+    /// The node has failed.
+    #[error(transparent)]
+    Start(#[from] StartError),
+    /// A setting has turned failures on demand off.
+    #[error(transparent)]
+    Faults(#[from] FaultError),
+    /// There is no directory, port or thread for it.
+    #[error(transparent)]
+    Io(#[from] io::Error),
+}

@@ -1,0 +1,63 @@
+//! Brokers and clusters as the tests of an application use them.
+
+use std::net::TcpStream;
+
+use super::*;
+use crate::faults::{Effect, Rule};
+
+fn tool(name: &str, servers: &str, options: &str) -> String {
+    let words =
+        ["ottla", name, "--bootstrap-server", servers].into_iter().chain(options.split(' '));
+    let mut out = Vec::new();
+    crate::command_line::run(words.map(Into::into), &mut out, &mut io::sink());
+    String::from_utf8(out).unwrap()
+}
+
+#[test]
+fn a_broker_has_settings_topics_and_faults_and_leaves_nothing() {
+    let builder = TestBroker::builder().topic("a", 3).setting("ottla.create.topics", "b");
+    let kafka = builder.setting("num.partitions", 2).start().unwrap();
+    let rule =
+        kafka.faults().add_rule(Rule::new("ListOffsets", Effect::Disconnect).times(1)).unwrap();
+    let offsets = tool("get-offsets", kafka.bootstrap_servers(), "--time -1");
+    assert_eq!(offsets, "a:0:0\na:1:0\na:2:0\nb:0:0\nb:1:0\n");
+    assert_eq!(kafka.faults().hits(rule), Ok(1));
+    let directory = kafka._directory.path().to_owned();
+    drop(kafka);
+    assert!(!directory.exists());
+}
+
+#[tokio::test]
+async fn a_broker_starts_and_stops_inside_a_runtime() {
+    let kafka = TestBroker::start().unwrap();
+    kafka.faults().reset().await.unwrap();
+    assert!(TcpStream::connect(kafka.bootstrap_servers()).is_ok());
+}
+
+#[test]
+fn a_cluster_keeps_its_records_when_all_nodes_restart() {
+    let mut kafka = TestBroker::builder().topic("t", 1).start_cluster(3).unwrap();
+    let servers = kafka.bootstrap_servers().to_owned();
+    assert!(tool("topics", &servers, "--describe").contains("ReplicationFactor: 3"));
+    let _kept = kafka.faults(1);
+    kafka.stop_node(1);
+    tool("verifiable-producer", &servers, "--topic t --max-messages 5");
+    (2..=3).for_each(|id| kafka.stop_node(id));
+    (1..=3).for_each(|id| kafka.restart_node(id).unwrap());
+    let read = "--topic t --partition 0 --offset earliest --max-messages 5 --timeout-ms 60000";
+    assert_eq!(tool("console-consumer", &servers, read), "0\n1\n2\n3\n4\n");
+}
+
+#[test]
+fn a_start_that_cannot_succeed_says_why() {
+    let with = |key, value| TestBroker::builder().setting(key, value);
+    for (error, reason) in [
+        (with("num.partitions", "0").start().unwrap_err(), "at least 1"),
+        (with("ottla.create.topics", "a/b").start().unwrap_err(), "a/b"),
+        (with("ottla.create.topics", "t:1:4").start_cluster(3).unwrap_err(), "4 replicas"),
+        (with("log.dirs", "/data").start_cluster(3).unwrap_err(), "log.dirs"),
+        (TestBroker::builder().start_cluster(0).unwrap_err(), "a node"),
+    ] {
+        assert!(error.to_string().contains(reason), "{error}");
+    }
+}

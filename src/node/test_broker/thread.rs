@@ -1,0 +1,101 @@
+//! Runs a node on a thread of its own, so that a test can start and drop it in any context.
+
+use std::io::{self, Write as _};
+use std::sync::mpsc;
+use std::thread::JoinHandle;
+use std::time::Duration;
+
+use tokio::runtime::Builder;
+use tokio::sync::oneshot;
+
+use super::TestBrokerError;
+use crate::config::Config;
+use crate::faults::Faults;
+use crate::node::Broker;
+use crate::sys::clock::within;
+use crate::sys::thread::{Priority, spawn};
+
+/// Maximum time that a node which serves clients waits to learn of the others.
+const PEER_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// A node that serves clients.
+#[derive(Debug)]
+pub struct Running {
+    pub address: String,
+    pub faults: Faults,
+}
+
+/// The id of a node, and the result of its start.
+pub type StartResult = (i32, Result<Running, TestBrokerError>);
+
+/// Dropping it stops the node and waits for that.
+#[derive(Debug)]
+pub struct NodeThread {
+    stop: Option<oneshot::Sender<()>>,
+    thread: Option<JoinHandle<()>>,
+}
+
+impl NodeThread {
+    /// Reports to `started` when the node knows so many `brokers`, or has failed.
+    pub fn spawn(
+        config: Config,
+        brokers: usize,
+        started: mpsc::Sender<StartResult>,
+    ) -> io::Result<Self> {
+        let (stop, stopped) = oneshot::channel();
+        let thread = spawn("test-broker", Priority::Normal, move || {
+            let id = config.node().id;
+            let report = |result| drop(started.send((id, result)));
+            match Builder::new_current_thread().enable_all().build() {
+                Ok(runtime) => runtime.block_on(run(config, brokers, &report, stopped)),
+                Err(error) => report(Err(error.into())),
+            }
+        })?;
+        Ok(Self { stop: Some(stop), thread: Some(thread) })
+    }
+
+    /// Does not wait for the end.
+    pub fn begin_stop(&mut self) {
+        self.stop = None;
+    }
+}
+
+impl Drop for NodeThread {
+    fn drop(&mut self) {
+        self.begin_stop();
+        let _ = self.thread.take().map(JoinHandle::join);
+    }
+}
+
+async fn run(
+    config: Config,
+    brokers: usize,
+    report: &dyn Fn(Result<Running, TestBrokerError>),
+    mut stopped: oneshot::Receiver<()>,
+) {
+    let broker = match Box::pin(Broker::start(config)).await {
+        Ok(broker) => broker,
+        Err(error) => return report(Err(error.into())),
+    };
+    let serving = async {
+        let mut images = broker.core.parts.image.subscribe();
+        within(PEER_TIMEOUT, images.wait_for(|it| it.unfenced_brokers().count() >= brokers)).await;
+        let address = broker.bootstrap_server();
+        report(broker.faults().map(|faults| Running { address, faults }).map_err(Into::into));
+        broker.failed().await
+    };
+    tokio::select! {
+        reason = serving => print(&format!("node {} has failed: {reason}", broker.node_id())),
+        _ = &mut stopped => {}
+    }
+    broker.stop().await;
+}
+
+/// Few tests collect the log, and a misspelt key must not go unnoticed.
+pub fn print_warnings(config: &Config) {
+    config.warnings().iter().for_each(|warning| print(warning));
+}
+
+fn print(line: &str) {
+    let _ = writeln!(io::stderr(), "ottla: {line}");
+}

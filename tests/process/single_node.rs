@@ -1,0 +1,127 @@
+//! The flags of a single node, for people and for test libraries.
+
+use std::io::{BufRead as _, BufReader};
+use std::net::{TcpListener, TcpStream};
+use std::path::Path;
+use std::process::{Child, Command, Stdio};
+
+use serde_json::Value;
+
+const FIXTURE: [&str; 4] = ["--port=0", "--temporary", "--json", "--stop-with-stdin"];
+
+/// What an application under test can have.
+const VARIABLES: [(&str, &str); 4] = [
+    ("KAFKA_COMPRESSION_TYPE", "none"),
+    ("KAFKA_ADVERTISED_LISTENERS", "PLAINTEXT://127.0.0.1:1"),
+    ("KAFKA_NUM_PARTITIONS", "7"),
+    ("RUST_LOG", "off"),
+];
+
+fn ottla(arguments: &[&str]) -> Command {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_ottla"));
+    command.args(arguments).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
+    command
+}
+
+/// The exit code, output and errors of a process that ends while its input is open.
+fn ended(command: &mut Command) -> (Option<i32>, String, String) {
+    let mut process = command.spawn().unwrap();
+    let _open = process.stdin.take();
+    let done = process.wait_with_output().unwrap();
+    let text = |bytes| String::from_utf8(bytes).unwrap();
+    (done.status.code(), text(done.stdout), text(done.stderr))
+}
+
+/// The output up to the line with this text.
+fn read_until(process: &mut Child, last: &str) -> String {
+    let mut reader = BufReader::new(process.stdout.as_mut().unwrap());
+    let mut text = String::new();
+    while !text.contains(last) {
+        assert_ne!(reader.read_line(&mut text).unwrap(), 0, "{text}");
+    }
+    text
+}
+
+fn describe_topics(servers: &str) -> String {
+    ended(&mut ottla(&["topics", "--describe", "--bootstrap-server", servers])).1
+}
+
+#[test]
+fn a_node_and_a_cluster_keep_the_contract_of_test_libraries() {
+    let settings = ["--override=ottla.create.topics=t", "--override=ottla.faults.enable=true"];
+    for command in [&[][..], &["cluster", "--nodes=1"]] {
+        let mut process =
+            ottla(command).args(FIXTURE).args(settings).envs(VARIABLES).spawn().unwrap();
+        let ready: Value = serde_json::from_str(&read_until(&mut process, "\n")).unwrap();
+        let field = |name: &str| ready[name].as_str().unwrap();
+        assert!(describe_topics(field("bootstrap_servers")).contains("PartitionCount: 1"));
+        assert_eq!(
+            ended(&mut ottla(&["faults", "requests", "--url", field("control")])).0,
+            Some(0)
+        );
+        assert!(Path::new(field("directory")).exists());
+
+        let done = process.wait_with_output().unwrap();
+        assert_eq!((done.status.code(), done.stdout.len()), (Some(0), 0));
+        assert!(String::from_utf8(done.stderr).unwrap().contains("KAFKA_COMPRESSION_TYPE"));
+        assert!(!Path::new(field("directory")).exists());
+    }
+}
+
+#[test]
+fn a_failed_start_gives_its_reason_and_leaves_no_data() {
+    let temporary = tempfile::tempdir().unwrap();
+    for command in [&[][..], &["cluster", "--nodes=1"]] {
+        let mut command = ottla(command);
+        command.args(FIXTURE).arg("--override=ottla.create.topics=orders:1:5");
+        let (code, out, errors) = ended(command.envs(VARIABLES).env("TMPDIR", temporary.path()));
+        assert_eq!((code, &*out), (Some(1), ""));
+        assert!(errors.contains("topic orders cannot"), "{errors}");
+        assert_eq!(temporary.path().read_dir().unwrap().count(), 0);
+    }
+}
+
+#[test]
+fn two_flags_start_a_broker_that_says_where_it_is() {
+    // Somebody else may have it already.
+    let _usual_web_ui = TcpListener::bind("127.0.0.1:9404");
+    let data = tempfile::tempdir().unwrap();
+    let directory = data.path().to_str().unwrap();
+    for topics in ["--override=ottla.create.topics=kept", "--override=ottla.create.topics="] {
+        let port =
+            TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port().to_string();
+        let flags = ["--port", &port, "--data-dir", directory, "--stop-with-stdin", topics];
+        let mut process = ottla(&flags).env_remove("RUST_LOG").spawn().unwrap();
+        let log = read_until(&mut process, "Web UI at");
+        let (_, banner) = log.split_once(concat!("Ottla ", env!("CARGO_PKG_VERSION"))).unwrap();
+        let address = format!("localhost:{port}");
+        assert!(banner.contains(&address) && banner.contains(directory), "{banner}");
+        let web_ui = banner.split_once("http://").unwrap().1.split(' ').next().unwrap();
+        assert!(web_ui.starts_with("127.0.0.1:") && TcpStream::connect(web_ui).is_ok());
+        assert!(describe_topics(&address).contains("Topic: kept"));
+
+        for taken in [["--port=0", "--data-dir", directory], ["--port", &port, "--temporary"]] {
+            let (code, log, _) = ended(ottla(&taken).env_remove("RUST_LOG"));
+            assert!(code == Some(1) && log.contains("start a second one with --port"), "{log}");
+        }
+        assert!(process.wait().unwrap().success());
+    }
+}
+
+#[test]
+fn a_cluster_ends_if_a_port_is_taken_or_one_node_does_not_start() {
+    let data = tempfile::tempdir().unwrap();
+    let directory = data.path().to_str().unwrap();
+    let mut listeners = std::iter::repeat_with(|| TcpListener::bind("127.0.0.1:0").unwrap());
+    let taken = listeners.find(|it| it.local_addr().unwrap().port() <= 60_000).unwrap();
+    let port = taken.local_addr().unwrap().port().to_string();
+    let cluster = || ottla(&["cluster", "--stop-with-stdin", "--data-dir", directory]);
+
+    let (code, _, errors) = ended(cluster().args(["--port", &port]));
+    assert!(code == Some(1) && errors.contains(&format!("in use: localhost:{port}")), "{errors}");
+    assert_eq!(data.path().read_dir().unwrap().count(), 0);
+
+    let http = format!("--override=ottla.http.listener=127.0.0.1:{port}");
+    let (code, out, _) = ended(cluster().args(["--port=0", &http]));
+    assert!(code == Some(1) && out.contains("node 1 has ended"), "{out}");
+}
