@@ -39,7 +39,7 @@ pub struct Fetched {
     pub name: TopicPartition,
     /// How far [`Self::read`] has come.
     pub position: Position,
-    /// The position after the last batch.
+    /// The position after the last batch, or that of [`Self::stop_at`].
     pub end: Position,
     /// The batches. The first can begin before the position.
     pub bytes: Bytes,
@@ -47,6 +47,8 @@ pub struct Fetched {
     pub aborted: Vec<AbortedTransaction>,
     /// All transactions before this offset have ended.
     pub last_stable_offset: i64,
+    /// The batches go on after `end`.
+    is_cut: bool,
 }
 
 fn corrupt(name: &TopicPartition, reason: impl std::fmt::Display) -> ClientError {
@@ -80,7 +82,16 @@ impl Fetched {
             bytes: bytes.slice(..len),
             aborted: data.aborted_transactions.unwrap_or_default(),
             last_stable_offset: data.last_stable_offset,
+            is_cut: false,
         }))
+    }
+
+    /// Leaves out the records from that offset on.
+    pub fn stop_at(&mut self, offset: i64) {
+        if offset < self.end.offset {
+            self.end = Position::at(offset);
+            self.is_cut = true;
+        }
     }
 
     /// Passes the records to `take` in order until it returns false or an error, and moves the
@@ -89,7 +100,7 @@ impl Fetched {
         &mut self,
         mut take: impl FnMut(&Record<'_>, &BatchView<'_>) -> Result<bool, E>,
     ) -> Result<(), E> {
-        let Self { name, position, bytes, aborted, .. } = self;
+        let Self { name, position, end, bytes, aborted, is_cut, .. } = self;
         let mut aborted = Aborted::new(aborted);
         for batch in batches(bytes).map_while(Result::ok) {
             if !aborted.hides(&batch) {
@@ -101,6 +112,9 @@ impl Fetched {
                     if record.offset.0 < position.offset {
                         continue;
                     }
+                    if *is_cut && record.offset.0 >= end.offset {
+                        break;
+                    }
                     if !take(&record, &batch)? {
                         return Ok(());
                     }
@@ -108,6 +122,10 @@ impl Fetched {
                 }
             }
             *position = position.after(&batch);
+            if *is_cut && position.offset >= end.offset {
+                *position = *end;
+                break;
+            }
         }
         Ok(())
     }

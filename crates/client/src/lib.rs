@@ -450,6 +450,11 @@ impl Client {
         }
     }
 
+    /// How long a call may take with all its retries.
+    pub fn api_timeout(&self) -> Duration {
+        self.settings.api_timeout
+    }
+
     /// The clock.
     pub fn clock(&self) -> &Arc<dyn Clock> {
         &self.clock

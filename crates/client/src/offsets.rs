@@ -25,6 +25,15 @@ pub fn list_offsets(
     client: &mut Client,
     wanted: &SortedMap<TopicPartition, i64>,
 ) -> Result<Results<i64>, ClientError> {
+    list_visible_offsets(client, wanted, false)
+}
+
+/// As [`list_offsets`]. With `read_committed`, a partition ends at its first open transaction.
+pub fn list_visible_offsets(
+    client: &mut Client,
+    wanted: &SortedMap<TopicPartition, i64>,
+    read_committed: bool,
+) -> Result<Results<i64>, ClientError> {
     let partition = |topic: &str, partition_index: i32| ListOffsetsPartition {
         partition_index,
         timestamp: of(wanted, topic, partition_index),
@@ -40,6 +49,7 @@ pub fn list_offsets(
         let topics = topics.collect();
         let request = ListOffsetsRequest {
             replica_id: -1,
+            isolation_level: i8::from(read_committed),
             topics,
             timeout_ms: TIMEOUT_MS,
             ..Default::default()

@@ -85,6 +85,8 @@ pub struct Fetcher {
     in_flight: SortedMap<i32, SortedMap<TopicPartition, State>>,
     /// Number of partitions of the topics in the first metadata.
     first_counts: Option<SortedMap<String, i32>>,
+    /// If set, nothing is read from these offsets on, and nothing of other partitions.
+    pub ends: Option<SortedMap<TopicPartition, i64>>,
     pub needs_metadata: bool,
     /// Messages for the user.
     pub warnings: Vec<String>,
@@ -97,6 +99,7 @@ impl Fetcher {
             partitions: SortedMap::new(),
             in_flight: SortedMap::new(),
             first_counts: None,
+            ends: None,
             needs_metadata: false,
             warnings: Vec::new(),
         }
@@ -119,6 +122,16 @@ impl Fetcher {
     pub fn is_positioned(&self) -> bool {
         let mut states = self.partitions.values().map(|partition| partition.state);
         !self.partitions.is_empty() && states.all(|state| matches!(state, State::At(_)))
+    }
+
+    /// The number of offsets before the ends; `None` without ends, or while a position is unknown.
+    pub fn remaining(&self) -> Option<i64> {
+        let ends = self.ends.as_ref()?;
+        self.partitions.iter().try_fold(0_i64, |sum, (name, partition)| {
+            let State::At(position) = partition.state else { return None };
+            let left = ends.get(name).map_or(0, |end| end.saturating_sub(position.offset));
+            Some(sum.saturating_add(left.max(0)))
+        })
     }
 
     /// Drops all partitions but these.
@@ -203,6 +216,12 @@ impl Fetcher {
                 (partition.state, partition.ahead) = (State::Earliest, None);
             }
             partition.topic_id = topic_id.filter(|id| !id.is_nil()).or(partition.topic_id);
+            let state = partition.ahead.map_or(partition.state, State::At);
+            if let (Some(ends), State::At(position)) = (&self.ends, state)
+                && ends.get(name).is_none_or(|end| position.offset >= *end)
+            {
+                continue;
+            }
             let Some(leader) = metadata.leader(&name.topic, name.partition) else {
                 self.needs_metadata = true;
                 partition.delay();
@@ -210,7 +229,6 @@ impl Fetcher {
             };
             let wanted = by_leader.entry(leader.id).or_default();
             if partition.retry_at <= now && !self.in_flight.contains_key(&leader.id) {
-                let state = partition.ahead.map_or(partition.state, State::At);
                 wanted.push(Wanted { name, state, leader, last_served: partition.last_served });
             }
         }
@@ -323,7 +341,7 @@ impl Fetcher {
                 match check(data.error_code, None) {
                     Ok(()) => fetched.extend(self.receive(name, position, data, now)?),
                     Err(error) if error.code() == Some(ErrorCode::OffsetOutOfRange) => {
-                        if position.epoch >= 0 {
+                        if position.epoch >= 0 || self.ends.is_some() {
                             let offset = position.offset;
                             self.warnings.push(format!(
                                 "{name} no longer has offset {offset}; auto.offset.reset applies."
@@ -356,8 +374,11 @@ impl Fetcher {
         }
         data.aborted_transactions.take_if(|_| !self.settings.read_committed);
         let Some(partition) = self.partitions.get_mut(&name) else { return Ok(None) };
-        let fetched = Fetched::new(name, position, data)?;
-        if let Some(fetched) = &fetched {
+        let mut fetched = Fetched::new(name, position, data)?;
+        if let Some(fetched) = &mut fetched {
+            if let Some(end) = self.ends.as_ref().and_then(|ends| ends.get(&fetched.name)) {
+                fetched.stop_at(*end);
+            }
             (partition.ahead, partition.last_served) = (Some(fetched.end), now);
         }
         Ok(fetched)

@@ -156,6 +156,14 @@ impl Member {
         matches!(self.state, State::Stable)
     }
 
+    /// True if it reads all that the coordinator has given it.
+    pub fn is_settled(&self) -> bool {
+        let is_reached = |target: &Target| {
+            !target.is_empty() && !target.lacks_names() && target.named() == self.subscription.owned
+        };
+        self.is_stable() && self.target.as_ref().is_none_or(is_reached)
+    }
+
     /// True if it waits for a coordinator to give it partitions.
     pub fn is_joining(&self) -> bool {
         self.waits_for_rebalance()

@@ -26,7 +26,7 @@ use crate::protocol::messages::fetch_request::FetchRequest;
 use crate::protocol::messages::fetch_response::FetchResponse;
 use crate::protocol::messages::leave_group_request::{LeaveGroupRequest, MemberIdentity};
 use crate::protocol::{ErrorCode, Message, Str};
-use crate::types::{Sort as _, SortedSet, TopicPartition};
+use crate::types::{Sort as _, SortedMap, SortedSet, TopicPartition};
 
 /// The newest version that identifies topics by name, and the first with the last fetched epoch.
 const FETCH: i16 = 12;
@@ -141,7 +141,7 @@ pub enum Source {
     Matching(TopicFilter),
     /// One partition, from that offset, or else from where the reset says. Not for groups.
     Partition(TopicPartition, Result<i64, Reset>),
-    /// What [`Consumer::fetch_at`] asks for, of this topic.
+    /// What [`Consumer::fetch_at`] or [`Consumer::seek`] asks for, of this topic.
     Ranges(String),
 }
 
@@ -196,6 +196,22 @@ impl Consumer {
     /// Its client, for the clock and the request to stop.
     pub fn client(&self) -> &Client {
         &self.session.client
+    }
+
+    /// Reads a partition from that offset on. Not for groups.
+    pub fn seek(&mut self, name: TopicPartition, offset: i64) {
+        self.fetcher.seek(name, offset);
+    }
+
+    /// Reads nothing from these offsets on, and nothing of other partitions.
+    pub fn stop_at(&mut self, ends: SortedMap<TopicPartition, i64>) {
+        self.fetcher.ends = Some(ends);
+    }
+
+    /// The number of offsets before those of [`Self::stop_at`], once it knows its partitions.
+    pub fn remaining(&self) -> Option<i64> {
+        let is_settled = self.member.as_ref().is_none_or(Member::is_settled);
+        self.fetcher.remaining().filter(|_| self.metadata_version > 0 && is_settled)
     }
 
     /// True if it has partitions, and knows where it reads each.

@@ -222,12 +222,30 @@ impl<T> Producer<T> {
         timestamp: Timestamp,
         tag: T,
     ) -> Result<(), ClientError> {
+        self.send_to(None, record, timestamp, tag)
+    }
+
+    /// The number of partitions; 0 before [`Self::connect`].
+    pub fn partition_count(&self) -> i32 {
+        self.sender.partition_count()
+    }
+
+    /// As [`Self::send`], to that partition if one is given.
+    pub fn send_to(
+        &mut self,
+        partition: Option<i32>,
+        record: &NewRecord<'_>,
+        timestamp: Timestamp,
+        tag: T,
+    ) -> Result<(), ClientError> {
         let needs_transaction = self.sender.settings().transactional_id.is_some();
         if !self.sender.has_partitions() || needs_transaction && self.transaction.is_none() {
             self.connect()?;
         }
         let now = self.session.now();
-        let Some(appended) = self.sender.append(record, timestamp, tag, now) else { return Ok(()) };
+        let Some(appended) = self.sender.append(partition, record, timestamp, tag, now) else {
+            return Ok(());
+        };
         if let Some(transaction) = &self.transaction
             && self.added.insert(appended.partition)
         {

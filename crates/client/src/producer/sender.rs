@@ -81,7 +81,7 @@ impl<T> Sender<T> {
 
     /// Takes over the partitions and their leaders.
     pub fn update(&mut self, metadata: &Metadata) {
-        let known = i32::try_from(self.queues.len()).unwrap_or(i32::MAX);
+        let known = self.partition_count();
         self.queues.extend((known..metadata.partition_count(&self.topic)).map(Queue::new));
         for (partition, queue) in (0..).zip(&mut self.queues) {
             queue.leader = metadata.leader(&self.topic, partition).map(|leader| leader.id);
@@ -91,6 +91,10 @@ impl<T> Sender<T> {
     /// True if the partitions are known, which [`Self::append`] needs.
     pub fn has_partitions(&self) -> bool {
         !self.queues.is_empty()
+    }
+
+    pub fn partition_count(&self) -> i32 {
+        i32::try_from(self.queues.len()).unwrap_or(i32::MAX)
     }
 
     pub fn needs_producer_id(&self) -> bool {
@@ -135,6 +139,7 @@ impl<T> Sender<T> {
     /// Adds a record to a batch. One that no request has room for fails at once.
     pub fn append(
         &mut self,
+        partition: Option<i32>,
         record: &NewRecord<'_>,
         timestamp: Timestamp,
         tag: T,
@@ -146,7 +151,18 @@ impl<T> Sender<T> {
             self.shared.outcomes.push(Outcome { tags: vec![tag], partition: -1, offset });
             return None;
         }
-        let (index, closed_batch) = self.choose(record.key, size);
+        let (index, closed_batch) = match partition {
+            None => self.choose(record.key, size),
+            Some(partition) => {
+                let index = usize::try_from(partition).unwrap_or(usize::MAX);
+                let Some(queue) = self.queues.get_mut(index) else {
+                    let offset = Err(ErrorCode::UnknownTopicOrPartition.into());
+                    self.shared.outcomes.push(Outcome { tags: vec![tag], partition, offset });
+                    return None;
+                };
+                (index, queue.close_if_full(size, self.shared.batch_limit))
+            }
+        };
         let queue = self.queues.get_mut(index)?;
         let bytes = queue.push((record, timestamp), tag, now, &mut self.shared);
         if index == self.cursor {
