@@ -4,7 +4,9 @@ a group with Kafka's consumer. Also `ottla cluster`, and the lag in the web UI w
 import contextlib
 import json
 import os
+import pty
 import re
+import select
 import shutil
 import signal
 import subprocess
@@ -262,6 +264,32 @@ def a_consumer_group_is_shared_with_kafkas_consumer(tools):
             equal("lines", sorted(one() + other(), key=int), numbers(0, 200))
 
 
+def a_terminal_gets_progress_and_no_control_characters(tools: Tools) -> None:
+    def shown(line: str, wanted: bytes, with_output: bool = False) -> bytes:
+        """What a tool writes to a terminal if it is interrupted after `wanted`."""
+        screen, terminal = pty.openpty()
+        stdout = terminal if with_output else subprocess.DEVNULL
+        text = b""
+        with subprocess.Popen(tools.command(line), stdin=subprocess.PIPE, stdout=stdout, stderr=terminal, env={"TERM": "xterm"}) as process:
+            deadline = time.monotonic() + PROMPT_SECONDS
+            while wanted not in text and time.monotonic() < deadline:
+                if select.select([screen], [], [], 1)[0]:
+                    text += os.read(screen, 4096)
+            process.terminate()
+        while select.select([screen], [], [], 0.2)[0]:
+            text += os.read(screen, 4096)
+        os.close(screen)
+        os.close(terminal)
+        return text
+
+    tools.run("topics --create --topic screen")
+    equal("messages without a terminal", tools.run("produce screen", ["\x1b[2J", "end"]).stderr, "")
+    equal("records", shown("consume screen", b"end", with_output=True), b"\\x1b[2J\r\nend\r\n")
+    for line, progress in [("consume screen", b"2 records ("), ("produce screen", b"0 records written (")]:
+        text = shown(line, progress)
+        equal(f"progress is shown and erased in {text!r}", (progress in text, text.endswith(b"\r\x1b[K")), (True, True))
+
+
 def a_local_cluster_takes_settings_and_says_why_a_node_ended(binary):
     port, http = next(pair for pair in iter(lambda: free_ports(2), None) if max(pair) <= 60000)
     with tempfile.TemporaryDirectory() as directory:
@@ -288,7 +316,7 @@ def run(arguments):
         cluster.nodes[0].configure(f"ottla.http.listener=127.0.0.1:{http}")
         steps = [batches_are_split_to_fit_the_topic, a_refused_line_leaves_its_neighbours, idle_leaders_do_not_hold_up_a_busy_one,
                  slow_lines_are_spread_over_the_partitions, a_slow_reader_gets_each_line_once,
-                 a_signal_does_not_wait_for_a_whole_response_or_input,
+                 a_signal_does_not_wait_for_a_whole_response_or_input, a_terminal_gets_progress_and_no_control_characters,
                  a_share_consumer_acknowledges_only_what_it_has_printed,
                  a_consumer_group_is_shared_with_kafkas_consumer, a_cooperative_group_is_shared_with_kafkas_consumer, a_partition_without_a_leader_holds_up_nothing,
                  a_leader_that_returns_gets_and_gives_all_records]

@@ -19,6 +19,7 @@ use tempfile::TempDir;
 #[expect(dead_code, reason = "other tests use the rest")]
 mod client;
 mod cluster;
+mod tools;
 
 use client::Client;
 
@@ -34,12 +35,17 @@ struct Server {
 
 impl Server {
     fn start(output: impl Into<Stdio>, errors: impl Into<Stdio>) -> Self {
+        Self::with_settings(&[], output.into(), errors.into())
+    }
+
+    fn with_settings(settings: &[&str], output: Stdio, errors: Stdio) -> Self {
         let data = tempfile::tempdir().unwrap();
         let address = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
         let listeners = format!("listeners=PLAINTEXT://{address},CONTROLLER://127.0.0.1:0");
         let process = Command::new(env!("CARGO_BIN_EXE_ottla"))
             .args(["--override", &listeners, "--override"])
             .arg(format!("log.dirs={}", data.path().display()))
+            .args(settings.iter().flat_map(|setting| ["--override", setting]))
             .stdout(output)
             .stderr(errors)
             .spawn()

@@ -20,9 +20,10 @@ use crate::config::providers::resolve_properties;
 use crate::config::{Sources, java_options};
 use crate::dates::duration_millis;
 use crate::network::client::Security;
+use crate::progress::Messages;
 use crate::sys::clock::SystemClock;
 use crate::types::{JavaTrim as _, SortedSet};
-use crate::{Failure, Properties, Servers};
+use crate::{Failure, Properties, Servers, variables};
 use ottla_records::compression::{Codec, Compression};
 use ottla_security::sasl::{ClientLogin, strimzi_warnings};
 use ottla_security::tls::{ClientTls, java_option, java_warnings};
@@ -56,7 +57,14 @@ pub struct ClientConfig {
     warnings: Vec<String>,
 }
 
+/// Text for a message. With these characters it may be several settings that ran together, a piece
+/// of a JAAS entry, or a URL with a password.
+pub fn unless_secret(text: &str) -> &str {
+    if text.contains(['=', '@', '"', ';']) { "[hidden]" } else { text }
+}
+
 fn invalid(key: &str, value: &str, reason: &str) -> Failure {
+    let value = unless_secret(value);
     Failure::Told(format!("Invalid value {value} for configuration {key}: {reason}"))
 }
 
@@ -310,8 +318,13 @@ impl ClientConfig {
         let (_, security) = self.security()?;
         // As in Kafka, the option replaces the setting.
         let configured = self.text("bootstrap.servers");
+        let variable;
         let (servers, controllers) = match servers {
-            Servers::Brokers(UNNAMED_SERVERS) => (configured.unwrap_or(DEFAULT_SERVERS), false),
+            Servers::Brokers(UNNAMED_SERVERS) if let Some(servers) = configured => (servers, false),
+            Servers::Brokers(UNNAMED_SERVERS) => {
+                variable = variables::servers()?;
+                (variable.as_deref().unwrap_or(DEFAULT_SERVERS), false)
+            }
             Servers::Brokers(servers) => (servers, false),
             Servers::Controllers(servers) => (servers, true),
         };
@@ -331,6 +344,8 @@ impl ClientConfig {
         let read = self.read.into_inner();
         let unread = self.properties.keys().filter(|key| !read.contains(*key));
         // Values are left out, since they may be passwords.
+        // So is the rest of a key whose `=` was mistyped.
+        let unread = unread.map(|key| unless_secret(key.split([':', ' ']).next().unwrap_or(key)));
         self.warnings.extend(unread.map(|key| format!("the setting {key} has no effect.")));
         self.warnings
     }
@@ -347,7 +362,7 @@ impl ClientConfig {
             let values = self.properties.values().map(String::as_str);
             self.warnings.extend(strimzi_warnings(values, java.keys()));
         }
-        let report = |line: &str| drop(writeln!(io::stderr(), "{line}"));
+        let report = |line: &str| drop(writeln!(Messages(&mut io::stderr()), "{line}"));
         self.into_warnings().iter().for_each(|warning| report(&format!("Warning: {warning}")));
         Ok(Client::new(settings, SystemClock::shared(), Box::new(report)))
     }
@@ -374,8 +389,13 @@ fn addresses(servers: &str) -> Result<Vec<Address>, Failure> {
     let address = |server: &str| match parse_address(
         server.split_once("://").map_or(server, |(_, rest)| rest),
     ) {
-        Some((host, port)) if !host.is_empty() && port != 0 => Ok((host.to_owned(), port)),
-        _ => Err(Failure::Told(format!("Invalid url in bootstrap.servers: {server}"))),
+        Some((host, port)) if !host.is_empty() && !host.contains('@') && port != 0 => {
+            Ok((host.to_owned(), port))
+        }
+        _ => Err(Failure::Told(format!(
+            "Invalid url in bootstrap.servers: {}",
+            unless_secret(server)
+        ))),
     };
     servers.filter(|server| !server.is_empty()).map(address).collect()
 }

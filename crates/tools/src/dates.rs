@@ -49,6 +49,27 @@ pub fn duration_millis(text: &str) -> Option<i64> {
     duration.as_millis().try_into().ok()
 }
 
+/// Milliseconds since 1970 of a time as people write it: `2h30m` before `now`, a date and time with
+/// its zone, or that number itself.
+pub fn past_millis(text: &str, now: Timestamp) -> Result<i64, &'static str> {
+    /// In 1973. A smaller number is more likely seconds, a year, or a duration without its unit.
+    const MIN_MILLIS: i64 = 100_000_000_000;
+    let millis = if let Ok(millis @ (0 | MIN_MILLIS..)) = text.parse() {
+        Some(millis)
+    } else if let Ok(time) = text.parse::<jiff::Timestamp>() {
+        Some(time.as_millisecond())
+    } else {
+        let span = text.parse::<jiff::Span>().ok();
+        let age = span.and_then(|it| it.to_duration(SpanRelativeTo::days_are_24_hours()).ok());
+        age.and_then(|age| now.0.checked_sub(age.as_millis().abs().try_into().ok()?))
+    };
+    // Negative times have other meanings in ListOffsets.
+    millis.map(|millis| millis.max(0)).ok_or(
+        "expected a duration such as 10m or 7d, a time with its zone such as 2026-01-31T12:00Z, or \
+         milliseconds (not seconds) since 1970",
+    )
+}
+
 /// A format of Java's SimpleDateFormat: letters and how many of them, or text.
 #[derive(Debug)]
 pub struct DateFormat(Vec<(char, usize)>);
@@ -124,6 +145,30 @@ mod tests {
         ] {
             assert_eq!(timestamp_millis(text), None, "{text}");
         }
+    }
+
+    #[test]
+    fn times_of_people_are_not_guessed() {
+        let now = 1_769_860_800_000;
+        let cases = [
+            ("90s", 90_000),
+            ("2h30m", 9_000_000),
+            ("7d", 604_800_000),
+            ("1 hour ago", 3_600_000),
+            ("2026-01-31T12:00Z", 0),
+            ("2026-01-31 13:00+01:00", 0),
+            ("1769860799999", 1),
+            ("99999d", now),
+        ];
+        for (text, age) in cases {
+            assert_eq!(past_millis(text, Timestamp(now)), Ok(now - age), "{text}");
+        }
+        for text in ["10", "-1", "1769860800", "2026-01-31", "2026-01-31T12:00", "1mo", ""] {
+            assert!(past_millis(text, Timestamp(now)).is_err(), "{text}");
+        }
+        fuzz(1000, &cases.map(|(text, _)| text.as_bytes().to_vec()), |bytes| {
+            assert!(past_millis(&String::from_utf8_lossy(bytes), Timestamp(now)).unwrap_or(0) >= 0);
+        });
     }
 
     #[test]

@@ -3,15 +3,18 @@
 //!
 //! Options, output and exit codes are Kafka's; `compat-tests/checks/tools.py` compares them with
 //! the Java tools. Each tool has a parser for its options and a function that does the work. This
-//! module has what they share.
+//! module has what they share. `ottla produce` and `ottla consume` are Ottla's own.
 
 mod client_config;
 mod cluster;
 mod dates;
+mod escape;
 mod groups;
 mod json;
+mod json_output;
 mod load;
 mod pattern;
+mod progress;
 mod records;
 mod security;
 mod spelling;
@@ -20,6 +23,7 @@ mod syntax;
 pub mod table;
 mod text_file;
 mod topics;
+mod variables;
 
 use std::ffi::OsString;
 use std::io::{self, Write};
@@ -82,32 +86,53 @@ const TOOLS: &[Entry] = &[
     entry::<load::verifiable_producer::Options>("verifiable-producer"),
 ];
 
+/// Kafka has no such tools, so they have no names with `kafka-`.
+const NATIVE_TOOLS: &[Entry] =
+    &[entry::<records::consume::Options>("consume"), entry::<records::produce::Options>("produce")];
+
 /// Runs the tool for the program's name or the first argument; returns its exit code.
 pub fn run_named(arguments: &[OsString], out: &mut dyn Write, err: &mut dyn Write) -> Option<u8> {
-    let name = Path::new(arguments.first()?).file_name()?.to_str()?;
-    let name = name.strip_suffix(".sh").unwrap_or(name);
+    let program = Path::new(arguments.first()?).file_name()?.to_str()?;
+    let name = program.strip_suffix(".sh").unwrap_or(program);
     let tool = |name: &str| TOOLS.iter().find(|tool| tool.name == name);
     if let Some(tool) = name.strip_prefix("kafka-").and_then(tool) {
-        return Some(run(tool, arguments.get(1..)?.to_vec(), out, err));
+        // Under Kafka's names, tools require their servers as the originals do.
+        return Some(run(tool, program, with_defaults(tool, arguments.get(1..)?, false), out, err));
     }
     let name = arguments.get(1)?.to_str()?;
+    let called = format!("{program} {name}");
+    let arguments = arguments.get(2..)?;
+    if let Some(tool) = NATIVE_TOOLS.iter().find(|tool| tool.name == name) {
+        return Some(run(tool, &called, arguments.to_vec(), out, err));
+    }
     // `ottla cluster` has two meanings: without a command it starts nodes.
-    let has_command = arguments.get(2).is_some_and(|next| !next.to_string_lossy().starts_with('-'));
+    let has_command =
+        arguments.first().is_some_and(|next| !next.to_string_lossy().starts_with('-'));
     let tool = tool(name).filter(|_| name != "cluster" || has_command)?;
-    let mut arguments = arguments.get(2..)?.to_vec();
-    // Only here: under Kafka's names, tools require their servers as the originals do.
-    spelling::add_default_servers(&(tool.command)(), &mut arguments);
-    Some(run(tool, arguments, out, err))
+    Some(run(tool, &called, with_defaults(tool, arguments, !arguments.is_empty()), out, err))
 }
 
-/// The names of all tools.
+/// Adds the options for which variables or the default servers stand in.
+fn with_defaults(tool: &Entry, arguments: &[OsString], has_default_servers: bool) -> Vec<OsString> {
+    let command = (tool.command)();
+    let mut arguments = arguments.to_vec();
+    if variables::has_config() {
+        spelling::add_default_config(&command, &mut arguments);
+    }
+    if has_default_servers || variables::has_servers() || variables::has_config() {
+        spelling::add_default_servers(&command, &mut arguments);
+    }
+    arguments
+}
+
+/// The names of Kafka's tools, from which packages make links.
 pub fn names() -> impl Iterator<Item = &'static str> {
     TOOLS.iter().map(|tool| tool.name)
 }
 
 /// The options of all tools.
 pub fn commands() -> impl Iterator<Item = Command> {
-    TOOLS.iter().map(|tool| (tool.command)().name(tool.name))
+    NATIVE_TOOLS.iter().chain(TOOLS).map(|tool| (tool.command)().name(tool.name))
 }
 
 /// A tool: its options, and its function.
@@ -163,8 +188,14 @@ struct Connect {
 type Properties = Vec<(String, String)>;
 
 fn read_properties(path: &Path) -> Result<Properties, Failure> {
-    let text = text_file::read_text(path)?;
-    Ok(properties::parse(&text).into_iter().map(|one| (one.key, one.value)).collect())
+    match path == Path::new(variables::UNNAMED_CONFIG) {
+        true => variables::config(),
+        false => Ok(parse_properties(&text_file::read_text(path)?)),
+    }
+}
+
+fn parse_properties(text: &str) -> Properties {
+    properties::parse(text).into_iter().map(|one| (one.key, one.value)).collect()
 }
 
 /// Properties of the form KEY=VALUE; a missing value is empty.
@@ -200,6 +231,11 @@ fn lookup<'p>(properties: &'p Properties, key: &str) -> Option<&'p str> {
 }
 
 impl Connect {
+    /// The file of `--command-config`, unless the variable stands in for it.
+    fn named_file(&self) -> Option<&Path> {
+        self.command_config.as_deref().filter(|path| *path != Path::new(variables::UNNAMED_CONFIG))
+    }
+
     /// A client for the cluster, which connects with its first call.
     fn client(&self, client_id: &str) -> Result<Client, Failure> {
         let servers = self.bootstrap_server.as_deref().unwrap_or_default();

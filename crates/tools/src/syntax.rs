@@ -11,6 +11,8 @@ use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, ArgMatches, Command};
 
+use crate::client_config::unless_secret;
+use crate::progress::Messages;
 use crate::{Console, Failure, KAFKA_VERSION, Tool, spelling};
 
 /// What the help of an option begins with if it is only there for Kafka's scripts.
@@ -24,6 +26,8 @@ pub enum Syntax {
     Commands(&'static str),
     /// The same with errors in one line.
     TerseCommands(&'static str),
+    /// Not one of Kafka's tools: the usual rules, and exit code 2 for invalid arguments.
+    Native,
 }
 
 /// The options that were given.
@@ -91,13 +95,24 @@ pub const fn entry<T: Tool>(name: &'static str) -> Entry {
     }
 }
 
-/// Runs a tool with its arguments, without its name; returns the exit code.
-pub fn run(tool: &Entry, arguments: Vec<OsString>, out: &mut dyn Write, err: &mut dyn Write) -> u8 {
-    let command =
-        (tool.command)().no_binary_name(true).infer_long_args(true).disable_version_flag(true);
+/// Runs a tool with the arguments after its name, which was `called`; returns the exit code.
+pub fn run(
+    tool: &Entry,
+    called: &str,
+    arguments: Vec<OsString>,
+    out: &mut dyn Write,
+    err: &mut dyn Write,
+) -> u8 {
+    let err = &mut Messages(err);
+    let command = (tool.command)()
+        .bin_name(called)
+        .no_binary_name(true)
+        .infer_long_args(!matches!(tool.syntax, Syntax::Native))
+        .disable_version_flag(true);
     let text: Vec<_> = arguments.iter().map(|argument| argument.to_string_lossy()).collect();
     let text = text.join(" ");
     let (help, done) = match tool.syntax {
+        Syntax::Native => (String::new(), run_native(tool, command, arguments, &text, out, err)),
         Syntax::Options(prefix) => run_options(tool, command, prefix, arguments, &text, out, err),
         Syntax::Commands(name) | Syntax::TerseCommands(name) => {
             run_commands(tool, command, name, arguments, &text, out, err)
@@ -108,6 +123,10 @@ pub fn run(tool: &Entry, arguments: Vec<OsString>, out: &mut dyn Write, err: &mu
         // The output was closed by its reader.
         Err(Failure::Output(error)) if error.kind() == io::ErrorKind::BrokenPipe => return 0,
         Err(Failure::Usage(reason)) => match tool.syntax {
+            Syntax::Native => {
+                let _ = writeln!(err, "error: {reason}");
+                return 2;
+            }
             Syntax::Options(_) => writeln!(err, "{reason}\n{help}"),
             Syntax::Commands(name) => writeln!(err, "{help}{name}: error: {reason}"),
             Syntax::TerseCommands(_) => {
@@ -118,6 +137,30 @@ pub fn run(tool: &Entry, arguments: Vec<OsString>, out: &mut dyn Write, err: &mu
         Err(failure) => writeln!(err, "{failure}"),
     };
     1
+}
+
+fn run_native(
+    tool: &Entry,
+    command: Command,
+    arguments: Vec<OsString>,
+    text: &str,
+    out: &mut dyn Write,
+    err: &mut dyn Write,
+) -> Result<(), Failure> {
+    let done = command.try_get_matches_from(arguments).and_then(|matches| {
+        (tool.start)(&Given { matches: &matches, arguments: text }, &mut Console { out, err })
+    });
+    let mut error = match done {
+        Ok(done) => return done,
+        Err(help) if !help.use_stderr() => return Ok(write!(out, "{}", help.render())?),
+        Err(error) => error,
+    };
+    if error.kind() == ErrorKind::UnknownArgument {
+        // It can be a piece of a setting that lacks its quotes.
+        let argument = unless_secret(&context(&error, ContextKind::InvalidArg).concat()).to_owned();
+        error.insert(ContextKind::InvalidArg, ContextValue::String(argument));
+    }
+    Err(Failure::Usage(error.render().to_string().trim_start_matches("error: ").trim_end().into()))
 }
 
 /// The text for errors of usage, and the result.
@@ -148,8 +191,7 @@ fn run_options(
     let done = match command.try_get_matches_from_mut(&arguments) {
         // Kafka's tools have no `-h`, so it need not be an error as their `--help` is.
         _ if arguments.iter().any(|argument| argument == "-h") => {
-            let options = help.split_once("\n\n").map_or(help, |(_usage, options)| options);
-            write!(out, "{about}\n\n{options}").map_err(Failure::from)
+            write!(out, "{about}\n\n{help}").map_err(Failure::from)
         }
         Ok(matches) if matches.get_flag("version") => {
             writeln!(out, "{KAFKA_VERSION}").map_err(Failure::from)

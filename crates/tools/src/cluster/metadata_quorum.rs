@@ -141,7 +141,7 @@ impl Options {
         self.connect.require_one(
             "one of the arguments --bootstrap-server --bootstrap-controller is required",
         )?;
-        let file = self.connect.brokers.command_config.as_ref();
+        let file = self.connect.brokers.named_file();
         if let Some(file) = file.filter(|file| !file.exists()) {
             let file = file.display();
             return Err(Failure::Told(format!("Properties file {file} does not exist.")));
@@ -151,7 +151,7 @@ impl Options {
 
     /// Adds the controller with this properties file, whose metadata directory is formatted.
     fn add(&self, is_dry_run: bool, console: &mut Console<'_>) -> Result<(), Failure> {
-        let Some(file) = &self.connect.brokers.command_config else {
+        let Some(file) = self.connect.brokers.named_file() else {
             return Err(Failure::told(
                 "You must supply the configuration file of the controller you are adding when \
                  using add-controller.",
@@ -170,7 +170,7 @@ impl Options {
         if !lookup(&properties, "process.roles").is_some_and(|roles| roles.contains("controller")) {
             return Err(invalid("process.roles did not contain 'controller' in"));
         }
-        let config = Config::load(Sources::from_process(Some(file.clone()), Vec::new()))
+        let config = Config::load(Sources::from_process(Some(file.to_owned()), Vec::new()))
             .map_err(|error| Failure::Told(error.to_string()))?;
         let node = config.node();
         let directory = MetaProperties::read(&RealDisk, &node.metadata_log_dir)

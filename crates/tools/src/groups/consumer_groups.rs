@@ -12,6 +12,7 @@ use super::groups_delete_offsets;
 use super::groups_describe;
 use super::groups_reset;
 use super::groups_reset::{Plan, Plans, RelativeOptions, ResetOptions, SCENARIOS};
+use super::json_output;
 use crate::client::groups::{GroupType, commit, delete, describe};
 use crate::client::{Client, ClientError};
 use crate::protocol::messages::list_groups_response::ListedGroup;
@@ -67,7 +68,7 @@ impl Tool for Options {
             return Ok(());
         }
         match self.work(console) {
-            Err(Failure::Client(error)) => print_error(
+            Err(Failure::Client(error)) if !self.groups.json => print_error(
                 console,
                 &format!("Executing consumer group command failed due to {error}"),
             ),
@@ -128,7 +129,9 @@ impl Options {
             true => consumer_groups(client)?.into_iter().map(|it| it.group_id.into()).collect(),
             false => options.group.clone(),
         };
-        if options.describe {
+        if options.json {
+            json_output::describe(client, &groups, GroupType::Consumer, options, console)
+        } else if options.describe {
             let print = match () {
                 () if options.members => groups_describe::members,
                 () if options.state.is_some() => groups_describe::states,
@@ -182,7 +185,7 @@ impl Options {
     fn print_list(&self, client: &mut Client, console: &mut Console<'_>) -> Result<(), Failure> {
         let mut groups = consumer_groups(client)?;
         let (state, kind) = (self.groups.state.as_deref(), self.kind.as_deref());
-        if state.is_none() && kind.is_none() {
+        if state.is_none() && kind.is_none() && !self.groups.json {
             for group in &groups {
                 writeln!(console.out, "{}", group.group_id)?;
             }
@@ -194,6 +197,9 @@ impl Options {
             chosen.is_empty() || chosen.iter().any(|one| one.eq_ignore_ascii_case(is))
         };
         groups.retain(|group| fits(&states, &group.group_state) && fits(&kinds, &group.group_type));
+        if self.groups.json {
+            return json_output::list(&groups, console);
+        }
         let width = groups.iter().map(|group| group.group_id.len()).max().unwrap_or(0).max(15) + 10;
         let mut line = |group: &str, group_type: &str, group_state: &str| {
             write!(console.out, "{group:<width$}")?;

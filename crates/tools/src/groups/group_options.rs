@@ -2,6 +2,7 @@
 
 use clap::Args;
 
+use super::json_output;
 use crate::client::groups::GroupType;
 use crate::client::{Client, ClientError};
 use crate::protocol::ErrorCode;
@@ -29,6 +30,9 @@ pub struct GroupOptions {
     /// Shows offsets and lag, members or state of groups.
     #[arg(long)]
     pub describe: bool,
+    /// Prints the list or description as JSON.
+    #[arg(long)]
+    pub json: bool,
     /// Deletes groups.
     #[arg(long)]
     pub delete: bool,
@@ -46,7 +50,7 @@ pub struct GroupOptions {
     pub members: bool,
     /// Describes offsets.
     #[arg(long)]
-    offsets: bool,
+    pub offsets: bool,
     /// Describes more.
     #[arg(long)]
     pub verbose: bool,
@@ -117,8 +121,9 @@ pub fn groups_of(client: &mut Client, kind: GroupType) -> Result<Vec<ListedGroup
 }
 
 impl GroupOptions {
-    /// Checks `--describe`, which takes at most one of these views.
+    /// Checks `--json`, and `--describe`, which takes at most one of these views.
     pub fn check_describe(&self, given: &Given<'_>, views: &[&str]) -> Result<(), Failure> {
+        crate::json_output::check(given)?;
         if !self.describe {
             return Ok(());
         }
@@ -180,6 +185,9 @@ impl GroupOptions {
         let states = chosen(self.state.as_deref(), states, "state")?;
         let mut groups = groups_of(client, kind)?;
         groups.retain(|group| states.is_empty() || states.contains(&&*group.group_state));
+        if self.json {
+            return json_output::list(&groups, console);
+        }
         let lines = match self.state {
             None => groups.into_iter().map(|group| group.group_id.into()).collect(),
             Some(_) => {

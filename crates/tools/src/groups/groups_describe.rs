@@ -33,10 +33,10 @@ fn comment(
 }
 
 /// A line of the table of offsets.
-struct Row {
-    name: TopicPartition,
-    committed: Option<Committed>,
-    end: Option<i64>,
+pub struct Row {
+    pub name: TopicPartition,
+    pub committed: Option<Committed>,
+    pub end: Option<i64>,
     member: [String; 3],
 }
 
@@ -105,7 +105,7 @@ pub fn offsets(
 
 /// First the partitions of members, beginning with the member that has most, then other partitions
 /// with committed offsets.
-fn rows(client: &mut Client, name: &str, group: &Group) -> Result<Vec<Row>, ClientError> {
+pub fn rows(client: &mut Client, name: &str, group: &Group) -> Result<Vec<Row>, ClientError> {
     let committed = committed(client, name)?;
     let assigned: SortedSet<_> = group.members.iter().flat_map(|member| &member.assigned).collect();
     let names = committed.keys().chain(assigned.iter().copied()).cloned().collect();

@@ -2,6 +2,7 @@
 
 use clap::Parser;
 
+use super::json_output;
 use crate::client::groups::GroupType;
 use crate::{Connect, Console, Failure, Given, Tool};
 
@@ -13,6 +14,9 @@ pub struct Options {
     /// Lists the groups.
     #[arg(long)]
     list: bool,
+    /// Prints the list as JSON.
+    #[arg(long)]
+    json: bool,
     /// Only groups of this type: classic, consumer, share or streams.
     #[arg(long, value_name = "TYPE")]
     group_type: Option<String>,
@@ -54,8 +58,9 @@ impl Tool for Options {
         given.exclude("share", &["consumer", "group-type", "protocol", "streams"])?;
         given.exclude("streams", &["consumer", "group-type", "protocol", "share"])?;
         let mut client = self.connect.client("adminclient-1")?;
-        let groups = client.groups(&[], &[]).map_err(|error| {
-            Failure::Printed(format!("Error while executing groups command : {error}"))
+        let mut groups = client.groups(&[], &[]).map_err(|error| match self.json {
+            true => error.into(),
+            false => Failure::Printed(format!("Error while executing groups command : {error}")),
         })?;
         let fits = |kind: &str, protocol: &str| match group_type {
             Some(wanted) => {
@@ -67,10 +72,14 @@ impl Tool for Options {
             None if self.streams => kind == "Streams",
             None => true,
         };
+        groups.retain(|it| fits(type_name(&it.group_type).unwrap_or(""), &it.protocol_type));
+        if self.json {
+            return json_output::list(&groups, console);
+        }
         let groups = groups.iter().map(|group| {
             [&*group.group_id, type_name(&group.group_type).unwrap_or(""), &*group.protocol_type]
         });
-        let groups: Vec<_> = groups.filter(|[_, kind, protocol]| fits(kind, protocol)).collect();
+        let groups: Vec<_> = groups.collect();
         let width = groups.iter().flatten().map(|cell| cell.len()).max().unwrap_or(0).max(20);
         for [group, kind, protocol] in [["GROUP", "TYPE", "PROTOCOL"]].iter().chain(&groups) {
             writeln!(console.out, "{group:<width$} {kind:<width$} {protocol:<width$}")?;

@@ -5,6 +5,7 @@ pub mod group_options;
 pub mod groups_delete_offsets;
 pub mod groups_describe;
 pub mod groups_reset;
+mod json_output;
 pub mod list;
 pub mod share_groups;
 pub mod streams_describe;

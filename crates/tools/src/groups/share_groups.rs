@@ -11,6 +11,7 @@ use super::group_options::{
 };
 use super::groups_describe;
 use super::groups_reset::{self, Offsets, Plan, Plans, RelativeOptions, ResetOptions};
+use super::json_output;
 use crate::client::groups::{Group, GroupType, delete};
 use crate::client::share_groups::{alter_offsets, delete_offsets, describe, start_offsets};
 use crate::client::{Client, ClientError};
@@ -43,7 +44,7 @@ impl Tool for Options {
     fn run(self, given: &Given<'_>, console: &mut Console<'_>) -> Result<(), Failure> {
         self.check(given)?;
         match self.work(console) {
-            Err(Failure::Client(error)) => print_error(
+            Err(Failure::Client(error)) if !self.groups.json => print_error(
                 console,
                 &format!("Executing share group command failed due to {error}"),
             ),
@@ -105,6 +106,9 @@ impl Options {
         let (options, client) = (&self.groups, &mut self.groups.client()?);
         if options.list {
             options.print_list(client, (GroupType::Share, &STATES), console)
+        } else if options.json {
+            let groups = options.names(client, GroupType::Share)?;
+            json_output::describe(client, &groups, GroupType::Share, options, console)
         } else if options.describe {
             self.describe(client, console)
         } else if options.reset_offsets {

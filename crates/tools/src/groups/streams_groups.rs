@@ -14,6 +14,7 @@ use super::groups_delete_offsets;
 use super::groups_reset::{
     self, Offsets, Plan, Plans, RelativeOptions, ResetOptions, SCENARIOS, committed_offsets,
 };
+use super::json_output;
 use super::streams_describe;
 use crate::client::groups::{GroupType, commit, delete, describe_as};
 use crate::client::leaders::Results;
@@ -58,7 +59,7 @@ impl Tool for Options {
     fn run(self, given: &Given<'_>, console: &mut Console<'_>) -> Result<(), Failure> {
         self.check(given)?;
         self.work(console).map_err(|failure| match failure {
-            Failure::Client(error) => Failure::Printed(format!(
+            Failure::Client(error) if !self.groups.json => Failure::Printed(format!(
                 "\nError: Executing streams group command failed due to {error}"
             )),
             other => other,
@@ -72,6 +73,7 @@ impl Options {
         options.check_available(given, &["state", "members", "offsets", "topology", "verbose"])?;
         given.require(&["bootstrap-server"])?;
         options.check_describe(given, &VIEWS)?;
+        given.exclude("json", &["topology"])?;
         require_one(given, "delete", &["all-groups", "group"])?;
         let has_topics = given.has("input-topic") || self.all_input_topics;
         if options.delete && has_topics {
@@ -131,7 +133,9 @@ impl Options {
             return options.print_list(client, (GroupType::Streams, &STATES), console);
         }
         let groups = options.names(client, GroupType::Streams)?;
-        if options.describe && self.topology {
+        if options.json {
+            json_output::describe(client, &groups, GroupType::Streams, options, console)
+        } else if options.describe && self.topology {
             streams_describe::topologies(client, &groups, console)
         } else if options.describe {
             groups.iter().try_for_each(|it| streams_describe::print(client, it, options, console))

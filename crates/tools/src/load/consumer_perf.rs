@@ -193,7 +193,9 @@ impl Options {
         let mut now = Progress { time: clock.wall().0, records: 0, bytes: 0 };
         let mut last = Progress { time: start, ..now };
         let (mut last_record, mut joining) = (now.time, joined);
+        let mut progress = crate::progress::Progress::new(!self.show_detailed_stats);
         while now.records < most && now.time - last_record <= self.timeout {
+            progress.show(format_args!("{} of {most} records", now.records));
             for mut fetched in consumer.poll(Duration::MAX)? {
                 fetched.read(|record, _| {
                     now.records += 1;
@@ -212,6 +214,7 @@ impl Options {
                 (last, joining) = (now, 0);
             }
         }
+        drop(progress);
         if now.records < most {
             writeln!(
                 console.out,

@@ -13,6 +13,7 @@ use crate::protocol::messages::create_topics_request::{CreatableTopic, CreateTop
 use crate::protocol::messages::create_topics_response::CreateTopicsResponse;
 use crate::sys::random::Random;
 use crate::types::Sort as _;
+use crate::variables::UNNAMED_CONFIG;
 use crate::{Console, Failure, Given, Servers, Tool, read_properties, set};
 
 /// How long a record may take.
@@ -76,7 +77,7 @@ impl Options {
         };
         let (count, size) = (number(count, "num-records")?, number(size, "record-size")?);
         let (server, topic, acks) = (server.clone(), topic.clone(), acks.clone());
-        self.command_config = file.first().map(PathBuf::from);
+        self.command_config = Some(file.first().map_or(UNNAMED_CONFIG, String::as_str).into());
         (self.bootstrap_server, self.topic, self.producer_acks) =
             (Some(server), Some(topic), Some(acks));
         (self.num_records, self.record_size) = (count, size);

@@ -1,19 +1,18 @@
 //! `kafka-console-consumer`: prints the records of topics.
 
-use std::io::{self, Write};
+use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
 use clap::Parser;
 
-use super::console_format::{
-    Format, FormatOptions, JOIN_GRACE, OUTPUT_CHUNK_BYTES, PRINT_TURN, SettingOptions, group_id,
-};
+use super::console_format::{FormatOptions, JOIN_GRACE, SettingOptions, group_id};
+use super::printer::Printer;
 use crate::client::consumer::{Consumer, FetchSettings, Reset, Source};
-use crate::client::fetch::Fetched;
 use crate::client_config::ClientConfig;
 use crate::pattern::Pattern;
+use crate::progress::Progress;
 use crate::types::TopicPartition;
 use crate::{Console, Failure, Given, Properties, Servers, Tool, lookup, set, stop_on_signals};
 
@@ -83,13 +82,7 @@ impl Tool for Options {
         let client = config.client(servers, "console-consumer")?;
         stop_on_signals(&client)?;
         let mut consumer = Consumer::new(client, source, settings, group)?;
-        let mut printer = Printer {
-            format,
-            skips_errors: self.skip_message_on_error,
-            count: 0,
-            max_count: self.max_messages.filter(|most| *most >= 0).unwrap_or(i64::MAX),
-            buffer: Vec::new(),
-        };
+        let mut printer = Printer::new(format, self.max_messages, self.skip_message_on_error);
         let done = match self.consume(&mut consumer, &mut printer, console) {
             Err(Failure::Output(error)) if error.kind() == io::ErrorKind::BrokenPipe => {
                 let _ = writeln!(console.err, "Unable to write to standard out, closing consumer.");
@@ -116,15 +109,6 @@ pub fn topics(
     let is_wanted =
         move |name: &str, is_internal: bool| !(excludes && is_internal) && pattern.is_match(name);
     Ok(Source::Matching(Box::new(is_wanted)))
-}
-
-/// Prints and counts records.
-struct Printer {
-    format: Format,
-    skips_errors: bool,
-    count: i64,
-    max_count: i64,
-    buffer: Vec<u8>,
 }
 
 impl Options {
@@ -209,7 +193,9 @@ impl Options {
         let timeout = timeout.map_or(Duration::MAX, Duration::from_millis);
         let start = clock.monotonic();
         let mut last_record = start;
-        while printer.count < printer.max_count && !consumer.client().is_stopping() {
+        let mut progress = Progress::beside_output();
+        while printer.wants_more() && !consumer.client().is_stopping() {
+            progress.show(format_args!("{} records", printer.count));
             let now = clock.monotonic();
             if consumer.is_joining() && now < start + JOIN_GRACE {
                 last_record = now;
@@ -225,73 +211,5 @@ impl Options {
             }
         }
         Ok(())
-    }
-}
-
-impl Printer {
-    /// Prints the records of a poll, up to the last one wanted, a request to stop, or a rebalance.
-    fn print_all(
-        &mut self,
-        all: Vec<Fetched>,
-        consumer: &mut Consumer,
-        console: &mut Console<'_>,
-    ) -> Result<(), Failure> {
-        let clock = Arc::clone(consumer.client().clock());
-        let mut turn_end = clock.monotonic() + PRINT_TURN;
-        for mut fetched in all {
-            while fetched.position.offset < fetched.end.offset {
-                if self.count >= self.max_count || consumer.client().is_stopping() {
-                    return Ok(());
-                }
-                if clock.monotonic() >= turn_end {
-                    if !consumer.keep_alive()? {
-                        return Ok(());
-                    }
-                    turn_end = clock.monotonic() + PRINT_TURN;
-                }
-                let pauses = || consumer.client().is_stopping() || clock.monotonic() >= turn_end;
-                let printed = self.print(&mut fetched, pauses, console);
-                // Only what has been written may be committed.
-                if !matches!(printed, Err(Failure::Output(_))) {
-                    self.flush(console.out)?;
-                    consumer.advance(&fetched);
-                }
-                printed?;
-            }
-        }
-        Ok(())
-    }
-
-    /// Prints records until `pauses`, which is asked after each write, returns true.
-    fn print(
-        &mut self,
-        fetched: &mut Fetched,
-        pauses: impl Fn() -> bool,
-        console: &mut Console<'_>,
-    ) -> Result<(), Failure> {
-        let (name, mut is_paused) = (fetched.name.clone(), false);
-        fetched.read(|record, batch| {
-            if is_paused || self.count >= self.max_count {
-                return Ok(false);
-            }
-            self.count += 1;
-            if let Err(line) = self.format.append(&name, record, batch, None, &mut self.buffer) {
-                if !self.skips_errors {
-                    return Err(Failure::Told(line));
-                }
-                writeln!(console.err, "{line}")?;
-            }
-            if self.buffer.len() >= OUTPUT_CHUNK_BYTES {
-                self.flush(console.out)?;
-                is_paused = pauses();
-            }
-            Ok(true)
-        })
-    }
-
-    fn flush(&mut self, out: &mut dyn Write) -> io::Result<()> {
-        out.write_all(&self.buffer)?;
-        self.buffer.clear();
-        out.flush()
     }
 }

@@ -9,6 +9,9 @@ use clap::Args;
 use super::console_producer::replaced;
 use super::formatter::RecordFormat;
 use super::internal_records::Decoder;
+use super::json_lines;
+use super::text_format::TextFormat;
+use crate::client::producer::NewRecord;
 use crate::client_config::simple_name;
 use crate::types::TopicPartition;
 use crate::{Console, Failure, Properties, lookup, pairs, read_properties, warn_of_others};
@@ -160,6 +163,10 @@ pub enum Format {
     Plain(RecordFormat),
     /// As JSON: records of an internal topic, if they have one of these types; all without a type.
     Internal(Decoder, &'static [i16]),
+    /// Of `ottla consume`.
+    Text(TextFormat),
+    /// Of `ottla consume --json`.
+    Json,
 }
 
 impl Format {
@@ -176,6 +183,16 @@ impl Format {
         let len = out.len();
         let appended = match self {
             Self::Nothing => Ok(()),
+            Self::Text(format) => {
+                format.append(name.partition, record, out);
+                Ok(())
+            }
+            Self::Json => {
+                let headers = record.headers.iter().collect();
+                let contents = NewRecord { key: record.key, value: record.value, headers };
+                json_lines::append(name, record.offset.0, record.timestamp.0, &contents, out);
+                Ok(())
+            }
             Self::Plain(format) => format.print(name, record, batch, deliveries, out),
             // As in Kafka, no line ends between them.
             Self::Internal(decoder, types) => (decoder.formatted(record, types))

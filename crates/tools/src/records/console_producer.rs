@@ -1,32 +1,17 @@
 //! `kafka-console-producer`: writes a record for each line of the standard input.
 
-use std::io::{self, IsTerminal as _, Read as _, Write};
 use std::path::PathBuf;
-use std::sync::atomic::Ordering;
-use std::sync::mpsc::{Receiver, RecvTimeoutError, sync_channel};
 use std::time::Duration;
 
 use clap::Parser;
 
-use super::lines::{Line, LineFormat, LineSplitter};
-use crate::client::producer::{Producer, ProducerSettings, too_large};
-use crate::client::{ClientError, Waker};
+use super::line_writer::{BUFFER_BYTES, LineInput, OnRefusal, write_lines};
+use super::lines::LineFormat;
+use crate::client::producer::{Producer, ProducerSettings};
 use crate::client_config::ClientConfig;
-use crate::protocol::ErrorCode;
-use crate::sys::thread::{Priority, spawn};
-use crate::types::Timestamp;
 use crate::{
-    Console, Failure, Given, Properties, Servers, Tool, pairs, read_properties, set,
-    stop_on_signals, warn_of_others,
+    Console, Failure, Given, Properties, Servers, Tool, pairs, read_properties, set, warn_of_others,
 };
-
-/// The input is read in pieces of this size, of which so many may wait.
-const READ_CHUNK_BYTES: usize = 64 << 10;
-const MAX_WAITING_CHUNKS: usize = 16;
-/// Half of Kafka's `buffer.memory`, which keeps the whole process below 64 MB.
-const BUFFER_BYTES: usize = 16 << 20;
-/// Before the first line, a request to stop is noticed within this time.
-const INPUT_WAIT: Duration = Duration::from_millis(100);
 
 /// This tool helps to read data from standard input and publish it to Kafka.
 #[derive(Debug, Parser)]
@@ -147,28 +132,17 @@ impl Tool for Options {
         })?;
         let servers = Servers::Brokers(self.bootstrap_server.as_deref().unwrap_or_default());
         let client = config.client(servers, "console-producer")?;
-        stop_on_signals(&client)?;
-        let (stop, topic) = (client.stop_flag(), self.topic.as_deref().unwrap_or_default());
-        let mut writer = LineWriter {
-            max_len: settings.max_request_size,
-            producer: Producer::new(client, topic, settings)?,
-            format,
+        let topic = self.topic.as_deref().unwrap_or_default();
+        let input = LineInput {
             topic,
-            is_sync: self.sync,
-            number: 0,
-            undelivered: 0,
-            err: console.err,
+            max_len: settings.max_request_size,
+            on_refusal: if self.sync { OnRefusal::Stop } else { OnRefusal::Report },
+            send: &|producer, line, number, now| {
+                let record = format.record(line, number).map_err(Failure::Told)?;
+                Ok(producer.send(&record, now, number)?)
+            },
         };
-        let done = writer.run();
-        if let Ok(signal @ 1..) = i32::try_from(stop.load(Ordering::Relaxed)) {
-            // The input was not read to its end, which the exit status must show.
-            if std::process::id() == 1 {
-                // The first process of a container cannot end itself with a signal, and would crash.
-                signal_hook::low_level::exit(128 + signal);
-            }
-            signal_hook::low_level::emulate_default_handler(signal)?;
-        }
-        done
+        write_lines(Producer::new(client, topic, settings)?, input, console.err).map(drop)
     }
 }
 
@@ -231,129 +205,4 @@ impl Options {
         set(&mut all, "buffer.memory", self.max_memory_bytes);
         Ok(all)
     }
-}
-
-/// Produces the lines of the standard input. Each record is tagged with the number of its line.
-struct LineWriter<'w> {
-    producer: Producer<usize>,
-    format: LineFormat,
-    topic: &'w str,
-    is_sync: bool,
-    max_len: usize,
-    /// Of the last line.
-    number: usize,
-    /// Lines that failed through no fault of their own.
-    undelivered: usize,
-    err: &'w mut dyn Write,
-}
-
-impl LineWriter<'_> {
-    fn run(&mut self) -> Result<(), Failure> {
-        let read = self.read_input();
-        // The lines before an invalid one are still produced.
-        if !matches!(read, Err(Failure::Client(_))) {
-            self.producer.flush()?;
-        }
-        self.report_outcomes()?;
-        read?;
-        match self.undelivered {
-            0 => Ok(()),
-            count => Err(Failure::Told(format!("{count} message(s) were not acknowledged."))),
-        }
-    }
-
-    fn read_input(&mut self) -> Result<(), Failure> {
-        let chunks = read_chunks(self.producer.waker())?;
-        let mut splitter = LineSplitter::new(self.max_len);
-        while !self.producer.client().is_stopping() {
-            // The broker is not asked for the topic, which would create it, before there is a line.
-            let wait = if self.number == 0 { INPUT_WAIT } else { Duration::ZERO };
-            let chunk = chunks.recv_timeout(wait);
-            let now = self.producer.client().clock().wall();
-            match chunk {
-                Ok(chunk) => splitter.push(&chunk?, |line| self.write(line, now))?,
-                Err(RecvTimeoutError::Timeout) if self.number == 0 => {}
-                Err(RecvTimeoutError::Timeout) => self.producer.poll(Duration::MAX)?,
-                Err(RecvTimeoutError::Disconnected) => {
-                    return splitter.rest().map_or(Ok(()), |line| self.write(line, now));
-                }
-            }
-            self.report_outcomes()?;
-        }
-        Ok(())
-    }
-
-    fn write(&mut self, line: Line<'_>, now: Timestamp) -> Result<(), Failure> {
-        // With `--sync`, the rest of a piece of input can take minutes.
-        if self.producer.client().is_stopping() {
-            return Ok(());
-        }
-        self.number += 1;
-        let line = match line {
-            Ok(line) => line,
-            Err(len) => return self.report(&[self.number], too_large(len, self.max_len)),
-        };
-        let record = self.format.record(line, self.number).map_err(Failure::Told)?;
-        self.producer.send(&record, now, self.number)?;
-        if self.is_sync {
-            self.producer.flush()?;
-            self.report_outcomes()?;
-        }
-        Ok(())
-    }
-
-    fn report_outcomes(&mut self) -> Result<(), Failure> {
-        for outcome in self.producer.outcomes() {
-            if let Err(error) = outcome.offset {
-                self.report(&outcome.tags, error)?;
-            }
-        }
-        Ok(())
-    }
-
-    fn report(&mut self, lines: &[usize], error: ClientError) -> Result<(), Failure> {
-        if self.is_sync {
-            return Err(error.into());
-        }
-        // As in Kafka, lines that are refused for what they are leave the exit code at 0.
-        let refusals =
-            [ErrorCode::MessageTooLarge, ErrorCode::RecordListTooLarge, ErrorCode::InvalidRecord];
-        if lines.len() > 1 || !error.code().is_some_and(|code| refusals.contains(&code)) {
-            self.undelivered += lines.len();
-        }
-        let what = match lines {
-            [first, .., last] => format!("{} messages of lines {first} to {last}", lines.len()),
-            _ => format!("message of line {}", lines.first().unwrap_or(&0)),
-        };
-        // A closed error output is no reason to drop the other lines.
-        let _ = writeln!(self.err, "Error when sending {what} to topic {}: {error}", self.topic);
-        Ok(())
-    }
-}
-
-/// Reads the standard input on another thread, which wakes the producer for each piece.
-fn read_chunks(waker: Waker) -> io::Result<Receiver<io::Result<Vec<u8>>>> {
-    let (sender, chunks) = sync_channel(MAX_WAITING_CHUNKS);
-    let is_terminal = io::stdin().is_terminal();
-    spawn("input", Priority::Normal, move || {
-        let (mut input, mut buffer) = (io::stdin().lock(), vec![0; READ_CHUNK_BYTES]);
-        loop {
-            if is_terminal {
-                let mut out = io::stdout();
-                let _ = out.write_all(b">").and_then(|()| out.flush());
-            }
-            let chunk = match input.read(&mut buffer) {
-                Ok(0) => break,
-                Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
-                read => read.map(|count| buffer.get(..count).unwrap_or_default().to_vec()),
-            };
-            if sender.send(chunk).is_err() {
-                break;
-            }
-            waker.wake();
-        }
-        drop(sender);
-        waker.wake();
-    })?;
-    Ok(chunks)
 }

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use clap::Parser;
 
 use crate::log::snapshot;
+use crate::progress::Progress;
 use crate::records::internal_records::{Decoder, control_record};
 use crate::types::SortedMap;
 use crate::{Console, Failure, Given, Tool};
@@ -184,7 +185,9 @@ impl Options {
         }
         let mut log = Log::open(path, self.max_bytes)?;
         let mut last = -1;
+        let mut progress = Progress::beside_output();
         while let Some((position, bytes)) = log.next()? {
+            progress.show(format_args!("{name}: {} MiB to go", log.rest >> 20));
             let batch = match BatchView::parse(&bytes) {
                 Ok(batch) => batch,
                 Err(error) => return Err(Failure::Told(format!("{name}: {error}"))),

@@ -1,9 +1,11 @@
 //! What `kafka-topics --describe` prints.
 
+use serde_json::Value;
 use uuid::Uuid;
 
 use crate::client::{Client, ClientError, check};
 use crate::cluster::configs::{self, Resource};
+use crate::json_output::{self, object};
 use crate::protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
 use crate::protocol::messages::describe_topic_partitions_request::{
     Cursor, DescribeTopicPartitionsRequest, TopicRequest,
@@ -56,6 +58,7 @@ pub fn print(
     topics: Vec<MetadataResponseTopic>,
     filter: Filter,
     limit: Option<i32>,
+    as_json: bool,
     console: &mut Console<'_>,
 ) -> Result<(), Failure> {
     let names: Vec<String> =
@@ -69,6 +72,7 @@ pub fn print(
     let live: SortedSet<i32> = client.brokers().keys().copied().collect();
     let reassignments = reassignments(client)?;
     let mut details = details.unwrap_or_default();
+    let mut described = Vec::new();
     for (topic, settings) in topics.iter().zip(settings) {
         let name = topic.name.as_deref().unwrap_or_default();
         let mut partitions = details.remove(name).unwrap_or_else(|| from_metadata(topic));
@@ -79,42 +83,82 @@ pub fn print(
             || filter.unavailable
             || filter.under_min_isr
             || filter.at_min_isr;
-        if !shows_partitions && (!filter.overrides || !chosen.is_empty()) {
-            let first = partitions.first();
-            let factor = first.map_or(0, |first| factor(first, moving(first.index)));
-            let chosen: Vec<_> = chosen
-                .iter()
-                .map(|entry| format!("{}={}", entry.name, configs::text(entry.value.as_ref())))
-                .collect();
-            write!(console.out, "Topic: {name}")?;
-            if topic.topic_id != Uuid::nil() {
-                write!(console.out, "\tTopicId: {}", uuid_text(topic.topic_id))?;
-            }
-            writeln!(
-                console.out,
-                "\tPartitionCount: {}\tReplicationFactor: {factor}\tConfigs: {}",
-                partitions.len(),
-                chosen.join(",")
-            )?;
-        }
-        if filter.overrides {
-            continue;
-        }
+        let shows_topic = !shows_partitions && (!filter.overrides || !chosen.is_empty());
+        let count = partitions.len();
+        let replicas = partitions.first().map_or(0, |first| factor(first, moving(first.index)));
         let min_isr = settings.iter().find(|entry| &*entry.name == "min.insync.replicas");
         let min_isr = min_isr.and_then(|entry| entry.value.as_ref()?.parse().ok()).unwrap_or(1);
-        for partition in &partitions {
-            let (in_sync, factor) =
-                (partition.isr.len(), factor(partition, moving(partition.index)));
-            let is_shown = !shows_partitions
-                || filter.under_replicated && factor > in_sync
+        partitions.retain(|partition| {
+            let in_sync = partition.isr.len();
+            !shows_partitions
+                || filter.under_replicated && factor(partition, moving(partition.index)) > in_sync
                 || filter.unavailable && !live.contains(&partition.leader)
                 || filter.under_min_isr && (partition.leader < 0 || in_sync < min_isr)
-                || filter.at_min_isr && in_sync == min_isr;
-            if is_shown {
+                || filter.at_min_isr && in_sync == min_isr
+        });
+        if !as_json {
+            if shows_topic {
+                print_topic(topic, count, replicas, &chosen, console)?;
+            }
+            for partition in partitions.iter().filter(|_| !filter.overrides) {
                 print_partition(name, partition, moving(partition.index), console)?;
             }
+        } else if shows_topic || shows_partitions && !partitions.is_empty() {
+            let configs = chosen.iter().map(|it| (it.name.as_str(), it.value.as_deref().into()));
+            let mut entry = summary(topic);
+            entry["replication_factor"] = replicas.into();
+            entry["configs"] = object(configs.collect());
+            entry["partitions"] =
+                partitions.iter().map(|it| partition_json(it, moving(it.index))).collect();
+            described.push(entry);
         }
     }
+    if as_json { json_output::print(described, console) } else { Ok(()) }
+}
+
+/// A topic in `--list --json`.
+pub fn summary(topic: &MetadataResponseTopic) -> Value {
+    object(vec![
+        ("name", topic.name.as_deref().into()),
+        ("id", (!topic.topic_id.is_nil()).then(|| uuid_text(topic.topic_id)).into()),
+        ("internal", topic.is_internal.into()),
+        ("partition_count", topic.partitions.len().into()),
+    ])
+}
+
+fn partition_json(partition: &Partition, moving: Option<&OngoingPartitionReassignment>) -> Value {
+    let moving = moving.cloned().unwrap_or_default();
+    object(vec![
+        ("partition", partition.index.into()),
+        ("leader", (partition.leader >= 0).then_some(partition.leader).into()),
+        ("replicas", partition.replicas.clone().into()),
+        ("isr", partition.isr.clone().into()),
+        ("elr", partition.elr.clone().into()),
+        ("last_known_elr", partition.last_known_elr.clone().into()),
+        ("adding_replicas", moving.adding_replicas.into()),
+        ("removing_replicas", moving.removing_replicas.into()),
+    ])
+}
+
+fn print_topic(
+    topic: &MetadataResponseTopic,
+    count: usize,
+    factor: usize,
+    settings: &[&DescribeConfigsResourceResult],
+    console: &mut Console<'_>,
+) -> Result<(), Failure> {
+    let settings = settings
+        .iter()
+        .map(|entry| format!("{}={}", entry.name, configs::text(entry.value.as_ref())));
+    let settings = Vec::from_iter(settings).join(",");
+    write!(console.out, "Topic: {}", topic.name.as_deref().unwrap_or_default())?;
+    if topic.topic_id != Uuid::nil() {
+        write!(console.out, "\tTopicId: {}", uuid_text(topic.topic_id))?;
+    }
+    writeln!(
+        console.out,
+        "\tPartitionCount: {count}\tReplicationFactor: {factor}\tConfigs: {settings}"
+    )?;
     Ok(())
 }
 

@@ -19,7 +19,7 @@ use crate::protocol::messages::delete_topics_response::DeleteTopicsResponse;
 use crate::protocol::messages::metadata_response::MetadataResponseTopic;
 use crate::protocol::{ErrorCode, Str};
 use crate::types::{SortedSet, parse_uuid};
-use crate::{Connect, Console, Failure, Given, Tool};
+use crate::{Connect, Console, Failure, Given, Tool, json_output};
 
 /// Timeout for changes.
 const TIMEOUT_MS: i32 = 30_000;
@@ -44,6 +44,9 @@ pub struct Options {
     /// Shows topics and their partitions.
     #[arg(long)]
     describe: bool,
+    /// Prints the list or description as JSON.
+    #[arg(long)]
+    json: bool,
     /// The topic; a regular expression except with --create.
     #[arg(long)]
     topic: Option<String>,
@@ -166,11 +169,17 @@ fn check_flags(given: &Given<'_>, console: &mut Console<'_>) -> Result<(), Failu
 impl Tool for Options {
     fn run(self, given: &Given<'_>, console: &mut Console<'_>) -> Result<(), Failure> {
         check_flags(given, console)?;
+        json_output::check(given)?;
         let mut client = self.connect.client("adminclient-1")?;
         let done = if self.create {
             self.create_topic(&mut client, console)
         } else if self.alter {
             self.add_partitions(&mut client)
+        } else if self.list && self.json {
+            json_output::print(
+                self.matching(&mut client)?.iter().map(describe::summary).collect(),
+                console,
+            )
         } else if self.list {
             let topics = self.matching(&mut client)?;
             let names: Vec<_> = topics.iter().filter_map(|topic| topic.name.as_deref()).collect();
@@ -182,6 +191,7 @@ impl Tool for Options {
         };
         done.map_err(|failure| match failure {
             Failure::Output(_) => failure,
+            _ if self.json => failure,
             other => Failure::Printed(format!("Error while executing topic command : {other}")),
         })
     }
@@ -367,7 +377,7 @@ impl Options {
         };
         let by_id = id.is_some_and(|id| id != Uuid::nil());
         let limit = (!by_id).then_some(self.partition_size_limit_per_response);
-        describe::print(client, topics, filter, limit, console)
+        describe::print(client, topics, filter, limit, self.json, console)
     }
 }
 

@@ -1,0 +1,140 @@
+//! `--json` for lists and descriptions, with the same fields for all types of group.
+
+use serde_json::Value;
+
+use super::group_options::GroupOptions;
+use super::groups_describe;
+use crate::client::groups::{Group, GroupMember, GroupType, describe_as};
+use crate::client::share_groups::start_offsets;
+use crate::client::streams_groups::Tasks;
+use crate::client::{Client, ClientError};
+use crate::json_output::{object, print};
+use crate::progress::Progress;
+use crate::protocol::messages::list_groups_response::ListedGroup;
+use crate::types::{Sort as _, SortedSet, TopicPartition};
+use crate::{Console, Failure};
+
+/// Brokers send an empty text for what they do not know.
+fn known(text: &str) -> Value {
+    if text.is_empty() { Value::Null } else { text.into() }
+}
+
+pub fn list(groups: &[ListedGroup], console: &mut Console<'_>) -> Result<(), Failure> {
+    let entry = |group: &ListedGroup| {
+        object(vec![
+            ("name", group.group_id.as_str().into()),
+            ("type", GroupType::parse(&group.group_type).map(GroupType::name).into()),
+            ("state", known(&group.group_state)),
+            ("protocol", known(&group.protocol_type)),
+        ])
+    };
+    print(groups.iter().map(entry).collect(), console)
+}
+
+/// Prints nothing unless all groups can be described.
+pub fn describe(
+    client: &mut Client,
+    names: &[String],
+    kind: GroupType,
+    options: &GroupOptions,
+    console: &mut Console<'_>,
+) -> Result<(), Failure> {
+    let shows_all = !options.members && !options.offsets && options.state.is_none();
+    let mut progress = Progress::new(true);
+    let mut all = Vec::new();
+    for name in names {
+        progress.show(format_args!("{} of {} groups", all.len(), names.len()));
+        let failed = |error| Failure::Told(format!("Cannot describe group '{name}': {error}"));
+        let group = describe_as(client, name, kind).map_err(failed)?;
+        // Brokers before Kafka 4.0 report a missing group so.
+        if group.state == "Dead" {
+            return Err(Failure::Told(format!("Group '{name}' does not exist.")));
+        }
+        let mut fields = vec![
+            ("name", name.as_str().into()),
+            ("type", group.kind.name().into()),
+            ("state", known(&group.state)),
+            ("coordinator", group.coordinator.into()),
+            ("assignor", known(&group.assignor)),
+            ("epoch", group.epochs.map(|(own, _)| own).into()),
+            ("target_epoch", group.epochs.map(|(_, target)| target).into()),
+            ("member_count", group.members.len().into()),
+        ];
+        if shows_all || options.members {
+            fields
+                .push(("members", group.members.iter().map(|it| member(it, group.kind)).collect()));
+        }
+        if shows_all || options.offsets {
+            fields.push(("offsets", offsets(client, name, &group).map_err(failed)?.into()));
+        }
+        all.push(object(fields));
+    }
+    drop(progress);
+    print(all, console)
+}
+
+fn partition_fields(name: &TopicPartition) -> Vec<(&'static str, Value)> {
+    vec![("topic", (*name.topic).into()), ("partition", name.partition.into())]
+}
+
+fn member(member: &GroupMember, kind: GroupType) -> Value {
+    let partitions = |all: &SortedSet<TopicPartition>| -> Value {
+        all.iter().map(|name| object(partition_fields(name))).collect()
+    };
+    let has_target = matches!(kind, GroupType::Consumer | GroupType::Streams);
+    let mut fields = vec![
+        ("id", member.id.as_str().into()),
+        ("instance_id", member.instance_id.as_deref().into()),
+        ("client_id", member.client_id.as_str().into()),
+        ("host", member.host.as_str().into()),
+        ("epoch", member.epoch.into()),
+        ("assignment", partitions(&member.assigned)),
+        ("target_assignment", has_target.then(|| partitions(&member.target)).into()),
+    ];
+    if kind == GroupType::Streams {
+        fields.push(("process", member.process.as_deref().into()));
+        fields.push(("tasks", member.tasks.iter().map(tasks).collect()));
+        fields.push(("target_tasks", member.target_tasks.iter().map(tasks).collect()));
+    }
+    object(fields)
+}
+
+fn tasks(tasks: &Tasks) -> Value {
+    object(vec![
+        ("role", tasks.role.into()),
+        ("subtopology", tasks.subtopology.as_str().into()),
+        ("partitions", tasks.partitions.clone().into()),
+    ])
+}
+
+fn offsets(client: &mut Client, name: &str, group: &Group) -> Result<Vec<Value>, ClientError> {
+    let entry =
+        |name: &TopicPartition, epoch: Option<i32>, [offset, end, lag]: [Option<i64>; 3]| {
+            let mut fields = partition_fields(name);
+            fields.extend([
+                ("offset", offset.into()),
+                ("leader_epoch", epoch.into()),
+                ("end_offset", end.into()),
+                ("lag", lag.into()),
+            ]);
+            object(fields)
+        };
+    let mut all = Vec::new();
+    if group.kind == GroupType::Share {
+        for (partition, start) in start_offsets(client, name)? {
+            let start = start?;
+            let numbers = [start.map(|it| it.offset), None, start.and_then(|it| it.lag)];
+            all.push(entry(&partition, start.and_then(|it| it.leader_epoch), numbers));
+        }
+        return Ok(all);
+    }
+    let mut rows = groups_describe::rows(client, name, group)?;
+    rows.order_by(|a, b| a.name.cmp(&b.name));
+    for row in rows {
+        let offset = row.committed.map(|it| it.offset);
+        let lag = offset.zip(row.end).map(|(offset, end)| end.saturating_sub(offset));
+        let epoch = row.committed.and_then(|it| it.leader_epoch);
+        all.push(entry(&row.name, epoch, [offset, row.end, lag]));
+    }
+    Ok(all)
+}

@@ -1,0 +1,195 @@
+//! Produces the lines of the standard input, for `ottla produce` and `kafka-console-producer`.
+
+use std::io::{self, IsTerminal as _, Read as _, Write};
+use std::sync::atomic::Ordering;
+use std::sync::mpsc::{Receiver, RecvTimeoutError, sync_channel};
+use std::time::Duration;
+
+use super::lines::{Line, LineSplitter};
+use crate::client::producer::{Producer, too_large};
+use crate::client::{ClientError, Waker};
+use crate::progress::Progress;
+use crate::protocol::ErrorCode;
+use crate::sys::thread::{Priority, spawn};
+use crate::types::Timestamp;
+use crate::{Failure, stop_on_signals};
+
+/// The input is read in pieces of this size, of which so many may wait.
+const READ_CHUNK_BYTES: usize = 64 << 10;
+const MAX_WAITING_CHUNKS: usize = 16;
+/// Half of Kafka's `buffer.memory`, which keeps the whole process below 64 MB.
+pub const BUFFER_BYTES: usize = 16 << 20;
+/// Before the first line, a request to stop is noticed within this time.
+const INPUT_WAIT: Duration = Duration::from_millis(100);
+
+/// What follows if a record is too large or invalid.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum OnRefusal {
+    /// Only a message; the exit code stays 0, as in Kafka.
+    Report,
+    /// The other lines are written, and the tool fails then.
+    FailAtEnd,
+    /// No later line is written, so each waits for the one before it.
+    Stop,
+}
+
+/// Sends the record of a line, given the line's number and the time.
+type SendLine<'s> =
+    &'s dyn Fn(&mut Producer<usize>, &[u8], usize, Timestamp) -> Result<(), Failure>;
+
+/// How a tool treats its input.
+pub struct LineInput<'i> {
+    pub topic: &'i str,
+    /// Most bytes of a line.
+    pub max_len: usize,
+    pub on_refusal: OnRefusal,
+    pub send: SendLine<'i>,
+}
+
+/// Returns the number of records that were written. After a signal, it ends the process.
+pub fn write_lines(
+    producer: Producer<usize>,
+    input: LineInput<'_>,
+    err: &mut dyn Write,
+) -> Result<usize, Failure> {
+    stop_on_signals(producer.client())?;
+    let stop = producer.client().stop_flag();
+    let done = LineWriter { producer, input, number: 0, delivered: 0, undelivered: 0, err }.run();
+    if let Ok(signal @ 1..) = i32::try_from(stop.load(Ordering::Relaxed)) {
+        // The input was not read to its end, which the exit status must show.
+        if std::process::id() == 1 {
+            // The first process of a container cannot end itself with a signal, and would crash.
+            signal_hook::low_level::exit(128 + signal);
+        }
+        signal_hook::low_level::emulate_default_handler(signal)?;
+    }
+    done
+}
+
+/// Produces the lines of the standard input. Each record is tagged with the number of its line.
+struct LineWriter<'w> {
+    producer: Producer<usize>,
+    input: LineInput<'w>,
+    /// Of the last line.
+    number: usize,
+    delivered: usize,
+    /// Lines that make the tool fail.
+    undelivered: usize,
+    err: &'w mut dyn Write,
+}
+
+impl LineWriter<'_> {
+    fn run(&mut self) -> Result<usize, Failure> {
+        let mut progress = Progress::new(!io::stdin().is_terminal());
+        let read = self.read_input(&mut progress);
+        // The lines before an invalid one are still produced.
+        if !matches!(read, Err(Failure::Client(_))) {
+            self.producer.flush()?;
+        }
+        self.report_outcomes()?;
+        read?;
+        match self.undelivered {
+            0 => Ok(self.delivered),
+            count => Err(Failure::Told(format!("{count} message(s) were not acknowledged."))),
+        }
+    }
+
+    fn read_input(&mut self, progress: &mut Progress) -> Result<(), Failure> {
+        let chunks = read_chunks(self.producer.waker())?;
+        let mut splitter = LineSplitter::new(self.input.max_len);
+        while !self.producer.client().is_stopping() {
+            // The broker is not asked for the topic, which would create it, before there is a line.
+            let wait = if self.number == 0 { INPUT_WAIT } else { Duration::ZERO };
+            let chunk = chunks.recv_timeout(wait);
+            let now = self.producer.client().clock().wall();
+            match chunk {
+                Ok(chunk) => splitter.push(&chunk?, |line| self.write(line, now))?,
+                Err(RecvTimeoutError::Timeout) if self.number == 0 => {}
+                Err(RecvTimeoutError::Timeout) => self.producer.poll(Duration::MAX)?,
+                Err(RecvTimeoutError::Disconnected) => {
+                    return splitter.rest().map_or(Ok(()), |line| self.write(line, now));
+                }
+            }
+            self.report_outcomes()?;
+            progress.show(format_args!("{} records written", self.delivered));
+        }
+        Ok(())
+    }
+
+    fn write(&mut self, line: Line<'_>, now: Timestamp) -> Result<(), Failure> {
+        // With `--sync`, the rest of a piece of input can take minutes.
+        if self.producer.client().is_stopping() {
+            return Ok(());
+        }
+        self.number += 1;
+        let line = match line {
+            Ok(line) => line,
+            Err(len) => return self.report(&[self.number], too_large(len, self.input.max_len)),
+        };
+        (self.input.send)(&mut self.producer, line, self.number, now)?;
+        if self.input.on_refusal == OnRefusal::Stop {
+            self.producer.flush()?;
+            self.report_outcomes()?;
+        }
+        Ok(())
+    }
+
+    fn report_outcomes(&mut self) -> Result<(), Failure> {
+        for outcome in self.producer.outcomes() {
+            match outcome.offset {
+                Ok(_) => self.delivered += outcome.tags.len(),
+                Err(error) => self.report(&outcome.tags, error)?,
+            }
+        }
+        Ok(())
+    }
+
+    fn report(&mut self, lines: &[usize], error: ClientError) -> Result<(), Failure> {
+        if self.input.on_refusal == OnRefusal::Stop {
+            return Err(error.into());
+        }
+        let refusals =
+            [ErrorCode::MessageTooLarge, ErrorCode::RecordListTooLarge, ErrorCode::InvalidRecord];
+        if self.input.on_refusal == OnRefusal::FailAtEnd
+            || lines.len() > 1
+            || !error.code().is_some_and(|code| refusals.contains(&code))
+        {
+            self.undelivered += lines.len();
+        }
+        let what = match lines {
+            [first, .., last] => format!("{} messages of lines {first} to {last}", lines.len()),
+            _ => format!("message of line {}", lines.first().unwrap_or(&0)),
+        };
+        // A closed error output is no reason to drop the other lines.
+        let _ =
+            writeln!(self.err, "Error when sending {what} to topic {}: {error}", self.input.topic);
+        Ok(())
+    }
+}
+
+/// Reads the standard input on another thread, which wakes the producer for each piece.
+fn read_chunks(waker: Waker) -> io::Result<Receiver<io::Result<Vec<u8>>>> {
+    let (sender, chunks) = sync_channel(MAX_WAITING_CHUNKS);
+    let is_terminal = io::stdin().is_terminal();
+    spawn("input", Priority::Normal, move || {
+        let (mut input, mut buffer) = (io::stdin().lock(), vec![0; READ_CHUNK_BYTES]);
+        loop {
+            if is_terminal {
+                let mut out = io::stdout();
+                let _ = out.write_all(b">").and_then(|()| out.flush());
+            }
+            let chunk = match input.read(&mut buffer) {
+                Ok(0) => break,
+                Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
+                read => read.map(|count| buffer.get(..count).unwrap_or_default().to_vec()),
+            };
+            if sender.send(chunk).is_err() {
+                break;
+            }
+            waker.wake();
+        }
+        drop(sender);
+        waker.wake();
+    })?;
+    Ok(chunks)
+}

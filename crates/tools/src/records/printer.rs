@@ -1,0 +1,97 @@
+//! Prints records for `ottla consume` and `kafka-console-consumer`, and moves the consumer's
+//! position only past those that were written.
+
+use std::io::{self, Write};
+use std::sync::Arc;
+
+use super::console_format::{Format, OUTPUT_CHUNK_BYTES, PRINT_TURN};
+use crate::client::consumer::Consumer;
+use crate::client::fetch::Fetched;
+use crate::{Console, Failure};
+
+/// Prints and counts records.
+pub struct Printer {
+    format: Format,
+    skips_errors: bool,
+    pub count: i64,
+    max_count: i64,
+    buffer: Vec<u8>,
+}
+
+impl Printer {
+    /// A negative `max_count` is no limit.
+    pub fn new(format: Format, max_count: Option<i64>, skips_errors: bool) -> Self {
+        let max_count = max_count.filter(|most| *most >= 0).unwrap_or(i64::MAX);
+        Self { format, skips_errors, count: 0, max_count, buffer: Vec::new() }
+    }
+
+    pub fn wants_more(&self) -> bool {
+        self.count < self.max_count
+    }
+
+    /// Prints the records of a poll, up to the last one wanted, a request to stop, or a rebalance.
+    pub fn print_all(
+        &mut self,
+        all: Vec<Fetched>,
+        consumer: &mut Consumer,
+        console: &mut Console<'_>,
+    ) -> Result<(), Failure> {
+        let clock = Arc::clone(consumer.client().clock());
+        let mut turn_end = clock.monotonic() + PRINT_TURN;
+        for mut fetched in all {
+            while fetched.position.offset < fetched.end.offset {
+                if self.count >= self.max_count || consumer.client().is_stopping() {
+                    return Ok(());
+                }
+                if clock.monotonic() >= turn_end {
+                    if !consumer.keep_alive()? {
+                        return Ok(());
+                    }
+                    turn_end = clock.monotonic() + PRINT_TURN;
+                }
+                let pauses = || consumer.client().is_stopping() || clock.monotonic() >= turn_end;
+                let printed = self.print(&mut fetched, pauses, console);
+                // Only what has been written may be committed.
+                if !matches!(printed, Err(Failure::Output(_))) {
+                    self.flush(console.out)?;
+                    consumer.advance(&fetched);
+                }
+                printed?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Prints records until `pauses`, which is asked after each write, returns true.
+    fn print(
+        &mut self,
+        fetched: &mut Fetched,
+        pauses: impl Fn() -> bool,
+        console: &mut Console<'_>,
+    ) -> Result<(), Failure> {
+        let (name, mut is_paused) = (fetched.name.clone(), false);
+        fetched.read(|record, batch| {
+            if is_paused || self.count >= self.max_count {
+                return Ok(false);
+            }
+            self.count += 1;
+            if let Err(line) = self.format.append(&name, record, batch, None, &mut self.buffer) {
+                if !self.skips_errors {
+                    return Err(Failure::Told(line));
+                }
+                writeln!(console.err, "{line}")?;
+            }
+            if self.buffer.len() >= OUTPUT_CHUNK_BYTES {
+                self.flush(console.out)?;
+                is_paused = pauses();
+            }
+            Ok(true)
+        })
+    }
+
+    fn flush(&mut self, out: &mut dyn Write) -> io::Result<()> {
+        out.write_all(&self.buffer)?;
+        self.buffer.clear();
+        out.flush()
+    }
+}

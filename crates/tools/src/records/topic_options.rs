@@ -1,0 +1,98 @@
+//! What `ottla produce` and `ottla consume` share: their options, and the first look at the topic.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use clap::Args;
+
+use crate::client::{Client, ClientError, check};
+use crate::client_config::{ClientConfig, UNNAMED_SERVERS};
+use crate::protocol::ErrorCode;
+use crate::{Failure, Properties, Servers, pairs, read_properties, set, variables};
+
+/// Enough for a broker or topic that the previous line of a script has asked for.
+const FIRST_CONTACT_TIMEOUT: Duration = Duration::from_secs(1);
+const RETRY_PAUSE: Duration = Duration::from_millis(100);
+/// A third of Kafka's default, since a person waits for a host that does not respond.
+const REQUEST_TIMEOUT_MS: u32 = 10_000;
+
+/// A topic and its cluster.
+#[derive(Debug, Args)]
+pub struct TopicOptions {
+    /// The name of the topic.
+    #[arg(value_name = "TOPIC")]
+    pub name: String,
+    /// The servers; by default $OTTLA_BOOTSTRAP_SERVER, or else localhost:9092.
+    #[arg(short, long, value_name = "HOST:PORT,...", help_heading = "Connection")]
+    bootstrap_server: Option<String>,
+    /// A file with client settings; by default $OTTLA_COMMAND_CONFIG.
+    #[arg(long, value_name = "FILE", help_heading = "Connection")]
+    command_config: Option<PathBuf>,
+    /// A client setting; may be repeated.
+    #[arg(short = 'X', long, value_name = "KEY=VALUE", help_heading = "Connection")]
+    command_property: Vec<String>,
+}
+
+impl TopicOptions {
+    pub fn properties(&self) -> Result<Properties, Failure> {
+        if self.command_property.iter().any(|text| !text.contains('=')) {
+            return Err(Failure::Usage("-X and --command-property take KEY=VALUE".into()));
+        }
+        let mut all = Properties::new();
+        set(&mut all, "request.timeout.ms", Some(REQUEST_TIMEOUT_MS));
+        all.extend(self.command_config.as_deref().map_or_else(variables::config, read_properties)?);
+        all.extend(pairs(&self.command_property));
+        Ok(all)
+    }
+
+    pub fn client(&self, config: ClientConfig, client_id: &str) -> Result<Client, Failure> {
+        let servers = self.bootstrap_server.as_deref().unwrap_or(UNNAMED_SERVERS);
+        config.client(Servers::Brokers(servers), client_id)
+    }
+
+    /// The number of partitions; `None` if the topic does not exist. Unlike Kafka's tools, it does
+    /// not wait long for a broker, nor for a topic that `is_expected`.
+    pub fn look_up(&self, client: &mut Client, is_expected: bool) -> Result<Option<i32>, Failure> {
+        let deadline = client.clock().monotonic() + FIRST_CONTACT_TIMEOUT;
+        loop {
+            let found = client.metadata(Some(&[&self.name])).and_then(|mut metadata| {
+                let topic = metadata.topics.pop().ok_or(ErrorCode::UnknownTopicOrPartition)?;
+                check(topic.error_code, None).map(|()| topic.partitions.len())
+            });
+            let error = match found {
+                Ok(count) => return Ok(i32::try_from(count).ok()),
+                Err(error) => error,
+            };
+            let is_missing = error.code() == Some(ErrorCode::UnknownTopicOrPartition);
+            let may_pass = error.may_pass() || is_missing && is_expected;
+            if !may_pass || client.clock().monotonic() >= deadline {
+                return if is_missing { Ok(None) } else { Err(self.explain(error)) };
+            }
+            client.pause(RETRY_PAUSE);
+        }
+    }
+
+    fn explain(&self, error: ClientError) -> Failure {
+        match error {
+            ClientError::Unreachable { .. } => Failure::Told(format!(
+                "{error}\nStart a broker with `ottla`, or name one with --bootstrap-server or \
+                 OTTLA_BOOTSTRAP_SERVER."
+            )),
+            ClientError::Refused(_) => Failure::Told(format!("Topic '{}': {error}", self.name)),
+            error => error.into(),
+        }
+    }
+}
+
+/// Returns an error unless a topic with `count` partitions has this one.
+pub fn check_partition(partition: i32, count: i32) -> Result<(), String> {
+    match (0..count).contains(&partition) {
+        true => Ok(()),
+        false => Err(format!("the topic has no partition {partition}; its last is {}", count - 1)),
+    }
+}
+
+/// Reads `--key-separator`. A tab is hard to type in a shell.
+pub fn separator(text: &str) -> Result<String, &'static str> {
+    if text.is_empty() { Err("it is empty") } else { Ok(text.replace("\\t", "\t")) }
+}
