@@ -237,6 +237,9 @@ fn errors_name_their_cause() {
     tools.run("produce t --json", "{\"value\":\"d\"}\n\n{}\n").fails(1, "Line 3: missing field");
     tools.run("produce t", &format!("e\n{:300}\nf\n", "")).fails(1, "line 2");
     assert_eq!(tools.out("consume t -e"), "a\nd\ne\nf\n");
+    let seconds = tools.run("produce t --json", r#"{"value": "", "timestamp": 1700000000}"#);
+    assert!(seconds.err.contains("line 1 is in 1970"), "{seconds:?}");
+    tools.run(r#"produce t -X acks="all""#, "").fails(1, r#"Invalid value "all""#);
     for tool in ["produce", "consume"] {
         tools.run(&format!("{tool} other"), "a").fails(1, "Topic 'other' does not exist");
         tools.run(&format!("{tool} t -p 1"), "a").fails(2, "no partition 1");

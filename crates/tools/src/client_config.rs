@@ -60,7 +60,7 @@ pub struct ClientConfig {
 /// Text for a message. With these characters it may be several settings that ran together, a piece
 /// of a JAAS entry, or a URL with a password.
 pub fn unless_secret(text: &str) -> &str {
-    if text.contains(['=', '@', '"', ';']) { "[hidden]" } else { text }
+    if text.contains(['=', '@', ';']) { "[hidden]" } else { text }
 }
 
 fn invalid(key: &str, value: &str, reason: &str) -> Failure {
@@ -345,7 +345,8 @@ impl ClientConfig {
         let unread = self.properties.keys().filter(|key| !read.contains(*key));
         // Values are left out, since they may be passwords.
         // So is the rest of a key whose `=` was mistyped.
-        let unread = unread.map(|key| unless_secret(key.split([':', ' ']).next().unwrap_or(key)));
+        let unread =
+            unread.map(|key| unless_secret(key.split([':', ' ', '"']).next().unwrap_or(key)));
         self.warnings.extend(unread.map(|key| format!("the setting {key} has no effect.")));
         self.warnings
     }

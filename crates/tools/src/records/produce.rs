@@ -1,6 +1,8 @@
 //! `ottla produce`: writes lines of text or JSON to a topic.
 
+use std::cell::OnceCell;
 use std::io::{self, IsTerminal as _};
+use std::ops::Range;
 use std::time::Duration;
 
 use clap::{Parser, value_parser};
@@ -17,6 +19,8 @@ use crate::{Console, Failure, Given, Syntax, Tool, lookup, set};
 
 /// Brokers do not tell whether they are creating a topic, so only time does.
 const CREATION_TIMEOUT: Duration = Duration::from_secs(3);
+/// Timestamps that are in early 1970, but would be after 2001 if they counted seconds.
+const LIKELY_SECONDS: Range<i64> = 1_000_000_000..10_000_000_000;
 
 /// Write each line of the standard input to a topic.
 #[derive(Debug, Parser)]
@@ -49,6 +53,9 @@ pub struct Options {
     #[arg(short = 'z', long, value_name = "CODEC")]
     #[arg(value_parser = ["none", "gzip", "snappy", "lz4", "zstd"])]
     compression: Option<String>,
+    /// The first line whose timestamp seems to count seconds.
+    #[arg(skip)]
+    line_with_seconds: OnceCell<usize>,
 }
 
 impl Tool for Options {
@@ -94,7 +101,15 @@ impl Tool for Options {
             on_refusal: OnRefusal::FailAtEnd,
             send: &|producer, line, number, now| self.send(producer, line, number, now),
         };
-        let count = write_lines(producer, input, console.err)?;
+        let written = write_lines(producer, input, console.err);
+        if let Some(number) = self.line_with_seconds.get() {
+            let _ = writeln!(
+                console.err,
+                "Warning: the timestamp of line {number} is in 1970, so retention may soon delete the \
+                 record. Timestamps count milliseconds, not seconds."
+            );
+        }
+        let count = written?;
         if io::stderr().is_terminal() {
             let plural = if count == 1 { "" } else { "s" };
             writeln!(console.err, "Wrote {count} record{plural} to {topic}.")?;
@@ -132,6 +147,9 @@ impl Options {
             }
             parsed = JsonRecord::parse(line).map_err(|reason| invalid(&reason))?;
             timestamp = parsed.timestamp.map_or(timestamp, Timestamp);
+            if LIKELY_SECONDS.contains(&timestamp.0) {
+                let _ = self.line_with_seconds.set(number);
+            }
             partition = partition.or_else(|| parsed.partition.filter(|_| !self.repartition));
             parsed.record()
         } else if let Some(separator) = &self.key_separator {
