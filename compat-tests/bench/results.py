@@ -10,11 +10,11 @@ import subprocess
 from dataclasses import asdict, dataclass
 from pathlib import Path
 
-from bench import headline, page
+from bench import page, report
 
 # What goes into the binary and the image. A commit that changes only docs or scripts does not end a run.
 SOURCES = ("src", "Cargo.toml", "Cargo.lock", "docker", "config")
-IMAGE_LINK = re.compile(r"!\[[^]]*\]\((images/[\w.-]+\.svg)\)")
+IMAGE_LINK = re.compile(r"\[[^]]*\]\((images/[\w.-]+\.svg)\)")
 
 
 class Mixed(Exception):
@@ -92,19 +92,22 @@ class Results:
             raise Mixed("\n".join([f"{self.directory} has results of another run:", *differences, "Remove it, or name another directory with --results."]))
 
     def publish(self, target: Path, names: list[str], method: str) -> None:
-        """Replaces all figures of a page. What this run lacks is removed too, since it would be of another commit."""
+        """Replaces all figures of a page, and its raw results. What this run lacks is removed too, since it would be of another commit."""
         identity, measured = self.identity(), self.blocks()
         if not (identity and measured):
             raise Mixed(f"{self.directory} has no results")
         old_images = linked_images(target)
+        raw = report.raw_path(target)
+        raw.parent.mkdir(exist_ok=True)
+        raw.write_text(report.RAW_HEADER)
         for name in names:
             missing = f"Not measured in this run. `compat-tests/bench/all {name}` measures it."
-            page.write(target, name, page.without_setup(measured.get(name, missing)))
+            page.write(raw, name, page.without_setup(measured.get(name, missing)))
             for image in IMAGE_LINK.findall(measured.get(name, "")):
                 (target.parent / image).parent.mkdir(exist_ok=True)
                 shutil.copyfile(self.directory / image, target.parent / image)
-        page.write(target, "setup", f"{identity.describe()}\n\n{method}")
-        headline.write(target)
+        page.write(raw, "setup", f"{identity.describe()}\n\n{method}")
+        report.write(target)
         for image in old_images - linked_images(target):
             (target.parent / image).unlink(missing_ok=True)
 

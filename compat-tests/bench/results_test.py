@@ -1,7 +1,5 @@
 """Resuming a run, the refusal to mix runs, and the page that is written from one."""
 
-import contextlib
-import io
 import shutil
 import subprocess
 import tempfile
@@ -9,9 +7,8 @@ import unittest
 from dataclasses import replace
 from pathlib import Path
 from unittest.mock import patch
-from xml.etree import ElementTree
 
-from bench import headline, page, scenarios
+from bench import headline, page, report, scenarios
 from bench.results import Identity, Mixed, Results, commit, linked_images
 from rig import software
 
@@ -90,7 +87,7 @@ class Publishing(WithResults):
     def setUp(self):
         super().setUp()
         self.page = Path(shutil.copytree(PUBLISHED.parent, self.directory / "docs"), PUBLISHED.name)
-        self.steps = [name for name in page.blocks(self.page) if name not in ("headline", "setup")]
+        self.steps = [name for name in page.blocks(report.raw_path(self.page)) if name != "setup"]
 
     def publish(self, **blocks):
         for name, text in blocks.items():
@@ -101,9 +98,10 @@ class Publishing(WithResults):
     def test_no_figure_or_setup_of_an_earlier_run_is_left(self):
         prose = page.BLOCK.sub("", self.page.read_text())
         text = self.publish(start=f"{START}\n\nSetup: {setup()} One round.", console=f"{START}\n\n{setup('binary')}")
-        blocks = page.blocks(self.page)
+        blocks = page.blocks(report.raw_path(self.page))
         self.assertEqual((blocks["start"], blocks["console"]), (f"{START}\n\nOne round.", START))
         self.assertTrue(all(blocks[name].startswith("Not measured") for name in self.steps if name not in ("start", "console")))
+        self.assertEqual(text.count("Not measured"), len(self.steps) - 2)
         self.assertEqual([text.count(word) for word in ("abc1234", "Some CPU", "The method.", "Setup:", "Xeon", "EPYC", "¹")], [1, 1, 1, 0, 0, 0, 0])
         self.assertEqual(page.BLOCK.sub("", text), prose)
         self.assertEqual(self.publish(), text)
@@ -112,16 +110,15 @@ class Publishing(WithResults):
         (self.results.directory / "images").mkdir()
         (self.results.directory / "images/performance-new.svg").write_text("<svg/>")
         self.publish(start=f"{START}\n\n![new](images/performance-new.svg)")
-        self.assertEqual({f"images/{path.name}" for path in self.page.parent.glob("images/*.svg")}, {"images/performance-new.svg", headline.PLOT})
+        self.assertEqual({f"images/{path.name}" for path in self.page.parent.glob("images/*.svg")}, {"images/performance-new.svg"})
         self.assertTrue((self.page.parent / "images/topics.png").exists())
-        self.assertIn("4,000", list(ElementTree.parse(self.page.parent / headline.PLOT).getroot().itertext()))
 
     def test_the_readme_links_to_the_tables(self):
         self.publish(start=START)
         readme = self.directory / "README.md"
         readme.write_text("before\n<!-- headline -->\nold\n<!-- /headline -->\nafter\n")
-        headline.quote(self.page, readme)
-        self.assertIn("| [memory at rest, MiB](docs/performance.md#start-and-memory-at-rest) | 300 | 15 | 20 |\n\n<!-- /headline -->\nafter", readme.read_text())
+        report.quote(self.page, readme)
+        self.assertRegex(readme.read_text(), r"\(docs/performance.md#start-and-memory-at-rest\) \| at rest.* 15 \| Ottla, 20 times \|\n\n<!-- /headline -->\nafter")
 
     def test_a_run_without_results_leaves_the_page_alone(self):
         self.assertRaises(Mixed, self.publish)
@@ -132,22 +129,9 @@ class Publishing(WithResults):
         self.assertRegex(self.publish(start=START), r"a prebuilt binary \(SHA-256 0+\).*a trial with `--quick`")
 
 
-class Headline(unittest.TestCase):
-    def test_takes_the_warm_kafka_and_the_first_number_of_a_cell(self):
-        rates = "| figure | Kafka, cold | Kafka, warm | Ottla |\n|---|---|---|---|\n| consume, MB/s | 1 | 1,000 | 2,500 ¹ |"
-        times = "| figure | Kafka | Ottla |\n|---|---|---|\n| kill -9 of the leader to the next record of kafka-clients, s | 9, worst 10 of 3 | 0.1, worst 1 of 5 |"
-        picked = headline.pick({"small-batches": rates, "cluster": times})
-        self.assertEqual([(each.kafka, each.ottla, each.times_better) for each in picked], [("1,000", "2,500", "2.5"), ("9", "0.1", "90")])
-
-    def test_warns_of_a_renamed_row(self):
-        with contextlib.redirect_stdout(io.StringIO()) as output:
-            self.assertEqual(len(headline.pick({"start": START.replace("memory", "RSS")})), 1)
-        self.assertIn("memory at rest", output.getvalue())
-
-
 class Scenarios(unittest.TestCase):
     def test_the_page_has_a_block_for_each_and_all_its_plots(self):
-        self.assertLessEqual({*scenarios.SCENARIOS, *headline.BLOCKS}, set(page.blocks(PUBLISHED)))
+        self.assertLessEqual({*scenarios.SCENARIOS, *headline.BLOCKS}, {*page.blocks(PUBLISHED), *report.SHOWN_IN})
         self.assertEqual(linked_images(PUBLISHED), {f"images/{path.name}" for path in PUBLISHED.parent.glob("images/performance-*")})
 
     def test_old_names_are_accepted(self):
