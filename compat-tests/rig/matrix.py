@@ -15,7 +15,7 @@ COLUMNS = {
     "offsets": ("seek", "delete-records", "get-offsets"),
     "groups": ("group", "static-member", "cooperative", "consumer-group", "reset", "verifiable-consumer"),
     "transactions": ("transactions",),
-    "administration": ("",),
+    "administration, other": ("",),
 }
 SECURITY_COLUMNS = {
     "TLS": ("tls",),
@@ -41,16 +41,16 @@ def cell(operations, different):
     """`operations`: {operation: status with Kafka}; `different`: those with a known difference."""
     present = [operation for operation, status in operations.items() if status != "skip"]
     if not present:
-        return "–"
-    good = sum(operations[operation] == "ok" for operation in present)
-    same = sum(operation not in different for operation in present)
-    of = len(present)
-    return f"{good} · {same}" if good == same == of else f"{good}/{of} · {same}/{of}"
+        return "not in client" if operations else "not tested"
+    same = [operations[operation] for operation in present if operation not in different]
+    counts = [(same.count("ok"), "1 passes", "{} pass"), (len(same) - same.count("ok"), "1 fails with Kafka too", "{} fail with Kafka too"),
+              (len(present) - len(same), "**1 differs**", "**{} differ**")]
+    return ", ".join(one if count == 1 else several.format(count) for count, one, several in counts if count)
 
 
 def table(rows, known, titles):
     """`rows`: {name: {operation: (status, detail)}}; `known`: {(row, operation): reason}. Lines of Markdown."""
-    lines = ["| Kafka · Ottla | " + " | ".join(titles) + " |", "|---|" + "---|" * len(titles)]
+    lines = ["| client | " + " | ".join(titles) + " |", "|---|" + "---|" * len(titles)]
     untried = [name for name, seen in rows.items() if not seen]
     rows = {name: seen for name, seen in rows.items() if seen}
     for name, seen in rows.items():
@@ -61,9 +61,9 @@ def table(rows, known, titles):
         different = {operation for row, operation in known if row == name}
         lines.append(f"| {name} | " + " | ".join(cell(operations, different) for operations in columns.values()) + " |")
     if untried:
-        lines += ["", f"Not tried: {', '.join(untried)}."]
-    notes = [f"- {row} {operation}: {reason}" for (row, operation), reason in known.items() if operation in rows.get(row, ())]
-    return lines + (["", "Known differences:", "", *notes] if notes else [])
+        lines += ["", f"Not tested: {', '.join(untried)}."]
+    notes = [f"- {row}, `{operation}`: {reason}" for (row, operation), reason in known.items() if operation in rows.get(row, ())]
+    return lines + (["", "What differs:", "", *notes] if notes else [])
 
 
 def current(general, security, groups, known):
