@@ -13,7 +13,7 @@ from pathlib import Path
 from bench import page, report
 
 # What goes into the binary and the image. A commit that changes only docs or scripts does not end a run.
-SOURCES = ("src", "Cargo.toml", "Cargo.lock", "docker", "config")
+SOURCES = ("src", "crates", "Cargo.toml", "Cargo.lock", "docker", "config")
 IMAGE_LINK = re.compile(r"\[[^]]*\]\((images/[\w.-]+\.svg)\)")
 
 

@@ -80,7 +80,9 @@ class Resuming(WithResults):
         first = after_a_change_of("Cargo.toml")
         self.assertEqual(after_a_change_of("README.md"), first)
         self.assertIn(f"{first} with uncommitted changes", after_a_change_of("Cargo.toml", committed=False))
-        self.assertNotIn(first, after_a_change_of("Cargo.lock"))
+        self.assertNotIn(first, second := after_a_change_of("Cargo.lock"))
+        (self.directory / "crates").mkdir()
+        self.assertNotEqual(after_a_change_of("crates/lib.rs"), second)
 
 
 class Publishing(WithResults):
