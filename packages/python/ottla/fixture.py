@@ -1,6 +1,7 @@
 """The fixtures for pytest."""
 
 from collections.abc import Iterator
+from typing import Any
 
 import pytest
 
@@ -10,10 +11,29 @@ from . import Broker, Cluster, broker_with_faults, cluster
 _brokers: dict[str, Broker] = {}
 
 
+def pytest_addoption(parser: pytest.Parser) -> None:
+    parser.addini("ottla_topics", "topics that Ottla's fixtures start with, one NAME[:PARTITIONS] per line", type="linelist")
+    parser.addini("ottla_settings", "broker settings of Ottla's fixtures, one KEY=VALUE per line", type="linelist")
+
+
+def _options(config: pytest.Config) -> dict[str, Any]:
+    try:
+        options = {"topics": config.getini("ottla_topics")}
+    except ValueError:
+        # The fixture was imported without the plugin. If the options are set, pytest warns that they are unknown.
+        return {}
+    for line in config.getini("ottla_settings"):
+        key, separator, value = line.partition("=")
+        if not separator:
+            raise pytest.UsageError(f"ottla_settings: {line!r} is not KEY=VALUE")
+        options[key.strip()] = value.strip()
+    return options
+
+
 @pytest.fixture(scope="session")
-def ottla() -> Iterator[str]:
+def ottla(pytestconfig: pytest.Config) -> Iterator[str]:
     """The address of a broker that runs during the tests."""
-    with broker_with_faults() as broker:
+    with broker_with_faults(**_options(pytestconfig)) as broker:
         _brokers[broker.bootstrap_servers] = broker
         # A plain string: libraries such as PyYAML refuse subclasses.
         yield broker.bootstrap_servers
@@ -30,7 +50,7 @@ def ottla_faults(ottla: str) -> Iterator[Broker]:
 
 
 @pytest.fixture
-def ottla_cluster() -> Iterator[Cluster]:
+def ottla_cluster(pytestconfig: pytest.Config) -> Iterator[Cluster]:
     """Three new nodes for one test, which fail on demand."""
-    with cluster() as nodes:
+    with cluster(**_options(pytestconfig)) as nodes:
         yield nodes
