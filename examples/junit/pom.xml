@@ -10,6 +10,12 @@
   </properties>
   <dependencies>
     <dependency>
+      <groupId>ottla</groupId>
+      <artifactId>ottla-test</artifactId>
+      <version>0.1.0</version>
+      <scope>test</scope>
+    </dependency>
+    <dependency>
       <groupId>org.junit.jupiter</groupId>
       <artifactId>junit-jupiter</artifactId>
       <version>5.12.2</version>
@@ -23,7 +29,6 @@
     </dependency>
   </dependencies>
   <build>
-    <testSourceDirectory>${project.basedir}</testSourceDirectory>
     <plugins>
       <plugin>
         <artifactId>maven-surefire-plugin</artifactId>

@@ -1,3 +1,5 @@
+package ottla.junit;
+
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
@@ -16,8 +18,10 @@ import org.junit.jupiter.api.RepeatedTest;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.extension.RegisterExtension;
 import org.junit.jupiter.api.function.Executable;
+import ottla.FaultException;
+import ottla.Request;
+import ottla.Rule;
 
-/** Run it with {@code mvn test}; {@code ottla} must be on the path. */
 class OttlaExtensionTest {
     @RegisterExtension
     static final OttlaExtension OTTLA = new OttlaExtension();
@@ -40,7 +44,7 @@ class OttlaExtensionTest {
     void rulesFireAndRequestsAreListed() throws Exception {
         String clientId = "a \"shop\" \\ \u00e9\t\u0001.";
         var once = OTTLA.on("Produce").topic("ruled").partition(0).clientId(clientId).times(1).probability(1, -1);
-        List<OttlaExtension.Rule> rules;
+        List<Rule> rules;
         Map<String, Object> settings = Map.of("bootstrap.servers", OTTLA.bootstrapServers(), "client.id", clientId);
         try (var producer = new KafkaProducer<>(settings, new StringSerializer(), new StringSerializer())) {
             // A topic that is being created would add retries.
@@ -51,7 +55,7 @@ class OttlaExtensionTest {
             rules.get(2).awaitHits(1, Duration.ofSeconds(60));
         }
         var requests = OTTLA.requests("Produce");
-        assertEquals(rules.stream().map(OttlaExtension.Rule::id).toList(), requests.stream().map(OttlaExtension.Request::rule).toList());
+        assertEquals(rules.stream().map(Rule::id).toList(), requests.stream().map(Request::rule).toList());
         assertEquals(List.of(clientId, List.of("ruled"), "NOT_ENOUGH_REPLICAS"),
                 List.of(requests.get(1).clientId(), requests.get(1).topics(), requests.get(1).error()));
         assertTrue(requests.get(2).duration().toMillis() >= 50);
@@ -80,7 +84,7 @@ class OttlaExtensionTest {
         assertRefused(404, "absent", () -> OTTLA.moveLeader("absent", 0, 1));
     }
 
-    static OttlaExtension.Rule ruleOfEarlierTest;
+    static Rule ruleOfEarlierTest;
 
     @Nested
     class SharesTheBroker {
@@ -94,7 +98,7 @@ class OttlaExtensionTest {
     }
 
     static void assertRefused(int status, String text, Executable call) {
-        var refusal = assertThrows(OttlaExtension.FaultException.class, call);
+        var refusal = assertThrows(FaultException.class, call);
         assertEquals(status, refusal.status(), refusal.getMessage());
         assertTrue(refusal.getMessage().contains(text), refusal.getMessage());
     }

@@ -23,6 +23,7 @@ import org.junit.jupiter.api.Timeout;
 import org.junit.jupiter.api.extension.RegisterExtension;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.MethodSource;
+import ottla.junit.OttlaExtension;
 
 /** Five failures that a correct application survives. With the variable NAIVE=1, each test also runs with a naive one, and fails. */
 @Timeout(120)

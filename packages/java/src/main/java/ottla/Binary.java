@@ -1,0 +1,94 @@
+package ottla;
+
+import java.io.IOException;
+import java.io.InputStream;
+import java.net.URL;
+import java.nio.file.Files;
+import java.nio.file.LinkOption;
+import java.nio.file.Path;
+import java.nio.file.StandardCopyOption;
+import java.nio.file.attribute.PosixFileAttributes;
+import java.nio.file.attribute.PosixFilePermission;
+import java.nio.file.attribute.PosixFilePermissions;
+import java.util.Locale;
+import java.util.Properties;
+import java.util.Set;
+
+/** The program in a platform's jar, which has to be copied to a file before it can run. */
+record Binary(URL content, String sha256, long size) {
+    private static final Set<PosixFilePermission> OWNER_ONLY = PosixFilePermissions.fromString("rwx------");
+    private static Path extracted;
+
+    /** {@code OTTLA_BINARY}, or else the binary on the class path. */
+    static synchronized String find() throws IOException {
+        String named = System.getenv().getOrDefault("OTTLA_BINARY", "");
+        if (!named.isEmpty()) {
+            return named;
+        }
+        if (extracted == null || !Files.exists(extracted)) {
+            Path cache = Path.of(System.getenv().getOrDefault("XDG_CACHE_HOME", ""));
+            extracted = onClassPath().extract(cache.isAbsolute() ? cache : Path.of(System.getProperty("user.home"), ".cache"));
+        }
+        return extracted.toString();
+    }
+
+    private static Binary onClassPath() throws IOException {
+        String system = System.getProperty("os.name").toLowerCase(Locale.ROOT).replace("mac os x", "darwin");
+        String platform = system + "-" + System.getProperty("os.arch").replace("amd64", "x86_64");
+        String resource = "/META-INF/ottla/" + platform + "/ottla";
+        try (InputStream in = Binary.class.getResourceAsStream(resource + ".properties")) {
+            if (in == null) {
+                throw new IOException("The class path has no ottla-binary-" + platform + ". Add it, or set OTTLA_BINARY.");
+            }
+            Properties about = new Properties();
+            about.load(in);
+            return new Binary(Binary.class.getResource(resource), about.getProperty("sha256"), Long.parseLong(about.getProperty("size")));
+        }
+    }
+
+    /** Returns the copy in the cache, or one for this JVM alone if the cache is not writable or not private. */
+    Path extract(Path cache) throws IOException {
+        try {
+            // In a container, a user without an account has the home "?".
+            if (!cache.isAbsolute()) {
+                throw new IOException("No home directory");
+            }
+            return copyTo(Files.createDirectories(cache.resolve("ottla"), PosixFilePermissions.asFileAttribute(OWNER_ONLY)));
+        } catch (IOException unusableCache) {
+            Path directory = Files.createTempDirectory("ottla-binary");
+            directory.toFile().deleteOnExit();
+            fileIn(directory).toFile().deleteOnExit();
+            return copyTo(directory);
+        }
+    }
+
+    private Path fileIn(Path directory) {
+        return directory.resolve("ottla-" + sha256);
+    }
+
+    private Path copyTo(Path directory) throws IOException {
+        Path file = fileIn(directory);
+        // Its owner is the current user, whom Java cannot name reliably in another way.
+        Path partial = Files.createTempFile(directory, "partial", null);
+        try {
+            var attributes = Files.readAttributes(directory, PosixFileAttributes.class, LinkOption.NOFOLLOW_LINKS);
+            if (!attributes.isDirectory() || !attributes.owner().equals(Files.getOwner(partial)) || !attributes.permissions().equals(OWNER_ONLY)) {
+                throw new IOException("Other users could replace the files in " + directory);
+            }
+            if (!Files.isExecutable(file) || Files.size(file) != size) {
+                try (InputStream in = content.openStream()) {
+                    Files.copy(in, partial, StandardCopyOption.REPLACE_EXISTING);
+                }
+                Files.setPosixFilePermissions(partial, OWNER_ONLY);
+                if (!Files.isExecutable(partial)) {
+                    throw new IOException("Programs cannot run in " + directory + ". Set XDG_CACHE_HOME or OTTLA_BINARY.");
+                }
+                // Other JVMs may do the same now. None of them sees half a file.
+                Files.move(partial, file, StandardCopyOption.ATOMIC_MOVE);
+            }
+            return file;
+        } finally {
+            Files.deleteIfExists(partial);
+        }
+    }
+}

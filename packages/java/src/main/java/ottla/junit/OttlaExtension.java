@@ -1,0 +1,102 @@
+package ottla.junit;
+
+import org.junit.jupiter.api.extension.AfterAllCallback;
+import org.junit.jupiter.api.extension.AfterEachCallback;
+import org.junit.jupiter.api.extension.BeforeAllCallback;
+import org.junit.jupiter.api.extension.BeforeEachCallback;
+import org.junit.jupiter.api.extension.ExtensionContext;
+import ottla.Faults;
+import ottla.OttlaBroker;
+
+/**
+ * Runs a broker for the tests of a class, and makes it fail on demand. Register it in a static field with {@code @RegisterExtension}.
+ *
+ * <p>Each test begins without recent requests and with all nodes running, and its rules end with it. Classes can run in parallel; the
+ * tests of one class share their broker, so those that make it fail cannot.
+ */
+public final class OttlaExtension implements Faults, BeforeAllCallback, BeforeEachCallback, AfterEachCallback, AfterAllCallback {
+    private final OttlaBroker.Builder builder = OttlaBroker.builder();
+    /** The class, and those that are nested in it and run now. */
+    private int classes;
+    private OttlaBroker broker;
+
+    /** One broker. */
+    public OttlaExtension() {}
+
+    /** Three nodes with the ids 1 to 3. */
+    public static OttlaExtension cluster() {
+        return cluster(3);
+    }
+
+    /** See {@link OttlaBroker.Builder#cluster}. */
+    public static OttlaExtension cluster(int nodes) {
+        OttlaExtension extension = new OttlaExtension();
+        extension.builder.cluster(nodes);
+        return extension;
+    }
+
+    /** Adds a setting of the broker, such as {@code num.partitions}. */
+    public OttlaExtension with(String key, Object value) {
+        builder().with(key, value);
+        return this;
+    }
+
+    /** Adds topics that exist from the start, such as {@code "payments"}, or {@code "orders:3"} with three partitions. */
+    public OttlaExtension withTopics(String... topics) {
+        builder().withTopics(topics);
+        return this;
+    }
+
+    /** The value for {@code bootstrap.servers}. */
+    public String bootstrapServers() {
+        return broker().bootstrapServers();
+    }
+
+    @Override
+    public String url() {
+        return broker().url();
+    }
+
+    @Override
+    public synchronized void beforeAll(ExtensionContext context) {
+        classes++;
+        context.getStore(ExtensionContext.Namespace.GLOBAL).put(this, true);
+        if (broker == null) {
+            broker = builder.start();
+        }
+    }
+
+    @Override
+    public void beforeEach(ExtensionContext context) {
+        broker().beforeTest();
+    }
+
+    @Override
+    public void afterEach(ExtensionContext context) {
+        broker().afterTest();
+    }
+
+    @Override
+    public synchronized void afterAll(ExtensionContext context) {
+        // JUnit also calls this without beforeAll, if an earlier extension has failed.
+        boolean wasCounted = context.getStore(ExtensionContext.Namespace.GLOBAL).remove(this) != null;
+        if (wasCounted && --classes == 0 && broker != null) {
+            broker.close();
+            broker = null;
+        }
+    }
+
+    private synchronized OttlaBroker.Builder builder() {
+        if (broker != null) {
+            throw new IllegalStateException("The broker runs already: add settings and topics where the extension is created.");
+        }
+        return builder;
+    }
+
+    private synchronized OttlaBroker broker() {
+        if (broker == null) {
+            throw new IllegalStateException("The broker does not run: register the extension in a static field.");
+        }
+        return broker;
+    }
+}

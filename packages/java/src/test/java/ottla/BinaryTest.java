@@ -1,0 +1,65 @@
+package ottla;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import java.io.IOException;
+import java.nio.file.Files;
+import java.nio.file.Path;
+import java.nio.file.attribute.PosixFilePermissions;
+import java.util.Collections;
+import java.util.concurrent.Callable;
+import java.util.concurrent.Executors;
+import org.junit.jupiter.api.BeforeEach;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.io.TempDir;
+
+class BinaryTest {
+    private static final String CONTENT = "program".repeat(10_000);
+
+    @TempDir Path cache;
+    Path source;
+    Binary binary;
+
+    @BeforeEach
+    void createBinary() throws IOException {
+        source = Files.writeString(cache.resolve("source"), CONTENT);
+        binary = new Binary(source.toUri().toURL(), "abc", CONTENT.length());
+    }
+
+    @Test
+    void isExtractedOnce() throws IOException {
+        Path file = binary.extract(cache);
+        assertTrue(Files.isExecutable(file));
+        Files.delete(source);
+        assertEquals(file, binary.extract(cache));
+    }
+
+    @Test
+    void aTruncatedCopyIsReplaced() throws IOException {
+        Files.writeString(binary.extract(cache), "pro");
+        assertEquals(CONTENT, Files.readString(binary.extract(cache)));
+    }
+
+    @Test
+    void concurrentCallsGetAWholeFile() throws Exception {
+        var threads = Executors.newCachedThreadPool();
+        Callable<String> read = () -> Files.readString(binary.extract(cache));
+        for (var content : threads.invokeAll(Collections.nCopies(8, read))) {
+            assertEquals(CONTENT, content.get());
+        }
+        threads.shutdown();
+        assertEquals(1, cache.resolve("ottla").toFile().list().length);
+    }
+
+    @Test
+    void anUnusableCacheIsAvoided() throws IOException {
+        Files.setPosixFilePermissions(binary.extract(cache).getParent(), PosixFilePermissions.fromString("rwxrwxrwx"));
+        for (Path unusable : new Path[] {cache, source, Path.of("?")}) {
+            Path file = binary.extract(unusable);
+            assertFalse(file.startsWith(unusable));
+            assertEquals(CONTENT, Files.readString(file));
+        }
+    }
+}
