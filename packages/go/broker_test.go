@@ -1,0 +1,147 @@
+package ottlatest
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"reflect"
+	"runtime"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+)
+
+func equal(t *testing.T, got, want any) {
+	t.Helper()
+	if !reflect.DeepEqual(got, want) {
+		t.Fatalf("got %v, want %v", got, want)
+	}
+}
+
+// fatalRecorder keeps the message of Fatalf instead of failing the test.
+type fatalRecorder struct {
+	testing.TB
+	message string
+}
+
+func (r *fatalRecorder) Fatalf(format string, arguments ...any) {
+	r.message = fmt.Sprintf(format, arguments...)
+	runtime.Goexit()
+}
+
+func failsWith(t *testing.T, text string, call func(testing.TB)) {
+	t.Helper()
+	recorder := &fatalRecorder{TB: t}
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		call(recorder)
+	}()
+	<-done
+	if !strings.Contains(recorder.message, text) {
+		t.Errorf("%q is not in %q", text, recorder.message)
+	}
+}
+
+// produce uses Ottla's own producer, so that the module has no dependencies.
+func produce(t *testing.T, broker *Broker) {
+	t.Helper()
+	cmd := exec.Command(binary(), "console-producer", "--bootstrap-server", broker.BootstrapServers(), "--topic", "orders")
+	cmd.Stdin = strings.NewReader("book\n")
+	if output, err := cmd.CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, output)
+	}
+}
+
+func TestRulesFireAndRequestsAreListed(t *testing.T) {
+	broker := Start(t, WithTopics("orders"))
+	runtime.GC() // It must not close the broker's input.
+	once := []Scope{Topic("orders"), Partition(0), ClientID("console-producer"), OnNode(1), Skip(0), Times(1), Probability(1, 1<<63)}
+	rules := []*Rule{broker.Disconnect(t, "Produce", once...), broker.LoseResponse(t, "Produce", once...), broker.Fail(t, "Produce", "NOT_ENOUGH_REPLICAS", once...)}
+	failsWith(t, "has not fired", func(t testing.TB) { rules[0].Wait(t, 1, 0) })
+	produce(t, broker)
+	rules = append(rules, broker.FailAfter(t, "Produce", "REQUEST_TIMED_OUT", once...), broker.Delay(t, "Produce", time.Millisecond, once...))
+	produce(t, broker)
+	outcomes := map[int]string{}
+	for _, request := range broker.Requests(t) {
+		outcomes[request.Rule] = fmt.Sprint(request.ClientID, " ", request.Responded, " ", request.Error)
+	}
+	for index, want := range []string{"false ", "false ", "true NOT_ENOUGH_REPLICAS", "true REQUEST_TIMED_OUT", "true "} {
+		equal(t, outcomes[rules[index].ID], "console-producer "+want)
+		rules[index].Wait(t, 1, 0)
+		rules[index].Remove(t)
+		equal(t, rules[index].Hits(t), 1)
+	}
+	broker.ClearRequests(t)
+	equal(t, len(broker.Requests(t)), 0)
+}
+
+func TestRulesAndBrokersEndWithTheirTest(t *testing.T) {
+	var broker *Broker
+	t.Run("broker", func(t *testing.T) {
+		broker = Start(t)
+		t.Run("rule", func(t *testing.T) { broker.Disconnect(t, "TxnOffsetCommit", Group("readers"), TransactionalID("bank")) })
+		var listed struct{ Rules []any }
+		broker.mustCall(t, "GET", "rules", nil, &listed)
+		equal(t, listed.Rules, []any{})
+		rule := broker.Disconnect(t, "Fetch")
+		broker.Reset(t)
+		failsWith(t, "404", func(t testing.TB) { rule.Hits(t) })
+	})
+	equal(t, exists(broker.addresses.Directory), false)
+}
+
+func TestRefusalsNameTheCause(t *testing.T) {
+	broker := Start(t)
+	failsWith(t, "Produce", func(t testing.TB) { broker.Disconnect(t, "Prodcue") })
+	failsWith(t, "absent", func(t testing.TB) { broker.ExpireMember(t, "absent", "member") })
+	for _, action := range []func(testing.TB, string){broker.Rebalance, broker.ExpireMembers, broker.TimeOutTransaction, broker.RunRetention, broker.RunCompaction} {
+		failsWith(t, "absent", func(t testing.TB) { action(t, "absent") })
+	}
+}
+
+func TestNodesFailAndReturn(t *testing.T) {
+	cluster := StartCluster(t, 3, WithTopics("orders"), WithSetting("num.partitions", 2))
+	equal(t, len(cluster.Addrs()), 3)
+	node := cluster.MoveLeader(t, "orders", 1)
+	cluster.MoveLeaderTo(t, "orders", 1, node%3+1)
+	var states []string
+	for _, action := range []func(testing.TB, int){cluster.PauseNode, cluster.ResumeNode, cluster.KillNode, cluster.RestartNode} {
+		action(t, node)
+		states = append(states, cluster.Nodes(t)[node-1].State)
+	}
+	equal(t, states, []string{"paused", "running", "stopped", "running"})
+}
+
+func TestAFailedStartSaysWhy(t *testing.T) {
+	failsWith(t, "num.partitions", func(t testing.TB) { Start(t, WithSetting("num.partitions", "many")) })
+	t.Setenv("OTTLA_BINARY", filepath.Join(t.TempDir(), "absent"))
+	failsWith(t, "OTTLA_BINARY", func(t testing.TB) { Start(t) })
+}
+
+func TestAStartHasADeadline(t *testing.T) {
+	t.Setenv("OTTLA_BINARY", "sh")
+	_, _, err := run([]string{"-c", "read line"}, nil, time.Millisecond)
+	equal(t, strings.Contains(fmt.Sprint(err), "not ready within"), true)
+}
+
+func TestTheBrokerEndsWithAKilledTest(t *testing.T) {
+	if os.Getenv("KILL_THIS_TEST") != "" {
+		fmt.Print(Start(t).addresses.Directory)
+		t.Fatal(syscall.Kill(os.Getpid(), syscall.SIGKILL))
+	}
+	t.Setenv("KILL_THIS_TEST", "1")
+	directory, err := exec.Command(os.Args[0], "-test.run="+t.Name()).Output()
+	equal(t, fmt.Sprint(err), "signal: killed")
+	equal(t, filepath.IsAbs(string(directory)), true)
+	for exists(string(directory)) {
+		time.Sleep(10 * time.Millisecond)
+	}
+}
+
+func exists(path string) bool {
+	_, err := os.Stat(path)
+	return err == nil
+}
