@@ -1,0 +1,14 @@
+import { Kafka } from "kafkajs";
+import { startBroker } from "ottla";
+import { expect, test } from "vitest";
+
+test("an order is stored after an error", { timeout: 30_000 }, async () => {
+  await using ottla = await startBroker({ topics: ["orders:3"] });
+  const rule = await ottla.fail("Produce", "NOT_ENOUGH_REPLICAS", { times: 1 });
+  const producer = new Kafka({ brokers: ottla.brokers }).producer();
+  await producer.connect();
+  const [sent] = await producer.send({ topic: "orders", messages: [{ value: "book" }] });
+  await producer.disconnect();
+  expect(sent.baseOffset).toBe("0");
+  expect(await rule.hits()).toBe(1);
+});

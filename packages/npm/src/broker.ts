@@ -1,0 +1,168 @@
+import { call } from "./control";
+import type { BrokerProcess } from "./process";
+import { Rule, type Scope } from "./rule";
+
+/** A request of a client. */
+export interface RecentRequest {
+  id: number;
+  timeMs: number;
+  clientId: string | null;
+  address: string;
+  api: string;
+  version: number;
+  topics: string[];
+  group: string | null;
+  /** The first error in the response. */
+  error: string | null;
+  durationMs: number;
+  /** The id of the rule that fired. */
+  rule: number | null;
+  responded: boolean;
+  /** Known in a cluster. */
+  node?: number;
+}
+
+export interface ClusterNode {
+  id: number;
+  address: string;
+  state: "running" | "paused" | "stopped";
+  /** The path of its output. */
+  log: string;
+}
+
+/** A running broker. APIs and errors have Kafka's names, such as "Produce" and "NOT_LEADER_OR_FOLLOWER". Actions resolve when they are done. */
+export class Broker {
+  /** The value for `bootstrap.servers`. */
+  readonly bootstrapServers: string;
+  /** HOST:PORT of each node, as KafkaJS takes them. */
+  readonly brokers: string[];
+  readonly #process: BrokerProcess;
+
+  /** @internal */
+  constructor(process: BrokerProcess) {
+    this.bootstrapServers = process.addresses.bootstrap_servers;
+    this.brokers = this.bootstrapServers.split(",");
+    this.#process = process;
+  }
+
+  /** The address of the JSON API, for `ottla faults --url`. */
+  get url(): string {
+    if (this.#process.addresses.control === null) {
+      throw new Error("Failures on demand are off: ottla.faults.enable is false");
+    }
+    return `http://${this.#process.addresses.control}`;
+  }
+
+  /** Stops all nodes, and removes their data. */
+  stop(): Promise<void> {
+    return this.#process.stop();
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.stop();
+  }
+
+  /** Responds with an error instead of carrying out the request. */
+  fail(api: string, error: string | number, scope?: Scope): Promise<Rule> {
+    return this.#addRule({ ...scope, api, effect: "error", error });
+  }
+
+  /** Carries out the request, and then responds with an error. */
+  failAfter(api: string, error: string | number, scope?: Scope): Promise<Rule> {
+    return this.#addRule({ ...scope, api, effect: "error_after", error });
+  }
+
+  /** Carries out the request, and delays its response. */
+  delay(api: string, delayMs: number, scope?: Scope): Promise<Rule> {
+    return this.#addRule({ ...scope, api, effect: "delay", delayMs });
+  }
+
+  /** Closes the connection instead of carrying out the request. */
+  disconnect(api: string, scope?: Scope): Promise<Rule> {
+    return this.#addRule({ ...scope, api, effect: "disconnect" });
+  }
+
+  /** Carries out the request, and closes the connection instead of responding. */
+  loseResponse(api: string, scope?: Scope): Promise<Rule> {
+    return this.#addRule({ ...scope, api, effect: "lose_response" });
+  }
+
+  async clearRules(): Promise<void> {
+    await call(this.url, "DELETE", "rules");
+  }
+
+  /** The recent requests of clients, oldest first; by default of all APIs. */
+  async requests(api?: string): Promise<RecentRequest[]> {
+    const { requests } = await call<{ requests: RecentRequest[] }>(this.url, "GET", "requests");
+    return requests.filter((request) => api === undefined || request.api === api);
+  }
+
+  async clearRequests(): Promise<void> {
+    await call(this.url, "DELETE", "requests");
+  }
+
+  /** Begins a rebalance. Members learn of it with their next heartbeat. */
+  async rebalance(group: string): Promise<void> {
+    await call(this.url, "POST", "actions/rebalance", { group });
+  }
+
+  /** Ends the session of the member with this member id, instance id or client id; by default of all members. */
+  async expireMember(group: string, member?: string): Promise<void> {
+    await call(this.url, "POST", "actions/expire-member", { group, member });
+  }
+
+  /** Aborts the open transaction as if its time were up. */
+  async timeOutTransaction(transactionalId: string): Promise<void> {
+    await call(this.url, "POST", "actions/time-out-transaction", { transactionalId });
+  }
+
+  /** Deletes what is beyond `retention.ms` or `retention.bytes`; by default in all topics. */
+  async runRetention(topic?: string): Promise<void> {
+    await call(this.url, "POST", "actions/run-retention", { topic });
+  }
+
+  /** Compacts a topic; by default all whose `cleanup.policy` says so. */
+  async runCompaction(topic?: string): Promise<void> {
+    await call(this.url, "POST", "actions/run-compaction", { topic });
+  }
+
+  /** Deletes all records, groups, rules and recent requests. Only the topics at start remain. */
+  async reset(): Promise<void> {
+    await call(this.url, "POST", "actions/reset", {});
+  }
+
+  async #addRule(fields: object): Promise<Rule> {
+    return new Rule(this.url, (await call<{ id: number }>(this.url, "POST", "rules", fields)).id);
+  }
+}
+
+/** Running nodes, whose ids begin with 1. Each node has all rules. */
+export class Cluster extends Broker {
+  async nodes(): Promise<ClusterNode[]> {
+    return (await call<{ nodes: ClusterNode[] }>(this.url, "GET", "nodes")).nodes;
+  }
+
+  /** Makes a node the leader, by default any other in-sync replica; resolves to its id. */
+  async moveLeader(topic: string, partition: number, node?: number): Promise<number> {
+    return (await call<{ leader: number }>(this.url, "POST", "actions/move-leader", { topic, partition, node })).leader;
+  }
+
+  /** Ends its process with SIGKILL. */
+  async killNode(node: number): Promise<void> {
+    await call(this.url, "POST", "actions/kill-node", { node });
+  }
+
+  /** Stops its process with SIGSTOP: its connections stay open, and it responds to nothing. */
+  async pauseNode(node: number): Promise<void> {
+    await call(this.url, "POST", "actions/pause-node", { node });
+  }
+
+  async resumeNode(node: number): Promise<void> {
+    await call(this.url, "POST", "actions/resume-node", { node });
+  }
+
+  /** Starts it again, and waits until it serves. A node that runs is first shut down. */
+  async restartNode(node: number): Promise<void> {
+    await call(this.url, "POST", "actions/restart-node", { node });
+  }
+}

@@ -1,0 +1,7 @@
+// Runs Kafka-compatible brokers for tests, and makes them fail on demand. Compiled to CommonJS, which both import and require load.
+
+export { startBroker, startCluster } from "./start";
+export type { BrokerOptions, ClusterOptions } from "./start";
+export type { Broker, Cluster, ClusterNode, RecentRequest } from "./broker";
+export type { Rule, Scope } from "./rule";
+export { FaultError } from "./control";

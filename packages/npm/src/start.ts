@@ -1,0 +1,38 @@
+import { Broker, Cluster } from "./broker";
+import { run } from "./process";
+
+export interface BrokerOptions {
+  /** Topics that exist from the start, such as "payments", or "orders:3" with three partitions. */
+  topics?: readonly string[];
+  /** Settings of the broker, such as `{ "num.partitions": 3 }`. */
+  settings?: Readonly<Record<string, string | number | boolean>>;
+}
+
+export interface ClusterOptions extends BrokerOptions {
+  /** By default 3. */
+  nodes?: number;
+}
+
+/** Starts a broker on free ports and with temporary data. It ends with `stop()`, with `await using`, or with this process. */
+export async function startBroker(options: BrokerOptions = {}): Promise<Broker> {
+  return new Broker(await run(overrides(options)));
+}
+
+/** Like `startBroker`. Topics have up to three replicas by default. */
+export async function startCluster({ nodes = 3, ...options }: ClusterOptions = {}): Promise<Cluster> {
+  return new Cluster(await run(["cluster", `--nodes=${nodes}`, ...overrides(options)]));
+}
+
+function overrides({ topics = [], settings = {}, ...unknown }: BrokerOptions): string[] {
+  if (Object.keys(unknown).length > 0) {
+    throw new TypeError(`Unknown option ${Object.keys(unknown).join(", ")}: the options are topics, settings, and for a cluster nodes`);
+  }
+  if (!Array.isArray(topics) || typeof settings !== "object" || Symbol.iterator in settings) {
+    throw new TypeError('Expected options such as { topics: ["orders:3"], settings: { "num.partitions": 3 } }');
+  }
+  const all: Record<string, unknown> = { "ottla.faults.enable": true, "group.initial.rebalance.delay.ms": 0, ...settings };
+  if (topics.length > 0) {
+    all["ottla.create.topics"] = [...topics, all["ottla.create.topics"] ?? ""].join(",");
+  }
+  return Object.entries(all).map(([key, value]) => `--override=${key}=${value}`);
+}

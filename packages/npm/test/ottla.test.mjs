@@ -1,0 +1,92 @@
+// Tests the compiled package. OTTLA_BINARY must name the binary, which is also the producer.
+
+import assert from "node:assert/strict";
+import { execFileSync, spawnSync } from "node:child_process";
+import { mkdtempSync, readdirSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import process from "node:process";
+import { test } from "node:test";
+import { setTimeout } from "node:timers/promises";
+import { startBroker, startCluster } from "ottla";
+
+function produce(broker) {
+  const args = ["console-producer", "--bootstrap-server", broker.bootstrapServers, "--topic", "orders"];
+  execFileSync(process.env.OTTLA_BINARY, args, { input: "book\n", stdio: "pipe" });
+}
+
+/** Runs a script that has started a broker with require. */
+function inNewProcess(script, variables) {
+  const options = { env: { ...process.env, ...variables }, encoding: "utf8", timeout: 60_000 };
+  return spawnSync(process.execPath, ["-e", `require("ottla").startBroker().then((broker) => { ${script} })`], options);
+}
+
+test("rules fire and requests are listed", async () => {
+  await using broker = await startBroker({ topics: ["orders"] });
+  const once = { topic: "orders", clientId: "console-producer", times: 1 };
+  const rules = [await broker.disconnect("Produce", once), await broker.loseResponse("Produce", once), await broker.fail("Produce", 19, once)];
+  await assert.rejects(rules[0].wait(1, 0), /has not fired/);
+  produce(broker);
+  rules.push(await broker.failAfter("Produce", "REQUEST_TIMED_OUT", once), await broker.delay("Produce", 1, once));
+  produce(broker);
+  const fired = (await broker.requests("Produce")).filter((request) => request.rule !== null);
+  assert.deepEqual(fired.map((request) => [request.rule, request.clientId]), rules.map((rule) => [rule.id, once.clientId]));
+  assert.deepEqual(fired.map((request) => request.error ?? request.responded), [false, false, "NOT_ENOUGH_REPLICAS", "REQUEST_TIMED_OUT", true]);
+  {
+    await using rule = rules[0];
+    await rule.wait();
+  }
+  await broker.clearRules();
+  await rules[0].remove();
+  assert.equal(await rules[0].hits(), 1);
+  await assert.rejects(rules[1].hits(), { status: 404 });
+  await broker.clearRequests();
+  assert.deepEqual(await broker.requests(), []);
+});
+
+test("refusals name the cause", async () => {
+  await using broker = await startBroker();
+  await assert.rejects(broker.disconnect("Produce", { subject: "a" }), { name: "FaultError", status: 400, message: /topic/ });
+  for (const action of ["rebalance", "expireMember", "timeOutTransaction", "runRetention", "runCompaction"]) {
+    await assert.rejects(broker[action]("absent"), { status: 404, message: /absent/ });
+  }
+  const rule = await broker.disconnect("Fetch");
+  await broker.reset();
+  await assert.rejects(rule.hits(), { status: 404 });
+});
+
+test("nodes fail and return", async () => {
+  await using cluster = await startCluster({ topics: ["orders"], settings: { "num.partitions": 2 } });
+  assert.equal(cluster.brokers.length, 3);
+  const node = await cluster.moveLeader("orders", 1);
+  for (const [action, state] of Object.entries({ pauseNode: "paused", resumeNode: "running", killNode: "stopped", restartNode: "running" })) {
+    await cluster[action](node);
+    assert.equal((await cluster.nodes())[node - 1].state, state);
+  }
+});
+
+test("a failed start says why", async () => {
+  await assert.rejects(startBroker({ settings: { "num.partitions": "many" } }), /num.partitions/);
+  await assert.rejects(startBroker({ nodes: 3 }), /Unknown option nodes/);
+  await assert.rejects(startBroker({ topics: "orders" }), TypeError);
+  assert.match(inNewProcess("", { OTTLA_BINARY: "./absent" }).stderr, /did not start.*absent/);
+});
+
+test("a start has a deadline", async (t) => {
+  t.mock.timers.enable({ apis: ["setTimeout"] });
+  const starting = startBroker();
+  t.mock.timers.runAll();
+  await assert.rejects(starting, /not ready within/);
+});
+
+for (const [script, end] of [["", 0], ["broker.stop().then(() => broker.stop())", 0], ["process.kill(process.pid, 9)", "SIGKILL"]]) {
+  test(`nothing is left after the script "${script}"`, async () => {
+    const directory = mkdtempSync(join(tmpdir(), "ottla-test-"));
+    const ended = inNewProcess(script, { TMPDIR: directory });
+    assert.equal(ended.signal ?? ended.status, end, ended.stderr);
+    while (readdirSync(directory).length > 0) {
+      await setTimeout(10);
+    }
+    rmSync(directory, { recursive: true });
+  });
+}
