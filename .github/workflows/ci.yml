@@ -71,12 +71,16 @@ jobs:
       - name: Compare the tag with the version
         run: grep -Fx "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml
       - run: rustup toolchain install 1.95 --profile minimal && rustup default 1.95
-      - name: Build the binary and the wheel
+      - name: Build and try the packages
         run: |
-          mkdir -p release/packages release/images
-          for package in archive wheel; do
+          mkdir -p release/packages release/images release/jars
+          for package in archive wheel npm maven go; do
             compat-tests/run packages --step "$package"
-            cp target/packages/* release/packages/
+            case $package in
+              archive | wheel) cp target/packages/* release/packages/ ;;
+              npm) cp target/packages/*.tgz "release/packages/ottla-npm-${GITHUB_REF_NAME#v}-$(rustc --print host-tuple).tgz" ;;
+              maven) cp -R target/packages/maven/ottla/ottla-binary-* release/jars/ ;;
+            esac
           done
       - name: Build the image
         if: runner.os == 'Linux'
@@ -104,6 +108,21 @@ jobs:
       - uses: actions/download-artifact@v4
         with:
           merge-multiple: true
+      - uses: actions/checkout@v4
+        with:
+          path: source
+          persist-credentials: false
+      - name: Build the Go module, and the Java library with the jars of all platforms
+        working-directory: source
+        env:
+          GH_TOKEN: ""
+        run: |
+          mkdir -p target/packages/maven
+          mv ../jars target/packages/maven/ottla
+          packages/build maven-library
+          packages/build go
+          tar -C target/packages -czf "../packages/ottla-maven-${GITHUB_REF_NAME#v}.tar.gz" maven
+          cp target/packages/ottla-go-* ../packages/
       - name: Push one image for both architectures
         run: |
           image="ghcr.io/${GITHUB_REPOSITORY,,}:${GITHUB_REF_NAME#v}"

@@ -1,7 +1,8 @@
-"""Runs the examples of docs/testing.md with pytest and JUnit, each with a correct and a naive application, and uses `ottla faults`.
+"""Tests the libraries for Python, Java, Go and Node and `ottla faults`, and runs the examples of docs/testing.md with correct and naive applications.
 
 A naive application has to fail for the reason that its example is about."""
 
+import hashlib
 import http.client
 import json
 import os
@@ -15,9 +16,10 @@ import threading
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from pathlib import Path
+from unittest.mock import patch
 from xml.etree import ElementTree
 
-from rig import certificates, software, wire
+from rig import certificates, libraries, software, wire
 from rig.broker import Broker, free_ports
 from rig.security import Security
 from rig.steps import expect, run_steps, total
@@ -28,9 +30,9 @@ sys.path.insert(0, str(PACKAGE))
 import ottla
 
 EXAMPLES = software.REPOSITORY / "examples"
-SOURCES = {"python": EXAMPLES / "pytest/test_failures.py", "java": EXAMPLES / "junit/FailuresTest.java"}
+SOURCES = {"python": "pytest/*.py", "java": "*/src/**/*.java", "go": "go/*.go", "ts": "vitest/*.ts", "rust": "rust/tests/*.rs"}
 PYTHON = ("confluent-kafka==2.16.1", "pytest==9.2.0")
-JAVA = ("org.apache.kafka:kafka-clients:4.4.0", "org.junit.platform:junit-platform-console-standalone:1.12.2")
+COPIED_EXTENSION_SHA256 = "c4c24ccdbb26227cd10aa10ba9e24ccd5139652c4c8d77c4ef77af9bdeddeda7"
 SUITE_SECONDS = 400
 # For each example, without case and underscores, how the naive application fails.
 FAILURES = {
@@ -49,8 +51,9 @@ def same(what, expected, found):
 
 def run_suite(command, report, **variables):
     """Runs tests that write a report in JUnit's format. Exactly the naive applications must fail."""
-    done = subprocess.run(command, env={**os.environ, "NAIVE": "1", **variables}, cwd=report.parent, stdin=subprocess.DEVNULL,
-                          stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, timeout=SUITE_SECONDS, check=False)
+    with libraries.misleading_environment() as environment:
+        done = subprocess.run(command, env={**environment, "NAIVE": "1", **variables}, cwd=report.parent, stdin=subprocess.DEVNULL,
+                              stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, timeout=SUITE_SECONDS, check=False)
     if not report.exists():
         raise RuntimeError(done.stdout[-4000:])
     wrong, missing = [], {(example, naive) for example in FAILURES for naive in (False, True)}
@@ -70,32 +73,46 @@ def run_suite(command, report, **variables):
 def examples_and_fixtures_with_pytest(directory):
     report = Path(tempfile.mkdtemp(dir=directory), "report.xml")
     run_suite([software.venv(*PYTHON), "-m", "pytest", "-q", "-p", "ottla.fixture", "-p", "no:cacheprovider", f"--junitxml={report}",
-               "-o", "verbosity_assertions=2", "--tb=short", SOURCES["python"], PACKAGE / "test_ottla.py"], report, PYTHONPATH=str(PACKAGE))
+               "-o", "verbosity_assertions=2", "--tb=short", EXAMPLES / "pytest", *PACKAGE.glob("test_*.py")], report, PYTHONPATH=str(PACKAGE))
 
 
-def class_path():
-    software.need("javac")
-    libraries = ":".join(f"{software.jars(each)}/*" for each in JAVA)
-    sources = sorted(EXAMPLES.glob("junit/*.java"))
-    recipe = " ".join(JAVA) + "".join(each.read_text() for each in sources)
-    classes = software.named("classes", recipe)
-    software.once(classes, recipe, lambda: software.sh(["javac", "-J-XX:TieredStopAtLevel=1", "--release", "17", "-cp", libraries, "-d", classes, *sources]))
-    return f"{classes}:{libraries}"
+def junit(*arguments):
+    return [*software.JVM, "-cp", libraries.java_class_path(), "org.junit.platform.console.ConsoleLauncher", "execute", "--details=none",
+            "--fail-if-no-tests", *arguments]
 
 
 def examples_and_extension_with_junit(directory):
     reports = Path(tempfile.mkdtemp(dir=directory))
-    run_suite([*software.JVM, "-cp", class_path(), "org.junit.platform.console.ConsoleLauncher", "execute", "--details=none",
-               f"--reports-dir={reports}", "--select-class=FailuresTest", "--select-class=OttlaExtensionTest"], reports / "TEST-junit-jupiter.xml")
+    run_suite(junit(f"--reports-dir={reports}", "--select-class=FailuresTest", "--select-class=OrdersTest", "--select-package=ottla"),
+              reports / "TEST-junit-jupiter.xml")
+
+
+def copied_extension_still_works(directory):
+    same("digest of the frozen file", COPIED_EXTENSION_SHA256, hashlib.sha256((EXAMPLES / "junit/OttlaExtension.java").read_bytes()).hexdigest())
+    software.sh(junit("--select-class=CopiedExtensionTest"), cwd=directory, timeout=SUITE_SECONDS)
+
+
+def go_library(directory):
+    with libraries.misleading_environment() as environment:
+        # Here the library finds the binary on the path; in the check `packages`, through the variable.
+        software.sh([libraries.go_test_binary(), f"-test.timeout={SUITE_SECONDS}s"], cwd=directory, env={**environment, "OTTLA_BINARY": ""})
+
+
+def node_library(_directory):
+    with libraries.misleading_environment() as environment:
+        node = software.venv(software.NODE).with_name("node")
+        software.sh([node, "test/ottla.test.mjs"], cwd=libraries.node_package(), env=environment, timeout=SUITE_SECONDS)
 
 
 def page_shows_the_code_that_runs(_directory):
-    section = (software.REPOSITORY / "docs/testing.md").read_text().partition("\n### Examples\n")[2].partition("\n### ")[0]
-    blocks = re.findall(r"```(\w+)\n(.*?)```", section, re.DOTALL)
-    same("examples in Python", len(FAILURES), [language for language, _ in blocks].count("python"))
-    for language, code in blocks:
-        if textwrap.indent(code, "    " * (language == "java")) not in SOURCES[language].read_text():
-            raise RuntimeError(f"not in {SOURCES[language].name}:\n{code}")
+    blocks = re.findall(r"```(\w+)\n(.*?)```", (software.REPOSITORY / "docs/testing.md").read_text(), re.DOTALL)
+    for language, pattern in SOURCES.items():
+        sources = "".join(each.read_text() for each in EXAMPLES.glob(pattern))
+        shown = [code for kind, code in blocks if kind == language]
+        same(f"the page has code in {language}", True, bool(shown))
+        for code in shown:
+            if code not in sources and textwrap.indent(code, "    ") not in sources:
+                raise RuntimeError(f"not in examples/{pattern}:\n{code}")
 
 
 def faults(url, *arguments, code=0, **variables):
@@ -232,7 +249,8 @@ def secured_broker_needs_a_super_user(directory):
 
 
 STEPS = [page_shows_the_code_that_runs, command_line_adds_rules, command_line_runs_actions, command_line_controls_nodes,
-         mistakes_are_refused_with_the_choices, other_sites_are_refused, off_by_default, secured_broker_needs_a_super_user]
+         mistakes_are_refused_with_the_choices, other_sites_are_refused, off_by_default, secured_broker_needs_a_super_user,
+         copied_extension_still_works, go_library, node_library]
 SUITES = [examples_and_fixtures_with_pytest, examples_and_extension_with_junit]
 
 
@@ -244,7 +262,8 @@ def options(parser):
 
 def prepare(_arguments):
     software.venv(*PYTHON)
-    class_path()
+    libraries.java_class_path()
+    libraries.node_package()
     certificates.directory()
 
 
@@ -255,9 +274,6 @@ def run(arguments):
     for _ in range(arguments.repeat):
         with tempfile.TemporaryDirectory(prefix="ottla-faults-") as directory, ThreadPoolExecutor() as pool:
             Path(directory, "ottla").symlink_to(binary)
-            os.environ["PATH"] = f"{directory}:{path}"
-            try:
+            with patch.dict(os.environ, PATH=f"{directory}:{path}", OTTLA_BINARY=f"{directory}/ottla"):
                 counts += pool.map(run_steps, lanes, [Path(directory)] * len(lanes))
-            finally:
-                os.environ["PATH"] = path
     return total(counts)

@@ -1,13 +1,14 @@
-"""Runs rustfmt, clippy and rustdoc, and on scripts ruff, mypy and shellcheck.
+"""Runs rustfmt, clippy and rustdoc, on scripts ruff, mypy and shellcheck, and on the test libraries gofmt, go vet, eslint, tsc and javac.
 
 The scripts in `unlinted.txt` are left out, and mypy leaves out tests."""
 
 import os
 import re
+import shutil
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from rig import software
+from rig import libraries, software
 from rig.steps import run_steps, total
 
 RUFF = "ruff==0.17.8"
@@ -40,6 +41,7 @@ def rustfmt():
     software.need_rust_component("fmt", "rustfmt")
     sh("cargo", "fmt", "--all", "--check")
     sh("cargo", "fmt", *GENERATOR, "--check")
+    sh("cargo", "fmt", "--manifest-path", "examples/rust/Cargo.toml", "--check")
 
 
 def clippy():
@@ -69,14 +71,33 @@ def shell_scripts():
     sh("shellcheck", *scripts(".sh", rb"(ba|da)?sh\b"))
 
 
+def go_library():
+    gofmt = Path(libraries.go("env", "GOROOT").strip(), "bin/gofmt")
+    if differences := sh(gofmt, "-d", libraries.GO, "examples/go"):
+        raise RuntimeError(differences)
+    libraries.go("vet")
+
+
+def node_library():
+    package = libraries.node_package()
+    shutil.copy(software.REPOSITORY / "examples/vitest/orders.test.ts", package)
+    software.sh([package / "node_modules/.bin/eslint", "--max-warnings=0"], cwd=package, env=software.node_environment())
+
+
+def java_library():
+    libraries.java_class_path()
+
+
 def options(parser):
     parser.add_argument("--scripts", action="store_true", help="only Python and shell, which takes seconds")
+    parser.add_argument("--libraries", action="store_true", help="only the test libraries for Go, Node and Java")
 
 
 def run(arguments):
     of_scripts = [python_scripts, shell_scripts]
-    if arguments.scripts:
-        return run_steps(of_scripts)
+    of_libraries = [go_library, node_library, java_library]
+    if arguments.scripts or arguments.libraries:
+        return run_steps(of_scripts * arguments.scripts + of_libraries * arguments.libraries)
     # Cargo locks a target directory, and a large crate keeps only one core busy: the generator has its own of both.
     with ThreadPoolExecutor() as pool:
-        return total(pool.map(run_steps, [[rustfmt, clippy, rustdoc], [clippy_of_the_load_generator, *of_scripts]]))
+        return total(pool.map(run_steps, [[rustfmt, clippy, rustdoc], [clippy_of_the_load_generator, *of_scripts, *of_libraries]]))

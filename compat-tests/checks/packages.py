@@ -1,6 +1,6 @@
-"""Builds the packages for cargo, pip, npm and Debian, installs each outside the checkout, and produces and consumes with it.
+"""Builds the packages for cargo, pip, npm, Maven, Go and Debian, installs each outside the checkout, and produces and consumes with it.
 
-Also runs the fixture for pytest, which is part of the Python package, and the extension for JUnit in examples/."""
+For each language, a copy of its project in examples/ passes its tests, without `ottla` on the path and with misleading variables."""
 
 import os
 import shutil
@@ -8,7 +8,7 @@ import subprocess
 import tempfile
 from pathlib import Path
 
-from rig import software
+from rig import libraries, software
 from rig.broker import Broker
 from rig.software import REPOSITORY, need, sh
 from rig.steps import expect, run_steps, total
@@ -37,6 +37,20 @@ def serves(binary, directory):
             raise RuntimeError(broker.tail())
 
 
+def new_project(example, directory):
+    return shutil.copytree(REPOSITORY / "examples" / example, directory / example, ignore=shutil.ignore_patterns("target", "node_modules"))
+
+
+def replace_in(file, old, new):
+    file.write_text(file.read_text().replace(old, str(new)))
+
+
+def passes(command, project, **variables):
+    """Runs a project's tests; returns their output."""
+    with libraries.misleading_environment() as environment:
+        return sh(command, cwd=project, env={**environment, "PATH": libraries.path_without_ottla(), "OTTLA_BINARY": "", **variables}, timeout=900)
+
+
 def crate(directory, profile):
     sh([REPOSITORY / "packages/build", "crate"])
 
@@ -62,15 +76,61 @@ def wheel(directory, profile):
     programs = directory / "venv/bin"
     sh([programs / "pip", "install", "-q", "--disable-pip-version-check", file, "pytest", "confluent-kafka==2.16.1"])
     serves(programs / "ottla", directory)
-    shutil.copy(REPOSITORY / "packages/python/test_ottla.py", directory)
-    sh([programs / "python", "-m", "pytest", "-q", "test_ottla.py"], cwd=directory, env=with_path(programs))
+    project = new_project("pytest", directory)
+    for test in REPOSITORY.glob("packages/python/test_*.py"):
+        shutil.copy(test, project)
+    passes([programs / "pytest", "-q"], project)
+    sh([programs / "pip", "uninstall", "-q", "-y", "ottla"])
+    # Only such an environment allows --user.
+    replace_in(directory / "venv/pyvenv.cfg", "include-system-site-packages = false", "include-system-site-packages = true")
+    for option, variables in [("--user", {"PYTHONUSERBASE": directory / "user"}), (f"--target={directory}/target", {"PYTHONPATH": directory / "target"})]:
+        sh([programs / "pip", "install", "-q", "--disable-pip-version-check", "--ignore-installed", option, file], env={**os.environ, **variables})
+        passes([programs / "pytest", "-q", "-p", "ottla", "test_orders.py"], project, PYTEST_DISABLE_PLUGIN_AUTOLOAD="1", **variables)
 
 
 def npm(directory, profile):
     os.environ["PATH"] = f"{software.venv(software.NODE).parent}:{os.environ['PATH']}"
     file = build("npm", "*.tgz", profile)
-    sh(["npm", "install", "--silent", "--no-audit", "--no-fund", "--prefix", directory, file])
-    serves(directory / "node_modules/.bin/ottla", directory)
+    project = new_project("vitest", directory)
+    sh(["npm", "install", "--no-audit", "--no-fund", "--save-dev", file], cwd=project)
+    serves(project / "node_modules/.bin/ottla", directory)
+    # Not `npm test`, which would put the package's binary on the path.
+    passes([project / "node_modules/.bin/vitest", "run"], project)
+    (project / "required.cts").write_text('import ottla = require("ottla");\nottla.startCluster().then((cluster) => cluster.killNode(1));\n')
+    tsc = libraries.node_package() / "node_modules/.bin/tsc"
+    sh([tsc, "--strict", "--skipLibCheck", "--module", "nodenext", "--outDir", "out", "orders.test.ts", "required.cts"], cwd=project)
+    passes(["node", "out/required.cjs"], project)
+
+
+def maven(directory, profile):
+    need("mvn", "javac")
+    artifacts = build("maven", "maven/ottla", profile)
+    # Not the user's own repository, where this build would hide the release with the same version.
+    repository = software.WORK / "maven"
+    shutil.rmtree(repository / "ottla", ignore_errors=True)
+    shutil.copytree(artifacts, repository / "ottla")
+    for example in "junit", "spring-boot":
+        command = ["mvn", "-B", "--no-transfer-progress", f"-Dmaven.repo.local={repository}", "test"]
+        expect("Tests run: [1-9]", passes(command, new_project(example, directory), XDG_CACHE_HOME=directory / "cache"))
+    expect("^ottla-[0-9a-f]{64}$", " ".join(os.listdir(directory / "cache/ottla")))
+
+
+def go(directory, profile):
+    for package in "archive", "go":
+        sh(["tar", "-xzf", build(package, "*.tar.gz", profile)], cwd=directory)
+    project = new_project("go", directory)
+    libraries.go("mod", "edit", "-replace", f"ottla/ottlatest={directory}/ottlatest", cwd=project)
+    libraries.go("vet", cwd=project)
+    expect("--- PASS", passes([libraries.go_test_binary(project, directory / "shop.test"), "-test.v"], project, OTTLA_BINARY=directory / "ottla"))
+
+
+def rust(directory, _profile):
+    project = new_project("rust", directory)
+    replace_in(project / "Cargo.toml", "../..", REPOSITORY)
+    shutil.copy(REPOSITORY / "Cargo.lock", project)
+    test = [shutil.which("cargo"), "test", "--config", "profile.dev.debug=false", "--target-dir", software.WORK / "rust-example"]
+    sh([*test, "--no-run"], cwd=project)
+    expect("1 passed", passes([*test, "--offline"], project))
 
 
 def deb(directory, profile):
@@ -78,17 +138,9 @@ def deb(directory, profile):
     need("dpkg-deb")
     sh(["dpkg-deb", "--extract", build("deb", "*.deb", profile), directory])
     serves(directory / "usr/bin/ottla", directory)
-    need("mvn")
-    need("javac")
-    shutil.copytree(REPOSITORY / "examples/junit", directory / "junit")
-    sh(["mvn", "-q", "-B", "test"], cwd=directory / "junit", env=with_path(directory / "usr/bin"))
 
 
-def with_path(programs):
-    return {**os.environ, "PATH": f"{programs}:{os.environ['PATH']}"}
-
-
-STEPS = {step.__name__: step for step in (crate, git, archive, wheel, npm, deb)}
+STEPS = {step.__name__: step for step in (crate, git, archive, wheel, npm, maven, go, rust, deb)}
 
 
 def options(parser):

@@ -243,17 +243,23 @@ def python(program, *packages):
     return ready
 
 
-def node(program, *packages):
-    """A Node program with npm packages (`name@version`), whose install scripts are not run."""
+def node_environment():
+    return {**os.environ, "PATH": f"{venv(NODE).parent}:{os.environ['PATH']}"}
+
+
+def node_modules(*packages):
+    """A directory with these npm packages (`name@version`), whose install scripts are not run."""
     recipe = " ".join(packages)
     directory = named("npm", recipe)
+    install = ["npm", "install", "--silent", "--no-audit", "--no-fund", "--ignore-scripts", "--prefix", directory.resolve(), *packages]
+    with _locks["npm"]:
+        return once(directory, recipe, lambda: sh(install, env=node_environment())) / "node_modules"
 
+
+def node(program, *packages):
+    """A Node program with npm packages."""
     def ready():
-        programs = venv(NODE).parent
-        environment = {**os.environ, "PATH": f"{programs}:{os.environ['PATH']}"}
-        with _locks["npm"]:
-            once(directory, recipe, lambda: sh([programs / "npm", "install", "--silent", "--no-audit", "--no-fund", "--ignore-scripts", "--prefix", directory, *packages], env=environment))
-        return ["env", f"NODE_PATH={directory}/node_modules", programs / "node", CLIENTS / "node" / program]
+        return ["env", f"NODE_PATH={node_modules(*packages)}", venv(NODE).with_name("node"), CLIENTS / "node" / program]
     return ready
 
 
