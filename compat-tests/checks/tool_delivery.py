@@ -290,7 +290,7 @@ def a_terminal_gets_progress_and_no_control_characters(tools: Tools) -> None:
         equal(f"progress is shown and erased in {text!r}", (progress in text, text.endswith(b"\r\x1b[K")), (True, True))
 
 
-def a_local_cluster_takes_settings_and_says_why_a_node_ended(binary):
+def a_local_cluster_takes_settings_and_names_ports_in_use(binary):
     port, http = next(pair for pair in iter(lambda: free_ports(2), None) if max(pair) <= 60000)
     with tempfile.TemporaryDirectory() as directory:
         command = [binary, "cluster", "--nodes", "1", "--port", str(port), "--http-port", str(http), "--override", "num.partitions=7"]
@@ -300,7 +300,7 @@ def a_local_cluster_takes_settings_and_says_why_a_node_ended(binary):
                 expect("PartitionCount: 7", "".join(software.sh([binary, "topics", "--bootstrap-server", f"localhost:{port}", action, "--topic", "t"])
                                                     for action in ("--create", "--describe")))
                 second = subprocess.run([*command, "--directory", f"{directory}/second"], capture_output=True, text=True, timeout=60, check=False)
-                expect(r"node 1 has ended \(exit status: 1\).*\n.*node-1.log: .*in use", second.stdout)
+                expect(f"Already in use: localhost:{port}", second.stderr)
             finally:
                 first.terminate()
 
@@ -325,4 +325,4 @@ def run(arguments):
         else:
             print("skipped: the first process of a container: PID namespaces are not permitted", flush=True)
         counts = run_steps(steps, Tools(cluster.start(), binary, http))
-    return total([counts, run_steps([a_local_cluster_takes_settings_and_says_why_a_node_ended], binary)])
+    return total([counts, run_steps([a_local_cluster_takes_settings_and_names_ports_in_use], binary)])

@@ -121,7 +121,7 @@ fn sources_of(root: &Path, with_tests: bool) -> Vec<Source> {
     }
     // A crate of one layer has no folder for it.
     let name = root.parent().unwrap().file_name().unwrap().to_str().unwrap();
-    if layers().contains_key(name) {
+    if layers().contains_key(name) && root.parent() != Some(env!("CARGO_MANIFEST_DIR").as_ref()) {
         for source in &mut sources {
             source.path = Path::new(name).join(&source.path);
             source.is_layer_of_its_own = true;
