@@ -59,6 +59,10 @@ def test_topics_exist_at_the_start():
         pass
 
 
+def test_the_name_of_a_listener_keeps_its_underscore():
+    assert ottla._key("listener.name.sasl_ssl.max_connections") == "listener.name.sasl_ssl.max.connections"
+
+
 def test_the_fixtures_take_options(tmp_path, monkeypatch):
     monkeypatch.setenv("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1")
     (tmp_path / "pyproject.toml").write_text('[tool.pytest.ini_options]\nottla_topics = ["orders"]\nottla_settings = ["num.partitions=2"]')

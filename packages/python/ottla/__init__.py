@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 
@@ -41,8 +42,12 @@ def cluster(nodes: int = 3, *, topics: Sequence[str] = (), **settings: object) -
 def _overrides(topics: Sequence[str], settings: dict[str, object]) -> dict[str, object]:
     if isinstance(topics, str) or not isinstance(topics, Sequence):
         raise TypeError(f"topics must be a list such as ['orders:3'], not {topics!r}")
-    # The name of a listener can contain an underscore, as in listener.name.sasl_ssl.
-    overrides = {name if name.startswith("listener.name.") else name.replace("_", "."): value for name, value in settings.items()}
+    overrides = {_key(name): value for name, value in settings.items()}
     if topics:
         overrides["ottla.create.topics"] = ",".join([*topics, str(overrides.get("ottla.create.topics", ""))])
     return overrides
+
+
+def _key(name: str) -> str:
+    """Underscores stand for dots, except in a listener's name, as in listener.name.sasl_ssl.max.connections."""
+    return re.sub(r"(^listener\.name\.\w+\.)|_", lambda found: found[1] or ".", name)
