@@ -53,7 +53,9 @@ def node_package():
 
 
 def go(*arguments, cwd=GO):
-    return sh([software.go_compiler(), *arguments], cwd=cwd, env={**os.environ, "CGO_ENABLED": "0"})
+    # On a new machine, nearly all the time goes into compiling the standard library, so that is done without optimisation.
+    quick = {"CGO_ENABLED": "0", "GOGC": "400", "GOFLAGS": "'-gcflags=all=-N -l -dwarf=false'"}
+    return sh([software.go_compiler(), *arguments], cwd=cwd, env={**os.environ, **quick})
 
 
 def go_test_binary(module=GO, binary=software.WORK / "bin/ottlatest.test"):
