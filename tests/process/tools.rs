@@ -384,3 +384,48 @@ fn help_names_a_tool_as_it_was_called() {
         assert!(text(&mut ottla("completions bash")).contains(flag));
     }
 }
+
+#[test]
+fn the_variable_with_the_file_of_an_application_does_not_move_its_group() {
+    let tools = Tools::with_topic();
+    tools.run("produce t", "a\n").ok();
+    let mut file = tempfile::NamedTempFile::new().unwrap();
+    file.write_all(b"group.id=shop\n").unwrap();
+    let look = finish(tools.command("consume t -e").env("OTTLA_COMMAND_CONFIG", file.path()), "");
+    assert!(look.err.contains("group.id") && look.out == "a\n", "{look:?}");
+    assert_eq!(tools.out("consume t -e -g shop"), "a\n");
+}
+
+#[test]
+fn a_failed_last_commit_fails_consume_which_still_leaves_the_group() {
+    use ottla::faults::{Effect, Rule};
+    let kafka = ottla::TestBroker::builder().topic("t", 1).start().unwrap();
+    let run = |line, input| {
+        finish(ottla(line).env("OTTLA_BOOTSTRAP_SERVER", kafka.bootstrap_servers()), input)
+    };
+    run("produce t", "a\n").ok();
+    for error in ["GROUP_AUTHORIZATION_FAILED", "REBALANCE_IN_PROGRESS"] {
+        kafka.faults().clear_rules();
+        kafka.faults().add_rule(Rule::new("OffsetCommit", Effect::error(error))).unwrap();
+        let done = run("consume t -e -g g", "");
+        assert_eq!((done.code, &*done.out), (Some(1), "a\n"), "{done:?}");
+        assert!(run("consumer-groups --describe --group g --state", "").ok().contains("Empty"));
+    }
+}
+
+#[test]
+fn a_copy_of_a_topic_that_loses_records_meanwhile_fails() {
+    let tools = Tools::with_topic();
+    tools.run("produce t -p 0", &format!("{:1000}\n", 0).repeat(6000)).ok();
+    let mut reader = tools.command("consume t -e");
+    let mut reader = reader.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+    BufReader::new(reader.stdout.as_mut().unwrap()).fill_buf().unwrap();
+    let mut file = tempfile::NamedTempFile::new().unwrap();
+    let offsets =
+        json!({"version": 1, "partitions": [{"topic": "t", "partition": 0, "offset": 5990}]});
+    write!(file, "{offsets}").unwrap();
+    finish(tools.command("delete-records --offset-json-file").arg(file.path()), "").ok();
+    let done = reader.wait_with_output().unwrap();
+    let errors = String::from_utf8(done.stderr).unwrap();
+    assert!(done.status.code() == Some(1) && errors.contains("no exact copy"), "{errors}");
+}

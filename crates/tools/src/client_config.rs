@@ -343,6 +343,9 @@ impl ClientConfig {
     fn into_warnings(mut self) -> Vec<String> {
         let read = self.read.into_inner();
         let unread = self.properties.keys().filter(|key| !read.contains(*key));
+        // `add-controller` takes the file of a node, where that node's keys do have an effect.
+        let is_of_node = self.properties.contains_key("process.roles");
+        let unread = unread.filter(|key| !(is_of_node && crate::config::ignored::is_known(key)));
         // Values are left out, since they may be passwords.
         // So is the rest of a key whose `=` was mistyped.
         let unread =
@@ -386,6 +389,8 @@ fn reset(text: &str) -> Result<Reset, Failure> {
 
 /// Reads `HOST:PORT,...`. Each can have the name of a listener in front, which means nothing.
 fn addresses(servers: &str) -> Result<Vec<Address>, Failure> {
+    // A comma can be part of a password.
+    let has_secret = unless_secret(servers) != servers;
     let servers = servers.split(|c: char| c == ',' || c.is_whitespace());
     let address = |server: &str| match parse_address(
         server.split_once("://").map_or(server, |(_, rest)| rest),
@@ -395,7 +400,7 @@ fn addresses(servers: &str) -> Result<Vec<Address>, Failure> {
         }
         _ => Err(Failure::Told(format!(
             "Invalid url in bootstrap.servers: {}",
-            unless_secret(server)
+            if has_secret { "[hidden]" } else { server }
         ))),
     };
     servers.filter(|server| !server.is_empty()).map(address).collect()
@@ -443,6 +448,12 @@ mod tests {
         let unread = ["lingr.ms", "ssl.key.password", "transactional.id"];
         let warnings = unread.map(|key| format!("the setting {key} has no effect."));
         assert_eq!(config.into_warnings(), warnings);
+    }
+
+    #[test]
+    fn the_keys_in_the_file_of_a_node_get_no_warning() {
+        let config = ClientConfig::new(&properties("process.roles=controller node.id=1 nod.id=1"));
+        assert_eq!(config.into_warnings(), ["the setting nod.id has no effect."]);
     }
 
     #[test]

@@ -218,9 +218,11 @@ fn warn_of_others(properties: &Properties, known: &[&str], err: &mut dyn Write) 
     others.try_for_each(|(key, _)| writeln!(err, "Warning: the property {key} has no effect."))
 }
 
-/// Lets SIGINT and SIGTERM ask the client to stop, instead of ending the process.
+/// Lets SIGINT, SIGTERM and SIGHUP ask the client to stop, instead of ending the process.
 fn stop_on_signals(client: &Client) -> io::Result<()> {
-    for signal in [signal_hook::consts::SIGINT, signal_hook::consts::SIGTERM] {
+    use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
+    let hangup = (!sys::signals::ignores_hangup()).then_some(SIGHUP);
+    for signal in [SIGINT, SIGTERM].into_iter().chain(hangup) {
         signal_hook::flag::register_usize(signal, client.stop_flag(), signal as usize)?;
     }
     Ok(())

@@ -3,6 +3,7 @@
 //! Their names do not begin with `KAFKA_`, because a broker would take those for its settings.
 
 use std::env::var_os;
+use std::io::{self, Write as _};
 use std::path::Path;
 
 use crate::text_file::read_text;
@@ -46,6 +47,12 @@ pub fn config() -> Result<Properties, Failure> {
     let mut properties = parse_properties(&text);
     if has_servers() {
         properties.retain(|(key, _)| key != "bootstrap.servers");
+    }
+    // With the file of an application, a look at a topic would move that application's offsets.
+    let of_group =
+        |(key, _): &mut (String, String)| key == "group.id" || key == "group.instance.id";
+    for (key, _) in properties.extract_if(.., of_group) {
+        writeln!(io::stderr(), "Warning: {key} in the file of {CONFIG} has no effect.")?;
     }
     Ok(properties)
 }

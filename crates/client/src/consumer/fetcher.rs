@@ -88,6 +88,8 @@ pub struct Fetcher {
     /// If set, nothing is read from these offsets on, and nothing of other partitions.
     pub ends: Option<SortedMap<TopicPartition, i64>>,
     pub needs_metadata: bool,
+    /// Records were deleted or replaced while it read.
+    pub has_gap: bool,
     /// Messages for the user.
     pub warnings: Vec<String>,
 }
@@ -101,6 +103,7 @@ impl Fetcher {
             first_counts: None,
             ends: None,
             needs_metadata: false,
+            has_gap: false,
             warnings: Vec::new(),
         }
     }
@@ -212,7 +215,8 @@ impl Fetcher {
         for (name, partition) in &mut self.partitions {
             let topic_id = metadata.topics.get(&name.topic).map(|topic| topic.id);
             if topic_id.zip(partition.topic_id).is_some_and(|(new, old)| new != old) {
-                // The topic was deleted and created again.
+                self.warnings.push(format!("{name} was deleted and created again."));
+                self.has_gap = true;
                 (partition.state, partition.ahead) = (State::Earliest, None);
             }
             partition.topic_id = topic_id.filter(|id| !id.is_nil()).or(partition.topic_id);
@@ -347,6 +351,7 @@ impl Fetcher {
                                 "{name} no longer has offset {offset}; auto.offset.reset applies."
                             ));
                         }
+                        self.has_gap = true;
                         self.reset(name, self.settings.reset, wall)?;
                     }
                     Err(error) => self.retry([&name], error, now)?,
@@ -367,6 +372,7 @@ impl Fetcher {
         if end >= 0 {
             // After an unclean election, other records take the offsets of those that were lost.
             if end < position.offset {
+                self.has_gap = true;
                 self.warnings.push(format!("{name} was truncated; reading continues at {end}."));
             }
             self.seek(name, end.min(position.offset));

@@ -301,22 +301,35 @@ impl Consumer {
 
     /// Commits if that is automatic, and leaves the group.
     pub fn close(&mut self) -> Result<(), ClientError> {
-        let Some(member) = &self.member else { return Ok(()) };
-        // A rebalance begins with a commit, and nothing is read during it.
-        if member.settings.auto_commit.is_some()
-            && (member.is_stable() || member.is_committing())
-            && member.has_uncommitted(&self.fetcher)
-            && let Some(error) = self.commit()?
-        {
-            let line = format!("Offsets were not committed, so records may be read again: {error}");
+        if let Some(line) = self.commit_and_leave()? {
             self.session.client.report(&line);
         }
+        Ok(())
+    }
+
+    /// As [`Self::close`], but returns the warning about a failed commit.
+    pub fn commit_and_leave(&mut self) -> Result<Option<String>, ClientError> {
+        let Some(member) = &self.member else { return Ok(None) };
+        // A rebalance begins with a commit, and nothing is read during it.
+        let is_due = member.settings.auto_commit.is_some()
+            && (member.is_stable() || member.is_committing())
+            && member.has_uncommitted(&self.fetcher);
+        let committed = if is_due { self.commit() } else { Ok(None) };
         if self.member.as_ref().is_some_and(Member::waits_for_rebalance) {
             // The coordinator holds back the response to a join, and would all behind it.
             self.session.disconnect(Lane::Coordinator);
         }
         self.member.iter_mut().for_each(Member::leave);
-        self.wait_for_member(STOP_GRACE, Member::has_left).map(drop)
+        let left = self.wait_for_member(STOP_GRACE, Member::has_left);
+        let error = committed?;
+        left?;
+        Ok(error
+            .map(|it| format!("Offsets were not committed, so records may be read again: {it}")))
+    }
+
+    /// True if records were deleted or replaced while it read without a group.
+    pub fn has_gap(&self) -> bool {
+        self.member.is_none() && self.fetcher.has_gap
     }
 
     /// Returns false if the time is up. Records that arrive meanwhile are fetched again later.

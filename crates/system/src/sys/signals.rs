@@ -4,7 +4,7 @@ use std::io;
 
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-use super::os;
+pub use super::os::ignores_hangup;
 
 /// SIGTERM, SIGINT, and SIGHUP, which comes when the terminal is closed.
 pub struct Signals {
@@ -21,7 +21,7 @@ impl Signals {
         Ok(Self {
             terminate: signal(SignalKind::terminate())?,
             interrupt: signal(SignalKind::interrupt())?,
-            hangup: (!os::ignores_hangup()).then(|| signal(hangup)).transpose()?,
+            hangup: (!ignores_hangup()).then(|| signal(hangup)).transpose()?,
         })
     }
 

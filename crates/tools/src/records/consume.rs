@@ -95,9 +95,12 @@ impl Tool for Options {
         };
         let mut printer = Printer::new(format, self.max_records, false);
         let done = self.consume(&mut consumer, &mut printer, console);
-        let closed = consumer.close();
+        let closed = consumer.commit_and_leave();
         done?;
-        Ok(closed?)
+        if self.stop_at_end && consumer.has_gap() {
+            return Err(Failure::told("Records were deleted meanwhile, so this is no exact copy."));
+        }
+        closed?.map_or(Ok(()), |line| Err(Failure::Told(line)))
     }
 }
 
