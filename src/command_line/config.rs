@@ -30,6 +30,8 @@ pub fn run(arguments: Arguments, out: &mut dyn Write) -> Result<u8, CommandError
 }
 
 fn explain(name: &str, out: &mut dyn Write) -> Result<u8, CommandError> {
+    // A line of a file can be pasted, and its value can be a secret.
+    let name = name.split_once('=').map_or(name, |(key, _)| key).trim();
     let keys = match explanation::find(name) {
         Ok(keys) => keys,
         Err(similar) if similar.is_empty() => {

@@ -24,13 +24,19 @@ pub struct Fixture {
 }
 
 impl Fixture {
-    /// The names of the variables that must not reach a node. A line in `err` lists them.
-    pub fn ignored_variables(&self, err: &mut dyn Write) -> Vec<String> {
+    /// The names of the variables that must not reach a node. A line in `err` lists them. Those that
+    /// one of the `overrides` refers to, as in `${env:NAME}`, stay.
+    pub fn ignored_variables(
+        &self,
+        overrides: &[(String, String)],
+        err: &mut dyn Write,
+    ) -> Vec<String> {
         if !(self.json && self.stop_with_stdin) {
             return Vec::new();
         }
         let names = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());
-        let names: Vec<_> = names.filter(|name| is_setting_variable(name)).collect();
+        let is_named = |name: &str| overrides.iter().any(|it| it.1.contains(&format!(":{name}}}")));
+        let names: Vec<_> = names.filter(|it| is_setting_variable(it) && !is_named(it)).collect();
         if !names.is_empty() {
             let _ = writeln!(err, "A broker for tests ignores the variables {}.", names.join(", "));
         }
@@ -57,6 +63,7 @@ pub fn print_ready(
     control: Option<SocketAddr>,
     directory: &Path,
     nodes: &[Value],
+    warnings: &[String],
     out: &mut dyn Write,
 ) -> io::Result<()> {
     let line = json!({
@@ -64,6 +71,7 @@ pub fn print_ready(
         "control": control,
         "directory": directory.to_string_lossy(),
         "nodes": nodes,
+        "warnings": warnings,
     });
     writeln!(out, "{line}")?;
     out.flush()

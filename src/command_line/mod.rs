@@ -319,7 +319,7 @@ mod tests {
             ("min.insync.replicas", &["(broker setting)", "(topic setting)"]),
             ("listener.name.a.ssl.client.auth", &["required, requested, none"]),
             ("log.dirs", &["without a file ottla-data"]),
-            ("super.users", &["semicolons"]),
+            ("super.users=User:a", &["semicolons"]),
         ] {
             let (action, out, _) = ottla(&["config", name]);
             assert_eq!(code(&action), Some(0), "{name}");

@@ -1,6 +1,7 @@
 //! `ottla` without a command: a single node, for people or for a test library.
 
 use std::io::Write;
+use std::path::{Path, PathBuf};
 
 use clap::Args;
 use ottla_config::flags::Flags;
@@ -32,8 +33,9 @@ pub fn run(
     err: &mut dyn Write,
 ) -> Result<Action, CommandError> {
     let Arguments { settings, temporary, fixture } = arguments;
+    settings.data_dir.as_deref().map_or(Ok(()), check_data_dir)?;
     let directory = temporary.then(local::temporary_directory).transpose()?;
-    let ignored = fixture.ignored_variables(err);
+    let ignored = fixture.ignored_variables(&settings.overrides, err);
     let mut sources = settings.sources();
     sources.env.retain(|(name, _)| !ignored.contains(name));
     let temporary_dir = directory.as_ref().map(|it| it.path());
@@ -56,6 +58,23 @@ pub fn run(
     }
 }
 
+/// Refuses a directory with the folders of others. The broker would take `photos-2024` for a stray
+/// partition, and rename it.
+fn check_data_dir(directory: &Path) -> Result<(), CommandError> {
+    // The second is left by a first start that was killed.
+    const HARMLESS: [&str; 2] = ["lost+found", "__cluster_metadata-0"];
+    let mut paths = directory.read_dir().into_iter().flatten().flatten().map(|it| it.path());
+    let is_foreign = |path: PathBuf| path.is_dir() && !HARMLESS.iter().any(|it| path.ends_with(it));
+    if directory.join("meta.properties").exists() || !paths.any(is_foreign) {
+        return Ok(());
+    }
+    let reason = match directory.join("node-1.properties").exists() {
+        true => "has the data of a local cluster. Start it with `ottla cluster`",
+        false => "has folders, and no meta.properties of a broker. Name a new or empty directory",
+    };
+    Err(CommandError::Refused(format!("--data-dir: {} {reason}.", directory.display())))
+}
+
 fn print_addresses(broker: &Broker, out: &mut dyn Write) -> std::io::Result<()> {
     let (config, address) = (broker.config(), broker.bootstrap_server());
     let http = broker.http_address().map(local::reachable);
@@ -68,5 +87,12 @@ fn print_addresses(broker: &Broker, out: &mut dyn Write) -> std::io::Result<()> 
         "log": null,
     });
     let control = http.filter(|_| config.get(keys::OTTLA_FAULTS_ENABLE));
-    fixture::print_ready(&address, control, &config.node().metadata_log_dir, &[node], out)
+    fixture::print_ready(
+        &address,
+        control,
+        &config.node().metadata_log_dir,
+        &[node],
+        config.warnings(),
+        out,
+    )
 }

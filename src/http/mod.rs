@@ -56,7 +56,7 @@ use self::slots::{Slot, Slots};
 use self::view::View;
 use crate::broker::BrokerParts;
 use crate::broker::authorizer::{CLUSTER_NAME, Operation, ResourceType};
-use crate::config::keys;
+use crate::config::{Config, keys};
 use crate::network::client::SecureTransport;
 use crate::network::{Admissions, Authenticator, Listener};
 use crate::raft::QuorumStatus;
@@ -345,15 +345,22 @@ impl HttpState {
     /// A probe has no login, so it gets the names of topics only where the metrics show them to it.
     async fn in_sync(&self, peer: Option<&Peer>) -> Result<String, String> {
         let broker = self.ready().await?;
-        let needs_login = broker.parts.config.current().get(keys::OTTLA_HTTP_METRICS_LOGIN_ENABLE);
-        readiness::in_sync(broker, peer.is_some() && !needs_login)
+        let config = broker.parts.config.current();
+        let is_open = !metrics_need_login(&config) && !is_unasked(&config);
+        readiness::in_sync(broker, peer.is_some() && is_open)
     }
 
     async fn metrics(&self, peer: &Peer, headers: &HeaderMap) -> Answer {
         let Some(broker) = self.started.get() else {
             return text(StatusCode::SERVICE_UNAVAILABLE, "the broker is starting\n");
         };
-        if broker.parts.config.current().get(keys::OTTLA_HTTP_METRICS_LOGIN_ENABLE) {
+        let config = broker.parts.config.current();
+        if is_unasked(&config)
+            && let Err((status, reason)) = view::access::check_host(headers, Some(&broker.parts))
+        {
+            return text(status, reason);
+        }
+        if metrics_need_login(&config) {
             let principal = match self.logins.authenticate(broker, peer, headers).await {
                 Ok(principal) => principal,
                 Err(failure) => return challenge(failure),
@@ -371,6 +378,20 @@ impl HttpState {
             Err(error) => text(StatusCode::INTERNAL_SERVER_ERROR, format!("{error}\n")),
         }
     }
+}
+
+/// True for the listener that a node without a file has by default. It must not show names to those
+/// who could not see them without it: other web sites, and strangers at a secured broker.
+fn is_unasked(config: &Config) -> bool {
+    config.is_implied(keys::OTTLA_HTTP_LISTENER.name)
+}
+
+fn metrics_need_login(config: &Config) -> bool {
+    let key = keys::OTTLA_HTTP_METRICS_LOGIN_ENABLE;
+    config.get(key)
+        || (!config.is_set(key.name)
+            && is_unasked(config)
+            && view::access::needs_credentials(config))
 }
 
 /// The response to a probe.

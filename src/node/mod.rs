@@ -129,12 +129,7 @@ impl Broker {
         let http = listeners::serve_http(&config, platform.descriptors)?;
         let of_users = if config.node().is_broker { &clients } else { &controllers };
         let security = http_security::configure(http.as_ref(), &config, &tls, of_users, platform)?;
-        let bound = clients.iter().chain(&controllers);
-        let open_http =
-            http.as_ref().filter(|_| !config.get(keys::OTTLA_HTTP_METRICS_LOGIN_ENABLE));
-        if let Some(line) = listeners::exposure_warning(bound, open_http.map(Http::address)) {
-            warn!("{line}");
-        }
+        warn_of_exposure(&config, clients.iter().chain(&controllers), http.as_ref());
         let logins = sasl::authenticators(clients.iter().chain(&controllers));
         sasl::load_keys(&logins).await?;
         if quorum::is_alone(&config) {
@@ -263,6 +258,17 @@ impl Broker {
         self.runtimes.stop();
         self.control.stop();
         info!("[KafkaServer id={node}] shut down completed");
+    }
+}
+
+fn warn_of_exposure<'l>(
+    config: &Config,
+    bound: impl Iterator<Item = &'l Listener>,
+    http: Option<&Http>,
+) {
+    let open_http = http.filter(|_| !config.get(keys::OTTLA_HTTP_METRICS_LOGIN_ENABLE));
+    if let Some(line) = listeners::exposure_warning(bound, open_http.map(Http::address)) {
+        warn!("{line}");
     }
 }
 

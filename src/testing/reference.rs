@@ -26,6 +26,16 @@ To look up one setting, run `ottla config log.retention.ms`. [Configuration](con
 A dynamic setting can be changed with [`ottla configs`](tools.md) while the broker runs.
 ";
 
+/// Words that would be taken for markup or links become code.
+fn markdown(text: &str) -> String {
+    let word = |word: &str| {
+        let (code, end) = word.split_at(word.trim_end_matches(['.', ',', ';']).len());
+        let is_code = ["://", "*", "<", "__", "@"].iter().any(|mark| word.contains(mark));
+        if is_code { format!("`{code}`{end}") } else { word.to_owned() }
+    };
+    text.split(' ').map(word).collect::<Vec<_>>().join(" ").replace('|', "\\|")
+}
+
 #[test]
 fn the_page_of_settings_is_current() {
     let all = explanation::all();
@@ -42,8 +52,7 @@ fn the_page_of_settings_is_current() {
         page += "|---|---|---|---|---|\n";
         for key in effective {
             let cells = [&*key.description, &key.values, &key.default, key.change];
-            let cells =
-                cells.map(|it| it.replace('|', "\\|").replace('*', "\\*").replace('<', "&lt;"));
+            let cells = cells.map(markdown);
             page += &format!("| `{}` | {} |\n", key.name, cells.join(" | "));
         }
         if !others.is_empty() {

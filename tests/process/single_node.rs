@@ -1,6 +1,6 @@
 //! The flags of a single node, for people and for test libraries.
 
-use std::io::{BufRead as _, BufReader};
+use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::{TcpListener, TcpStream};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
@@ -124,4 +124,62 @@ fn a_cluster_ends_if_a_port_is_taken_or_one_node_does_not_start() {
     let http = format!("--override=ottla.http.listener=127.0.0.1:{port}");
     let (code, out, _) = ended(cluster().args(["--port=0", &http]));
     assert!(code == Some(1) && out.contains("node 1 has ended"), "{out}");
+}
+
+#[test]
+fn a_directory_of_something_else_is_refused_unchanged() {
+    for (command, file, reason) in [
+        (&[][..], "node-1.properties", "ottla cluster"),
+        (&[], "notes", "empty directory"),
+        (&["cluster"], "meta.properties", "single broker"),
+    ] {
+        let data = tempfile::tempdir().unwrap();
+        std::fs::create_dir(data.path().join("photos-2024")).unwrap();
+        std::fs::write(data.path().join(file), "").unwrap();
+        let (code, _, errors) =
+            ended(ottla(command).args(["--port=0", "--data-dir"]).arg(data.path()));
+        assert!(code == Some(1) && errors.contains(reason), "{errors}");
+        assert_eq!(data.path().read_dir().unwrap().count(), 2);
+    }
+}
+
+#[test]
+fn the_default_http_listener_shows_no_metrics_to_strangers() {
+    let secured = [
+        "--override=authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+        "--override=allow.everyone.if.no.acl.found=true",
+    ];
+    for (settings, host, is_served) in
+        [(&[][..], "localhost", true), (&[], "example.com", false), (&secured, "localhost", false)]
+    {
+        let mut process = ottla(&FIXTURE).args(settings).spawn().unwrap();
+        let ready: Value = serde_json::from_str(&read_until(&mut process, "\n")).unwrap();
+        let mut stream = TcpStream::connect(ready["nodes"][0]["http"].as_str().unwrap()).unwrap();
+        write!(stream, "GET /metrics HTTP/1.1\r\nHost: {host}\r\n\r\n").unwrap();
+        let status = BufReader::new(stream).lines().next().unwrap().unwrap();
+        assert_eq!(status.contains("200"), is_served, "{host} {settings:?}: {status}");
+        process.wait().unwrap();
+    }
+}
+
+#[test]
+fn a_test_can_refer_to_a_variable_and_learns_of_misspelt_keys() {
+    let settings = [
+        "--override=config.providers=env",
+        "--override=config.providers.env.class=org.apache.kafka.common.config.provider.EnvVarConfigProvider",
+        "--override=ottla.create.topics=${env:KAFKA_TOPIC}",
+        "--override=num.partitons=3",
+    ];
+    for command in [&[][..], &["cluster", "--nodes=1"]] {
+        let mut process = ottla(command)
+            .args(FIXTURE)
+            .args(settings)
+            .env("KAFKA_TOPIC", "orders")
+            .spawn()
+            .unwrap();
+        let ready: Value = serde_json::from_str(&read_until(&mut process, "\n")).unwrap();
+        assert!(ready["warnings"].to_string().contains("did you mean num.partitions"), "{ready}");
+        assert!(describe_topics(ready["bootstrap_servers"].as_str().unwrap()).contains("orders"));
+        process.wait().unwrap();
+    }
 }

@@ -4,7 +4,7 @@
 use std::path::Path;
 
 use super::sources::{Given, GivenSettings, OVERRIDE};
-use super::without_file::{self, LISTENERS, entries};
+use super::without_file::{self, ADVERTISED, LISTENERS, entries};
 use super::{Config, ConfigError, Sources, java_options, keys};
 
 /// Shorthands for settings.
@@ -79,6 +79,12 @@ fn set_port(settings: &mut GivenSettings, port: u16) -> Result<(), ConfigError> 
             return Err(conflict("--port", key, &other.origin));
         }
     }
+    // Clients would be sent to the broker for which the variable is meant.
+    if let Some(other) = settings.get(ADVERTISED).filter(|it| it.origin != OVERRIDE)
+        && !entries(&other.text).any(|it| it.ends_with(&format!(":{port}")))
+    {
+        return Err(conflict("--port", ADVERTISED, &other.origin));
+    }
     let host = if port == 0 { "127.0.0.1" } else { "" };
     let text = format!("PLAINTEXT://{host}:{port},CONTROLLER://127.0.0.1:0");
     settings.entry(LISTENERS.to_owned()).or_insert_with(|| Given { text, origin: "--port".into() });
@@ -121,6 +127,9 @@ mod tests {
         assert!(load(port(9192), &[], &given).unwrap_err().contains("listeners (--override)"));
         let error = load(port(0), &[("KAFKA_LISTENERS", "PLAINTEXT://:7")], &[]).unwrap_err();
         assert!(error.contains("KAFKA_LISTENERS"), "{error}");
+        let advertised = [("KAFKA_ADVERTISED_LISTENERS", "PLAINTEXT://host:9092")];
+        assert!(load(port(9192), &advertised, &[]).is_err());
+        assert!(load(port(9092), &advertised, &[]).is_ok());
     }
 
     #[test]

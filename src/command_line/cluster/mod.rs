@@ -24,7 +24,7 @@ use self::layout::Layout;
 use self::processes::{Processes, State};
 use super::fixture::{self, Fixture};
 use super::{CommandError, key_and_value};
-use crate::node::local::OWN_KEYS;
+use crate::node::local::{OWN_KEYS, check_replicas};
 use crate::sys::clock::{sleep, within};
 use crate::sys::signals::Signals;
 
@@ -87,7 +87,7 @@ pub fn run(arguments: &Arguments, out: &mut dyn Write) -> Result<u8, CommandErro
         let stdin_closed = arguments.fixture.watch_stdin()?;
         let mut layout = Layout::new(arguments)?;
         let listener = layout.control.take().map(TcpListener::from_std).transpose()?;
-        let ignored = arguments.fixture.ignored_variables(&mut io::stderr());
+        let ignored = arguments.fixture.ignored_variables(&arguments.overrides, &mut io::stderr());
         let processes = Arc::new(Processes::new(layout, ignored)?);
         let code = tokio::select! {
             code = supervise(arguments, &processes, listener, out) => code,
@@ -112,6 +112,10 @@ async fn supervise(
     if !processes.format()? {
         return Ok(1);
     }
+    let config = processes.config()?;
+    if arguments.temporary {
+        check_replicas(&config, arguments.nodes.into())?;
+    }
     processes.ids().try_for_each(|id| processes.start(id))?;
     let address = listener.as_ref().map(TcpListener::local_addr).transpose()?;
     if let Some(listener) = listener {
@@ -125,7 +129,14 @@ async fn supervise(
         }
         let Layout { nodes, directory, .. } = &processes.layout;
         let servers: Vec<_> = nodes.iter().map(|node| node.address.as_str()).collect();
-        fixture::print_ready(&servers.join(","), address, directory, &processes.describe(), out)?;
+        fixture::print_ready(
+            &servers.join(","),
+            address,
+            directory,
+            &processes.describe(),
+            config.warnings(),
+            out,
+        )?;
         &mut errors
     } else {
         processes.print(out)?;

@@ -18,7 +18,6 @@ use super::watchdog::{Leftovers, Watchdog, signal};
 use crate::command_line::CommandError;
 use crate::config::{Config, Sources};
 use crate::log_manager::meta_properties::MetaProperties;
-use crate::node::local::check_replicas;
 use crate::sys::clock::{sleep, within};
 use crate::sys::random::Random;
 use crate::sys::real_disk::RealDisk;
@@ -155,6 +154,13 @@ impl Processes {
     /// Writes the properties and formats new directories. False if that has failed, which is printed.
     pub fn format(&self) -> Result<bool, CommandError> {
         let directory = &self.layout.directory;
+        // That broker would take the folders of the nodes for stray partitions.
+        if directory.join("meta.properties").exists() && !directory.join("node-1").exists() {
+            let shown = directory.display();
+            return Err(CommandError::Refused(format!(
+                "{shown} has the data of a single broker. Name another directory."
+            )));
+        }
         match self.layout.is_temporary {
             true => DirBuilder::new().mode(0o700).create(directory)?,
             false => fs::create_dir_all(directory)?,
@@ -176,12 +182,14 @@ impl Processes {
         if let Some(output) = failed.or_else(|| ended.first()) {
             io::stderr().write_all(&output.stderr)?;
         }
-        if failed.is_none() && self.layout.is_temporary {
-            let mut sources = Sources::from_process(Some(self.layout.file(1)), Vec::new());
-            sources.env.retain(|(name, _)| !self.ignored_variables.contains(name));
-            check_replicas(&Config::load(sources)?, (*self.ids().end()).into())?;
-        }
         Ok(failed.is_none())
+    }
+
+    /// The settings of the first node, after [`Self::format`].
+    pub fn config(&self) -> Result<Config, CommandError> {
+        let mut sources = Sources::from_process(Some(self.layout.file(1)), Vec::new());
+        sources.env.retain(|(name, _)| !self.ignored_variables.contains(name));
+        Ok(Config::load(sources)?)
     }
 
     /// Starts a node unless it has a process.

@@ -135,7 +135,7 @@ pub fn require_super_user(broker: &Started, user: &User) -> Result<(), Refusal> 
     Err(Refusal::new(StatusCode::FORBIDDEN, reason))
 }
 
-fn needs_credentials(config: &Config) -> bool {
+pub fn needs_credentials(config: &Config) -> bool {
     let is_open = |protocol| protocol == SecurityProtocol::Plaintext;
     !config.get(keys::AUTHORIZER_CLASS_NAME).is_empty()
         || !config.node().listeners.iter().all(|endpoint| is_open(endpoint.protocol))
