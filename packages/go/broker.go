@@ -65,6 +65,9 @@ func start(t testing.TB, subcommand []string, options []Option) *Broker {
 		t.Fatalf("ottla did not start: %v", err)
 	}
 	t.Cleanup(stop)
+	for _, warning := range started.Warnings {
+		t.Log("ottla: " + warning)
+	}
 	return &Broker{started}
 }
 

@@ -115,6 +115,23 @@ func TestNodesFailAndReturn(t *testing.T) {
 	equal(t, states, []string{"paused", "running", "stopped", "running"})
 }
 
+// logRecorder keeps the messages of Log.
+type logRecorder struct {
+	testing.TB
+	messages []string
+}
+
+func (r *logRecorder) Log(arguments ...any) {
+	r.messages = append(r.messages, fmt.Sprint(arguments...))
+}
+
+func TestAMistypedSettingIsLogged(t *testing.T) {
+	recorder := &logRecorder{TB: t}
+	Start(recorder, WithSetting("num.partitons", 3))
+	equal(t, len(recorder.messages), 1)
+	equal(t, strings.Contains(recorder.messages[0], "num.partitons"), true)
+}
+
 func TestAFailedStartSaysWhy(t *testing.T) {
 	failsWith(t, "num.partitions", func(t testing.TB) { Start(t, WithSetting("num.partitions", "many")) })
 	t.Setenv("OTTLA_BINARY", filepath.Join(t.TempDir(), "absent"))
@@ -130,10 +147,12 @@ func TestAStartHasADeadline(t *testing.T) {
 func TestTheBrokerEndsWithAKilledTest(t *testing.T) {
 	if os.Getenv("KILL_THIS_TEST") != "" {
 		fmt.Print(Start(t).addresses.Directory)
-		t.Fatal(syscall.Kill(os.Getpid(), syscall.SIGKILL))
+		t.Fatal(syscall.Kill(-os.Getpid(), syscall.SIGKILL))
 	}
 	t.Setenv("KILL_THIS_TEST", "1")
-	directory, err := exec.Command(os.Args[0], "-test.run="+t.Name()).Output()
+	cmd := exec.Command(os.Args[0], "-test.run="+t.Name())
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // It kills its whole process group.
+	directory, err := cmd.Output()
 	equal(t, fmt.Sprint(err), "signal: killed")
 	equal(t, filepath.IsAbs(string(directory)), true)
 	for exists(string(directory)) {

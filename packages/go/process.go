@@ -17,9 +17,10 @@ const (
 
 // addresses is what the process prints when it is ready.
 type addresses struct {
-	BootstrapServers string `json:"bootstrap_servers"`
-	Control          string `json:"control"`
-	Directory        string `json:"directory"`
+	BootstrapServers string   `json:"bootstrap_servers"`
+	Control          string   `json:"control"`
+	Directory        string   `json:"directory"`
+	Warnings         []string `json:"warnings"`
 }
 
 func binary() string {
@@ -42,6 +43,8 @@ func run(subcommand []string, settings map[string]string, timeout time.Duration)
 	defer os.Remove(stderr.Name())
 	defer stderr.Close()
 	cmd.Stderr = stderr
+	// In its own session, the broker can still remove its data when the test's process group is killed.
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 	// cmd keeps this pipe open. If the test is killed, it closes, and the broker stops.
 	if _, err := cmd.StdinPipe(); err != nil {
 		return started, nil, err

@@ -1,9 +1,11 @@
 """Tests how brokers are found, configured and started."""
 
 import shutil
+import signal
 import socket
 import subprocess
 import sys
+import time
 from pathlib import Path
 
 import ottla
@@ -78,6 +80,24 @@ def test_a_broker_returns_with_its_port_and_data(tmp_path):
         pass
     with ottla.broker(log_dirs=tmp_path, listeners=f"CONTROLLER://127.0.0.1:0,PLAINTEXT://{first}") as second:
         assert (second, partitions(second)) == (first, {"kept": 1})
+
+
+@pytest.mark.parametrize("start", [ottla.broker, ottla.cluster])
+def test_a_mistyped_setting_is_logged(caplog, start):
+    with start(num_partitons=3):
+        [(logger, _, message)] = caplog.record_tuples
+        assert logger == "ottla" and "num.partitons" in message
+
+
+@pytest.mark.parametrize("start", ["broker()", "cluster(1)"])
+def test_nothing_is_left_when_the_process_group_is_killed(tmp_path, monkeypatch, start):
+    monkeypatch.setenv("TMPDIR", str(tmp_path))
+    script = f"import os, ottla\nwith ottla.{start}:\n assert os.listdir()\n os.killpg(os.getpid(), 9)"
+    assert subprocess.run([sys.executable, "-c", script], cwd=tmp_path, start_new_session=True, check=False).returncode == -signal.SIGKILL
+    deadline = time.monotonic() + 60
+    while left := list(tmp_path.iterdir()):
+        assert time.monotonic() < deadline, left
+        time.sleep(0.01)
 
 
 def test_a_failed_start_says_why(tmp_path, monkeypatch):

@@ -24,8 +24,12 @@ export async function run(args: string[]): Promise<BrokerProcess> {
   let child: ChildProcess | undefined;
   try {
     // The input is closed when this process ends, so the broker does not outlive a test that is killed.
-    child = spawn(binary, [...args, "--port=0", "--temporary", "--json", "--stop-with-stdin"], { stdio: ["pipe", "pipe", stderr] });
-    const addresses = JSON.parse(await firstLine(child));
+    // Detached, it can still remove its data when the test's process group is killed.
+    child = spawn(binary, [...args, "--port=0", "--temporary", "--json", "--stop-with-stdin"], { stdio: ["pipe", "pipe", stderr], detached: true });
+    const { warnings = [], ...addresses } = JSON.parse(await firstLine(child));
+    for (const warning of warnings) {
+      process.emitWarning(warning, "OttlaWarning");
+    }
     // A broker that nobody stops must not keep the tests from ending.
     child.unref();
     (child.stdout as Socket).unref();

@@ -15,9 +15,9 @@ function produce(broker) {
   execFileSync(process.env.OTTLA_BINARY, args, { input: "book\n", stdio: "pipe" });
 }
 
-/** Runs a script that has started a broker with require. */
+/** Runs a script that has started a broker with require, in its own process group. */
 function inNewProcess(script, variables) {
-  const options = { env: { ...process.env, ...variables }, encoding: "utf8", timeout: 60_000 };
+  const options = { env: { ...process.env, ...variables }, encoding: "utf8", timeout: 60_000, detached: true };
   return spawnSync(process.execPath, ["-e", `require("ottla").startBroker().then((broker) => { ${script} })`], options);
 }
 
@@ -65,6 +65,14 @@ test("nodes fail and return", async () => {
   }
 });
 
+test("a mistyped setting gives a warning", async (t) => {
+  const { mock } = t.mock.method(process, "emitWarning", () => {});
+  const broker = await startBroker({ settings: { "num.partitons": 3 } });
+  await broker.stop();
+  assert.equal(mock.callCount(), 1);
+  assert.match(mock.calls[0].arguments[0], /num.partitons/);
+});
+
 test("a failed start says why", async () => {
   await assert.rejects(startBroker({ settings: { "num.partitions": "many" } }), /num.partitions/);
   await assert.rejects(startBroker({ nodes: 3 }), /Unknown option nodes/);
@@ -79,7 +87,7 @@ test("a start has a deadline", async (t) => {
   await assert.rejects(starting, /not ready within/);
 });
 
-for (const [script, end] of [["", 0], ["broker.stop().then(() => broker.stop())", 0], ["process.kill(process.pid, 9)", "SIGKILL"]]) {
+for (const [script, end] of [["", 0], ["broker.stop().then(() => broker.stop())", 0], ["process.kill(-process.pid, 9)", "SIGKILL"]]) {
   test(`nothing is left after the script "${script}"`, async () => {
     const directory = mkdtempSync(join(tmpdir(), "ottla-test-"));
     const ended = inNewProcess(script, { TMPDIR: directory });

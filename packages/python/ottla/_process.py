@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import logging
 import selectors
 import subprocess
 import tempfile
@@ -23,14 +24,20 @@ def run(subcommand: list[str], settings: dict[str, object]) -> Iterator[dict[str
     command = [_binary.find(), *subcommand, "--port=0", "--temporary", "--json", "--stop-with-stdin",
                *(f"--override={key}={value}" for key, value in settings.items())]
     # A file, because a pipe that nobody reads would block the broker.
-    with tempfile.TemporaryFile() as errors, subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=errors) as process:
+    # In its own session, the broker can still remove its data when the test's process group is killed.
+    with tempfile.TemporaryFile() as errors, subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=errors,
+                                                              start_new_session=True) as process:
         try:
             if not (line := _first_line(process)):
                 _stop(process)
                 errors.seek(0)
                 cause = f" within {START_TIMEOUT_SECONDS} s" if line is None else ""
                 raise RuntimeError(f"The {'cluster' if subcommand else 'broker'} did not start{cause}:\n{errors.read().decode(errors='replace')}")
-            yield json.loads(line)
+            started = json.loads(line)
+            # Not warnings.warn, which would fail suites that run with -W error.
+            for warning in started.get("warnings", []):
+                logging.getLogger("ottla").warning(warning)
+            yield started
         finally:
             _stop(process)
 

@@ -1,5 +1,6 @@
 package ottla;
 
+import com.grack.nanojson.JsonArray;
 import com.grack.nanojson.JsonObject;
 import com.grack.nanojson.JsonParser;
 import java.io.IOException;
@@ -46,6 +47,13 @@ record BrokerProcess(Process process, JsonObject addresses) {
         reader.setDaemon(true);
         reader.start();
         return addresses;
+    }
+
+    void logWarnings() {
+        for (Object warning : addresses.getArray("warnings", new JsonArray())) {
+            // Not a constant, so that a start without warnings does not wait for logging to load.
+            System.getLogger("ottla").log(System.Logger.Level.WARNING, warning);
+        }
     }
 
     void stop() {

@@ -109,7 +109,9 @@ public final class OttlaBroker implements Faults, AutoCloseable {
                 // The input is closed when the JVM ends, so the broker does not outlive a test that is killed.
                 command.addAll(List.of("--port=0", "--temporary", "--json", "--stop-with-stdin"));
                 overrides.forEach((key, value) -> command.add("--override=" + key + "=" + value));
-                return new OttlaBroker(BrokerProcess.start(command, START_TIMEOUT), !subcommand.isEmpty());
+                BrokerProcess process = BrokerProcess.start(command, START_TIMEOUT);
+                process.logWarnings();
+                return new OttlaBroker(process, !subcommand.isEmpty());
             } catch (IOException error) {
                 throw new UncheckedIOException(error.getMessage(), error);
             }

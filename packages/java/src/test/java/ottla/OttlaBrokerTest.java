@@ -11,8 +11,10 @@ import java.net.ServerSocket;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.time.Duration;
+import java.util.ArrayList;
 import java.util.List;
 import java.util.Map;
+import java.util.logging.Logger;
 import org.apache.kafka.clients.admin.Admin;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
@@ -27,6 +29,20 @@ class OttlaBrokerTest {
             assertEquals(3, topics.get("orders").partitions().size());
             assertEquals(2, topics.get("events").partitions().size());
         }
+    }
+
+    @Test
+    void aMistypedSettingIsLogged() {
+        List<String> messages = new ArrayList<>();
+        Logger logger = Logger.getLogger("ottla");
+        logger.setFilter(record -> messages.add(record.getMessage()));
+        try {
+            OttlaBroker.builder().with("num.partitons", 3).start().close();
+        } finally {
+            logger.setFilter(null);
+        }
+        assertEquals(1, messages.size(), messages::toString);
+        assertTrue(messages.get(0).contains("num.partitons"), messages::toString);
     }
 
     @Test
