@@ -55,7 +55,7 @@ def clippy_of_the_load_generator():
 
 
 def rustdoc():
-    sh("cargo", "doc", "--quiet", "--workspace", "--no-deps", env={**os.environ, "RUSTDOCFLAGS": "-D warnings"})
+    sh("cargo", "doc", "--quiet", "--workspace", "--no-deps", "--keep-going", env={**os.environ, "RUSTDOCFLAGS": "-D warnings"})
 
 
 def python_scripts():

@@ -45,7 +45,7 @@ impl<K> Call<K> {
     }
 }
 
-/// Ends the wait of [`Lanes::poll`] from another thread.
+/// Ends the wait of `Lanes::poll` from another thread.
 #[derive(Clone, Debug, Default)]
 pub struct Waker(Arc<Notify>);
 

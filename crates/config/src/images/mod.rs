@@ -1,6 +1,6 @@
 //! Ottla's container image in the place of other images of Kafka.
 //!
-//! [`variables`] translates each family's variables to Kafka's keys, and [`data`] finds the volume
+//! [`variables`] translates each family's variables to Kafka's keys, and `data` finds the volume
 //! that the family would use. [`security`] adds its stores, passwords and users. The image sets `OTTLA_IMAGE`. Without it, only variables that begin
 //! with `KAFKA_` count, and no volume is looked for.
 //!

@@ -6,7 +6,7 @@
 //!
 //! The other node closes a connection that is idle for long, and loses all when it restarts. A
 //! connection that is known to be closed is replaced before a request is sent. For one whose end has
-//! not arrived yet, see [`Recovery`].
+//! not arrived yet, see `Recovery`.
 //!
 //! The tools and the web UI connect by the same steps: [`connect`], [`encrypt`] and [`handshake`].
 //! They keep several requests in flight on a [`Framed`].

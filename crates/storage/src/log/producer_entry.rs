@@ -100,7 +100,7 @@ impl Default for ProducerEntry {
 }
 
 impl ProducerEntry {
-    /// The recent batches, oldest first; at most [`CACHED_BATCHES`].
+    /// The recent batches, oldest first; at most `CACHED_BATCHES`.
     pub fn batches(&self) -> &[CachedBatch] {
         self.recent.as_slice()
     }

@@ -4,7 +4,7 @@
 //! damaged bytes. It replaces the segment as a compaction does, so the own copy stays until then.
 //!
 //! Producer state and indexes of aborted transactions that recovery has derived from a log with
-//! holes are incomplete. The file [`RepairMarker`] says so until they are derived again.
+//! holes are incomplete. The file `RepairMarker` says so until they are derived again.
 
 use std::io;
 use std::ops::Range;

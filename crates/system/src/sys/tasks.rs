@@ -2,7 +2,7 @@
 //! their own.
 //!
 //! In a simulation all of it runs in one thread, each step a moment later than it could,
-//! by a seed: see [`simulated`].
+//! by a seed: see `simulated`.
 
 use std::io;
 use std::thread;
