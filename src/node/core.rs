@@ -21,6 +21,7 @@ use super::follower::Follower;
 use super::lifecycle::{BrokerState, LifecycleHandle, Registered, Request};
 use super::repair::Repairs;
 use super::storage::{self, Platform};
+use super::zookeeper::GATHERING_TIMEOUT;
 use super::{
     StartError, added_directories, follow, lost_replicas, moves, parts, quorum, register,
     replication, topics_at_start, unsupported,
@@ -80,6 +81,13 @@ impl Core {
         let moves = moves(&settings, platform, &store, &controller, &control);
         let parts = Arc::new(parts(&settings, &store, &controller, moves, process, platform));
         let authorizer = authorizer.map(|settings| StandardAuthorizer::install(settings, &parts));
+        if let Some(authorizer) =
+            authorizer.as_ref().filter(|_| settings.current().shares_listener())
+            && let Ok(image) = quorum.local_image()
+            && image.brokers.len() > 1
+        {
+            authorizer.elect_with(image.security.acl_index);
+        }
         Ok(Self { parts, failure, controlling, quorum, control, authorizer })
     }
 
@@ -140,6 +148,13 @@ impl Core {
         // Before the registration, so that this broker gets no replicas.
         unsupported::check_image(&image)?;
         self.authorizer.iter().for_each(|authorizer| authorizer.complete_initial_load());
+        // Whoever sees three brokers expects that one of them may fail.
+        if wanted.shares_listener()
+            && wanted.get(keys::CONTROLLER_QUORUM_AUTO_JOIN_ENABLE)
+            && within(GATHERING_TIMEOUT, self.quorum.become_voter()).await.is_none()
+        {
+            warn!("This node is not a voter yet. The others must reach its inter-broker listener");
+        }
         added_directories::confirm(
             store,
             parts.node_id,

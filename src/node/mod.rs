@@ -29,6 +29,7 @@ mod quorum_servers;
 mod repair;
 pub mod replication;
 mod sasl;
+mod shared_listener;
 mod start_error;
 pub mod storage;
 pub mod test_broker;
@@ -37,6 +38,7 @@ mod tests;
 mod topics_at_start;
 pub mod transports;
 mod unsupported;
+mod zookeeper;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -55,6 +57,7 @@ use self::lifecycle::Registered;
 pub use self::start_error::StartError;
 use self::storage::Platform;
 use self::transports::SecureTransports;
+use self::zookeeper::ZooKeeper;
 use crate::broker::faults::FaultState;
 use crate::broker::share::persister::Persister;
 use crate::broker::tls::Tls;
@@ -102,6 +105,7 @@ pub struct Broker {
     admissions: Arc<Admissions>,
     runtimes: Runtimes,
     control: Runtimes,
+    zookeeper: ZooKeeper,
 }
 
 impl Broker {
@@ -115,17 +119,18 @@ impl Broker {
         Self::start_on(config, &system_platform()).await
     }
 
-    async fn start_on(config: Config, platform: &Platform) -> Result<Self, StartError> {
+    async fn start_on(mut config: Config, platform: &Platform) -> Result<Self, StartError> {
         if config.container().is_some() {
             placeholders::remove(&config.node().log_dirs, "/".as_ref());
         }
+        let mut zookeeper = ZooKeeper::prepare(&mut config, platform).await?;
         let store = open_storage(&config, platform);
         let store = store.map_err(|error| permissions::explain(&config, error))?;
         let tls = Arc::new(Tls::default());
         let mut clients = listeners::bind(&config, ListenerKind::Broker, &tls)?;
         let controllers = listeners::bind(&config, ListenerKind::Controller, &tls)?;
         let secure = SecureTransports::new(&config, &tls, platform)?;
-        let platform = &Platform { secure, ..platform.clone() };
+        let platform = &zookeeper.redirect(Platform { secure, ..platform.clone() });
         let http = listeners::serve_http(&config, platform.descriptors)?;
         let of_users = if config.node().is_broker { &clients } else { &controllers };
         let security = http_security::configure(http.as_ref(), &config, &tls, of_users, platform)?;
@@ -148,31 +153,23 @@ impl Broker {
         let core = Core::open(config, store, &told_controllers, platform, control.first())?;
         let parts = &core.parts;
         parts.tls.get_or_init(|| tls);
-        let (answers, handles) = (core.protect(dispatcher(parts)), runtimes.handles());
+        zookeeper.start(&core);
         let settings = parts.config.current();
         let admissions = Admissions::new(listeners::limits(&settings, platform.descriptors));
-        let shared = || listeners::shared(&settings, &admissions, answers.clone(), handles.clone());
-        sasl::start(&logins, &controllers, &core, &control.first());
+        let of_quorum = if settings.shares_listener() { &clients } else { &controllers };
+        sasl::start(&logins, of_quorum, &core, &control.first());
         let address = listeners::inter_broker_address(&settings, &clients);
-        let joined = async {
-            let controllers = serve(controllers, &shared())?;
-            let membership = core.join(&clients, &told_clients, &admissions, platform).await?;
-            match serve(clients, &shared()) {
-                Ok(clients) => Ok((controllers, membership, clients)),
-                Err(error) => {
-                    core.close_logs(membership);
-                    Err(error)
-                }
-            }
-        };
+        let bound = Bound { clients, controllers, endpoints: told_clients };
+        let joined = bound.join(&core, &admissions, &runtimes, &zookeeper, platform);
         let (controllers, membership, clients) = match joined.await {
             Ok(joined) => joined,
             Err(error) => return Err(abort_start(error, core, http, [runtimes, control]).await),
         };
+        zookeeper.announce(&settings, &advertised);
         if let Some(http) = &http {
             let started =
                 for_http(parts, address, security, &admissions, logins, &membership, &runtimes);
-            let SecureTransports { brokers, controllers } = platform.secure.clone();
+            let SecureTransports { brokers, controllers, .. } = platform.secure.clone();
             http.started(Started { to_brokers: brokers, to_controllers: controllers, ..started });
         }
         info!("[KafkaServer id={}] started", parts.node_id);
@@ -186,6 +183,7 @@ impl Broker {
             admissions,
             runtimes,
             control,
+            zookeeper,
         })
     }
 
@@ -237,9 +235,10 @@ impl Broker {
 
     /// Stops the broker cleanly. This takes less than a second unless the disk is slow, or other
     /// nodes do not answer.
-    pub async fn stop(self) {
+    pub async fn stop(mut self) {
         let node = self.core.parts.node_id;
         self.stop_actions();
+        self.zookeeper.leave().await;
         self.membership.leave(&self.core.parts).await;
         for listener in self.clients {
             listener.stop(DRAIN_TIMEOUT).await;
@@ -258,6 +257,54 @@ impl Broker {
         self.runtimes.stop();
         self.control.stop();
         info!("[KafkaServer id={node}] shut down completed");
+    }
+}
+
+/// The listeners of a node before they serve.
+struct Bound {
+    clients: Vec<Listener>,
+    controllers: Vec<Listener>,
+    /// What the broker registers.
+    endpoints: Vec<Endpoint>,
+}
+
+impl Bound {
+    /// Serves the controllers, joins the cluster, and then serves the clients.
+    async fn join(
+        self,
+        core: &Core,
+        admissions: &Arc<Admissions>,
+        runtimes: &Runtimes,
+        zookeeper: &ZooKeeper,
+        platform: &Platform,
+    ) -> Result<(Vec<Serving>, Membership, Vec<Serving>), StartError> {
+        let Self { mut clients, controllers, endpoints } = self;
+        let settings = core.parts.config.current();
+        let started = watch::Sender::new(false);
+        let mut answers = core.protect(dispatcher(&core.parts));
+        let position = shared_listener::position(&settings, &clients);
+        if position.is_some() {
+            answers = shared_listener::dispatcher(answers, &settings, started.subscribe());
+        }
+        let shared =
+            || listeners::shared(&settings, admissions, answers.clone(), runtimes.handles());
+        let controllers = serve(controllers, &shared())?;
+        let of_clients = shared();
+        let early =
+            serve(position.map(|it| clients.remove(it)).into_iter().collect(), &of_clients)?;
+        let membership = core.join(&clients, &endpoints, admissions, platform).await?;
+        zookeeper.gather(core).await;
+        started.send_replace(true);
+        match serve(clients, &of_clients) {
+            Ok(mut clients) => {
+                position.into_iter().zip(early).for_each(|(index, it)| clients.insert(index, it));
+                Ok((controllers, membership, clients))
+            }
+            Err(error) => {
+                core.close_logs(membership);
+                Err(error)
+            }
+        }
     }
 }
 

@@ -27,7 +27,7 @@ pub async fn create(controller: &Controller, config: &Config) -> Result<(), Star
     if missing.is_empty() {
         return Ok(());
     }
-    if config.has_quorum_settings() {
+    if config.has_quorum_settings() || config.shares_listener() {
         wait_for_brokers(controller, config, &missing).await;
     }
     let refused = |name: &str, reason| StartError::Topic { name: name.to_owned(), reason };
@@ -93,7 +93,7 @@ fn goes_on(config: &Config) -> bool {
     let origin = config.origin(keys::OTTLA_CREATE_TOPICS.name);
     matches!(origin, Some("environment KAFKA_CREATE_TOPICS" | "environment CREATE_TOPICS"))
         && config.container().is_some()
-        && !config.has_quorum_settings()
+        && (!config.has_quorum_settings() || config.shares_listener())
 }
 
 /// The nodes of a new cluster start together, so the first one finds too few brokers for replicas.
@@ -111,7 +111,11 @@ async fn wait_for_brokers(controller: &Controller, config: &Config, topics: &[&T
         // If they do not come, the controller's refusal says so.
         let _ = images.wait_for(|image| image.unfenced_brokers().count() >= wanted).await;
     };
-    within(config.millis(keys::INITIAL_BROKER_REGISTRATION_TIMEOUT_MS), joined).await;
+    let timeout = match config.shares_listener() {
+        true => super::zookeeper::GATHERING_TIMEOUT,
+        false => config.millis(keys::INITIAL_BROKER_REGISTRATION_TIMEOUT_MS),
+    };
+    within(timeout, joined).await;
 }
 
 #[cfg(test)]

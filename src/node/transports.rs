@@ -22,6 +22,8 @@ const CONTROLLER_MECHANISM: &str = "sasl.mechanism.controller.protocol";
 pub struct SecureTransports {
     pub(super) brokers: Option<SecureTransport>,
     pub(super) controllers: Option<SecureTransport>,
+    /// Replaces the transport to controllers, and knows their new addresses.
+    pub(super) redirected: Option<Arc<dyn Transport>>,
 }
 
 impl SecureTransports {
@@ -48,10 +50,12 @@ impl SecureTransports {
             Ok(Some(SecureTransport::new(listener, security, Arc::clone(&platform.clock))))
         };
         let for_brokers = node.is_broker.then_some(&node.inter_broker_listener);
-        Ok(Self {
-            brokers: transport(for_brokers, BROKER_MECHANISM)?,
-            controllers: transport(node.controller_listener_names.first(), CONTROLLER_MECHANISM)?,
-        })
+        let brokers = transport(for_brokers, BROKER_MECHANISM)?;
+        let controllers = match config.shares_listener() {
+            true => brokers.clone(),
+            false => transport(node.controller_listener_names.first(), CONTROLLER_MECHANISM)?,
+        };
+        Ok(Self { brokers, controllers, redirected: None })
     }
 
     /// This node's credentials for other brokers.
@@ -68,7 +72,8 @@ impl Platform {
 
     /// Connections to the controllers' listeners.
     pub fn to_controllers(&self) -> Arc<dyn Transport> {
-        self.secure_or_plain(self.secure.controllers.as_ref())
+        let direct = || self.secure_or_plain(self.secure.controllers.as_ref());
+        self.secure.redirected.clone().unwrap_or_else(direct)
     }
 
     fn secure_or_plain(&self, secure: Option<&SecureTransport>) -> Arc<dyn Transport> {

@@ -3,10 +3,9 @@
 //! A warning names the key and never the value, which may be a secret.
 
 use super::definition::is_effective_when_dynamic;
-use super::images::zookeeper;
 use super::listener_config::{ListenerKey, definition_of};
 use super::sources::Given;
-use super::{Config, Scope, UpdateMode, keys, nearest, providers, table, without_file};
+use super::{Config, Scope, UpdateMode, keys, nearest, providers, table, without_file, zookeeper};
 use crate::security::sasl::strimzi_warnings;
 use crate::security::tls::java_warnings;
 
@@ -127,8 +126,8 @@ pub fn of_key(config: &Config, key: &str, text: &str) -> Option<String> {
     if key == keys::GROUP_SHARE_PERSISTER_CLASS_NAME.name && !PERSISTERS.contains(&text) {
         return Some(format!("{key} has no effect: only Kafka's own persisters are supported"));
     }
-    if key == zookeeper::CONNECT {
-        return Some(zookeeper::warning(config));
+    if key.starts_with("zookeeper.") {
+        return zookeeper::warning(config, key, text);
     }
     if let Some(successor) = successor(key, text).filter(|name| config.is_set(name))
         && config.container().is_some()
@@ -249,7 +248,7 @@ mod tests {
             ("rsm.config.access.key", "secret"),
             ("leader.replication.throttled.rate", "4711"),
             ("log.dir", "/elsewhere"),
-            ("zookeeper.connect", "zk:2181"),
+            ("zookeeper.session.timeout.ms", "4711"),
         ] {
             let warnings = warnings_for(&[(key, value)]);
             let [warning] = &warnings[..] else { panic!("{key}: {warnings:?}") };

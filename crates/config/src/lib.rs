@@ -42,6 +42,7 @@ pub mod topic;
 pub mod topics_at_start;
 pub mod value;
 mod without_file;
+pub mod zookeeper;
 
 use ottla_protocol as protocol;
 use ottla_records as records;
@@ -179,6 +180,8 @@ impl Config {
         } else if !has_file {
             without_file::complete(&mut gathered.settings, None);
             flags.add_web_ui(&mut gathered.settings);
+        } else {
+            zookeeper::complete_file(&mut gathered.settings);
         }
         let mut config = Self {
             given: HashMap::default(),

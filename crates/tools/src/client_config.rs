@@ -23,7 +23,7 @@ use crate::network::client::Security;
 use crate::progress::Messages;
 use crate::sys::clock::SystemClock;
 use crate::types::{JavaTrim as _, SortedSet};
-use crate::{Failure, Properties, Servers, variables};
+use crate::{Failure, Properties, Servers, variables, zookeeper};
 use ottla_records::compression::{Codec, Compression};
 use ottla_security::sasl::{ClientLogin, strimzi_warnings};
 use ottla_security::tls::{ClientTls, java_option, java_warnings};
@@ -356,7 +356,14 @@ impl ClientConfig {
 
     /// A client, which connects with its first call. Prints the warnings.
     pub fn client(mut self, servers: Servers<'_>, client_id: &str) -> Result<Client, Failure> {
-        let settings = self.connection(servers, client_id)?;
+        let found = match servers {
+            Servers::Brokers(text) if let Some(address) = text.strip_prefix(zookeeper::PREFIX) => {
+                Some(zookeeper::find_brokers(address, self.security()?.0)?)
+            }
+            _ => None,
+        };
+        let settings =
+            self.connection(found.as_deref().map_or(servers, Servers::Brokers), client_id)?;
         let java = java_options::properties(&Sources::from_process(None, Vec::new()).env);
         if let Some(tls) = &settings.security.tls {
             self.warnings.extend(tls.warnings().into_iter().chain(java_warnings(java.keys())));

@@ -24,6 +24,7 @@ pub mod table;
 mod text_file;
 mod topics;
 mod variables;
+mod zookeeper;
 
 use std::ffi::OsString;
 use std::io::{self, Write};
@@ -115,7 +116,10 @@ pub fn run_named(arguments: &[OsString], out: &mut dyn Write, err: &mut dyn Writ
 /// Adds the options for which variables or the default servers stand in.
 fn with_defaults(tool: &Entry, arguments: &[OsString], has_default_servers: bool) -> Vec<OsString> {
     let command = (tool.command)();
-    let mut arguments = arguments.to_vec();
+    let mut arguments = match zookeeper::TOOLS.contains(&tool.name) {
+        true => zookeeper::rewrite(arguments),
+        false => arguments.to_vec(),
+    };
     if variables::has_config() {
         spelling::add_default_config(&command, &mut arguments);
     }

@@ -163,7 +163,8 @@ pub async fn image_with(
     if image.topic(topic).is_some() {
         return Ok(image);
     }
-    let new = auto_creation::topic(topic, &context.broker.config.current());
+    let brokers = context.image().unfenced_brokers().count();
+    let new = auto_creation::topic(topic, &context.broker.config.current(), brokers);
     match context.broker.controller.create_topic(new).await {
         Err(error) if error.code != ErrorCode::TopicAlreadyExists => {
             warn!("Cannot create topic {topic}: {error}");

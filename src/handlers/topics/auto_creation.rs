@@ -28,7 +28,9 @@ pub fn start(context: &RequestContext<'_>, mut names: Vec<String>) {
     if names.is_empty() {
         return;
     }
-    let creation = create(context, names.iter().map(|name| topic(name, &config)).collect());
+    let brokers = context.image().unfenced_brokers().count();
+    let creation =
+        create(context, names.iter().map(|name| topic(name, &config, brokers)).collect());
     info!("Sent auto-creation request for {names:?} to the active controller.");
     // In a task of its own, because this request is dropped when its client disconnects.
     tokio::spawn(async move {
@@ -98,12 +100,14 @@ async fn forward(
 }
 
 /// The settings of a topic that is created automatically. Kafka's internal topics have their own.
-pub fn topic(name: &str, config: &Config) -> CreateTopic {
+pub fn topic(name: &str, config: &Config, brokers: usize) -> CreateTopic {
+    let state_replicas =
+        config.internal_replicas(keys::TRANSACTION_STATE_LOG_REPLICATION_FACTOR, brokers);
     match name {
         "__consumer_offsets" => internal(
             name,
             config.get(keys::OFFSETS_TOPIC_NUM_PARTITIONS),
-            config.get(keys::OFFSETS_TOPIC_REPLICATION_FACTOR),
+            config.internal_replicas(keys::OFFSETS_TOPIC_REPLICATION_FACTOR, brokers),
             vec![
                 ("cleanup.policy", "compact".into()),
                 ("compression.type", "producer".into()),
@@ -113,14 +117,16 @@ pub fn topic(name: &str, config: &Config) -> CreateTopic {
         "__transaction_state" => internal(
             name,
             config.get(keys::TRANSACTION_STATE_LOG_NUM_PARTITIONS),
-            config.get(keys::TRANSACTION_STATE_LOG_REPLICATION_FACTOR),
+            state_replicas,
             vec![
                 ("unclean.leader.election.enable", "false".into()),
                 ("compression.type", "uncompressed".into()),
                 ("cleanup.policy", "compact".into()),
                 (
                     "min.insync.replicas",
-                    config.get(keys::TRANSACTION_STATE_LOG_MIN_ISR).to_string(),
+                    config
+                        .internal_min_isr(keys::TRANSACTION_STATE_LOG_MIN_ISR, state_replicas)
+                        .to_string(),
                 ),
                 (
                     "segment.bytes",
@@ -128,7 +134,7 @@ pub fn topic(name: &str, config: &Config) -> CreateTopic {
                 ),
             ],
         ),
-        "__share_group_state" => persister::state_topic(config),
+        "__share_group_state" => persister::state_topic(config, brokers),
         _ => CreateTopic {
             name: name.to_owned(),
             partitions: set(config, keys::NUM_PARTITIONS).unwrap_or(-1),

@@ -9,8 +9,8 @@ mod settings;
 #[cfg(test)]
 mod tests;
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use tracing::{info, warn};
@@ -22,6 +22,7 @@ use crate::broker::authorizer::{Action, Authorizer, Purpose};
 use crate::controller::Controller;
 use crate::network::{ConnectionInfo, Dispatcher, Principal};
 use crate::protocol::apis::Api;
+use crate::security::acl::AclIndex;
 use crate::sys::clock::within;
 use crate::sys::watch;
 
@@ -51,6 +52,7 @@ pub struct StandardAuthorizer {
     /// The same, for requests that wait.
     loaded: watch::Sender<bool>,
     has_warned: AtomicBool,
+    stored_acls: OnceLock<AclIndex>,
 }
 
 impl StandardAuthorizer {
@@ -70,7 +72,14 @@ impl StandardAuthorizer {
             is_loaded: AtomicBool::new(false),
             loaded: watch::Sender::new(false),
             has_warned: AtomicBool::new(false),
+            stored_acls: OnceLock::new(),
         }
+    }
+
+    /// Until the load, lets the ACLs in this node's own files decide who takes part in the quorum.
+    /// With ZooKeeper, brokers did not have to be super users.
+    pub fn elect_with(&self, acls: AclIndex) {
+        self.stored_acls.get_or_init(|| acls);
     }
 
     /// Lets all clients in. Call it when the committed metadata has caught up with the quorum.
@@ -105,7 +114,9 @@ impl StandardAuthorizer {
         let principal = &connection.principal;
         match key.and_then(Api::from_key) {
             Some(Api::ApiVersions) => true,
-            Some(api) if QUORUM_APIS.contains(&api) => self.may_join_quorum(principal),
+            Some(api) if QUORUM_APIS.contains(&api) => {
+                self.may_join_quorum(principal) || self.stored_acls.get().is_some()
+            }
             // The request in an Envelope has another principal.
             Some(Api::Envelope) | None => false,
             Some(_) => {
@@ -154,6 +165,12 @@ impl StandardAuthorizer {
 
 impl Authorizer for StandardAuthorizer {
     fn allows(&self, action: &Action<'_>, purpose: Purpose) -> bool {
+        if let Some(acls) = self.stored_acls.get().filter(|_| !self.is_loaded())
+            && matches!(purpose, Purpose::Attempt(api) if QUORUM_APIS.contains(&api))
+        {
+            let verdict = self.settings.policy.decide(acls, action);
+            return self.audit.record(action, purpose, Reason::Verdict(verdict));
+        }
         if !self.can_decide(action.principal, purpose) {
             return self.audit.record(action, purpose, Reason::NotLoaded);
         }

@@ -13,6 +13,7 @@ use crate::keys;
 use crate::properties;
 use crate::sources::{Given, GivenSettings, OVERRIDE};
 use crate::without_file::{self, entries};
+use crate::zookeeper::imported_dir;
 
 /// The volume that the Dockerfile declares, as those of Apache and Confluent do.
 pub const DEFAULT: &str = "/var/lib/kafka/data";
@@ -73,7 +74,8 @@ pub fn locate(
     let files = Files { root, mounts: Mounts::parse(&mounts) };
     settings.retain(|key, given| key != LOG_DIRS || given.origin != without_file::ORIGIN);
     let id = settings.get(keys::NODE_ID.name).or_else(|| settings.get(keys::BROKER_ID.name));
-    let places = places(id.and_then(|id| id.text.trim().parse().ok()).unwrap_or(1));
+    let mut places = Vec::from(places(id.and_then(|id| id.text.trim().parse().ok()).unwrap_or(1)));
+    places.extend(files.places_with_host_names());
     let given = [LOG_DIRS, keys::LOG_DIR.name]
         .into_iter()
         .find_map(|key| settings.get(key).map(|given| (key, given.clone())));
@@ -144,6 +146,9 @@ fn ambiguous(one: &str, other: &str) -> String {
 impl Files<'_> {
     fn content(&self, dir: &str) -> Content {
         let dir = self.root.join(dir.trim_start_matches('/'));
+        if imported_dir(&dir).exists() {
+            return Content::Data(None);
+        }
         let file = dir.join("meta.properties");
         let Ok(bytes) = std::fs::read(&file) else {
             let exists = file.exists() || dir.join("__cluster_metadata-0").exists();
@@ -155,6 +160,21 @@ impl Files<'_> {
             Some("0") => Content::ZooKeeperData,
             _ => Content::Data(get("node.id").and_then(|id| id.parse().ok())),
         }
+    }
+
+    /// The directories of wurstmeister's image: that of this host, or else those of earlier containers.
+    fn places_with_host_names(&self) -> Vec<Place> {
+        let entries = std::fs::read_dir(self.root.join("kafka")).into_iter().flatten().flatten();
+        let names = entries.filter_map(|entry| entry.file_name().into_string().ok());
+        let mut names: Vec<_> = names.filter(|name| name.starts_with("kafka-logs-")).collect();
+        let own = format!("kafka-logs-{}", rustix::system::uname().nodename().to_string_lossy());
+        if names.contains(&own) {
+            names = vec![own];
+        }
+        names
+            .iter()
+            .map(|name| Place { dir: format!("/kafka/{name}"), volumes: &["/kafka"] })
+            .collect()
     }
 
     fn has_data(&self, dir: &str) -> bool {
@@ -178,21 +198,18 @@ impl Files<'_> {
         let dirs = places.iter().filter(is_own).flat_map(|place| {
             [Some(&*place.dir), self.volume(place).filter(|volume| *volume != place.dir)]
         });
-        let mut with_data = dirs.flatten().filter(|dir| self.has_data(dir));
-        match (with_data.next(), with_data.next()) {
-            (Some(one), Some(other)) => return Err(ambiguous(one, other)),
-            (Some(one), None) => return Ok(one),
-            _ => {}
-        }
+        let found = |is_wanted: fn(Content) -> bool| {
+            let mut all = dirs.clone().flatten().filter(|dir| is_wanted(self.content(dir)));
+            let one = all.next()?;
+            Some(
+                all.find(|other| *other != one).map_or(Ok(one), |other| Err(ambiguous(one, other))),
+            )
+        };
+        // Earlier versions of the image started beside ZooKeeper's data, and their own comes first.
+        let with_data = found(|content| matches!(content, Content::Data(_)))
+            .or_else(|| found(|content| content == Content::ZooKeeperData));
         let mounted = places.iter().find(|place| self.volume(place).is_some());
-        let dir = mounted.map_or(fallback, |place| &place.dir);
-        if self.content(dir) == Content::ZooKeeperData {
-            return Err(format!(
-                "{dir} holds the data of a broker with ZooKeeper, which cannot be used without it. \
-                 Mount an empty volume, or set KAFKA_LOG_DIRS to another directory."
-            ));
-        }
-        Ok(dir)
+        with_data.unwrap_or_else(|| Ok(mounted.map_or(fallback, |place| &place.dir)))
     }
 
     /// The former directories, if only they hold data.

@@ -14,7 +14,6 @@ pub mod security;
 #[cfg(test)]
 mod tests;
 pub mod variables;
-pub mod zookeeper;
 
 use std::path::Path;
 

@@ -129,9 +129,23 @@ pub fn format_metadata(
     if !users.is_empty() && metadata_version < level::SCRAM {
         return Err(FormatError::ScramUnsupported);
     }
+    let users = users.iter().cloned().map(MetadataRecord::from).collect();
+    format_with(disk, directory, levels, users, voters, now)
+}
+
+/// As [`format_metadata`], with any records after those of the levels.
+pub fn format_with(
+    disk: &Arc<dyn Disk>,
+    directory: &Path,
+    levels: &Levels,
+    others: Vec<MetadataRecord>,
+    voters: Option<&VoterSet>,
+    now: Timestamp,
+) -> Result<(), FormatError> {
+    let metadata_version = levels.get(METADATA_VERSION).copied().unwrap_or(0);
     let values = records(levels)
         .into_iter()
-        .chain(users.iter().cloned().map(MetadataRecord::from))
+        .chain(others)
         .map(|record| record.encode(metadata_version))
         .collect::<Result<Vec<Bytes>, _>>()?;
     let kraft_version = levels.get(KRAFT_VERSION).copied().unwrap_or(0);

@@ -202,7 +202,11 @@ impl ControllerMachine {
             })
         };
         let mut records = bootstrap.to_vec();
-        if level(features::ELR_VERSION).is_some_and(|level| level > 0) {
+        // Imported metadata can have it already.
+        let has_min_isr = bootstrap.iter().any(|record| {
+            matches!(record, MetadataRecord::Config(it) if it.resource_name.is_empty() && it.name == *MIN_INSYNC_REPLICAS)
+        });
+        if !has_min_isr && level(features::ELR_VERSION).is_some_and(|level| level > 0) {
             let min_isr = self.options.min_insync_replicas.to_string();
             let resource = ConfigResource::all_brokers();
             records.push(config_record(&resource, MIN_INSYNC_REPLICAS, Some(&min_isr)));

@@ -189,6 +189,12 @@ impl ControllerCloser {
         known.ok_or_else(|| self.raft.obstacle())
     }
 
+    /// Waits until this node is a voter, or has left the quorum.
+    pub async fn become_voter(&self) {
+        let mut committed = self.raft.committed();
+        while !self.raft.is_voter() && committed.changed().await.is_ok() {}
+    }
+
     /// Waits until this node has applied the metadata up to the leader's high watermark, and the log
     /// has its bootstrap records; returns the image. The future of [`start`] must run. The image can
     /// still be old: the leader may have been replaced without knowing it.

@@ -22,6 +22,11 @@ impl Raft {
         self.shared.state.lock().failure.clone()
     }
 
+    /// True if this node is among the newest voters of its log.
+    pub fn is_voter(&self) -> bool {
+        self.shared.is_voter()
+    }
+
     /// Why this node has not heard from a leader.
     pub fn obstacle(&self) -> String {
         let state = self.shared.state.lock();

@@ -20,6 +20,11 @@ use crate::protocol::messages::update_raft_voter_response::UpdateRaftVoterRespon
 use crate::sys::clock::within;
 use crate::types::LeaderEpoch;
 
+/// Controllers that start together are added one at a time, and until then the quorum depends on the
+/// first one. So a controller that wants to join tries this often at a short interval.
+const QUICK_JOINS: usize = 40;
+const QUICK_JOIN_INTERVAL: Duration = Duration::from_millis(100);
+
 /// What a follower requests from the leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Wish {
@@ -42,11 +47,14 @@ pub(super) async fn keep_voter(
     let me = shared.myself();
     // The last epoch whose leader knows this voter.
     let mut known_in = None;
+    let mut quick_joins = 0..if auto_join { QUICK_JOINS } else { 0 };
     loop {
         let follows = |now: &Standing| now.leader.is_some_and(|leader| leader != me.key.id);
         let Ok(now) = standing.wait_for(follows).await.map(|now| *now) else { return };
         let changed =
             standing.wait_for(|later| (later.epoch, later.leader) != (now.epoch, now.leader));
+        let is_quick = !shared.is_voter() && quick_joins.next().is_some();
+        let period = if is_quick { period.min(QUICK_JOIN_INTERVAL) } else { period };
         // By then it has read what the leader's log says.
         match within(period, changed).await.map(|changed| changed.is_ok()) {
             Some(true) => continue,
@@ -59,6 +67,7 @@ pub(super) async fn keep_voter(
         let (Some(wish), Some(address)) = (wish, address) else { continue };
         match send(&shared, &me, now.epoch, wish, address).await {
             Ok(ErrorCode::None | ErrorCode::UnsupportedVersion) => known_in = Some(now.epoch),
+            Ok(_) if is_quick => {}
             Ok(error) => {
                 info!("The leader of the metadata quorum refuses {wish:?}: {}", error.name());
             }

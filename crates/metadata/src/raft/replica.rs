@@ -295,6 +295,10 @@ impl Shared {
         Voter { key, endpoints, kraft_versions: KRAFT_VERSIONS }
     }
 
+    pub(super) fn is_voter(&self) -> bool {
+        self.state.lock().membership.voters().contains(self.me)
+    }
+
     /// The client id of this node's requests to the others.
     pub(super) fn client_name(&self) -> String {
         format!("raft-client-{}", self.me.id)

@@ -23,7 +23,7 @@ use crate::protocol::{ErrorCode, Message, Str};
 use crate::security::quotas;
 use crate::security::scram;
 use crate::types::{JavaTrim as _, Sort as _, SortedMap};
-use crate::{ConnectToAny, Console, Failure, Given, Tool, read_properties};
+use crate::{ConnectToAny, Console, Failure, Given, Tool, read_properties, zookeeper};
 
 const SET: i8 = 0;
 const DELETE: i8 = 1;
@@ -242,6 +242,9 @@ impl Tool for Options {
         given.exclude("describe", &["add-config", "delete-config"])?;
         let entities = self.entities(given);
         self.check(given, &entities)?;
+        if let Some(user) = self.store_in_zookeeper(&entities)? {
+            return Ok(writeln!(console.out, "Completed updating config for user {user}.")?);
+        }
         let mut client = self.connect.client("adminclient-1")?;
         if self.alter && entities.kinds.len() != entities.names.len() {
             return Err(Failure::told("An entity name must be specified for every entity type"));
@@ -431,6 +434,18 @@ impl Options {
                 Err(Failure::Told(format!("Invalid character found for config key: {key}")))
             }
             None => Ok(added),
+        }
+    }
+
+    /// Returns the user whose credentials were left in ZooKeeper, because no broker has run yet.
+    fn store_in_zookeeper<'e>(&self, entities: &'e Entities) -> Result<Option<&'e str>, Failure> {
+        let servers = self.connect.brokers.bootstrap_server.as_deref().unwrap_or_default();
+        let only_adds = self.alter && self.delete_config.is_empty() && entities.kinds == ["users"];
+        match (servers.strip_prefix(zookeeper::PREFIX), &entities.names[..]) {
+            (Some(address), [user]) if only_adds && !user.is_empty() => {
+                Ok(zookeeper::store_user(address, user, &self.added()?)?.then_some(user))
+            }
+            _ => Ok(None),
         }
     }
 

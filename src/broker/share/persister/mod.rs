@@ -233,7 +233,8 @@ impl Persister {
     async fn create_topic(&self) -> Result<(), ErrorCode> {
         let _creating = self.creation.lock().await;
         if self.controller.image().topic(SHARE_STATE_TOPIC).is_none() {
-            let topic = state_topic(&self.config.current());
+            let brokers = self.controller.image().unfenced_brokers().count();
+            let topic = state_topic(&self.config.current(), brokers);
             if let Err(error) = self.controller.create_topic(topic).await
                 && error.code != ErrorCode::TopicAlreadyExists
             {
@@ -248,9 +249,12 @@ impl Persister {
 }
 
 /// `__share_group_state` as Kafka creates it. Only the coordinators remove its records.
-pub fn state_topic(config: &Config) -> CreateTopic {
+pub fn state_topic(config: &Config, brokers: usize) -> CreateTopic {
     let segment_bytes = config.get(keys::SHARE_COORDINATOR_STATE_TOPIC_SEGMENT_BYTES);
-    let min_in_sync = config.get(keys::SHARE_COORDINATOR_STATE_TOPIC_MIN_ISR);
+    let replicas =
+        config.internal_replicas(keys::SHARE_COORDINATOR_STATE_TOPIC_REPLICATION_FACTOR, brokers);
+    let min_in_sync =
+        config.internal_min_isr(keys::SHARE_COORDINATOR_STATE_TOPIC_MIN_ISR, replicas);
     let settings = [
         ("cleanup.policy", "delete".to_owned()),
         ("compression.type", "producer".to_owned()),
@@ -261,7 +265,7 @@ pub fn state_topic(config: &Config) -> CreateTopic {
     CreateTopic {
         name: SHARE_STATE_TOPIC.to_owned(),
         partitions: config.get(keys::SHARE_COORDINATOR_STATE_TOPIC_NUM_PARTITIONS),
-        replication_factor: config.get(keys::SHARE_COORDINATOR_STATE_TOPIC_REPLICATION_FACTOR),
+        replication_factor: replicas,
         settings: settings.map(|(key, value)| (key.to_owned(), Some(value))).into(),
         ..CreateTopic::default()
     }

@@ -168,10 +168,14 @@ fn the_user_chooses_between_two_directories_with_data() {
 }
 
 #[test]
-fn data_of_zookeeper_is_neither_used_nor_overwritten() {
+fn data_of_zookeeper_is_chosen_unless_there_is_newer_data() {
+    let of_host = |host| format!("/kafka/kafka-logs-{host}/meta.properties");
+    let setup = container(&[]).volume("/kafka").append(&of_host("a1"), "version=0\n");
+    assert_eq!(setup.dir(), "/kafka/kafka-logs-a1");
+    assert!(setup.append(&of_host("b2"), "version=0\n").error().contains("Choose one"));
     let setup = container(&[]).volume("/bitnami");
     let setup = setup.append("/bitnami/kafka/data/meta.properties", "version=0\nbroker.id=1001\n");
-    assert!(setup.error().contains("with ZooKeeper"));
+    assert_eq!(setup.dir(), "/bitnami/kafka/data");
     assert_eq!(setup.data(DEFAULT).dir(), DEFAULT);
 }
 
@@ -360,17 +364,15 @@ fn a_file_for_zookeeper_starts_a_single_node() {
 }
 
 #[test]
-fn the_lines_in_the_warning_about_zookeeper_make_one_cluster() {
+fn voters_beside_zookeeper_make_one_cluster() {
     let broker = |id: i32, lines: &[&str]| {
         let own =
             [format!("KAFKA_BROKER_ID={id}"), format!("KAFKA_ADVERTISED_HOST_NAME=kafka{id}")];
         container(&[&["KAFKA_ZOOKEEPER_CONNECT=zk:2181", &own[0], &own[1]], lines].concat())
     };
-    let warning = broker(2, &[]).warnings();
-    let lines: Vec<_> = warning.split(' ').filter(|word| word.contains('=')).collect();
-    assert_eq!(lines[0], "KAFKA_CONTROLLER_QUORUM_VOTERS=2@kafka2:9093");
+    let lines = ["KAFKA_CONTROLLER_QUORUM_VOTERS=2@kafka2:9093"];
     assert_eq!(broker(2, &lines).listeners().0, "PLAINTEXT://:9092,CONTROLLER://:9093");
     let other = broker(3, &lines).load();
     assert!(other.node().is_broker && !other.node().is_controller);
-    assert!(!other.warnings().concat().contains("cluster of its own"));
+    assert!(!other.uses_zookeeper());
 }

@@ -1,0 +1,68 @@
+//! The running brokers: ephemeral nodes in `/brokers/ids`, in Kafka's format.
+
+use serde_json::{Map, Value, json};
+
+use crate::client::{Error, Mode, Session};
+use crate::config::listeners::{Endpoint, SecurityProtocol};
+use crate::types::Timestamp;
+
+const PATH: &str = "/brokers/ids";
+/// The field that tells Ottla's registrations from Kafka's.
+const MARK: &str = "ottla";
+
+pub struct Broker {
+    pub id: i32,
+    pub is_ottla: bool,
+    /// `HOST:PORT` and protocol of each listener.
+    pub endpoints: Vec<(String, SecurityProtocol)>,
+}
+
+pub async fn list(session: &mut Session) -> Result<Vec<Broker>, Error> {
+    let mut brokers = Vec::new();
+    for name in session.children(PATH).await? {
+        let Ok(id) = name.parse() else { continue };
+        brokers.extend(session.get(&format!("{PATH}/{id}")).await?.map(|it| parse(id, &it.data)));
+    }
+    Ok(brokers)
+}
+
+fn parse(id: i32, data: &[u8]) -> Broker {
+    let fields: Value = serde_json::from_slice(data).unwrap_or_default();
+    let endpoint = |text: &Value| {
+        let (listener, address) = text.as_str()?.split_once("://")?;
+        let protocol = fields["listener_security_protocol_map"][listener].as_str();
+        Some((address.to_owned(), SecurityProtocol::from_name(protocol.unwrap_or(listener))?))
+    };
+    let endpoints = fields["endpoints"].as_array().into_iter().flatten().filter_map(endpoint);
+    Broker { id, is_ottla: fields[MARK] == true, endpoints: endpoints.collect() }
+}
+
+pub(crate) fn registration(endpoints: &[Endpoint], rack: Option<&str>, now: Timestamp) -> String {
+    let url = |Endpoint { listener, host, port, .. }: &Endpoint| match host.as_deref() {
+        Some(host) if host.contains(':') => format!("{listener}://[{host}]:{port}"),
+        host => format!("{listener}://{}:{port}", host.unwrap_or_default()),
+    };
+    let protocols = endpoints.iter().map(|it| (it.listener.clone(), it.protocol.name().into()));
+    let plain = endpoints.iter().find(|it| it.protocol == SecurityProtocol::Plaintext);
+    let fields = json!({
+        "version": 4,
+        "endpoints": endpoints.iter().map(url).collect::<Vec<_>>(),
+        "listener_security_protocol_map": protocols.collect::<Map<_, _>>(),
+        "host": plain.map(|it| &it.host),
+        "port": plain.map_or(-1, |it| i32::from(it.port)),
+        "rack": rack,
+        "jmx_port": -1,
+        "timestamp": now.0.to_string(),
+        MARK: true,
+    });
+    fields.to_string()
+}
+
+/// Registers a broker until the session ends. False while the node of a killed Kafka has not expired.
+pub(crate) async fn register(session: &mut Session, id: i32, data: &str) -> Result<bool, Error> {
+    let path = format!("{PATH}/{id}");
+    if session.get(&path).await?.is_some_and(|node| parse(id, &node.data).is_ottla) {
+        session.delete(&path).await?;
+    }
+    session.create(&path, data.as_bytes(), Mode::Ephemeral).await
+}

@@ -1,0 +1,261 @@
+//! Keeps a running node in ZooKeeper, as long as there is one. The node does not depend on it.
+
+use std::net::IpAddr;
+use std::path::PathBuf;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+use tokio::task::JoinHandle;
+use tracing::{debug, warn};
+
+use crate::client::{Ensemble, Error, Session};
+use crate::config::Config;
+use crate::config::listeners::Endpoint;
+use crate::network::client::{Channel, Pending, Transport};
+use crate::roster::{self, Roster, Standing};
+use crate::sys::clock::{self, within};
+use crate::sys::disk::DiskLock;
+use crate::sys::tasks::blocking;
+use crate::{Environment, brokers, metadata, volume};
+
+/// Less than the delay after which a broker with an empty volume founds a cluster.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// The first polls are quicker, because brokers usually start together.
+const EARLY_POLL_INTERVAL: Duration = Duration::from_millis(100);
+const EARLY_POLLS: u64 = 50;
+/// The longest time by which ZooKeeper delays a start or a stop.
+const LONGEST_DELAY: Duration = Duration::from_millis(500);
+
+/// What a node keeps of its preparation.
+pub struct Presence {
+    shared: Arc<Shared>,
+    task: Option<JoinHandle<()>>,
+    /// The brokers that are known to start with this one, itself included.
+    pub expected_brokers: usize,
+    /// They keep the old broker from starting on the same volume.
+    pub(crate) locks: Vec<Box<dyn DiskLock>>,
+}
+
+struct Shared {
+    env: Environment,
+    node_id: i32,
+    log_dirs: Vec<PathBuf>,
+    ensemble: Option<Ensemble>,
+    /// `None` for a node that was formatted in another way.
+    standing: Mutex<Option<Standing>>,
+    /// Set when the broker serves clients.
+    registration: OnceLock<String>,
+    stop: Notify,
+}
+
+/// What has happened in one session.
+struct Visit {
+    session: Session,
+    is_registered: bool,
+    /// How often children of the nodes that Kafka's old tools write to have changed.
+    changes: Option<i32>,
+}
+
+impl Presence {
+    pub(crate) fn new(
+        config: &Config,
+        env: &Environment,
+        ensemble: Option<Ensemble>,
+        standing: Option<Standing>,
+    ) -> Self {
+        let shared = Shared {
+            env: env.clone(),
+            node_id: config.node().id,
+            log_dirs: config.node().log_dirs.clone(),
+            ensemble,
+            standing: Mutex::new(standing),
+            registration: OnceLock::new(),
+            stop: Notify::new(),
+        };
+        Self { shared: Arc::new(shared), task: None, expected_brokers: 0, locks: Vec::new() }
+    }
+
+    /// Fails if ZooKeeper answers at once, and has another cluster.
+    pub(crate) async fn check(&self) -> Result<(), String> {
+        let Some(ensemble) = &self.shared.ensemble else { return Ok(()) };
+        let attempt = async {
+            let mut session = ensemble.connect(&*self.shared.env.transport).await.ok()?;
+            let rival = self.shared.attend(&mut session, true, false).await.ok()?;
+            session.close().await;
+            rival
+        };
+        within(LONGEST_DELAY, attempt).await.flatten().map_or(Ok(()), Err)
+    }
+
+    /// Connections to controllers that also reach those whose address has changed. Containers can all
+    /// get new host names at once, and then their metadata logs have only the old ones.
+    pub fn redirect(&self, inner: Arc<dyn Transport>) -> Arc<dyn Transport> {
+        Arc::new(Redirect { inner, shared: Arc::clone(&self.shared) })
+    }
+
+    /// Starts the task. It calls `fail` if the node turns out to be a second cluster.
+    pub fn start(
+        &mut self,
+        has_quorum: Box<dyn Fn() -> bool + Send + Sync>,
+        fail: Box<dyn FnOnce(String) + Send>,
+    ) {
+        let shared = Arc::clone(&self.shared);
+        self.task = Some(tokio::spawn(async move {
+            if let Some(reason) = shared.run(&*has_quorum).await {
+                fail(reason);
+            }
+        }));
+    }
+
+    /// Lets tools find the broker.
+    pub fn announce(&self, endpoints: &[Endpoint], rack: Option<&str>) {
+        let registration = || brokers::registration(endpoints, rack, clock::wall_now());
+        self.shared.registration.get_or_init(registration);
+    }
+
+    /// Ends the session, so that the old broker can start at once.
+    pub async fn leave(&mut self) {
+        self.shared.stop.notify_one();
+        if let Some(mut task) = self.task.take() {
+            within(LONGEST_DELAY, &mut task).await;
+            task.abort();
+        }
+    }
+}
+
+impl Drop for Presence {
+    fn drop(&mut self) {
+        self.task.iter().for_each(JoinHandle::abort);
+    }
+}
+
+impl Shared {
+    /// Returns why the node must stop, if it must.
+    async fn run(&self, has_quorum: &(dyn Fn() -> bool + Send + Sync)) -> Option<String> {
+        let ensemble = self.ensemble.as_ref()?;
+        let mut visit = None;
+        let mut is_starting = true;
+        let mut rival = None;
+        for round in 0.. {
+            match self.poll(ensemble, &mut visit, is_starting, has_quorum()).await {
+                Ok(found) => {
+                    rival = found;
+                    is_starting = false;
+                }
+                Err(error) => {
+                    debug!("{ensemble} does not answer: {error}");
+                    visit = None;
+                }
+            }
+            let pause = if round < EARLY_POLLS { EARLY_POLL_INTERVAL } else { POLL_INTERVAL };
+            if rival.is_some() || within(pause, self.stop.notified()).await.is_some() {
+                break;
+            }
+        }
+        if let Some(visit) = visit {
+            visit.session.close().await;
+        }
+        rival
+    }
+
+    async fn poll(
+        &self,
+        ensemble: &Ensemble,
+        visit: &mut Option<Visit>,
+        is_starting: bool,
+        admits: bool,
+    ) -> Result<Option<String>, Error> {
+        let Visit { session, is_registered, changes } = match visit {
+            Some(visit) => visit,
+            None => {
+                let session = ensemble.connect(&*self.env.transport).await?;
+                visit.insert(Visit { session, is_registered: false, changes: None })
+            }
+        };
+        if let Some(rival) = self.attend(session, is_starting, admits).await? {
+            return Ok(Some(rival));
+        }
+        if let Some(registration) = self.registration.get().filter(|_| !*is_registered) {
+            *is_registered = brokers::register(session, self.node_id, registration).await?;
+        }
+        let mut count = 0_i32;
+        for path in metadata::WRITTEN_BY_TOOLS {
+            count =
+                count.wrapping_add(session.get(path).await?.map_or(0, |it| it.children_version));
+        }
+        if changes.replace(count).is_some_and(|before| before != count) {
+            warn!(
+                "A program has changed topics, settings or ACLs in {ensemble}, which has no effect. \
+                 Use --bootstrap-server, or the tools of Ottla's image"
+            );
+        }
+        Ok(None)
+    }
+
+    /// Brings the roster and this node's copy up to date. Returns why the node must stop, if it must.
+    async fn attend(
+        &self,
+        session: &mut Session,
+        is_starting: bool,
+        admits: bool,
+    ) -> Result<Option<String>, Error> {
+        let Some(own) = self.standing.lock().clone() else { return Ok(None) };
+        let mut change = |roster: &mut Roster| {
+            roster.attend(&own, is_starting);
+            if admits {
+                roster.admit_all(&own.cluster);
+            }
+        };
+        let roster = roster::update(session, &mut change).await?;
+        let Some(new) = roster.standing(&own.me.attempt) else {
+            let ids: Vec<_> = roster.admitted().map(|member| member.id).collect();
+            return Ok(Some(format!(
+                "the brokers {ids:?} of this ZooKeeper are another cluster than that of this \
+                 broker's data. To join them, give this broker an empty volume. To keep it apart, \
+                 remove zookeeper.connect"
+            )));
+        };
+        if new != own {
+            *self.standing.lock() = Some(new.clone());
+            let disk = Arc::clone(&self.env.disk);
+            let dirs = self.log_dirs.clone();
+            if let Ok(Err(error)) = blocking(move || volume::store(&*disk, &dirs, &new)).await {
+                warn!("{error}");
+            }
+        }
+        Ok(None)
+    }
+}
+
+struct Redirect {
+    inner: Arc<dyn Transport>,
+    shared: Arc<Shared>,
+}
+
+impl Transport for Redirect {
+    fn connect(&self, host: String, port: u16) -> Pending<'static, Box<dyn Channel>> {
+        let (host, port) = match &*self.shared.standing.lock() {
+            Some(standing) => standing.current_address((host, port)),
+            None => (host, port),
+        };
+        self.inner.connect(host, port)
+    }
+
+    fn local_addresses(&self, host: &str) -> Option<Vec<IpAddr>> {
+        self.inner.local_addresses(host)
+    }
+}
+
+impl std::fmt::Debug for Redirect {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        self.inner.fmt(f)
+    }
+}
+
+impl std::fmt::Debug for Presence {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Presence").finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,70 @@
+//! Connects a node to what `ottla-zookeeper` does before and beside it.
+
+use std::time::Duration;
+
+use ottla_zookeeper::{Environment, Presence};
+
+use super::core::Core;
+use super::storage::Platform;
+use super::{StartError, permissions, shared_listener};
+use crate::config::Config;
+use crate::config::listeners::Endpoint;
+use crate::sys::clock::within;
+
+/// How long a new cluster waits for brokers that have started together with this one.
+pub const GATHERING_TIMEOUT: Duration = Duration::from_secs(8);
+
+/// Does nothing for a node that never had a ZooKeeper.
+#[derive(Debug)]
+pub struct ZooKeeper(Option<Presence>);
+
+impl ZooKeeper {
+    /// Imports old data and finds the cluster, which completes the configuration.
+    pub async fn prepare(config: &mut Config, platform: &Platform) -> Result<Self, StartError> {
+        let Platform { disk, clock, random, transport, .. } = platform.clone();
+        let env = Environment { disk, clock, random, transport };
+        let called = shared_listener::call_of_controller(config);
+        let presence = Box::pin(ottla_zookeeper::prepare(config, &env, called)).await;
+        presence.map(Self).map_err(|it| permissions::explain(config, StartError::Storage(it)))
+    }
+
+    /// Lets the node reach controllers whose addresses have changed.
+    pub fn redirect(&self, mut platform: Platform) -> Platform {
+        platform.secure.redirected =
+            self.0.as_ref().map(|it| it.redirect(platform.to_controllers()));
+        platform
+    }
+
+    /// Lets other brokers find the node.
+    pub fn start(&mut self, core: &Core) {
+        let Some(presence) = &mut self.0 else { return };
+        let images = core.parts.controller.watch();
+        let failure = core.failure.clone();
+        presence.start(
+            Box::new(move || images.borrow().metadata_version() > 0),
+            Box::new(move |reason| failure.report(reason)),
+        );
+    }
+
+    /// Waits for the brokers that have started with this one, which the first topics need.
+    pub async fn gather(&self, core: &Core) {
+        let Some(presence) = &self.0 else { return };
+        let mut images = core.parts.image.subscribe();
+        let gathered =
+            images.wait_for(|it| it.unfenced_brokers().count() >= presence.expected_brokers);
+        within(GATHERING_TIMEOUT, async { drop(gathered.await) }).await;
+    }
+
+    /// Lets tools find the broker.
+    pub fn announce(&self, config: &Config, endpoints: &[Endpoint]) {
+        if let Some(presence) = &self.0 {
+            presence.announce(endpoints, config.node().rack.as_deref());
+        }
+    }
+
+    pub async fn leave(&mut self) {
+        if let Some(presence) = &mut self.0 {
+            presence.leave().await;
+        }
+    }
+}
