@@ -21,6 +21,7 @@ mod client;
 mod cluster;
 mod single_node;
 mod tools;
+mod zookeeper;
 
 use client::Client;
 

@@ -48,7 +48,7 @@ pub struct Meeting<'a> {
     config: &'a Config,
     env: &'a Environment,
     old: Option<&'a OldData>,
-    /// `None` until one is generated.
+    /// `None` if one is to be generated.
     id: Option<i32>,
     attempt: String,
     /// Why this broker is one of several, and so must not go on without ZooKeeper.
@@ -175,7 +175,6 @@ impl<'a> Meeting<'a> {
             roster.apply(&self.member(id_in(roster, self.id)), may_found.then_some(&proposal));
         };
         let roster = roster::update(session, &mut apply).await?;
-        self.id = Some(id_in(&roster, self.id));
         let standing = roster.standing(&self.attempt).ok_or_else(|| wait_for_members(&roster))?;
         let fits = origin.is_some() && standing.cluster.imported == proposal.imported;
         if self.old.is_some() && !fits && !standing.is_founder() {

@@ -11,6 +11,7 @@ use crate::protocol::messages::config_record::ConfigRecord;
 const KEEP_ALL: [(&str, &str); 3] =
     [("cleanup.policy", "delete"), ("retention.ms", "-1"), ("retention.bytes", "-1")];
 const OF_COMPACTION: [&str; 2] = ["min.compaction.lag.ms", "delete.retention.ms"];
+const SMALLEST_SEGMENT: &str = "1048576";
 
 /// Kafka 4 has replaced it by one key for each direction.
 const TIMESTAMP_DIFFERENCE: &str = "message.timestamp.difference.max.ms";
@@ -34,6 +35,10 @@ pub fn add_topic(import: &mut Import, tree: &Tree, name: &str) -> Result<(), Str
             Some(Ok(_)) => {
                 add(import, ResourceType::Topic, name, &key, &value);
                 continue;
+            }
+            Some(Err(_)) if key == "segment.bytes" => {
+                add(import, ResourceType::Topic, name, &key, SMALLEST_SEGMENT);
+                format!("it is now {SMALLEST_SEGMENT}, the least that Kafka 4 accepts")
             }
             Some(Err(invalid)) => invalid.message,
             None => "Kafka 4 does not have it".to_owned(),

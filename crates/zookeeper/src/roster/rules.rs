@@ -125,7 +125,8 @@ impl Roster {
                 return;
             }
             self.cluster = Some(own.cluster.clone());
-            self.members.retain(|member| !member.is_admitted);
+            // Those who wait apply again, and generate ids that are free in this cluster.
+            self.members.clear();
         }
         self.put(own.me.clone());
         for other in &own.others {
