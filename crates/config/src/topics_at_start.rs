@@ -5,6 +5,9 @@
 //! `KAFKA_CREATE_TOPICS` in images for Kafka. Settings of the form `KEY=VALUE` can follow,
 //! separated by spaces. Topics are separated by commas in the key, and by lines in the file, where
 //! values can contain commas.
+//!
+//! wurstmeister's image pastes each topic into a shell command for `kafka-topics`. So files for it have
+//! `--config` before a setting, quotes around values, and spaces after colons.
 
 use crate::properties::natural_lines;
 
@@ -36,6 +39,7 @@ pub fn parse_file(text: &str) -> Result<Vec<TopicAtStart>, String> {
 }
 
 fn parse(text: &str) -> Result<TopicAtStart, String> {
+    let text = without_spaces_before_counts(text);
     let mut words = text.split_whitespace();
     let topic = words.next().unwrap_or_default();
     let mut parts = topic.split(':').map(str::trim);
@@ -54,13 +58,33 @@ fn parse(text: &str) -> Result<TopicAtStart, String> {
     let partitions = count("partitions", partitions)?.into();
     let replication_factor = count("replicas", replicas)?;
     let policy = policy.filter(|policy| !policy.is_empty());
-    let policy = policy.map(|policy| ("cleanup.policy".to_owned(), policy.to_owned()));
-    let settings = words.map(|word| match word.split_once('=') {
-        Some((key, value)) => Ok((key.to_owned(), value.to_owned())),
-        None => Err(format!("{word:?} behind topic {name} is not KEY=VALUE")),
-    });
-    let settings = policy.map(Ok).into_iter().chain(settings).collect::<Result<_, _>>()?;
+    let policy = policy.map(|policy| ("cleanup.policy".to_owned(), unquoted(policy)));
+    let mut settings = Vec::from_iter(policy);
+    while let Some(word) = words.next() {
+        let setting = match word {
+            "--if-not-exists" => continue,
+            "--config" => words.next().unwrap_or(word),
+            _ => word.strip_prefix("--config=").unwrap_or(word),
+        };
+        let Some((key, value)) = setting.split_once('=').filter(|_| !setting.starts_with('-'))
+        else {
+            return Err(format!("{setting:?} behind topic {name} is not [--config] KEY=VALUE"));
+        };
+        let key = unquoted(key);
+        settings.retain(|(earlier, _)| *earlier != key);
+        settings.push((key, unquoted(value)));
+    }
     Ok(TopicAtStart { name, partitions, replication_factor, settings })
+}
+
+fn without_spaces_before_counts(text: &str) -> String {
+    let is_count = |part: &str| part.trim_start().starts_with(|c: char| c.is_ascii_digit());
+    let parts = text.split(':').map(|part| if is_count(part) { part.trim_start() } else { part });
+    parts.collect::<Vec<_>>().join(":")
+}
+
+fn unquoted(text: &str) -> String {
+    text.trim_matches(['"', '\'']).to_owned()
 }
 
 #[cfg(test)]
@@ -93,6 +117,22 @@ mod tests {
         let both = vec![topic("a", 1, -1, &[]), topic("b", 2, -1, &[])];
         for text in ["\u{feff}a:1\r\nb:2", "\u{feff}# shop\ra:1\rb:2\r"] {
             assert_eq!(parse_file(text).as_ref(), Ok(&both), "{text:?}");
+        }
+    }
+
+    #[test]
+    fn options_for_kafka_topics_are_settings() {
+        let settings = [("cleanup.policy", "compact"), ("segment.ms", "9")];
+        for text in [
+            "a:2:1:compact --config segment.ms=9",
+            "a: 2: 1:'compact' --config=segment.ms=9 --if-not-exists",
+            "a:2:1 --config cleanup.policy=\"compact\" --config 'segment.ms=9'",
+            "a:2:1:delete --config cleanup.policy=compact segment.ms=9",
+        ] {
+            assert_eq!(parse_list(text), Ok(vec![topic("a", 2, 1, &settings)]), "{text}");
+        }
+        for text in ["a:1:1 --config", "a:1:1 --config b", "a:1:1 --partitions=2"] {
+            assert!(parse_list(text).is_err(), "{text}");
         }
     }
 
