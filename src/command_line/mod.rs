@@ -7,6 +7,7 @@
 
 mod cluster;
 mod config;
+mod curl;
 mod faults;
 mod fixture;
 mod guidance;
@@ -120,6 +121,9 @@ pub fn run(
         return Action::Exit(code);
     }
     let out = &mut UntilClosed(out);
+    if arguments.first().is_some_and(|name| Path::new(name).ends_with("curl")) {
+        return Action::Exit(curl::run(&arguments, out, err));
+    }
     if let Some(help) = guidance::help(&arguments) {
         return Action::Exit(u8::from(write!(out, "{help}").is_err()));
     }

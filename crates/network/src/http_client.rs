@@ -6,11 +6,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http_body_util::{BodyExt as _, Full};
-use hyper::StatusCode;
 use hyper::client::conn::http1;
 use hyper::header::USER_AGENT;
 use hyper::http::request::Builder;
+use hyper::{Request, Response, StatusCode};
 use hyper_util::rt::TokioIo;
+use tokio::net::TcpStream;
 
 use super::client::{connect, encrypt};
 use crate::security::tls::{ClientTls, explain_io};
@@ -50,8 +51,19 @@ impl HttpClient<'_> {
     pub async fn send(self, head: Builder, body: Bytes) -> Result<(StatusCode, Bytes), HttpError> {
         // Common web firewalls refuse requests without it.
         let head = head.header(USER_AGENT, concat!("ottla/", env!("CARGO_PKG_VERSION")));
-        let request = head.body(Full::new(body))?;
+        let request = head.body(body)?;
         let socket = connect(self.host.trim_matches(['[', ']']), self.port, Duration::MAX).await?;
+        let response = self.exchange(socket, request).await?;
+        Ok((response.status(), response.into_body()))
+    }
+
+    /// Sends a request as it is, on a new connection to the server.
+    pub async fn exchange(
+        self,
+        socket: TcpStream,
+        request: Request<Bytes>,
+    ) -> Result<Response<Bytes>, HttpError> {
+        let request = request.map(Full::new);
         let socket = encrypt(socket, self.host, self.tls).await?;
         let (mut sender, connection) = http1::handshake(TokioIo::new(socket)).await?;
         let response = async {
@@ -64,7 +76,7 @@ impl HttpClient<'_> {
                     return Err(HttpError::TooLong(head.status, body.into()));
                 }
             }
-            Ok((head.status, body.into()))
+            Ok(Response::from_parts(head, body.into()))
         };
         let drive = async {
             // Its error also ends the response, which can still have bytes to read.

@@ -10,7 +10,7 @@ use rustls::pki_types::ServerName;
 use super::certificate::Role;
 use super::protocols::Protocols;
 use super::stores::{Keys, load_javas_trusted, load_trusted, system_roots};
-use super::verifier::{ServerVerifier, Trust};
+use super::verifier::{ServerChecks, ServerVerifier, Trust};
 use super::{Lookup, Reloadable, TlsError, non_blank};
 
 /// What a client trusts, and its key if it has one.
@@ -35,7 +35,9 @@ impl ClientTls {
             None => load_javas_trusted(lookup, &mut warnings)?.unwrap_or_else(system_roots),
         };
         let trust = Arc::new(Trust::new(trusted, provider.signature_verification_algorithms));
-        let verifier = ServerVerifier { trust: trust.clone(), checks_host: checks_host(lookup)? };
+        let checks =
+            if checks_host(lookup)? { ServerChecks::ChainAndHost } else { ServerChecks::Chain };
+        let verifier = ServerVerifier { trust: trust.clone(), checks };
         let builder = ClientConfig::builder_with_provider(provider)
             .with_protocol_versions(&versions)
             .map_err(|error| TlsError::new(error.to_string()))?
@@ -63,11 +65,23 @@ impl ClientTls {
         self.0.set(new.0.get());
     }
 
+    /// Accepts any certificate, as `curl --insecure` does. No setting leads here.
+    #[must_use]
+    pub fn without_verification(self) -> Self {
+        let config = Arc::new(self.config_with(ServerChecks::Nothing));
+        let trust = self.0.get().trust.clone();
+        Self(Reloadable::new(Loaded { config, trust, warnings: self.warnings() }))
+    }
+
     /// For a trial handshake, which has no host name.
     pub(super) fn config_for_any_host(&self) -> ClientConfig {
+        self.config_with(ServerChecks::Chain)
+    }
+
+    fn config_with(&self, checks: ServerChecks) -> ClientConfig {
         let loaded = self.0.get();
         let mut config = ClientConfig::clone(&loaded.config);
-        let verifier = ServerVerifier { trust: loaded.trust.clone(), checks_host: false };
+        let verifier = ServerVerifier { trust: loaded.trust.clone(), checks };
         config.dangerous().set_certificate_verifier(Arc::new(verifier));
         config.resumption = Resumption::disabled();
         config

@@ -277,8 +277,15 @@ impl ClientCertVerifier for ClientVerifier {
 #[derive(Debug)]
 pub struct ServerVerifier {
     pub trust: Arc<Trust>,
-    /// False drops the check of the name alone, not that of the chain.
-    pub checks_host: bool,
+    pub checks: ServerChecks,
+}
+
+/// What is verified of a server's certificate. The handshake's signature always is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ServerChecks {
+    ChainAndHost,
+    Chain,
+    Nothing,
 }
 
 impl ServerCertVerifier for ServerVerifier {
@@ -290,8 +297,10 @@ impl ServerCertVerifier for ServerVerifier {
         _ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        self.trust.verify(leaf, intermediates, Role::Server, now)?;
-        if self.checks_host {
+        if self.checks != ServerChecks::Nothing {
+            self.trust.verify(leaf, intermediates, Role::Server, now)?;
+        }
+        if self.checks == ServerChecks::ChainAndHost {
             check_host(&parse(leaf)?, host)?;
         }
         Ok(ServerCertVerified::assertion())
