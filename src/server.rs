@@ -10,7 +10,7 @@ use tokio::sync::oneshot;
 use tracing::{error, info, warn};
 
 use crate::config::Config;
-use crate::node::{Broker, StartError};
+use crate::node::{Broker, StartError, kafka_lines};
 use crate::sys::descriptors;
 use crate::sys::signals::Signals;
 
@@ -89,7 +89,7 @@ async fn serve(
         Err(error) => return failed(&error, ""),
     };
     // Scripts and test containers wait for this line. From now on the broker serves requests.
-    info!("[KafkaRaftServer nodeId={}] Kafka Server started", broker.node_id());
+    kafka_lines::server_started(&broker.config());
     for line in broker.banner() {
         info!("{line}");
     }

@@ -2,6 +2,7 @@
 //!
 //! `node` builds [`BrokerParts`] and runs its background tasks; `handlers` and `http` use it.
 
+pub mod advertised;
 pub mod authorizer;
 pub mod batcher;
 pub mod down_conversions;

@@ -121,7 +121,29 @@ impl Started {
 pub struct Http {
     node: Arc<HttpState>,
     address: SocketAddr,
+    slots: PortSlots,
     thread: Runtimes,
+}
+
+/// The limits that all ports of the server share.
+#[derive(Clone)]
+struct PortSlots {
+    others: Arc<Slots>,
+    for_data: Arc<Slots>,
+}
+
+impl std::fmt::Debug for PortSlots {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("PortSlots").finish_non_exhaustive()
+    }
+}
+
+/// What a port serves.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Routes {
+    All,
+    /// As the JMX exporter: metrics on every path but `/-/healthy`.
+    Exporter,
 }
 
 /// The state that responses depend on.
@@ -159,15 +181,33 @@ impl Http {
     pub fn serve(listener: Listener, descriptors: usize) -> io::Result<Self> {
         let address = listener.local_address();
         let thread = Runtimes::start("http", 1)?;
-        let runtime = thread.first();
-        let listener = {
-            let _inside = runtime.enter();
-            TcpListener::from_std(listener.into_socket())?
+        let clock = SystemClock::shared();
+        let others = max_connections(descriptors) - MAX_DATA_REQUESTS;
+        let slots = PortSlots {
+            others: Slots::new(others, CONNECTION_GRACE, clock.clone()),
+            for_data: Slots::new(MAX_DATA_REQUESTS, DATA_GRACE, clock),
         };
-        let node = Arc::<HttpState>::default();
-        runtime.spawn(accept(listener, Arc::clone(&node), max_connections(descriptors)));
+        let http = Self { node: Arc::default(), address, slots, thread };
+        http.add_port(listener, Routes::All)?;
         info!("Serving health and metrics at http://{address}");
-        Ok(Self { node, address, thread })
+        Ok(http)
+    }
+
+    /// Also serves the metrics on the JMX exporter's port, with the same TLS and login.
+    pub fn serve_as_exporter(&self, listener: Listener) -> io::Result<()> {
+        let address = listener.local_address();
+        info!(
+            "Serving metrics at {address} in place of the JMX exporter, whose rules have no effect"
+        );
+        self.add_port(listener, Routes::Exporter)
+    }
+
+    fn add_port(&self, listener: Listener, routes: Routes) -> io::Result<()> {
+        let runtime = self.thread.first();
+        let _inside = runtime.enter();
+        let listener = TcpListener::from_std(listener.into_socket())?;
+        runtime.spawn(accept(listener, routes, Arc::clone(&self.node), self.slots.clone()));
+        Ok(())
     }
 
     /// Serves everything but the probes only with TLS. Call it before [`Self::started`].
@@ -208,10 +248,8 @@ pub fn max_connections(descriptors: usize) -> usize {
     (descriptors / 32).clamp(16, 256) + MAX_DATA_REQUESTS
 }
 
-async fn accept(listener: TcpListener, node: Arc<HttpState>, max_connections: usize) {
-    let clock = SystemClock::shared();
-    let others = Slots::new(max_connections - MAX_DATA_REQUESTS, CONNECTION_GRACE, clock.clone());
-    let for_data = Slots::new(MAX_DATA_REQUESTS, DATA_GRACE, clock);
+async fn accept(listener: TcpListener, routes: Routes, node: Arc<HttpState>, slots: PortSlots) {
+    let PortSlots { others, for_data } = slots;
     loop {
         let Ok((stream, address)) = listener.accept().await else {
             sleep(PAUSE).await;
@@ -223,7 +261,7 @@ async fn accept(listener: TcpListener, node: Arc<HttpState>, max_connections: us
         tokio::spawn(async move {
             let serving = async {
                 let (stream, peer) = node.open(stream, address).await?;
-                serve(stream, peer.as_ref(), &node, slot, &for_data, &close).await;
+                serve(stream, routes, peer.as_ref(), &node, slot, &for_data, &close).await;
                 Some(())
             };
             tokio::select! {
@@ -243,6 +281,7 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
 /// Serves one connection; without a `peer`, only the probes. Errors only concern the client.
 async fn serve(
     stream: Box<dyn Stream>,
+    routes: Routes,
     peer: Option<&Peer>,
     node: &HttpState,
     slot: Slot,
@@ -251,7 +290,11 @@ async fn serve(
 ) {
     // Kept until the response is sent.
     let slot = &Mutex::new(slot);
-    let service = service_fn(move |request: Request<Incoming>| async move {
+    let service = service_fn(move |mut request: Request<Incoming>| async move {
+        if routes == Routes::Exporter {
+            let path = if request.uri().path() == "/-/healthy" { "/health" } else { "/metrics" };
+            *request.uri_mut() = hyper::Uri::from_static(path);
+        }
         let path = request.uri().path();
         if path == "/metrics" || path.starts_with("/api/") || faults::owns(path) {
             let moved = for_data.acquire(close).await;

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use super::{Broker, local};
+use crate::broker::advertised;
 use crate::config::listeners::Endpoint;
 use crate::config::{Config, keys};
 
@@ -28,7 +29,11 @@ impl Broker {
             format!("  {role} {address}, listener {listener}")
         };
         let mut lines = vec![format!("Ottla {} is ready", env!("CARGO_PKG_VERSION"))];
-        lines.extend(self.advertised.iter().map(address));
+        let dynamic = advertised::dynamic(node, &self.core.parts.controller.image());
+        lines.extend(dynamic.as_ref().unwrap_or(&self.advertised).iter().map(address));
+        if dynamic.is_some() {
+            lines.push("  A dynamic advertised.listeners overrides the static one".to_owned());
+        }
         let metadata = Some(&node.metadata_log_dir).filter(|it| !node.log_dirs.contains(it));
         for directory in
             node.log_dirs.iter().filter(|_| node.is_broker || metadata.is_none()).chain(metadata)

@@ -19,9 +19,10 @@ use std::time::Duration;
 use crate::sys::watch;
 use tracing::{info, warn};
 
-use crate::broker::BrokerParts;
-use crate::cluster::ClusterImage;
+use crate::broker::{BrokerParts, advertised};
 use crate::cluster::records::level;
+use crate::cluster::{self, ClusterImage};
+use crate::config::listeners::Endpoint;
 use crate::config::{Config, keys};
 use crate::controller::{BrokerHeartbeat, Controller, HeartbeatReply, RegisterBroker};
 use crate::log_manager::LogStore;
@@ -110,7 +111,9 @@ pub struct Lifecycle {
     controller: Controller,
     store: Arc<LogStore>,
     node: BrokerId,
+    config: Arc<Config>,
     registration: RegisterBroker,
+    static_endpoints: Vec<Endpoint>,
     epoch: i64,
     intervals: Intervals,
     applied: watch::Receiver<Offset>,
@@ -179,6 +182,7 @@ impl LifecycleHandle {
 pub async fn register(
     parts: &BrokerParts,
     registration: RegisterBroker,
+    static_endpoints: &[Endpoint],
 ) -> Result<Registered, String> {
     let controller = &parts.controller;
     let (intervals, clock) = (Intervals::of(&parts.config.current()), &parts.clock);
@@ -209,12 +213,14 @@ pub async fn register(
     };
     info!("[BrokerLifecycleManager id={node}] Registered broker {node} with epoch {epoch}");
     let is_clean = stored_epoch == Some(registration.previous_epoch);
-    Ok(Registered { registration, epoch, intervals, is_clean })
+    let static_endpoints = static_endpoints.to_vec();
+    Ok(Registered { registration, static_endpoints, epoch, intervals, is_clean })
 }
 
 /// A registration that the controller has accepted.
 pub struct Registered {
     registration: RegisterBroker,
+    static_endpoints: Vec<Endpoint>,
     epoch: i64,
     intervals: Intervals,
     /// The last registered process has closed these logs. An older copy of a volume can have the
@@ -231,7 +237,7 @@ impl Registered {
         applied: watch::Receiver<Offset>,
         failed: watch::Receiver<Vec<DirectoryId>>,
     ) -> (Lifecycle, LifecycleHandle) {
-        let Self { registration, epoch, intervals, .. } = self;
+        let Self { registration, static_endpoints, epoch, intervals, .. } = self;
         let (controller, store) = (parts.controller.clone(), Arc::clone(&parts.log_store));
         let node = registration.id;
         let (wish_sender, request) = watch::channel(Request::Fence);
@@ -240,7 +246,9 @@ impl Registered {
             controller,
             store,
             node,
+            config: parts.config.current(),
             registration,
+            static_endpoints,
             epoch,
             intervals,
             applied,
@@ -262,10 +270,12 @@ impl Lifecycle {
             let (request, leader) =
                 (*self.request.borrow_and_update(), self.controller.leadership());
             let heartbeat = self.heartbeat(request);
+            let offline = heartbeat.offline_directories.clone();
             let mut interval = self.intervals.heartbeat;
             match self.controller.submit(heartbeat).await {
                 Ok(reply) => {
                     self.answered(request, reply);
+                    self.register_endpoints(&offline).await;
                     retry = SHORT_INTERVAL;
                 }
                 // A new leader becomes the active controller in a moment.
@@ -302,6 +312,29 @@ impl Lifecycle {
         }
     }
 
+    /// Repeats the registration when `advertised.listeners` has changed. Only after an accepted
+    /// heartbeat: that shows that the id is still this process's, and has reported `offline`.
+    async fn register_endpoints(&mut self, offline: &[DirectoryId]) {
+        let Some(endpoints) = self.changed_endpoints() else { return };
+        self.registration.endpoints = endpoints;
+        self.registration.directories.retain(|directory| !offline.contains(directory));
+        match self.controller.submit(self.registration.clone()).await {
+            Ok(_) => info!("Broker {} has registered its new advertised.listeners", self.node),
+            Err(error) => {
+                warn!("Registration of broker {} failed and is retried: {error}", self.node)
+            }
+        }
+    }
+
+    /// The addresses to register, if the registration has others.
+    fn changed_endpoints(&self) -> Option<Vec<cluster::Endpoint>> {
+        let image = self.controller.image();
+        let own = image.broker(self.node).filter(|own| own.epoch == self.epoch)?;
+        let wanted = advertised::wanted(self.config.node(), &self.static_endpoints, &image);
+        // A registration would renew the session of a broker that stops.
+        (wanted != own.endpoints && *self.request.borrow() != Request::Stop).then_some(wanted)
+    }
+
     /// Waits until the next heartbeat is due, or must be sent earlier; false when the handle was
     /// dropped.
     async fn pause(&mut self, pause: Duration) -> bool {
@@ -312,7 +345,7 @@ impl Lifecycle {
                     request = self.request.changed() => return request.is_ok(),
                     Ok(()) = self.failed.changed() => return true,
                     applied = self.applied.changed() => {
-                        if applied.is_err() || self.is_awaited() {
+                        if applied.is_err() || self.is_awaited() || self.changed_endpoints().is_some() {
                             return applied.is_ok();
                         }
                     }

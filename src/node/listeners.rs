@@ -11,13 +11,12 @@ use super::StartError;
 use super::authorizer::check_principal_builder;
 use super::storage::open_files;
 use crate::broker::tls::Tls;
-use crate::cluster;
 use crate::config::listeners::{Endpoint, SecurityProtocol, parse_address, parse_ip_overrides};
 use crate::config::{Config, Key, images, keys};
 use crate::http::{self, Http};
 use crate::network::{
-    Admissions, Budget, ConnectionLimits, ConnectionSettings, Dispatcher, Listener, ListenerInfo,
-    Shared, SocketSettings, TlsAcceptor,
+    Admissions, BindError, Budget, ConnectionLimits, ConnectionSettings, Dispatcher, Listener,
+    ListenerInfo, Shared, SocketSettings, TlsAcceptor,
 };
 use crate::protocol::apis::ListenerKind;
 use crate::sys::hash::HashMap;
@@ -68,19 +67,36 @@ fn bind_one(
     Ok(listener)
 }
 
-/// Starts the HTTP server on `ottla.http.listener`, if that is set.
+/// Starts the HTTP server on `ottla.http.listener`, if that is set, and on the JMX exporter's port.
 pub fn serve_http(config: &Config, descriptors: usize) -> Result<Option<Http>, StartError> {
+    let http = serve_http_listener(config, descriptors)?;
+    let Some((host, port)) = config.exporter_address() else { return Ok(http) };
+    match &http {
+        Some(http) if http.address().port() == port => {}
+        Some(http) => match listen_for_http(host, port) {
+            Ok(listener) => http.serve_as_exporter(listener).map_err(StartError::Thread)?,
+            // Several nodes on one computer can inherit the same KAFKA_OPTS.
+            Err(error) => warn!("The JMX exporter's port has no metrics: {error}"),
+        },
+        None => warn!("The JMX exporter's port {port} has no metrics without ottla.http.listener"),
+    }
+    Ok(http)
+}
+
+fn listen_for_http(host: &str, port: u16) -> Result<Listener, BindError> {
+    let info = ListenerInfo { name: "HTTP".to_owned(), kind: ListenerKind::Broker };
+    let settings = SocketSettings { backlog: 128, ..SocketSettings::default() };
+    let listener = Listener::bind(info, host, port, settings)?;
+    listener.listen().map(|()| listener)
+}
+
+fn serve_http_listener(config: &Config, descriptors: usize) -> Result<Option<Http>, StartError> {
     let key = keys::OTTLA_HTTP_LISTENER;
     let Some(address) = config.get(key).filter(|it| !it.is_empty()) else { return Ok(None) };
     let (host, port) = parse_address(&address).ok_or_else(|| {
         StartError::Bind(format!("ottla.http.listener is {address}, which is not HOST:PORT"))
     })?;
-    let listen = |port| {
-        let info = ListenerInfo { name: "HTTP".to_owned(), kind: ListenerKind::Broker };
-        let settings = SocketSettings { backlog: 128, ..SocketSettings::default() };
-        let listener = Listener::bind(info, host, port, settings)?;
-        listener.listen().map(|()| listener)
-    };
+    let listen = |port| listen_for_http(host, port);
     let can_move = config.is_implied(key.name);
     let listener = match listen(port).or_else(|error| if can_move { listen(0) } else { Err(error) })
     {
@@ -138,21 +154,6 @@ pub fn inter_broker_address(config: &Config, listeners: &[Listener]) -> Option<S
 /// of 100 KiB, which would limit fast connections over long distances.
 fn given_size(config: &Config, key: Key<i32>) -> Option<usize> {
     config.is_set(key.name).then(|| usize::try_from(config.get(key)).ok()).flatten()
-}
-
-/// An endpoint in the form in which the broker registers it.
-pub fn registered(endpoint: &Endpoint) -> cluster::Endpoint {
-    cluster::Endpoint {
-        listener: endpoint.listener.as_str().into(),
-        host: endpoint.host.as_deref().unwrap_or_default().into(),
-        port: endpoint.port,
-        security_protocol: match endpoint.protocol {
-            SecurityProtocol::Plaintext => cluster::SecurityProtocol::Plaintext,
-            SecurityProtocol::Ssl => cluster::SecurityProtocol::Ssl,
-            SecurityProtocol::SaslPlaintext => cluster::SecurityProtocol::SaslPlaintext,
-            SecurityProtocol::SaslSsl => cluster::SecurityProtocol::SaslSsl,
-        },
-    }
 }
 
 /// What the connections of one role share. Each role has its own memory for requests, as in Kafka.

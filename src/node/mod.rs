@@ -18,6 +18,7 @@ mod faults;
 mod follower;
 mod http_security;
 mod ignored_metadata;
+pub mod kafka_lines;
 mod lifecycle;
 mod listeners;
 pub mod local;
@@ -60,7 +61,7 @@ use crate::broker::share::persister::Persister;
 use crate::broker::tls::Tls;
 use crate::broker::{
     BrokerParts, FetchSessions, LargeRequests, MarkerWriter, MetadataAnswers, OtherBrokers,
-    ProducerIds, Quotas, RefusedFirstBatches,
+    ProducerIds, Quotas, RefusedFirstBatches, advertised,
 };
 use crate::cluster::{ClusterDelta, ClusterImage, ConfigResource, features};
 use crate::config::listeners::Endpoint;
@@ -175,7 +176,7 @@ impl Broker {
             let SecureTransports { brokers, controllers } = platform.secure.clone();
             http.started(Started { to_brokers: brokers, to_controllers: controllers, ..started });
         }
-        info!("[KafkaServer id={}] started", parts.node_id);
+        kafka_lines::node_started(&settings, &clients);
         Ok(Self {
             core,
             membership,
@@ -602,11 +603,11 @@ async fn register(parts: &BrokerParts, endpoints: &[Endpoint]) -> Result<Registe
         id: parts.node_id,
         cluster_id: parts.cluster_id.clone(),
         incarnation_id: parts.incarnation_id,
-        endpoints: endpoints.iter().map(listeners::registered).collect(),
+        endpoints: advertised::wanted(config.node(), endpoints, &parts.controller.image()),
         features: features::supported(),
         rack: config.node().rack.as_deref().map(Into::into),
         directories: parts.log_store.online().map(|directory| directory.id()).collect(),
         previous_epoch: parts.log_store.previous_broker_epoch(),
     };
-    lifecycle::register(parts, registration).await.map_err(StartError::Unregistered)
+    lifecycle::register(parts, registration, endpoints).await.map_err(StartError::Unregistered)
 }

@@ -93,8 +93,8 @@ fn explain(scope: &'static str, key: &Definition) -> Explanation {
     let change = match key.update {
         _ if key.scope != Scope::Broker => "dynamic",
         _ if !is_effective_when_dynamic(key.name) => RESTART,
-        UpdateMode::ReadOnly => RESTART,
-        UpdateMode::PerBroker => "dynamic, for one broker",
+        _ if crate::advertised::is_read_only(key) => RESTART,
+        UpdateMode::ReadOnly | UpdateMode::PerBroker => "dynamic, for one broker",
         UpdateMode::ClusterWide => "dynamic",
         UpdateMode::DynamicOnly => "only dynamic",
     };

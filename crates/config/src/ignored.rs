@@ -6,7 +6,7 @@ use super::definition::is_effective_when_dynamic;
 use super::images::zookeeper;
 use super::listener_config::{ListenerKey, definition_of};
 use super::sources::Given;
-use super::{Config, Scope, UpdateMode, keys, nearest, providers, table, without_file};
+use super::{Config, Scope, advertised, keys, nearest, providers, table, without_file};
 use crate::security::sasl::strimzi_warnings;
 use crate::security::tls::java_warnings;
 
@@ -69,7 +69,7 @@ pub fn warnings(config: &Config) -> Vec<String> {
 pub fn of_stored(config: &Config, scope: Scope, key: &str, text: &str) -> Option<String> {
     match (scope, table().get(scope, key)) {
         (Scope::Broker, Some(known)) if known.effective => {
-            let is_applied = known.update != UpdateMode::ReadOnly && is_effective_when_dynamic(key);
+            let is_applied = !advertised::is_read_only(known) && is_effective_when_dynamic(key);
             (!is_applied).then(|| format!("{key} has no effect; only its static value counts"))
         }
         (Scope::Broker, None) if is_supported(key) && is_read_once(key) => {

@@ -24,10 +24,7 @@ const VARIABLES: [&str; 10] = [
 
 /// All options by name. Strimzi's classes also read theirs from variables: `OAUTH_SCOPE` is `oauth.scope`.
 pub fn properties(env: &[(String, String)]) -> BTreeMap<String, String> {
-    let words = VARIABLES.iter().filter_map(|name| Variables(env).get(name));
     let option = |word: &str| {
-        // In a list of variables in a compose file, quotes are part of the value.
-        let word = word.trim_matches(['"', '\'']);
         // A file with more options is not read. TLS refuses to start without knowing them.
         if let Some(path) =
             word.strip_prefix('@').or_else(|| word.strip_prefix("-XX:VMOptionsFile="))
@@ -43,7 +40,14 @@ pub fn properties(env: &[(String, String)]) -> BTreeMap<String, String> {
     let of_strimzi = env.iter().filter(|(name, _)| is_of_strimzi(name));
     let of_strimzi = of_strimzi
         .map(|(name, value)| (name.to_ascii_lowercase().replace('_', "."), value.clone()));
-    of_strimzi.chain(words.flat_map(str::split_ascii_whitespace).filter_map(option)).collect()
+    of_strimzi.chain(words(env).filter_map(option)).collect()
+}
+
+/// The arguments that Java would get.
+pub(crate) fn words(env: &[(String, String)]) -> impl Iterator<Item = &str> {
+    let values = VARIABLES.iter().filter_map(|name| Variables(env).get(name));
+    // In a list of variables in a compose file, quotes are part of the value.
+    values.flat_map(str::split_ascii_whitespace).map(|word| word.trim_matches(['"', '\'']))
 }
 
 /// True for a variable that can have options.

@@ -19,6 +19,7 @@
 //! dynamic default of all brokers, static configuration, default.
 
 pub mod accepted;
+pub mod advertised;
 mod checks;
 pub mod definition;
 pub mod explanation;
@@ -26,6 +27,7 @@ pub mod flags;
 pub mod group;
 pub mod ignored;
 pub mod images;
+mod java_agents;
 pub mod java_options;
 pub mod keys;
 pub mod listener_config;
@@ -144,6 +146,7 @@ pub struct Config {
     /// The texts as they were given, of the settings that refer to config providers.
     unresolved: BTreeMap<String, String>,
     java_properties: BTreeMap<String, String>,
+    exporter_address: Option<(String, u16)>,
     warnings: Vec<String>,
     without_file: bool,
     container: Option<Container>,
@@ -188,6 +191,7 @@ impl Config {
             others: BTreeMap::new(),
             unresolved,
             java_properties: java_options::properties(&sources.env),
+            exporter_address: java_agents::exporter_address(&sources.env, &mut gathered.warnings),
             warnings: gathered.warnings,
             without_file: !has_file,
             container,
@@ -364,6 +368,12 @@ impl Config {
     #[doc(hidden)]
     pub fn java_property(&self, name: &str) -> Option<&str> {
         self.java_properties.get(name).map(String::as_str)
+    }
+
+    /// The host, which can be empty, and the port of the JMX exporter in `KAFKA_OPTS`.
+    #[doc(hidden)]
+    pub fn exporter_address(&self) -> Option<(&str, u16)> {
+        self.exporter_address.as_ref().map(|(host, port)| (host.as_str(), *port))
     }
 
     fn value(&self, name: &str) -> Option<&Value> {

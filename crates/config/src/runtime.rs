@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use arc_swap::ArcSwap;
 
-use super::{Config, ConfigError, Invalid, Scope, Setting, Settings, UpdateMode};
-use super::{checks, keys, providers, table};
+use super::{Config, ConfigError, Invalid, Scope, Setting, Settings};
+use super::{advertised, checks, keys, providers, table};
 use crate::sys::hash::HashMap;
 
 /// Origin of the defaults of all brokers.
@@ -41,7 +41,7 @@ impl RuntimeConfig {
     ) -> Vec<String> {
         let mut bad = Vec::new();
         let mut next = Config::clone(&self.current.load());
-        let [default, broker] = [default, broker].map(|values| {
+        let [mut default, mut broker] = [default, broker].map(|values| {
             let mut values = values.clone();
             for invalid in next.references(&values) {
                 values.remove(invalid.name.as_str());
@@ -49,6 +49,14 @@ impl RuntimeConfig {
             }
             values
         });
+        if default.remove(advertised::KEY).is_some() {
+            bad.push(format!("{} cannot be a default of all brokers", advertised::KEY));
+        }
+        let addresses = broker.get(advertised::KEY).map(|text| advertised::parse(&next.node, text));
+        if let Some(Err(reason)) = addresses {
+            broker.remove(advertised::KEY);
+            bad.push(reason.escape_debug().to_string());
+        }
         next.dynamic_default = dynamic(&default, DEFAULT, &mut bad);
         next.dynamic_broker = dynamic(&broker, OWN, &mut bad);
         next.dynamic_listeners = [of_listeners(&default), of_listeners(&broker)];
@@ -116,7 +124,7 @@ fn dynamic(values: &BTreeMap<Arc<str>, Arc<str>>, origin: &str, bad: &mut Vec<St
     let mut settings = Settings::default();
     for (name, text) in values {
         let Some(key) = table().get(Scope::Broker, name) else { continue };
-        if key.update == UpdateMode::ReadOnly {
+        if advertised::is_read_only(key) {
             continue;
         }
         match key.parse(text) {

@@ -52,7 +52,7 @@ use crate::network::client::Security;
 use crate::types::JavaTrim as _;
 
 /// The release of Kafka whose tools are reimplemented.
-const KAFKA_VERSION: &str = "4.4.0";
+pub const KAFKA_VERSION: &str = "4.4.0";
 
 const TOOLS: &[Entry] = &[
     entry::<security::acls::Options>("acls"),

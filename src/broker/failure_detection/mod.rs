@@ -132,11 +132,15 @@ impl Watcher {
                 within(TAKEOVER, active).await?;
                 self.is_confirmed(id, epoch, &endpoints).await.then_some(evidence)
             };
+            // The old addresses of a broker say nothing about it.
+            let has_changed = |image: &Arc<ClusterImage>| {
+                image.broker(id).is_none_or(|it| it.fenced || it.endpoints != broker.endpoints)
+            };
             let alarm = tokio::select! {
                 biased;
                 () = self.fence_when_replaced(id, epoch, &endpoints) => None,
-                fenced = async { images.wait_for(|image| !is_unfenced(image)).await.is_ok() } => {
-                    if fenced { None } else { return }
+                changed = async { images.wait_for(has_changed).await.is_ok() } => {
+                    if changed { None } else { return }
                 }
                 alarm = alarm => Some(alarm),
             };

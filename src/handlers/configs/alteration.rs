@@ -6,7 +6,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::dynamic_sasl;
+use ottla_config::advertised;
+
+use super::{dynamic_addresses, dynamic_sasl};
 use crate::broker::BrokerParts;
 use crate::cluster::{ConfigResource, ResourceType, Settings};
 use crate::config::{Config, ConfigError, Scope, Type, UpdateMode, Value, lists, table};
@@ -126,6 +128,7 @@ pub fn check_dynamic(
         true => ConfigResource::all_brokers(),
         false => ConfigResource::broker(broker.node_id),
     };
+    dynamic_addresses::check(settings, broker).or_else(refuse)?;
     dynamic_sasl::check(settings, &resource, broker)?;
     let Some(tls) = broker.tls.get() else { return Ok(()) };
     let next = config.with_dynamic(settings, is_default_of_all);
@@ -193,7 +196,7 @@ pub fn base_name(name: &str) -> &str {
 
 fn is_read_only(name: &str) -> bool {
     let key = table().get(Scope::Broker, name);
-    key.is_some_and(|key| key.update == UpdateMode::ReadOnly)
+    key.is_some_and(advertised::is_read_only)
 }
 
 /// Key and trust stores are settings of listeners.
@@ -220,7 +223,7 @@ fn is_per_broker(name: &str) -> bool {
         table().get(Scope::Broker, name).is_some_and(|key| key.update == UpdateMode::PerBroker)
     };
     if base == name {
-        return of_table(name);
+        return of_table(name) || name == advertised::KEY;
     }
     !matches!(base, "max.connections" | "max.connection.creation.rate" | "num.network.threads")
 }

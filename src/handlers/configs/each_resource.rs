@@ -3,6 +3,7 @@
 use std::future::Future;
 
 use super::alteration::named_twice;
+use super::dynamic_addresses;
 use crate::controller::Results;
 use crate::handlers::RequestContext;
 use crate::handlers::duplicates::Named;
@@ -49,10 +50,12 @@ where
     };
     let made: Results<bool> = resources.iter().map(make).collect();
     let count = wanted.len();
+    let addresses = dynamic_addresses::stored(context.broker);
     let answers = if count == 0 { Ok(Vec::new()) } else { ask(wanted).await };
     let answers = match answers {
         Ok(results) => {
             context.caught_up().await;
+            dynamic_addresses::take_effect(context.broker, addresses).await;
             results
         }
         Err(error) => vec![Err(error); count],

@@ -6,6 +6,7 @@ pub mod alter_loggers;
 pub mod alteration;
 pub mod describe_client_quotas;
 pub mod describe_configs;
+mod dynamic_addresses;
 mod dynamic_sasl;
 pub mod each_resource;
 pub mod incremental_alter_configs;
