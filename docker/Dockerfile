@@ -22,7 +22,8 @@ ENTRYPOINT ["ottla"]
 FROM small AS kafka
 COPY kafka /
 COPY --chown=1000:1000 kafka-writable /
-ENV KAFKA_HOME=/opt/kafka
+ENV KAFKA_HOME=/opt/kafka \
+    COMPONENT=kafka
 # Does not depend on the listeners, which a start script may set.
 HEALTHCHECK --interval=2s --timeout=10s --start-period=10s --retries=3 CMD ["/usr/libexec/ottla/ready"]
 ENTRYPOINT []

@@ -188,24 +188,99 @@ def a_volume_of_another_user_is_explained():
         code, output = attempt("run", "--rm", mount, IMAGE)
         same("exit code", 1, code)
         expect('set `user: "1001"`', output)
+    # As wurstmeister's image and Confluent's before 6.0 leave them.
+    for path, directory in ("/kafka", "/kafka/kafka-logs-3f9c1e7ab001"), (DATA, DATA):
+        with volume(path) as mount:
+            docker("run", "--rm", "--user=0", mount, IMAGE, "sh", "-ec", f"mkdir -p {directory}/a-0; chown 0 {path}; chmod 755 {path}; "
+                   f"cd {directory}; touch .lock; printf 'version=0\\nbroker.id=1\\n' > meta.properties")
+            expect('set `user: "0"`', attempt("run", "--rm", mount, "--env=KAFKA_ZOOKEEPER_CONNECT=localhost:2181", IMAGE)[1])
 
 
-def the_warning_about_zookeeper_makes_one_cluster():
-    """The first broker also has to wait for the second before it can create its topic."""
-    second = f"{BROKER}-2"
-    first = {"KAFKA_BROKER_ID": 1, "KAFKA_ADVERTISED_HOST_NAME": BROKER, **ZOOKEEPER}
-    with broker(**first):
-        lines = dict(re.findall(r"(\w+)=(\S+)", re.search(r"one cluster.*", docker("logs", BROKER))[0]))
-    variables = {**ZOOKEEPER, **lines, "KAFKA_BROKER_ID": 2, "KAFKA_ADVERTISED_HOST_NAME": second}
-    try:
-        docker("run", "--detach", "--name", second, "--network", NETWORK, *(f"--env={key}={value}" for key, value in variables.items()),
-               IMAGE, "sh", "-c", f"until nc -z {BROKER} 9093; do sleep 0.2; done; sleep 2; exec start-kafka.sh")
-        with broker(**first, **lines, KAFKA_CREATE_TOPICS="numbers:1:2"):
-            until("both brokers are listed", lambda: advertised(INSIDE) == [INSIDE, f"{second}:9092"])
-            write()
-            read(f"{second}:9092")
-    finally:
-        attempt("rm", "--force", "--volumes", second)
+def succeed(*scripts: str) -> None:
+    """Each script must succeed in the broker's container."""
+    for script in scripts:
+        docker("exec", BROKER, "sh", "-c", script, timeout=READY_SECONDS)
+
+
+def apaches_steps_are_sourced_one_by_one() -> None:
+    """By a script that replaces `run`, and by one with a launch of its own."""
+    steps = ("set -euo pipefail; cd /etc/kafka/docker; . ./bash-config; export KAFKA_CREATE_TOPICS=a; . ./configureDefaults; . ./configure; "
+             "echo num.partitions=2 > /mnt/shared/config/server.properties; ")
+    own = ("/opt/kafka/bin/kafka-run-class.sh kafka.docker.KafkaDockerWrapper setup --default-configs-dir /etc/kafka/docker "
+           "--mounted-configs-dir /mnt/shared/config --final-configs-dir /opt/kafka/config; "
+           "exec /opt/kafka/bin/kafka-server-start.sh /opt/kafka/config/server.properties")
+    for launch in ": > run; . ./launch", own:
+        with broker(command=["bash", "-c", steps + launch, "script", "an-argument"]):
+            same("partitions", "a:0:0\na:1:0\n", job(f"kafka-get-offsets --bootstrap-server {INSIDE}"))
+
+
+def copies_of_confluents_steps_find_their_helpers() -> None:
+    script = f"""
+        (
+            export KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://{BROKER}:19092
+            dub ensure KAFKA_ADVERTISED_LISTENERS
+            export KAFKA_LISTENERS=$(cub listeners $KAFKA_ADVERTISED_LISTENERS)
+            dub template /etc/confluent/docker/$COMPONENT.properties.template /etc/$COMPONENT/$COMPONENT.properties
+            ub render-template /etc/confluent/docker/log4j2.yaml.template > /etc/kafka/log4j2.yaml
+        )
+        dub path {DATA} writable
+        cub zk-ready $KAFKA_ZOOKEEPER_CONNECT 40
+        exec $COMPONENT-server-start /etc/$COMPONENT/$COMPONENT.properties"""
+    with broker(command=["bash", "-euc", script], KAFKA_BROKER_ID=2, KAFKA_ZOOKEEPER_CONNECT="localhost:2181"):
+        same("address", [f"{BROKER}:19092"], advertised(f"{BROKER}:19092"))
+        succeed("! dub ensure UNSET && dub ensure-atleast-one UNSET HOME", "! dub path /usr/bin writable && ub path /usr/bin existence",
+                "dub wait localhost 19092 20.0 && ! dub wait localhost 1 0", "dub path-wait /tmp 1 && ! dub path-wait /none 0",
+                "dub http-ready http://localhost:9404/ready 20 && ! ub http-ready http://localhost:9404/none 0",
+                "touch /tmp/own.template; dub template /tmp/own.template /tmp/own 2>&1 | grep 'no template engine'")
+
+
+def edits_of_confluents_format_command_add_users() -> None:
+    user, file = "--add-scram SCRAM-SHA-256=[name=alice,password=secret]", "/etc/kafka/kafka.properties"
+    for edit in (f"sed -i 's/kafka-storage format/& {user}/'", f"sed -i 's|--cluster-id=$CLUSTER_ID -c {file}|& {user}|'",
+                 f"echo 'kafka-storage format --ignore-formatted -t $CLUSTER_ID -c {file} {user}' >>"):
+        keeps_data(DATA, command=["sh", "-c", f"{edit} /etc/confluent/docker/ensure && exec /etc/confluent/docker/run"],
+                   KAFKA_NODE_ID=2, KAFKA_CONTROLLER_QUORUM_VOTERS="2@localhost:9093",
+                   inside=["kafka-configs --bootstrap-server localhost:9092 --describe --user alice | grep SCRAM-SHA-256"])
+    code, output = attempt("run", "--rm", IMAGE, "sh", "-c", "cd /etc/confluent/docker; sed -i 's/storage format/& --add-scram x/' ensure; ./run")
+    same(f"exit code after {output}", 1, code)
+
+
+def metrics_are_on_the_port_of_the_jmx_exporter() -> None:
+    agent = "-javaagent:/opt/jmx_prometheus_javaagent-0.20.0.jar={}:/opt/kafka.yml"
+    with broker(KAFKA_OPTS=agent.format(7071) + " -javaagent:/opt/jolokia.jar=port=8778"):
+        for path in "/metrics", "/", "/api/overview":
+            expect("kafka_server_replicamanager", job(f"curl -fsS {BROKER}:7071{path}"))
+        expect("jolokia.jar has no effect", docker("logs", BROKER))
+    with broker(EXTRA_ARGS=agent.format(9404)):
+        same("warnings", [], re.findall("WARN.*JMX", docker("logs", BROKER)))
+    with broker(KAFKA_OPTS=agent.format(7071), KAFKA_OTTLA_HTTP_METRICS_LOGIN_ENABLE="true", KAFKA_CLIENT_USERS="alice",
+                KAFKA_CLIENT_PASSWORDS="secret", KAFKA_CFG_LISTENERS="PLAINTEXT://:9092,SASL_PLAINTEXT://:9094"):
+        status = f"curl -so /dev/null -w '%{{http_code}} ' {BROKER}:7071"
+        same("statuses", "401 200 ", job(f"{status}; {status} -u alice:secret"))
+
+
+def the_log_and_the_process_look_like_kafkas() -> None:
+    lines = ["Kafka startTimeMs: ", "Kafka version: 4.4.0", "Kafka Server started", "started (kafka.server.KafkaRaftServer)\n",
+             "started (kafka.server.KafkaServer)\n", "Awaiting socket connections on 0.0.0.0:9092."]
+    daemon = "kafka-server-start.sh -daemon config/server.properties; sleep 1; exec tail -n +1 -F /opt/kafka/logs/kafkaServer.out"
+    for command in [], ["/etc/confluent/docker/run"], ["sh", "-c", daemon]:
+        with broker("--init", command=command):
+            until("the last line is there", lambda: "is ready" in docker("logs", BROKER))
+            log = docker("logs", BROKER)
+            same("lines that are not there once", [], [line for line in lines if log.count(line) != 1])
+            succeed("ps aux | grep '[k]afka.Kafka'", "ps -ef | grep '[k]afka.Kafka'", "[ $(pgrep -f '[k]afka.Kafka') = $(pidof ottla) ]",
+                    "! pgrep java")
+            attempt("exec", BROKER, "kafka-server-stop.sh")
+            until("the broker has stopped", lambda: "shut down completed" in docker("logs", BROKER))
+    with broker(OTTLA_IMAGE="", KAFKA_LOG_DIRS=DATA):
+        same("Kafka's loggers outside of the image", [], re.findall(r"\((?:org\.apache\.)?kafka\..*", docker("logs", BROKER)))
+
+
+def topics_have_options_of_kafka_topics() -> None:
+    with broker(KAFKA_CREATE_TOPICS="a:1:1:compact --config segment.ms=70000,b:1:1 --config=retention.ms=80000"):
+        described = job(f"kafka-topics --bootstrap-server {INSIDE} --describe")
+        expect("Topic: a.*segment.ms=70000", described)
+        expect("Topic: b.*retention.ms=80000", described)
 
 
 def failures_on_demand_need_their_variable():
@@ -217,7 +292,9 @@ def failures_on_demand_need_their_variable():
 
 
 STEPS = [no_settings_serve_the_host_and_other_containers, an_empty_host_is_the_name_of_the_container, apache, confluent, bitnami, wurstmeister,
-         debezium, strimzi, data_of_earlier_images_is_found, a_volume_of_another_user_is_explained, the_warning_about_zookeeper_makes_one_cluster,
+         debezium, strimzi, data_of_earlier_images_is_found, a_volume_of_another_user_is_explained,
+         apaches_steps_are_sourced_one_by_one, copies_of_confluents_steps_find_their_helpers, edits_of_confluents_format_command_add_users,
+         metrics_are_on_the_port_of_the_jmx_exporter, the_log_and_the_process_look_like_kafkas, topics_have_options_of_kafka_topics,
          failures_on_demand_need_their_variable]
 
 

@@ -19,6 +19,7 @@ SPRING = ("org.springframework.boot:spring-boot-starter-kafka:4.0.7", "org.sprin
 QUARKUS = ("io.quarkus:quarkus-kafka-client-deployment:3.38.1", "org.testcontainers:testcontainers-kafka:2.0.5")
 ROWS = {
     "java": software.java("Containers.java", *JAVA),
+    "java-1.16": software.java("OldContainer.java", "org.testcontainers:kafka:1.16.3", *JAVA[1:]),
     "spring-boot": software.java("SpringContainer.java", *SPRING),
     "quarkus": software.java("QuarkusContainers.java", *QUARKUS),
     "node": software.node("containers.js", "@testcontainers/kafka@12.2.0", "testcontainers@12.2.2", "kafkajs@2.2.4"),

@@ -1,14 +1,7 @@
 // Row java of the check testcontainers: the container classes of Testcontainers (MIT) start the image in place of Kafka's, with each
 // listener that they offer.
 
-import java.time.Duration;
-import java.util.*;
 import java.util.function.Supplier;
-import org.apache.kafka.clients.consumer.KafkaConsumer;
-import org.apache.kafka.clients.producer.KafkaProducer;
-import org.apache.kafka.clients.producer.ProducerRecord;
-import org.apache.kafka.common.serialization.StringDeserializer;
-import org.apache.kafka.common.serialization.StringSerializer;
 import org.testcontainers.containers.Container.ExecResult;
 import org.testcontainers.containers.GenericContainer;
 import org.testcontainers.containers.Network;
@@ -40,13 +33,15 @@ public class Containers {
                 return exchange(container, container::getBootstrapServers, "kafka-topics", "--bootstrap-server", "kafka:19092", "--list");
             }
         });
-        Operations.run("containers.KafkaContainer.withKraft", () -> deprecated(confluent));
+        Operations.run("containers.KafkaContainer.withKraft", () -> deprecated(confluent, true));
+        Operations.run("containers.KafkaContainer", () -> deprecated(confluent, false));
         Runtime.getRuntime().halt(0);
     }
 
     @SuppressWarnings("deprecation")
-    static String deprecated(DockerImageName image) throws Exception {
-        org.testcontainers.containers.KafkaContainer container = new org.testcontainers.containers.KafkaContainer(image).withKraft();
+    static String deprecated(DockerImageName image, boolean kraft) throws Exception {
+        org.testcontainers.containers.KafkaContainer container = new org.testcontainers.containers.KafkaContainer(image);
+        if (kraft) container.withKraft();
         return exchange(container, container::getBootstrapServers);
     }
 
@@ -54,24 +49,11 @@ public class Containers {
     static String exchange(GenericContainer<?> container, Supplier<String> address, String... command) throws Exception {
         try (container) {
             container.start();
-            String read = exchange(address.get());
+            String read = Letters.exchange(address.get());
             if (command.length == 0) return read;
             ExecResult done = container.execInContainer(command);
             Operations.expect("exit code of " + String.join(" ", command), done.getExitCode() + " " + done.getStderr(), "0 ");
             return read + ", topics " + done.getStdout().strip().replace('\n', ' ');
         }
-    }
-
-    static String exchange(String address) throws Exception {
-        Map<String, Object> settings = Map.of("bootstrap.servers", address, "group.id", "readers", "auto.offset.reset", "earliest");
-        try (KafkaProducer<String, String> producer = new KafkaProducer<>(settings, new StringSerializer(), new StringSerializer())) {
-            for (int number = 0; number < 3; number++) producer.send(new ProducerRecord<>("letters", "letter " + number)).get();
-        }
-        List<String> read = new ArrayList<>();
-        try (KafkaConsumer<String, String> consumer = new KafkaConsumer<>(settings, new StringDeserializer(), new StringDeserializer())) {
-            consumer.subscribe(List.of("letters"));
-            while (read.size() < 3) consumer.poll(Duration.ofSeconds(1)).forEach(record -> read.add(record.value()));
-        }
-        return read.toString();
     }
 }
