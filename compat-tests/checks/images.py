@@ -190,8 +190,8 @@ def a_volume_of_another_user_is_explained():
         expect('set `user: "1001"`', output)
     # As wurstmeister's image and Confluent's before 6.0 leave them.
     for path, directory in ("/kafka", "/kafka/kafka-logs-3f9c1e7ab001"), (DATA, DATA):
-        with volume(path) as mount:
-            docker("run", "--rm", "--user=0", mount, IMAGE, "sh", "-ec", f"mkdir -p {directory}/a-0; chown 0 {path}; chmod 755 {path}; "
+        with volume(f"{path}:nocopy") as mount:
+            docker("run", "--rm", "--user=0", mount, IMAGE, "sh", "-ec", f"mkdir -p {directory}/a-0; "
                    f"cd {directory}; touch .lock; printf 'version=0\\nbroker.id=1\\n' > meta.properties")
             expect('set `user: "0"`', attempt("run", "--rm", mount, "--env=KAFKA_ZOOKEEPER_CONNECT=localhost:2181", IMAGE)[1])
 
