@@ -66,15 +66,16 @@ def a_cluster_follows_and_no_leader_changes(binary: str) -> None:
                 proxy.stop()
 
 
-def a_wrong_address_is_removed_through_the_controller(binary: str) -> None:
+def a_wrong_address_can_be_removed(binary: str) -> None:
     with tempfile.TemporaryDirectory() as directory, Broker(directory, binary=binary) as broker:
         broker.format()
         broker.start()
         expect("broker id must be specified",
                tool(binary, f"configs --bootstrap-server {broker.address} --alter --broker-defaults --add-config {KEY}=PLAINTEXT://localhost:1"))
-        expect("Completed", advertise(binary, broker.address, 1, f"127.0.0.1:{free_ports(1)[0]}"))
-        expect("Completed", tool(binary, f"configs --bootstrap-controller 127.0.0.1:{broker.ports[1]} --alter --broker 1 --delete-config {KEY}"))
-        until("the static address is back", lambda: addresses(binary, broker.address) == [broker.address])
+        for server in f"--bootstrap-server {broker.address}", f"--bootstrap-controller 127.0.0.1:{broker.ports[1]}":
+            expect("Completed", advertise(binary, broker.address, 1, f"127.0.0.1:{free_ports(1)[0]}"))
+            expect("Completed", tool(binary, f"configs {server} --alter --broker 1 --delete-config {KEY}"))
+            until("the static address is back", lambda: addresses(binary, broker.address) == [broker.address])
 
 
 def kafka_uses_the_static_address(binary: str) -> None:
@@ -102,5 +103,5 @@ def options(parser: argparse.ArgumentParser) -> None:
 
 
 def run(arguments: argparse.Namespace) -> tuple[int, ...]:
-    steps = [a_cluster_follows_and_no_leader_changes, a_wrong_address_is_removed_through_the_controller, kafka_uses_the_static_address]
+    steps = [a_cluster_follows_and_no_leader_changes, a_wrong_address_can_be_removed, kafka_uses_the_static_address]
     return tuple(run_steps(steps, str(arguments.binary or software.ottla())))

@@ -613,6 +613,7 @@ pub fn alter(
     added: &SortedMap<String, String>,
     deleted: &[String],
 ) -> Result<(), ClientError> {
+    let changes_address = added.keys().chain(deleted).any(|key| key == "advertised.listeners");
     let deleted = deleted.iter().map(|key| (key, DELETE, ""));
     let added = added.iter().map(|(key, value)| (key, SET, value.as_str()));
     let changes = deleted.chain(added).map(|(key, config_operation, value)| AlterableConfig {
@@ -635,6 +636,8 @@ pub fn alter(
     let is_local = !client.uses_controllers() || matches!(resource, Resource::BrokerLogger(_));
     let broker = resource.broker().filter(|_| is_local);
     client.retry(|client| {
+        // A wrong address must not prevent its own repair. Another bootstrap server would refuse.
+        let broker = broker.filter(|id| !changes_address || client.broker(*id).is_ok());
         let answer: IncrementalAlterConfigsResponse = ask(client, broker, &request)?;
         let mut results = answer.responses.iter();
         results.try_for_each(|result| check(result.error_code, result.error_message.as_ref()))
