@@ -226,7 +226,7 @@ def copies_of_confluents_steps_find_their_helpers() -> None:
         dub path {DATA} writable
         cub zk-ready $KAFKA_ZOOKEEPER_CONNECT 40
         exec $COMPONENT-server-start /etc/$COMPONENT/$COMPONENT.properties"""
-    with broker(command=["bash", "-euc", script], KAFKA_BROKER_ID=2, KAFKA_ZOOKEEPER_CONNECT="localhost:2181"):
+    with broker(command=["bash", "-euc", script], KAFKA_BROKER_ID=2, **ZOOKEEPER):
         same("address", [f"{BROKER}:19092"], advertised(f"{BROKER}:19092"))
         succeed("! dub ensure UNSET && dub ensure-atleast-one UNSET HOME", "! dub path /usr/bin writable && ub path /usr/bin existence",
                 "dub wait localhost 19092 20.0 && ! dub wait localhost 1 0", "dub path-wait /tmp 1 && ! dub path-wait /none 0",
