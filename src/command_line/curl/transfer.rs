@@ -76,7 +76,7 @@ async fn send(mut request: Request<Bytes>, options: &Options) -> Result<Response
     let uri = request.uri().clone();
     let tls = (uri.scheme_str() == Some("https")).then(|| options.tls()).transpose()?;
     let host = uri.host().unwrap_or_default().trim_matches(['[', ']']);
-    let port = uri.port_u16().unwrap_or(if tls.is_some() { 443 } else { 80 });
+    let port = uri.port_u16().unwrap_or_else(|| if tls.is_some() { 443 } else { 80 });
     let path = uri.path_and_query().map_or_else(|| "/".to_owned(), ToString::to_string);
     *request.uri_mut() = path.parse().map_err(|error| Exit::Url.because(error))?;
     let name = url::host_and_port(&uri).parse().map_err(|error| Exit::Url.because(error))?;
