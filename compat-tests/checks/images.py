@@ -10,7 +10,7 @@ from contextlib import closing, contextmanager
 from pathlib import Path
 
 from checks.docker import DATA, READY_SECONDS, Engine, NoEngine, docker, inspect, same, wait_until_healthy
-from rig import software, wire
+from rig import certificates, software, wire
 from rig.broker import free_ports
 from rig.software import need, sh
 from rig.steps import expect, run_steps, until
@@ -283,6 +283,50 @@ def topics_have_options_of_kafka_topics() -> None:
         expect("Topic: b.*retention.ms=80000", described)
 
 
+REGISTRY = f"{BROKER}-registry"
+OF_REGISTRY = {"SCHEMA_REGISTRY_HOST_NAME": REGISTRY, "SCHEMA_REGISTRY_KAFKASTORE_BOOTSTRAP_SERVERS": f"PLAINTEXT://{INSIDE}"}
+
+
+def confluents_schema_registry() -> None:
+    """The broker has the registry's variables, too, as from a shared file. Each new registry must find the first one's schema."""
+    shared = {"KAFKA_ADVERTISED_LISTENERS": f"PLAINTEXT://{INSIDE}", **OF_REGISTRY}
+    with broker(**shared):
+        expect("Starting a broker because of KAFKA_ADVERTISED_LISTENERS", docker("logs", BROKER))
+        with broker(name=REGISTRY, **OF_REGISTRY):
+            post = r"""-X POST -H 'Content-Type: application/vnd.schemaregistry.v1+json' --data '{"schema": "\"string\""}'"""
+            expect('"id":1', job(f"cub sr-ready {REGISTRY} 8081 20; curl -fsS {post} http://{REGISTRY}:8081/subjects/a/versions"))
+            docker("stop", REGISTRY)
+            same("exit code", 0, inspect(".State.ExitCode", REGISTRY))
+        by_script = f"export SCHEMA_REGISTRY_LISTENERS=http://{REGISTRY}:8085; /etc/confluent/docker/run"
+        by_file = f"cd /tmp; printf 'kafkastore.bootstrap.servers={INSIDE}\\nport=8085\\n' > own; schema-registry-start own"
+        for script, variables in (by_script, OF_REGISTRY), (by_file, {}), ("schema-registry-start --override port=8085", shared):
+            with broker(name=REGISTRY, command=["sh", "-c", script], **variables):
+                same("subjects", '["a"]', job(f"curl -f {REGISTRY}:8085/subjects"))
+    with broker(SCHEMA_REGISTRY_URL="http://registry:8081", SCHEMA_REGISTRY_HOST_NAME="registry"):
+        write()
+
+
+def a_schema_registry_with_logins() -> None:
+    """Its own at the broker, and those of its users, over TLS."""
+    login = 'org.apache.kafka.common.security.plain.PlainLoginModule required username="registry" password="secret";'
+    files = "/etc/schema-registry/secrets"
+    settings = {"KAFKASTORE_BOOTSTRAP_SERVERS": f"{BROKER}:9094", "KAFKASTORE_SECURITY_PROTOCOL": "SASL_PLAINTEXT", "HOST_NAME": REGISTRY,
+                "KAFKASTORE_SASL_MECHANISM": "PLAIN", "KAFKASTORE_SASL_JAAS_CONFIG": login, "LISTENERS": "https://0.0.0.0:8081",
+                "SSL_KEYSTORE_LOCATION": f"{files}/keys.jks", "SSL_KEYSTORE_PASSWORD": certificates.PASSWORD,
+                "AUTHENTICATION_METHOD": "BASIC", "AUTHENTICATION_REALM": "Users", "AUTHENTICATION_ROLES": "admin",
+                "OPTS": f"-Djava.security.auth.login.config={files}/jaas"}
+    with tempfile.TemporaryDirectory() as directory:
+        Path(directory).chmod(0o755)
+        Path(directory, "keys.jks").write_bytes((certificates.directory() / "broker.jks").read_bytes())
+        Path(directory, "users").write_text("alice: secret,admin\n")
+        Path(directory, "jaas").write_text(f'Users {{ org.eclipse.jetty.jaas.spi.PropertyFileLoginModule required file="{files}/users"; }};')
+        with (broker(KAFKA_CLIENT_USERS="registry", KAFKA_CLIENT_PASSWORDS="secret", KAFKA_CFG_LISTENERS="PLAINTEXT://:9092,SASL_PLAINTEXT://:9094"),
+              broker(f"--volume={directory}:{files}", name=REGISTRY, **{f"SCHEMA_REGISTRY_{key}": value for key, value in settings.items()})):
+            status = f"curl -kso /dev/null -w '%{{http_code}} ' https://{REGISTRY}:8081/subjects"
+            same("statuses", "401 401 200 ", job(f"{status}; {status} -u alice:wrong; {status} -u alice:secret"))
+            job(f"cub sr-ready {REGISTRY} 8081 20 --secure --ignore-cert --username alice --password secret")
+
+
 def failures_on_demand_need_their_variable():
     for variables, code, text in [({}, 1, "ottla.faults.enable"), ({"KAFKA_OTTLA_FAULTS_ENABLE": "true"}, 0, "^1$")]:
         with broker(KAFKA_OTTLA_HTTP_LISTENER=":9404", **variables):
@@ -295,7 +339,7 @@ STEPS = [no_settings_serve_the_host_and_other_containers, an_empty_host_is_the_n
          debezium, strimzi, data_of_earlier_images_is_found, a_volume_of_another_user_is_explained,
          apaches_steps_are_sourced_one_by_one, copies_of_confluents_steps_find_their_helpers, edits_of_confluents_format_command_add_users,
          metrics_are_on_the_port_of_the_jmx_exporter, the_log_and_the_process_look_like_kafkas, topics_have_options_of_kafka_topics,
-         failures_on_demand_need_their_variable]
+         confluents_schema_registry, a_schema_registry_with_logins, failures_on_demand_need_their_variable]
 
 
 def options(parser):
