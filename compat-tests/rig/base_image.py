@@ -13,10 +13,10 @@ PACKAGES = ("bash", "dash", "coreutils", "sed", "tar", "gcc", "libc6-dev")
 CARGO_CONFIG = '[source.crates-io]\nreplace-with = "vendored"\n[source.vendored]\ndirectory = "/vendor"\n'
 
 
-def system_files():
+def system_files(wanted=PACKAGES):
     """The files of the packages and of their dependencies, without documentation."""
     installed = set(sh(["dpkg-query", "--show", "--showformat", "${Package}\n"]).split())
-    packages = installed.intersection(sh(["apt-cache", "depends", "--recurse", "--important", "--installed", *PACKAGES]).splitlines())
+    packages = installed.intersection(sh(["apt-cache", "depends", "--recurse", "--important", "--installed", *wanted]).splitlines())
     listed = [*sh(["dpkg-query", "--listfiles", *packages]).splitlines(), "/bin", "/lib", "/lib64", "/tmp", shutil.which("busybox")]
     paths = (Path(name) for name in listed if name.startswith("/") and not name.startswith(("/.", "/usr/share/")) and os.path.lexists(name))
     # /bin and /lib may be links into /usr.
