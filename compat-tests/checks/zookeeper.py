@@ -21,7 +21,7 @@ from rig import zookeeper_contents as contents
 from rig.broker import STARTED
 from rig.security import PLAIN, SCRAM_256, Login
 from rig.steps import expect, run_steps, until
-from rig.zookeeper import RECIPES, Copy, Node, Stack, binary
+from rig.zookeeper import JAAS, RECIPES, Copy, Node, Stack, binary
 from rig.zookeeper_contents import TOPIC, client, same
 
 WAY_ON = "down -v"
@@ -56,7 +56,6 @@ def write_compact_and_delete(stack: Copy) -> None:
     contents.call(stack.address, "DeleteTopics", 1, TopicNames=["recreated"], TimeoutMs=30_000)
     until("old segments are compacted", lambda: all(len(each) < 200 for each in client("records", stack.address, "read_committed", "plain").values()))
     until("old segments are deleted", lambda: not labels(stack, "trimmed"), pause=1)
-    contents.configure(stack.address, TOPIC, "plain", {"cleanup.policy": "delete"})
 
 
 def takeover(directory: Path, name: str) -> None:
@@ -64,21 +63,23 @@ def takeover(directory: Path, name: str) -> None:
     with Copy(directory, name) as stack:
         stack.start_zookeeper()
         for node in stack.nodes:
-            node.settings.update({"log.initial.task.delay.ms": 0, "log.segment.delete.delay.ms": 0})
+            node.settings["log.segment.delete.delay.ms"] = 0
         stack.start_ottla()
+        for changed_setting in ("segment.bytes", "message.downconversion.enable"):
+            expect(f"WARN.*{changed_setting}", "".join(node.output() for node in stack.nodes))
         stack.check_contents()
         check_transactions(stack)
         write_compact_and_delete(stack)
         check_producer_ids(stack)
-        changed = stack.contents()
+        changed = stack.contents("plain")
         stack.kill_brokers()
         stack.start_ottla()
-        same("after a restart", changed, stack.contents())
+        same("after a restart", changed, stack.contents("plain"))
         stack.zookeeper.kill()
         stack.nodes[0].stop()
         stack.kill_brokers()
         stack.start_ottla()
-        same("without ZooKeeper", changed, stack.contents())
+        same("without ZooKeeper", changed, stack.contents("plain"))
         stack.check_old_files()
         stack.start_zookeeper()
         stack.check_old_znodes()
@@ -88,7 +89,7 @@ def takeover(directory: Path, name: str) -> None:
 
 
 def variables(directory: Path, name: str) -> None:
-    """Afterwards ZooKeeper is removed, with its variables."""
+    """Afterwards ZooKeeper is removed; a single broker drops its variables, too."""
     with Copy(directory, name) as stack:
         stack.start_zookeeper()
         for node in stack.nodes:
@@ -97,7 +98,8 @@ def variables(directory: Path, name: str) -> None:
         stack.check_contents()
         stack.zookeeper.kill()
         stack.kill_brokers()
-        for node in stack.nodes:
+        if len(stack.nodes) == 1:
+            (node,) = stack.nodes
             node.settings = {key: value for key, value in node.settings.items() if not key.startswith("zookeeper.")}
         stack.start_ottla()
         stack.check_contents()
@@ -173,7 +175,7 @@ def folders_alone(directory: Path, name: str, zookeeper: str) -> None:
             stack.zookeeper.process.send_signal(signal.SIGSTOP)
         (node,) = stack.nodes
         node.settings.update({
-            "log.cleanup.policy": "compact,delete", "log.retention.ms": 1, "log.retention.bytes": 1, "log.initial.task.delay.ms": 0,
+            "log.cleanup.policy": "compact,delete", "log.retention.ms": 1, "log.retention.bytes": 1,
             "allow.everyone.if.no.acl.found": "true", "sasl.enabled.mechanisms": "PLAIN,SCRAM-SHA-256",
             "listener.name.users.plain.sasl.jaas.config": 'org.apache.kafka.common.security.plain.PlainLoginModule required user_dave="secret";'})
         for control in ("first", "second"):
@@ -294,6 +296,50 @@ def kafka_still_runs(directory: Path) -> None:
         stack.check_contents()
 
 
+def second_import(directory: Path) -> None:
+    """After Kafka has stored more records, the user must choose. At last the old files are removed."""
+    with Copy(directory, "2.8-stopped") as stack:
+        (node,) = stack.nodes
+        copy = node.log_dirs[0] / "__ottla-0"
+        stack.start_zookeeper()
+        stack.start_ottla()
+        client("append", stack.address, "ottla", "200")
+        of_ottla = stack.contents()
+        node.stop()
+        stack.start_kafka()
+        client("append", stack.address, "kafka", "300")
+        stack.expected = stack.contents()
+        node.stop()
+        node.ottla()
+        same("exit code", 1, node.process.wait(60))
+        expect("__ottla-0/imported", node.output())
+        (copy / "imported").unlink()
+        stack.start_ottla()
+        same("Ottla's data", of_ottla, stack.contents())
+        node.stop()
+        shutil.rmtree(copy)
+        stack.start_ottla()
+        stack.check_contents()
+        node.stop()
+        software.sh(["rm", "-r", *(path for path in copy.parent.iterdir() if path != copy)])
+        stack.start_ottla()
+        stack.check_contents()
+
+
+def wrong_password(directory: Path) -> None:
+    with Copy(directory, "3.9-three-secured") as stack:
+        stack.start_zookeeper()
+        node = stack.nodes[0]
+        for jaas in (JAAS.replace("zookeeper-secret", "wrong"), JAAS.splitlines()[0]):
+            (directory / "jaas.conf").write_text(jaas)
+            node.ottla()
+            until("a message about the login", lambda: "JAAS" in node.output())
+            node.kill()
+        (directory / "jaas.conf").write_text(JAAS)
+        stack.start_ottla()
+        stack.check_contents()
+
+
 def tools(directory: Path, name: str) -> None:
     with Stack(directory, RECIPES["3.9-stopped"]) if name == "empty" else Copy(directory, name) as stack:
         def tool(words: str) -> str:
@@ -321,7 +367,7 @@ STEPS = [
     (kills, "2.8-unusual", "rename"), (kills, "2.8-unusual", "sync"), (kills, "2.4-killed", "mkdir"), (kills, "3.9-three-stale", "sync"),
     (folders_alone, "2.8-unusual", "down"), (folders_alone, "2.4-killed", "frozen"), (folders_alone, "3.9-stopped", "empty"),
     (too_little_space,), (unreadable, "plain-1", "forbidden"), (unreadable, f"plain-0/{0:020}.log", "forbidden"),
-    (unreadable, "meta.properties", "garbled"), (unreadable_znodes,), (torn_write,), (kafka_still_runs,),
+    (unreadable, "meta.properties", "garbled"), (unreadable_znodes,), (torn_write,), (kafka_still_runs,), (second_import,), (wrong_password,),
     *((tools, name) for name in ("empty", "2.8-unusual", "3.9-three-stale")),
     *zookeeper_cluster.STEPS,
     *zookeeper_docker.STEPS,

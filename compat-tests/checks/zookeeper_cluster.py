@@ -9,9 +9,9 @@ from pathlib import Path
 
 from rig import wire
 from rig import zookeeper_contents as contents
-from rig.broker import STARTED
+from rig.broker import STARTED, free_ports
 from rig.steps import until
-from rig.zookeeper import Node, Recipe, Stack, wait_until_in_sync
+from rig.zookeeper import Node, Recipe, Stack, binary, wait_until_in_sync
 from rig.zookeeper_contents import client, same
 
 # Longer than a broker waits for ZooKeeper or for other brokers.
@@ -19,8 +19,8 @@ LATE_SECONDS = 15
 
 
 class EmptyStack(Stack):
-    def __init__(self, directory: Path) -> None:
-        super().__init__(directory, Recipe("3.9.1", 3))
+    def __init__(self, directory: Path, secured: bool = False) -> None:
+        super().__init__(directory, Recipe("3.9.1", 3, secured=secured))
         self.identity = None
         self.records = None
 
@@ -123,6 +123,40 @@ def meeting_without_the_first(directory: Path) -> None:
         stack.check_one_cluster()
 
 
+def meeting_secured(directory: Path) -> None:
+    """The brokers' SCRAM user is added before they start."""
+    with EmptyStack(directory, secured=True) as stack:
+        stack.start_zookeeper()
+        stack.add_broker_user([binary(), "configs"])
+        stack.check_one_cluster()
+        same("znodes that anyone can change", [], [path for path, znode in stack.zookeeper.znodes().items() if "ottla" in path and znode["open"]])
+        same("keys that anyone can read", [], [path for path, znode in client("znodes", stack.zookeeper.address).items() if "stored_key" in znode["data"]])
+        stack.nodes[0].wipe()
+        stack.check_one_cluster()
+        stack.kill_brokers()
+        stack.zookeeper.kill()
+        stack.check_one_cluster()
+
+
+def new_ports(directory: Path, zookeeper: str) -> None:
+    """All brokers move at once. ZooKeeper is kept or wiped, and not needed afterwards."""
+    with EmptyStack(directory) as stack:
+        stack.start_zookeeper()
+        stack.check_one_cluster()
+        stack.kill_brokers()
+        if zookeeper == "wiped":
+            stack.zookeeper.wipe()
+            stack.start_zookeeper()
+        for node, port in zip(stack.nodes, free_ports(3), strict=True):
+            for key in ("listeners", "advertised.listeners"):
+                node.settings[key] = node.settings[key].replace(node.address, f"127.0.0.1:{port}")
+            node.address = f"127.0.0.1:{port}"
+        stack.check_one_cluster()
+        stack.kill_brokers()
+        stack.zookeeper.kill()
+        stack.check_one_cluster()
+
+
 def lost_volumes_in_turn(directory: Path) -> None:
     with EmptyStack(directory) as stack:
         stack.start_zookeeper()
@@ -181,7 +215,8 @@ def lost_volumes_of_all_brokers(directory: Path, brokers: int) -> None:
 STEPS = [
     (meeting, "123", 0), (meeting, "321", 1), (meeting, "231", LATE_SECONDS),
     (meeting_before_zookeeper, 0), (meeting_before_zookeeper, LATE_SECONDS),
-    *((meeting_interrupted, seed) for seed in range(3)), (meeting_without_the_first,),
+    *((meeting_interrupted, seed) for seed in range(3)), (meeting_without_the_first,), (meeting_secured,),
+    (new_ports, "kept"), (new_ports, "wiped"),
     (lost_volumes_in_turn,), (lost_volume_of_zookeeper,), (lost_volumes_of_all_brokers, 1), (lost_volumes_of_all_brokers, 3),
     (lost_volume, "kept", "stopped"), (lost_volume, "down", "running"), (lost_volume, "wiped", "running"), (lost_volume, "wiped", "stopped"),
 ]

@@ -10,7 +10,7 @@ from typing import Any
 from confluent_kafka import OFFSET_BEGINNING, Consumer, ConsumerGroupTopicPartitions, KafkaError, KafkaException, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
 from kazoo.client import KazooClient
-from kazoo.exceptions import NoNodeError
+from kazoo.exceptions import NoAuthError, NoNodeError
 
 SECONDS = 90
 WEEK_MS = 7 * 86_400_000
@@ -135,8 +135,9 @@ def offsets(address: str) -> dict[str, list]:
     return {group.group_id: sorted([each.topic, each.partition, each.offset, each.metadata] for each in group.topic_partitions) for group in groups}
 
 
-def znodes(address: str) -> dict[str, dict]:
-    client = KazooClient(address)
+def znodes(address: str, user: str = "", password: str = "") -> dict[str, dict]:
+    """All that this user may read."""
+    client = KazooClient(address, sasl_options={"mechanism": "DIGEST-MD5", "username": user, "password": password} if user else None)
     client.start(SECONDS)
     found = {}
     paths = ["/"]
@@ -144,9 +145,11 @@ def znodes(address: str) -> dict[str, dict]:
         try:
             data, stat = client.get(path)
             paths += [f"{path.rstrip('/')}/{child}" for child in client.get_children(path)]
-        except NoNodeError:
+            is_open = any(acl.id.scheme == "world" and acl.acl_list != ["READ"] for acl in client.get_acls(path)[0])
+        except (NoAuthError, NoNodeError):
             continue
-        found[path] = {"data": (data or b"").decode(errors="replace"), "mzxid": stat.mzxid, "aversion": stat.aversion, "ephemeral": bool(stat.ephemeralOwner)}
+        found[path] = {"data": (data or b"").decode(errors="replace"), "mzxid": stat.mzxid, "aversion": stat.aversion, "ephemeral": bool(stat.ephemeralOwner),
+                       "open": is_open}
     client.stop()
     return found
 

@@ -25,7 +25,11 @@ LOG4J = """log4j.rootLogger=INFO,out
 log4j.appender.out=org.apache.log4j.ConsoleAppender
 log4j.appender.out.layout=org.apache.log4j.SimpleLayout
 """
-SCRAM = "org.apache.kafka.common.security.scram.ScramLoginModule required;"
+SCRAM = "org.apache.kafka.common.security.scram.ScramLoginModule required username=broker password=secret;"
+ADD_BROKER_USER = ["--alter", "--entity-type", "users", "--entity-name", "broker", "--add-config", "SCRAM-SHA-256=[password=secret]"]
+JAAS = """Server { org.apache.zookeeper.server.auth.DigestLoginModule required user_kafka="zookeeper-secret"; };
+Client { org.apache.zookeeper.server.auth.DigestLoginModule required username="kafka" password="zookeeper-secret"; };
+"""
 
 
 @dataclass(frozen=True)
@@ -37,6 +41,8 @@ class Recipe:
     stale: bool = False
     # A chroot, two log directories, a generated broker id, and access for everyone where there is no ACL.
     unusual: bool = False
+    # A login and ACLs in ZooKeeper, and SCRAM between the brokers.
+    secured: bool = False
 
     @property
     def before_2_8(self) -> bool:
@@ -49,6 +55,7 @@ RECIPES = {
     "2.8-unusual": Recipe("2.8.2", killed=True, unusual=True),
     "3.9-three-stale": Recipe("3.9.1", 3, stale=True),
     "2.8-three-killed": Recipe("2.8.2", 3, killed=True),
+    "3.9-three-secured": Recipe("3.9.1", 3, secured=True),
     "2.4-killed": Recipe("2.4.1", killed=True),
     "3.9-stopped": Recipe("3.9.1"),
 }
@@ -81,13 +88,14 @@ class Server:
         self.address = f"127.0.0.1:{port}"
         self.process = None
         self.starts = 0
+        self.environment = {}
         # Fails if the port is another program's.
         socket.create_server(("127.0.0.1", port)).close()
 
     def spawn(self, command: Sequence[str | Path], environment: dict[str, str] | None = None) -> None:
         self.starts += 1
         with open(self.directory / f"start-{self.starts}.txt", "wb") as log:
-            self.process = subprocess.Popen(command, cwd=self.directory, env={**os.environ, **(environment or {})},
+            self.process = subprocess.Popen(command, cwd=self.directory, env={**os.environ, **self.environment, **(environment or {})},
                                             stdin=subprocess.DEVNULL, stdout=log, stderr=log)
 
     def output(self) -> str:
@@ -113,7 +121,8 @@ class Server:
 class ZooKeeper(Server):
     def start(self, release: str) -> None:
         (self.directory / "zoo.cfg").write_text(
-            f"dataDir=data\nclientPort={ZOOKEEPER_PORT}\nclientPortAddress=127.0.0.1\nadmin.enableServer=false\npreAllocSize=64\ntickTime=2000\n")
+            f"dataDir=data\nclientPort={ZOOKEEPER_PORT}\nclientPortAddress=127.0.0.1\nadmin.enableServer=false\npreAllocSize=64\ntickTime=2000\n"
+            "authProvider.1=org.apache.zookeeper.server.auth.SASLAuthenticationProvider\n")
         self.spawn([*java(release, "org.apache.zookeeper.server.ZooKeeperServerMain"), "zoo.cfg"])
         until("ZooKeeper serves", self._serves, SECONDS)
 
@@ -124,7 +133,7 @@ class ZooKeeper(Server):
             return b"Zookeeper version" in connection.recv(4096)
 
     def znodes(self) -> dict[str, dict]:
-        return contents.client("znodes", self.address)
+        return contents.client("znodes", self.address, *(["kafka", "zookeeper-secret"] if self.environment else []))
 
     def wipe(self) -> None:
         self.kill()
@@ -158,6 +167,9 @@ class Node(Server):
             "log.cleaner.backoff.ms": 500, "log.cleaner.dedupe.buffer.size": 4 << 20, "log.retention.check.interval.ms": 500,
             "log.index.size.max.bytes": 65_536, "log.flush.start.offset.checkpoint.interval.ms": 500,
         }
+        if recipe.secured:
+            self.settings.update({"zookeeper.set.acl": "true", "inter.broker.listener.name": "USERS", "sasl.mechanism.inter.broker.protocol": "SCRAM-SHA-256",
+                                  "super.users": "User:ANONYMOUS;User:broker"})
 
     def properties(self) -> Path:
         file = self.directory / "server.properties"
@@ -211,7 +223,14 @@ class Stack:
         self.recipe = recipe
         self.zookeeper = ZooKeeper(directory / "zookeeper", ZOOKEEPER_PORT)
         self.nodes = [Node(directory, number, recipe) for number in range(1, recipe.brokers + 1)]
-        self.address = self.nodes[-1].address
+        if recipe.secured:
+            (directory / "jaas.conf").write_text(JAAS)
+            for server in (*self.nodes, self.zookeeper):
+                server.environment = dict.fromkeys(("KAFKA_OPTS", "JAVA_TOOL_OPTIONS"), f"-Djava.security.auth.login.config={directory}/jaas.conf")
+
+    @property
+    def address(self) -> str:
+        return self.nodes[-1].address
 
     def __enter__(self) -> Self:
         return self
@@ -222,6 +241,9 @@ class Stack:
 
     def start_zookeeper(self) -> None:
         self.zookeeper.start(self.recipe.release)
+
+    def add_broker_user(self, tool: Sequence[str | Path]) -> None:
+        software.sh([*tool, "--zookeeper", self.zookeeper.address, *ADD_BROKER_USER], env={**os.environ, **self.zookeeper.environment}, timeout=SECONDS)
 
     def start_ottla(self) -> None:
         """Starts the brokers that do not run."""
@@ -234,8 +256,8 @@ class Stack:
         for node in self.nodes:
             node.kill()
 
-    def contents(self) -> dict[str, Any]:
-        return {**contents.data(self.address), **contents.settings(self.address, self.nodes[-1].sasl_address, self.recipe.before_2_8)}
+    def contents(self, *also_compacted: str) -> dict[str, Any]:
+        return {**contents.data(self.address, *also_compacted), **contents.settings(self.address, self.nodes[-1].sasl_address, self.recipe.before_2_8)}
 
 
 def fill(stack: Stack) -> None:
@@ -259,6 +281,8 @@ def record(directory: Path, recipe: Recipe) -> None:
     end = Node.kill if recipe.killed else Node.stop
     with Stack(directory, recipe) as stack:
         stack.start_zookeeper()
+        if recipe.secured:
+            stack.add_broker_user(java(recipe.release, "kafka.admin.ConfigCommand"))
         for node in stack.nodes:
             # Leaves the transaction `expiring` to the next broker.
             node.kafka("--override", "transaction.abort.timed.out.transaction.cleanup.interval.ms=3600000")

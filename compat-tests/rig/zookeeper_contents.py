@@ -10,7 +10,7 @@ from rig import software, wire
 from rig.messages import Client, Messages
 from rig.security import ALL_ACLS, ALLOW, DENY, LITERAL, OPERATIONS, PREFIXED, RESOURCES, SCRAM_256, SCRAM_512, Login, LoginRefused, salted_password
 
-PROGRAM = software.python("zookeeper_stack.py", "confluent-kafka==2.16.1", "kazoo==2.10.0")
+PROGRAM = software.python("zookeeper_stack.py", "confluent-kafka==2.16.1", "kazoo==2.10.0", "pure-sasl==0.6.2")
 TOPIC, BROKER = 2, 4
 # ZooKeeper has Bob's name in URL encoding.
 USERS = [Login("alice", "alice-secret", SCRAM_256), Login("bob@shop/1", "bob-secret", SCRAM_512)]
@@ -27,8 +27,6 @@ QUOTAS = [
     ({"user": "bob@shop/1", "client-id": "loader"}, "consumer_byte_rate", 7e6), ({"user": "alice", "client-id": None}, "producer_byte_rate", 6e6),
     ({"ip": "127.0.0.9"}, "connection_creation_rate", 50.0),
 ]
-# Kafka 4 has no such settings.
-REMOVED_SETTINGS = ("message.timestamp.difference.max.ms", "message.downconversion.enable")
 
 
 def client(*arguments: str) -> Any:
@@ -85,7 +83,17 @@ def create_users_and_quotas(controller: str) -> None:
 def dynamic_settings(address: str, kind: int, name: str) -> dict[str, str]:
     (result,) = call(address, "DescribeConfigs", 2, Resources=[{"ResourceType": kind, "ResourceName": name, "ConfigurationKeys": None}])["Results"]
     sources = (1,) if kind == TOPIC else (2, 3)
-    return {each["Name"]: each["Value"] for each in result["Configs"] if each["ConfigSource"] in sources and each["Name"] not in REMOVED_SETTINGS}
+    return in_kafka_4({each["Name"]: each["Value"] for each in result["Configs"] if each["ConfigSource"] in sources}, kind)
+
+
+def in_kafka_4(found: dict[str, str], kind: int) -> dict[str, str]:
+    """Evens out what Kafka 4 has removed, split or limited, and the default that its controller stores."""
+    found.pop("message.downconversion.enable", None)
+    if difference := found.pop("message.timestamp.difference.max.ms", None):
+        found.update({"message.timestamp.before.max.ms": difference, "message.timestamp.after.max.ms": difference})
+    if int(found.get("segment.bytes", 0)) <= 1 << 20:
+        found.pop("segment.bytes", None)
+    return {"min.insync.replicas": "1", **found} if kind == BROKER else found
 
 
 def visible_topics(sasl_address: str, login: Login) -> list[str] | None:
@@ -98,12 +106,14 @@ def visible_topics(sasl_address: str, login: Login) -> list[str] | None:
         return sorted({topic for topic, _ in wire.leaders(connection.call(wire.metadata()))})
 
 
-def data(address: str) -> dict[str, Any]:
-    """What the log directories hold. Of `compacted` only what a compaction keeps; without `expiring`, which changes by itself."""
+def data(address: str, *also_compacted: str) -> dict[str, Any]:
+    """What the log directories hold. Of compacted topics only what a compaction keeps; without `expiring`, which changes by itself."""
     cluster = metadata(address)
     topics = [each["Name"] for each in cluster["Topics"] if not each["IsInternal"] and each["Name"] != "expiring"]
     records = client("records", address, "read_uncommitted", *topics)
-    records["compacted-0"] = sorted({record[1]: record for record in records.get("compacted-0", [])}.values())
+    for name in records:
+        if name.startswith(("compacted", *also_compacted)):
+            records[name] = sorted({record[1]: record for record in records[name]}.values())
     return {
         "cluster id": cluster["ClusterId"],
         "replicas": {f"{topic['Name']}-{each['PartitionIndex']}": each["ReplicaNodes"] for topic in cluster["Topics"] for each in topic["Partitions"]},
