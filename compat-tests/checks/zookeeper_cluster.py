@@ -189,6 +189,26 @@ def lost_volume(directory: Path, zookeeper: str, others: str) -> None:
         stack.check_one_cluster()
 
 
+def no_trace_of_the_cluster(directory: Path) -> None:
+    """An empty broker with an empty ZooKeeper cannot know of stopped brokers, and starts alone. It must give way when they return."""
+    with EmptyStack(directory) as stack:
+        stack.start_zookeeper()
+        stack.check_one_cluster()
+        stack.kill_brokers()
+        first, *others = stack.nodes
+        first.wipe()
+        stack.zookeeper.wipe()
+        stack.start_zookeeper()
+        first.ottla()
+        wait_until_in_sync([first])
+        for node in others:
+            node.ottla()
+        until("a broker stops", lambda: not all(node.is_running() for node in stack.nodes))
+        wait_until_in_sync(others, 90)
+        first.wipe()
+        stack.check_one_cluster()
+
+
 def lost_volume_of_zookeeper(directory: Path) -> None:
     """After a restart of the stack, the new ZooKeeper leads a broker without data to the cluster."""
     with EmptyStack(directory) as stack:
@@ -218,5 +238,5 @@ STEPS = [
     *((meeting_interrupted, seed) for seed in range(3)), (meeting_without_the_first,), (meeting_secured,),
     (new_ports, "kept"), (new_ports, "wiped"),
     (lost_volumes_in_turn,), (lost_volume_of_zookeeper,), (lost_volumes_of_all_brokers, 1), (lost_volumes_of_all_brokers, 3),
-    (lost_volume, "kept", "stopped"), (lost_volume, "down", "running"), (lost_volume, "wiped", "running"), (lost_volume, "wiped", "stopped"),
+    (lost_volume, "kept", "stopped"), (lost_volume, "down", "running"), (lost_volume, "wiped", "running"), (no_trace_of_the_cluster,),
 ]

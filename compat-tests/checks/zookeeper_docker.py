@@ -100,6 +100,7 @@ def there_and_back(stack: Compose) -> None:
     stack.wait()
     same("new containers without ZooKeeper", new, stack.contents())
     stack.up(OLD_IMAGE)
+    stack.wait_for_topics()
     same("Kafka again", old, stack.contents())
 
 

@@ -252,6 +252,10 @@ class Stack:
                 node.ottla()
         wait_until_in_sync(self.nodes, 90)
 
+    def wait_for_topics(self) -> None:
+        """Kafka learns of its brokers before it learns of its topics."""
+        until("Kafka knows its topics", lambda: all(contents.metadata(node.address)["Topics"] for node in self.nodes) and are_in_sync(self.nodes), SECONDS)
+
     def kill_brokers(self) -> None:
         for node in self.nodes:
             node.kill()
@@ -337,3 +341,4 @@ class Copy(Stack):
         for node in self.nodes:
             node.kafka()
         wait_until_in_sync(self.nodes)
+        self.wait_for_topics()
