@@ -10,7 +10,7 @@ from pathlib import Path
 from rig import wire
 from rig import zookeeper_contents as contents
 from rig.broker import STARTED, free_ports
-from rig.steps import until
+from rig.steps import expect, until
 from rig.zookeeper import Node, Recipe, Stack, binary, wait_until_in_sync
 from rig.zookeeper_contents import client, same
 
@@ -203,8 +203,10 @@ def no_trace_of_the_cluster(directory: Path) -> None:
         wait_until_in_sync([first])
         for node in others:
             node.ottla()
-        until("a broker stops", lambda: not all(node.is_running() for node in stack.nodes))
-        wait_until_in_sync(others, 90)
+        same("exit code", 1, first.process.wait(60))
+        expect("another cluster.*empty volume", first.output())
+        for node in others:
+            node.must_run()
         first.wipe()
         stack.check_one_cluster()
 
