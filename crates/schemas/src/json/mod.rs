@@ -1,0 +1,117 @@
+//! JSON that keeps the order of keys and the digits of numbers. `[P]`
+//!
+//! A schema's stored text depends on both. serde_json keeps them only with features that would change
+//! all other JSON in the program.
+
+mod parse;
+
+use std::fmt::{self, Write as _};
+
+use indexmap::IndexMap;
+
+pub use self::parse::parse;
+
+/// Of equal keys, the first gives the position and the last the value.
+pub type Object = IndexMap<String, Value>;
+
+/// Prints without blanks. Equality ignores the order of keys, but not how a number is written.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Value {
+    Null,
+    Bool(bool),
+    /// As it was written.
+    Number(String),
+    String(String),
+    Array(Vec<Self>),
+    Object(Box<Object>),
+}
+
+impl Value {
+    /// `None` also if this is no object.
+    pub fn get(&self, key: &str) -> Option<&Self> {
+        self.as_object()?.get(key)
+    }
+
+    pub fn as_str(&self) -> Option<&str> {
+        if let Self::String(text) = self { Some(text) } else { None }
+    }
+
+    pub fn as_number(&self) -> Option<&str> {
+        if let Self::Number(text) = self { Some(text) } else { None }
+    }
+
+    pub fn as_array(&self) -> Option<&[Self]> {
+        if let Self::Array(items) = self { Some(items) } else { None }
+    }
+
+    pub fn as_object(&self) -> Option<&Object> {
+        if let Self::Object(object) = self { Some(object) } else { None }
+    }
+
+    /// Appends the text.
+    pub fn write(&self, out: &mut String) {
+        match self {
+            Self::Null => out.push_str("null"),
+            Self::Bool(value) => out.push_str(if *value { "true" } else { "false" }),
+            Self::Number(text) => out.push_str(text),
+            Self::String(text) => write_string(out, text),
+            Self::Array(items) => {
+                out.push('[');
+                for item in items {
+                    write_comma(out);
+                    item.write(out);
+                }
+                out.push(']');
+            }
+            Self::Object(object) => {
+                out.push('{');
+                for (key, value) in object.iter() {
+                    write_key(out, key);
+                    value.write(out);
+                }
+                out.push('}');
+            }
+        }
+    }
+}
+
+impl fmt::Display for Value {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut text = String::new();
+        self.write(&mut text);
+        f.write_str(&text)
+    }
+}
+
+/// Appends a comma, unless an array or object has just begun.
+pub fn write_comma(out: &mut String) {
+    if !out.ends_with(['[', '{']) {
+        out.push(',');
+    }
+}
+
+/// Appends `"key":`, after a comma if one is needed.
+pub fn write_key(out: &mut String, key: &str) {
+    write_comma(out);
+    write_string(out, key);
+    out.push(':');
+}
+
+/// Appends `text` in quotes, with the escapes of Java's Jackson.
+pub fn write_string(out: &mut String, text: &str) {
+    out.push('"');
+    for c in text.chars() {
+        match c {
+            '"' => out.push_str("\\\""),
+            '\\' => out.push_str("\\\\"),
+            '\n' => out.push_str("\\n"),
+            '\r' => out.push_str("\\r"),
+            '\t' => out.push_str("\\t"),
+            '\u{8}' => out.push_str("\\b"),
+            '\u{c}' => out.push_str("\\f"),
+            ..' ' => _ = write!(out, "\\u{:04X}", u32::from(c)),
+            _ => out.push(c),
+        }
+    }
+    out.push('"');
+}

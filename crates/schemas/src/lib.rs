@@ -1,0 +1,190 @@
+//! Schemas of records in Avro, JSON Schema and Protobuf. `[P]`
+//!
+//! A [`Schema`] prints the text that a registry stores, says why it cannot read the data of another
+//! schema, and translates records from and to JSON. All that it refers to is passed in as text: nothing
+//! here opens a file or a URL. Schemas and records come from clients, so all work has [`limits`].
+
+mod avro;
+pub mod json;
+mod json_schema;
+pub mod limits;
+mod protobuf;
+
+use std::fmt;
+
+pub use self::limits::Budget;
+
+/// The language of a schema.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum Format {
+    #[default]
+    Avro,
+    Json,
+    Protobuf,
+}
+
+impl Format {
+    /// The `schemaType` of the REST API.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Avro => "AVRO",
+            Self::Json => "JSON",
+            Self::Protobuf => "PROTOBUF",
+        }
+    }
+
+    /// The reverse of [`name`](Self::name); case matters.
+    pub fn from_name(name: &str) -> Option<Self> {
+        [Self::Avro, Self::Json, Self::Protobuf].into_iter().find(|format| format.name() == name)
+    }
+}
+
+impl fmt::Display for Format {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.name())
+    }
+}
+
+/// A schema that another one refers to.
+#[derive(Clone, Copy, Debug)]
+pub struct Reference<'a> {
+    /// Avro's full name, JSON Schema's `$ref` or Protobuf's import path.
+    pub name: &'a str,
+    pub text: &'a str,
+}
+
+/// Why a schema or a record was refused, in words for its author.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum SchemaError {
+    /// It breaks a rule of its format.
+    Invalid(String),
+    /// It may be valid, but exceeds one of the [`limits`].
+    Limit(String),
+}
+
+impl SchemaError {
+    pub(crate) fn invalid(message: impl Into<String>) -> Self {
+        Self::Invalid(message.into())
+    }
+}
+
+impl fmt::Display for SchemaError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (Self::Invalid(message) | Self::Limit(message)) = self;
+        f.write_str(message)
+    }
+}
+
+impl std::error::Error for SchemaError {}
+
+pub(crate) type Result<T, E = SchemaError> = std::result::Result<T, E>;
+
+/// Returns [`SchemaError::Invalid`] with a formatted message.
+macro_rules! bail {
+    ($($message:tt)*) => {
+        return Err($crate::SchemaError::Invalid(format!($($message)*)))
+    };
+}
+pub(crate) use bail;
+
+/// A parsed schema with all that it refers to.
+#[derive(Debug)]
+pub struct Schema(Parsed);
+
+#[derive(Debug)]
+enum Parsed {
+    Avro(Box<avro::Schema>),
+    Json(Box<json_schema::Schema>),
+    Protobuf(Box<protobuf::Schema>),
+}
+
+impl Schema {
+    /// `references` has the transitive ones too, each before those that use it. A Protobuf schema can
+    /// also be a `FileDescriptorProto` in base64.
+    pub fn parse(format: Format, text: &str, references: &[Reference<'_>]) -> Result<Self> {
+        limits::check_texts(text, references)?;
+        Ok(Self(match format {
+            Format::Avro => Parsed::Avro(avro::Schema::parse(text, references)?.into()),
+            Format::Json => Parsed::Json(json_schema::Schema::parse(text, references)?.into()),
+            Format::Protobuf => Parsed::Protobuf(protobuf::Schema::parse(text, references)?.into()),
+        }))
+    }
+
+    pub fn format(&self) -> Format {
+        match self.0 {
+            Parsed::Avro(_) => Format::Avro,
+            Parsed::Json(_) => Format::Json,
+            Parsed::Protobuf(_) => Format::Protobuf,
+        }
+    }
+
+    /// The stricter checks for new schemas. One that is already stored stays usable without them.
+    pub fn validate(&self) -> Result<()> {
+        match &self.0 {
+            Parsed::Avro(schema) => schema.validate(),
+            Parsed::Json(schema) => schema.validate(),
+            Parsed::Protobuf(schema) => schema.validate(),
+        }
+    }
+
+    /// The text that a registry stores, compares and hashes.
+    pub fn text(&self) -> String {
+        match &self.0 {
+            Parsed::Avro(schema) => schema.text(),
+            Parsed::Json(schema) => schema.text(),
+            Parsed::Protobuf(schema) => schema.text(),
+        }
+    }
+
+    /// The stored text under `normalize=true`.
+    pub fn normalized(&self) -> String {
+        match &self.0 {
+            Parsed::Avro(schema) => schema.normalized(),
+            Parsed::Json(schema) => schema.normalized(),
+            Parsed::Protobuf(schema) => schema.normalized(),
+        }
+    }
+
+    /// The text for the parameter `format` of the REST API; the stored text for an unknown format.
+    pub fn formatted(&self, format: &str) -> String {
+        match &self.0 {
+            Parsed::Avro(schema) => schema.formatted(format),
+            Parsed::Json(schema) => schema.text(),
+            Parsed::Protobuf(schema) => schema.formatted(format),
+        }
+    }
+
+    /// Why this schema cannot read what was written with `writer`; empty if it can.
+    pub fn incompatibilities(&self, writer: &Self, budget: &mut Budget) -> Result<Vec<String>> {
+        match (&self.0, &writer.0) {
+            (Parsed::Avro(new), Parsed::Avro(old)) => new.incompatibilities(old, budget),
+            (Parsed::Json(new), Parsed::Json(old)) => new.incompatibilities(old, budget),
+            (Parsed::Protobuf(new), Parsed::Protobuf(old)) => new.incompatibilities(old, budget),
+            _ => Ok(vec![format!(
+                "the reader's schema is {}, but the writer's is {}",
+                self.format(),
+                writer.format()
+            )]),
+        }
+    }
+
+    /// A record as JSON. `payload` is what follows the schema's id, with Protobuf's message indexes.
+    pub fn decode(&self, payload: &[u8]) -> Result<String> {
+        match &self.0 {
+            Parsed::Avro(schema) => schema.decode(payload),
+            Parsed::Json(_) => json_schema::decode(payload),
+            Parsed::Protobuf(schema) => schema.decode(payload),
+        }
+    }
+
+    /// The reverse of [`decode`](Self::decode). `message` selects a Protobuf message other than the first.
+    pub fn encode(&self, json: &str, message: Option<&str>) -> Result<Vec<u8>> {
+        limits::check_record_size(json.len())?;
+        match &self.0 {
+            Parsed::Protobuf(schema) => schema.encode(json, message),
+            _ if message.is_some() => bail!("only a Protobuf schema has messages to choose from"),
+            Parsed::Avro(schema) => schema.encode(json),
+            Parsed::Json(schema) => schema.encode(json),
+        }
+    }
+}

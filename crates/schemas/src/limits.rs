@@ -1,0 +1,68 @@
+//! What a schema, a comparison and a record may cost. `[P]`
+
+use crate::{Reference, Result, SchemaError};
+
+/// Bytes of a schema's text, together with those of its references.
+pub const MAX_SCHEMA_BYTES: usize = 8 << 20;
+/// References of a schema, transitive ones included.
+pub const MAX_REFERENCES: usize = 1000;
+/// Levels of JSON, and of any walk through types or records. They fit on a stack of 2 MiB.
+pub const MAX_DEPTH: usize = 256;
+/// Bytes of a record as JSON, and of one that is encoded from JSON.
+pub const MAX_RECORD_BYTES: usize = 16 << 20;
+/// Steps of a default [`Budget`].
+pub const MAX_STEPS: u64 = 5_000_000;
+/// Reasons that one comparison lists.
+pub const MAX_REASONS: usize = 100;
+
+/// The work that is left for a request. A step is about one look-up. Unlike a time, it gives the same
+/// result on every node.
+#[derive(Clone, Debug)]
+pub struct Budget {
+    limit: u64,
+    spent: u64,
+}
+
+impl Budget {
+    pub fn new(steps: u64) -> Self {
+        Self { limit: steps, spent: 0 }
+    }
+
+    pub fn spend(&mut self, steps: usize) -> Result<()> {
+        self.spent = self.spent.saturating_add(steps as u64);
+        if self.spent > self.limit {
+            let message = format!("too complex: the limit is {} steps", self.limit);
+            return Err(SchemaError::Limit(message));
+        }
+        Ok(())
+    }
+}
+
+impl Default for Budget {
+    fn default() -> Self {
+        Self::new(MAX_STEPS)
+    }
+}
+
+fn check(amount: usize, limit: usize, problem: &str, unit: &str) -> Result<()> {
+    if amount > limit {
+        return Err(SchemaError::Limit(format!("{problem}: the limit is {limit}{unit}")));
+    }
+    Ok(())
+}
+
+/// The depth of the next level.
+pub(crate) fn deeper(depth: usize) -> Result<usize> {
+    check(depth + 1, MAX_DEPTH, "nested too deeply", " levels")?;
+    Ok(depth + 1)
+}
+
+pub(crate) fn check_record_size(bytes: usize) -> Result<()> {
+    check(bytes, MAX_RECORD_BYTES, "the record is too large", " bytes")
+}
+
+pub(crate) fn check_texts(text: &str, references: &[Reference<'_>]) -> Result<()> {
+    check(references.len(), MAX_REFERENCES, "too many references", "")?;
+    let bytes = references.iter().fold(text.len(), |sum, reference| sum + reference.text.len());
+    check(bytes, MAX_SCHEMA_BYTES, "the schema is too large", " bytes with its references")
+}
