@@ -23,21 +23,21 @@ const SETTINGS: [&str; 6] = [
 ];
 
 #[derive(Debug)]
-struct Finished {
-    code: Option<i32>,
-    out: String,
-    err: String,
+pub struct Finished {
+    pub code: Option<i32>,
+    pub out: String,
+    pub err: String,
 }
 
 impl Finished {
     #[track_caller]
-    fn ok(self) -> String {
+    pub fn ok(self) -> String {
         assert_eq!(self.code, Some(0), "{self:?}");
         self.out
     }
 
     #[track_caller]
-    fn fails(&self, code: i32, message: &str) {
+    pub fn fails(&self, code: i32, message: &str) {
         assert!(
             self.code == Some(code) && self.err.contains(message) && self.out.is_empty(),
             "{self:?}"
@@ -52,7 +52,7 @@ fn ottla(line: &str) -> Command {
     command
 }
 
-fn finish(command: &mut Command, input: &str) -> Finished {
+pub fn finish(command: &mut Command, input: &str) -> Finished {
     let mut file = tempfile::tempfile().unwrap();
     file.write_all(input.as_bytes()).unwrap();
     file.rewind().unwrap();
@@ -71,10 +71,10 @@ fn until(is_done: &dyn Fn() -> bool) {
 }
 
 /// The tools, with a broker that the variable names.
-struct Tools(Server);
+pub struct Tools(pub Server);
 
 impl Tools {
-    fn start(settings: &[&str]) -> Self {
+    pub fn start(settings: &[&str]) -> Self {
         Self(Server::with_settings(&[&SETTINGS, settings].concat(), Stdio::null(), Stdio::null()))
     }
 
@@ -85,13 +85,13 @@ impl Tools {
         tools
     }
 
-    fn command(&self, line: &str) -> Command {
+    pub fn command(&self, line: &str) -> Command {
         let mut command = ottla(line);
         command.env("OTTLA_BOOTSTRAP_SERVER", self.0.address.to_string());
         command
     }
 
-    fn run(&self, line: &str, input: &str) -> Finished {
+    pub fn run(&self, line: &str, input: &str) -> Finished {
         finish(&mut self.command(line), input)
     }
 

@@ -54,7 +54,7 @@ pub struct ClientConfig {
     /// Why a config provider has failed.
     unresolved: Option<String>,
     read: RefCell<SortedSet<String>>,
-    warnings: Vec<String>,
+    pub warnings: Vec<String>,
 }
 
 /// Text for a message. With these characters it may be several settings that ran together, a piece
@@ -81,7 +81,7 @@ impl ClientConfig {
         Self { properties, unresolved, read: RefCell::default(), warnings: Vec::new() }
     }
 
-    fn text(&self, key: &str) -> Option<&str> {
+    pub fn text(&self, key: &str) -> Option<&str> {
         self.read.borrow_mut().insert(key.to_owned());
         self.properties.get(key).map(|value| value.java_trim())
     }
@@ -284,26 +284,42 @@ impl ClientConfig {
         assignors
     }
 
+    /// Returns the error of a config provider that has failed.
+    pub fn check_providers(&self) -> Result<(), Failure> {
+        self.unresolved.as_ref().map_or(Ok(()), |error| Err(Failure::told(error)))
+    }
+
+    /// Reads the key stores of the `ssl.*` settings with this prefix.
+    pub fn tls(&self, prefix: &str) -> Result<ClientTls, Failure> {
+        let env = Sources::from_process(None, Vec::new()).env;
+        let lookup = |key: &str| match java_option(key) {
+            Some(name) => java_options::property(&env, name),
+            None => self.text(&format!("{prefix}{key}")).map(str::to_owned),
+        };
+        // Stores are recognised by their contents, but Kafka's tools need these.
+        let types = ["ssl.keystore.type", "ssl.truststore.type"];
+        self.read.borrow_mut().extend(types.map(|key| format!("{prefix}{key}")));
+        ClientTls::new(&lookup).map_err(|error| Failure::Told(error.to_string()))
+    }
+
+    /// For a tool that calls no broker. If the settings also describe the way to one, they are shared
+    /// with other tools, and that part gets no warnings.
+    pub fn skip_connection(&self) {
+        if self.text("bootstrap.servers").is_some() | self.text("security.protocol").is_some() {
+            let is_for_broker = |key: &&String| key.starts_with("ssl.") || key.starts_with("sasl.");
+            self.read.borrow_mut().extend(self.properties.keys().filter(is_for_broker).cloned());
+        }
+    }
+
     /// Reads the key stores and credentials that `security.protocol` calls for.
     pub fn security(&self) -> Result<(SecurityProtocol, Security), Failure> {
-        if let Some(error) = &self.unresolved {
-            return Err(Failure::told(error));
-        }
+        self.check_providers()?;
         let protocols = [Plaintext, Ssl, SaslPlaintext, SaslSsl].map(|it| (it.name(), it));
         let protocol = self.choice("security.protocol", &protocols)?.unwrap_or(Plaintext);
         let lookup = |key: &str| self.text(key).map(str::to_owned);
         let mut security = Security::default();
         if matches!(protocol, Ssl | SaslSsl) {
-            let env = Sources::from_process(None, Vec::new()).env;
-            let lookup = |key: &str| match java_option(key) {
-                Some(name) => java_options::property(&env, name),
-                None => lookup(key),
-            };
-            let tls = ClientTls::new(&lookup).map_err(|error| Failure::Told(error.to_string()))?;
-            security.tls = Some(Arc::new(tls));
-            // Stores are recognised by their contents, but Kafka's tools need these.
-            let types = ["ssl.keystore.type", "ssl.truststore.type"];
-            self.read.borrow_mut().extend(types.map(str::to_owned));
+            security.tls = Some(Arc::new(self.tls("")?));
         }
         if matches!(protocol, SaslPlaintext | SaslSsl) {
             let env = Sources::from_process(None, Vec::new()).env;
@@ -340,7 +356,7 @@ impl ClientConfig {
         })
     }
 
-    fn into_warnings(mut self) -> Vec<String> {
+    pub fn into_warnings(mut self) -> Vec<String> {
         let read = self.read.into_inner();
         let unread = self.properties.keys().filter(|key| !read.contains(*key));
         // `add-controller` takes the file of a node, where that node's keys do have an effect.

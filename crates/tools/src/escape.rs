@@ -22,6 +22,13 @@ pub fn append_visible(bytes: &[u8], out: &mut Vec<u8>) {
     }
 }
 
+/// The same for a message.
+pub fn visible(text: &str) -> String {
+    let mut out = Vec::new();
+    append_visible(text.as_bytes(), &mut out);
+    String::from_utf8_lossy(&out).into_owned()
+}
+
 /// Appends JSON with escapes for the characters that JSON itself allows raw in strings.
 pub fn append_json(json: &str, out: &mut Vec<u8>) {
     let mut start = 0;

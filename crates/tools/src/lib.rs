@@ -3,7 +3,7 @@
 //!
 //! Options, output and exit codes are Kafka's; `compat-tests/checks/tools.py` compares them with
 //! the Java tools. Each tool has a parser for its options and a function that does the work. This
-//! module has what they share. `ottla produce` and `ottla consume` are Ottla's own.
+//! module has what they share. `ottla produce`, `consume` and `schemas` are Ottla's own.
 
 mod client_config;
 mod cluster;
@@ -16,6 +16,7 @@ mod load;
 mod pattern;
 mod progress;
 mod records;
+pub mod schemas;
 mod security;
 mod spelling;
 mod storage;
@@ -43,6 +44,7 @@ use ottla_system::{properties, sys};
 use ottla_types as types;
 
 use self::client_config::ClientConfig;
+pub use self::security::scram::scram_upsertion;
 #[cfg(any(test, feature = "testing"))]
 pub use self::storage::format::format_storage;
 use self::syntax::{Entry, Given, Syntax, entry, run};
@@ -87,8 +89,11 @@ const TOOLS: &[Entry] = &[
 ];
 
 /// Kafka has no such tools, so they have no names with `kafka-`.
-const NATIVE_TOOLS: &[Entry] =
-    &[entry::<records::consume::Options>("consume"), entry::<records::produce::Options>("produce")];
+const NATIVE_TOOLS: &[Entry] = &[
+    entry::<records::consume::Options>("consume"),
+    entry::<records::produce::Options>("produce"),
+    entry::<schemas::command::Options>("schemas"),
+];
 
 /// Runs the tool for the program's name or the first argument; returns its exit code.
 pub fn run_named(arguments: &[OsString], out: &mut dyn Write, err: &mut dyn Write) -> Option<u8> {

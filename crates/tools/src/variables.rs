@@ -1,4 +1,4 @@
-//! The variables that stand in for `--bootstrap-server` and `--command-config`.
+//! The variables that stand in for `--bootstrap-server`, `--command-config` and `--schema-registry`.
 //!
 //! Their names do not begin with `KAFKA_`, because a broker would take those for its settings.
 
@@ -11,6 +11,9 @@ use crate::{Failure, Properties, parse_properties};
 
 const SERVERS: &str = "OTTLA_BOOTSTRAP_SERVER";
 const CONFIG: &str = "OTTLA_COMMAND_CONFIG";
+const REGISTRY: &str = "OTTLA_SCHEMA_REGISTRY";
+
+pub const REGISTRY_SETTING: &str = "schema.registry.url";
 
 /// The value of `--command-config` if the variable names the file.
 pub const UNNAMED_CONFIG: &str = "(OTTLA_COMMAND_CONFIG)";
@@ -33,6 +36,10 @@ pub fn servers() -> Result<Option<String>, Failure> {
     }
 }
 
+pub fn registry() -> Option<String> {
+    var_os(REGISTRY).map(|value| value.to_string_lossy().into_owned())
+}
+
 /// The settings in the file that the variable names; none if it is not set.
 pub fn config() -> Result<Properties, Failure> {
     let Some(path) = var_os(CONFIG) else { return Ok(Properties::new()) };
@@ -47,6 +54,9 @@ pub fn config() -> Result<Properties, Failure> {
     let mut properties = parse_properties(&text);
     if has_servers() {
         properties.retain(|(key, _)| key != "bootstrap.servers");
+    }
+    if registry().is_some() {
+        properties.retain(|(key, _)| key != REGISTRY_SETTING);
     }
     // With the file of an application, a look at a topic would move that application's offsets.
     let of_group =

@@ -170,6 +170,10 @@ pub enum Format {
 }
 
 impl Format {
+    pub fn omits_keys(&self) -> bool {
+        matches!(self, Self::Text(TextFormat { key_separator: None, is_verbose: false, .. }))
+    }
+
     /// Appends a record, with its delivery count if it has one. If it cannot be read, appends
     /// nothing and returns the message for the user.
     pub fn append(

@@ -7,6 +7,7 @@ use std::time::Duration;
 use clap::{Parser, value_parser};
 
 use super::console_format::Format;
+use super::decoding::Decoding;
 use super::printer::Printer;
 use super::range::{Bounds, Offsets};
 use super::text_format::TextFormat;
@@ -17,6 +18,8 @@ use crate::client::groups::committed;
 use crate::client_config::ClientConfig;
 use crate::dates::past_millis;
 use crate::progress::Progress;
+use crate::schemas::Decoder;
+use crate::schemas::options::RegistryOption;
 use crate::sys::clock::wall_now;
 use crate::types::TopicPartition;
 use crate::{Console, Failure, Given, Properties, Syntax, Tool, set, stop_on_signals};
@@ -28,6 +31,7 @@ const MAX_LAST: i64 = 1_000_000;
 #[derive(Debug, Parser)]
 #[command(after_help = "Examples:
   ottla consume orders --last 10 --verbose
+  ottla consume orders --decode
   ottla consume orders --stop-at-end --json > orders.jsonl")]
 pub struct Options {
     #[command(flatten)]
@@ -63,6 +67,11 @@ pub struct Options {
     /// Prints each record as a line of JSON, which `ottla produce --json` reads.
     #[arg(long, group = "format")]
     json: bool,
+    /// Prints keys and values that have a schema as JSON; --schema-registry implies it.
+    #[arg(short, long)]
+    decode: bool,
+    #[command(flatten)]
+    registry: RegistryOption,
 }
 
 /// A number, or a value of `auto.offset.reset`.
@@ -83,7 +92,10 @@ impl Tool for Options {
     const SYNTAX: Syntax = Syntax::Native;
 
     fn run(self, _: &Given<'_>, console: &mut Console<'_>) -> Result<(), Failure> {
-        let mut consumer = self.consumer(console)?;
+        let mut config = ClientConfig::new(&self.properties()?);
+        let decodes = self.decode || self.registry.is_given();
+        let registry = decodes.then(|| self.registry.client(&mut config)).transpose()?;
+        let mut consumer = self.consumer(config, console)?;
         stop_on_signals(consumer.client())?;
         let format = match self.json {
             true => Format::Json,
@@ -94,13 +106,17 @@ impl Tool for Options {
             }),
         };
         let mut printer = Printer::new(format, self.max_records, false);
+        let clock = Arc::clone(consumer.client().clock());
+        let decoder = registry.map(|registry| Decoder::new(registry, &self.topic.name, clock));
+        printer.decoding = decoder.map(Decoding::new);
         let done = self.consume(&mut consumer, &mut printer, console);
         let closed = consumer.commit_and_leave();
         done?;
         if self.stop_at_end && consumer.has_gap() {
             return Err(Failure::told("Records were deleted meanwhile, so this is no exact copy."));
         }
-        closed?.map_or(Ok(()), |line| Err(Failure::Told(line)))
+        closed?.map_or(Ok(()), |line| Err(Failure::Told(line)))?;
+        printer.decoding.map_or(Ok(()), |decoding| decoding.finish(console.err))
     }
 }
 
@@ -121,8 +137,11 @@ impl Options {
     }
 
     /// A consumer that knows where to begin and to end.
-    fn consumer(&self, console: &mut Console<'_>) -> Result<Consumer, Failure> {
-        let mut config = ClientConfig::new(&self.properties()?);
+    fn consumer(
+        &self,
+        mut config: ClientConfig,
+        console: &mut Console<'_>,
+    ) -> Result<Consumer, Failure> {
         let usual =
             FetchSettings { reset: Reset::Earliest, creates_topics: false, ..Default::default() };
         let settings = config.fetching(&usual)?;

@@ -5,13 +5,16 @@ use std::io::{self, Write};
 use std::sync::Arc;
 
 use super::console_format::{Format, OUTPUT_CHUNK_BYTES, PRINT_TURN};
+use super::decoding::Decoding;
 use crate::client::consumer::Consumer;
 use crate::client::fetch::Fetched;
+use crate::schemas::Part;
 use crate::{Console, Failure};
 
 /// Prints and counts records.
 pub struct Printer {
     format: Format,
+    pub decoding: Option<Decoding>,
     skips_errors: bool,
     pub count: i64,
     max_count: i64,
@@ -22,7 +25,7 @@ impl Printer {
     /// A negative `max_count` is no limit.
     pub fn new(format: Format, max_count: Option<i64>, skips_errors: bool) -> Self {
         let max_count = max_count.filter(|most| *most >= 0).unwrap_or(i64::MAX);
-        Self { format, skips_errors, count: 0, max_count, buffer: Vec::new() }
+        Self { format, decoding: None, skips_errors, count: 0, max_count, buffer: Vec::new() }
     }
 
     pub fn wants_more(&self) -> bool {
@@ -75,7 +78,18 @@ impl Printer {
                 return Ok(false);
             }
             self.count += 1;
-            if let Err(line) = self.format.append(&name, record, batch, None, &mut self.buffer) {
+            let (key, value);
+            let mut record = *record;
+            if let Some(decoding) = &mut self.decoding {
+                let mut json = |part| decoding.json(&name, &record, part, console.err);
+                key = if self.format.omits_keys() { None } else { json(Part::Key) };
+                value = json(Part::Value);
+                record.key = key.as_deref().map(str::as_bytes).or(record.key);
+                record.value = value.as_deref().map(str::as_bytes).or(record.value);
+                // The registry may have been slow.
+                is_paused = pauses();
+            }
+            if let Err(line) = self.format.append(&name, &record, batch, None, &mut self.buffer) {
                 if !self.skips_errors {
                     return Err(Failure::Told(line));
                 }

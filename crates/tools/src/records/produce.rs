@@ -13,7 +13,10 @@ use super::lines::cut;
 use super::topic_options::{TopicOptions, check_partition, separator};
 use crate::client::producer::{NewRecord, Producer, ProducerSettings};
 use crate::client_config::ClientConfig;
+use crate::escape::visible;
 use crate::protocol::ErrorCode;
+use crate::schemas::Encoder;
+use crate::schemas::options::EncodingOptions;
 use crate::types::Timestamp;
 use crate::{Console, Failure, Given, Syntax, Tool, lookup, set};
 
@@ -26,6 +29,7 @@ const LIKELY_SECONDS: Range<i64> = 1_000_000_000..10_000_000_000;
 #[derive(Debug, Parser)]
 #[command(after_help = "Examples:
   echo hello | ottla produce orders --key alice --header source=shop
+  ottla produce orders --subject orders-value < values.jsonl
   ottla produce orders --json < orders.jsonl")]
 pub struct Options {
     #[command(flatten)]
@@ -53,6 +57,8 @@ pub struct Options {
     #[arg(short = 'z', long, value_name = "CODEC")]
     #[arg(value_parser = ["none", "gzip", "snappy", "lz4", "zstd"])]
     compression: Option<String>,
+    #[command(flatten)]
+    encoding: EncodingOptions,
     /// The first line whose timestamp seems to count seconds.
     #[arg(skip)]
     line_with_seconds: OnceCell<usize>,
@@ -70,7 +76,8 @@ impl Tool for Options {
         let mut config = ClientConfig::new(&properties);
         let usual = ProducerSettings { buffer_memory: BUFFER_BYTES, ..Default::default() };
         let mut settings = config.producer(&usual)?;
-        let expansion = if self.json { MAX_EXPANSION } else { 1 };
+        let encoders = self.encoding.encoders(&self.topic.name, &mut config)?;
+        let expansion = if self.json || !encoders.is_empty() { MAX_EXPANSION } else { 1 };
         let max_len = settings.max_request_size.saturating_mul(expansion);
         let mut client = self.topic.client(config, "ottla-produce")?;
         let is_new = self.topic.look_up(&mut client, false)?.is_none();
@@ -99,7 +106,7 @@ impl Tool for Options {
             topic,
             max_len,
             on_refusal: OnRefusal::FailAtEnd,
-            send: &|producer, line, number, now| self.send(producer, line, number, now),
+            send: &|producer, line, number, now| self.send(producer, &encoders, line, number, now),
         };
         let written = write_lines(producer, input, console.err);
         if let Some(number) = self.line_with_seconds.get() {
@@ -122,6 +129,7 @@ impl Options {
     fn send(
         &self,
         producer: &mut Producer<usize>,
+        encoders: &[Encoder],
         line: &[u8],
         number: usize,
         mut timestamp: Timestamp,
@@ -139,12 +147,13 @@ impl Options {
             }
             (1, [0xef, 0xbb, 0xbf, line @ ..]) | (_, line) => line,
         };
+        if (self.json || !encoders.is_empty()) && line.trim_ascii().is_empty() {
+            return Ok(());
+        }
         let parsed;
+        let mut buffers = [Vec::new(), Vec::new()];
         let mut partition = self.partition;
         let mut record = if self.json {
-            if line.trim_ascii().is_empty() {
-                return Ok(());
-            }
             parsed = JsonRecord::parse(line).map_err(|reason| invalid(&reason))?;
             timestamp = parsed.timestamp.map_or(timestamp, Timestamp);
             if LIKELY_SECONDS.contains(&timestamp.0) {
@@ -167,6 +176,9 @@ impl Options {
         record.key = self.key.as_deref().map(str::as_bytes).or(record.key);
         let headers = self.header.iter().filter_map(|text| text.split_once('='));
         record.headers.extend(headers.map(|(key, value)| (key.as_bytes(), Some(value.as_bytes()))));
+        for (encoder, buffer) in encoders.iter().zip(&mut buffers) {
+            encoder.encode(&mut record, buffer).map_err(|reason| invalid(&visible(&reason)))?;
+        }
         Ok(producer.send_to(partition, &record, timestamp, number)?)
     }
 }

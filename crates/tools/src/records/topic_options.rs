@@ -25,23 +25,37 @@ pub struct TopicOptions {
     /// The servers; by default $OTTLA_BOOTSTRAP_SERVER, or else localhost:9092.
     #[arg(short, long, value_name = "HOST:PORT,...", help_heading = "Connection")]
     bootstrap_server: Option<String>,
+    #[command(flatten)]
+    settings: SettingOptions,
+}
+
+#[derive(Debug, Args)]
+pub struct SettingOptions {
     /// A file with client settings; by default $OTTLA_COMMAND_CONFIG.
-    #[arg(long, value_name = "FILE", help_heading = "Connection")]
+    #[arg(long, global = true, value_name = "FILE", help_heading = "Connection")]
     command_config: Option<PathBuf>,
     /// A client setting; may be repeated.
-    #[arg(short = 'X', long, value_name = "KEY=VALUE", help_heading = "Connection")]
+    #[arg(short = 'X', long, global = true, value_name = "KEY=VALUE", help_heading = "Connection")]
     command_property: Vec<String>,
 }
 
-impl TopicOptions {
+impl SettingOptions {
     pub fn properties(&self) -> Result<Properties, Failure> {
         if self.command_property.iter().any(|text| !text.contains('=')) {
             return Err(Failure::Usage("-X and --command-property take KEY=VALUE".into()));
         }
+        let mut all =
+            self.command_config.as_deref().map_or_else(variables::config, read_properties)?;
+        all.extend(pairs(&self.command_property));
+        Ok(all)
+    }
+}
+
+impl TopicOptions {
+    pub fn properties(&self) -> Result<Properties, Failure> {
         let mut all = Properties::new();
         set(&mut all, "request.timeout.ms", Some(REQUEST_TIMEOUT_MS));
-        all.extend(self.command_config.as_deref().map_or_else(variables::config, read_properties)?);
-        all.extend(pairs(&self.command_property));
+        all.extend(self.settings.properties()?);
         Ok(all)
     }
 

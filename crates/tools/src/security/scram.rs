@@ -79,7 +79,8 @@ pub fn alter(
         requests.push(AlterUserScramCredentialsRequest { deletions, ..Default::default() });
     }
     for (key, text) in added {
-        let upsertions = vec![upsertion(user, hash(key)?, text)?];
+        let (iterations, password) = parse_password(hash(key)?, text).map_err(Failure::Told)?;
+        let upsertions = vec![scram_upsertion(user, hash(key)?, password, iterations)];
         requests.push(AlterUserScramCredentialsRequest { upsertions, ..Default::default() });
     }
     for request in requests {
@@ -92,15 +93,20 @@ pub fn alter(
     Ok(())
 }
 
-fn upsertion(user: &str, hash: ScramHash, text: &str) -> Result<ScramCredentialUpsertion, Failure> {
-    let (iterations, password) = parse_password(hash, text).map_err(Failure::Told)?;
+/// A credential with a new salt.
+pub fn scram_upsertion(
+    user: &str,
+    hash: ScramHash,
+    password: &str,
+    iterations: i32,
+) -> ScramCredentialUpsertion {
     let salt = random_salt();
-    Ok(ScramCredentialUpsertion {
+    ScramCredentialUpsertion {
         name: user.into(),
         mechanism: hash.id(),
         iterations,
         salted_password: hash.salted_password(password.as_bytes(), &salt, iterations).into(),
         salt: salt.into(),
         ..Default::default()
-    })
+    }
 }

@@ -1,0 +1,309 @@
+//! Calls of a registry's REST API.
+
+use ottla_schemas::limits::{MAX_DEPTH, MAX_REFERENCES, MAX_SCHEMA_BYTES};
+use ottla_schemas::{Format, Reference, Schema};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use super::SchemaId;
+use crate::types::SortedSet;
+
+const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.');
+/// A registry's message can quote whole schemas.
+const MAX_MESSAGE_BYTES: usize = 4096;
+const NOT_FOUND: u16 = 404;
+
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum RegistryError {
+    /// There is no response, or it is not one of a registry.
+    #[error("{0}")]
+    Unavailable(String),
+    #[error("{message} (status {status} of the schema registry)")]
+    Refused { status: u16, message: String },
+    /// By [`RegistryClient::restricted_to`].
+    #[error("you may not read {0}")]
+    Denied(String),
+    /// A name, a schema or a record cannot be used.
+    #[error("{0}")]
+    Invalid(String),
+}
+
+impl RegistryError {
+    /// True if the cause is the registry or the login, and not what was asked for.
+    pub fn is_outage(&self) -> bool {
+        matches!(self, Self::Unavailable(_) | Self::Refused { status: 401 | 429 | 500.., .. })
+    }
+}
+
+/// A schema as requests and responses have it. Which fields are set depends on route and server.
+#[derive(Debug, Default, Deserialize, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct SchemaVersion {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub subject: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub version: Option<i32>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub id: Option<i32>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub guid: Option<String>,
+    #[serde(default = "default_type")]
+    pub schema_type: String,
+    pub schema: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub references: Option<Vec<SchemaReference>>,
+}
+
+fn default_type() -> String {
+    Format::Avro.name().to_owned()
+}
+
+#[derive(Clone, Debug, Deserialize, Serialize)]
+pub struct SchemaReference {
+    pub name: String,
+    pub subject: String,
+    pub version: i32,
+}
+
+/// Sends a method, a path with its query, and a body. Returns status and body, or why there are none.
+type Transport<'t> = dyn Fn(&str, &str, &[u8]) -> Result<(u16, Vec<u8>), String> + 't;
+
+type MayRead<'t> = dyn Fn(&str) -> bool + 't;
+
+/// Its calls block.
+pub struct RegistryClient<'t> {
+    transport: Box<Transport<'t>>,
+    may_read: Option<Box<MayRead<'t>>>,
+}
+
+/// The references of a schema that were found so far.
+#[derive(Default)]
+struct Resolved {
+    names: SortedSet<String>,
+    /// Names and texts, each after those that it refers to.
+    texts: Vec<(String, String)>,
+    bytes: usize,
+}
+
+impl<'t> RegistryClient<'t> {
+    pub fn new(transport: Box<Transport<'t>>) -> Self {
+        Self { transport, may_read: None }
+    }
+
+    /// Hides other subjects and their schemas, for a user whom the registry does not know.
+    pub fn restricted_to(self, may_read: Box<MayRead<'t>>) -> Self {
+        Self { may_read: Some(may_read), ..self }
+    }
+
+    pub fn subjects(&self) -> Result<Vec<String>, RegistryError> {
+        let mut subjects: Vec<String> = self.get("/subjects")?;
+        subjects.retain(|subject| self.allows(subject));
+        Ok(subjects)
+    }
+
+    pub fn versions(&self, subject: &str) -> Result<Vec<i32>, RegistryError> {
+        self.get(&format!("/subjects/{}/versions", segment(self.require(subject)?)?))
+    }
+
+    /// The latest version if none is given.
+    pub fn version(
+        &self,
+        subject: &str,
+        version: Option<i32>,
+    ) -> Result<SchemaVersion, RegistryError> {
+        let version = version.map_or_else(|| "latest".to_owned(), |number| number.to_string());
+        self.get_version(subject, &version)
+    }
+
+    /// Each context counts its own ids. The registry prefers the one in which `subject` has this id.
+    pub fn by_id(
+        &self,
+        id: SchemaId,
+        subject: Option<&str>,
+    ) -> Result<SchemaVersion, RegistryError> {
+        let found: SchemaVersion = self.get(&match (id, subject) {
+            (SchemaId::Guid(_), _) => format!("/schemas/guids/{id}"),
+            (_, Some(subject)) => format!("/schemas/ids/{id}?subject={}", segment(subject)?),
+            (_, None) => format!("/schemas/ids/{id}"),
+        })?;
+        if self.may_read.is_none() || found.subject.as_deref().is_some_and(|it| self.allows(it)) {
+            return Ok(found);
+        }
+        let subjects = self.subjects_with(id, found.subject.as_deref())?;
+        let subject = subjects.into_iter().find(|subject| self.allows(subject));
+        let denied = || RegistryError::Denied(format!("any subject of schema {id}"));
+        Ok(SchemaVersion { subject: Some(subject.ok_or_else(denied)?), version: None, ..found })
+    }
+
+    /// The level that applies to a subject.
+    pub fn compatibility(&self, subject: &str) -> Result<String, RegistryError> {
+        let config: Value = match self
+            .get(&format!("/config/{}?defaultToGlobal=true", segment(self.require(subject)?)?))
+        {
+            // Older servers do not know that parameter.
+            Err(RegistryError::Refused { status: NOT_FOUND, .. }) => self.get("/config")?,
+            config => config?,
+        };
+        config["compatibilityLevel"].as_str().map(str::to_owned).ok_or_else(malformed)
+    }
+
+    /// Returns the schema's id.
+    pub fn register(
+        &self,
+        subject: &str,
+        schema: &SchemaVersion,
+        normalize: bool,
+    ) -> Result<i64, RegistryError> {
+        let query = if normalize { "?normalize=true" } else { "" };
+        let path = format!("/subjects/{}/versions{query}", segment(subject)?);
+        self.post(&path, schema)?["id"].as_i64().ok_or_else(malformed)
+    }
+
+    /// Why the subject's level would refuse this schema; `None` if it would not.
+    pub fn incompatibilities(
+        &self,
+        subject: &str,
+        schema: &SchemaVersion,
+        normalize: bool,
+    ) -> Result<Option<Vec<String>>, RegistryError> {
+        let query = if normalize { "verbose=true&normalize=true" } else { "verbose=true" };
+        let path = format!("/compatibility/subjects/{}/versions?{query}", segment(subject)?);
+        let response = self.post(&path, schema)?;
+        let is_compatible = response["is_compatible"].as_bool().ok_or_else(malformed)?;
+        let messages = response["messages"].as_array().into_iter().flatten();
+        Ok((!is_compatible)
+            .then(|| messages.filter_map(Value::as_str).map(str::to_owned).collect()))
+    }
+
+    /// Parses a schema with all that it refers to. Also returns the bytes of these texts.
+    pub(super) fn load(&self, version: &SchemaVersion) -> Result<(Schema, usize), RegistryError> {
+        let format = Format::from_name(&version.schema_type).ok_or_else(|| {
+            RegistryError::Invalid("the schema is neither Avro, JSON Schema nor Protobuf".into())
+        })?;
+        let mut resolved = Resolved::default();
+        self.resolve(version, 0, &mut resolved)?;
+        let references = resolved.texts.iter().map(|(name, text)| Reference { name, text });
+        match Schema::parse(format, &version.schema, &Vec::from_iter(references)) {
+            Ok(schema) => Ok((schema, resolved.bytes)),
+            Err(error) => Err(invalid(&format!("the schema cannot be read: {error}"))),
+        }
+    }
+
+    fn resolve(
+        &self,
+        version: &SchemaVersion,
+        depth: usize,
+        resolved: &mut Resolved,
+    ) -> Result<(), RegistryError> {
+        resolved.bytes += version.schema.len();
+        if depth > MAX_DEPTH
+            || resolved.names.len() > MAX_REFERENCES
+            || resolved.bytes > MAX_SCHEMA_BYTES
+        {
+            return Err(invalid("the schema's references are too many, too deep or too large"));
+        }
+        let context = version.subject.as_deref().map_or("", context_of);
+        for SchemaReference { name, subject, version } in version.references.iter().flatten() {
+            if resolved.names.insert(name.clone()) {
+                let context = if context_of(subject).is_empty() { context } else { "" };
+                // Records outlive the versions that they were written with.
+                let version = format!("{version}?deleted=true");
+                let found = self.get_version(&format!("{context}{subject}"), &version)?;
+                self.resolve(&found, depth + 1, resolved)?;
+                resolved.texts.push((name.clone(), found.schema));
+            }
+        }
+        Ok(())
+    }
+
+    fn allows(&self, subject: &str) -> bool {
+        self.may_read.as_ref().is_none_or(|may_read| may_read(subject.trim_start_matches(":.:")))
+    }
+
+    fn require<'s>(&self, subject: &'s str) -> Result<&'s str, RegistryError> {
+        let denied = || RegistryError::Denied(format!("the subject {}", shortened(subject)));
+        self.allows(subject).then_some(subject).ok_or_else(denied)
+    }
+
+    fn get_version(&self, subject: &str, version: &str) -> Result<SchemaVersion, RegistryError> {
+        let subject = segment(self.require(subject)?)?;
+        let found: SchemaVersion = self.get(&format!("/subjects/{subject}/versions/{version}"))?;
+        // The name may have been an alias.
+        found.subject.as_deref().map(|subject| self.require(subject)).transpose()?;
+        Ok(found)
+    }
+
+    /// The subjects that have a schema. A number counts in the context of the one that is `known`.
+    fn subjects_with(
+        &self,
+        id: SchemaId,
+        known: Option<&str>,
+    ) -> Result<Vec<String>, RegistryError> {
+        let in_context = |id: String, context: &str| -> Result<Vec<String>, _> {
+            let context = utf8_percent_encode(context, RESERVED);
+            self.get(&format!("/schemas/ids/{id}/subjects?deleted=true&subject={context}"))
+        };
+        if let SchemaId::Number(id) = id {
+            return in_context(id.to_string(), known.map_or("", context_of));
+        }
+        let mut subjects = Vec::new();
+        for entry in self.get::<Vec<Value>>(&format!("/schemas/guids/{id}/ids"))? {
+            let pair = entry["id"].as_i64().zip(entry["context"].as_str());
+            let (id, context) = pair.ok_or_else(malformed)?;
+            subjects.extend(in_context(id.to_string(), &format!(":{context}:"))?);
+        }
+        Ok(subjects)
+    }
+
+    fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, RegistryError> {
+        serde_json::from_slice(&self.call("GET", path, &[])?).map_err(|_| malformed())
+    }
+
+    fn post(&self, path: &str, schema: &SchemaVersion) -> Result<Value, RegistryError> {
+        let body = serde_json::to_vec(schema).map_err(|error| invalid(&error.to_string()))?;
+        serde_json::from_slice(&self.call("POST", path, &body)?).map_err(|_| malformed())
+    }
+
+    fn call(&self, method: &str, path: &str, body: &[u8]) -> Result<Vec<u8>, RegistryError> {
+        let (status, body) =
+            (self.transport)(method, path, body).map_err(RegistryError::Unavailable)?;
+        if (200..300).contains(&status) {
+            return Ok(body);
+        }
+        let error: Value = serde_json::from_slice(&body).unwrap_or_default();
+        Err(match (error["message"].as_str(), status) {
+            (Some(message), _) => RegistryError::Refused { status, message: shortened(message) },
+            (None, 401 | 403) => RegistryError::Refused { status, message: "Access denied".into() },
+            (None, _) => RegistryError::Unavailable(format!("{} (status {status})", malformed())),
+        })
+    }
+}
+
+fn malformed() -> RegistryError {
+    RegistryError::Unavailable("the response is not that of a schema registry".into())
+}
+
+pub(super) fn invalid(message: &str) -> RegistryError {
+    RegistryError::Invalid(shortened(message))
+}
+
+fn shortened(message: &str) -> String {
+    message[..message.floor_char_boundary(MAX_MESSAGE_BYTES)].to_owned()
+}
+
+/// A subject as a part of a path.
+fn segment(subject: &str) -> Result<String, RegistryError> {
+    // A proxy that decodes and simplifies the path would lead these to another route.
+    if subject.is_empty() || subject == "." || subject.split(['/', '\\']).any(|part| part == "..") {
+        return Err(invalid(&format!("{subject:?} cannot be used as a subject")));
+    }
+    Ok(utf8_percent_encode(subject, RESERVED).to_string())
+}
+
+/// The `:.context:` in front of a subject, or nothing.
+fn context_of(subject: &str) -> &str {
+    let rest = subject.strip_prefix(":.").and_then(|rest| rest.split_once(':'));
+    rest.and_then(|(_, name)| subject.strip_suffix(name)).unwrap_or_default()
+}

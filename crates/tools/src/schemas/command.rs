@@ -1,0 +1,207 @@
+//! `ottla schemas`: lists, shows, registers and checks the schemas of a registry.
+
+use std::io::{self, IsTerminal as _};
+use std::path::{Path, PathBuf};
+
+use clap::{Args, Parser, Subcommand, value_parser};
+use ottla_schemas::Format;
+
+use super::client::SchemaReference;
+use super::options::RegistryOption;
+use super::{RegistryClient, RegistryError, SchemaId, SchemaVersion};
+use crate::client_config::ClientConfig;
+use crate::escape::{append_json, visible};
+use crate::records::topic_options::SettingOptions;
+use crate::table::{self, Column};
+use crate::text_file::{read_input, read_text};
+use crate::{Console, Failure, Given, Syntax, Tool};
+
+/// List, show, register and check the schemas of a schema registry.
+#[derive(Debug, Parser)]
+#[command(after_help = "Examples:
+  ottla schemas register orders-value order.avsc
+  ottla schemas check orders-value order-v2.avsc
+  ottla schemas show orders-value --version 1")]
+pub struct Options {
+    #[command(subcommand)]
+    action: Action,
+    #[command(flatten)]
+    registry: RegistryOption,
+    #[command(flatten)]
+    settings: SettingOptions,
+}
+
+#[derive(Debug, Subcommand)]
+enum Action {
+    /// List the latest version of each subject, or all versions of one.
+    List {
+        /// The subject whose versions are listed.
+        subject: Option<String>,
+        /// Prints an array, with the schemas and their references.
+        #[arg(long)]
+        json: bool,
+    },
+    /// Print a schema.
+    Show {
+        /// The subject, such as orders-value.
+        #[arg(required_unless_present = "id")]
+        subject: Option<String>,
+        /// A version other than the latest.
+        #[arg(long, value_name = "N", value_parser = value_parser!(i32).range(1..))]
+        version: Option<i32>,
+        /// An id or a GUID, in place of the subject.
+        #[arg(long, conflicts_with_all = ["subject", "version"], value_parser = schema_id)]
+        id: Option<SchemaId>,
+        /// Prints an object, with the type and the references.
+        #[arg(long)]
+        json: bool,
+    },
+    /// Add a schema to a subject, and print its id.
+    Register(NewSchema),
+    /// Fail, with the reasons, if a schema is not compatible with a subject.
+    Check(NewSchema),
+}
+
+#[derive(Debug, Args)]
+struct NewSchema {
+    /// The subject, such as orders-value.
+    subject: String,
+    /// The file with the schema; - is the standard input.
+    file: PathBuf,
+    /// avro, protobuf or json; needed unless the file ends in .avsc, .proto or .schema.json.
+    #[arg(short = 't', long = "type", value_name = "TYPE", value_parser = format)]
+    format: Option<Format>,
+    /// A schema that it uses, by Avro's full name, the import path or the $ref; may be repeated.
+    #[arg(short, long, value_name = "NAME=SUBJECT:VERSION", value_parser = reference)]
+    reference: Vec<SchemaReference>,
+    /// Lets the registry normalise the schema first.
+    #[arg(long)]
+    normalize: bool,
+}
+
+fn schema_id(text: &str) -> Result<SchemaId, &'static str> {
+    let id = text.parse().map(SchemaId::Number).or_else(|_| text.parse().map(SchemaId::Guid));
+    id.map_err(|_| "expected a number or a GUID")
+}
+
+fn format(text: &str) -> Result<Format, &'static str> {
+    Format::from_name(&text.to_ascii_uppercase()).ok_or("expected avro, protobuf or json")
+}
+
+fn reference(text: &str) -> Result<SchemaReference, &'static str> {
+    let parsed = text.split_once('=').and_then(|(name, rest)| {
+        let (subject, version) = rest.rsplit_once(':')?;
+        let version = version.parse().ok()?;
+        Some(SchemaReference { name: name.into(), subject: subject.into(), version })
+    });
+    parsed.ok_or("expected NAME=SUBJECT:VERSION, such as money.proto=money:1")
+}
+
+impl NewSchema {
+    fn read(&self) -> Result<SchemaVersion, Failure> {
+        let name = self.file.to_string_lossy().to_ascii_lowercase();
+        let format = match self.format {
+            Some(format) => format,
+            None if name.ends_with(".avsc") => Format::Avro,
+            None if name.ends_with(".proto") => Format::Protobuf,
+            // Avro's schemas are often in .json files, too, and some are valid in both formats.
+            None if name.ends_with(".schema.json") => Format::Json,
+            None => return Err(Failure::Usage("add --type avro, protobuf or json".into())),
+        };
+        Ok(SchemaVersion {
+            schema_type: format.name().to_owned(),
+            schema: if self.file == Path::new("-") { read_input() } else { read_text(&self.file) }?,
+            references: Some(self.reference.clone()),
+            ..SchemaVersion::default()
+        })
+    }
+}
+
+impl Tool for Options {
+    const SYNTAX: Syntax = Syntax::Native;
+
+    fn run(self, _: &Given<'_>, console: &mut Console<'_>) -> Result<(), Failure> {
+        let mut config = ClientConfig::new(&self.settings.properties()?);
+        let registry = self.registry.client(&mut config)?;
+        config.skip_connection();
+        for warning in config.into_warnings() {
+            writeln!(console.err, "Warning: {warning}")?;
+        }
+        match self.action {
+            Action::List { subject, json } => {
+                let versions = list(&registry, subject.as_deref())?;
+                if json { print_json(&versions, console) } else { print_table(&versions, console) }
+            }
+            Action::Show { subject, version, id, json } => {
+                let found = match id {
+                    Some(id) => registry.by_id(id, None)?,
+                    None => registry.version(&subject.unwrap_or_default(), version)?,
+                };
+                if json { print_json(&found, console) } else { print_text(&found.schema, console) }
+            }
+            Action::Register(new) => {
+                let id = registry.register(&new.subject, &new.read()?, new.normalize)?;
+                Ok(writeln!(console.out, "{id}")?)
+            }
+            Action::Check(new) => check(&registry, &new, console),
+        }
+    }
+}
+
+fn list(
+    registry: &RegistryClient<'_>,
+    subject: Option<&str>,
+) -> Result<Vec<SchemaVersion>, Failure> {
+    let wanted: Vec<_> = match subject {
+        Some(name) => registry.versions(name)?.iter().map(|it| (name.into(), Some(*it))).collect(),
+        None => registry.subjects()?.into_iter().map(|name| (name, None)).collect(),
+    };
+    let mut versions = Vec::new();
+    for (subject, version) in wanted {
+        match registry.version(&subject, version) {
+            // It was deleted meanwhile.
+            Err(RegistryError::Refused { status: 404, .. }) => {}
+            found => versions.push(found?),
+        }
+    }
+    Ok(versions)
+}
+
+fn check(
+    registry: &RegistryClient<'_>,
+    new: &NewSchema,
+    console: &mut Console<'_>,
+) -> Result<(), Failure> {
+    let subject = &new.subject;
+    if let Some(reasons) = registry.incompatibilities(subject, &new.read()?, new.normalize)? {
+        let lines: String = reasons.iter().map(|it| "\n  ".to_owned() + &visible(it)).collect();
+        return Err(Failure::Told(format!("The schema is not compatible with {subject}:{lines}")));
+    }
+    // Any schema is compatible with a misspelt subject.
+    if matches!(registry.versions(subject), Err(RegistryError::Refused { status: 404, .. })) {
+        writeln!(console.err, "Warning: {subject} has no versions to compare with.")?;
+    }
+    Ok(writeln!(console.out, "The schema is compatible with {subject}.")?)
+}
+
+fn print_table(versions: &[SchemaVersion], console: &mut Console<'_>) -> Result<(), Failure> {
+    let columns = ["SUBJECT", "VERSION", "ID", "TYPE"].map(|it| Column::growing(it).at_least(8));
+    let number = |number: Option<i32>| number.map(|it| it.to_string()).unwrap_or_default();
+    let rows = versions.iter().map(|it| {
+        let subject = visible(it.subject.as_deref().unwrap_or_default());
+        [subject, number(it.version), number(it.id), visible(&it.schema_type)]
+    });
+    let lines = table::lines(columns, rows.collect());
+    Ok(lines.iter().try_for_each(|line| writeln!(console.out, "{}", line.trim_end()))?)
+}
+
+fn print_text(schema: &str, console: &mut Console<'_>) -> Result<(), Failure> {
+    let shown = if io::stdout().is_terminal() { visible } else { str::to_owned };
+    Ok(schema.lines().try_for_each(|line| writeln!(console.out, "{}", shown(line)))?)
+}
+
+fn print_json(value: &impl serde::Serialize, console: &mut Console<'_>) -> Result<(), Failure> {
+    let mut text = Vec::new();
+    append_json(&(serde_json::to_string_pretty(value).map_err(io::Error::from)? + "\n"), &mut text);
+    Ok(console.out.write_all(&text)?)
+}

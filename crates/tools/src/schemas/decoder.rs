@@ -1,0 +1,135 @@
+//! Turns the keys and values of a topic into JSON, and caches their schemas.
+
+use std::collections::VecDeque;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_records::record::Record;
+use ottla_schemas::Schema;
+
+use super::client::invalid;
+use super::{Part, RegistryClient, RegistryError, SchemaId, wire};
+use crate::sys::clock::Clock;
+use crate::types::SortedMap;
+
+/// The cache keeps so many ids, unknown ones included, and schemas with so much text.
+pub const MAX_CACHED_IDS: usize = 1000;
+const MAX_CACHED_BYTES: usize = 16 << 20;
+/// A look-up that has failed is repeated after this time. After an outage, all look-ups wait for it.
+pub const RETRY_AFTER: Duration = Duration::from_secs(10);
+
+/// The schema that a record was written with.
+pub struct WriterSchema {
+    schema: Schema,
+    /// A subject and version that have it, if the registry tells.
+    pub version: Option<(String, i32)>,
+    text_bytes: usize,
+}
+
+impl WriterSchema {
+    pub fn format(&self) -> &'static str {
+        self.schema.format().name()
+    }
+}
+
+/// A key or value that names a schema.
+pub struct Decoded {
+    pub id: SchemaId,
+    pub schema: Option<Rc<WriterSchema>>,
+    pub json: Result<String, RegistryError>,
+}
+
+#[derive(Clone)]
+struct FailedLookup {
+    error: RegistryError,
+    retry_at: Duration,
+}
+
+type Lookup = Result<Rc<WriterSchema>, FailedLookup>;
+
+pub struct Decoder<'t> {
+    registry: RegistryClient<'t>,
+    topic: String,
+    clock: Arc<dyn Clock>,
+    deadline: Option<Duration>,
+    cache: SortedMap<(Part, SchemaId), Lookup>,
+    /// The keys of the cache, the oldest first.
+    order: VecDeque<(Part, SchemaId)>,
+    cached_bytes: usize,
+    outage: Option<FailedLookup>,
+}
+
+impl<'t> Decoder<'t> {
+    pub fn new(registry: RegistryClient<'t>, topic: &str, clock: Arc<dyn Clock>) -> Self {
+        Self {
+            registry,
+            topic: topic.to_owned(),
+            clock,
+            deadline: None,
+            cache: SortedMap::new(),
+            order: VecDeque::new(),
+            cached_bytes: 0,
+            outage: None,
+        }
+    }
+
+    /// Decodes nothing after this time. A few bytes of a record can stand for megabytes of JSON.
+    pub fn with_time_limit(self, limit: Duration) -> Self {
+        Self { deadline: Some(self.clock.monotonic() + limit), ..self }
+    }
+
+    /// `None` if that part is null or names no schema.
+    pub fn decode(&mut self, record: &Record<'_>, part: Part) -> Option<Decoded> {
+        let bytes = if part == Part::Key { record.key } else { record.value };
+        let header = record.headers.iter().filter(|(name, _)| *name == part.header()).last();
+        let (id, payload) = wire::split(bytes?, header.and_then(|(_, value)| value))?;
+        let schema = self.schema(part, id);
+        let json = schema.clone().and_then(|writer| {
+            writer.schema.decode(&payload).map_err(|error| invalid(&error.to_string()))
+        });
+        Some(Decoded { id, schema: schema.ok(), json })
+    }
+
+    fn schema(&mut self, part: Part, id: SchemaId) -> Result<Rc<WriterSchema>, RegistryError> {
+        let now = self.clock.monotonic();
+        if self.deadline.is_some_and(|deadline| now >= deadline) {
+            return Err(invalid("the records before it have used up the time for decoding"));
+        }
+        match (self.cache.get(&(part, id)), &self.outage) {
+            (Some(Ok(schema)), _) => Ok(Rc::clone(schema)),
+            (Some(Err(failed)), _) | (_, Some(failed)) if now < failed.retry_at => {
+                Err(failed.error.clone())
+            }
+            _ => {
+                let lookup = self.fetch(part, id).map(Rc::new).map_err(|error| FailedLookup {
+                    error,
+                    retry_at: self.clock.monotonic() + RETRY_AFTER,
+                });
+                self.outage = lookup.clone().err().filter(|failed| failed.error.is_outage());
+                self.remember((part, id), lookup.clone());
+                lookup.map_err(|failed| failed.error)
+            }
+        }
+    }
+
+    fn fetch(&self, part: Part, id: SchemaId) -> Result<WriterSchema, RegistryError> {
+        let found = self.registry.by_id(id, Some(&format!("{}-{}", self.topic, part.name())))?;
+        let (schema, text_bytes) = self.registry.load(&found)?;
+        Ok(WriterSchema { schema, version: found.subject.zip(found.version), text_bytes })
+    }
+
+    fn remember(&mut self, key: (Part, SchemaId), lookup: Lookup) {
+        let bytes = |lookup: &Lookup| lookup.as_ref().map_or(0, |schema| schema.text_bytes);
+        self.cached_bytes += bytes(&lookup);
+        // Only failures are replaced, and they count no bytes.
+        if self.cache.insert(key, lookup).is_none() {
+            self.order.push_back(key);
+        }
+        while (self.cache.len() > MAX_CACHED_IDS || self.cached_bytes > MAX_CACHED_BYTES)
+            && let Some(oldest) = self.order.pop_front()
+        {
+            self.cached_bytes -= self.cache.remove(&oldest).as_ref().map_or(0, bytes);
+        }
+    }
+}

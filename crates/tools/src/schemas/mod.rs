@@ -1,0 +1,21 @@
+//! The client's side of a schema registry, for the tools and the web UI.
+//!
+//! A record names its schema by an id, in front of its key or value or in a header. A [`Decoder`] asks
+//! a [`RegistryClient`] for that schema and prints the record as JSON; an [`Encoder`] does the reverse.
+//! The client speaks Confluent's REST API, to a [`RemoteRegistry`] or to one in this process.
+
+mod client;
+pub(crate) mod command;
+mod decoder;
+mod encoder;
+pub(crate) mod options;
+mod remote;
+#[cfg(test)]
+mod tests;
+mod wire;
+
+pub use self::client::{RegistryClient, RegistryError, SchemaVersion};
+pub use self::decoder::{Decoded, Decoder};
+pub use self::encoder::Encoder;
+pub use self::remote::RemoteRegistry;
+pub use self::wire::{Part, SchemaId};

@@ -1,0 +1,77 @@
+//! How a record names its schema. `[P]`
+
+use std::borrow::Cow;
+use std::fmt;
+
+use uuid::Uuid;
+
+/// The first byte says which kind of id follows.
+pub const MAGIC_ID: u8 = 0;
+const MAGIC_GUID: u8 = 1;
+
+/// A part of a record that can have a schema.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Part {
+    Key,
+    Value,
+}
+
+impl Part {
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Key => "key",
+            Self::Value => "value",
+        }
+    }
+
+    /// The header that can have its schema's id.
+    pub fn header(self) -> &'static [u8] {
+        match self {
+            Self::Key => b"__key_schema_id",
+            Self::Value => b"__value_schema_id",
+        }
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum SchemaId {
+    Number(i32),
+    Guid(Uuid),
+}
+
+impl fmt::Display for SchemaId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Number(id) => id.fmt(f),
+            Self::Guid(guid) => guid.fmt(f),
+        }
+    }
+}
+
+/// The id of a key or value, and what its schema reads. `None` if it names no schema.
+pub fn split<'b>(bytes: &'b [u8], header: Option<&[u8]>) -> Option<(SchemaId, Cow<'b, [u8]>)> {
+    match header.and_then(take_id) {
+        Some((id, [])) => Some((id, bytes.into())),
+        // Protobuf's message indexes follow the id, wherever that is.
+        Some((id, indexes)) => Some((id, [indexes, bytes].concat().into())),
+        // Serializers put GUIDs only into headers.
+        None if bytes.first() != Some(&MAGIC_ID) => None,
+        None => take_id(bytes).map(|(id, payload)| (id, payload.into())),
+    }
+}
+
+fn take_id(bytes: &[u8]) -> Option<(SchemaId, &[u8])> {
+    match bytes {
+        [MAGIC_ID, rest @ ..] => {
+            let (id, rest) = rest.split_first_chunk()?;
+            let id = i32::from_be_bytes(*id);
+            // Ids count from 1. Small numbers of eight bytes, which are common keys, look like id 0.
+            (id > 0).then_some((SchemaId::Number(id), rest))
+        }
+        [MAGIC_GUID, rest @ ..] => {
+            let (guid, rest) = rest.split_first_chunk()?;
+            Some((SchemaId::Guid(Uuid::from_bytes(*guid)), rest))
+        }
+        _ => None,
+    }
+}

@@ -1,0 +1,146 @@
+//! `ottla schemas`, and `ottla produce` and `ottla consume` with schemas.
+
+use std::net::TcpListener;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use serde_json::{Value, json};
+
+use crate::tools::{Finished, Tools, finish};
+
+const AVRO: &str = r#"{"type":"record","name":"P","fields":[{"name":"name","type":"string"}]}"#;
+const JSON: &str = r#"{"type":"object","properties":{"name":{"type":"string"}}}"#;
+const PROTOBUF: &str =
+    r#"syntax = "proto3"; message P { string name = 1; } message Q { string city = 1; }"#;
+const ZOE: &str = "{\"name\":\"Zoë\"}\n";
+
+/// A broker with a registry, which the variables name.
+struct Registry {
+    tools: Tools,
+    url: String,
+}
+
+impl Registry {
+    fn start() -> Self {
+        let address = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+        let tools = Tools::start(&[&format!("ottla.schema.registry.listener={address}")]);
+        // The broker responds when the node has started.
+        tools.run("topics --list", "").ok();
+        Self { tools, url: format!("http://{address}") }
+    }
+
+    fn run(&self, line: &str, input: &str) -> Finished {
+        finish(self.tools.command(line).env("OTTLA_SCHEMA_REGISTRY", &self.url), input)
+    }
+
+    #[track_caller]
+    fn out(&self, line: &str) -> String {
+        self.run(line, "").ok()
+    }
+
+    #[track_caller]
+    fn json(&self, line: &str) -> Value {
+        serde_json::from_str(&self.out(&format!("{line} --json"))).unwrap()
+    }
+}
+
+fn base64(bytes: &[u8]) -> Value {
+    json!({"base64": STANDARD.encode(bytes)})
+}
+
+#[test]
+fn schemas_are_registered_checked_listed_and_shown() {
+    let registry = Registry::start();
+    let file = tempfile::Builder::new().suffix(".avsc").tempfile().unwrap();
+    std::fs::write(&file, format!("\u{feff}{AVRO}\r\n")).unwrap();
+    assert_eq!(registry.out(&format!("schemas register a/ü {}", file.path().display())), "1\n");
+    let required = AVRO.replace("}]", r#"},{"name":"age","type":"int"}]"#);
+    let optional = required.replace("}]", r#","default":0}]"#);
+    for action in ["check", "register"] {
+        let line = format!("schemas {action} a/ü - --type avro");
+        registry.run(&line, &required).fails(1, "age");
+        registry.run(&line, &optional).ok();
+    }
+    assert!(registry.run("schemas check typo - -t avro", AVRO).err.contains("no versions"));
+    let table = "SUBJECT  VERSION  ID       TYPE\na/ü      2        2        AVRO\n";
+    assert_eq!(registry.out("schemas list"), table);
+    let first = &registry.json("schemas list a/ü")[0];
+    for which in ["a/ü --version 1", "--id 1", &format!("--id {}", first["guid"].as_str().unwrap())]
+    {
+        assert_eq!(registry.out(&format!("schemas show {which}")), format!("{AVRO}\n"));
+    }
+    registry.run("schemas show typo", "").fails(1, "404");
+    registry.run("schemas register b -", AVRO).fails(2, "--type");
+    registry.run("schemas register b - -t avro", "{").fails(1, "422");
+}
+
+#[test]
+fn each_format_has_the_bytes_of_its_serializer_and_is_decoded_only_on_request() {
+    let registry = Registry::start();
+    for (format, schema, bytes) in [
+        ("avro", AVRO, "\0\0\0\0\x01\x08Zoë\n"),
+        ("protobuf", PROTOBUF, "\0\0\0\0\x02\0\x0a\x04Zoë\n"),
+        ("json", JSON, "\0\0\0\0\x03{\"name\":\"Zoë\"}\n"),
+    ] {
+        registry.run(&format!("schemas register {format}-value - -t {format}"), schema).ok();
+        let produce = format!("produce {format} --schema-registry {}", registry.url);
+        let input = format!("{ZOE}\n{{\"name\":[]}}\n{ZOE}");
+        registry.run(&produce, &input).fails(1, "Line 3: the value does not fit");
+        assert_eq!(registry.out(&format!("consume {format} -e")), bytes);
+        assert_eq!(registry.out(&format!("consume {format} -e --decode")), ZOE);
+    }
+}
+
+#[test]
+fn keys_references_and_tombstones_survive_a_copy_as_json() {
+    let registry = Registry::start();
+    registry.run("schemas register id - -t avro", "\"long\"").ok();
+    registry.run("schemas register person - -t avro", AVRO).ok();
+    let team = r#"{"type":"record","name":"T","fields":[{"name":"lead","type":"P"}]}"#;
+    registry.run("schemas register team - -t avro -r P=person:1", team).ok();
+    let line = "9007199254740993={\"lead\":{\"name\":\"Zoë\"}}\n";
+    let subjects = "--key-subject id --subject team";
+    registry.run(&format!("produce t -K = {subjects}"), line).ok();
+    registry.run(&format!("produce t --json {subjects}"), r#"{"key":"1","value":null}"#).ok();
+    let saved = registry.out("consume t -e -d --json");
+    registry.run(&format!("produce u --json {subjects}"), &saved).ok();
+    assert_eq!(registry.out("consume u -e -d -K ="), format!("{line}1=null\n"));
+    let [original, copy] = ["t", "u"].map(|it| registry.out(&format!("consume {it} -e --json")));
+    assert_eq!(original.replace("\"t\"", "\"u\""), copy);
+}
+
+#[test]
+fn a_header_names_schema_and_message_until_the_record_is_encoded_again() {
+    let registry = Registry::start();
+    registry.run("schemas register s - -t protobuf", PROTOBUF).ok();
+    let guid: uuid::Uuid =
+        registry.json("schemas show s")["guid"].as_str().unwrap().parse().unwrap();
+    let header = base64(&[&[1][..], guid.as_bytes(), &[2, 2]].concat());
+    let record = json!({"value": "\x0a\x04Oslo", "headers": [{"key": "__value_schema_id", "value": header}]});
+    registry.run("produce t --json", &record.to_string()).ok();
+    let decoded = registry.json("consume t -e -d");
+    assert_eq!(decoded["value"], r#"{"city":"Oslo"}"#);
+    registry.run("produce u --json -s s --message Q", &decoded.to_string()).ok();
+    let copy = registry.json("consume u -e");
+    assert_eq!(copy["value"], "\0\0\0\0\x01\x02\x02\x0a\x04Oslo");
+    assert_eq!(copy["headers"], json!([]));
+}
+
+#[test]
+fn what_cannot_be_decoded_is_printed_as_it_is() {
+    let registry = Registry::start();
+    registry.run("schemas register t-value - -t avro", AVRO).ok();
+    let others = "plain\n\0\0\0\0\x63unknown\n\0\0\0\0\x01\x7ecut\n";
+    let all = format!("{others}\0\0\0\0\x01\x08Zoë\n");
+    registry.run("produce t", &all).ok();
+    let done = registry.run("consume t -e -d", "");
+    assert!(done.err.contains("offset 1 of t-0") && done.err.contains("offset 2"), "{done:?}");
+    assert_eq!(done.ok(), format!("{others}{ZOE}"));
+
+    // The port for Kafka's protocol is no registry.
+    let wrong = format!("--schema-registry http://me:secret@{}", registry.tools.0.address);
+    let done = registry.run(&format!("consume t -e {wrong}"), "");
+    assert!(done.code == Some(1) && done.out == all && !done.err.contains("secret"), "{done:?}");
+    assert!(registry.out(&format!("consume t -e {wrong},{}", registry.url)).ends_with(ZOE));
+    registry.run(&format!("produce t {wrong}"), ZOE).fails(1, "cannot be used");
+}
