@@ -22,6 +22,7 @@ from rig.broker import Broker, free_ports
 PATIENCE = 20
 SIZES = {"desktop": (1280, 800, False), "phone": (390, 844, True)}
 MARKUP = "<img src=x onerror=alert(1)>"
+PYTHON_CLIENT = "confluent-kafka[avro,json,protobuf,schemaregistry]==2.16.1"
 ENTER, TAB = "\ue007", "\ue004"
 
 
@@ -73,11 +74,12 @@ class Browser:
         self.call("POST", "/actions", {"actions": [{"type": "key", "id": "keyboard", "actions": actions}]})
 
     def errors(self):
-        """What the browser has reported since the last call, except for data that does not exist."""
+        """What the browser has reported since the last call, except for data that does not exist and records that are refused."""
         entries = self.call("POST", "/se/log", {"type": "browser"})
-        return [entry["message"] for entry in entries if entry["level"] == "SEVERE" and "status of 404" not in entry["message"]]
+        return [entry["message"] for entry in entries if entry["level"] == "SEVERE" and not re.search("status of 404|api/produce .* 400", entry["message"])]
 
     def picture(self, file):
+        file.parent.mkdir(parents=True, exist_ok=True)
         file.write_bytes(base64.b64decode(self.call("GET", "/screenshot")))
 
     def close(self):
@@ -125,6 +127,24 @@ class Visit:
         wait(selector, lambda: self.browser.run(f"{one} !== undefined"))
         self.browser.run(f"{one}.click()")
 
+    def submit(self, **fields: str) -> None:
+        """Fills in the page's panel, and sends it."""
+        wait("a form", lambda: self.browser.run("document.querySelector('.panel') !== null"))
+        for name, value in fields.items():
+            self.browser.run(f"document.querySelector('.panel [name={name}]').value = {json.dumps(value)}")
+        self.browser.run("void (window.confirm = () => true)")
+        self.click(".panel button")
+
+    def expect(self, selector: str, texts: list[str]) -> None:
+        script = f"[...document.querySelectorAll('{selector}')].map(one => one.textContent.trim())"
+        wait(f"{texts} in place of {self.browser.run(script)}", lambda: self.browser.run(script) == texts)
+
+    def check_layout(self) -> None:
+        # A phone widens its window for a page that is too wide, but not the root element.
+        images, width, screen = self.browser.run("[document.images.length, document.documentElement.scrollWidth, document.documentElement.clientWidth]")
+        if images or width > screen:
+            raise RuntimeError(f"{self.browser.run('location.hash')} has {images} images, and is {width} pixels wide")
+
     def changes(self):
         """Creates a topic, produces a record, and deletes the topic."""
         self.go("topics", "Create")
@@ -132,9 +152,21 @@ class Visit:
         self.browser.press(f"notes{TAB}2{ENTER}")
         self.see("notes")
         self.go("topics/notes", "No records")
-        self.tab_to("document.activeElement.name === 'value'")
-        self.browser.press(f"a & b{ENTER}")
-        self.see("a & b")
+        self.tab_to("document.activeElement.innerText === 'Produce…'")
+        self.browser.press(ENTER)
+        wait("the focus in the value", lambda: self.browser.run("document.activeElement.name === 'value'"))
+        self.browser.press(f"a & b{ENTER}c/d{TAB}from=a=b{ENTER}to=c")
+        self.submit(partition="1")
+        self.see("a & b c/d")
+        self.click("summary")
+        self.expect(".record pre", ["null", "a & b\nc/d", "a=b", "c"])
+        self.submit(mode="lines")
+        self.see("Wrote 2 records.")
+        self.submit(mode="tombstone")
+        self.expect("summary > :last-child", ["null", "c/d", "a & b", "a & b c/d"])
+        self.expect("summary > :first-child", ["1"] * 4)
+        self.expect(".headings > *", ["Partition", "Offset", "Time", "Key", "Value"])
+        self.check_layout()
         self.go("topics/notes/settings?filter=segment.ms", "Delete topic")
         self.tab_to("document.activeElement.name === 'key'")
         self.browser.press(f"segment.ms{TAB}7654321{ENTER}")
@@ -237,6 +269,83 @@ class Visit:
                 raise RuntimeError(f"#/{path} is {width} pixels wide on a screen of {screen}")
 
 
+class Schemas:
+    """The steps with a registry. Confluent's serializers write the records, and read those of the page."""
+
+    def __init__(self, visit: Visit, broker: Broker, url: str, directory: str) -> None:
+        self.visit, self.broker, self.url = visit, broker, url
+        self.client("write")
+        file = Path(directory) / "markup.avsc"
+        file.write_text(json.dumps({"type": "record", "name": "M", "doc": MARKUP, "fields": [{"name": "of", "type": "shop.Shipment"}]}))
+        software.sh([broker.binary, "schemas", "--schema-registry", url, "register", f"a/{MARKUP}", file, "--reference", "shop.Shipment=shipments-value:1"])
+
+    def client(self, action: str, *topic: str) -> str:
+        return str(software.sh([software.venv(PYTHON_CLIENT), software.CLIENTS / "shipments.py", action, self.broker.address, self.url, *topic]))
+
+    def decoded_records(self) -> None:
+        visit = self.visit
+        for topic, kind in (("shipments", "Avro"), ("invoices", "Protobuf"), ("reviews", "JSON Schema")):
+            visit.go(f"""topics/{topic}?from=oldest&text={urllib.parse.quote('"ZOË"')}""", "2 records, searched")
+            visit.click("summary")
+            for text in ('"customer": "Zoë"', kind, "Header __value_schema_id"):
+                visit.see(text)
+            visit.check_layout()
+        visit.go("topics/mixed?text=zo%C3%AB", '"Zoë"', "1 record, searched 2", "searched only as bytes")
+        visit.go("topics/mixed", "not decoded", "of another registry")
+        visit.click("summary")
+        visit.see("schema 999")
+
+    def encoded_records(self) -> None:
+        for topic, message in (("shipments", ""), ("invoices", "Invoice"), ("reviews", "")):
+            self.visit.go(f"topics/{topic}?produce=true", "12 records")
+            line = json.dumps({"customer": "Noor", "city": "Amman"})
+            self.visit.submit(key="order-4726", mode="lines", message=message, value=line + '\n{"customer": []}')
+            self.visit.see("Nothing was written: in line 2")
+            self.visit.submit(value=line)
+            self.visit.see("13 records")
+            if "Amman" not in (record := self.client("read", topic)):
+                raise RuntimeError(f"the deserializer reads {record}")
+
+    def subjects_and_differences(self) -> None:
+        visit = self.visit
+        visit.go("schemas", "shipments-value", "Protobuf", "JSON Schema")
+        visit.click("td a")
+        visit.see(f'"doc": "{MARKUP}"')
+        visit.check_layout()
+        visit.click("td a")
+        visit.see('"type": "int"')
+        visit.go("schemas/shipments-value", "2 versions", "BACKWARD", "express")
+        visit.click("main nav a", 1)
+        visit.see("2 lines added, 1 removed")
+        visit.expect("del", ['{"name": "grams", "type": "int", "default": 0},'])
+        visit.check_layout()
+        # For all pairs of short texts, the differences contain both.
+        texts = "Array.from({ length: 100 }, (_, n) => [...n.toString(3).slice(1)])"
+        has_both = "[['ins', a], ['del', b]].every(([other, text]) => `${diff(a, b).filter(one => one.kind !== other).map(one => one.line)}` === `${text}`)"
+        if not visit.browser.run(f"{texts}.every((a, _, all) => all.every(b => {has_both}))"):
+            raise RuntimeError("a difference loses or adds a line")
+
+
+def rights(visit: Visit, directory: Path | None) -> None:
+    """Adds and removes an ACL, a user and a quota, without a reload, which would log out."""
+    for tab, fields, row in [
+        ("ACLs", {"principal": f"User:{MARKUP}", "pattern": "PREFIXED", "name": "orders"}, [f"User:{MARKUP}", "Allow read", "Topic prefix orders"]),
+        ("users", {"name": MARKUP, "password": "secret"}, [MARKUP, "SCRAM-SHA-256", "4,096"]),
+        ("quotas", {"user": "<default>", "client": MARKUP, "value": "1000"}, [f"User <default>, Client id {MARKUP}", "producer_byte_rate", "1,000 bytes/s"]),
+    ]:
+        visit.browser.run(f"location.hash = '#/security/{tab.lower()}'")
+        visit.see(f"No {tab}.")
+        visit.submit(**fields)
+        visit.expect("td", [*row, "Remove"])
+        for size, scheme in (("phone", "dark"), ("desktop", "light")):
+            visit.browser.show_as(size, scheme)
+            visit.check_layout()
+            if directory:
+                visit.browser.picture(directory / f"{tab.lower()}-{size}-{scheme}.png")
+        visit.click("td button")
+        visit.see(f"No {tab}.")
+
+
 def add_groups(broker):
     """A group of each newer type with members, and a share and a streams group without."""
     groups = live_groups.LiveGroups(broker.address, MARKUP)
@@ -252,30 +361,35 @@ def add_groups(broker):
 
 
 def pictures(visit, directory):
-    directory.mkdir(parents=True, exist_ok=True)
     for size in SIZES:
         for scheme in ("light", "dark"):
             visit.browser.show_as(size, scheme)
             for name, path, text in [("topics", "topics", "orders"), ("records", "topics/orders", "Newest"), ("partitions", "topics/orders/partitions", "Topic id"),
                                      ("group", "groups/billing", "billing-1"), ("groups", "groups", "billing"), ("broker", "brokers/1", "Origin"),
-                                     ("brokers", "brokers", "PLAINTEXT")]:
+                                     ("brokers", "brokers", "PLAINTEXT"), ("decoded", "topics/shipments", "Utrecht"), ("subjects", "schemas", "Avro"),
+                                     ("produce", "topics/shipments?produce=true", "Utrecht"), ("subject", "schemas/invoices-value", "proto3"),
+                                     ("differences", "schemas/shipments-value/differences", "added")]:
                 visit.go(path, text)
                 if name == "topics":
                     time.sleep(12)  # for the charts
                 if name == "records":
                     visit.click("summary")
                     visit.see("Header trace")
+                if name == "decoded":
+                    visit.click("summary", 1)
+                    visit.see("Avro")
                 visit.browser.picture(directory / f"{name}-{size}-{scheme}.png")
 
 
-def login(browser, directory, binary):
-    """A second broker, with SASL: a wrong password, the right one, and logging out."""
+def login(browser, directory, binary, picture_directory):
+    """A second broker, with SASL: a wrong password, the right one, rights, and logging out."""
     http, *ports = free_ports(3)
     listeners = f"SASL_PLAINTEXT://127.0.0.1:{ports[0]},CONTROLLER://127.0.0.1:{ports[1]}"
     users = 'org.apache.kafka.common.security.plain.PlainLoginModule required user_alice="a:secret";'
     settings = [f"ottla.http.listener=127.0.0.1:{http}", f"listeners={listeners}", f"advertised.listeners={listeners}",
                 "listener.security.protocol.map=SASL_PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT", "inter.broker.listener.name=SASL_PLAINTEXT",
-                "sasl.enabled.mechanisms=PLAIN", "sasl.mechanism.inter.broker.protocol=PLAIN",
+                "sasl.enabled.mechanisms=PLAIN", "sasl.mechanism.inter.broker.protocol=PLAIN", "ottla.http.view.write.enable=true",
+                "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users=User:alice;User:ANONYMOUS",
                 f"listener.name.sasl_plaintext.plain.sasl.jaas.config={users}"]
     with Broker(Path(directory) / "secured", binary=binary, ports=ports, settings=settings).format().start():
         visit = Visit(browser, f"http://localhost:{http}")
@@ -285,6 +399,7 @@ def login(browser, directory, binary):
             browser.press(f"alice{TAB}{password}{ENTER}")
             visit.see(text)
         visit.see("User:alice")
+        rights(visit, picture_directory)
         if browser.run("document.cookie + localStorage.length + sessionStorage.length") != "00":
             raise RuntimeError("the page stores something in the browser")
         visit.click("#logout")
@@ -323,29 +438,31 @@ def options(parser):
 
 def run(arguments):
     directory = tempfile.mkdtemp(prefix="ottla-view-")
-    http = free_ports(1)[0]
-    settings = [f"ottla.http.listener=127.0.0.1:{http}", "ottla.http.view.write.enable=true", *live_groups.SETTINGS]
+    http, registry = free_ports(2)
+    settings = [f"ottla.http.listener=127.0.0.1:{http}", "ottla.http.view.write.enable=true", f"ottla.schema.registry.listener=127.0.0.1:{registry}",
+                *live_groups.SETTINGS]
     passed = failed = 0
     shop = browser = None
     try:
         with Broker(directory, binary=arguments.binary, settings=settings).format().start() as broker:
-            shop = subprocess.Popen([software.venv("confluent-kafka==2.16.1"), software.CLIENTS / "shop.py", broker.address], stdout=subprocess.PIPE, text=True)
+            shop = subprocess.Popen([software.venv(PYTHON_CLIENT), software.CLIENTS / "shop.py", broker.address], stdout=subprocess.PIPE, text=True)
             browser = Browser(directory)
             visit = Visit(browser, f"http://localhost:{http}")
             if "open" not in shop.stdout.readline():
                 raise RuntimeError("the clients did not start")
             add_groups(broker)
+            schemas = Schemas(visit, broker, f"http://127.0.0.1:{registry}", directory)
             steps = [(size, scheme, step) for size, scheme in (("desktop", "light"), ("phone", "dark"))
                      for step in (visit.all_pages, visit.by_keyboard, visit.markup_stays_text, visit.records_in_each_form, visit.fits, visit.changes,
-                                  visit.transactions_and_offsets, visit.groups_of_each_type)]
+                                  visit.transactions_and_offsets, visit.groups_of_each_type, schemas.decoded_records, schemas.subjects_and_differences)]
 
             def login_and_logout():
-                login(browser, directory, arguments.binary)
+                login(browser, directory, arguments.binary, arguments.pictures)
 
             def failures_on_demand():
                 recent_requests(visit, directory, arguments.binary)
 
-            steps += [("desktop", "light", failures_on_demand), ("phone", "dark", failures_on_demand)]
+            steps += [("desktop", "light", schemas.encoded_records), ("desktop", "light", failures_on_demand), ("phone", "dark", failures_on_demand)]
             for size, scheme, step in [*steps, ("desktop", "light", login_and_logout)]:
                 try:
                     browser.show_as(size, scheme)

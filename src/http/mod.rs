@@ -320,7 +320,7 @@ impl HttpState {
             (_, None) => text(StatusCode::FORBIDDEN, USE_HTTPS),
             // GET /metrics: metrics for Prometheus
             ("/metrics", Some(peer)) => self.metrics(peer, &request.headers).await,
-            // GET /: the web UI, with its files `/view.css` and `/view.js`
+            // GET /: the web UI, with `/view.css`, `/view.js` and its other scripts
             (_, Some(peer)) => match self.view.answer(self, peer, &request, form).await {
                 Some(answer) => answer,
                 None => text(StatusCode::NOT_FOUND, ROUTES),

@@ -1,6 +1,10 @@
 //! TLS and logins of the HTTP server, from the settings.
 
+use std::path::Path;
 use std::sync::Arc;
+
+use ottla_tools::schemas::RemoteRegistry;
+use tracing::warn;
 
 use super::StartError;
 use super::storage::Platform;
@@ -63,9 +67,30 @@ pub fn configure(
     }
     Ok(HttpSecurity {
         node: platform.secure.broker_security(),
+        other_registry: other_registry(config)?,
         users: users.map(Arc::clone),
         certificates,
     })
+}
+
+fn other_registry(config: &Config) -> Result<Option<RemoteRegistry>, StartError> {
+    let url_key = keys::OTTLA_HTTP_VIEW_SCHEMA_REGISTRY_URL;
+    let file_key = keys::OTTLA_HTTP_VIEW_SCHEMA_REGISTRY_CONFIG;
+    let invalid = |reason: String| StartError::Bind(format!("{}: {reason}", url_key.name));
+    match [url_key, file_key].map(|key| config.get(key).filter(|text| !text.is_empty())) {
+        [None, None] => Ok(None),
+        [None, Some(_)] => Err(invalid(format!("it must be set if {} is", file_key.name))),
+        // Clients can read this setting.
+        [Some(url), _] if url.contains('@') => {
+            Err(invalid(format!("a login belongs into the file of {}", file_key.name)))
+        }
+        [Some(url), file] => {
+            let (registry, warnings) =
+                RemoteRegistry::from_file(&url, file.as_deref().map(Path::new)).map_err(invalid)?;
+            warnings.iter().for_each(|warning| warn!("{}: {warning}", file_key.name));
+            Ok(Some(registry))
+        }
+    }
 }
 
 /// The `ssl.client.auth` that is set for this very listener.

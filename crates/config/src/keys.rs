@@ -267,6 +267,8 @@ keys! {
     OTTLA_HTTP_METRICS_LOGIN_ENABLE: bool = "ottla.http.metrics.login.enable",
     OTTLA_HTTP_SSL_ENABLE: bool = "ottla.http.ssl.enable",
     OTTLA_HTTP_VIEW_ENABLE: bool = "ottla.http.view.enable",
+    OTTLA_HTTP_VIEW_SCHEMA_REGISTRY_CONFIG: Option<String> = "ottla.http.view.schema.registry.config",
+    OTTLA_HTTP_VIEW_SCHEMA_REGISTRY_URL: Option<String> = "ottla.http.view.schema.registry.url",
     OTTLA_HTTP_VIEW_WRITE_ENABLE: bool = "ottla.http.view.write.enable",
     OTTLA_LOG_VERIFY_BYTES_PER_SECOND: i64 = "ottla.log.verify.bytes.per.second",
     OTTLA_LOG_VERIFY_INTERVAL_MS: i64 = "ottla.log.verify.interval.ms",

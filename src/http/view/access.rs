@@ -34,6 +34,7 @@ const HEADER: &str = "ottla-view";
 static ANONYMOUS: Principal = Principal::ANONYMOUS;
 
 /// The sender of a request.
+#[derive(Clone)]
 pub struct User {
     /// `None` on a broker without security.
     pub login: Option<Principal>,

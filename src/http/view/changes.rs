@@ -1,17 +1,17 @@
 //! What the page can change if `ottla.http.view.write.enable` is set: topics and their settings,
-//! records, and groups and their offsets.
+//! records, groups and their offsets, ACLs, users and quotas.
 
 use hyper::StatusCode;
 use serde::Deserialize;
 
 use super::groups::progress;
+use super::produce::produce;
 use super::topics::offsets;
-use super::{Refusal, Source, TIMEOUT, parsed};
+use super::{Refusal, Source, TIMEOUT, acls, parsed, quotas, users};
 use crate::broker::authorizer::ResourceType::{Cluster, Group, Topic};
 use crate::broker::authorizer::{CLUSTER_NAME, Operation};
 use crate::client::groups::GroupType;
 use crate::client::offsets::{EARLIEST, LATEST, list_offsets};
-use crate::client::producer::{NewRecord, Producer, ProducerSettings};
 use crate::client::{Client, ClientError, check, groups, share_groups};
 use crate::cluster::ResourceType;
 use crate::config::keys;
@@ -32,7 +32,7 @@ const DEFAULT: i16 = -1;
 const SET: i8 = 0;
 const DELETE: i8 = 1;
 
-/// The fields of all forms.
+/// The fields of the forms for topics, groups and brokers.
 #[derive(Deserialize)]
 struct Form {
     /// The topic, group or broker.
@@ -61,13 +61,32 @@ fn missing(field: &str) -> Refusal {
     Refusal::new(StatusCode::BAD_REQUEST, format!("The field {field} is missing."))
 }
 
+fn forbidden(reason: &str) -> Result<(), Refusal> {
+    Err(Refusal::new(StatusCode::FORBIDDEN, reason))
+}
+
 /// Makes the change with this name.
 pub fn apply(source: &mut Source<'_>, change: &str, form: &str) -> Result<(), Refusal> {
-    let forbidden = |reason| Err(Refusal::new(StatusCode::FORBIDDEN, reason));
     if !source.broker.parts.config.current().get(keys::OTTLA_HTTP_VIEW_WRITE_ENABLE) {
         return forbidden("This page can only read: ottla.http.view.write.enable is false.");
     }
-    let form: Form = parsed(form)?;
+    match change {
+        // POST /api/create-acl principal host permission operation resource pattern name: adds an ACL, with Kafka's terms such as `ALLOW`, `READ`, `TOPIC` and `LITERAL`
+        "create-acl" => acls::create(&mut source.client, parsed(form)?),
+        // POST /api/delete-acl principal host permission operation resource pattern name: removes exactly this ACL
+        "delete-acl" => acls::delete(&mut source.client, parsed(form)?),
+        // POST /api/set-user name mechanism password: adds a SCRAM user, or replaces the password
+        "set-user" => users::set(&mut source.client, &parsed(form)?),
+        // POST /api/delete-user name mechanism: removes a user's password for this mechanism
+        "delete-user" => users::delete(&mut source.client, &parsed(form)?),
+        // POST /api/set-quota [user] [client] [ip] key [value]: sets or removes a quota; an empty name stands for the default
+        "set-quota" => quotas::set(&mut source.client, parsed(form)?),
+        _ => apply_to_resource(source, change, form),
+    }
+}
+
+fn apply_to_resource(source: &mut Source<'_>, change: &str, fields: &str) -> Result<(), Refusal> {
+    let form: Form = parsed(fields)?;
     match change {
         // POST /api/delete-group name: deletes a group
         "delete-group" => {
@@ -89,8 +108,8 @@ pub fn apply(source: &mut Source<'_>, change: &str, form: &str) -> Result<(), Re
         "delete-topic" => delete_topic(&mut source.client, form)?,
         // POST /api/set-topic-setting name key [value]: sets or removes a setting of a topic
         "set-topic-setting" => set(&mut source.client, ResourceType::Topic, form)?,
-        // POST /api/produce name [key] [value]: writes a record to a topic
-        "produce" => produce(source, &form)?,
+        // POST /api/produce name [key] [value] [headers] [partition] [lines] [subject] [version] [message] [key-subject]: writes a record to a topic, or with `lines=true` one for each line; with a subject, it encodes JSON
+        "produce" => produce(source, &parsed(fields)?)?,
         _ => return Err(Refusal::not_found("There is no such change.")),
     }
     Ok(())
@@ -183,20 +202,4 @@ fn reset_offsets(source: &mut Source<'_>, form: &Form) -> Result<(), Refusal> {
         _ => groups::commit,
     };
     Ok(store(&mut source.client, &form.name, &new)?)
-}
-
-fn produce(source: &Source<'_>, form: &Form) -> Result<(), Refusal> {
-    let topic = source.topic(Operation::Write, &form.name)?;
-    let settings = ProducerSettings {
-        request_timeout: TIMEOUT,
-        delivery_timeout: TIMEOUT,
-        max_block: TIMEOUT,
-        ..ProducerSettings::default()
-    };
-    let [key, value] = [&form.key, &form.value].map(|text| text.as_deref().map(str::as_bytes));
-    let mut producer = Producer::new(source.client.fork(), &topic.name, settings)?;
-    let now = source.broker.parts.clock.wall();
-    producer.send(&NewRecord { key, value, headers: Vec::new() }, now, ())?;
-    producer.flush()?;
-    Ok(producer.outcomes().into_iter().try_for_each(|outcome| outcome.offset.map(drop))?)
 }

@@ -10,17 +10,24 @@
 //! coordinator.
 
 pub mod access;
+mod acls;
 mod brokers;
 mod changes;
 mod faults;
 mod groups;
+mod list;
 mod local;
 mod overview;
+mod produce;
+mod quotas;
 mod records;
+mod schemas;
+mod search;
 #[cfg(test)]
 mod tests;
 mod topics;
 mod transactions;
+mod users;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -40,16 +47,20 @@ use super::{Answer, HttpState, Started};
 use crate::broker::authorizer::{CLUSTER_NAME, Operation, ResourceType};
 use crate::client::{Client, ClientError, ClientSettings, LocalBroker};
 use crate::cluster::{ClusterImage, Topic};
+use crate::config::keys;
 use crate::network::{ConnectionInfo, ListenerInfo};
 use crate::protocol::ErrorCode;
 use crate::protocol::apis::ListenerKind;
 use crate::sys::tasks;
 
 /// The files of the page with their paths and types. It loads nothing else.
-const FILES: [(&str, &str, &str); 3] = [
+const FILES: [(&str, &str, &str); 6] = [
     ("/", "text/html; charset=utf-8", include_str!("page/index.html")),
     ("/view.css", "text/css; charset=utf-8", include_str!("page/view.css")),
     ("/view.js", "text/javascript; charset=utf-8", include_str!("page/view.js")),
+    ("/produce.js", "text/javascript; charset=utf-8", include_str!("page/produce.js")),
+    ("/schemas.js", "text/javascript; charset=utf-8", include_str!("page/schemas.js")),
+    ("/security.js", "text/javascript; charset=utf-8", include_str!("page/security.js")),
 ];
 
 /// Headers of every response. The page may only use its own files and data, and the browser refuses
@@ -107,6 +118,10 @@ impl Source<'_> {
             let reason = format!("{user} lacks the right {operation:?} on {kind:?} {name}.");
             Refusal::new(StatusCode::FORBIDDEN, reason)
         })
+    }
+
+    fn has_authorizer(&self) -> bool {
+        !self.broker.parts.config.current().get(keys::AUTHORIZER_CLASS_NAME).is_empty()
     }
 
     fn may_describe_topic(&self, name: &str) -> bool {
@@ -237,6 +252,16 @@ fn respond(source: &mut Source<'_>, name: &str, query: &str) -> Result<Vec<u8>, 
         "records" => json(&records::search(source, &parsed(query)?)?),
         // GET /api/record topic partition offset: one record
         "record" => json(&records::whole(source, &parsed(query)?)?),
+        // GET /api/subjects [filter] [skip]: a page of the schema registry's subjects
+        "subjects" => json(&schemas::list(source, &parsed(query)?)?),
+        // GET /api/subject name [version]: the versions of a subject, and the schema of one
+        "subject" => json(&schemas::describe(source, &parsed(query)?)?),
+        // GET /api/acls [filter] [skip]: a page of the ACLs
+        "acls" => json(&acls::list(&mut source.client, &parsed(query)?)?),
+        // GET /api/users [filter] [skip]: a page of the SCRAM users
+        "users" => json(&users::list(&mut source.client, &parsed(query)?)?),
+        // GET /api/quotas [filter] [skip]: a page of the quotas
+        "quotas" => json(&quotas::list(&mut source.client, &parsed(query)?)?),
         // GET /api/faults [filter]: the rules and recent requests of failures on demand
         "faults" => json(&faults::describe(source, &parsed(query)?)?),
         _ => Err(Refusal::not_found("There is no such data.")),

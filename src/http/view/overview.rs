@@ -33,6 +33,10 @@ pub struct Overview {
     writable: bool,
     /// Failures on demand are on.
     faults: bool,
+    /// The page has a schema registry.
+    schemas: bool,
+    /// ACLs are enforced.
+    authorizer: bool,
 }
 
 #[derive(Serialize)]
@@ -88,6 +92,8 @@ pub fn overview(source: &Source<'_>) -> Overview {
         user: source.user.login.as_ref().map(ToString::to_string),
         writable: parts.config.current().get(keys::OTTLA_HTTP_VIEW_WRITE_ENABLE),
         faults: parts.faults.is_some(),
+        schemas: source.has_registry(),
+        authorizer: source.has_authorizer(),
     }
 }
 

@@ -7,16 +7,18 @@
 use std::borrow::Cow;
 use std::collections::VecDeque;
 use std::ops::Range;
+use std::sync::Arc;
 use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use memchr::memmem::Finder;
+use ottla_tools::schemas::{Decoded, Decoder, Part};
 use serde::{Deserialize, Serialize};
 
+use super::search::SearchText;
 use super::topics::{Ends, offsets, partitions};
 use super::transactions::{Status, statuses};
-use super::{Refusal, Source, StatusCode};
+use super::{Refusal, Source, StatusCode, TIMEOUT};
 use crate::broker::authorizer::Operation;
 use crate::client::ClientError;
 use crate::client::consumer::{self, Consumer, FetchSettings, Reset};
@@ -88,6 +90,9 @@ pub struct Page {
     searched: i64,
     /// The partitions that are left out because they have no leader.
     offline: Vec<i32>,
+    /// Why a record that names a schema was searched only as bytes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    undecoded: Option<String>,
 }
 
 #[derive(Serialize)]
@@ -111,6 +116,20 @@ struct Field {
     /// Length of the whole in bytes.
     size: usize,
     base64: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    schema: Option<Box<FieldSchema>>,
+}
+
+/// The schema that a key or value names, and either `json` or `error`.
+#[derive(Serialize)]
+struct FieldSchema {
+    /// A number or a GUID.
+    id: String,
+    format: Option<&'static str>,
+    /// A subject and a version of it that have this schema.
+    version: Option<(String, i32)>,
+    json: Option<Field>,
+    error: Option<String>,
 }
 
 /// One page of records, ordered by time as far as the order in each partition allows.
@@ -146,7 +165,8 @@ pub fn search(source: &mut Source<'_>, query: &Query) -> Result<Page, Refusal> {
     let next = found.iter().map(|one| format!("{}:{}", one.partition, one.next));
     let next = next.collect::<Vec<_>>().join(",");
     let more = found.iter().any(|one| one.more);
-    Ok(Page { records, next, more, searched: searched.try_into().unwrap_or(i64::MAX), offline })
+    let searched = searched.try_into().unwrap_or(i64::MAX);
+    Ok(Page { records, next, more, searched, offline, undecoded: reader.undecoded })
 }
 
 /// A single record with more of its key and value.
@@ -225,27 +245,13 @@ fn merge(found: &mut [Found], is_backward: bool) -> Vec<Row> {
     merged
 }
 
-/// Text to search for, in any case.
-struct Text(Finder<'static>);
-
-impl Text {
-    fn new(text: &str) -> Self {
-        Self(Finder::new(&text.to_ascii_lowercase()).into_owned())
-    }
-
-    fn is_in(&self, record: &Record<'_>) -> bool {
-        let has = |bytes: &[u8]| self.0.find(&bytes.to_ascii_lowercase()).is_some();
-        self.0.needle().is_empty()
-            || record.key.is_some_and(has)
-            || record.value.is_some_and(has)
-            || record.headers.iter().any(|(key, value)| has(key) || value.is_some_and(has))
-    }
-}
-
 struct Reader<'r, 's> {
     source: &'r mut Source<'s>,
     consumer: Consumer,
-    text: Text,
+    text: SearchText,
+    /// `None` without a registry.
+    decoder: Option<Decoder<'s>>,
+    undecoded: Option<String>,
     /// Bytes of each field to return.
     room: usize,
 }
@@ -266,7 +272,11 @@ impl<'r, 's> Reader<'r, 's> {
         };
         let ranges = consumer::Source::Ranges(topic.to_owned());
         let consumer = Consumer::new(source.client.fork(), ranges, settings, None)?;
-        Ok(Self { source, consumer, text: Text::new(text), room })
+        let decoder = source.registry().ok().map(|registry| {
+            Decoder::new(registry, topic, Arc::clone(source.client.clock()))
+                .with_time_limit(TIMEOUT)
+        });
+        Ok(Self { source, consumer, text: SearchText::new(text), decoder, undecoded: None, room })
     }
 
     fn now(&self) -> Duration {
@@ -280,7 +290,7 @@ impl<'r, 's> Reader<'r, 's> {
         start: i64,
         end: i64,
     ) -> Result<(Vec<Row>, i64), ClientError> {
-        let mut step = if self.text.0.needle().is_empty() { STEP } else { SEARCH_STEP };
+        let mut step = if self.text.is_empty() { STEP } else { SEARCH_STEP };
         loop {
             let mut begin = end.saturating_sub(step).max(start);
             let (mut rows, reached) = self.read(name, begin, end, usize::MAX)?;
@@ -335,7 +345,7 @@ impl<'r, 's> Reader<'r, 's> {
     }
 
     fn take(
-        &self,
+        &mut self,
         partition: i32,
         batch: &BatchView<'_>,
         wanted: Range<i64>,
@@ -352,11 +362,46 @@ impl<'r, 's> Reader<'r, 's> {
         };
         for record in Records::new(header, &plain) {
             let record = record.map_err(|error| error.to_string())?;
-            if wanted.contains(&record.offset.0) && self.text.is_in(&record) && rows.len() < most {
-                rows.push(Row::new(partition, &record, self.room));
+            if wanted.contains(&record.offset.0) && rows.len() < most {
+                rows.extend(self.row(partition, &record));
             }
         }
         Ok(())
+    }
+
+    /// `None` if the record does not match.
+    fn row(&mut self, partition: i32, record: &Record<'_>) -> Option<Row> {
+        let decoded = [Part::Key, Part::Value].map(|it| self.decoder.as_mut()?.decode(record, it));
+        let results = || decoded.iter().flatten().map(|decoded| &decoded.json);
+        let headers = record.headers.iter().flat_map(|(key, value)| [Some(key), value]);
+        let raw = [record.key, record.value].into_iter().chain(headers).flatten();
+        let json = results().flatten().map(String::as_bytes);
+        if !self.text.is_empty() && !json.chain(raw).any(|bytes| self.text.is_in(bytes)) {
+            if self.undecoded.is_none() {
+                self.undecoded =
+                    results().find_map(|it| it.as_ref().err()).map(|it| it.to_string());
+            }
+            return None;
+        }
+        let mut row = Row::new(partition, record, self.room);
+        for (field, decoded) in [&mut row.key, &mut row.value].into_iter().zip(&decoded) {
+            if let (Some(field), Some(decoded)) = (field, decoded) {
+                field.schema = Some(Box::new(FieldSchema::new(decoded, self.room)));
+            }
+        }
+        Some(row)
+    }
+}
+
+impl FieldSchema {
+    fn new(Decoded { id, schema, json }: &Decoded, room: usize) -> Self {
+        Self {
+            id: id.to_string(),
+            format: schema.as_ref().map(|schema| schema.format()),
+            version: schema.as_ref().and_then(|schema| schema.version.clone()),
+            json: json.as_ref().ok().map(|json| Field::new(json.as_bytes(), room)),
+            error: json.as_ref().err().map(ToString::to_string),
+        }
     }
 }
 
@@ -398,6 +443,6 @@ impl Row {
 impl Field {
     fn new(bytes: &[u8], room: usize) -> Self {
         let shown = bytes.get(..room).unwrap_or(bytes);
-        Self { size: bytes.len(), base64: STANDARD.encode(shown) }
+        Self { size: bytes.len(), base64: STANDARD.encode(shown), schema: None }
     }
 }

@@ -39,6 +39,8 @@ function update(parent, children) {
       if (old.data !== child.data) old.data = child.data;
       return;
     }
+    // It has the result of a form, which a new drawing does not know.
+    if (old.nodeName === 'OUTPUT') return;
     for (const { name } of [...old.attributes]) if (!child.hasAttribute(name)) old.removeAttribute(name);
     for (const { name, value } of child.attributes) if (old.getAttribute(name) !== value) old.setAttribute(name, value);
     for (const name of ['onclick', 'oninput', 'onchange', 'onsubmit']) old[name] = child[name];
@@ -87,19 +89,20 @@ const lagOf = ({ lag, unknown }) => unknown
 
 let leaving = new AbortController(); // ends the requests of a page that is left
 
-const encoded = values => new URLSearchParams(Object.entries(values).filter(([, value]) => value != null && value !== ''));
+const encoded = (values, keepsEmpty) => new URLSearchParams(Object.entries(values).filter(([, value]) => value != null && (keepsEmpty || value !== '')));
 const get = (name, query = {}, signal = leaving.signal) => ask(`${name}?${encoded(query)}`, { signal });
 
 async function ask(path, options) {
   const sent = authorization;
   const response = await fetch(`api/${path}`, { headers: { 'ottla-view': '1', ...(sent && { authorization: sent }) }, ...options });
+  if (response.status === 413) throw new Error('The form is too large.');
   const data = await response.json();
   const needsLogin = response.status === 401;
   if (needsLogin && sent && sent === authorization) {
     setAuthorization(undefined);
     loginProblem = data.error;
   }
-  if (!response.ok) throw Object.assign(new Error(data.error), { needsLogin });
+  if (!response.ok) throw Object.assign(new Error(data.error), { needsLogin, status: response.status });
   return data;
 }
 
@@ -143,30 +146,56 @@ function pager(query, shown, total) {
     skip + shown < total && step('Next', skip + shown));
 }
 
+// A filter, a table and a pager for the list with this name.
+async function listPage(name, query, columns) {
+  const { total, rows } = await get(name.toLowerCase(), { filter: query.get('filter'), skip: query.get('skip') });
+  return [
+    element('div', { class: 'bar' }, filter('filter', query, `Find ${name}`)),
+    table(columns.filter(Boolean), rows, `No ${name}.`),
+    pager(query, rows.length, total),
+  ];
+}
+
 // --- Changes, if the broker allows them
 
 const input = (name, label, more) => element('input', { name, 'aria-label': label, placeholder: label, maxlength: 10000, ...more });
 
 const select = (name, label, options) => element('select', { name, 'aria-label': label }, options.map(([value, text]) => element('option', { value }, text)));
 
+// A field with its label above it, and a hint inside.
+function labelled(field, hint = '') {
+  if (field.localName !== 'select') field.placeholder = hint;
+  return element('label', {}, element('small', {}, field.getAttribute('aria-label')), field);
+}
+
 // A form whose fields are sent together with `given`, after `prepare` has seen them. With `warning` it must be confirmed. So must a removal,
-// after which the page `back` is shown.
-function change(path, label, { fields = [], given = {}, back, warning = back && 'This cannot be undone.', prepare = values => values }) {
+// after which the page `back` is shown. A panel shows its own errors; with `done` it shows that text, and keeps its fields for the next use.
+function change(path, label, { fields = [], given = {}, back, warning = back && 'This cannot be undone.', prepare = values => values, layout = 'bar', sendsEmpty, done }) {
   const onsubmit = async event => {
     event.preventDefault();
-    if (warning && !confirm(`${label} ${given.name}? ${warning}`)) return;
+    const form = event.target;
+    const values = { ...Object.fromEntries(new FormData(form)), ...given };
+    if (form.isSending || warning && !confirm(`${label} ${values.name}? ${warning}`)) return;
+    const output = form.querySelector('output');
+    const tell = (text, kind) => output?.replaceChildren(element('span', { class: kind }, visible(text)));
+    output?.replaceChildren();
+    form.isSending = true;
     try {
-      await ask(path, { method: 'POST', body: encoded(prepare({ ...Object.fromEntries(new FormData(event.target)), ...given })) });
+      const prepared = prepare(values);
+      await ask(path, { method: 'POST', body: encoded(prepared, sendsEmpty) });
+      if (done) tell(done(prepared), 'quiet');
+      else form.reset();
     } catch (error) {
-      return alert(error.message);
+      return output ? tell(error.message, 'alert') : alert(error.message);
+    } finally {
+      form.isSending = false;
     }
-    event.target.reset();
     if (back) return location.assign(link(back));
     show();
-    // The broker that describes settings may learn of a change a moment later.
-    if (path.endsWith('-setting')) setTimeout(() => event.target.isConnected && show(), PERIOD / 4);
+    // The broker that describes metadata may learn of a change a moment later.
+    if (/-(setting|acl|user|quota)$/.test(path)) setTimeout(() => form.isConnected && show(), PERIOD / 4);
   };
-  return overview?.writable && element('form', { class: 'bar', onsubmit }, fields, element('button', {}, label));
+  return overview?.writable && element('form', { class: layout, onsubmit }, fields, element('button', {}, label), layout === 'panel' && element('output'));
 }
 
 const settingForm = (kind, name, settings) => change(`set-${kind}-setting`, 'Set', {
@@ -328,8 +357,11 @@ async function topic([name, tab], query) {
     ['Next offset', one => number(one.end), 'number'],
     ['Size', one => size(one.size), 'number'],
   ], partitions, '')];
-  const produce = change('produce', 'Produce', { fields: [input('key', 'Key'), input('value', 'Value', { required: true })], given: { name } });
-  return [heading, tabs, produce, ...records(name, partitions, query)];
+  const { signal } = leaving;
+  const form = await produceForm(name, partitions, query);
+  signal.throwIfAborted();
+  const [bar, list] = records(name, partitions, query);
+  return [heading, tabs, bar, form, list];
 }
 
 async function consumers(name) {
@@ -491,7 +523,8 @@ function records(topic, partitions, query) {
     type: 'radio', name: 'as', value, checked: value === found.as,
     onchange: () => { setQuery({ as: value }); recordList.showAs(value); },
   }), text);
-  const section = element('section', {}, list, found.bar);
+  const headings = element('div', { class: 'headings' }, ['Partition', 'Offset', 'Time', 'Key', 'Value'].map(name => element('span', {}, name)));
+  const section = element('section', {}, headings, list, found.bar);
   section.isNew = true;
   recordList = found;
   found.read();
@@ -501,7 +534,8 @@ function records(topic, partitions, query) {
       field && element('input', { ...field, 'aria-label': from, value: query.get('at'), onchange: changed('at') }),
       partitions.length > 1 && choose('partition', 'Partition', [['', 'All partitions'], ...partitions.map(({ index }) => [String(index), `Partition ${index}`])], query.get('partition')),
       element('input', { type: 'search', 'aria-label': 'Find text', placeholder: 'Find text in keys, values, headers', value: query.get('text'), onchange: changed('text') }),
-      element('fieldset', { 'aria-label': 'Display' }, radio('json', 'JSON'), radio('text', 'Text'), radio('hex', 'Hex'))),
+      element('fieldset', { 'aria-label': 'Display' }, radio('json', 'JSON'), radio('text', 'Text'), radio('hex', 'Hex')),
+      produceButton(query)),
     section,
   ];
 }
@@ -538,6 +572,8 @@ class RecordList {
         this.searched += page.searched;
         this.add(page.records);
         this.status.textContent = this.summary(page.more) + (page.offline.length ? ` Offline and left out: partition ${page.offline.join(', ')}.` : '');
+        this.undecoded ??= page.undecoded;
+        if (this.undecoded) this.status.append(element('span', { class: 'alert' }, visible(` Some records were searched only as bytes: ${this.undecoded}.`)));
         if (this.isLive && !page.more) await new Promise(resolve => setTimeout(resolve, PERIOD / 2));
         more = this.isLive || page.more && this.rows.length < enough;
         this.more.hidden = more || !page.more;
@@ -572,19 +608,27 @@ class RecordList {
     this.rows.forEach(row => this.draw(row));
   }
 
+  // Text and hex show the bytes as they are stored.
+  shown(field) {
+    return this.as === 'json' && field.schema?.json || field;
+  }
+
   draw(row) {
     const { partition, offset, time: at, key, value, error, transaction } = row.record;
     const mark = MARKS[transaction];
     const cell = (content, kind) => element('span', { class: kind }, content);
-    const brief = (field, mark) => cell([mark && element('b', { class: 'mark' }, mark), field ? line(field, this.as) : 'null'], !field && 'quiet');
-    const summary = element('summary', {}, cell(`${partition}:${offset}`), cell(time(at), 'quiet'),
+    const brief = (field, mark) => cell([
+      [mark, this.as === 'json' && field?.schema?.error && 'not decoded'].map(text => text && element('b', { class: 'mark' }, text)),
+      field ? line(this.shown(field), this.as) : 'null',
+    ], !field && 'quiet');
+    const summary = element('summary', {}, cell(partition), cell(offset), cell(time(at), 'quiet'),
       ...(error ? [cell(''), cell(`This batch cannot be read: ${error}`, 'alert')] : [brief(key), brief(value, mark)]));
     update(row.node, [summary, ...(row.node.open ? [this.whole(row)] : [])]);
   }
 
   async fill(row) {
     const { partition, offset, error, key, value } = row.record;
-    const isCut = [key, value].some(field => field && bytesOf(field).length < field.size);
+    const isCut = [key, value, key?.schema?.json, value?.schema?.json].some(field => field && bytesOf(field).length < field.size);
     if (row.node.open && isCut && !row.isWhole && !error) {
       row.isWhole = true;
       try {
@@ -598,8 +642,9 @@ class RecordList {
 
   whole({ record, failure }) {
     const part = (name, field) => [
-      element('h3', {}, field ? `${name}, ${count(field.size, 'byte')}` : name),
-      element('pre', { class: field && this.as === 'hex' ? 'hex' : '', tabindex: 0 }, field ? text(field, this.as) : 'null'),
+      element('h3', {}, field ? `${name}, ${count(field.size, 'byte')}` : name, field?.schema && schemaNote(field.schema)),
+      field?.schema?.error && element('p', { class: 'alert' }, visible(`Not decoded: ${field.schema.error}.`)),
+      element('pre', { class: field && this.as === 'hex' ? 'hex' : '', tabindex: 0 }, field ? text(this.shown(field), this.as) : 'null'),
     ];
     return element('div', { class: 'record' },
       failure && element('p', { class: 'alert' }, failure),
@@ -607,6 +652,14 @@ class RecordList {
       record.headers.map(([name, value]) => part(`Header ${line(name, 'text')}`, value)));
   }
 }
+
+const schemaNote = ({ id, format, version }) => [format && ` · ${formatName(format)}`, ` · schema ${id}`, version && [' · ', versionLink(...version)]];
+
+// Many serializers write each letter outside of ASCII as an escape. What would not be seen stays one.
+const readable = json => json.replace(/\\\\|\\ud[89ab][\da-f]{2}\\ud[c-f][\da-f]{2}|\\u[\da-f]{4}/gi, escape => {
+  const character = escape[1] === 'u' && !escape.includes('U') && JSON.parse(`"${escape}"`);
+  return character && !/[\p{C}\p{Z}"\\]/u.test(character) ? character : escape;
+});
 
 const bytesOf = field => Uint8Array.from(atob(field.base64), character => character.charCodeAt(0));
 
@@ -617,7 +670,9 @@ const visible = text => text.replace(/[\u0000-\u0008\u000b-\u001f]/g, one => Str
 // A key or value in one line.
 function line(field, as) {
   const bytes = bytesOf(field).subarray(0, 400);
-  return as === 'hex' ? hex(bytes.subarray(0, 64)) : visible(new TextDecoder().decode(bytes).replace(/\s+/g, ' '));
+  if (as === 'hex') return hex(bytes.subarray(0, 64));
+  const plain = new TextDecoder().decode(bytes).replace(/\s+/g, ' ');
+  return visible(as === 'json' && /^ ?["[{]/.test(plain) ? readable(plain) : plain);
 }
 
 function text(field, as) {
@@ -661,13 +716,15 @@ function indented(json) {
     }
     last = token;
   }
-  return out;
+  return readable(out);
 }
 
 // --- Navigation
 
 // For each section the pages of all and of one.
-const SECTIONS = { topics: [topics, topic], groups: [groups, group], brokers: [brokers, broker], faults: [faults] };
+const SECTIONS = {
+  topics: [topics, topic], groups: [groups, group], schemas: [subjects, subject], security: [security, security], brokers: [brokers, broker], faults: [faults],
+};
 
 // Shows the page of the current address. Input fields keep what was typed, unless the address is new.
 async function show(isNew = false) {
@@ -694,9 +751,10 @@ async function show(isNew = false) {
   main.focus();
 }
 
-// Records are not requested again, and neither are settings.
+// Records are not requested again, and neither are settings, schemas and rights.
 const isLive = () => {
   const { path: [section, name, tab] } = place();
+  if (section === 'schemas' || section === 'security') return false;
   return !name || section === 'groups' || tab === 'partitions' || tab === 'consumers';
 };
 
@@ -711,7 +769,7 @@ async function repeat() {
 addEventListener('hashchange', () => show(true));
 addEventListener('keydown', event => {
   const search = main.querySelector('input[type=search]');
-  if (event.key !== '/' || !search || event.target.matches('input, select')) return;
+  if (event.key !== '/' || !search || event.target.matches('input, select, textarea')) return;
   event.preventDefault();
   search.focus();
 });

@@ -1,5 +1,6 @@
 //! The data of the page, from a whole broker.
 
+mod schemas;
 pub mod secured;
 
 use base64::Engine as _;
@@ -209,6 +210,23 @@ fn changes_must_be_switched_on_and_come_from_the_page() {
     assert_eq!(post(&node, OWN, "delete-topic", "name=__consumer_offsets"), "403");
     assert_eq!(post(&node, OWN, "delete-topic", "name=numbers"), "200");
     assert_eq!(["topics", "groups"].map(|all| data(&node, all)["total"].clone()), [0, 0]);
+}
+
+#[test]
+fn a_form_with_an_error_writes_no_record() {
+    let node = node_with(&[("ottla.http.view.write.enable", "true")]);
+    assert_eq!(post(&node, OWN, "create-topic", "name=numbers"), "200");
+    let produce = |fields: &str| post(&node, OWN, "produce", &format!("name=numbers&{fields}"));
+    let lines = |count| format!("lines=true&value={}", "a%0D%0A%0A".repeat(count));
+    let large = format!("{}&key={}", lines(1000), "k".repeat(1000));
+    for fields in
+        ["partition=1", "partition=-1", "headers=a", "version=1", &lines(0), &lines(1001), &large]
+    {
+        assert_eq!(produce(fields), "400", "{fields}");
+    }
+    assert_eq!(produce("value=1&subject=s"), "404");
+    assert_eq!(produce(&lines(2)), "200");
+    assert_eq!(offsets(&node, "from=oldest"), [0, 1]);
 }
 
 #[test]

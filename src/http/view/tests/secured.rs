@@ -16,6 +16,9 @@ use crate::testing::certificates::{Authority, lookup};
 use crate::testing::node::Node;
 use crate::testing::secured::SecuredCluster;
 
+const ALICE_READS_OPEN: &str = "principal=User:alice&host=*&permission=ALLOW&operation=READ&\
+                                resource=TOPIC&pattern=LITERAL&name=open";
+
 /// The status and body of the response. `request` is a path, and a form after a blank.
 fn send(mut stream: impl Read + Write, login: &str, request: &str) -> (u16, String) {
     let (method, (path, form)) = match request.split_once(' ') {
@@ -33,7 +36,7 @@ fn send(mut stream: impl Read + Write, login: &str, request: &str) -> (u16, Stri
     (response[9..12].parse().unwrap(), response.split_once("\r\n\r\n").unwrap().1.to_owned())
 }
 
-fn plain(address: SocketAddr, login: &str, request: &str) -> (u16, String) {
+pub fn plain(address: SocketAddr, login: &str, request: &str) -> (u16, String) {
     send(TcpStream::connect(address).unwrap(), login, request)
 }
 
@@ -187,4 +190,26 @@ fn a_password_is_not_enough_where_the_listener_also_requires_a_certificate() {
         let page = cluster.node(1).http_address().unwrap();
         assert_eq!(plain(page, "admin:admin-secret", "/api/overview").0, status);
     }
+}
+
+#[test]
+fn acls_users_and_quotas_need_rights_on_the_cluster() {
+    let cluster = SecuredCluster::start(&[]);
+    let page = cluster.node(2).http_address().unwrap();
+    let admin = |request: &str| plain(page, "admin:admin-secret", &format!("/api/{request}"));
+    let alice = |request: &str| plain(page, "alice:alice-secret", &format!("/api/{request}")).0;
+    for (list, add, remove, fields, value) in [
+        ("acls", "create-acl", "delete-acl", ALICE_READS_OPEN, ""),
+        ("users", "set-user", "delete-user", "name=__b&mechanism=SCRAM-SHA-512", "&password=p"),
+        ("quotas", "set-quota", "set-quota", "user=&client=c&key=producer_byte_rate", "&value=5"),
+    ] {
+        for (change, total) in
+            [(format!("{add} {fields}{value}"), 1), (format!("{remove} {fields}"), 0)]
+        {
+            assert_eq!([alice(list), alice(&change)], [403, 403], "{change}");
+            assert_eq!(admin(&change), (200, "{}".into()), "{change}");
+            assert!(attempts().any(|()| admin(list).1.contains(&format!("\"total\":{total}"))));
+        }
+    }
+    assert_eq!(admin(&format!("delete-acl {}", ALICE_READS_OPEN.replace("READ", "ANY"))).0, 400);
 }

@@ -1,0 +1,91 @@
+//! Finds text in records as a person reads them: in any case, and behind the escapes of JSON. `[P]`
+
+use memchr::memmem::Finder;
+
+pub struct SearchText(Finder<'static>);
+
+impl SearchText {
+    pub fn new(text: &str) -> Self {
+        Self(Finder::new(&folded(text.as_bytes())).into_owned())
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.0.needle().is_empty()
+    }
+
+    pub fn is_in(&self, bytes: &[u8]) -> bool {
+        let has = |bytes: &[u8]| self.0.find(&folded(bytes)).is_some();
+        has(bytes) || bytes.contains(&b'\\') && has(&unescaped(bytes))
+    }
+}
+
+fn push(out: &mut Vec<u8>, c: char) {
+    out.extend_from_slice(c.encode_utf8(&mut [0; 4]).as_bytes());
+}
+
+/// In lower case, whatever a letter's place in its word is.
+fn folded(bytes: &[u8]) -> Vec<u8> {
+    if bytes.is_ascii() {
+        return bytes.to_ascii_lowercase();
+    }
+    let mut out = Vec::with_capacity(bytes.len());
+    for chunk in bytes.utf8_chunks() {
+        for c in chunk.valid().chars().flat_map(char::to_lowercase) {
+            push(&mut out, if c == 'ς' { 'σ' } else { c });
+        }
+        out.extend_from_slice(chunk.invalid());
+    }
+    out
+}
+
+/// The bytes need not be JSON as a whole. What is no escape stays.
+fn unescaped(mut rest: &[u8]) -> Vec<u8> {
+    let mut out = Vec::with_capacity(rest.len());
+    while let Some(at) = memchr::memchr(b'\\', rest) {
+        out.extend_from_slice(&rest[..at]);
+        let (c, len) = escape(&rest[at..]).unwrap_or(('\\', 1));
+        push(&mut out, c);
+        rest = &rest[at + len..];
+    }
+    out.extend_from_slice(rest);
+    out
+}
+
+/// The character that the escape at the start stands for, and the escape's length.
+fn escape(bytes: &[u8]) -> Option<(char, usize)> {
+    match *bytes.get(1)? {
+        c @ (b'"' | b'\\' | b'/') => Some((c.into(), 2)),
+        b'n' => Some(('\n', 2)),
+        b'r' => Some(('\r', 2)),
+        b't' => Some(('\t', 2)),
+        _ => {
+            let units = bytes.as_chunks::<6>().0.iter().map_while(|unit| {
+                u16::from_str_radix(str::from_utf8(unit.strip_prefix(b"\\u")?).ok()?, 16).ok()
+            });
+            let c = char::decode_utf16(units).next()?.ok()?;
+            Some((c, 6 * c.len_utf16()))
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn text_is_found_in_any_case_and_spelling() {
+        let record =
+            r#"{"name":"Zo\u00eb \ud83d\ude00","url":"a\/b","path":"\\u0041","ΟΔΟΣ":"\ud83d"#;
+        let finds = |text| SearchText::new(text).is_in(record.as_bytes());
+        for text in ["Zoë", "ZOË 😀", r"zo\u00EB", "a/b", "οδος"] {
+            assert!(finds(text), "{text}");
+        }
+        assert!(!finds("Zoe") && !finds(r"\A"));
+        crate::testing::fuzz::fuzz(500, &[record.into()], |bytes| {
+            assert!(unescaped(bytes).len() <= bytes.len());
+            let text = String::from_utf8_lossy(bytes);
+            let escaped: String = text.encode_utf16().map(|it| format!("\\u{it:04x}")).collect();
+            assert!(SearchText::new(&text).is_in(escaped.as_bytes()));
+        });
+    }
+}
