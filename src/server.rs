@@ -48,7 +48,7 @@ pub(crate) fn run_until(
 
 /// The first process of a container inherits what its health checks leave behind, such as the timer
 /// of busybox's `timeout`. Each would keep its process id for ever.
-async fn reap_orphans() {
+pub(crate) async fn reap_orphans() {
     let Ok(mut ended) = signal(SignalKind::child()) else { return };
     loop {
         while let Ok(Some(_)) = wait(WaitOptions::NOHANG) {}

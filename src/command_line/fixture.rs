@@ -71,6 +71,7 @@ pub fn print_ready(
         "control": control,
         "directory": directory.to_string_lossy(),
         "nodes": nodes,
+        "schema_registry": nodes.first().map(|node| &node["schema_registry"]),
         "warnings": warnings,
     });
     writeln!(out, "{line}")?;

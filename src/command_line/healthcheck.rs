@@ -125,6 +125,15 @@ fn targets(arguments: Arguments) -> Result<(Target, Option<Target>), CommandErro
     if let Some(address) = bootstrap_server {
         return Ok(((address, Probe::Metadata(security, None)), None));
     }
+    let registry = super::registry::Settings::load(&settings.sources()).ok();
+    // A broker can get the variables of the registry beside it, from a shared file.
+    let is_broker = ["KAFKA_LISTENERS", "KAFKA_ADVERTISED_LISTENERS", "KAFKA_PROCESS_ROLES"]
+        .iter()
+        .any(|name| std::env::var_os(name).is_some());
+    if let Some(registry) = registry.filter(|it| it.are_of_registry() && !is_broker && !in_sync) {
+        let (host, port, _) = registry.listeners().map_err(CommandError::Refused)?.swap_remove(0);
+        return Ok((((local_host(&host), port), Probe::Http("/ready")), None));
+    }
     let config: Config = settings.load()?;
     if in_sync {
         let missing = || CommandError::Refused("--in-sync needs ottla.http.listener".to_owned());

@@ -11,6 +11,7 @@ mod faults;
 mod fixture;
 mod guidance;
 mod healthcheck;
+mod registry;
 mod serve;
 
 use std::ffi::OsString;
@@ -52,6 +53,9 @@ struct Settings {
     /// Directory for the data instead of ./ottla-data.
     #[arg(long, value_name = "DIRECTORY")]
     data_dir: Option<PathBuf>,
+    /// Serve a schema registry on port 8081; with --port=0, on a free one.
+    #[arg(long)]
+    schema_registry: bool,
     /// A setting that takes precedence over file and variables. Can be repeated.
     #[arg(long = "override", value_name = "KEY=VALUE", value_parser = key_and_value)]
     overrides: Vec<(String, String)>,
@@ -69,6 +73,8 @@ enum Command {
     Faults(Box<faults::Arguments>),
     /// Check whether the broker on this computer serves requests. The exit code is the result.
     Healthcheck(healthcheck::Arguments),
+    /// Run only a schema registry, for any Kafka cluster.
+    SchemaRegistry(registry::Arguments),
     /// List the built-in tools of Kafka. Example: `ottla topics --list …`.
     Tools,
     /// Print the version.
@@ -92,7 +98,12 @@ impl Settings {
     }
 
     fn flags(&self) -> Flags<'_> {
-        Flags { port: self.port, data_dir: self.data_dir.as_deref(), ..Flags::default() }
+        Flags {
+            port: self.port,
+            data_dir: self.data_dir.as_deref(),
+            schema_registry: self.schema_registry,
+            ..Flags::default()
+        }
     }
 }
 
@@ -154,6 +165,7 @@ pub fn run(
         // `requests --follow` has to notice that its output is closed.
         Some(Command::Faults(arguments)) => Ok(faults::run(&arguments, out.0, err)),
         Some(Command::Healthcheck(arguments)) => healthcheck::run(arguments, out),
+        Some(Command::SchemaRegistry(arguments)) => registry::run(arguments),
         Some(Command::Tools) => {
             let listed = tools::names().try_for_each(|name| writeln!(out, "{name}"));
             listed.map(|()| 0).map_err(CommandError::from)

@@ -82,6 +82,7 @@ fn print_addresses(broker: &Broker, out: &mut dyn Write) -> std::io::Result<()> 
         "id": broker.node_id(),
         "address": address,
         "http": http,
+        "schema_registry": broker.schema_registry_url(),
         "pid": std::process::id(),
         "state": "running",
         "log": null,

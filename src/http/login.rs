@@ -16,6 +16,7 @@ use parking_lot::Mutex;
 use super::Started;
 use crate::network::client::Security;
 use crate::network::{Authenticator, Principal};
+use crate::security::tls::ServerTls;
 use crate::types::SortedMap;
 
 /// Maximum number of failed logins of one address in a [`WINDOW`]. Logins in progress count as failed,
@@ -41,6 +42,8 @@ pub struct HttpSecurity {
     pub users: Option<Arc<Authenticator>>,
     /// The HTTP listener asks for client certificates.
     pub certificates: bool,
+    /// Its keys, which the schema registry uses, too.
+    pub tls: Option<Arc<ServerTls>>,
 }
 
 /// Why a request has no principal.
@@ -88,31 +91,45 @@ impl Logins {
         if users.is_none() && !certificates {
             return Err(LoginFailure::Impossible);
         }
-        let Some(header) = headers.get(AUTHORIZATION) else {
+        if !headers.contains_key(AUTHORIZATION) {
             return peer.certificate.clone().ok_or(LoginFailure::Missing);
+        }
+        let (users, address) = (users.as_ref().ok_or(LoginFailure::Invalid)?, peer.address);
+        let verify = |credentials| async move {
+            match credentials {
+                Credentials::Password(user, password) => {
+                    users.check_password(&user, &password, address).await
+                }
+                Credentials::Token(token) => {
+                    users.check_token(&token, address).await.map(|it| it.0)
+                }
+            }
         };
-        let (Some(users), Some(credentials)) = (users, Credentials::parse(header.as_bytes()))
-        else {
-            return Err(LoginFailure::Invalid);
-        };
+        self.check(peer, headers, broker.parts.clock.monotonic(), verify).await
+    }
+
+    /// Passes the credentials in `Authorization` to `verify`, if the address has a guess left.
+    pub async fn check<F: Future<Output = Option<Principal>>>(
+        &self,
+        peer: &Peer,
+        headers: &HeaderMap,
+        now: Duration,
+        verify: impl FnOnce(Credentials) -> F,
+    ) -> Result<Principal, LoginFailure> {
+        let header = headers.get(AUTHORIZATION).ok_or(LoginFailure::Missing)?;
+        let credentials = Credentials::parse(header.as_bytes()).ok_or(LoginFailure::Invalid)?;
         // Counted first: a client that disconnects before the response has had its guess, too.
-        let (address, network) = (peer.address, network_of(peer.address.ip()));
-        if !self.failures.lock().add(network, broker.parts.clock.monotonic()) {
+        let network = network_of(peer.address.ip());
+        if !self.failures.lock().add(network, now) {
             return Err(LoginFailure::TooMany);
         }
-        let principal = match credentials {
-            Credentials::Password(user, password) => {
-                users.check_password(&user, &password, address).await
-            }
-            Credentials::Token(token) => users.check_token(&token, address).await.map(|it| it.0),
-        };
-        let principal = principal.ok_or(LoginFailure::Invalid)?;
+        let principal = verify(credentials).await.ok_or(LoginFailure::Invalid)?;
         self.failures.lock().remove_one(network);
         Ok(principal)
     }
 }
 
-enum Credentials {
+pub enum Credentials {
     Password(String, String),
     Token(String),
 }

@@ -22,6 +22,7 @@ mod lag;
 mod login;
 mod rates;
 mod readiness;
+pub mod registry;
 mod slots;
 #[cfg(test)]
 mod tests;
@@ -54,6 +55,7 @@ use self::login::{LoginFailure, Logins, Peer};
 use self::readiness::BrokerLogin;
 use self::slots::{Slot, Slots};
 use self::view::View;
+pub use self::view::access::needs_credentials;
 use crate::broker::BrokerParts;
 use crate::broker::authorizer::{CLUSTER_NAME, Operation, ResourceType};
 use crate::config::{Config, keys};
@@ -102,6 +104,8 @@ pub struct Started {
     pub state: Box<dyn Fn() -> &'static str + Send + Sync>,
     /// The runtimes that serve its connections, with one thread each.
     pub request_threads: Vec<Handle>,
+    /// Its schema registry, if it has one.
+    pub registry: OnceLock<Arc<ottla_registry::Registry>>,
 }
 
 impl Started {
@@ -148,6 +152,8 @@ const USE_HTTPS: &str = "use https; only /health, /ready and /in-sync do not\n";
 
 const ROUTES: &str = "there are /, /health, /ready, /in-sync and /metrics\n";
 
+const BASIC_CHALLENGE: &str = "Basic realm=\"ottla\", charset=\"UTF-8\"";
+
 type Answer = Response<Full<Bytes>>;
 
 impl Http {
@@ -182,8 +188,8 @@ impl Http {
     }
 
     /// Sets the broker, which serves clients now.
-    pub fn started(&self, broker: Started) {
-        let (node, broker) = (Arc::clone(&self.node), Arc::new(broker));
+    pub fn started(&self, broker: Arc<Started>) {
+        let node = Arc::clone(&self.node);
         node.collector.samples.take(&broker);
         let _ = node.started.set(Arc::clone(&broker));
         self.thread.first().spawn(async move {
@@ -222,7 +228,7 @@ async fn accept(listener: TcpListener, node: Arc<HttpState>, max_connections: us
         let (node, for_data) = (Arc::clone(&node), Arc::clone(&for_data));
         tokio::spawn(async move {
             let serving = async {
-                let (stream, peer) = node.open(stream, address).await?;
+                let (stream, peer) = open(node.tls.get(), stream, address).await?;
                 serve(stream, peer.as_ref(), &node, slot, &for_data, &close).await;
                 Some(())
             };
@@ -264,32 +270,32 @@ async fn serve(
     let _ = server.serve_connection(TokioIo::new(stream), service).await;
 }
 
-impl HttpState {
-    /// Makes the TLS handshake, if there is one. Plain text on a port with TLS has no [`Peer`].
-    async fn open(
-        &self,
-        stream: TcpStream,
-        address: SocketAddr,
-    ) -> Option<(Box<dyn Stream>, Option<Peer>)> {
-        let address = SocketAddr::new(address.ip().to_canonical(), address.port());
-        let mut first = [0];
-        stream.peek(&mut first).await.ok()?;
-        let Some(tls) = self.tls.get() else {
-            return Some((Box::new(stream), Some(Peer { address, certificate: None })));
-        };
-        if first != [TLS_HANDSHAKE] {
-            return Some((Box::new(stream), None));
-        }
-        // Browsers fail handshakes as a matter of course, until a certificate is accepted.
-        let failed = |cause: String| debug!("HTTPS handshake with {address} failed: {cause}");
-        let stream = TlsAcceptor::from(tls.config()).accept(stream).await;
-        let stream = stream.map_err(|error| failed(explain_io(&error))).ok()?;
-        let chain = stream.get_ref().1.peer_certificates();
-        let certificate = chain.map(|chain| tls.principal(Some(chain))).transpose();
-        let certificate = certificate.map_err(|error| failed(error.to_string())).ok()?;
-        Some((Box::new(stream), Some(Peer { address, certificate })))
+/// Makes the TLS handshake, if there is one. Plain text on a port with TLS has no [`Peer`].
+async fn open(
+    tls: Option<&Arc<ServerTls>>,
+    stream: TcpStream,
+    address: SocketAddr,
+) -> Option<(Box<dyn Stream>, Option<Peer>)> {
+    let address = SocketAddr::new(address.ip().to_canonical(), address.port());
+    let mut first = [0];
+    stream.peek(&mut first).await.ok()?;
+    let Some(tls) = tls else {
+        return Some((Box::new(stream), Some(Peer { address, certificate: None })));
+    };
+    if first != [TLS_HANDSHAKE] {
+        return Some((Box::new(stream), None));
     }
+    // Browsers fail handshakes as a matter of course, until a certificate is accepted.
+    let failed = |cause: String| debug!("HTTPS handshake with {address} failed: {cause}");
+    let stream = TlsAcceptor::from(tls.config()).accept(stream).await;
+    let stream = stream.map_err(|error| failed(explain_io(&error))).ok()?;
+    let chain = stream.get_ref().1.peer_certificates();
+    let certificate = chain.map(|chain| tls.principal(Some(chain))).transpose();
+    let certificate = certificate.map_err(|error| failed(error.to_string())).ok()?;
+    Some((Box::new(stream), Some(Peer { address, certificate })))
+}
 
+impl HttpState {
     async fn answer(&self, request: Request<Incoming>, peer: Option<&Peer>) -> Answer {
         let (request, body) = request.into_parts();
         if faults::owns(request.uri.path()) {
@@ -388,10 +394,7 @@ fn is_unasked(config: &Config) -> bool {
 
 fn metrics_need_login(config: &Config) -> bool {
     let key = keys::OTTLA_HTTP_METRICS_LOGIN_ENABLE;
-    config.get(key)
-        || (!config.is_set(key.name)
-            && is_unasked(config)
-            && view::access::needs_credentials(config))
+    config.get(key) || (!config.is_set(key.name) && is_unasked(config) && needs_credentials(config))
 }
 
 /// The response to a probe.
@@ -405,7 +408,7 @@ fn probed(result: Result<String, String>) -> Answer {
 /// Asks a scraper or a browser for a password.
 fn challenge(failure: LoginFailure) -> Answer {
     let mut answer = text(failure.status(), format!("{failure}\n"));
-    let basic = HeaderValue::from_static("Basic realm=\"ottla\", charset=\"UTF-8\"");
+    let basic = HeaderValue::from_static(BASIC_CHALLENGE);
     answer.headers_mut().insert(WWW_AUTHENTICATE, basic);
     answer
 }

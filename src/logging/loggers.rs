@@ -40,6 +40,7 @@ const LAYERS: &[&str] = &[
     "protocol",
     "raft",
     "records",
+    "registry",
     "replicated",
     "security",
     "server",

@@ -36,6 +36,7 @@ impl Broker {
             let absolute = std::path::absolute(directory);
             lines.push(format!("  Data in {}", absolute.as_ref().unwrap_or(directory).display()));
         }
+        lines.extend(self.schema_registry_url().map(|url| format!("  Schema registry at {url}")));
         let scheme = if config.get(keys::OTTLA_HTTP_SSL_ENABLE) { "https" } else { "http" };
         let has_page = node.is_broker && config.get(keys::OTTLA_HTTP_VIEW_ENABLE);
         lines.push(match self.http_address().map(local::reachable) {

@@ -26,11 +26,15 @@ pub fn configure(
     listeners: &[Listener],
     platform: &Platform,
 ) -> Result<HttpSecurity, StartError> {
-    let Some(http) = http else { return Ok(HttpSecurity::default()) };
+    if http.is_none() && super::registry::address(config).is_none() {
+        return Ok(HttpSecurity::default());
+    }
     let has_tls = config.get(keys::OTTLA_HTTP_SSL_ENABLE);
-    if has_tls {
-        // As with SASL_SSL, the general `ssl.client.auth` does not apply.
-        http.set_tls(tls.server(config, LISTENER, SecurityProtocol::SaslSsl)?);
+    // As with SASL_SSL, the general `ssl.client.auth` does not apply.
+    let tls =
+        has_tls.then(|| tls.server(config, LISTENER, SecurityProtocol::SaslSsl)).transpose()?;
+    if let Some((http, tls)) = http.zip(tls.clone()) {
+        http.set_tls(tls);
     }
     let own_auth = if has_tls { client_auth(config, LISTENER) } else { NONE.to_owned() };
     let certificates = own_auth != NONE;
@@ -65,6 +69,7 @@ pub fn configure(
         node: platform.secure.broker_security(),
         users: users.map(Arc::clone),
         certificates,
+        tls,
     })
 }
 

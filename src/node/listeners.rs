@@ -188,6 +188,8 @@ pub fn limits(config: &Config, descriptors: usize) -> ConnectionLimits {
     let for_files = open_files(descriptors) + descriptors / 16;
     let for_http =
         config.get(keys::OTTLA_HTTP_LISTENER).map_or(0, |_| http::max_connections(descriptors));
+    let for_registry = super::registry::address(config)
+        .map_or(0, |_| http::registry::max_connections(descriptors));
     let text = config.get(keys::MAX_CONNECTIONS_PER_IP_OVERRIDES);
     // The text was checked when the settings were read.
     let overrides = parse_ip_overrides(&text).unwrap_or_default();
@@ -195,7 +197,7 @@ pub fn limits(config: &Config, descriptors: usize) -> ConnectionLimits {
     ConnectionLimits {
         total: unsigned(config.get(keys::MAX_CONNECTIONS)),
         protected: (node.listeners.len() > 1).then(|| node.inter_broker_listener.clone()),
-        descriptors: descriptors.saturating_sub(for_files + for_http),
+        descriptors: descriptors.saturating_sub(for_files + for_http + for_registry),
         reserved: descriptors / 32,
         listeners: of_listeners(config),
         per_ip: unsigned(config.get(keys::MAX_CONNECTIONS_PER_IP)),

@@ -26,6 +26,7 @@ mod permissions;
 mod placeholders;
 pub mod quorum;
 mod quorum_servers;
+pub mod registry;
 mod repair;
 pub mod replication;
 mod sasl;
@@ -70,6 +71,7 @@ use crate::coordinator::group::GroupConfig;
 use crate::coordinator::transaction::{TransactionConfig, TransactionMachine};
 use crate::coordinator::{GroupCoordinator, GroupEnvironment, TransactionCoordinator};
 use crate::handlers;
+use crate::http::registry::BuiltIn;
 use crate::http::{Http, HttpSecurity, Started};
 use crate::log_manager::LogStore;
 use crate::metrics::RequestMetrics;
@@ -99,6 +101,7 @@ pub struct Broker {
     /// The addresses for clients, or those of a node that is only a controller.
     advertised: Vec<Endpoint>,
     http: Option<Http>,
+    registry: Option<BuiltIn>,
     admissions: Arc<Admissions>,
     runtimes: Runtimes,
     control: Runtimes,
@@ -126,6 +129,7 @@ impl Broker {
         let controllers = listeners::bind(&config, ListenerKind::Controller, &tls)?;
         let secure = SecureTransports::new(&config, &tls, platform)?;
         let platform = &Platform { secure, ..platform.clone() };
+        let registry = registry::bind(&config)?;
         let http = listeners::serve_http(&config, platform.descriptors)?;
         let of_users = if config.node().is_broker { &clients } else { &controllers };
         let security = http_security::configure(http.as_ref(), &config, &tls, of_users, platform)?;
@@ -169,24 +173,23 @@ impl Broker {
             Ok(joined) => joined,
             Err(error) => return Err(abort_start(error, core, http, [runtimes, control]).await),
         };
-        if let Some(http) = &http {
-            let started =
-                for_http(parts, address, security, &admissions, logins, &membership, &runtimes);
-            let SecureTransports { brokers, controllers } = platform.secure.clone();
-            http.started(Started { to_brokers: brokers, to_controllers: controllers, ..started });
-        }
-        info!("[KafkaServer id={}] started", parts.node_id);
-        Ok(Self {
+        let mut started =
+            for_http(parts, address, security, &admissions, logins, &membership, &runtimes);
+        started.to_brokers = platform.secure.brokers.clone();
+        started.to_controllers = platform.secure.controllers.clone();
+        let broker = Self {
             core,
             membership,
             clients,
             controllers,
             advertised,
             http,
+            registry: None,
             admissions,
             runtimes,
             control,
-        })
+        };
+        broker.serve_http(started, registry, platform.descriptors).await
     }
 
     /// Waits for a failure that this broker cannot recover from, such as that of the disk with the
@@ -240,6 +243,9 @@ impl Broker {
     pub async fn stop(self) {
         let node = self.core.parts.node_id;
         self.stop_actions();
+        if let Some(registry) = self.registry {
+            registry.stop().await;
+        }
         self.membership.leave(&self.core.parts).await;
         for listener in self.clients {
             listener.stop(DRAIN_TIMEOUT).await;
@@ -456,6 +462,7 @@ fn for_http(
         to_controllers: None,
         state: Box::new(move || state.borrow().name()),
         request_threads: runtimes.handles(),
+        registry: Default::default(),
     }
 }
 

@@ -430,14 +430,19 @@ impl Client {
             || error.code() == Some(ErrorCode::NotController);
         if self.settings.controllers {
             // The controller that was asked may be cut off, and never learn of the new leader.
-            let servers = self.settings.bootstrap_servers.len().max(1);
-            (self.first, self.first_server) = (None, (self.first_server + 1) % servers);
+            self.use_next_server();
             self.brokers.clear();
         } else if may_have_moved && !self.brokers.is_empty() {
             // If this fails, too, the next call reports it.
             let _ = self.find_nodes();
         }
         Ok(())
+    }
+
+    /// Sends the next request for any broker to another bootstrap server.
+    pub fn use_next_server(&mut self) {
+        let servers = self.settings.bootstrap_servers.len().max(1);
+        (self.first, self.first_server) = (None, (self.first_server + 1) % servers);
     }
 
     /// Sleeps for that time.
@@ -462,7 +467,7 @@ impl Client {
 }
 
 /// A request for these topics, or for all.
-fn metadata_request(topics: Option<&[&str]>, creates_topics: bool) -> MetadataRequest {
+pub fn metadata_request(topics: Option<&[&str]>, creates_topics: bool) -> MetadataRequest {
     let named =
         |name: &&str| MetadataRequestTopic { name: Some((*name).into()), ..Default::default() };
     MetadataRequest {

@@ -18,6 +18,8 @@ pub struct Flags<'a> {
     pub temporary_dir: Option<&'a Path>,
     /// Serve HTTP on localhost, unless there is a file or the node runs in the image.
     pub web_ui: bool,
+    /// Serve the schema registry, on port 8081 unless a setting or a free `port` says otherwise.
+    pub schema_registry: bool,
 }
 
 impl Flags<'_> {
@@ -29,6 +31,11 @@ impl Flags<'_> {
     pub(crate) fn apply(self, settings: &mut GivenSettings) -> Result<(), ConfigError> {
         if let Some(port) = self.port {
             set_port(settings, port)?;
+        }
+        let registry = keys::OTTLA_SCHEMA_REGISTRY_LISTENER.name;
+        if self.schema_registry && settings.get(registry).is_none_or(|it| it.text.is_empty()) {
+            let text = if self.port == Some(0) { "127.0.0.1:0" } else { ":8081" }.into();
+            settings.insert(registry.into(), Given { text, origin: "--schema-registry".into() });
         }
         let log_dirs = keys::LOG_DIRS.name;
         let is_overridden = settings.get(log_dirs).is_some_and(|it| it.origin == OVERRIDE);

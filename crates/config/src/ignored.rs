@@ -177,7 +177,8 @@ fn of_listener_key(config: &Config, prefixed: ListenerKey<'_>, text: &str) -> Op
     let mut bound = node.listeners.iter().chain(&node.controller_listeners);
     // A broker connects to the controllers with the settings of their listener.
     let is_other = node.controller_listener_names.iter().any(is_named)
-        || (listener == "http" && config.is_set(keys::OTTLA_HTTP_LISTENER.name));
+        || (listener == "http" && config.is_set(keys::OTTLA_HTTP_LISTENER.name))
+        || (listener == "http" && config.is_set(keys::OTTLA_SCHEMA_REGISTRY_LISTENER.name));
     let is_used = bound.any(|endpoint| is_named(&endpoint.listener)) || (is_other && !is_limit);
     match mechanism {
         _ if !is_used => Some("it must name a listener of this node, in lower case"),

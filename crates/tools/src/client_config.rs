@@ -55,6 +55,8 @@ pub struct ClientConfig {
     unresolved: Option<String>,
     read: RefCell<SortedSet<String>>,
     warnings: Vec<String>,
+    /// The variables, for Java's options.
+    pub env: Vec<(String, String)>,
 }
 
 /// Text for a message. With these characters it may be several settings that ran together, a piece
@@ -78,7 +80,7 @@ impl ClientConfig {
         let mut properties = properties.iter().cloned().collect();
         let env = Sources::from_process(None, Vec::new()).env;
         let unresolved = resolve_properties(&mut properties, &env).err().map(|it| it.to_string());
-        Self { properties, unresolved, read: RefCell::default(), warnings: Vec::new() }
+        Self { properties, unresolved, read: RefCell::default(), warnings: Vec::new(), env }
     }
 
     fn text(&self, key: &str) -> Option<&str> {
@@ -294,9 +296,8 @@ impl ClientConfig {
         let lookup = |key: &str| self.text(key).map(str::to_owned);
         let mut security = Security::default();
         if matches!(protocol, Ssl | SaslSsl) {
-            let env = Sources::from_process(None, Vec::new()).env;
             let lookup = |key: &str| match java_option(key) {
-                Some(name) => java_options::property(&env, name),
+                Some(name) => java_options::property(&self.env, name),
                 None => lookup(key),
             };
             let tls = ClientTls::new(&lookup).map_err(|error| Failure::Told(error.to_string()))?;
@@ -306,9 +307,8 @@ impl ClientConfig {
             self.read.borrow_mut().extend(types.map(str::to_owned));
         }
         if matches!(protocol, SaslPlaintext | SaslSsl) {
-            let env = Sources::from_process(None, Vec::new()).env;
             let login =
-                ClientLogin::for_client(&lookup, &|name| java_options::property(&env, name));
+                ClientLogin::for_client(&lookup, &|name| java_options::property(&self.env, name));
             security.login = Some(login.map_err(|error| Failure::Told(error.to_string()))?);
         }
         Ok((protocol, security))
@@ -354,10 +354,14 @@ impl ClientConfig {
         self.warnings
     }
 
-    /// A client, which connects with its first call. Prints the warnings.
-    pub fn client(mut self, servers: Servers<'_>, client_id: &str) -> Result<Client, Failure> {
+    /// The settings of a client, and the warnings.
+    pub fn settings(
+        mut self,
+        servers: Servers<'_>,
+        client_id: &str,
+    ) -> Result<(ClientSettings, Vec<String>), Failure> {
         let settings = self.connection(servers, client_id)?;
-        let java = java_options::properties(&Sources::from_process(None, Vec::new()).env);
+        let java = java_options::properties(&self.env);
         if let Some(tls) = &settings.security.tls {
             self.warnings.extend(tls.warnings().into_iter().chain(java_warnings(java.keys())));
         }
@@ -366,8 +370,14 @@ impl ClientConfig {
             let values = self.properties.values().map(String::as_str);
             self.warnings.extend(strimzi_warnings(values, java.keys()));
         }
+        Ok((settings, self.into_warnings()))
+    }
+
+    /// A client, which connects with its first call. Prints the warnings.
+    pub fn client(self, servers: Servers<'_>, client_id: &str) -> Result<Client, Failure> {
+        let (settings, warnings) = self.settings(servers, client_id)?;
         let report = |line: &str| drop(writeln!(Messages(&mut io::stderr()), "{line}"));
-        self.into_warnings().iter().for_each(|warning| report(&format!("Warning: {warning}")));
+        warnings.iter().for_each(|warning| report(&format!("Warning: {warning}")));
         Ok(Client::new(settings, SystemClock::shared(), Box::new(report)))
     }
 }

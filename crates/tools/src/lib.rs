@@ -308,6 +308,18 @@ pub fn client_security(
     ClientConfig::new(&properties).security().map_err(|error| error.to_string())
 }
 
+/// All settings of a client, and warnings. `env` has the variables with Java's options.
+pub fn client_settings(
+    properties: &Properties,
+    env: &[(String, String)],
+    servers: &str,
+    client_id: &str,
+) -> Result<(client::ClientSettings, Vec<String>), String> {
+    let mut config = ClientConfig::new(properties);
+    config.env = env.to_vec();
+    config.settings(Servers::Brokers(servers), client_id).map_err(|error| error.to_string())
+}
+
 /// The numbers in a list with commas.
 fn numbers(text: &str) -> Result<Vec<i32>, Failure> {
     let parts = text.split(',').filter(|part| !part.is_empty());

@@ -46,7 +46,14 @@ pub fn filters(api: Api) -> Option<&'static [&'static str]> {
 /// web UI, metrics and actions, and for its health check. Nodes can share the clients' listener.
 pub fn is_client_id_of_nodes(id: &str) -> bool {
     let Some(rest) = id.strip_prefix("broker-") else {
-        return matches!(id, "ottla-view" | "ottla-metrics" | "ottla-faults" | "ottla-healthcheck");
+        return matches!(
+            id,
+            "ottla-view"
+                | "ottla-metrics"
+                | "ottla-faults"
+                | "ottla-healthcheck"
+                | "ottla-schema-registry"
+        );
     };
     let role = rest.trim_start_matches(|it: char| it.is_ascii_digit());
     // Apache Kafka numbers its fetchers.

@@ -23,6 +23,7 @@ pub struct Addresses {
     pub address: String,
     controller: String,
     pub http: Option<String>,
+    registry: Option<String>,
 }
 
 pub struct Layout {
@@ -33,6 +34,7 @@ pub struct Layout {
     /// The control address, if failures on demand are enabled.
     pub control: Option<TcpListener>,
     overrides: Vec<(String, String)>,
+    has_https: bool,
     _reserved: ReservedPorts,
 }
 
@@ -54,7 +56,11 @@ impl Layout {
                 Some(host) if needs_http => Some(format!("{host}:{}", reserved.reserve()?)),
                 _ => given,
             };
-            nodes.push(Addresses { address, controller, http });
+            let mut registry = registry_listener(arguments, index);
+            if let Some(host) = registry.as_deref().and_then(|it| it.strip_suffix(":0")) {
+                registry = Some(format!("{host}:{}", reserved.reserve()?));
+            }
+            nodes.push(Addresses { address, controller, http, registry });
         }
         reserved.hand_over();
         if arguments.port != 0 {
@@ -67,11 +73,27 @@ impl Layout {
             arguments.directory.clone()
         };
         let (is_temporary, overrides) = (arguments.temporary, arguments.overrides.clone());
-        Ok(Self { directory, is_temporary, nodes, control, overrides, _reserved: reserved })
+        let has_https = is_true(arguments, keys::OTTLA_HTTP_SSL_ENABLE);
+        Ok(Self {
+            directory,
+            is_temporary,
+            nodes,
+            control,
+            overrides,
+            has_https,
+            _reserved: reserved,
+        })
     }
 
     pub fn node(&self, id: u16) -> &Addresses {
         &self.nodes[usize::from(id - 1)]
+    }
+
+    pub fn registry_url(&self, id: u16) -> Option<String> {
+        let address = self.node(id).registry.as_ref()?;
+        let scheme = if self.has_https { "https" } else { "http" };
+        let host = if address.starts_with(':') { "localhost" } else { "" };
+        Some(format!("{scheme}://{host}{address}"))
     }
 
     /// The properties file of a node; its log output has another extension.
@@ -86,7 +108,7 @@ impl Layout {
 
     pub fn properties(&self, id: u16) -> String {
         let voters = (1..).zip(&self.nodes).map(|(id, node)| format!("{id}@{}", node.controller));
-        let Addresses { address, controller, http } = self.node(id);
+        let Addresses { address, controller, http, registry } = self.node(id);
         let listeners = format!("PLAINTEXT://{address},CONTROLLER://{controller}");
         let mut text = format!(
             "process.roles=broker,controller\nnode.id={id}\ncontroller.quorum.voters={}\n\
@@ -99,9 +121,13 @@ impl Layout {
             // Writing to a string cannot fail.
             let _ = writeln!(text, "{key}={value}");
         }
-        let http_key = keys::OTTLA_HTTP_LISTENER.name;
-        let others = self.overrides.iter().filter(|(key, _)| key != http_key).cloned();
-        for (key, value) in others.chain(http.clone().map(|it| (http_key.to_owned(), it))) {
+        let own = [
+            (keys::OTTLA_HTTP_LISTENER.name, http),
+            (keys::OTTLA_SCHEMA_REGISTRY_LISTENER.name, registry),
+        ];
+        let others = self.overrides.iter().filter(|(key, _)| own.iter().all(|it| key != it.0));
+        let own = own.iter().filter_map(|(key, it)| Some(((*key).to_owned(), (*it).clone()?)));
+        for (key, value) in others.cloned().chain(own) {
             let _ = writeln!(text, "{}={}", escaped(&key), escaped(&value));
         }
         text
@@ -125,10 +151,23 @@ fn is_true(arguments: &Arguments, key: Key<bool>) -> bool {
 fn http_listener(arguments: &Arguments, index: u16) -> Option<String> {
     let own = arguments.http_port.map(|port| format!("localhost:{port}"));
     let first = given(arguments, keys::OTTLA_HTTP_LISTENER.name).cloned().or(own)?;
+    Some(nth_address(first, index))
+}
+
+/// The same for the schema registry.
+fn registry_listener(arguments: &Arguments, index: u16) -> Option<String> {
+    let usual = if arguments.port == 0 { "127.0.0.1:0" } else { "localhost:8081" };
+    let set =
+        given(arguments, keys::OTTLA_SCHEMA_REGISTRY_LISTENER.name).filter(|it| !it.is_empty());
+    let first = set.cloned().or_else(|| arguments.schema_registry.then(|| usual.to_owned()))?;
+    Some(nth_address(first, index))
+}
+
+fn nth_address(first: String, index: u16) -> String {
     let port = parse_address(&first).and_then(|(_, port)| port.checked_add(index));
     match first.rsplit_once(':').zip(port) {
-        Some(((host, first), port)) if first != "0" => Some(format!("{host}:{port}")),
-        _ => Some(first),
+        Some(((host, first), port)) if first != "0" => format!("{host}:{port}"),
+        _ => first,
     }
 }
 

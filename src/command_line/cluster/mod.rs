@@ -52,6 +52,9 @@ pub struct Arguments {
     /// Port of the first node for metrics and the web UI. The others have the next ones.
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..=60_000))]
     http_port: Option<u16>,
+    /// Serve a schema registry on each node: from port 8081 on, or with --port=0 on free ones.
+    #[arg(long)]
+    schema_registry: bool,
     /// Port on 127.0.0.1 for `ottla faults`, which can also kill, pause and restart nodes; by default
     /// a free one. Needs --override ottla.faults.enable=true.
     #[arg(long, value_name = "PORT")]

@@ -318,6 +318,7 @@ impl Processes {
                 "id": id,
                 "address": address,
                 "http": http,
+                "schema_registry": self.layout.registry_url(id),
                 "pid": node.process.as_ref().map(Child::id),
                 "state": node.state.name(),
                 "log": log.to_string_lossy(),
@@ -332,6 +333,9 @@ impl Processes {
             let Addresses { address, http, .. } = self.layout.node(id);
             let (pid, file) = (node.process.as_ref().map_or(0, Child::id), self.layout.file(id));
             write!(out, "node {id}: {address}, process {pid}, {}", file.display())?;
+            if let Some(url) = self.layout.registry_url(id) {
+                write!(out, ", schema registry {url}")?;
+            }
             match http {
                 Some(http) if http.starts_with(':') => writeln!(out, ", http://localhost{http}/")?,
                 Some(http) => writeln!(out, ", http://{http}/")?,

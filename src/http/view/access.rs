@@ -34,6 +34,7 @@ const HEADER: &str = "ottla-view";
 static ANONYMOUS: Principal = Principal::ANONYMOUS;
 
 /// The sender of a request.
+#[derive(Clone)]
 pub struct User {
     /// `None` on a broker without security.
     pub login: Option<Principal>,
@@ -105,13 +106,22 @@ pub fn check_host(
     broker: Option<&BrokerParts>,
 ) -> Result<(), (StatusCode, &'static str)> {
     let allowed = broker.map(|it| it.config.current().get(keys::OTTLA_HTTP_ALLOWED_HOSTS));
+    let image = broker.map(|it| it.image.borrow().clone());
+    check_host_among(headers, &allowed.unwrap_or_default(), image.as_deref())
+}
+
+/// The same with these names, and those that the brokers of `image` advertise.
+pub fn check_host_among(
+    headers: &HeaderMap,
+    allowed: &[String],
+    image: Option<&ClusterImage>,
+) -> Result<(), (StatusCode, &'static str)> {
     let is_allowed = |host: &str| {
-        let mut names = allowed.iter().flatten().map(|name| name.trim_end_matches('.'));
+        let mut names = allowed.iter().map(|name| name.trim_end_matches('.'));
         names.any(|name| name.eq_ignore_ascii_case(host.trim_end_matches('.')))
     };
-    let image = broker.map(|it| it.image.borrow().clone());
     match host(headers).parse::<Authority>() {
-        Ok(host) if is_own(host.host(), image.as_deref()) || is_allowed(host.host()) => Ok(()),
+        Ok(host) if is_own(host.host(), image) || is_allowed(host.host()) => Ok(()),
         _ => Err((
             StatusCode::MISDIRECTED_REQUEST,
             "The broker does not know this host name, which could belong to another site. Use \
@@ -125,14 +135,20 @@ pub fn check_host(
 pub fn require_super_user(broker: &Started, user: &User) -> Result<(), Refusal> {
     let Some(principal) = &user.login else { return Ok(()) };
     let config = broker.parts.config.current();
-    let setting = config.others().find(|(name, ..)| *name == SUPER_USERS);
-    let mut users = setting.map_or("", |(_, text, _)| text).split(';');
-    if users.any(|it| it.java_trim().split_once(':') == Some((&*principal.kind, &*principal.name)))
-    {
+    if super_users(&config).any(|it| it == (&*principal.kind, &*principal.name)) {
         return Ok(());
     }
     let reason = format!("Failures on demand need a user in {SUPER_USERS}; {principal} is none.");
     Err(Refusal::new(StatusCode::FORBIDDEN, reason))
+}
+
+/// The type and name of each.
+pub fn super_users(config: &Config) -> impl Iterator<Item = (&str, &str)> {
+    let setting = config.others().find(|(name, ..)| *name == SUPER_USERS);
+    setting
+        .map_or("", |(_, text, _)| text)
+        .split(';')
+        .filter_map(|it| it.java_trim().split_once(':'))
 }
 
 pub fn needs_credentials(config: &Config) -> bool {

@@ -2,16 +2,22 @@
 //! the principal and address of the page's user.
 
 use std::io;
+use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream, duplex};
 use tokio::runtime::Handle;
 use tokio::task::JoinSet;
 
+use super::access::User;
 use crate::broker::BrokerParts;
+use crate::client::{ClientSettings, LocalBroker};
 use crate::handlers;
-use crate::network::{ConnectionInfo, Reply};
+use crate::http::Started;
+use crate::network::{ConnectionInfo, ListenerInfo, Reply};
+use crate::protocol::apis::ListenerKind;
 use crate::protocol::{Chunk, Region};
 use crate::sys::page_cache::run_blocking;
 
@@ -28,6 +34,36 @@ impl Default for LocalConnections {
 }
 
 impl LocalConnections {
+    /// For a client that reaches the broker at `address` as `user`, and other brokers as this node.
+    pub fn client_settings(
+        self: Arc<Self>,
+        broker: &Started,
+        address: SocketAddr,
+        user: &User,
+        runtime: Handle,
+        timeout: Duration,
+    ) -> ClientSettings {
+        let (own, parts) = ((address.ip().to_string(), address.port()), Arc::clone(&broker.parts));
+        let name = parts.config.current().node().inter_broker_listener.clone();
+        let session = ConnectionInfo {
+            listener: Arc::new(ListenerInfo { name, kind: ListenerKind::Broker }),
+            principal: user.principal().clone(),
+            peer: user.address,
+            software: Default::default(),
+            on_close: Default::default(),
+        };
+        let connect = Arc::new(move || self.open(&parts, &session, &runtime));
+        ClientSettings {
+            bootstrap_servers: vec![own.clone()],
+            controllers: false,
+            client_id: "ottla-view".to_owned(),
+            request_timeout: timeout,
+            api_timeout: timeout,
+            security: broker.security.node.clone(),
+            local: Some(LocalBroker { address: own, connect }),
+        }
+    }
+
     /// Returns the client's end of a new connection.
     pub fn open(
         &self,

@@ -14,7 +14,7 @@ mod brokers;
 mod changes;
 mod faults;
 mod groups;
-mod local;
+pub mod local;
 mod overview;
 mod records;
 #[cfg(test)]
@@ -38,11 +38,9 @@ use self::local::LocalConnections;
 use super::login::{Logins, Peer};
 use super::{Answer, HttpState, Started};
 use crate::broker::authorizer::{CLUSTER_NAME, Operation, ResourceType};
-use crate::client::{Client, ClientError, ClientSettings, LocalBroker};
+use crate::client::{Client, ClientError};
 use crate::cluster::{ClusterImage, Topic};
-use crate::network::{ConnectionInfo, ListenerInfo};
 use crate::protocol::ErrorCode;
-use crate::protocol::apis::ListenerKind;
 use crate::sys::tasks;
 
 /// The files of the page with their paths and types. It loads nothing else.
@@ -265,27 +263,9 @@ fn source(
         let reason = "This node is only a controller. Open the page of a broker.";
         return Err(Refusal::not_found(reason));
     };
-    let (own, parts) = ((address.ip().to_string(), address.port()), Arc::clone(&broker.parts));
-    let name = parts.config.current().node().inter_broker_listener.clone();
-    let session = ConnectionInfo {
-        listener: Arc::new(ListenerInfo { name, kind: ListenerKind::Broker }),
-        principal: user.principal().clone(),
-        peer: user.address,
-        software: Default::default(),
-        on_close: Default::default(),
-    };
-    let connect = Arc::new(move || local.open(&parts, &session, &runtime));
-    let settings = ClientSettings {
-        bootstrap_servers: vec![own.clone()],
-        controllers: false,
-        client_id: "ottla-view".to_owned(),
-        request_timeout: TIMEOUT,
-        api_timeout: TIMEOUT,
-        security: broker.security.node.clone(),
-        local: Some(LocalBroker { address: own.clone(), connect }),
-    };
+    let settings = local.client_settings(broker, address, &user, runtime, TIMEOUT);
     let mut client = Client::new(settings, Arc::clone(&broker.parts.clock), Box::new(|_| {}));
-    client.set_address(broker.parts.node_id.0, own);
+    client.set_address(broker.parts.node_id.0, (address.ip().to_string(), address.port()));
     Ok(Source { broker, user, image: Arc::clone(&broker.parts.image.borrow()), client })
 }
 

@@ -7,8 +7,8 @@ use ottla_config::flags::Flags;
 use tempfile::TempDir;
 
 use super::thread::{NodeThread, print_warnings};
-use super::{TestBrokerBuilder, TestBrokerError};
-use crate::config::{Config, ConfigError};
+use super::{NO_REGISTRY, TestBrokerBuilder, TestBrokerError};
+use crate::config::{Config, ConfigError, keys};
 use crate::faults::Faults;
 use crate::node::local::{self, ReservedPorts};
 use crate::sys::random::Random;
@@ -38,6 +38,7 @@ struct Node {
     config: Config,
     /// False after `stop_node`.
     is_wanted: bool,
+    registry_url: Option<String>,
     faults: Option<Faults>,
     thread: Option<NodeThread>,
 }
@@ -58,6 +59,7 @@ impl TestCluster {
         };
         let brokers = reserve()?;
         let controllers = reserve()?;
+        let mut registries = if builder.has_registry { reserve()? } else { Vec::new() };
         ports.hand_over();
         let voters: Vec<_> = (1..).zip(&controllers).map(|(id, at)| format!("{id}@{at}")).collect();
         let cluster_id = uuid_text(Random::from_system().uuid());
@@ -70,11 +72,19 @@ impl TestCluster {
             ];
             let replication = local::replication_settings(count.into());
             defaults.extend(replication.map(|(key, value)| (key.to_owned(), value.to_string())));
+            let registry_key = keys::OTTLA_SCHEMA_REGISTRY_LISTENER.name.to_owned();
+            defaults.extend(registries.pop().map(|address| (registry_key, address)));
             let mut sources = builder.sources(defaults);
             sources.env.push(("CLUSTER_ID".to_owned(), cluster_id.clone()));
             let path = directory.path().join(format!("node-{id}"));
             let config = Flags { temporary_dir: Some(&path), ..Flags::default() }.load(&sources)?;
-            nodes.push(Node { config, is_wanted: true, faults: None, thread: None });
+            nodes.push(Node {
+                config,
+                is_wanted: true,
+                registry_url: None,
+                faults: None,
+                thread: None,
+            });
         }
         local::check_replicas(&nodes[0].config, count.into())?;
         print_warnings(&nodes[0].config);
@@ -87,6 +97,15 @@ impl TestCluster {
     /// The value of a client's `bootstrap.servers`: all nodes, in the order of their ids.
     pub fn bootstrap_servers(&self) -> &str {
         &self.bootstrap_servers
+    }
+
+    /// The URL of a node's schema registry. All nodes serve the same schemas.
+    ///
+    /// # Panics
+    ///
+    /// Without [`TestBrokerBuilder::schema_registry`].
+    pub fn schema_registry_url(&self, id: i32) -> &str {
+        self.nodes[self.index(id)].registry_url.as_deref().expect(NO_REGISTRY)
     }
 
     /// The rules, recent requests and actions of a node. They end when it stops.
@@ -130,7 +149,9 @@ impl TestCluster {
         }
         for (id, running) in starts.iter().take(starting) {
             let index = self.index(id);
-            self.nodes[index].faults = Some(running?.faults);
+            let running = running?;
+            self.nodes[index].registry_url = running.registry_url;
+            self.nodes[index].faults = Some(running.faults);
         }
         Ok(())
     }

@@ -17,6 +17,8 @@ use super::{StartError, local};
 use crate::config::{ConfigError, Sources, keys};
 use crate::faults::{FaultError, Faults};
 
+const NO_REGISTRY: &str = "call schema_registry() on the builder";
+
 /// A broker on a free port of 127.0.0.1, with temporary data and failures on demand.
 ///
 /// It has its own threads, so it works with and without an async runtime, and it reads no environment
@@ -52,6 +54,15 @@ impl TestBroker {
         &self.running.address
     }
 
+    /// The value of a serializer's `schema.registry.url`.
+    ///
+    /// # Panics
+    ///
+    /// Without [`TestBrokerBuilder::schema_registry`].
+    pub fn schema_registry_url(&self) -> &str {
+        self.running.registry_url.as_deref().expect(NO_REGISTRY)
+    }
+
     /// Its rules, recent requests and actions.
     pub fn faults(&self) -> Faults {
         self.running.faults.clone()
@@ -64,6 +75,7 @@ impl TestBroker {
 pub struct TestBrokerBuilder {
     settings: Vec<(String, String)>,
     topics: Vec<String>,
+    has_registry: bool,
 }
 
 impl TestBrokerBuilder {
@@ -76,6 +88,12 @@ impl TestBrokerBuilder {
         self
     }
 
+    /// Also serves a schema registry, on a free port of each node.
+    pub fn schema_registry(mut self) -> Self {
+        self.has_registry = true;
+        self
+    }
+
     /// Creates a topic before clients are served.
     pub fn topic(mut self, name: &str, partitions: u16) -> Self {
         self.topics.push(format!("{name}:{partitions}"));
@@ -85,8 +103,12 @@ impl TestBrokerBuilder {
     /// Starts a broker, and waits until it serves clients.
     pub fn start(self) -> Result<TestBroker, TestBrokerError> {
         let directory = local::temporary_directory()?;
-        let flags =
-            Flags { port: Some(0), temporary_dir: Some(directory.path()), ..Flags::default() };
+        let flags = Flags {
+            port: Some(0),
+            temporary_dir: Some(directory.path()),
+            schema_registry: self.has_registry,
+            ..Flags::default()
+        };
         let config = flags.load(&self.sources(Vec::new()))?;
         thread::print_warnings(&config);
         let (sender, starts) = mpsc::channel();

@@ -22,6 +22,7 @@ const PEER_TIMEOUT: Duration = Duration::from_secs(30);
 #[derive(Debug)]
 pub struct Running {
     pub address: String,
+    pub registry_url: Option<String>,
     pub faults: Faults,
 }
 
@@ -81,7 +82,13 @@ async fn run(
         let mut images = broker.core.parts.image.subscribe();
         within(PEER_TIMEOUT, images.wait_for(|it| it.unfenced_brokers().count() >= brokers)).await;
         let address = broker.bootstrap_server();
-        report(broker.faults().map(|faults| Running { address, faults }).map_err(Into::into));
+        let registry_url = broker.schema_registry_url().map(str::to_owned);
+        report(
+            broker
+                .faults()
+                .map(|faults| Running { address, registry_url, faults })
+                .map_err(Into::into),
+        );
         broker.failed().await
     };
     tokio::select! {

@@ -12,6 +12,7 @@ mod tests;
 
 use std::time::Duration;
 
+pub use self::batch::{Batch, Sequence};
 pub use self::sender::too_large;
 use self::sender::{InFlight, Sender};
 use super::lanes::{Call, Lane, Waker};

@@ -32,6 +32,25 @@ pub fn spawn(
     })
 }
 
+/// Runs `work` on a thread with a stack of that size, and waits for it. A panic becomes an error.
+pub fn run_with_stack(
+    name: &str,
+    priority: Priority,
+    stack_bytes: usize,
+    work: impl FnOnce() + Send,
+) -> io::Result<()> {
+    std::thread::scope(|scope| {
+        let builder = std::thread::Builder::new().name(name.to_owned()).stack_size(stack_bytes);
+        let thread = builder.spawn_scoped(scope, move || {
+            if priority == Priority::Background {
+                os::lower_thread_priority();
+            }
+            work();
+        })?;
+        thread.join().map_err(|_| io::Error::other("its thread has panicked"))
+    })
+}
+
 /// Threads with a single-threaded runtime each. A task stays on its thread, because waking another
 /// thread takes longer than most requests.
 #[derive(Debug)]

@@ -1,0 +1,160 @@
+//! A schema registry with Confluent's REST API, whose state is a fold over a compacted topic.
+//!
+//! ```text
+//! request ──▶ rules ──records──▶ store::writer ──▶ _schemas ──▶ store::reader ──▶ state
+//!              │ ▲                                                                 │
+//!              ▼ └─────────────────────────────────────────────────────────────────┘
+//!            tasks
+//! ```
+//!
+//! The rules are pure and quick. Where they need a schema parsed or compared, they return a task, which
+//! runs without a lock, and are then called again. They are also called again if another node has
+//! written first; `store` explains how the log decides that. The HTTP server is the caller's.
+
+mod content;
+mod error;
+mod record;
+mod request;
+mod rules;
+mod state;
+mod store;
+mod subject;
+mod tasks;
+#[cfg(test)]
+mod tests;
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_client::ClientSettings;
+use ottla_system::sys::clock::Clock;
+use ottla_system::sys::thread::{Priority, run_with_stack};
+
+use self::error::{Code, Error};
+pub use self::request::{Request, Response, Right, Rights};
+pub use self::rules::Defaults;
+use self::rules::{Call, Decision, Stop};
+use self::store::Store;
+pub use self::store::TopicSettings;
+pub use self::tasks::Level;
+use self::tasks::{Results, Task};
+
+/// How long a request waits for the topic: longer than the cluster needs to replace a silent leader.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
+/// Parsers and comparisons recurse, up to their limits.
+const TASK_STACK_BYTES: usize = 8 << 20;
+
+/// One node of a registry.
+pub struct Registry {
+    store: Store,
+    defaults: Defaults,
+}
+
+impl Registry {
+    /// Begins to load the topic, which it creates if necessary. Requests wait for that.
+    pub fn start(
+        client: ClientSettings,
+        topic: TopicSettings,
+        defaults: Defaults,
+        clock: Arc<dyn Clock>,
+    ) -> io::Result<Self> {
+        Ok(Self { store: Store::start(client, topic, clock)?, defaults })
+    }
+
+    /// Waits until the topic is loaded. Fails early if waiting is of no use.
+    pub fn wait_until_loaded(&self, timeout: Duration) -> Result<(), String> {
+        self.store.wait_until_loaded(self.store.now() + timeout).map_err(|error| error.message)
+    }
+
+    /// Ends its threads and the requests that wait.
+    pub fn stop(&self) {
+        self.store.stop();
+    }
+
+    /// The deadline for a request that arrives now.
+    pub fn deadline(&self) -> Duration {
+        self.store.now() + REQUEST_TIMEOUT
+    }
+
+    /// The response to a look-up that needs neither the brokers nor a parser. It does not block.
+    pub fn try_respond(&self, request: &Request, rights: &dyn Rights) -> Option<Response> {
+        if !request.is_look_up() || !self.store.is_loaded() {
+            return None;
+        }
+        let (decision, _) = self.decide(request, rights, &Results::default(), false);
+        decision.ok().map(|decision| decision.response)
+    }
+
+    /// The response to any request. A change is committed before this returns with success.
+    pub fn respond(&self, request: &Request, rights: &dyn Rights, deadline: Duration) -> Response {
+        self.run(request, rights, deadline).unwrap_or_else(Response::from)
+    }
+
+    fn run(
+        &self,
+        request: &Request,
+        rights: &dyn Rights,
+        deadline: Duration,
+    ) -> Result<Response, Error> {
+        self.store.wait_until_loaded(deadline)?;
+        let mut results = Results::default();
+        let mut is_current = false;
+        let mut turn = None;
+        loop {
+            let (decision, end) = self.decide(request, rights, &results, is_current);
+            match decision {
+                Err(Stop::Needs(task)) => {
+                    turn = None;
+                    results = run_task(*task, results)?;
+                }
+                Ok(Decision { records, response }) if !records.is_empty() => match &mut turn {
+                    None => turn = Some(self.store.take_turn(deadline)?),
+                    Some(turn) => {
+                        if turn.append(end, &records)? {
+                            return Ok(response);
+                        }
+                    }
+                },
+                Ok(decision) if is_current || request.only_reads() => return Ok(decision.response),
+                Err(Stop::Refused(error)) if is_current || !error.code.depends_on_state() => {
+                    return Err(error);
+                }
+                // Another node may have acknowledged what this one has not read yet.
+                _ => {
+                    self.store.catch_up(deadline)?;
+                    is_current = true;
+                }
+            }
+        }
+    }
+
+    /// Also returns the end of the log on which the decision rests.
+    fn decide(
+        &self,
+        request: &Request,
+        rights: &dyn Rights,
+        results: &Results,
+        is_current: bool,
+    ) -> (Result<Decision, Stop>, store::End) {
+        let replica = self.store.replica();
+        let Self { defaults, .. } = self;
+        let call = Call { state: &replica.state, defaults, request, rights, results, is_current };
+        (call.decide(), replica.end)
+    }
+}
+
+impl Drop for Registry {
+    fn drop(&mut self) {
+        self.stop();
+    }
+}
+
+fn run_task(task: Task, mut results: Results) -> Result<Results, Error> {
+    // Only a comparison can take much longer than its input is large.
+    let is_slow = matches!(task, Task::Compare(_));
+    let priority = if is_slow { Priority::Background } else { Priority::Normal };
+    run_with_stack("registry-task", priority, TASK_STACK_BYTES, || results.run(task))
+        .map_err(|error| Code::Internal.because(format!("Cannot process the schema: {error}")))?;
+    Ok(results)
+}

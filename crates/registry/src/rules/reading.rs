@@ -1,0 +1,250 @@
+//! Lists, and schemas by version, id or GUID. Lists leave out what the sender may not read. `[P]`
+
+use std::borrow::Cow;
+
+use ottla_types::{SortedMap, SortedSet};
+use serde::Serialize;
+use serde_json::json;
+use uuid::Uuid;
+
+use super::{Call, Decided, Decision, Stop, no_route, no_schema, respond};
+use crate::content::{Metadata, Reference};
+use crate::error::{Code, Error};
+use crate::request::Response;
+use crate::state::Version;
+use crate::subject::{DEFAULT_CONTEXT, context_of, has_prefix, qualify, split};
+use crate::tasks::Task;
+
+/// Maximum size of the schemas in one response.
+const MAX_LIST_BYTES: usize = 64 << 20;
+
+/// A version in a response. Each route leaves out other fields.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Description<'v> {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub subject: Option<&'v str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub id: Option<i32>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub version: Option<i32>,
+    pub guid: String,
+    pub schema_type: &'static str,
+    #[serde(skip_serializing_if = "<[_]>::is_empty")]
+    pub references: Cow<'v, [Reference]>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub metadata: Option<&'v Metadata>,
+    pub schema: &'v str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub max_id: Option<i32>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub ts: Option<i64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub deleted: Option<bool>,
+}
+
+impl<'v> Description<'v> {
+    fn of(version: &'v Version) -> Self {
+        let content = &version.content;
+        Self {
+            subject: Some(&version.subject),
+            id: Some(version.id),
+            version: Some(version.number),
+            guid: content.guid.to_string(),
+            schema_type: content.format.name(),
+            references: Cow::Borrowed(&content.references),
+            metadata: content.metadata.as_ref(),
+            schema: &content.text,
+            max_id: None,
+            ts: Some(version.timestamp),
+            deleted: Some(version.is_deleted),
+        }
+    }
+}
+
+impl<'a> Call<'a> {
+    /// Applies the parameters `format` and `referenceFormat`.
+    pub(super) fn describe<'v>(&'v self, version: &'v Version) -> Result<Description<'v>, Stop> {
+        let mut description = Description::of(version);
+        if let Some(format) = self.request.parameter("format").filter(|it| !it.trim().is_empty()) {
+            let source = self.source(version.context(), &version.content)?;
+            description.schema = match &self.results.formatted {
+                Some((done, text)) if *done == source => {
+                    text.as_ref().map_err(|error| Error::from(error.clone()))?
+                }
+                _ => return Err(Stop::Needs(Task::Format(source, format.to_owned()).into())),
+            };
+        }
+        if self.request.parameter("referenceFormat") == Some("qualified") {
+            for reference in description.references.to_mut() {
+                reference.subject = qualify(version.context(), &reference.subject);
+            }
+        }
+        Ok(description)
+    }
+
+    fn bare_text(&self, version: &Version) -> Decided {
+        let body = self.describe(version)?.schema.into();
+        Ok(Decision { records: Vec::new(), response: Response { status: 200, body } })
+    }
+
+    fn is_listed(&self, is_deleted: bool) -> bool {
+        match self.request.flag("deletedOnly") {
+            true => is_deleted,
+            false => !is_deleted || self.request.flag("deleted"),
+        }
+    }
+
+    /// The subjects that fit `subjectPrefix`, with their versions.
+    fn selected(&self, default: &str) -> impl Iterator<Item = (&'a str, &'a Vec<Version>)> {
+        let prefix = self.request.parameter("subjectPrefix").unwrap_or(default);
+        let prefix = match self.request.context {
+            Some(_) => self.scope(prefix.strip_prefix(":*:").unwrap_or(prefix)),
+            None => prefix.to_owned(),
+        };
+        let all = self.state.subjects.iter().map(|(name, versions)| (&**name, versions));
+        all.filter(move |(name, _)| has_prefix(name, &prefix) && self.may_read(name))
+    }
+
+    pub(super) fn list_subjects(&self) -> Decided {
+        let subjects = self.selected(":*:");
+        let listed = subjects.filter(|(_, all)| self.is_listed(all.iter().all(|it| it.is_deleted)));
+        respond(&self.request.page(listed.map(|(name, _)| name))?)
+    }
+
+    pub(super) fn list_schemas(&self) -> Decided {
+        let is_latest_only = self.request.flag("latestOnly");
+        let versions = self.request.page(self.selected("").flat_map(|(_, versions)| {
+            let listed = versions.iter().filter(|it| self.is_listed(it.is_deleted));
+            let earlier = if is_latest_only { listed.clone().count().saturating_sub(1) } else { 0 };
+            listed.skip(earlier)
+        }))?;
+        if versions.iter().map(|it| it.content.size()).sum::<usize>() > MAX_LIST_BYTES {
+            let reason = "These schemas exceed 64 MiB. Ask for them with offset and limit";
+            return Err(Code::BadRequest.because(reason).into());
+        }
+        respond(&Vec::from_iter(versions.into_iter().map(Description::of)))
+    }
+
+    pub(super) fn list_contexts(&self) -> Decided {
+        let prefix = self.request.parameter("contextPrefix").unwrap_or_default();
+        let others = self.state.contexts.iter().map(String::as_str);
+        let all = [DEFAULT_CONTEXT].into_iter().chain(others.filter(|it| *it != DEFAULT_CONTEXT));
+        respond(&self.request.page(all.filter(|name| name.starts_with(prefix)))?)
+    }
+
+    pub(super) fn list_versions(&self, subject: &str) -> Decided {
+        let versions = self.existing(subject, self.is_listed(true))?.iter();
+        let negates = self.request.flag("deletedAsNegative");
+        let numbers = versions
+            .filter(|it| self.is_listed(it.is_deleted))
+            .map(|it| if negates && it.is_deleted { it.number.wrapping_neg() } else { it.number });
+        respond(&self.request.page(numbers)?)
+    }
+
+    pub(super) fn read_version(&self, subject: &str, version: &str, rest: &[&str]) -> Decided {
+        let with_deleted = self.request.flag("deleted");
+        match rest {
+            [] => respond(&self.describe(self.version(subject, version, with_deleted)?)?),
+            ["schema"] => self.bare_text(self.version(subject, version, with_deleted)?),
+            ["referencedby"] => {
+                let referrers = self.state.referrers(self.version(subject, version, true)?);
+                let listed = referrers.filter(|it| !it.is_deleted && self.may_read(&it.subject));
+                respond(
+                    &self.request.page(SortedSet::from_iter(listed.map(|it| it.id)).into_iter())?,
+                )
+            }
+            _ => no_route(),
+        }
+    }
+
+    pub(super) fn find_by_metadata(&self, subject: &str) -> Decided {
+        let fits = |version: &&Version| {
+            let mut wanted = self.request.parameters("key").zip(self.request.parameters("value"));
+            self.is_listed(version.is_deleted)
+                && version.content.metadata.is_some()
+                && wanted.all(|(key, value)| version.content.property(key) == Some(value))
+        };
+        let found = self.existing(subject, self.is_listed(true))?.iter().rfind(fits);
+        respond(&self.describe(found.ok_or_else(no_schema)?)?)
+    }
+
+    pub(super) fn read_id(&self, text: &str, rest: &[&str]) -> Decided {
+        let Ok(id) = text.parse() else { return no_route() };
+        let subject = self.subject(self.request.parameter("subject").unwrap_or_default());
+        let context = self.context_of_id(id, &subject);
+        let uses = || self.state.with_id(id).filter(|it| it.context() == context);
+        let own = self.state.versions(&subject).iter().rfind(|it| it.id == id);
+        let version = match own.filter(|_| self.may_read(&subject)) {
+            Some(version) => version,
+            None => self.choose(text, &mut uses())?,
+        };
+        let listed =
+            || uses().filter(|it| self.is_listed(it.is_deleted) && self.may_read(&it.subject));
+        let by_subject = || SortedMap::from_iter(listed().map(|it| (&*it.subject, it.number)));
+        match rest {
+            [] => {
+                let max_id =
+                    self.request.flag("fetchMaxId").then(|| self.state.highest_id(context));
+                respond(&Description { id: None, max_id, ..self.describe(version)? })
+            }
+            ["schema"] => self.bare_text(version),
+            ["subjects"] => respond(&self.request.page(by_subject().into_keys())?),
+            ["versions"] => {
+                let pair = |(subject, version)| json!({ "subject": subject, "version": version });
+                respond(&self.request.page(by_subject().into_iter().map(pair))?)
+            }
+            _ => no_route(),
+        }
+    }
+
+    /// A deserializer names its subject without a context. If the default context is known to lack the
+    /// id, that of another context's subject of this name is meant.
+    fn context_of_id<'s>(&'s self, id: i32, subject: &'s str) -> &'s str {
+        let context = context_of(subject);
+        if !self.is_current || self.state.with_id(id).any(|it| it.context() == context) {
+            return context;
+        }
+        let other = self.state.with_id(id).find(|it| split(&it.subject).1 == subject);
+        other.map_or(context, Version::context)
+    }
+
+    pub(super) fn read_guid(&self, text: &str, rest: &[&str]) -> Decided {
+        let mut uses = Uuid::try_parse(text).into_iter().flat_map(|it| self.state.with_guid(it));
+        match rest {
+            [] => {
+                let description = self.describe(self.choose(text, &mut uses)?)?;
+                respond(&Description { subject: None, version: None, id: None, ..description })
+            }
+            ["ids"] => {
+                let ids =
+                    uses.filter(|it| self.may_read(&it.subject)).map(|it| (it.context(), it.id));
+                let pair = |(context, id)| json!({ "context": context, "id": id });
+                respond(&Vec::from_iter(SortedMap::from_iter(ids).into_iter().map(pair)))
+            }
+            _ => no_route(),
+        }
+    }
+
+    /// One of the uses of a schema that the sender may read; a deleted one only if there is no other.
+    fn choose(
+        &self,
+        name: &str,
+        uses: &mut dyn Iterator<Item = &'a Version>,
+    ) -> Result<&'a Version, Error> {
+        let mut exists = false;
+        let mut deleted = None;
+        for version in uses.inspect(|_| exists = true).filter(|it| self.may_read(&it.subject)) {
+            if !version.is_deleted {
+                return Ok(version);
+            }
+            deleted = Some(version);
+        }
+        deleted.ok_or_else(|| match exists {
+            true => {
+                Code::Forbidden.because(format!("Schema {name} is in no subject that you may read"))
+            }
+            false => Code::NoSchema.because(format!("Schema {name} not found")),
+        })
+    }
+}

@@ -1,0 +1,364 @@
+//! Requests with a schema: finding it in a subject, comparing it, and registering it. `[P]`
+
+use std::sync::Arc;
+
+use ottla_schemas::{Format, SchemaError};
+use ottla_types::Sort as _;
+use serde_json::{Value, json};
+
+use super::reading::Description;
+use super::settings::IMPORT;
+use super::{Call, Decided, Stop, commit, no_schema, no_version, parse_version, respond};
+use crate::content::{Content, Metadata, Reference, VERSION_PROPERTY};
+use crate::error::{Code, Error};
+use crate::record::{Entry, Record};
+use crate::request::{Fields, Right};
+use crate::state::Version;
+use crate::subject::{ALL_CONTEXTS, DEFAULT_CONTEXT, context_of, is_context};
+use crate::tasks::{Comparison, Level, Source, Task};
+
+/// The body of such a request.
+struct Submission {
+    format: Format,
+    /// `None` if it is missing or blank.
+    text: Option<Arc<str>>,
+    references: Vec<Reference>,
+    metadata: Option<Metadata>,
+    id: Option<i32>,
+    /// -1 asks for the next one.
+    version: Option<i32>,
+}
+
+impl Submission {
+    fn parse(fields: &Fields) -> Result<Self, Error> {
+        let objects = |list: &Value| {
+            list.as_array()?.iter().map(|it| it.as_object().cloned().map(Fields)).collect()
+        };
+        let reference =
+            |it: &Fields| match (it.text("name")?, it.text("subject")?, it.number("version")?) {
+                (Some(name), Some(subject), Some(version)) => {
+                    Ok(Reference { name, subject, version })
+                }
+                _ => Err(invalid("a reference needs a name, a subject and a version")),
+            };
+        let references: Vec<_> = fields.get("references", objects)?.unwrap_or_default();
+        let format =
+            fields.text("schemaType")?.map_or(Some(Format::Avro), |it| Format::from_name(&it));
+        for name in ["schemaTagsToAdd", "schemaTagsToRemove"] {
+            if fields.0.get(name).is_some_and(|tags| tags.get(0).is_some()) {
+                return Err(invalid(&format!(
+                    "{name} is not supported; put the tags into the schema"
+                )));
+            }
+        }
+        Ok(Self {
+            text: fields.text("schema")?.filter(|it| !it.trim().is_empty()).map(Arc::from),
+            metadata: fields.metadata("metadata")?,
+            id: fields.number("id")?.filter(|id| *id >= 0),
+            version: fields.number("version")?.filter(|version| *version != 0),
+            references: references.iter().map(reference).collect::<Result<_, _>>()?,
+            format: format.ok_or_else(|| invalid("schemaType must be AVRO, JSON or PROTOBUF"))?,
+        })
+    }
+}
+
+/// The schema of a request, parsed.
+struct Candidate<'a> {
+    /// With the text to store, and the metadata of the request.
+    content: Content,
+    source: Source,
+    validation: &'a Result<(), SchemaError>,
+}
+
+fn invalid(reason: &str) -> Error {
+    SchemaError::Invalid(reason.to_owned()).into()
+}
+
+impl<'a> Call<'a> {
+    pub(super) fn look_up(&self, subject: &str) -> Decided {
+        let submission = Submission::parse(&self.request.fields()?)?;
+        let with_deleted = self.request.flag("deleted");
+        let versions = self.existing(subject, with_deleted)?.iter().rev();
+        let versions: Vec<_> = versions.filter(|it| with_deleted || !it.is_deleted).collect();
+        submission.text.as_ref().ok_or_else(no_schema)?;
+        let sent = self.content(subject, submission, true)?;
+        respond(&self.find(subject, &sent, &versions)?.ok_or_else(no_schema)?)
+    }
+
+    pub(super) fn check_compatibility(&self, subject: &str, version: Option<&str>) -> Decided {
+        self.require(Right::Read(subject))?;
+        let fields = self.request.fields()?;
+        let earlier = match version.map(parse_version).transpose()? {
+            None => self.state.versions(subject),
+            Some(None) => self.state.latest(subject).map_or(&[][..], std::slice::from_ref),
+            Some(Some(number)) => {
+                let found = self.state.version(subject, number).filter(|it| !it.is_deleted);
+                std::slice::from_ref(found.ok_or_else(|| no_version(&number.to_string()))?)
+            }
+        };
+        let compare = || {
+            let sent = self.content(subject, Submission::parse(&fields)?, false)?;
+            let candidate = self.candidate(subject, &sent)?;
+            self.compare(subject, &candidate, self.full_metadata(subject, &sent).as_ref(), earlier)
+        };
+        let is_verbose = self.request.flag("verbose");
+        let reasons = match compare() {
+            Err(Stop::Refused(it)) if is_verbose && it.code == Code::InvalidSchema => {
+                vec![it.message]
+            }
+            reasons => reasons?,
+        };
+        let mut body = json!({ "is_compatible": reasons.is_empty() });
+        if is_verbose {
+            body["messages"] = reasons.into();
+        }
+        respond(&body)
+    }
+
+    pub(super) fn register(&self, subject: &str) -> Decided {
+        let mut submission = Submission::parse(&self.request.fields()?)?;
+        let Submission { id, version: wanted, .. } = submission;
+        let latest = self.state.latest(subject);
+        if let Some(latest) = latest.filter(|_| submission.text.is_none()) {
+            // Only the metadata change.
+            submission.format = latest.content.format;
+            submission.text = Some(latest.content.text.clone());
+            submission.references.clone_from(&latest.content.references);
+        }
+        let is_import = self.mode(subject) == IMPORT;
+        let sent = self.content(subject, submission, is_import)?;
+        let versions = self.state.versions(subject).iter().rev().filter(|it| {
+            let is_latest = latest.is_some_and(|latest| latest.number == it.number);
+            !it.is_deleted
+                && id.is_none_or(|id| id == it.id)
+                && wanted.is_none_or(|wanted| wanted == it.number || (wanted == -1 && is_latest))
+        });
+        if let Some(found) = self.find(subject, &sent, &Vec::from_iter(versions))? {
+            return respond(&Description { subject: None, ..found });
+        }
+        if is_context(subject) || subject.starts_with(ALL_CONTEXTS) {
+            return Err(Code::InvalidSubject.because(format!("'{subject}' is no subject")).into());
+        }
+        self.admit(subject)?;
+        self.require_writable(subject)?;
+        let candidate = self.candidate(subject, &sent)?;
+        let refuse =
+            |reason| Err(Code::NotPermitted.because(format!("Subject '{subject}' {reason}")));
+        let (number, content) = match (is_import, id) {
+            (false, None) => self.next_version(subject, &candidate, wanted)?,
+            (true, Some(_)) => {
+                self.require(Right::Administer)?;
+                let number =
+                    wanted.filter(|it| *it > 0).map_or_else(|| self.next_number(subject), Ok)?;
+                (number, candidate.content)
+            }
+            (true, None) => refuse("is in import mode, so the request needs an id")?,
+            (false, Some(_)) => refuse("is not in import mode, so the request cannot have an id")?,
+        };
+        let id = self.id_for(context_of(subject), &content, id)?;
+        let entry = Entry { id, content: Arc::new(content), is_deleted: false };
+        let version = Version { subject: subject.into(), number, timestamp: 0, entry };
+        let body =
+            Description { subject: None, ts: None, deleted: None, ..self.describe(&version)? };
+        commit(self.records_for(&version)?, &body)
+    }
+
+    fn next_number(&self, subject: &str) -> Result<i32, Error> {
+        let last = self.state.versions(subject).last().map_or(0, |it| it.number);
+        last.checked_add(1).ok_or_else(|| Code::NotPermitted.because("No version number is left"))
+    }
+
+    fn next_version(
+        &self,
+        subject: &str,
+        candidate: &Candidate<'_>,
+        wanted: Option<i32>,
+    ) -> Result<(i32, Content), Stop> {
+        let number = self.next_number(subject)?;
+        if wanted.is_some_and(|wanted| wanted > 0 && wanted != number) {
+            return Err(invalid(&format!("the next version is {number}")).into());
+        }
+        let mut metadata = self.full_metadata(subject, &candidate.content);
+        if wanted.is_some() || metadata.iter().any(|it| it.property(VERSION_PROPERTY).is_some()) {
+            metadata = Some(metadata.unwrap_or_default().with_version(Some(number)));
+        }
+        let reasons =
+            self.compare(subject, candidate, metadata.as_ref(), self.state.versions(subject))?;
+        if !reasons.is_empty() {
+            // Applications and their tests look for these first words.
+            return Err(Stop::Refused(Code::Incompatible.because(format!(
+                "Schema being registered is incompatible with an earlier schema for subject \
+                 \"{subject}\", whose level is {}. {}",
+                self.level(subject).name(),
+                reasons.join(". ")
+            ))));
+        }
+        Ok((number, candidate.content.with_metadata(metadata)))
+    }
+
+    /// Neither an id nor a GUID ever stands for two contents.
+    fn id_for(&self, context: &str, content: &Content, wanted: Option<i32>) -> Result<i32, Error> {
+        let refuse = |reason: String| Code::NotPermitted.because(reason);
+        let same_guid = || self.state.with_guid(content.guid);
+        if same_guid().next().is_some_and(|it| *it.content != *content) {
+            return Err(refuse(format!(
+                "A schema of another type or text has the GUID {}",
+                content.guid
+            )));
+        }
+        let known = || same_guid().find(|it| it.context() == context).map(|it| it.id);
+        let id = wanted.or_else(known).or_else(|| self.state.highest_id(context).checked_add(1));
+        let id = id.ok_or_else(|| refuse(format!("Context {context} has no id left")))?;
+        match self.state.with_id(id).find(|it| it.context() == context) {
+            Some(other) if *other.content != *content => {
+                Err(refuse(format!("Another schema has the id {id}")))
+            }
+            _ => Ok(id),
+        }
+    }
+
+    fn records_for(&self, new: &Version) -> Result<Vec<Record>, Error> {
+        let context = new.context();
+        let mut records = Vec::new();
+        if context != DEFAULT_CONTEXT && !self.state.contexts.contains(context) {
+            records.push(Record::Context(context.to_owned(), true));
+        }
+        if let Some(replaced) = self.state.version(&new.subject, new.number) {
+            if replaced.content != new.content {
+                self.require_unreferenced(replaced, true)?;
+            }
+            records.extend(self.state.keep_highest_id(context));
+        }
+        // A schema that returns leaves its deleted version, unless another schema still needs that.
+        let earlier = self.state.versions(&new.subject).iter().filter(|it| {
+            it.is_deleted
+                && it.id == new.id
+                && it.number < new.number
+                && self.state.referrers(it).next().is_none()
+        });
+        records.extend(earlier.map(|it| it.record(None)));
+        records.push(new.record(Some(new.entry.clone())));
+        Ok(records)
+    }
+
+    fn normalizes(&self, subject: &str) -> bool {
+        self.request.flag("normalize") || self.setting(subject, "normalize") == true
+    }
+
+    /// The content with the text as it was sent.
+    fn content(
+        &self,
+        subject: &str,
+        sent: Submission,
+        with_deleted: bool,
+    ) -> Result<Content, Error> {
+        let Submission { format, text, mut references, metadata, .. } = sent;
+        self.pin(context_of(subject), &mut references, with_deleted)?;
+        if self.normalizes(subject) {
+            references.order();
+            references.dedup();
+        }
+        Ok(Content::new(format, text.ok_or_else(|| invalid("it is empty"))?, references, metadata))
+    }
+
+    fn candidate(&self, subject: &str, sent: &Content) -> Result<Candidate<'a>, Stop> {
+        let source = self.source(context_of(subject), sent)?;
+        let normalizes = self.normalizes(subject);
+        let printed = match &self.results.printed {
+            Some((done, normalized, printed)) if *done == source && *normalized == normalizes => {
+                printed.as_ref().map_err(|error| Error::from(error.clone()))?
+            }
+            _ => return Err(Stop::Needs(Task::Print(source, normalizes).into())),
+        };
+        let Content { format, references, metadata, .. } = sent;
+        let content =
+            Content::new(*format, printed.text.clone(), references.clone(), metadata.clone());
+        let content = Content { fingerprint: printed.fingerprint.into(), ..content };
+        Ok(Candidate { content, source, validation: &printed.validation })
+    }
+
+    /// Those of the request or else of the latest version, between the two of the settings.
+    fn full_metadata(&self, subject: &str, sent: &Content) -> Option<Metadata> {
+        let configured = |name| Metadata::from_json(self.setting(subject, name));
+        let own =
+            sent.metadata.clone().or_else(|| self.state.latest(subject)?.content.metadata.clone());
+        let layers = [configured("defaultMetadata"), own, configured("overrideMetadata")];
+        layers.into_iter().flatten().reduce(Metadata::merged)
+    }
+
+    /// The first of `versions` that has this schema. The cheap ways come first.
+    fn find(
+        &self,
+        subject: &str,
+        sent: &Content,
+        versions: &[&'a Version],
+    ) -> Result<Option<Description<'_>>, Stop> {
+        let exact = |content: &Content| versions.iter().copied().find(|it| *it.content == *content);
+        let brief = |it| Ok(Some(Description { ts: None, deleted: None, ..self.describe(it)? }));
+        if let Some(version) = exact(sent).filter(|_| !self.normalizes(subject)) {
+            return brief(version);
+        }
+        let printed = self.candidate(subject, sent)?.content;
+        let full = printed.with_metadata(self.full_metadata(subject, sent));
+        if let Some(version) = exact(&printed).or_else(|| exact(&full)) {
+            return brief(version);
+        }
+        let unnumbered = |it: &Content| it.metadata.clone().unwrap_or_default().with_version(None);
+        let metadata = [unnumbered(&printed), unnumbered(&full)];
+        let number = sent.property(VERSION_PROPERTY);
+        let similar = Vec::from_iter(versions.iter().copied().filter(|it| {
+            it.content.format == sent.format
+                && (sent.references.is_empty() || sent.references == it.content.references)
+                && number.is_none_or(|number| number == it.number.to_string())
+                && metadata.contains(&unnumbered(&it.content))
+        }));
+        let mut missing = Vec::new();
+        for version in similar.iter().filter(|it| it.content.fingerprint.get().is_none()) {
+            match self.source(version.context(), &version.content) {
+                // Another sender may be able to read its references.
+                Err(error) if error.code == Code::Forbidden => {}
+                source => missing.push((version.content.clone(), source.ok())),
+            }
+        }
+        if !missing.is_empty() {
+            return Err(Stop::Needs(Task::Fingerprint(missing).into()));
+        }
+        let Some(wanted @ Some(_)) = printed.fingerprint.get() else { return Ok(None) };
+        let found = similar.into_iter().find(|it| it.content.fingerprint.get() == Some(wanted));
+        found.map(|version| self.describe(version)).transpose()
+    }
+
+    /// Validates a new schema, and returns why the subject's level forbids it after these versions.
+    fn compare(
+        &self,
+        subject: &str,
+        candidate: &Candidate<'_>,
+        metadata: Option<&Metadata>,
+        versions: &[Version],
+    ) -> Result<Vec<String>, Stop> {
+        if self.setting(subject, "validateNewSchemas") != false {
+            candidate.validation.clone().map_err(Error::from)?;
+        }
+        let level = self.level(subject);
+        let group = self.setting(subject, "compatibilityGroup").as_str();
+        let is_in_group = |version: &&Version| {
+            group.is_none_or(|key| {
+                version.content.property(key) == metadata.and_then(|it| it.property(key))
+            })
+        };
+        let count =
+            if level.is_transitive() { usize::MAX } else { usize::from(level != Level::NONE) };
+        let versions =
+            versions.iter().rev().filter(|it| !it.is_deleted).filter(is_in_group).take(count);
+        let earlier = versions.map(|it| Ok((it.number, self.source(it.context(), &it.content)?)));
+        let earlier = earlier.collect::<Result<_, Error>>()?;
+        let comparison = Comparison { level, new: candidate.source.clone(), earlier };
+        match &self.results.compared {
+            _ if comparison.earlier.is_empty() => Ok(Vec::new()),
+            Some((done, reasons)) if *done == comparison => {
+                Ok(reasons.clone().map_err(Error::from)?)
+            }
+            _ => Err(Stop::Needs(Task::Compare(comparison).into())),
+        }
+    }
+}

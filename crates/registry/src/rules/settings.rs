@@ -1,0 +1,194 @@
+//! `/config` and `/mode`. A scope with settings of its own inherits none, not even those it lacks. `[P]`
+
+use ottla_types::SortedMap;
+use serde_json::{Value, json};
+
+use super::{Call, Decided, commit, no_subject, respond};
+use crate::content::Metadata;
+use crate::error::{Code, Error};
+use crate::record::{Config, Record};
+use crate::request::{Fields, Right};
+use crate::subject::{ALL_CONTEXTS, context_of, has_prefix, is_context, join};
+use crate::tasks::Level;
+
+pub const IMPORT: &str = "IMPORT";
+const READWRITE: &str = "READWRITE";
+const READONLY_OVERRIDE: &str = "READONLY_OVERRIDE";
+const MODES: [&str; 4] = [READWRITE, "READONLY", READONLY_OVERRIDE, IMPORT];
+
+/// The level has one name in records and GET, and another in PUT.
+const STORED_LEVEL: &str = "compatibilityLevel";
+const SENT_LEVEL: &str = "compatibility";
+
+fn inherited<'s, T>(all: &'s SortedMap<String, T>, scope: &str) -> Option<&'s T> {
+    all.get(scope)
+        .or_else(|| all.get(&join(context_of(scope), "")))
+        .or_else(|| all.get(ALL_CONTEXTS))
+}
+
+impl<'a> Call<'a> {
+    /// Null if it is not set.
+    pub(super) fn setting(&self, scope: &str, name: &str) -> &'a Value {
+        inherited(&self.state.configs, scope).and_then(|it| it.get(name)).unwrap_or(&Value::Null)
+    }
+
+    pub(super) fn level(&self, scope: &str) -> Level {
+        let stored = self.setting(scope, STORED_LEVEL).as_str();
+        stored.and_then(Level::from_name).unwrap_or(self.defaults.level)
+    }
+
+    pub(super) fn mode(&self, scope: &str) -> &'a str {
+        let overriding = self.state.modes.get(ALL_CONTEXTS).filter(|it| *it == READONLY_OVERRIDE);
+        overriding.or_else(|| inherited(&self.state.modes, scope)).map_or(READWRITE, String::as_str)
+    }
+
+    pub(super) fn require_writable(&self, scope: &str) -> Result<(), Error> {
+        match self.mode(scope) {
+            READWRITE | IMPORT => Ok(()),
+            mode => Err(Code::NotPermitted.because(format!("{} is in mode {mode}", title(scope)))),
+        }
+    }
+
+    fn effective_config(&self, scope: &str) -> Config {
+        let mut config = inherited(&self.state.configs, scope).cloned().unwrap_or_default();
+        config.insert(STORED_LEVEL.to_owned(), self.level(scope).name().into());
+        config
+    }
+
+    fn require_readable(&self, scope: &str, is_set: bool, code: Code) -> Result<(), Error> {
+        if !is_context(scope) {
+            self.require(Right::Read(scope))?;
+        }
+        match is_set || scope.is_empty() || self.request.flag("defaultToGlobal") {
+            true => Ok(()),
+            false => Err(code.because(format!("{} has no such setting of its own", title(scope)))),
+        }
+    }
+
+    fn require_configure(&self, scope: &str) -> Result<(), Error> {
+        self.require(if is_context(scope) { Right::Administer } else { Right::Configure(scope) })
+    }
+
+    pub(super) fn read_config(&self, scope: &str) -> Decided {
+        self.require_readable(scope, self.state.configs.contains_key(scope), Code::NoConfig)?;
+        respond(&self.effective_config(scope))
+    }
+
+    pub(super) fn set_config(&self, scope: String) -> Decided {
+        self.require_configure(&scope)?;
+        let mut config = self.state.configs.get(&scope).cloned().unwrap_or_default();
+        update(&mut config, &self.request.fields()?)?;
+        self.admit(&scope)?;
+        self.require_writable(&scope)?;
+        let mut body = config.clone();
+        if let Some(level) = body.remove(STORED_LEVEL) {
+            body.insert(SENT_LEVEL.to_owned(), level);
+        }
+        commit(vec![Record::Config(scope, Some(config))], &body)
+    }
+
+    pub(super) fn delete_config(&self, scope: String) -> Decided {
+        self.require_configure(&scope)?;
+        if !scope.is_empty() && !self.state.configs.contains_key(&scope) {
+            return Err(no_subject(&scope).into());
+        }
+        self.require_writable(&scope)?;
+        let body = self.effective_config(&scope);
+        commit(vec![Record::Config(scope, None)], &body)
+    }
+
+    pub(super) fn read_mode(&self, scope: &str) -> Decided {
+        self.require_readable(scope, self.state.modes.contains_key(scope), Code::NoMode)?;
+        respond(&json!({ "mode": self.mode(scope) }))
+    }
+
+    fn require_mutable_mode(&self) -> Result<(), Error> {
+        self.require(Right::Administer)?;
+        let fixed = || Code::NotPermitted.because("Modes cannot change: mode.mutability is false");
+        self.defaults.is_mode_mutable.then_some(()).ok_or_else(fixed)
+    }
+
+    pub(super) fn set_mode(&self, scope: String) -> Decided {
+        self.require_mutable_mode()?;
+        let sent = self.request.fields()?.text("mode")?.unwrap_or_default();
+        let Some(mode) = MODES.into_iter().find(|it| it.eq_ignore_ascii_case(&sent)) else {
+            let reason = format!("Invalid mode: use one of {}", MODES.join(", "));
+            return Err(Code::InvalidMode.because(reason).into());
+        };
+        // A full registry must be able to leave READONLY, in order to delete.
+        if !self.state.modes.contains_key(&scope) {
+            self.admit(&scope)?;
+        }
+        let begins_import = mode == IMPORT && self.mode(&scope) != IMPORT;
+        let mut records = match begins_import && !self.request.flag("force") {
+            true => self.clear(&scope)?,
+            false => Vec::new(),
+        };
+        records.push(Record::Mode(scope, Some(mode.to_owned())));
+        commit(records, &json!({ "mode": sent }))
+    }
+
+    /// Removes the deleted versions of a scope that has no others.
+    fn clear(&self, scope: &str) -> Result<Vec<Record>, Error> {
+        let versions = self.state.in_scope(scope);
+        if versions.iter().any(|it| !it.is_deleted) {
+            let reason = format!("{} has schemas; force=true imports beside them", title(scope));
+            return Err(Code::NotPermitted.because(reason));
+        }
+        let is_cleared = |it: &str| it == scope || (is_context(scope) && has_prefix(it, scope));
+        for version in &versions {
+            if !self.state.referrers(version).all(|it| is_cleared(&it.subject)) {
+                self.require_unreferenced(version, true)?;
+            }
+        }
+        let mut records = self.tombstones(scope, &versions);
+        records.push(Record::Clear(scope.to_owned(), true));
+        Ok(records)
+    }
+
+    pub(super) fn delete_mode(&self, scope: String) -> Decided {
+        self.require_mutable_mode()?;
+        if !scope.is_empty() && !self.state.modes.contains_key(&scope) {
+            return Err(no_subject(&scope).into());
+        }
+        let is_recursive = is_context(&scope) && self.request.flag("recursive");
+        let scopes = self.state.modes.keys();
+        let scopes = scopes.filter(|it| **it == scope || (is_recursive && has_prefix(it, &scope)));
+        let records = scopes.map(|it| Record::Mode(it.clone(), None)).collect();
+        commit(records, &json!({ "mode": self.mode(&scope) }))
+    }
+}
+
+/// Takes over the settings that a request has.
+fn update(config: &mut Config, fields: &Fields) -> Result<(), Error> {
+    if let Some(name) = fields.text(SENT_LEVEL)? {
+        let level = Level::from_name(&name).ok_or_else(|| {
+            let all = Level::NAMES.join(", ");
+            Code::InvalidLevel.because(format!("Invalid compatibility level: use one of {all}"))
+        })?;
+        config.insert(STORED_LEVEL.to_owned(), level.name().into());
+    }
+    for name in fields.0.keys() {
+        let value = match name.as_str() {
+            "alias" | "compatibilityGroup" | "compatibilityPolicy" => {
+                fields.text(name)?.map(Value::from)
+            }
+            "normalize" | "validateFields" | "validateNewSchemas" | "validateRules" => {
+                fields.flag(name)?.map(Value::from)
+            }
+            "defaultMetadata" | "overrideMetadata" => {
+                fields.metadata(name)?.map(Metadata::into_json)
+            }
+            _ => None,
+        };
+        config.extend(value.map(|value| (name.clone(), value)));
+    }
+    Ok(())
+}
+
+fn title(scope: &str) -> String {
+    match is_context(scope) {
+        true => format!("Context '{}'", context_of(scope)),
+        false => format!("Subject '{scope}'"),
+    }
+}

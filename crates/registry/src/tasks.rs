@@ -1,0 +1,183 @@
+//! Work on the texts of schemas, which needs no state and can take long. `[P]`
+
+use std::sync::Arc;
+
+use md5::{Digest as _, Md5};
+use ottla_schemas::{Budget, Format, Reference, Schema, SchemaError};
+use uuid::Uuid;
+
+use crate::content::Content;
+
+/// Maximum size of the earlier versions that one request compares, with what they refer to.
+const MAX_COMPARED_BYTES: usize = 64 << 20;
+
+/// A compatibility level.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Level(&'static str);
+
+impl Level {
+    /// All levels.
+    pub const NAMES: [&str; 7] = [
+        "NONE",
+        "BACKWARD",
+        "FORWARD",
+        "FULL",
+        "BACKWARD_TRANSITIVE",
+        "FORWARD_TRANSITIVE",
+        "FULL_TRANSITIVE",
+    ];
+    pub(crate) const NONE: Self = Self("NONE");
+    pub(crate) const BACKWARD: Self = Self("BACKWARD");
+
+    /// In any case.
+    pub fn from_name(name: &str) -> Option<Self> {
+        Self::NAMES.into_iter().find(|it| it.eq_ignore_ascii_case(name)).map(Self)
+    }
+
+    pub(crate) fn name(self) -> &'static str {
+        self.0
+    }
+
+    pub(crate) fn is_transitive(self) -> bool {
+        self.0.ends_with("TRANSITIVE")
+    }
+
+    fn includes(self, direction: &str) -> bool {
+        self.0.starts_with(direction) || self.0.starts_with("FULL")
+    }
+}
+
+/// All that is needed to parse a schema.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Source {
+    pub format: Format,
+    pub text: Arc<str>,
+    /// Names and texts, each before those that use it.
+    pub dependencies: Vec<(String, Arc<str>)>,
+}
+
+impl Source {
+    fn parse(&self) -> Result<Schema, SchemaError> {
+        let references = self.dependencies.iter().map(|(name, text)| Reference { name, text });
+        Schema::parse(self.format, &self.text, &Vec::from_iter(references))
+    }
+
+    fn size(&self) -> usize {
+        self.text.len() + self.dependencies.iter().map(|(_, text)| text.len()).sum::<usize>()
+    }
+
+    /// Avro schemas are the same with properties in another order, and with references written out.
+    fn fingerprint(&self, schema: &Schema, text: &str) -> Option<Uuid> {
+        let hash = match self.format {
+            Format::Avro if self.dependencies.is_empty() => Md5::digest(schema.normalized()),
+            Format::Avro => {
+                let whole = Schema::parse(self.format, &schema.formatted("resolved"), &[]).ok()?;
+                Md5::digest(whole.normalized())
+            }
+            _ => Md5::digest(text),
+        };
+        Some(Uuid::from_bytes(hash.into()))
+    }
+}
+
+/// The schema of a request, as it would be stored.
+#[derive(Debug)]
+pub struct Printed {
+    pub text: Arc<str>,
+    pub fingerprint: Option<Uuid>,
+    /// Of the stricter checks for new schemas.
+    pub validation: Result<(), SchemaError>,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub struct Comparison {
+    pub level: Level,
+    pub new: Source,
+    /// With their version numbers, the newest first.
+    pub earlier: Vec<(i32, Source)>,
+}
+
+impl Comparison {
+    /// The reasons against the first version that is not compatible.
+    fn run(&self) -> Result<Vec<String>, SchemaError> {
+        if self.earlier.iter().map(|(_, old)| old.size()).sum::<usize>() > MAX_COMPARED_BYTES {
+            let limit = MAX_COMPARED_BYTES >> 20;
+            return Err(SchemaError::Limit(format!("the versions to compare exceed {limit} MiB")));
+        }
+        let new = self.new.parse()?;
+        let mut budget = Budget::default();
+        for (number, old) in &self.earlier {
+            let old = match old.parse() {
+                Ok(old) => old,
+                Err(error) => return Ok(vec![format!("Version {number} is invalid: {error}")]),
+            };
+            let mut reasons = Vec::new();
+            if self.level.includes("BACKWARD") {
+                let found = new.incompatibilities(&old, &mut budget)?.into_iter();
+                reasons.extend(
+                    found.map(|it| format!("The new schema cannot read version {number}: {it}")),
+                );
+            }
+            if self.level.includes("FORWARD") {
+                let found = old.incompatibilities(&new, &mut budget)?.into_iter();
+                reasons.extend(
+                    found.map(|it| format!("Version {number} cannot read the new schema: {it}")),
+                );
+            }
+            if !reasons.is_empty() {
+                return Ok(reasons);
+            }
+        }
+        Ok(Vec::new())
+    }
+}
+
+#[derive(Debug)]
+pub enum Task {
+    /// With true, it normalises.
+    Print(Source, bool),
+    /// Prints a stored schema for the parameter `format`.
+    Format(Source, String),
+    Compare(Comparison),
+    /// Sets the fingerprints of stored schemas. One whose references are missing has no source.
+    Fingerprint(Vec<(Arc<Content>, Option<Source>)>),
+}
+
+/// The last task of each kind that a request has needed, with its result.
+#[derive(Debug, Default)]
+pub struct Results {
+    pub printed: Option<(Source, bool, Result<Printed, SchemaError>)>,
+    pub formatted: Option<(Source, Result<String, SchemaError>)>,
+    pub compared: Option<(Comparison, Result<Vec<String>, SchemaError>)>,
+}
+
+impl Results {
+    pub fn run(&mut self, task: Task) {
+        match task {
+            Task::Print(source, normalizes) => {
+                let printed = source.parse().map(|schema| {
+                    let text = if normalizes { schema.normalized() } else { schema.text() };
+                    let fingerprint = source.fingerprint(&schema, &text);
+                    Printed { text: text.into(), fingerprint, validation: schema.validate() }
+                });
+                self.printed = Some((source, normalizes, printed));
+            }
+            Task::Format(source, format) => {
+                let text = source.parse().map(|schema| schema.formatted(&format));
+                self.formatted = Some((source, text));
+            }
+            Task::Compare(comparison) => {
+                let reasons = comparison.run();
+                self.compared = Some((comparison, reasons));
+            }
+            Task::Fingerprint(all) => {
+                for (content, source) in all {
+                    content.fingerprint.get_or_init(|| {
+                        let schema = source.as_ref()?.parse().ok()?;
+                        source?.fingerprint(&schema, &schema.text())
+                    });
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,311 @@
+//! The rules on a log in memory, and the records.
+
+use bytes::Bytes;
+use ottla_system::sys::random::Random;
+use ottla_system::testing::fuzz::{each_seed, fuzz, pick};
+use ottla_types::SortedMap;
+use serde_json::{Value, json};
+
+use crate::record::Record;
+use crate::rules::{Call, Decision, Stop};
+use crate::state::State;
+use crate::tasks::Results;
+use crate::{Defaults, Request, Right, Rights};
+
+/// Has all rights, except for subjects that begin with this text.
+struct Except(&'static str);
+
+impl Rights for Except {
+    fn check(&self, right: Right<'_>) -> Result<(), String> {
+        match right {
+            Right::Read(it) | Right::Register(it) | Right::Delete(it) | Right::Configure(it)
+                if it.starts_with(self.0) =>
+            {
+                Err("denied".to_owned())
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
+#[derive(Default)]
+struct Node {
+    state: State,
+    log: Vec<Record>,
+    hidden: Option<&'static str>,
+}
+
+impl Node {
+    fn of(records: impl IntoIterator<Item = Record>) -> Self {
+        let mut node = Self::default();
+        records.into_iter().for_each(|record| node.append(record));
+        node
+    }
+
+    fn append(&mut self, record: Record) {
+        assert_eq!(
+            Record::decode(&record.key(), record.value().as_deref()).as_ref(),
+            Some(&record)
+        );
+        self.log.push(record.clone());
+        self.state.apply(record, 0);
+    }
+
+    fn decide(&self, line: &str, body: Bytes) -> Decision {
+        let refused = |response| Decision { records: Vec::new(), response };
+        let (method, target) = line.split_once(' ').unwrap_or((line, ""));
+        let request = match Request::new(method, target, body) {
+            Ok(request) => request,
+            Err(response) => return refused(response),
+        };
+        let mut results = Results::default();
+        loop {
+            let call = Call {
+                state: &self.state,
+                defaults: &Defaults::default(),
+                request: &request,
+                rights: &Except(self.hidden.unwrap_or("\0")),
+                results: &results,
+                is_current: true,
+            };
+            match call.decide() {
+                Ok(decision) => return decision,
+                Err(Stop::Refused(error)) => return refused(error.into()),
+                Err(Stop::Needs(task)) => results.run(*task),
+            }
+        }
+    }
+
+    /// The body of the response, or only the code of an error.
+    fn send(&mut self, line: &str, body: &Value) -> Value {
+        let Decision { records, response } = self.decide(line, body.to_string().into());
+        records.into_iter().for_each(|record| self.append(record));
+        let body: Value = serde_json::from_slice(&response.body).unwrap_or_default();
+        body.get("error_code").unwrap_or(&body).clone()
+    }
+
+    fn call(&mut self, line: &str) -> Value {
+        self.send(line, &Value::Null)
+    }
+
+    /// The id, or the code of an error.
+    fn register(&mut self, subject: &str, body: &Value) -> Value {
+        let response = self.send(&format!("POST /subjects/{subject}/versions"), body);
+        response.get("id").unwrap_or(&response).clone()
+    }
+
+    /// After compaction has kept the last record of each key, and no tombstones.
+    fn compacted(&self) -> Self {
+        let last = SortedMap::from_iter(self.log.iter().map(Record::key).zip(0..));
+        let kept = self
+            .log
+            .iter()
+            .zip(0..)
+            .filter(|(it, at)| last[&it.key()] == *at && it.value().is_some());
+        Self::of(kept.map(|(record, _)| record.clone()))
+    }
+
+    fn contents(&self) -> impl PartialEq + std::fmt::Debug {
+        let State { subjects, configs, modes, contexts, .. } = &self.state;
+        (subjects, configs, modes, contexts)
+    }
+}
+
+fn avro(name: &str) -> Value {
+    json!({ "schema": format!("\"{name}\"") })
+}
+
+/// The record `R{number}`, which refers to the one before it in that subject.
+fn link(number: u32, subject: Option<&str>) -> Value {
+    let name = format!("R{}", number - 1);
+    let references = subject.map(|it| json!([{ "name": name, "subject": it, "version": 1 }]));
+    let schema = json!({ "type": "record", "name": format!("R{number}"), "fields": [] });
+    json!({ "schema": schema.to_string(), "references": references })
+}
+
+#[test]
+fn equal_schemas_have_one_id_in_each_context() {
+    let mut node = Node::default();
+    for (subject, name, id) in
+        [("a", "int", 1), ("a", "long", 2), ("b", "long", 2), (":.eu:a", "long", 1)]
+    {
+        assert_eq!(node.register(subject, &avro(name)), id);
+    }
+    let records = node.log.len();
+    assert_eq!(node.register("a", &json!({ "schema": "{ \"type\": \"int\" }" })), 1);
+    assert_eq!(node.log.len(), records);
+    assert_eq!(node.call("GET /schemas/ids/2")["guid"], "e1dd9a1e-f98b-451b-5369-0370b393966b");
+    assert_eq!(node.call("GET /contexts/eu/schemas/ids/1/schema"), "long");
+    assert_eq!(node.log[0].key(), br#"{"keytype":"SCHEMA","subject":"a","version":1,"magic":1}"#);
+}
+
+#[test]
+fn levels_choose_direction_and_versions() {
+    let mut node = Node::default();
+    node.send("PUT /config", &json!({ "compatibility": "none" }));
+    node.register("a", &avro("string"));
+    node.register("a", &avro("long"));
+    for (level, expected) in [
+        ("NONE", "int long double"),
+        ("BACKWARD", "long double"),
+        ("FORWARD", "int long"),
+        ("FULL", "long"),
+        ("BACKWARD_TRANSITIVE", ""),
+    ] {
+        node.send("PUT /config/a", &json!({ "compatibility": level }));
+        let accepted = ["int", "long", "double"].into_iter().filter(|name| {
+            node.send("POST /compatibility/subjects/a/versions", &avro(name))["is_compatible"]
+                == true
+        });
+        assert_eq!(Vec::from_iter(accepted).join(" "), expected, "{level}");
+    }
+}
+
+#[test]
+fn an_import_changes_the_meaning_of_no_id() {
+    let mut node = Node::default();
+    node.register("part", &link(1, None));
+    node.register("whole", &link(2, Some("part")));
+    let import = |id: i32| json!({ "schema": "\"int\"", "id": id, "version": 1 });
+    assert_eq!(node.register("a", &import(7)), 42205);
+    assert_eq!(node.send("PUT /mode", &json!({ "mode": "IMPORT" })), 42205);
+    node.send("PUT /mode?force=true", &json!({ "mode": "IMPORT" }));
+    assert_eq!(node.register("a", &import(2)), 42205);
+    assert_eq!(node.register("part", &import(7)), 42206);
+    assert_eq!(node.register("a", &import(i32::MAX)), i32::MAX);
+    node.call("DELETE /mode");
+    assert_eq!(node.register("b", &avro("long")), 42205);
+}
+
+#[test]
+fn references_are_kept_and_limited() {
+    let mut node = Node::default();
+    node.register("s1", &link(1, None));
+    for number in 2..=102 {
+        let id =
+            node.register(&format!("s{number}"), &link(number, Some(&format!("s{}", number - 1))));
+        assert_eq!(id, if number <= 101 { number } else { 42201 });
+    }
+    assert_eq!(node.call("DELETE /subjects/s100"), 42206);
+    node.call("DELETE /subjects/s101");
+    assert_eq!(node.call("DELETE /subjects/s100"), json!([1]));
+    assert_eq!(node.call("DELETE /subjects/s100?permanent=true"), 42206);
+    assert_eq!(node.register("s100", &link(100, Some("s99"))), 100);
+    assert_eq!(node.call("GET /subjects/s100/versions?deleted=true"), json!([1, 2]));
+}
+
+#[test]
+fn no_route_shows_a_subject_without_the_right() {
+    let mut node = Node::default();
+    let guid = node.send("POST /subjects/secret/versions", &link(1, None))["guid"].clone();
+    node.register("open", &link(2, Some("secret")));
+    node.send("PUT /config/alias", &json!({ "alias": "secret" }));
+    node.hidden = Some("secret");
+    for line in [
+        "GET /subjects/alias/versions/1",
+        "GET /subjects/:.:secret/versions",
+        "GET /subjects/open/versions/1?format=resolved",
+        "GET /schemas/ids/1?subject=open",
+        "GET /config/secret",
+        &format!("GET /schemas/guids/{}", guid.as_str().unwrap()),
+        "DELETE /subjects/alias",
+        "POST /compatibility/subjects/secret/versions",
+        "POST /subjects/new/versions",
+    ] {
+        assert_eq!(node.send(line, &link(3, Some("open"))), 40301, "{line}");
+    }
+    assert_eq!(node.call("GET /subjects"), json!(["open"]));
+    assert_eq!(node.call("GET /schemas").as_array().unwrap().len(), 1);
+}
+
+fn random_request(dice: &Random) -> (String, Value) {
+    let subject = pick(dice, &["a", "%22%C3%A9%5C", ":.c:a"]);
+    let scope = pick(dice, &[subject, "", ":.c:"]).to_owned();
+    let version = 1 + dice.below(3);
+    let permanent = pick(dice, &["", "?permanent=true"]);
+    let line = match dice.below(12) {
+        0..5 => format!("POST /subjects/{subject}/versions"),
+        5..8 => format!("DELETE /subjects/{subject}{permanent}"),
+        8..10 => format!("DELETE /subjects/{subject}/versions/{version}{permanent}"),
+        10 => format!("PUT /{}/{scope}", pick(dice, &["config", "mode"])),
+        _ => format!("DELETE /{}/{scope}", pick(dice, &["config", "mode"])),
+    };
+    let mut body =
+        pick(dice, &[avro("int"), avro("long"), link(1, None), link(2, Some("a"))]).clone();
+    body["metadata"] =
+        pick(dice, &[json!(null), json!({ "properties": { "n": version } })]).clone();
+    body["compatibility"] = "NONE".into();
+    body["mode"] = (*pick(dice, &["IMPORT", "READWRITE"])).into();
+    (line, body)
+}
+
+#[test]
+fn compaction_changes_no_state_and_frees_no_id() {
+    each_seed(30, |seed| {
+        let dice = Random::from_seed(seed);
+        let mut node = Node::default();
+        let mut meanings = SortedMap::new();
+        for _ in 0..100 {
+            let (line, body) = random_request(&dice);
+            node.send(&line, &body);
+            for it in node.state.subjects.values().flatten() {
+                let first =
+                    meanings.entry((it.context().to_owned(), it.id)).or_insert(it.content.guid);
+                assert_eq!(*first, it.content.guid, "{line}");
+            }
+            if dice.below(5) == 0 {
+                let compacted = node.compacted();
+                assert_eq!(
+                    (compacted.contents(), compacted.state.size),
+                    (node.contents(), node.state.size)
+                );
+                node = compacted;
+            }
+        }
+    });
+}
+
+#[test]
+fn an_outdated_decision_is_undone_for_other_readers() {
+    each_seed(100, |seed| {
+        let dice = Random::from_seed(seed);
+        let mut node = Node::default();
+        let mut outdated = Vec::new();
+        for step in 0..20 {
+            let (line, body) = random_request(&dice);
+            if step >= 10 && outdated.is_empty() {
+                outdated = node.decide(&line, body.to_string().into()).records;
+            } else {
+                node.send(&line, &body);
+            }
+        }
+        let repairs = outdated.iter().flat_map(|record| node.state.undo(record)).collect();
+        let other = Node::of([node.log.clone(), outdated, repairs].concat());
+        assert_eq!(other.contents(), node.contents());
+        assert_eq!(other.compacted().contents(), node.contents());
+    });
+}
+
+#[test]
+fn damaged_requests_and_records_are_refused_or_stored_faithfully() {
+    let dice = Random::from_seed(1);
+    let requests =
+        (0..50).map(|_| random_request(&dice)).map(|(line, body)| format!("{line}\n{body}").into());
+    let mut node = Node::default();
+    fuzz(3000, &Vec::from_iter(requests), |bytes| {
+        let text = String::from_utf8_lossy(bytes);
+        let (line, body) = text.split_once('\n').unwrap_or((&text, ""));
+        let decision = node.decide(line, body.to_owned().into());
+        assert!(decision.response.status < 500, "{text}");
+        decision.records.into_iter().for_each(|record| node.append(record));
+    });
+    let records = node.log.iter().map(|it| [it.key(), it.value().unwrap_or_default()].join(&b'\n'));
+    fuzz(3000, &Vec::from_iter(records), |bytes| {
+        let mut parts = bytes.splitn(2, |byte| *byte == b'\n');
+        if let Some(record) =
+            Record::decode(parts.next().unwrap(), parts.next().filter(|it| !it.is_empty()))
+        {
+            node.append(record);
+        }
+    });
+}

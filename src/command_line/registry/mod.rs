@@ -1,0 +1,90 @@
+//! `ottla schema-registry`: the schema registry without a broker, as a client of any Kafka cluster.
+
+mod settings;
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use clap::Args;
+use ottla_registry::Registry;
+use tracing::{info, warn};
+
+pub use self::settings::Settings;
+use super::{CommandError, key_and_value};
+use crate::config::Sources;
+use crate::http::registry::{Access, Server};
+use crate::node::registry::bind_port;
+use crate::sys::clock::SystemClock;
+use crate::sys::signals::Signals;
+use crate::sys::{descriptors, tasks};
+use crate::{logging, server};
+
+#[derive(Debug, Args)]
+pub struct Arguments {
+    /// Properties file of Confluent's registry. SCHEMA_REGISTRY_... variables take precedence over it.
+    file: Option<PathBuf>,
+    /// A setting that takes precedence over file and variables, such as
+    /// kafkastore.bootstrap.servers=localhost:9092. Can be repeated.
+    #[arg(long = "override", value_name = "KEY=VALUE", value_parser = key_and_value)]
+    overrides: Vec<(String, String)>,
+}
+
+/// Serves until a signal ends it.
+pub fn run(Arguments { file, overrides }: Arguments) -> Result<u8, CommandError> {
+    let settings = Settings::load(&Sources::from_process(file, overrides));
+    let settings = settings.map_err(CommandError::Refused)?;
+    let _log = logging::init()?;
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    if rustix::process::getpid().is_init() {
+        runtime.spawn(server::reap_orphans());
+    }
+    let result = runtime.block_on(async {
+        let mut signals = Signals::listen()?;
+        let server = tokio::select! {
+            server = start(settings) => server.map_err(|it| CommandError::Refused(it.to_string()))?,
+            _ = signals.wait() => return Ok(0),
+        };
+        let signal = signals.wait().await;
+        info!("Terminating process due to signal {signal}");
+        server.stop();
+        Ok(0)
+    });
+    // The start may still wait for a broker.
+    runtime.shutdown_background();
+    result
+}
+
+async fn start(settings: Settings) -> Result<Server, Box<dyn std::error::Error>> {
+    let (client, mut warnings) = settings.client()?;
+    let topic = settings.topic()?;
+    let defaults = settings.defaults()?;
+    let timeout = settings.start_timeout()?;
+    let access = settings.access()?;
+    let mut ports = Vec::new();
+    let mut urls = Vec::new();
+    for (host, port, has_tls) in settings.listeners()? {
+        let tls = has_tls.then(|| settings.tls()).transpose()?;
+        let listener = bind_port(&host, port)?;
+        let address = listener.local_address();
+        warnings.extend(tls.iter().flat_map(|tls| tls.warnings()));
+        let needs_login = access.users.is_some() || tls.iter().any(|it| it.requires_certificate());
+        if !needs_login && !address.ip().to_canonical().is_loopback() {
+            warnings.push(format!("other hosts can connect to {address} without authentication."));
+        }
+        urls.push(format!("{}://{address}", if has_tls { "https" } else { "http" }));
+        ports.push((listener, tls));
+    }
+    for warning in warnings.into_iter().chain(settings.unread()) {
+        warn!("Schema registry: {warning}");
+    }
+    let registry = Arc::new(Registry::start(client, topic, defaults, SystemClock::shared())?);
+    let loading = Arc::clone(&registry);
+    // Health checks take an open port for readiness.
+    tasks::blocking(move || loading.wait_until_loaded(timeout)).await.map_err(|_| "stopped")??;
+    let descriptors = descriptors::raise_limit_if_low();
+    let server = Server::start(registry, Access::Standalone(access), ports, descriptors)?;
+    info!("Schema registry at {}", urls.join(" and "));
+    // Scripts and test containers wait for this line.
+    info!("Server started, listening for requests...");
+    Ok(server)
+}

@@ -1,0 +1,102 @@
+//! The port of the schema registry, from the settings.
+
+use std::sync::Arc;
+
+use tracing::{info, warn};
+
+use super::{Broker, StartError, local};
+use crate::config::listeners::parse_address;
+use crate::config::{Config, keys};
+use crate::http::registry::BuiltIn;
+use crate::http::{Started, needs_credentials};
+use crate::network::{Listener, ListenerInfo, SocketSettings};
+use crate::protocol::apis::ListenerKind;
+
+/// `ottla.schema.registry.listener`, if it is set.
+pub fn address(config: &Config) -> Option<String> {
+    config.get(keys::OTTLA_SCHEMA_REGISTRY_LISTENER).filter(|it| !it.is_empty())
+}
+
+/// A socket that does not listen yet.
+pub fn bind_port(host: &str, port: u16) -> Result<Listener, StartError> {
+    let info = ListenerInfo { name: "SCHEMA_REGISTRY_HTTP".to_owned(), kind: ListenerKind::Broker };
+    Ok(Listener::bind(
+        info,
+        host,
+        port,
+        SocketSettings { backlog: 1024, ..SocketSettings::default() },
+    )?)
+}
+
+/// Takes the port before the node joins its cluster. Requests wait there until it has.
+pub(super) fn bind(config: &Config) -> Result<Option<Listener>, StartError> {
+    let key = keys::OTTLA_SCHEMA_REGISTRY_LISTENER.name;
+    let Some(address) = address(config) else { return Ok(None) };
+    if !config.node().is_broker {
+        warn!("{key} has no effect on a node that is only a controller");
+        return Ok(None);
+    }
+    let malformed = || StartError::Bind(format!("{key} is {address}, which is not HOST:PORT"));
+    let (host, port) = parse_address(&address).ok_or_else(malformed)?;
+    let listener = bind_port(host, port)?;
+    listener.listen()?;
+    Ok(Some(listener))
+}
+
+impl Broker {
+    /// The URL at which this computer reaches the schema registry, if the broker has one.
+    pub fn schema_registry_url(&self) -> Option<&str> {
+        self.registry.as_ref().map(BuiltIn::url)
+    }
+
+    /// Hands the running broker to its HTTP servers. It stops if that fails.
+    pub(super) async fn serve_http(
+        mut self,
+        started: Started,
+        registry: Option<Listener>,
+        descriptors: usize,
+    ) -> Result<Self, StartError> {
+        let started = Arc::new(started);
+        match registry.map(|listener| start(&started, listener, descriptors)).transpose() {
+            Ok(registry) => self.registry = registry,
+            Err(error) => {
+                self.stop().await;
+                return Err(StartError::Thread(error));
+            }
+        }
+        if let Some(http) = &self.http {
+            http.started(started);
+        }
+        info!("[KafkaServer id={}] started", self.node_id());
+        Ok(self)
+    }
+}
+
+fn start(
+    broker: &Arc<Started>,
+    listener: Listener,
+    descriptors: usize,
+) -> std::io::Result<BuiltIn> {
+    let (address, security) = (listener.local_address(), &broker.security);
+    let needs_login = needs_credentials(&broker.parts.config.current()) || security.certificates;
+    let is_exposed = !address.ip().to_canonical().is_loopback();
+    if needs_login && security.users.is_none() && !security.certificates {
+        warn!(
+            "Nobody can log in to the schema registry of this secured broker: that needs a SASL \
+             listener, or ottla.http.ssl.enable and listener.name.http.ssl.client.auth"
+        );
+    } else if is_exposed && !needs_login {
+        warn!("Other hosts can use the schema registry at {address} without authentication");
+    } else if is_exposed && security.tls.is_none() {
+        warn!(
+            "The schema registry at {address} takes passwords without TLS; see ottla.http.ssl.enable"
+        );
+    }
+    let scheme = if security.tls.is_some() { "https" } else { "http" };
+    BuiltIn::start(
+        broker,
+        listener,
+        format!("{scheme}://{}", local::reachable(address)),
+        descriptors,
+    )
+}
