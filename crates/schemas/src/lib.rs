@@ -5,10 +5,14 @@
 //! here opens a file or a URL. Schemas and records come from clients, so all work has [`limits`].
 
 mod avro;
+mod comparison;
 pub mod json;
 mod json_schema;
 pub mod limits;
+mod path;
 mod protobuf;
+#[cfg(test)]
+mod tests;
 
 use std::fmt;
 
@@ -65,6 +69,12 @@ pub enum SchemaError {
 impl SchemaError {
     pub(crate) fn invalid(message: impl Into<String>) -> Self {
         Self::Invalid(message.into())
+    }
+
+    fn in_reference(mut self, name: &str) -> Self {
+        let (Self::Invalid(message) | Self::Limit(message)) = &mut self;
+        *message = format!("in the reference {name:.200}: {message}");
+        self
     }
 }
 

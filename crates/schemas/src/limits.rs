@@ -28,6 +28,11 @@ impl Budget {
         Self { limit: steps, spent: 0 }
     }
 
+    /// For hashing, comparing or copying `text`.
+    pub(crate) fn spend_on(&mut self, text: &str) -> Result<()> {
+        self.spend(1 + text.len() / 16)
+    }
+
     pub fn spend(&mut self, steps: usize) -> Result<()> {
         self.spent = self.spent.saturating_add(steps as u64);
         if self.spent > self.limit {

@@ -1,33 +1,181 @@
-//! The methods that a format has. `[P]`
+//! Apache Avro 1.12. `[P]`
+//!
+//! Where the specification leaves a choice, this follows Avro's Java library, whose output is the stored
+//! text. The crate apache-avro prints another text and has other rules for compatibility.
+//!
+//! All types of a schema and its references are in one list and refer to each other by index.
 
-use crate::{Budget, Reference, Result, bail};
+mod compatibility;
+mod decode;
+mod defaults;
+mod encode;
+mod logical;
+mod parse;
+mod print;
+
+use indexmap::{IndexMap, IndexSet};
+
+use self::logical::Logical;
+use crate::json::{self, Object, Value};
+use crate::{Result, bail};
+
+type TypeId = usize;
+
+#[derive(Debug, Default)]
+pub struct Schema {
+    types: Vec<Type>,
+    by_name: IndexMap<String, TypeId>,
+    root: TypeId,
+    /// The roots of the references, which the stored text only names.
+    referenced: Vec<TypeId>,
+}
+
+#[derive(Debug, Default)]
+struct Type {
+    kind: Kind,
+    /// The full name of a record, enum or fixed; otherwise empty.
+    name: String,
+    notes: Notes,
+    logical: Option<Logical>,
+}
+
+/// What types and fields have besides their structure.
+#[derive(Debug, Default)]
+struct Notes {
+    doc: Option<String>,
+    /// For a type, full names.
+    aliases: IndexSet<String>,
+    properties: Object,
+}
+
+#[derive(Debug, Default)]
+enum Kind {
+    /// A name that was used before its definition. None is left after parsing.
+    #[default]
+    Undefined,
+    Null,
+    Boolean,
+    Int,
+    Long,
+    Float,
+    Double,
+    Bytes,
+    String,
+    Array(TypeId),
+    Map(TypeId),
+    Union(Vec<TypeId>),
+    Fixed(usize),
+    Enum {
+        symbols: IndexSet<String>,
+        default: Option<String>,
+    },
+    Record {
+        fields: Fields,
+        is_error: bool,
+    },
+}
+
+type Fields = IndexMap<String, Field>;
 
 #[derive(Debug)]
-pub enum Schema {}
+struct Field {
+    type_id: TypeId,
+    default: Option<Value>,
+    /// `None` for ascending.
+    order: Option<String>,
+    notes: Notes,
+}
+
+impl Kind {
+    /// Without properties they are the first of each schema's types, in this order.
+    const PRIMITIVES: [Self; 8] = [
+        Self::Null,
+        Self::Boolean,
+        Self::Int,
+        Self::Long,
+        Self::Float,
+        Self::Double,
+        Self::Bytes,
+        Self::String,
+    ];
+
+    fn primitive(word: &str) -> Option<(TypeId, Self)> {
+        Self::PRIMITIVES.into_iter().enumerate().find(|(_, kind)| kind.word() == word)
+    }
+
+    fn word(&self) -> &'static str {
+        match self {
+            Self::Undefined => "undefined",
+            Self::Null => "null",
+            Self::Boolean => "boolean",
+            Self::Int => "int",
+            Self::Long => "long",
+            Self::Float => "float",
+            Self::Double => "double",
+            Self::Bytes => "bytes",
+            Self::String => "string",
+            Self::Array(_) => "array",
+            Self::Map(_) => "map",
+            Self::Union(_) => "union",
+            Self::Fixed(_) => "fixed",
+            Self::Enum { .. } => "enum",
+            Self::Record { .. } => "record",
+        }
+    }
+}
+
+impl Type {
+    /// What identifies it among the branches of a union.
+    fn label(&self) -> &str {
+        if self.name.is_empty() { self.kind.word() } else { &self.name }
+    }
+}
+
+/// Namespace and simple name.
+fn split_name(full_name: &str) -> (&str, &str) {
+    full_name.rsplit_once('.').unwrap_or(("", full_name))
+}
+
+/// A name with a dot ignores `namespace`.
+fn full_name(name: &str, namespace: &str) -> String {
+    match name.rsplit_once('.').unwrap_or((namespace, name)) {
+        ("", name) => name.to_owned(),
+        (namespace, name) => format!("{namespace}.{name}"),
+    }
+}
+
+/// JSON has no numbers for these, so they are strings.
+fn is_non_finite(text: &str) -> bool {
+    matches!(text, "NaN" | "Infinity" | "-Infinity")
+}
 
 impl Schema {
-    pub fn parse(_text: &str, _references: &[Reference<'_>]) -> Result<Self> {
-        bail!("this format is not supported")
-    }
+    /// Older versions of Avro checked neither names nor defaults this strictly.
     pub fn validate(&self) -> Result<()> {
-        match *self {}
+        for named in self.by_name.values().map(|id| &self.types[*id]) {
+            for name in named.notes.aliases.iter().chain([&named.name]) {
+                name.split('.').try_for_each(check_name)?;
+            }
+            match &named.kind {
+                Kind::Enum { symbols, .. } => {
+                    symbols.iter().try_for_each(|name| check_name(name))?
+                }
+                Kind::Record { fields, .. } => {
+                    fields.keys().try_for_each(|name| check_name(name))?
+                }
+                _ => {}
+            }
+        }
+        self.check_defaults()?;
+        // A definition moves to the first use of its name, so the stored text can be nested deeper.
+        json::parse(&self.text()).map(drop)
     }
-    pub fn text(&self) -> String {
-        match *self {}
+}
+
+fn check_name(name: &str) -> Result<()> {
+    let is_letter = |c: char| c.is_ascii_alphabetic() || c == '_';
+    if !name.starts_with(is_letter) || !name.chars().all(|c| is_letter(c) || c.is_ascii_digit()) {
+        bail!("the name \"{name:.100}\" must match [A-Za-z_][A-Za-z0-9_]*");
     }
-    pub fn normalized(&self) -> String {
-        match *self {}
-    }
-    pub fn incompatibilities(&self, _writer: &Self, _budget: &mut Budget) -> Result<Vec<String>> {
-        match *self {}
-    }
-    pub fn encode(&self, _json: &str) -> Result<Vec<u8>> {
-        match *self {}
-    }
-    pub fn formatted(&self, _format: &str) -> String {
-        match *self {}
-    }
-    pub fn decode(&self, _payload: &[u8]) -> Result<String> {
-        match *self {}
-    }
+    Ok(())
 }

@@ -3,13 +3,19 @@
 //! A schema's stored text depends on both. serde_json keeps them only with features that would change
 //! all other JSON in the program.
 
+mod decimal;
 mod parse;
 
+use std::cmp::Ordering;
 use std::fmt::{self, Write as _};
 
-use indexmap::IndexMap;
+use indexmap::{IndexMap, IndexSet};
+use ottla_types::Sort as _;
 
+pub(crate) use self::decimal::Decimal;
 pub use self::parse::parse;
+pub(crate) use self::parse::{parse_first, parse_with_comments};
+use crate::{Result, SchemaError};
 
 /// Of equal keys, the first gives the position and the last the value.
 pub type Object = IndexMap<String, Value>;
@@ -48,6 +54,45 @@ impl Value {
         if let Self::Object(object) = self { Some(object) } else { None }
     }
 
+    /// The different strings in this array, which is the value of `key`.
+    pub(crate) fn to_names(&self, key: &str) -> Result<IndexSet<String>> {
+        let name = |item: &Self| item.as_str().map(str::to_owned);
+        let names = self.as_array().and_then(|items| items.iter().map(name).collect());
+        names.ok_or_else(|| SchemaError::invalid(format!("\"{key}\" must be an array of strings")))
+    }
+
+    /// For messages, which must not repeat a large value.
+    pub(crate) fn describe(&self) -> String {
+        match self {
+            Self::Array(_) => "an array".to_owned(),
+            Self::Object(_) => "an object".to_owned(),
+            Self::String(text) => format!("\"{text:.60}\""),
+            _ => format!("{:.60}", self.to_string()),
+        }
+    }
+
+    /// Calls `change` for each value, inner ones first.
+    pub(crate) fn rewrite(&mut self, change: &dyn Fn(&mut Self)) {
+        match self {
+            Self::Array(items) => items.iter_mut().for_each(|item| item.rewrite(change)),
+            Self::Object(object) => object.values_mut().for_each(|item| item.rewrite(change)),
+            _ => {}
+        }
+        change(self);
+    }
+
+    /// With the keys of all objects in Java's order.
+    pub(crate) fn sorted(mut self) -> Self {
+        self.rewrite(&|value| {
+            if let Self::Object(object) = value {
+                let mut entries: Vec<_> = object.drain(..).collect();
+                entries.order_by(|a, b| java_order(&a.0, &b.0));
+                object.extend(entries);
+            }
+        });
+        self
+    }
+
     /// Appends the text.
     pub fn write(&self, out: &mut String) {
         match self {
@@ -81,6 +126,11 @@ impl fmt::Display for Value {
         self.write(&mut text);
         f.write_str(&text)
     }
+}
+
+/// Java compares strings by their UTF-16 units.
+pub(crate) fn java_order(a: &str, b: &str) -> Ordering {
+    a.encode_utf16().cmp(b.encode_utf16())
 }
 
 /// Appends a comma, unless an array or object has just begun.

@@ -12,6 +12,16 @@ pub fn parse(text: &str) -> Result<Value> {
     Parser { text, at: 0, allows_comments: false }.document()
 }
 
+/// Avro's schemas may have comments as in Java.
+pub fn parse_with_comments(text: &str) -> Result<Value> {
+    Parser { text, at: 0, allows_comments: true }.document()
+}
+
+/// Ignores what follows the first value, as Confluent's registry does in a JSON Schema.
+pub fn parse_first(text: &str) -> Result<Value> {
+    Parser { text, at: 0, allows_comments: false }.value(0)
+}
+
 struct Parser<'a> {
     text: &'a str,
     at: usize,

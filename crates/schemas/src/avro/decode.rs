@@ -1,0 +1,207 @@
+//! From Avro's binary encoding to JSON. `[P]`
+//!
+//! A union is its plain value. Only if another branch could be meant is it `{"type": value}`, as in
+//! Avro's own JSON encoding. Bytes are the characters U+0000 to U+00FF.
+
+use std::fmt::Write as _;
+
+use super::{Kind, Logical, Schema, Type, TypeId, is_non_finite};
+use crate::json::{write_comma, write_key, write_string};
+use crate::limits::{check_record_size, deeper};
+use crate::path::within;
+use crate::{Budget, Result, bail};
+
+impl Schema {
+    pub fn decode(&self, payload: &[u8]) -> Result<String> {
+        let budget = Budget::default();
+        let mut decoder = Decoder { types: &self.types, rest: payload, out: String::new(), budget };
+        match &self.types[self.root] {
+            // Confluent's serializers write these without a length.
+            root @ Type { kind: Kind::Bytes, .. } => decoder.bytes(root, payload.len())?,
+            _ => decoder.value(self.root, 0)?,
+        }
+        if !decoder.rest.is_empty() {
+            bail!("{} bytes follow the end of the record", decoder.rest.len());
+        }
+        check_record_size(decoder.out.len())?;
+        Ok(decoder.out)
+    }
+}
+
+struct Decoder<'a> {
+    types: &'a [Type],
+    rest: &'a [u8],
+    out: String,
+    budget: Budget,
+}
+
+impl<'a> Decoder<'a> {
+    fn value(&mut self, id: TypeId, depth: usize) -> Result<()> {
+        self.budget.spend(1)?;
+        check_record_size(self.out.len())?;
+        let this = &self.types[id];
+        match &this.kind {
+            Kind::Array(items) => self.blocks(*items, false, deeper(depth)?),
+            Kind::Map(values) => self.blocks(*values, true, deeper(depth)?),
+            Kind::Union(branches) => self.union(branches, deeper(depth)?),
+            Kind::Record { fields, .. } => {
+                self.out.push('{');
+                for (name, field) in fields {
+                    write_key(&mut self.out, name);
+                    self.value(field.type_id, deeper(depth)?)
+                        .map_err(|error| within(error, name))?;
+                }
+                self.out.push('}');
+                Ok(())
+            }
+            _ => self.scalar(this),
+        }
+    }
+
+    fn scalar(&mut self, this: &Type) -> Result<()> {
+        match &this.kind {
+            Kind::Boolean => match self.take(1)? {
+                [0] => self.out.push_str("false"),
+                [1] => self.out.push_str("true"),
+                _ => bail!("a boolean is neither 0 nor 1"),
+            },
+            Kind::Int | Kind::Long => {
+                let number = self.long()?;
+                if matches!(this.kind, Kind::Int) && i32::try_from(number).is_err() {
+                    bail!("{number} is too large for an int");
+                }
+                if let Some(Logical::Temporal(temporal, unit)) = this.logical
+                    && let Some(text) = temporal.format(number, unit)
+                {
+                    write_string(&mut self.out, &text);
+                } else {
+                    _ = write!(self.out, "{number}");
+                }
+            }
+            Kind::Float | Kind::Double => {
+                let text = match this.kind {
+                    Kind::Float => format!("{:?}", f32::from_bits(self.little_endian(4)? as u32)),
+                    _ => format!("{:?}", f64::from_bits(self.little_endian(8)?)),
+                };
+                match text.replace("inf", "Infinity") {
+                    word if is_non_finite(&word) => write_string(&mut self.out, &word),
+                    number => self.out.push_str(&number),
+                }
+            }
+            Kind::String => self.string()?,
+            Kind::Bytes => {
+                let length = self.length()?;
+                self.bytes(this, length)?;
+            }
+            Kind::Fixed(size) => self.bytes(this, *size)?,
+            Kind::Enum { symbols, .. } => {
+                let index = self.length()?;
+                let Some(symbol) = symbols.get_index(index) else {
+                    bail!("the enum has no symbol {index}")
+                };
+                write_string(&mut self.out, symbol);
+            }
+            _ => self.out.push_str("null"),
+        }
+        Ok(())
+    }
+
+    fn blocks(&mut self, id: TypeId, is_map: bool, depth: usize) -> Result<()> {
+        self.out.push(if is_map { '{' } else { '[' });
+        while let count @ (..=-1 | 1..) = self.long()? {
+            // A negative count is followed by the block's size, for readers that skip it.
+            if count < 0 {
+                self.length()?;
+            }
+            for _ in 0..count.unsigned_abs() {
+                write_comma(&mut self.out);
+                if is_map {
+                    self.string()?;
+                    self.out.push(':');
+                }
+                self.value(id, depth)?;
+            }
+        }
+        self.out.push(if is_map { '}' } else { ']' });
+        Ok(())
+    }
+
+    fn union(&mut self, branches: &[TypeId], depth: usize) -> Result<()> {
+        let index = self.length()?;
+        let Some(chosen) = branches.get(index) else { bail!("the union has no branch {index}") };
+        let start = self.out.len();
+        self.value(*chosen, depth)?;
+        let json = &self.out[start..];
+        self.budget.spend(branches.len() / 4 + json.len() / 1024)?;
+        let first_key = json.strip_prefix("{\"").and_then(|rest| rest.split('"').next());
+        let is_ambiguous = branches.iter().any(|id| {
+            let branch = &self.types[*id];
+            first_key == Some(branch.label()) || (id != chosen && may_encode(branch, json))
+        });
+        if is_ambiguous {
+            let mut head = "{".to_owned();
+            write_key(&mut head, self.types[*chosen].label());
+            self.out.insert_str(start, &head);
+            self.out.push('}');
+        }
+        Ok(())
+    }
+
+    fn string(&mut self) -> Result<()> {
+        let length = self.length()?;
+        let text = String::from_utf8_lossy(self.take(length)?);
+        write_string(&mut self.out, &text);
+        Ok(())
+    }
+
+    fn bytes(&mut self, this: &Type, length: usize) -> Result<()> {
+        let bytes = self.take(length)?;
+        if let Some(value) = this.logical.and_then(|logical| logical.decode(bytes)) {
+            value.write(&mut self.out);
+            return self.budget.spend(length * length / 16);
+        }
+        write_string(&mut self.out, &bytes.iter().copied().map(char::from).collect::<String>());
+        Ok(())
+    }
+
+    fn take(&mut self, length: usize) -> Result<&'a [u8]> {
+        let Some(bytes) = self.rest.split_off(..length) else { bail!("the record ends too early") };
+        check_record_size(length)?;
+        Ok(bytes)
+    }
+
+    fn little_endian(&mut self, length: usize) -> Result<u64> {
+        Ok(self.take(length)?.iter().rfold(0, |sum, byte| sum << 8 | u64::from(*byte)))
+    }
+
+    fn length(&mut self) -> Result<usize> {
+        let Ok(length) = self.long()?.try_into() else { bail!("a length or index is negative") };
+        Ok(length)
+    }
+
+    fn long(&mut self) -> Result<i64> {
+        let mut zigzag = 0;
+        for shift in (0..64).step_by(7) {
+            let byte = self.take(1)?[0];
+            zigzag |= u64::from(byte & 0x7f) << shift;
+            if byte < if shift == 63 { 2 } else { 0x80 } {
+                return Ok((zigzag >> 1) as i64 ^ -((zigzag & 1) as i64));
+            }
+        }
+        bail!("a number has more than 64 bits")
+    }
+}
+
+/// Whether the encoder takes this kind of JSON value for `branch`.
+fn may_encode(branch: &Type, json: &str) -> bool {
+    match (json.as_bytes(), &branch.kind) {
+        ([b'"', ..], Kind::Float | Kind::Double) => is_non_finite(json.trim_matches('"')),
+        ([b'"', ..], Kind::Int | Kind::Long) => branch.logical.is_some(),
+        ([b'"', ..], Kind::String | Kind::Bytes | Kind::Fixed(_) | Kind::Enum { .. })
+        | ([b'{', ..], Kind::Map(_) | Kind::Record { .. })
+        | ([b'-' | b'0'..=b'9', ..], Kind::Int | Kind::Long | Kind::Float | Kind::Double) => true,
+        ([b'{', ..], _) => matches!(branch.logical, Some(Logical::Duration)),
+        ([b'-' | b'0'..=b'9', ..], _) => matches!(branch.logical, Some(Logical::Decimal { .. })),
+        _ => false,
+    }
+}

@@ -1,0 +1,204 @@
+//! From JSON to Avro's binary encoding. `[P]`
+//!
+//! A union takes `{"type": value}`, or a plain value for the first branch that it fits. A missing field
+//! gets its default; an unknown one is an error, since its value would be lost.
+
+use super::{Fields, Kind, Logical, Schema, Type, TypeId, is_non_finite};
+use crate::json::{self, Object, Value};
+use crate::limits::{check_record_size, deeper};
+use crate::path::{mismatch, within};
+use crate::{Budget, Result, SchemaError, bail};
+
+impl Schema {
+    pub fn encode(&self, json: &str) -> Result<Vec<u8>> {
+        let value = json::parse(json)?;
+        let budget = Budget::default();
+        let mut encoder =
+            Encoder { types: &self.types, out: Vec::new(), is_default: false, budget };
+        match &self.types[self.root] {
+            // Confluent's deserializers expect these without a length.
+            root @ Type { kind: Kind::Bytes, .. } => encoder.bytes(root, &value, None),
+            _ => encoder.value(self.root, &value, 0).map(|()| encoder.out),
+        }
+    }
+}
+
+struct Encoder<'a> {
+    types: &'a [Type],
+    out: Vec<u8>,
+    /// Within a default, which has neither logical notations nor named branches.
+    is_default: bool,
+    budget: Budget,
+}
+
+impl Encoder<'_> {
+    fn value(&mut self, id: TypeId, value: &Value, depth: usize) -> Result<()> {
+        self.budget.spend_on(value.as_str().or_else(|| value.as_number()).unwrap_or(""))?;
+        let this = &self.types[id];
+        match (&this.kind, value) {
+            (Kind::Union(branches), _) => self.union(branches, value, deeper(depth)?)?,
+            (Kind::Record { fields, .. }, Value::Object(object)) => {
+                self.record(fields, object, deeper(depth)?)?
+            }
+            (Kind::Array(id), Value::Array(items)) => {
+                self.begin_block(items.len());
+                for (index, item) in items.iter().enumerate() {
+                    self.value(*id, item, deeper(depth)?).map_err(|error| within(error, &index))?;
+                }
+                self.long(0);
+            }
+            (Kind::Map(id), Value::Object(entries)) => {
+                self.begin_block(entries.len());
+                for (key, item) in entries.iter() {
+                    self.budget.spend_on(key)?;
+                    self.with_length(key.as_bytes());
+                    self.value(*id, item, deeper(depth)?).map_err(|error| within(error, key))?;
+                }
+                self.long(0);
+            }
+            (Kind::Bytes, _) => {
+                self.bytes(this, value, None).map(|bytes| self.with_length(&bytes))?
+            }
+            (Kind::Fixed(size), _) => {
+                self.bytes(this, value, Some(*size)).map(|bytes| self.out.extend(bytes))?
+            }
+            _ => self.scalar(this, value).ok_or_else(|| unexpected(this, value))?,
+        }
+        check_record_size(self.out.len())
+    }
+
+    fn scalar(&mut self, this: &Type, value: &Value) -> Option<()> {
+        let float =
+            || value.as_number().or_else(|| value.as_str().filter(|text| is_non_finite(text)));
+        let is_word = value.as_str().is_some();
+        match (&this.kind, value) {
+            (Kind::Null, Value::Null) => {}
+            (Kind::Boolean, Value::Bool(value)) => self.out.push((*value).into()),
+            (Kind::Int, _) => self.long(i32::try_from(self.integer(this, value)?).ok()?.into()),
+            (Kind::Long, _) => self.long(self.integer(this, value)?),
+            (Kind::Float, _) => {
+                let number = float()?.parse::<f32>().ok().filter(|n| is_word || n.is_finite())?;
+                self.out.extend(number.to_bits().swap_bytes().to_be_bytes());
+            }
+            (Kind::Double, _) => {
+                let number = float()?.parse::<f64>().ok().filter(|n| is_word || n.is_finite())?;
+                self.out.extend(number.to_bits().swap_bytes().to_be_bytes());
+            }
+            (Kind::String, Value::String(text)) => self.with_length(text.as_bytes()),
+            (Kind::Enum { symbols, .. }, Value::String(text)) => {
+                self.long(symbols.get_index_of(text)? as i64)
+            }
+            _ => return None,
+        }
+        Some(())
+    }
+
+    fn logical(&self, this: &Type) -> Option<Logical> {
+        this.logical.filter(|_| !self.is_default)
+    }
+
+    fn integer(&self, this: &Type, value: &Value) -> Option<i64> {
+        match (value, self.logical(this)) {
+            (Value::String(text), Some(Logical::Temporal(temporal, unit))) => {
+                temporal.parse(text, unit)
+            }
+            _ => value.as_number()?.parse().ok(),
+        }
+    }
+
+    fn bytes(&mut self, this: &Type, value: &Value, size: Option<usize>) -> Result<Vec<u8>> {
+        let logical = self.logical(this).map(|logical| logical.encode(value, size));
+        let bytes = if let Some(bytes) = logical.transpose()?.flatten() {
+            self.budget.spend(bytes.len().pow(2) / 16)?;
+            bytes
+        } else {
+            let text = value.as_str().ok_or_else(|| unexpected(this, value))?;
+            let Ok(bytes) = text.chars().map(u8::try_from).collect() else {
+                bail!("bytes are written as the characters U+0000 to U+00FF");
+            };
+            bytes
+        };
+        match size {
+            Some(size) if size != bytes.len() => {
+                bail!("expected {size} bytes, found {}", bytes.len())
+            }
+            _ => Ok(bytes),
+        }
+    }
+
+    fn record(&mut self, fields: &Fields, object: &Object, depth: usize) -> Result<()> {
+        for key in object.keys() {
+            self.budget.spend_on(key)?;
+            if !self.is_default && !fields.contains_key(key) {
+                return Err(within(SchemaError::invalid("the schema has no such field"), key));
+            }
+        }
+        let was_default = self.is_default;
+        for (name, field) in fields {
+            self.budget.spend_on(name)?;
+            let given = object.get(name);
+            self.is_default |= given.is_none();
+            let result = match given.or(field.default.as_ref()) {
+                Some(value) => self.value(field.type_id, value, depth),
+                None => Err(SchemaError::invalid("the field is missing and has no default")),
+            };
+            self.is_default = was_default;
+            result.map_err(|error| within(error, name))?;
+        }
+        Ok(())
+    }
+
+    fn union(&mut self, branches: &[TypeId], value: &Value, depth: usize) -> Result<()> {
+        self.budget.spend(branches.len() / 4)?;
+        let types = self.types;
+        let wrapper = value.as_object().filter(|object| object.len() == 1 && !self.is_default);
+        let named = wrapper.and_then(Object::first).and_then(|(label, inner)| {
+            Some((branches.iter().position(|id| types[*id].label() == label)?, inner))
+        });
+        let is_null = |index: &usize| matches!(types[branches[*index]].kind, Kind::Null);
+        let plain = (0..branches.len()).filter(|index| is_null(index) == (*value == Value::Null));
+        let start = self.out.len();
+        let mut problems = Vec::new();
+        for (index, value) in named.into_iter().chain(plain.map(|index| (index, value))) {
+            self.long(index as i64);
+            match mismatch(self.value(branches[index], value, depth), &mut self.budget)? {
+                None => return Ok(()),
+                Some(problem) => problems.push(problem),
+            }
+            self.out.truncate(start);
+        }
+        if named.is_some() || problems.len() == 1 {
+            return Err(SchemaError::Invalid(problems.swap_remove(0)));
+        }
+        problems.insert(0, format!("{} fits no branch of the union", value.describe()));
+        bail!("{:.500}", problems.join("; "))
+    }
+
+    fn begin_block(&mut self, count: usize) {
+        if count > 0 {
+            self.long(count as i64);
+        }
+    }
+
+    fn with_length(&mut self, bytes: &[u8]) {
+        self.long(bytes.len() as i64);
+        self.out.extend_from_slice(bytes);
+    }
+
+    fn long(&mut self, number: i64) {
+        let mut zigzag = ((number << 1) ^ (number >> 63)) as u64;
+        while zigzag >= 0x80 {
+            self.out.push(zigzag as u8 | 0x80);
+            zigzag >>= 7;
+        }
+        self.out.push(zigzag as u8);
+    }
+}
+
+fn unexpected(expected: &Type, found: &Value) -> SchemaError {
+    let logical =
+        expected.logical.and_then(|_| expected.notes.properties.get("logicalType")?.as_str());
+    let what = logical.unwrap_or_else(|| expected.label());
+    let prefix = if matches!(expected.kind, Kind::Enum { .. }) { "a symbol of " } else { "" };
+    SchemaError::invalid(format!("expected {prefix}{what:.200}, found {}", found.describe()))
+}

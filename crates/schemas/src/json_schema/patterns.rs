@@ -1,0 +1,114 @@
+//! Regular expressions in JSON Schemas, within a budget. `[P]`
+//!
+//! Neither engine reports its work. So a pattern runs under small limits first and under larger ones if
+//! it must, and each attempt is charged what its limits allow.
+
+use fancy_regex::{Error, Expr};
+use indexmap::IndexMap;
+
+use crate::{Budget, Result, SchemaError, bail};
+
+const MAX_PATTERN_BYTES: usize = 16 << 10;
+const SCALES: [usize; 5] = [1, 4, 16, 64, 256];
+
+pub fn check_syntax(pattern: &str) -> Result<()> {
+    if pattern.len() > MAX_PATTERN_BYTES {
+        let message = format!("a pattern is too long: the limit is {MAX_PATTERN_BYTES} bytes");
+        return Err(SchemaError::Limit(message));
+    }
+    match Expr::parse_tree(&translate(pattern)) {
+        Err(Error::ParseError(_, error)) => {
+            bail!("the pattern \"{pattern:.200}\" is invalid: {error}")
+        }
+        _ => Ok(()),
+    }
+}
+
+enum Engine {
+    Linear(regex_lite::Regex),
+    Backtracking(Box<fancy_regex::Regex>),
+}
+
+/// Compiled patterns by text and scale; `None` if it does not compile at that scale.
+#[derive(Default)]
+pub struct Patterns<'a>(IndexMap<(&'a str, usize), Option<Engine>>);
+
+impl<'a> Patterns<'a> {
+    pub fn is_match(&mut self, pattern: &'a str, text: &str, budget: &mut Budget) -> Result<bool> {
+        for scale in SCALES {
+            budget.spend_on(pattern)?;
+            if !self.0.contains_key(&(pattern, scale)) {
+                budget.spend((500 + 10 * pattern.len()) * scale)?;
+                self.0.insert((pattern, scale), compile(pattern, scale));
+            }
+            let scan = (text.len() + 1).saturating_mul(4 * scale);
+            match &self.0[&(pattern, scale)] {
+                Some(Engine::Linear(regex)) => {
+                    return budget.spend(scan).map(|()| regex.is_match(text));
+                }
+                Some(Engine::Backtracking(regex)) => {
+                    budget.spend(scan.saturating_mul(scale * pattern.len()))?;
+                    if let Ok(is_match) = regex.is_match(text) {
+                        return Ok(is_match);
+                    }
+                }
+                None => {}
+            }
+        }
+        Err(SchemaError::Limit(format!(
+            "the pattern \"{pattern:.200}\" cannot be checked: it is too complex or has a Unicode class"
+        )))
+    }
+}
+
+fn compile(pattern: &str, scale: usize) -> Option<Engine> {
+    let size = 4096 * scale;
+    let translated = translate(pattern);
+    for form in [pattern, &translated] {
+        if let Ok(regex) = regex_lite::RegexBuilder::new(form).size_limit(size).build() {
+            return Some(Engine::Linear(regex));
+        }
+    }
+    let mut builder = fancy_regex::RegexBuilder::new(&translated);
+    builder.delegate_size_limit(size).max_prog_size(size / 16).backtrack_limit(128 * scale);
+    Some(Engine::Backtracking(builder.build().ok()?.into()))
+}
+
+/// Spells out the escapes that are ASCII classes in Java and JavaScript, or that Rust lacks.
+fn translate(pattern: &str) -> String {
+    let mut out = String::new();
+    let mut rest = pattern;
+    while let Some((before, after)) = rest.split_once('\\') {
+        out.push_str(before);
+        let (escape, after) = after.split_at(after.ceil_char_boundary(1));
+        rest = after;
+        match escape {
+            "d" => out.push_str("[0-9]"),
+            "D" => out.push_str("[^0-9]"),
+            "w" => out.push_str("[0-9A-Za-z_]"),
+            "W" => out.push_str("[^0-9A-Za-z_]"),
+            "s" => out.push_str(r"[\x20\t-\r]"),
+            "S" => out.push_str(r"[^\x20\t-\r]"),
+            "Q" => {
+                let (quoted, after) = rest.split_once("\\E").unwrap_or((rest, ""));
+                out.push_str(&regex_lite::escape(quoted));
+                rest = after;
+            }
+            "c" if rest.starts_with(|c: char| c.is_ascii_alphabetic()) => {
+                out.push(char::from(rest.as_bytes()[0] % 32));
+                rest = &rest[1..];
+            }
+            // Halves of surrogate pairs occur in no text.
+            "u" if matches!(
+                rest.get(..4).map(|hex| u16::from_str_radix(hex, 16)),
+                Some(Ok(0xd800..0xe000))
+            ) =>
+            {
+                out.push('\u{d7ff}');
+                rest = &rest[4..];
+            }
+            _ => out.extend(["\\", escape]),
+        }
+    }
+    out + rest
+}
