@@ -167,20 +167,25 @@ impl Parser {
         Ok(id)
     }
 
-    /// Whether two definitions describe the same bytes. Named types in them were compared before.
+    /// Whether two definitions are equal but for docs and aliases. Inner names were compared before.
     fn is_same(&self, a: &Type, b: &Type) -> bool {
         let same = |(a, b): (&TypeId, &TypeId)| {
             let [first, second] = [a, b].map(|id| &self.schema.types[*id]);
             a == b || (first.name == second.name && self.is_same(first, second))
         };
+        let same_field = |(a, b): (&Field, &Field)| {
+            same((&a.type_id, &b.type_id))
+                && (&a.default, &a.order, &a.notes.properties)
+                    == (&b.default, &b.order, &b.notes.properties)
+        };
         match (&a.kind, &b.kind) {
+            _ if a.notes.properties != b.notes.properties => false,
             (Kind::Array(a), Kind::Array(b)) | (Kind::Map(a), Kind::Map(b)) => same((a, b)),
             (Kind::Union(a), Kind::Union(b)) => a.len() == b.len() && a.iter().zip(b).all(same),
             (Kind::Fixed(a), Kind::Fixed(b)) => a == b,
             (Kind::Enum { symbols: a, .. }, Kind::Enum { symbols: b, .. }) => a.iter().eq(b),
             (Kind::Record { fields: a, .. }, Kind::Record { fields: b, .. }) => {
-                a.keys().eq(b.keys())
-                    && a.values().zip(b.values()).all(|(a, b)| same((&a.type_id, &b.type_id)))
+                a.keys().eq(b.keys()) && a.values().zip(b.values()).all(same_field)
             }
             (a, b) => a.word() == b.word(),
         }
@@ -190,7 +195,7 @@ impl Parser {
         let Value::Array(values) = required(record, "fields")? else {
             bail!("\"fields\" must be an array");
         };
-        let mut fields = Fields::with_capacity(values.len().min(1000));
+        let mut fields = Fields::new();
         for value in values {
             let Value::Object(object) = value else { bail!("a field must be an object") };
             let name = required_text(object, "name")?;

@@ -104,7 +104,10 @@ impl<'a> Printer<'a> {
         self.text("type", Some(if is_error { "error" } else { word }));
         self.stack.push(Step::EndOfType(this));
         let namespace = if this.name.is_empty() { enclosing } else { self.name(id, enclosing) };
-        self.doc(&this.notes);
+        self.text(
+            "doc",
+            this.notes.doc.as_deref().filter(|doc| !(self.normalizes && doc.is_empty())),
+        );
         match &this.kind {
             Kind::Array(inner) | Kind::Map(inner) => {
                 write_key(&mut self.out, if word == "map" { "values" } else { "items" });
@@ -148,7 +151,7 @@ impl<'a> Printer<'a> {
     }
 
     fn end_field(&mut self, field: &Field) {
-        self.doc(&field.notes);
+        self.text("doc", field.notes.doc.as_deref());
         if let Some(default) = &field.default {
             if !self.normalizes {
                 self.value("default", default);
@@ -160,10 +163,6 @@ impl<'a> Printer<'a> {
         self.aliases(&field.notes, "");
         self.properties(&field.notes, None);
         self.out.push('}');
-    }
-
-    fn doc(&mut self, notes: &Notes) {
-        self.text("doc", notes.doc.as_deref().filter(|doc| !(self.normalizes && doc.is_empty())));
     }
 
     fn aliases(&mut self, notes: &Notes, namespace: &str) {
@@ -184,13 +183,13 @@ impl<'a> Printer<'a> {
             return notes.properties.iter().for_each(|(key, value)| self.value(key, value));
         }
         let leading: &[&str] = match logical {
+            Some(Logical::Decimal { scale: 0, .. }) => &["logicalType", "precision"],
             Some(Logical::Decimal { .. }) => &["logicalType", "precision", "scale"],
             Some(_) => &["logicalType"],
             None => &[],
         };
-        // Only the scale can be missing, and then it is zero.
-        let mut all: Object =
-            leading.iter().map(|key| ((*key).into(), Value::Number("0".into()))).collect();
+        // A key keeps its position when it gets its value.
+        let mut all: Object = leading.iter().map(|key| ((*key).into(), Value::Null)).collect();
         if let Value::Object(sorted) = Value::Object(notes.properties.clone().into()).sorted() {
             all.extend(*sorted);
         }

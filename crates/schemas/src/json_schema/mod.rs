@@ -94,7 +94,7 @@ struct ArrayShape {
     contains_bounds: Vec<Bound>,
 }
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct ObjectShape {
     properties: IndexMap<String, NodeId>,
     patterns: IndexMap<String, NodeId>,

@@ -16,7 +16,7 @@ pub fn check_syntax(pattern: &str) -> Result<()> {
         let message = format!("a pattern is too long: the limit is {MAX_PATTERN_BYTES} bytes");
         return Err(SchemaError::Limit(message));
     }
-    match Expr::parse_tree(&translate(pattern)) {
+    match Expr::parse_tree(&translate(pattern, true)) {
         Err(Error::ParseError(_, error)) => {
             bail!("the pattern \"{pattern:.200}\" is invalid: {error}")
         }
@@ -63,19 +63,19 @@ impl<'a> Patterns<'a> {
 
 fn compile(pattern: &str, scale: usize) -> Option<Engine> {
     let size = 4096 * scale;
-    let translated = translate(pattern);
-    for form in [pattern, &translated] {
-        if let Ok(regex) = regex_lite::RegexBuilder::new(form).size_limit(size).build() {
-            return Some(Engine::Linear(regex));
-        }
+    if let Ok(regex) =
+        regex_lite::RegexBuilder::new(&translate(pattern, false)).size_limit(size).build()
+    {
+        return Some(Engine::Linear(regex));
     }
-    let mut builder = fancy_regex::RegexBuilder::new(&translated);
+    let mut builder = fancy_regex::RegexBuilder::new(&translate(pattern, true));
     builder.delegate_size_limit(size).max_prog_size(size / 16).backtrack_limit(128 * scale);
     Some(Engine::Backtracking(builder.build().ok()?.into()))
 }
 
-/// Spells out the escapes that are ASCII classes in Java and JavaScript, or that Rust lacks.
-fn translate(pattern: &str) -> String {
+/// Replaces the escapes of Java and JavaScript that mean something else in Rust. fancy-regex would take
+/// `\d` and the like for Unicode classes, so it needs them spelt out.
+fn translate(pattern: &str, spells_classes: bool) -> String {
     let mut out = String::new();
     let mut rest = pattern;
     while let Some((before, after)) = rest.split_once('\\') {
@@ -83,6 +83,17 @@ fn translate(pattern: &str) -> String {
         let (escape, after) = after.split_at(after.ceil_char_boundary(1));
         rest = after;
         match escape {
+            "<" | ">" => out.push_str(escape),
+            "0" => {
+                let digits =
+                    rest.bytes().take(2).take_while(|digit| matches!(digit, b'0'..=b'7')).count();
+                out.push_str(&format!(
+                    "\\x{:02x}",
+                    u8::from_str_radix(&rest[..digits], 8).unwrap_or(0)
+                ));
+                rest = &rest[digits..];
+            }
+            "d" | "D" | "w" | "W" | "s" | "S" if !spells_classes => out.extend(["\\", escape]),
             "d" => out.push_str("[0-9]"),
             "D" => out.push_str("[^0-9]"),
             "w" => out.push_str("[0-9A-Za-z_]"),

@@ -1,0 +1,111 @@
+//! What holds for all schemas, tried with seeded random ones.
+
+use rand::rngs::StdRng;
+use rand::seq::IndexedRandom as _;
+use rand::{RngExt as _, SeedableRng as _};
+
+use super::*;
+use crate::Format::{Avro, Json};
+
+// Grammars with one alternative in each word. `@` is any alternative, and `%` a digit.
+const AVRO: &str = "'null' 'boolean' 'int' 'long' 'float' 'double' 'bytes' 'string' 'R%'
+    {'type':'int','logicalType':'date','a':%.%e%} {'type':'long','logicalType':'timestamp-millis'}
+    {'type':'bytes','logicalType':'decimal','precision':99,'scale':%}
+    {'type':'fixed','name':'n%.F','size':%} {'type':'enum','name':'n.E%','symbols':['A','B%']}
+    [@,@] [@,@,@] {'type':'array','items':@} {'type':'map','values':@}
+    {'type':'record','name':'R%','fields':[{'name':'a','type':@},{'name':'int','type':@}]}
+    {'type':'record','name':'n.R%','aliases':['Z','A'],'fields':[{'name':'int','type':@}]}";
+/// Without the keywords whose comparison is known to be lenient.
+const JSON_SCHEMA: &str = "{} false {'type':'integer','minimum':%} {'type':'number','maximum':%.5}
+    {'type':['string','null'],'maxLength':%} {'enum':[%,%]} {'const':%} {'not':@} {'anyOf':[@,@]}
+    {'allOf':[@,@]} {'if':@,'then':@,'else':@} {'type':'array','items':@} {'type':'array','contains':@}
+    {'type':'array','items':[@],'additionalItems':@} {'type':'array','items':{'$ref':'#'}}
+    {'type':'object','properties':{'p%':@},'additionalProperties':@} {'type':'object','required':['p%']}";
+const VALUE: &str = r"null true % -%.%e% 'é\n' '\ud83d\ude0%' [] {} [@] [@,@] {'p%':@,'p%':@}";
+
+fn generate(rng: &mut StdRng, grammar: &str, depth: usize) -> String {
+    let words = grammar.split_whitespace().filter(|word| depth > 0 || !word.contains('@'));
+    let word = *Vec::from_iter(words).choose(rng).unwrap();
+    let expand = |c| match c {
+        '@' => generate(rng, grammar, depth - 1),
+        '%' => rng.random_range(0..3).to_string(),
+        _ => c.to_string(),
+    };
+    quoted(&word.chars().map(expand).collect::<String>())
+}
+
+fn schemas(rng: &mut StdRng, format: Format, count: usize) -> Vec<Schema> {
+    let grammar = if format == Avro { AVRO } else { JSON_SCHEMA };
+    let texts = std::iter::repeat_with(|| generate(rng, grammar, 3));
+    texts.filter_map(|text| with_references(format, &text, &[]).ok()).take(count).collect()
+}
+
+#[test]
+fn printed_texts_are_fixed_points_with_the_same_meaning() {
+    let rng = &mut StdRng::seed_from_u64(1);
+    for format in [Avro, Json] {
+        for schema in schemas(rng, format, 1000) {
+            for print in [Schema::text, Schema::normalized] {
+                let again = valid(format, &print(&schema));
+                assert_eq!(print(&again), print(&schema));
+                assert_eq!(reasons(&again, &schema) + &reasons(&schema, &again), "");
+            }
+        }
+    }
+}
+
+#[test]
+fn damaged_texts_are_refused_or_stay_readable() {
+    let rng = &mut StdRng::seed_from_u64(2);
+    for (format, grammar) in [(Avro, AVRO), (Json, JSON_SCHEMA), (Json, VALUE)].repeat(3000) {
+        let mut chars: Vec<_> = generate(rng, grammar, 2).chars().collect();
+        let at = rng.random_range(0..chars.len());
+        let noise = ["", "\"", "\\", "\\u", "é", "/*", ".", "%", "e99999999999", "[", "}", "-"];
+        chars.splice(at..at + rng.random_range(0..2), noise.choose(rng).unwrap().chars());
+        if let Ok(schema) = with_references(format, &String::from_iter(chars), &[]) {
+            assert_eq!(reasons(&valid(format, &schema.text()), &schema), "", "{}", schema.text());
+        }
+    }
+}
+
+#[test]
+fn decoded_avro_can_be_encoded_again() {
+    let rng = &mut StdRng::seed_from_u64(3);
+    let mut decoded = 0;
+    for schema in schemas(rng, Avro, 500) {
+        for length in (0..10).cycle().take(100) {
+            let bytes = (0..length).map(|at| {
+                if at % 2 == 1 && rng.random() { rng.random() } else { rng.random_range(0..3) * 2 }
+            });
+            let Ok(json) = schema.decode(&Vec::from_iter(bytes)) else { continue };
+            let again = schema.encode(&json, None).and_then(|bytes| schema.decode(&bytes));
+            // Parsed, because random maps can have a key twice.
+            assert_eq!(
+                again.and_then(|json| crate::json::parse(&json)),
+                crate::json::parse(&json),
+                "{}",
+                schema.text()
+            );
+            decoded += 1;
+        }
+    }
+    assert!(decoded > 3000, "{decoded}");
+}
+
+#[test]
+fn a_compatible_json_schema_accepts_the_writers_records() {
+    let rng = &mut StdRng::seed_from_u64(4);
+    let values: Vec<_> = (0..100).map(|_| generate(rng, VALUE, 2)).collect();
+    let schemas = schemas(rng, Json, 200);
+    let accepted = |schema: &Schema| {
+        values
+            .iter()
+            .fold(0, |bits, value| bits << 1 | u128::from(schema.encode(value, None).is_ok()))
+    };
+    let schemas: Vec<_> = schemas.iter().map(|schema| (schema, accepted(schema))).collect();
+    for (reader, read) in &schemas {
+        for (writer, _) in schemas.iter().filter(|(_, written)| written & !read != 0) {
+            assert_ne!(reasons(reader, writer), "", "{} reads {}", reader.text(), writer.text());
+        }
+    }
+}
