@@ -25,6 +25,7 @@ JVM = ["java", "-Xshare:auto", "-XX:TieredStopAtLevel=1"]
 # The Debian packages of the commands that the steps use, to install those that are missing.
 DEBIAN = {
     "kcat": "kcat",
+    "wrk": "wrk",
     "mvn": "maven",
     "javac": "default-jdk-headless",
     "ensurepip": "python3-venv",

@@ -1,0 +1,93 @@
+"""Compares the schema registry with recorded responses of Confluent's, and lets it continue a topic that Confluent's wrote."""
+
+import argparse
+import contextlib
+import gzip
+import json
+import subprocess
+import tempfile
+from collections.abc import Iterator
+from typing import Any
+
+from rig import software
+from rig.broker import Broker, free_ports
+from rig.registry import Registry, listener, write_topic
+from rig.registry_replay import Replay
+from rig.steps import run_steps
+
+# The scenarios that differ on purpose, with the reason.
+KNOWN_DIFFERENCES: dict[str, str] = {}
+
+
+def recorded(name: str, field: str) -> list[Any]:
+    with gzip.open(software.HERE / f"expected/registry/{name}.jsonl.gz") as lines:
+        return [entry for entry in map(json.loads, lines) if field in entry]
+
+
+def compare(registry: Registry, scenarios: list[Any], clean_up: bool) -> None:
+    replay = Replay(registry)
+    problems = []
+    equal = 0
+    for scenario in scenarios:
+        found = replay.scenario(scenario["steps"])
+        equal += not found
+        if bool(found) != (scenario["name"] in KNOWN_DIFFERENCES):
+            problems.append("\n    ".join([scenario["name"], *(found[:5] or ["is equal, but listed as a known difference"])]))
+        if clean_up:
+            replay.clean_up(scenario["steps"])
+    print(f"      {equal} of {len(scenarios)} scenarios are equal")
+    if problems or not scenarios:
+        raise RuntimeError("\n".join(problems) or "no such scenario")
+
+
+def recorded_scenarios(arguments: argparse.Namespace) -> None:
+    port, *ports = free_ports(3)
+    scenarios = [each for each in recorded("cases", "steps") if each["name"].startswith(arguments.scenario)]
+    with tempfile.TemporaryDirectory(prefix="ottla-registry-") as directory, Broker(directory, ports=ports, settings=[listener(port)]) as broker:
+        broker.format().start()
+        compare(Registry(port).wait_until_ready(), scenarios, clean_up=True)
+
+
+@contextlib.contextmanager
+def broker_with_recorded_topic() -> Iterator[tuple[Broker, int]]:
+    """Its registry is off. Also yields a free port."""
+    port, *ports = free_ports(3)
+    with tempfile.TemporaryDirectory(prefix="ottla-registry-") as directory, Broker(directory, ports=ports) as broker:
+        write_topic(broker.format().start(), ((each["key"], each["value"]) for each in recorded("schemas-topic", "key")))
+        yield broker, port
+
+
+def continue_recorded_topic(port: int) -> None:
+    registry = Registry(port).wait_until_ready()
+    compare(registry, recorded("schemas-topic", "steps"), clean_up=False)
+    values = [json.loads(each["value"] or "{}") for each in recorded("schemas-topic", "key")]
+    highest = max(value["id"] for value in values if "id" in value and not value["subject"].startswith(":."))
+    new = registry.require("POST", "/subjects/continued/versions", {"schema": '{"type":"fixed","name":"Continued","size":1}'})["id"]
+    if new <= highest:
+        raise RuntimeError(f"a new schema has id {new}, but the topic had ids up to {highest}")
+
+
+def recorded_topic_in_the_broker(_: argparse.Namespace) -> None:
+    with broker_with_recorded_topic() as (broker, port):
+        broker.stop()
+        with Broker(broker.directory, binary=broker.binary, ports=broker.ports, settings=[listener(port)]).start():
+            continue_recorded_topic(port)
+
+
+def recorded_topic_alone(_: argparse.Namespace) -> None:
+    with broker_with_recorded_topic() as (broker, port):
+        command = [broker.binary, "schema-registry", f"--override=kafkastore.bootstrap.servers={broker.address}",
+                   f"--override=listeners=http://127.0.0.1:{port}"]
+        with subprocess.Popen(command, stdout=subprocess.DEVNULL) as process:
+            try:
+                continue_recorded_topic(port)
+            finally:
+                process.kill()
+
+
+def options(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("--scenario", default="", metavar="PREFIX", help="only the scenarios whose names begin so, such as text/avro")
+
+
+def run(arguments: argparse.Namespace) -> tuple[int, ...]:
+    return run_steps([recorded_scenarios, *([] if arguments.scenario else [recorded_topic_in_the_broker, recorded_topic_alone])], arguments)
