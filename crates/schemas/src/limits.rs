@@ -44,7 +44,7 @@ impl Default for Budget {
     }
 }
 
-fn check(amount: usize, limit: usize, problem: &str, unit: &str) -> Result<()> {
+pub(crate) fn check(amount: usize, limit: usize, problem: &str, unit: &str) -> Result<()> {
     if amount > limit {
         return Err(SchemaError::Limit(format!("{problem}: the limit is {limit}{unit}")));
     }

@@ -1,33 +1,136 @@
-//! The methods that a format has. `[P]`
+//! Protobuf schemas. `[P]`
+//!
+//! ```text
+//! text ────────┐         ┌─> normalize ─> text
+//!              ├─> ast ──┼─> descriptor
+//! descriptor ──┘         └─> types ─> compatibility, record
+//! ```
+//!
+//! A registry is no compiler. Its stored text keeps spellings that a descriptor loses (`1.50`, the
+//! grouping of reserved numbers, the order of options), and it holds files that `protoc` refuses, such
+//! as those with unknown options or imports. That is why this does not build on protox.
 
-use crate::{Budget, Reference, Result, bail};
+mod ast;
+mod compatibility;
+mod descriptor;
+mod normalize;
+mod record;
+mod text;
+mod types;
+mod wire;
+
+#[cfg(test)]
+mod tests;
+
+use base64::Engine as _;
+use base64::alphabet::STANDARD;
+use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
+
+use self::types::Types;
+use crate::limits::{MAX_SCHEMA_BYTES, check};
+use crate::{Budget, Reference, Result, SchemaError};
+
+/// Types, fields, constants, imports, ranges and values of options in a schema with its references.
+const MAX_DECLARATIONS: usize = 100_000;
+/// Levels of messages and options, and parts of a full name.
+const MAX_NESTING: usize = 64;
+/// Bytes of a name, also with its package.
+const MAX_NAME_BYTES: usize = 512;
+/// Fields in a record or descriptor. A packed list counts as one.
+const MAX_WIRE_FIELDS: u64 = 2_000_000;
+
+const BASE64: GeneralPurpose = GeneralPurpose::new(
+    &STANDARD,
+    GeneralPurposeConfig::new().with_decode_padding_mode(DecodePaddingMode::Indifferent),
+);
 
 #[derive(Debug)]
-pub enum Schema {}
+pub struct Schema {
+    file: ast::File,
+    types: Types,
+    reference_bytes: usize,
+}
 
 impl Schema {
-    pub fn parse(_text: &str, _references: &[Reference<'_>]) -> Result<Self> {
-        bail!("this format is not supported")
+    pub fn parse(text: &str, references: &[Reference<'_>]) -> Result<Self> {
+        let mut declarations = 0;
+        let mut imported = Vec::new();
+        for reference in references {
+            let file = parse_file(reference.text, &mut declarations);
+            imported.push(file.map_err(|error| within(reference.name, error))?);
+        }
+        let file = parse_file(text, &mut declarations)?;
+        let types = Types::link(&file, &imported)?;
+        let reference_bytes = references.iter().map(|reference| reference.text.len()).sum();
+        Ok(Self { file, types, reference_bytes })
     }
+
     pub fn validate(&self) -> Result<()> {
-        match *self {}
+        self.types.validate()?;
+        // Indentation and full names make a text longer, and what is stored must be parsed again.
+        let bytes = self.text().len().max(self.normalized().len()) + self.reference_bytes;
+        check(bytes, MAX_SCHEMA_BYTES, "the schema is too large when it is printed", " bytes")
     }
+
     pub fn text(&self) -> String {
-        match *self {}
+        text::print(&self.file)
     }
+
     pub fn normalized(&self) -> String {
-        match *self {}
+        text::print(&normalize::normalize(self.file.clone(), &self.types))
     }
-    pub fn incompatibilities(&self, _writer: &Self, _budget: &mut Budget) -> Result<Vec<String>> {
-        match *self {}
+
+    pub fn formatted(&self, format: &str) -> String {
+        if format.eq_ignore_ascii_case("serialized") {
+            BASE64.encode(descriptor::write(&self.file, &self.types))
+        } else {
+            self.text()
+        }
     }
-    pub fn encode(&self, _json: &str, _message: Option<&str>) -> Result<Vec<u8>> {
-        match *self {}
+
+    pub fn incompatibilities(&self, writer: &Self, budget: &mut Budget) -> Result<Vec<String>> {
+        compatibility::compare(self, writer, budget)
     }
-    pub fn formatted(&self, _format: &str) -> String {
-        match *self {}
+
+    pub fn decode(&self, payload: &[u8]) -> Result<String> {
+        record::decode(self, payload)
     }
-    pub fn decode(&self, _payload: &[u8]) -> Result<String> {
-        match *self {}
+
+    pub fn encode(&self, json: &str, message: Option<&str>) -> Result<Vec<u8>> {
+        record::encode(self, json, message)
     }
+}
+
+fn parse_file(source: &str, declarations: &mut usize) -> Result<ast::File> {
+    // Each statement has a `;` or `{`, which base64 lacks.
+    match BASE64.decode(source.trim()) {
+        // By way of its text, a descriptor meets the same rules and limits as after it is stored.
+        Ok(bytes) => descriptor::read(&bytes)
+            .and_then(|file| text::parse(&text::print(&file), declarations))
+            .map_err(|error| within("neither a .proto file nor a valid descriptor", error)),
+        Err(_) => text::parse(source, declarations),
+    }
+}
+
+/// Says where something is invalid.
+fn within(place: &str, error: SchemaError) -> SchemaError {
+    match error {
+        SchemaError::Invalid(message) => SchemaError::Invalid(format!("{place:.100}: {message}")),
+        SchemaError::Limit(_) => error,
+    }
+}
+
+/// The depth of the next level of a schema.
+fn nested(depth: usize) -> Result<usize> {
+    check(depth + 1, MAX_NESTING, "nested too deeply", " levels")?;
+    Ok(depth + 1)
+}
+
+fn check_name_length(name: &str) -> Result<()> {
+    check(name.len(), MAX_NAME_BYTES, "a name is too long", " bytes")
+}
+
+fn count_declaration(declarations: &mut usize) -> Result<()> {
+    *declarations += 1;
+    check(*declarations, MAX_DECLARATIONS, "too many declarations", "")
 }

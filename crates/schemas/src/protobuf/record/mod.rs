@@ -1,0 +1,77 @@
+//! Records from and to Protobuf's canonical JSON. `[P]`
+//!
+//! A record begins with the path to its message: a count, and an index for each level of nesting, all as
+//! zigzag varints. A count of 0 stands for the file's first message.
+
+mod decode;
+mod encode;
+mod well_known;
+
+use super::Schema;
+use super::ast::{Message, full_name};
+use super::types::Type;
+use super::wire::{Reader, WireType, Writer, unzigzag, zigzag};
+use crate::limits::check_record_size;
+use crate::{Result, bail, json};
+
+pub fn decode(schema: &Schema, payload: &[u8]) -> Result<String> {
+    check_record_size(payload.len())?;
+    let mut reader = Reader(payload);
+    let count = unzigzag(reader.varint()?);
+    if !(0..=super::MAX_NESTING as i64).contains(&count) {
+        bail!("the record does not begin with message indexes");
+    }
+    let path = (0..count).map(|_| reader.varint().map(unzigzag)).collect::<Result<Vec<_>>>()?;
+    decode::to_json(&schema.types, message_at(schema, &path)?, reader.0)
+}
+
+/// The name of the message can lack the package.
+pub fn encode(schema: &Schema, json: &str, message: Option<&str>) -> Result<Vec<u8>> {
+    let mut path = Vec::new();
+    if let Some(name) = message {
+        let messages = &schema.file.definitions.messages;
+        let name = name.trim_start_matches('.');
+        let relative = name.strip_prefix(&format!("{}.", schema.file.package));
+        match relative.and_then(|name| path_to(messages, name)).or_else(|| path_to(messages, name))
+        {
+            Some(found) if found == [0] => {}
+            Some(found) => path = found,
+            None => {
+                let names: Vec<_> =
+                    messages.iter().take(20).map(|message| &*message.name).collect();
+                bail!("the schema has no message '{name:.100}', but [{}]", names.join(", "));
+            }
+        }
+    }
+    let mut out = Writer::default();
+    out.bits(WireType::Varint, zigzag(path.len() as i64));
+    path.iter().for_each(|index| out.bits(WireType::Varint, zigzag(*index)));
+    let message = message_at(schema, &path)?;
+    out.0.append(&mut encode::from_json(&schema.types, message, &json::parse(json)?)?);
+    check_record_size(out.0.len())?;
+    Ok(out.0)
+}
+
+fn path_to(mut messages: &[Message], name: &str) -> Option<Vec<i64>> {
+    let mut path = Vec::new();
+    for part in name.split('.') {
+        let index = messages.iter().position(|message| message.name == part)?;
+        messages = &messages[index].definitions.messages;
+        path.push(index as i64);
+    }
+    Some(path)
+}
+
+fn message_at<'a>(schema: &'a Schema, path: &[i64]) -> Result<&'a Type> {
+    let path = if path.is_empty() { &[0] } else { path };
+    let mut definitions = &schema.file.definitions;
+    let name = path.iter().try_fold(schema.file.package.clone(), |scope, index| {
+        let message = definitions.messages.get(usize::try_from(*index).ok()?)?;
+        definitions = &message.definitions;
+        Some(full_name(&scope, &message.name))
+    });
+    match name.and_then(|name| schema.types.message(&name)) {
+        Some(message) => Ok(message),
+        None => bail!("the schema has no message at the indexes {path:?}"),
+    }
+}

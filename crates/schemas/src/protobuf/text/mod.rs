@@ -1,0 +1,10 @@
+//! The language of `.proto` files. `[P]`
+
+mod options;
+mod parse;
+mod print;
+mod scanner;
+
+pub use self::parse::parse;
+pub use self::print::print;
+pub use self::scanner::is_word;

@@ -1,0 +1,210 @@
+//! Protobuf's binary encoding, without a schema. `[P]`
+
+#![expect(clippy::little_endian_bytes, reason = "Protobuf's byte order")]
+
+use ottla_types::Sort as _;
+
+use super::ast::MAX_FIELD_NUMBER;
+use crate::limits::deeper;
+use crate::{Budget, Result, SchemaError, bail};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum WireType {
+    Varint = 0,
+    Fixed64 = 1,
+    Bytes = 2,
+    Group = 3,
+    GroupEnd = 4,
+    Fixed32 = 5,
+}
+
+pub fn zigzag(number: i64) -> u64 {
+    ((number << 1) ^ (number >> 63)) as u64
+}
+
+pub fn unzigzag(bits: u64) -> i64 {
+    (bits >> 1) as i64 ^ -((bits & 1) as i64)
+}
+
+pub fn utf8(bytes: &[u8]) -> Result<&str> {
+    str::from_utf8(bytes).map_err(|_| SchemaError::invalid("a string is not UTF-8"))
+}
+
+/// Holds what has not been read yet.
+pub struct Reader<'a>(pub &'a [u8]);
+
+impl<'a> Reader<'a> {
+    fn take(&mut self, length: u64) -> Result<&'a [u8]> {
+        let bytes = usize::try_from(length).ok().and_then(|length| self.0.split_off(..length));
+        bytes.ok_or_else(|| SchemaError::invalid("the data ends within a value"))
+    }
+
+    pub fn varint(&mut self) -> Result<u64> {
+        let mut bits = 0;
+        for index in 0..10 {
+            let byte = self.take(1)?[0];
+            bits |= u64::from(byte & 0x7f) << (7 * index);
+            if byte < 0x80 {
+                return Ok(bits);
+            }
+        }
+        bail!("a varint has more than ten bytes")
+    }
+
+    /// The bytes of a value that is no group, without its length.
+    pub fn value(&mut self, wire_type: WireType) -> Result<&'a [u8]> {
+        let start = self.0;
+        let length = match wire_type {
+            WireType::Varint => return self.varint().map(|_| &start[..start.len() - self.0.len()]),
+            WireType::Fixed64 => 8,
+            WireType::Fixed32 => 4,
+            WireType::Bytes => self.varint()?,
+            WireType::Group | WireType::GroupEnd => bail!("a group ends that has not begun"),
+        };
+        self.take(length)
+    }
+
+    fn tag(&mut self) -> Result<(i32, WireType)> {
+        use WireType::{Bytes, Fixed32, Fixed64, Group, GroupEnd, Varint};
+        let tag = self.varint()?;
+        let wire_type = [Varint, Fixed64, Bytes, Group, GroupEnd, Fixed32].get(tag as usize & 7);
+        match (i32::try_from(tag >> 3), wire_type) {
+            (Ok(number @ 1..=MAX_FIELD_NUMBER), Some(wire_type)) => Ok((number, *wire_type)),
+            _ => bail!("{tag} is not the tag of a field"),
+        }
+    }
+
+    fn entry(
+        &mut self,
+        (number, wire_type): (i32, WireType),
+        depth: usize,
+        budget: &mut Budget,
+    ) -> Result<Entry<'a>> {
+        budget.spend(1)?;
+        if wire_type != WireType::Group {
+            return Ok(Entry { number, wire_type, bytes: self.value(wire_type)? });
+        }
+        let start = self.0;
+        loop {
+            let bytes = &start[..start.len() - self.0.len()];
+            let tag = self.tag()?;
+            if tag == (number, WireType::GroupEnd) {
+                return Ok(Entry { number, wire_type, bytes });
+            }
+            self.entry(tag, deeper(depth)?, budget)?;
+        }
+    }
+}
+
+/// One occurrence of a field.
+#[derive(Clone, Copy)]
+pub struct Entry<'a> {
+    pub number: i32,
+    pub wire_type: WireType,
+    pub bytes: &'a [u8],
+}
+
+impl<'a> Entry<'a> {
+    pub fn message(bytes: &'a [u8]) -> Self {
+        Self { number: 0, wire_type: WireType::Bytes, bytes }
+    }
+
+    /// Of a number of any wire type.
+    pub fn bits(&self) -> u64 {
+        let (width, mask) = if self.wire_type == WireType::Varint { (7, 0x7f) } else { (8, 0xff) };
+        self.bytes.iter().rfold(0, |bits, byte| bits << width | u64::from(byte & mask))
+    }
+
+    /// Grows from the start of a record to its end.
+    pub fn position(&self) -> usize {
+        self.bytes.as_ptr().addr()
+    }
+}
+
+/// The fields of a message by number, and then in the order of the data.
+pub struct Fields<'a>(pub Vec<Entry<'a>>);
+
+impl<'a> Fields<'a> {
+    /// Several occurrences of a message are parts of one.
+    pub fn read(parts: &[Entry<'a>], budget: &mut Budget) -> Result<Self> {
+        let mut entries = Vec::new();
+        for part in parts {
+            if !matches!(part.wire_type, WireType::Bytes | WireType::Group) {
+                bail!("the data has a number in place of a message");
+            }
+            let mut reader = Reader(part.bytes);
+            while !reader.0.is_empty() {
+                let tag = reader.tag()?;
+                entries.push(reader.entry(tag, 0, budget)?);
+            }
+        }
+        if !entries.is_sorted_by_key(|entry| entry.number) {
+            entries.order_by_key(|entry| entry.number);
+        }
+        Ok(Self(entries))
+    }
+
+    pub fn all(&self, number: i32) -> &[Entry<'a>] {
+        let rest = &self.0[self.0.partition_point(|entry| entry.number < number)..];
+        &rest[..rest.partition_point(|entry| entry.number == number)]
+    }
+
+    /// Zero if the field is missing.
+    pub fn bits(&self, number: i32) -> u64 {
+        self.all(number).last().map_or(0, Entry::bits)
+    }
+
+    /// Empty if the field is missing.
+    pub fn string(&self, number: i32) -> Result<&'a str> {
+        self.all(number).last().map_or(Ok(""), |entry| utf8(entry.bytes))
+    }
+}
+
+#[derive(Default)]
+pub struct Writer(pub Vec<u8>);
+
+impl Writer {
+    /// Without a tag.
+    pub fn bits(&mut self, wire_type: WireType, mut bits: u64) {
+        match wire_type {
+            WireType::Fixed64 => self.0.extend_from_slice(&bits.to_le_bytes()),
+            WireType::Fixed32 => self.0.extend_from_slice(&bits.to_le_bytes()[..4]),
+            _ => {
+                while bits >= 0x80 {
+                    self.0.push(bits as u8 | 0x80);
+                    bits >>= 7;
+                }
+                self.0.push(bits as u8);
+            }
+        }
+    }
+
+    fn tag(&mut self, number: i32, wire_type: WireType) {
+        self.bits(WireType::Varint, (number as u64) << 3 | wire_type as u64);
+    }
+
+    /// `value` is encoded already, but has no length yet.
+    pub fn field(&mut self, number: i32, wire_type: WireType, value: &[u8]) {
+        self.tag(number, wire_type);
+        if wire_type == WireType::Bytes {
+            self.bits(WireType::Varint, value.len() as u64);
+        }
+        self.0.extend_from_slice(value);
+        if wire_type == WireType::Group {
+            self.tag(number, WireType::GroupEnd);
+        }
+    }
+
+    pub fn integer(&mut self, number: i32, value: i64) {
+        self.tag(number, WireType::Varint);
+        self.bits(WireType::Varint, value as u64);
+    }
+
+    pub fn string(&mut self, number: i32, text: &str) {
+        self.field(number, WireType::Bytes, text.as_bytes());
+    }
+
+    pub fn message(&mut self, number: i32, message: &Self) {
+        self.field(number, WireType::Bytes, &message.0);
+    }
+}
