@@ -55,6 +55,8 @@ pub struct ClientConfig {
     unresolved: Option<String>,
     read: RefCell<SortedSet<String>>,
     pub warnings: Vec<String>,
+    /// The variables, for Java's options.
+    pub env: Vec<(String, String)>,
 }
 
 /// Text for a message. With these characters it may be several settings that ran together, a piece
@@ -78,7 +80,7 @@ impl ClientConfig {
         let mut properties = properties.iter().cloned().collect();
         let env = Sources::from_process(None, Vec::new()).env;
         let unresolved = resolve_properties(&mut properties, &env).err().map(|it| it.to_string());
-        Self { properties, unresolved, read: RefCell::default(), warnings: Vec::new() }
+        Self { properties, unresolved, read: RefCell::default(), warnings: Vec::new(), env }
     }
 
     pub fn text(&self, key: &str) -> Option<&str> {
@@ -291,9 +293,8 @@ impl ClientConfig {
 
     /// Reads the key stores of the `ssl.*` settings with this prefix.
     pub fn tls(&self, prefix: &str) -> Result<ClientTls, Failure> {
-        let env = Sources::from_process(None, Vec::new()).env;
         let lookup = |key: &str| match java_option(key) {
-            Some(name) => java_options::property(&env, name),
+            Some(name) => java_options::property(&self.env, name),
             None => self.text(&format!("{prefix}{key}")).map(str::to_owned),
         };
         // Stores are recognised by their contents, but Kafka's tools need these.
@@ -322,9 +323,8 @@ impl ClientConfig {
             security.tls = Some(Arc::new(self.tls("")?));
         }
         if matches!(protocol, SaslPlaintext | SaslSsl) {
-            let env = Sources::from_process(None, Vec::new()).env;
             let login =
-                ClientLogin::for_client(&lookup, &|name| java_options::property(&env, name));
+                ClientLogin::for_client(&lookup, &|name| java_options::property(&self.env, name));
             security.login = Some(login.map_err(|error| Failure::Told(error.to_string()))?);
         }
         Ok((protocol, security))
@@ -370,10 +370,14 @@ impl ClientConfig {
         self.warnings
     }
 
-    /// A client, which connects with its first call. Prints the warnings.
-    pub fn client(mut self, servers: Servers<'_>, client_id: &str) -> Result<Client, Failure> {
+    /// The settings of a client, and the warnings.
+    pub fn settings(
+        mut self,
+        servers: Servers<'_>,
+        client_id: &str,
+    ) -> Result<(ClientSettings, Vec<String>), Failure> {
         let settings = self.connection(servers, client_id)?;
-        let java = java_options::properties(&Sources::from_process(None, Vec::new()).env);
+        let java = java_options::properties(&self.env);
         if let Some(tls) = &settings.security.tls {
             self.warnings.extend(tls.warnings().into_iter().chain(java_warnings(java.keys())));
         }
@@ -382,8 +386,14 @@ impl ClientConfig {
             let values = self.properties.values().map(String::as_str);
             self.warnings.extend(strimzi_warnings(values, java.keys()));
         }
+        Ok((settings, self.into_warnings()))
+    }
+
+    /// A client, which connects with its first call. Prints the warnings.
+    pub fn client(self, servers: Servers<'_>, client_id: &str) -> Result<Client, Failure> {
+        let (settings, warnings) = self.settings(servers, client_id)?;
         let report = |line: &str| drop(writeln!(Messages(&mut io::stderr()), "{line}"));
-        self.into_warnings().iter().for_each(|warning| report(&format!("Warning: {warning}")));
+        warnings.iter().for_each(|warning| report(&format!("Warning: {warning}")));
         Ok(Client::new(settings, SystemClock::shared(), Box::new(report)))
     }
 }
