@@ -189,7 +189,8 @@ impl Broker {
             runtimes,
             control,
         };
-        broker.serve_http(started, registry, platform.descriptors).await
+        let broker = broker.serve_http(started, registry, platform.descriptors).await;
+        broker.inspect(|it| info!("[KafkaServer id={}] started", it.node_id()))
     }
 
     /// Waits for a failure that this broker cannot recover from, such as that of the disk with the

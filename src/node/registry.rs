@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use tracing::{info, warn};
+use tracing::warn;
 
 use super::{Broker, StartError, local};
 use crate::config::listeners::parse_address;
@@ -67,7 +67,6 @@ impl Broker {
         if let Some(http) = &self.http {
             http.started(started);
         }
-        info!("[KafkaServer id={}] started", self.node_id());
         Ok(self)
     }
 }

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use ottla_schemas::limits::MAX_REFERENCES;
 use ottla_types::SortedSet;
 
 use super::Call;
@@ -12,8 +13,6 @@ use crate::state::Version;
 use crate::subject::qualify;
 use crate::tasks::Source;
 
-/// Maximum number of references of a schema, the transitive ones included.
-const MAX_REFERENCES: usize = 1000;
 /// Maximum length of a chain of references.
 const MAX_DEPTH: usize = 100;
 

@@ -82,7 +82,11 @@ impl<'a> Call<'a> {
         let versions: Vec<_> = versions.filter(|it| with_deleted || !it.is_deleted).collect();
         submission.text.as_ref().ok_or_else(no_schema)?;
         let sent = self.content(subject, submission, true)?;
-        respond(&self.find(subject, &sent, &versions)?.ok_or_else(no_schema)?)
+        if let Some(found) = self.find(subject, &sent, &versions)? {
+            return respond(&found);
+        }
+        self.validate(subject, &self.candidate(subject, &sent)?, false)?;
+        Err(no_schema().into())
     }
 
     pub(super) fn check_compatibility(&self, subject: &str, version: Option<&str>) -> Decided {
@@ -148,6 +152,7 @@ impl<'a> Call<'a> {
             (false, None) => self.next_version(subject, &candidate, wanted)?,
             (true, Some(_)) => {
                 self.require(Right::Administer)?;
+                self.validate(subject, &candidate, false)?;
                 let number =
                     wanted.filter(|it| *it > 0).map_or_else(|| self.next_number(subject), Ok)?;
                 (number, candidate.content)
@@ -277,6 +282,20 @@ impl<'a> Call<'a> {
         Ok(Candidate { content, source, validation: &printed.validation })
     }
 
+    /// Old registries hold Avro schemas with wrong defaults, which must be found and imported.
+    fn validate(
+        &self,
+        subject: &str,
+        candidate: &Candidate<'_>,
+        is_new: bool,
+    ) -> Result<(), Error> {
+        let is_exempt = !is_new && candidate.content.format == Format::Avro;
+        if is_exempt || self.setting(subject, "validateNewSchemas") == false {
+            return Ok(());
+        }
+        Ok(candidate.validation.clone()?)
+    }
+
     /// Those of the request or else of the latest version, between the two of the settings.
     fn full_metadata(&self, subject: &str, sent: &Content) -> Option<Metadata> {
         let configured = |name| Metadata::from_json(self.setting(subject, name));
@@ -306,9 +325,10 @@ impl<'a> Call<'a> {
         let unnumbered = |it: &Content| it.metadata.clone().unwrap_or_default().with_version(None);
         let metadata = [unnumbered(&printed), unnumbered(&full)];
         let number = sent.property(VERSION_PROPERTY);
+        let may_be_resolved = sent.format == Format::Avro && sent.references.is_empty();
         let similar = Vec::from_iter(versions.iter().copied().filter(|it| {
             it.content.format == sent.format
-                && (sent.references.is_empty() || sent.references == it.content.references)
+                && (may_be_resolved || sent.references == it.content.references)
                 && number.is_none_or(|number| number == it.number.to_string())
                 && metadata.contains(&unnumbered(&it.content))
         }));
@@ -336,9 +356,7 @@ impl<'a> Call<'a> {
         metadata: Option<&Metadata>,
         versions: &[Version],
     ) -> Result<Vec<String>, Stop> {
-        if self.setting(subject, "validateNewSchemas") != false {
-            candidate.validation.clone().map_err(Error::from)?;
-        }
+        self.validate(subject, candidate, true)?;
         let level = self.level(subject);
         let group = self.setting(subject, "compatibilityGroup").as_str();
         let is_in_group = |version: &&Version| {
