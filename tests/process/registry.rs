@@ -122,11 +122,10 @@ struct Alone {
 
 impl Alone {
     /// The error is what the process has printed before its end.
-    fn start(kafka: &TestBroker, more: &[(&str, &str)]) -> Result<Self, String> {
+    fn start(servers: &str, more: &[(&str, &str)]) -> Result<Self, String> {
         let url =
             format!("http://{}", TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap());
-        let own =
-            [("KAFKASTORE_BOOTSTRAP_SERVERS", kafka.bootstrap_servers()), ("LISTENERS", &url)];
+        let own = [("KAFKASTORE_BOOTSTRAP_SERVERS", servers), ("LISTENERS", &url)];
         let variables =
             own.iter().chain(more).map(|it| (format!("SCHEMA_REGISTRY_{}", it.0), it.1.to_owned()));
         let variables = Vec::from_iter(variables);
@@ -160,6 +159,7 @@ impl Drop for Alone {
 fn nodes_write_at_once_and_read_what_others_have_acknowledged() {
     let mut kafka = builder().schema_registry().start_cluster(3).unwrap();
     let nodes = [1, 2, 3].map(|id| Rest::of(kafka.schema_registry_url(id)));
+    let alone = Alone::start(kafka.bootstrap_servers().split(',').next().unwrap(), &[]).unwrap();
     std::thread::scope(|scope| {
         for (index, (node, next)) in (0..).zip(nodes.iter().zip(nodes.iter().cycle().skip(1))) {
             scope.spawn(move || {
@@ -178,6 +178,7 @@ fn nodes_write_at_once_and_read_what_others_have_acknowledged() {
         kafka.stop_node(id);
         let done = nodes[other].register(&format!("t{id}"), 1000 + id.unsigned_abs());
         assert_eq!(done["id"], 30 + id, "{done}");
+        assert_eq!(alone.rest.register(&format!("u{id}"), 1)["version"], 1);
         kafka.restart_node(id).unwrap();
         eventually(|| {
             let arguments = "topics --describe --under-replicated-partitions --bootstrap-server";
@@ -244,7 +245,8 @@ fn one_that_arrives_after_its_producer_has_expired_is_overwritten() {
 #[test]
 fn a_write_that_is_repeated_is_stored_once() {
     let kafka = builder().start().unwrap();
-    let alone = Alone::start(&kafka, &[("KAFKASTORE_CLIENT_ID", "with-faults")]).unwrap();
+    let alone = Alone::start(kafka.bootstrap_servers(), &[("KAFKASTORE_CLIENT_ID", "with-faults")])
+        .unwrap();
     let errors = ["NOT_ENOUGH_REPLICAS", "OUT_OF_ORDER_SEQUENCE_NUMBER"].map(Effect::error);
     let lost = [Effect::LoseResponse, Effect::error_after("REQUEST_TIMED_OUT")];
     for (size, effect) in (1..).zip(errors.into_iter().chain(lost)) {
@@ -309,7 +311,7 @@ fn unsafe_topics_and_settings_are_refused() {
         (("AUTHENTICATION_METHOD", "BASIC"), "authentication.realm"),
         (("KAFKASTORE_BOOTSTRAP_SERVERS", "SSL://127.0.0.1:0"), "kafkastore.security.protocol"),
     ] {
-        let log = Alone::start(&kafka, &[variable]).err().unwrap();
+        let log = Alone::start(kafka.bootstrap_servers(), &[variable]).err().unwrap();
         assert!(log.contains(reason), "{log}");
     }
     let rest = Rest::of(kafka.schema_registry_url());
@@ -424,7 +426,7 @@ fn alone_it_takes_the_variables_and_logins_of_confluents_image() {
         ("DEBUG", "true"),
     ];
     for size in 1..=2 {
-        let alone = Alone::start(&kafka, &variables).unwrap();
+        let alone = Alone::start(kafka.bootstrap_servers(), &variables).unwrap();
         assert!(alone.log.contains("debug has no effect"), "{}", alone.log);
         assert!(
             ottla("healthcheck --timeout 60")

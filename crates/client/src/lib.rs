@@ -445,6 +445,15 @@ impl Client {
         (self.first, self.first_server) = (None, (self.first_server + 1) % servers);
     }
 
+    /// Adds the known brokers to the bootstrap servers, for a client that must outlive those.
+    pub fn remember_brokers(&mut self) {
+        for address in self.brokers.values() {
+            if !self.settings.bootstrap_servers.contains(address) {
+                Rc::make_mut(&mut self.settings).bootstrap_servers.push(address.clone());
+            }
+        }
+    }
+
     /// Sleeps for that time.
     pub fn pause(&self, time: Duration) {
         let end = self.clock.monotonic() + time;

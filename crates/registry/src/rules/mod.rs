@@ -211,12 +211,14 @@ fn parse_version(text: &str) -> Result<Option<i32>, Error> {
         Ok(-1) => Ok(None),
         _ if text.trim().eq_ignore_ascii_case("latest") => Ok(None),
         _ => Err(Code::InvalidVersion.because(format!(
-            "'{text}' is not a valid version: use a number from 1 to {}, or \"latest\"",
+            "The specified version '{text}' is not a valid version id: use a number from 1 to {}, \
+             or \"latest\"",
             i32::MAX
         ))),
     }
 }
 
+// Tests of clients match the first words of these messages.
 fn no_subject(subject: &str) -> Error {
     Code::NoSubject.because(format!("Subject '{subject}' not found."))
 }

@@ -8,7 +8,7 @@ use serde_json::json;
 use uuid::Uuid;
 
 use super::{Call, Decided, Decision, Stop, no_route, no_schema, respond};
-use crate::content::{Metadata, Reference};
+use crate::content::{Content, Metadata, Reference};
 use crate::error::{Code, Error};
 use crate::request::Response;
 use crate::state::Version;
@@ -79,6 +79,11 @@ impl<'a> Call<'a> {
             for reference in description.references.to_mut() {
                 reference.subject = qualify(version.context(), &reference.subject);
             }
+            // As in Confluent's response, the GUID is that of the content as it is shown.
+            let Content { format, text, metadata, .. } = &*version.content;
+            let references = description.references.to_vec();
+            let shown = Content::new(*format, text.clone(), references, metadata.clone());
+            description.guid = shown.guid.to_string();
         }
         Ok(description)
     }

@@ -145,6 +145,8 @@ impl Reader<'_> {
         let replica = self.shared.replica.read();
         if !self.shared.is_loaded.swap(true, Ordering::AcqRel) {
             info!("The schema registry has loaded {} subjects", replica.state.subjects.len());
+            // The writer learns of the brokers while a bootstrap server is known to run.
+            let _ = self.shared.jobs.send(Some(Box::new(|writer| drop(writer.locate()))));
         }
         let now = self.shared.clock.monotonic();
         if now >= self.next_repair {

@@ -134,6 +134,9 @@ impl Topic {
 
     /// The broker that was asked may be cut off, so the next attempt asks another one.
     pub fn failed(&mut self) {
+        if self.settings.local_broker.is_none() {
+            self.client.remember_brokers();
+        }
         self.client.use_next_server();
     }
 

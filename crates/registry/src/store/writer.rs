@@ -69,7 +69,7 @@ impl Writer {
         Err(last)
     }
 
-    fn locate(&mut self) -> Result<Partition, Failure> {
+    pub fn locate(&mut self) -> Result<Partition, Failure> {
         self.partition = self.topic.locate()?;
         let of_reader = || self.shared.failure.lock().clone();
         let missing = || of_reader().unwrap_or_else(|| Failure::passing("it does not exist"));
