@@ -42,6 +42,11 @@ func WithTopics(topics ...string) Option {
 	return func(settings map[string]string) { settings[topicsKey] += strings.Join(topics, ",") + "," }
 }
 
+// WithSchemaRegistry serves a schema registry at [Broker.SchemaRegistryURL].
+func WithSchemaRegistry() Option {
+	return WithSetting("ottla.schema.registry.listener", "127.0.0.1:0")
+}
+
 // Start returns when clients can connect. The broker ends with the test and its subtests.
 func Start(t testing.TB, options ...Option) *Broker {
 	t.Helper()
@@ -76,6 +81,15 @@ func (b *Broker) Addrs() []string { return strings.Split(b.BootstrapServers(), "
 
 // BootstrapServers returns the value for bootstrap.servers.
 func (b *Broker) BootstrapServers() string { return b.addresses.BootstrapServers }
+
+// SchemaRegistryURL needs [WithSchemaRegistry]. In a cluster, it returns the URL of node 1.
+func (b *Broker) SchemaRegistryURL(t testing.TB) string {
+	t.Helper()
+	if b.addresses.SchemaRegistry == "" {
+		t.Fatalf("the schema registry is off: start ottla with WithSchemaRegistry()")
+	}
+	return b.addresses.SchemaRegistry
+}
 
 // URL returns the address of the JSON API, for ottla faults --url.
 func (b *Broker) URL() string { return "http://" + b.addresses.Control }

@@ -2,6 +2,7 @@ package ottlatest
 
 import (
 	"fmt"
+	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -163,4 +164,15 @@ func TestTheBrokerEndsWithAKilledTest(t *testing.T) {
 func exists(path string) bool {
 	_, err := os.Stat(path)
 	return err == nil
+}
+
+func TestSchemaRegistry(t *testing.T) {
+	for _, broker := range []*Broker{Start(t, WithSchemaRegistry()), StartCluster(t, 3, WithSchemaRegistry()).Broker} {
+		schema := strings.NewReader(`{"schema": "\"long\""}`)
+		response, err := http.Post(broker.SchemaRegistryURL(t)+"/subjects/orders-value/versions", "application/json", schema)
+		equal(t, err, nil)
+		response.Body.Close()
+		equal(t, response.StatusCode, http.StatusOK)
+	}
+	failsWith(t, "WithSchemaRegistry", func(t testing.TB) { Start(t).SchemaRegistryURL(t) })
 }

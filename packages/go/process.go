@@ -20,6 +20,7 @@ type addresses struct {
 	BootstrapServers string   `json:"bootstrap_servers"`
 	Control          string   `json:"control"`
 	Directory        string   `json:"directory"`
+	SchemaRegistry   string   `json:"schema_registry"`
 	Warnings         []string `json:"warnings"`
 }
 

@@ -1,5 +1,6 @@
 """Tests how brokers are found, configured and started."""
 
+import json
 import shutil
 import signal
 import socket
@@ -7,6 +8,7 @@ import subprocess
 import sys
 import time
 from pathlib import Path
+from urllib.request import ProxyHandler, Request, build_opener
 
 import ottla
 import pytest
@@ -20,6 +22,12 @@ def metadata(address):
 
 def partitions(address):
     return {name: len(topic.partitions) for name, topic in metadata(address).topics.items()}
+
+
+def register(url):
+    request = Request(f"{url}/subjects/orders-value/versions", json.dumps({"schema": '"long"'}).encode(), {"Content-Type": "application/json"})
+    with build_opener(ProxyHandler({})).open(request, timeout=60) as response:
+        return json.load(response)["id"]
 
 
 def program(path, code):
@@ -73,6 +81,23 @@ def test_the_fixtures_take_options(tmp_path, monkeypatch):
 def test_options(ottla, ottla_cluster):
     assert partitions(ottla) == partitions(ottla_cluster.bootstrap_servers) == {"orders": 2}""")
     subprocess.run([sys.executable, "-m", "pytest", "-q", "-p", "ottla.fixture"], cwd=tmp_path, check=True)
+
+
+def test_the_fixtures_serve_a_schema_registry(tmp_path, monkeypatch):
+    monkeypatch.setenv("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1")
+    (tmp_path / "pyproject.toml").write_text("[tool.pytest.ini_options]\nottla_schema_registry = true")
+    shutil.copy(__file__, tmp_path / "helpers.py")
+    (tmp_path / "test_registry.py").write_text("""from helpers import register
+def test_registry(ottla_schema_registry_url, ottla_cluster):
+    assert register(ottla_schema_registry_url) == register(ottla_cluster.schema_registry_url) == 1""")
+    subprocess.run([sys.executable, "-m", "pytest", "-q", "-p", "ottla.fixture"], cwd=tmp_path, check=True)
+
+
+def test_a_schema_registry_needs_its_option():
+    with ottla.broker_with_faults() as broker, pytest.raises(AttributeError, match="schema_registry=True"):
+        register(broker.schema_registry_url)
+    with pytest.raises(TypeError, match="broker_with_faults"), ottla.broker(schema_registry=True):
+        pass
 
 
 def test_a_broker_returns_with_its_port_and_data(tmp_path):

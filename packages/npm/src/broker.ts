@@ -53,6 +53,14 @@ export class Broker {
     return `http://${this.#process.addresses.control}`;
   }
 
+  /** The URL for clients of the schema registry. In a cluster, it is that of node 1. */
+  get schemaRegistryUrl(): string {
+    if (!this.#process.addresses.schema_registry) {
+      throw new Error("The schema registry is off: start with { schemaRegistry: true }");
+    }
+    return this.#process.addresses.schema_registry;
+  }
+
   /** Stops all nodes, and removes their data. */
   stop(): Promise<void> {
     return this.#process.stop();

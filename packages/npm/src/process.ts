@@ -11,7 +11,7 @@ const STOP_TIMEOUT_MS = 30_000;
 
 /** The process of a broker or a cluster that is ready. */
 export interface BrokerProcess {
-  addresses: { bootstrap_servers: string; control: string | null };
+  addresses: { bootstrap_servers: string; control: string | null; schema_registry?: string | null };
   stop(): Promise<void>;
 }
 

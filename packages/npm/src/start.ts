@@ -6,6 +6,8 @@ export interface BrokerOptions {
   topics?: readonly string[];
   /** Settings of the broker, such as `{ "num.partitions": 3 }`. */
   settings?: Readonly<Record<string, string | number | boolean>>;
+  /** Serves a schema registry at `schemaRegistryUrl`. */
+  schemaRegistry?: boolean;
 }
 
 export interface ClusterOptions extends BrokerOptions {
@@ -23,16 +25,17 @@ export async function startCluster({ nodes = 3, ...options }: ClusterOptions = {
   return new Cluster(await run(["cluster", `--nodes=${nodes}`, ...overrides(options)]));
 }
 
-function overrides({ topics = [], settings = {}, ...unknown }: BrokerOptions): string[] {
+function overrides({ topics = [], settings = {}, schemaRegistry = false, ...unknown }: BrokerOptions): string[] {
   if (Object.keys(unknown).length > 0) {
-    throw new TypeError(`Unknown option ${Object.keys(unknown).join(", ")}: the options are topics, settings, and for a cluster nodes`);
+    throw new TypeError(`Unknown option ${Object.keys(unknown).join(", ")}: the options are topics, settings, schemaRegistry, and for a cluster nodes`);
   }
-  if (!Array.isArray(topics) || typeof settings !== "object" || Symbol.iterator in settings) {
-    throw new TypeError('Expected options such as { topics: ["orders:3"], settings: { "num.partitions": 3 } }');
+  if (!Array.isArray(topics) || typeof settings !== "object" || Symbol.iterator in settings || typeof schemaRegistry !== "boolean") {
+    throw new TypeError('Expected options such as { topics: ["orders:3"], settings: { "num.partitions": 3 }, schemaRegistry: true }');
   }
   const all: Record<string, unknown> = { "ottla.faults.enable": true, "group.initial.rebalance.delay.ms": 0, ...settings };
   if (topics.length > 0) {
     all["ottla.create.topics"] = [...topics, all["ottla.create.topics"] ?? ""].join(",");
   }
-  return Object.entries(all).map(([key, value]) => `--override=${key}=${value}`);
+  const flags = Object.entries(all).map(([key, value]) => `--override=${key}=${value}`);
+  return schemaRegistry ? [...flags, "--schema-registry"] : flags;
 }

@@ -2,7 +2,9 @@
 
 import assert from "node:assert/strict";
 import { execFileSync, spawnSync } from "node:child_process";
+import { once } from "node:events";
 import { mkdtempSync, readdirSync, rmSync } from "node:fs";
+import { Agent, request } from "node:http";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import process from "node:process";
@@ -98,3 +100,13 @@ for (const [script, end] of [["", 0], ["broker.stop().then(() => broker.stop())"
     rmSync(directory, { recursive: true });
   });
 }
+
+test("a schema registry is served on request", async () => {
+  await using broker = await startBroker({ schemaRegistry: true });
+  const options = { method: "POST", headers: { "Content-Type": "application/json" }, agent: new Agent() };
+  const sent = request(`${broker.schemaRegistryUrl}/subjects/orders-value/versions`, options).end(JSON.stringify({ schema: '"long"' }));
+  const [response] = await once(sent, "response");
+  assert.equal(response.resume().statusCode, 200);
+  await using plain = await startBroker();
+  assert.throws(() => plain.schemaRegistryUrl, /schemaRegistry: true/);
+});

@@ -18,25 +18,27 @@ def broker(*, topics: Sequence[str] = (), **settings: object) -> Iterator[str]:
 
     `topics` exist from the start: `["orders:3", "payments"]` gives the first one three partitions.
     Settings have underscores in place of dots, such as `num_partitions=3`. The value is HOST:PORT."""
+    if "schema_registry" in settings:
+        raise TypeError("broker() gives only an address: use broker_with_faults(schema_registry=True), which has schema_registry_url")
     with _process.run([], _overrides(topics, settings)) as started:
         yield started["bootstrap_servers"]
 
 
 @contextmanager
-def broker_with_faults(*, topics: Sequence[str] = (), **settings: object) -> Iterator[Broker]:
-    """Like `broker`, but the broker fails on demand."""
+def broker_with_faults(*, topics: Sequence[str] = (), schema_registry: bool = False, **settings: object) -> Iterator[Broker]:
+    """Like `broker`, but the broker fails on demand. With `schema_registry`, it serves one at its `schema_registry_url`."""
     overrides = _overrides(topics, {"ottla_faults_enable": "true", "ottla_http_listener": "127.0.0.1:0", **settings})
     scheme = "https" if str(overrides.get("ottla.http.ssl.enable")).strip().lower() == "true" else "http"
-    with _process.run([], overrides) as started:
-        yield Broker(f"{scheme}://{started['control'] or started['nodes'][0]['http']}", started["bootstrap_servers"])
+    with _process.run([], overrides, schema_registry) as started:
+        yield Broker(f"{scheme}://{started['control'] or started['nodes'][0]['http']}", started["bootstrap_servers"], started.get("schema_registry"))
 
 
 @contextmanager
-def cluster(nodes: int = 3, *, topics: Sequence[str] = (), **settings: object) -> Iterator[Cluster]:
+def cluster(nodes: int = 3, *, topics: Sequence[str] = (), schema_registry: bool = False, **settings: object) -> Iterator[Cluster]:
     """Starts nodes that fail on demand, and stops them at the end. Topics have up to three replicas by default."""
     overrides = _overrides(topics, {"ottla_faults_enable": "true", "group_initial_rebalance_delay_ms": 0, **settings})
-    with _process.run(["cluster", f"--nodes={nodes}"], overrides) as started:
-        yield Cluster(f"http://{started['control']}", started["bootstrap_servers"])
+    with _process.run(["cluster", f"--nodes={nodes}"], overrides, schema_registry) as started:
+        yield Cluster(f"http://{started['control']}", started["bootstrap_servers"], started.get("schema_registry"))
 
 
 def _overrides(topics: Sequence[str], settings: dict[str, object]) -> dict[str, object]:

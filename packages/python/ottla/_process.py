@@ -18,11 +18,13 @@ STOP_TIMEOUT_SECONDS = 30
 
 
 @contextmanager
-def run(subcommand: list[str], settings: dict[str, object]) -> Iterator[dict[str, Any]]:
+def run(subcommand: list[str], settings: dict[str, object], schema_registry: bool = False) -> Iterator[dict[str, Any]]:
     """The value is the JSON that the process prints when it is ready."""
     # The input is closed when this process ends, so the broker does not outlive a test that is killed.
     command = [_binary.find(), *subcommand, "--port=0", "--temporary", "--json", "--stop-with-stdin",
                *(f"--override={key}={value}" for key, value in settings.items())]
+    if schema_registry:
+        command.append("--schema-registry")
     # A file, because a pipe that nobody reads would block the broker.
     # In its own session, the broker can still remove its data when the test's process group is killed.
     with tempfile.TemporaryFile() as errors, subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=errors,

@@ -229,9 +229,17 @@ class Faults:
 class Broker(Faults):
     """A broker that was started for tests. `bootstrap_servers` is the address for clients."""
 
-    def __init__(self, url: str, bootstrap_servers: str) -> None:
+    def __init__(self, url: str, bootstrap_servers: str, schema_registry_url: str | None = None) -> None:
         super().__init__(url)
         self.bootstrap_servers = bootstrap_servers
+        self._schema_registry_url = schema_registry_url
+
+    @property
+    def schema_registry_url(self) -> str:
+        """The URL for clients of the schema registry. In a cluster, it is that of node 1."""
+        if self._schema_registry_url is None:
+            raise AttributeError("The schema registry is off: pass schema_registry=True, or set ottla_schema_registry = true for pytest.")
+        return self._schema_registry_url
 
 
 class Cluster(Broker):

@@ -14,6 +14,7 @@ _brokers: dict[str, Broker] = {}
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addini("ottla_topics", "topics that Ottla's fixtures start with, one NAME[:PARTITIONS] per line", type="linelist")
     parser.addini("ottla_settings", "broker settings of Ottla's fixtures, one KEY=VALUE per line", type="linelist")
+    parser.addini("ottla_schema_registry", "whether Ottla's fixtures serve a schema registry", type="bool", default=False)
 
 
 def _options(config: pytest.Config) -> dict[str, Any]:
@@ -22,6 +23,7 @@ def _options(config: pytest.Config) -> dict[str, Any]:
     except ValueError:
         # The fixture was imported without the plugin. If the options are set, pytest warns that they are unknown.
         return {}
+    options["schema_registry"] = config.getini("ottla_schema_registry")
     for line in config.getini("ottla_settings"):
         key, separator, value = line.partition("=")
         if not separator:
@@ -37,6 +39,14 @@ def ottla(pytestconfig: pytest.Config) -> Iterator[str]:
         _brokers[broker.bootstrap_servers] = broker
         # A plain string: libraries such as PyYAML refuse subclasses.
         yield broker.bootstrap_servers
+
+
+@pytest.fixture(scope="session")
+def ottla_schema_registry_url(ottla: str) -> str:
+    """The URL of the schema registry in the broker of the fixture `ottla`. It needs the option `ottla_schema_registry`."""
+    if not (broker := _brokers.get(ottla)):
+        raise RuntimeError("The fixture `ottla` is overridden: override `ottla_schema_registry_url` too.")
+    return broker.schema_registry_url
 
 
 @pytest.fixture

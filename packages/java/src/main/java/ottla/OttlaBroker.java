@@ -30,6 +30,15 @@ public final class OttlaBroker implements Faults, AutoCloseable {
         return process.addresses().getString("bootstrap_servers");
     }
 
+    /** The value for {@code schema.registry.url}. In a cluster, it is that of node 1. */
+    public String schemaRegistryUrl() {
+        String url = process.addresses().getString("schema_registry");
+        if (url == null) {
+            throw new IllegalStateException("The schema registry is off: use withSchemaRegistry(), or schemaRegistry = true in @EmbeddedOttla.");
+        }
+        return url;
+    }
+
     @Override
     public String url() {
         if (!hasFaults()) {
@@ -76,6 +85,7 @@ public final class OttlaBroker implements Faults, AutoCloseable {
         private final Map<String, Object> settings = new LinkedHashMap<>(Map.of("ottla.faults.enable", true, "group.initial.rebalance.delay.ms", 0));
         private final List<String> topics = new ArrayList<>();
         private List<String> subcommand = List.of();
+        private boolean schemaRegistry;
 
         private Builder() {}
 
@@ -97,6 +107,12 @@ public final class OttlaBroker implements Faults, AutoCloseable {
             return this;
         }
 
+        /** Serves a schema registry at {@link OttlaBroker#schemaRegistryUrl}. */
+        public Builder withSchemaRegistry() {
+            schemaRegistry = true;
+            return this;
+        }
+
         /** Returns when clients can connect. If the start fails, an {@link UncheckedIOException} has the broker's reason. */
         public OttlaBroker start() {
             Map<String, Object> overrides = new LinkedHashMap<>(settings);
@@ -108,6 +124,9 @@ public final class OttlaBroker implements Faults, AutoCloseable {
                 command.addAll(subcommand);
                 // The input is closed when the JVM ends, so the broker does not outlive a test that is killed.
                 command.addAll(List.of("--port=0", "--temporary", "--json", "--stop-with-stdin"));
+                if (schemaRegistry) {
+                    command.add("--schema-registry");
+                }
                 overrides.forEach((key, value) -> command.add("--override=" + key + "=" + value));
                 BrokerProcess process = BrokerProcess.start(command, START_TIMEOUT);
                 process.logWarnings();

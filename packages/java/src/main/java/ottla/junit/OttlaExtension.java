@@ -47,6 +47,17 @@ public final class OttlaExtension implements Faults, BeforeAllCallback, BeforeEa
         return this;
     }
 
+    /** Serves a schema registry at {@link #schemaRegistryUrl}. */
+    public OttlaExtension withSchemaRegistry() {
+        builder().withSchemaRegistry();
+        return this;
+    }
+
+    /** See {@link OttlaBroker#schemaRegistryUrl}. */
+    public String schemaRegistryUrl() {
+        return broker().schemaRegistryUrl();
+    }
+
     /** The value for {@code bootstrap.servers}. */
     public String bootstrapServers() {
         return broker().bootstrapServers();

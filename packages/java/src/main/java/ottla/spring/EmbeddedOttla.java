@@ -25,4 +25,7 @@ public @interface EmbeddedOttla {
 
     /** More than one node is a cluster. */
     int nodes() default 1;
+
+    /** Serves a schema registry, and sets {@code spring.kafka.properties.schema.registry.url}. */
+    boolean schemaRegistry() default false;
 }

@@ -1,5 +1,6 @@
 package ottla.spring;
 
+import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 import org.springframework.beans.factory.support.DefaultSingletonBeanRegistry;
@@ -31,14 +32,20 @@ final class OttlaContextCustomizerFactory implements ContextCustomizerFactory {
             beans.registerSingleton(BEAN, broker);
             // Registered first, it is destroyed last: after the application's clients.
             beans.registerDisposableBean(BEAN, broker::close);
-            context.getEnvironment().getPropertySources()
-                    .addFirst(new MapPropertySource(BEAN, Map.of("spring.kafka.bootstrap-servers", broker.bootstrapServers())));
+            Map<String, Object> properties = new HashMap<>(Map.of("spring.kafka.bootstrap-servers", broker.bootstrapServers()));
+            if (annotation.schemaRegistry()) {
+                properties.put("spring.kafka.properties.schema.registry.url", broker.schemaRegistryUrl());
+            }
+            context.getEnvironment().getPropertySources().addFirst(new MapPropertySource(BEAN, properties));
         }
 
         private OttlaBroker start() {
             OttlaBroker.Builder builder = OttlaBroker.builder().withTopics(annotation.topics());
             if (annotation.nodes() != 1) {
                 builder.cluster(annotation.nodes());
+            }
+            if (annotation.schemaRegistry()) {
+                builder.withSchemaRegistry();
             }
             for (String setting : annotation.settings()) {
                 String[] parts = setting.split("=", 2);
