@@ -4,6 +4,7 @@ import contextlib
 import ctypes
 import os
 import subprocess
+from collections.abc import Iterator
 
 from rig import software
 
@@ -89,3 +90,16 @@ class Network:
         libc = ctypes.CDLL(None, use_errno=True)
         if libc.setns(descriptor, CLONE_NEWNET):
             raise OSError(ctypes.get_errno(), "setns")
+
+
+@contextlib.contextmanager
+def loopback_only() -> Iterator[None]:
+    """This thread and the processes that it starts reach only each other."""
+    with open("/proc/thread-self/ns/net") as outside:
+        if ctypes.CDLL(None, use_errno=True).unshare(CLONE_NEWNET):
+            raise OSError(ctypes.get_errno(), "unshare")
+        try:
+            software.sh(["ip", "link", "set", "lo", "up"])
+            yield
+        finally:
+            Network._enter(outside.fileno())
