@@ -58,6 +58,7 @@ fn schemas_are_registered_checked_listed_and_shown() {
     let optional = required.replace("}]", r#","default":0}]"#);
     for action in ["check", "register"] {
         let line = format!("schemas {action} a/ü - --type avro");
+        registry.run(&line, "").fails(1, "empty");
         registry.run(&line, &required).fails(1, "age");
         registry.run(&line, &optional).ok();
     }

@@ -32,10 +32,10 @@ pub struct TopicOptions {
 #[derive(Debug, Args)]
 pub struct SettingOptions {
     /// A file with client settings; by default $OTTLA_COMMAND_CONFIG.
-    #[arg(long, global = true, value_name = "FILE", help_heading = "Connection")]
+    #[arg(long, value_name = "FILE", help_heading = "Connection")]
     command_config: Option<PathBuf>,
     /// A client setting; may be repeated.
-    #[arg(short = 'X', long, global = true, value_name = "KEY=VALUE", help_heading = "Connection")]
+    #[arg(short = 'X', long, value_name = "KEY=VALUE", help_heading = "Connection")]
     command_property: Vec<String>,
 }
 

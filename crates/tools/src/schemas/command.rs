@@ -18,6 +18,7 @@ use crate::{Console, Failure, Given, Syntax, Tool};
 
 /// List, show, register and check the schemas of a schema registry.
 #[derive(Debug, Parser)]
+#[command(arg_required_else_help = false)]
 #[command(after_help = "Examples:
   ottla schemas register orders-value order.avsc
   ottla schemas check orders-value order-v2.avsc
@@ -27,8 +28,6 @@ pub struct Options {
     action: Action,
     #[command(flatten)]
     registry: RegistryOption,
-    #[command(flatten)]
-    settings: SettingOptions,
 }
 
 #[derive(Debug, Subcommand)]
@@ -40,6 +39,8 @@ enum Action {
         /// Prints an array, with the schemas and their references.
         #[arg(long)]
         json: bool,
+        #[command(flatten)]
+        settings: SettingOptions,
     },
     /// Print a schema.
     Show {
@@ -55,6 +56,8 @@ enum Action {
         /// Prints an object, with the type and the references.
         #[arg(long)]
         json: bool,
+        #[command(flatten)]
+        settings: SettingOptions,
     },
     /// Add a schema to a subject, and print its id.
     Register(NewSchema),
@@ -77,6 +80,8 @@ struct NewSchema {
     /// Lets the registry normalise the schema first.
     #[arg(long)]
     normalize: bool,
+    #[command(flatten)]
+    settings: SettingOptions,
 }
 
 fn schema_id(text: &str) -> Result<SchemaId, &'static str> {
@@ -108,9 +113,15 @@ impl NewSchema {
             None if name.ends_with(".schema.json") => Format::Json,
             None => return Err(Failure::Usage("add --type avro, protobuf or json".into())),
         };
+        let schema =
+            if self.file == Path::new("-") { read_input() } else { read_text(&self.file) }?;
+        // A registry takes an empty text for the subject's latest schema.
+        if schema.trim().is_empty() {
+            return Err(Failure::Told(format!("{}: the schema is empty", self.file.display())));
+        }
         Ok(SchemaVersion {
             schema_type: format.name().to_owned(),
-            schema: if self.file == Path::new("-") { read_input() } else { read_text(&self.file) }?,
+            schema,
             references: Some(self.reference.clone()),
             ..SchemaVersion::default()
         })
@@ -121,18 +132,23 @@ impl Tool for Options {
     const SYNTAX: Syntax = Syntax::Native;
 
     fn run(self, _: &Given<'_>, console: &mut Console<'_>) -> Result<(), Failure> {
-        let mut config = ClientConfig::new(&self.settings.properties()?);
+        // As a global option, an `-X` after the action would silently replace those before it.
+        let settings = match &self.action {
+            Action::List { settings, .. } | Action::Show { settings, .. } => settings,
+            Action::Register(new) | Action::Check(new) => &new.settings,
+        };
+        let mut config = ClientConfig::new(&settings.properties()?);
         let registry = self.registry.client(&mut config)?;
         config.skip_connection();
         for warning in config.into_warnings() {
             writeln!(console.err, "Warning: {warning}")?;
         }
         match self.action {
-            Action::List { subject, json } => {
+            Action::List { subject, json, .. } => {
                 let versions = list(&registry, subject.as_deref())?;
                 if json { print_json(&versions, console) } else { print_table(&versions, console) }
             }
-            Action::Show { subject, version, id, json } => {
+            Action::Show { subject, version, id, json, .. } => {
                 let found = match id {
                     Some(id) => registry.by_id(id, None)?,
                     None => registry.version(&subject.unwrap_or_default(), version)?,
