@@ -41,7 +41,7 @@ async function subject([name, tab], query) {
   return [
     element('h1', {}, visible(name)),
     facts(formatName(shown.schemaType), count(versions.length, 'version'), compatibility && `Compatibility ${compatibility}`),
-    element('nav', { 'aria-label': 'Subject' }, tabLink('Schema'), others.length > 0 && tabLink('Differences', 'differences')),
+    others.length > 0 && element('nav', { 'aria-label': 'Subject' }, tabLink('Schema'), tabLink('Differences', 'differences')),
     element('div', { class: 'bar' },
       choose('version', 'Version', versions, shown.version),
       compares ? choose('base', 'compared with', others, base) : facts(`Schema id ${shown.id}`, shown.guid && `GUID ${shown.guid}`)),
