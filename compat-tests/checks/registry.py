@@ -16,7 +16,7 @@ from rig.registry_replay import Replay
 from rig.steps import run_steps
 
 # The scenarios that differ on purpose, with the reason.
-KNOWN_DIFFERENCES: dict[str, str] = {}
+KNOWN_DIFFERENCES = {f"quirk/protobuf/refuses-{number}": "valid escapes of bytes are accepted" for number in (42, 58)}
 
 
 def recorded(name: str, field: str) -> list[Any]:
