@@ -173,10 +173,6 @@ impl Broker {
             Ok(joined) => joined,
             Err(error) => return Err(abort_start(error, core, http, [runtimes, control]).await),
         };
-        let mut started =
-            for_http(parts, address, security, &admissions, logins, &membership, &runtimes);
-        started.to_brokers = platform.secure.brokers.clone();
-        started.to_controllers = platform.secure.controllers.clone();
         let broker = Self {
             core,
             membership,
@@ -189,6 +185,7 @@ impl Broker {
             runtimes,
             control,
         };
+        let started = for_http(&broker, address, security, logins, &platform.secure);
         let broker = broker.serve_http(started, registry, platform.descriptors).await;
         broker.inspect(|it| info!("[KafkaServer id={}] started", it.node_id()))
     }
@@ -444,14 +441,13 @@ fn groups(
 
 /// What health and metrics are made of.
 fn for_http(
-    parts: &Arc<BrokerParts>,
+    broker: &Broker,
     address: Option<SocketAddr>,
     security: HttpSecurity,
-    admissions: &Arc<Admissions>,
     authenticators: Vec<Arc<Authenticator>>,
-    membership: &Membership,
-    runtimes: &Runtimes,
+    secure: &SecureTransports,
 ) -> Started {
+    let Broker { core: Core { parts, .. }, membership, admissions, runtimes, .. } = broker;
     let state = membership.watch();
     Started {
         parts: Arc::clone(parts),
@@ -459,8 +455,8 @@ fn for_http(
         security,
         admissions: Arc::clone(admissions),
         authenticators,
-        to_brokers: None,
-        to_controllers: None,
+        to_brokers: secure.brokers.clone(),
+        to_controllers: secure.controllers.clone(),
         state: Box::new(move || state.borrow().name()),
         request_threads: runtimes.handles(),
         registry: Default::default(),

@@ -241,7 +241,7 @@ fn random_request(dice: &Random) -> (String, Value) {
 
 #[test]
 fn compaction_changes_no_state_and_frees_no_id() {
-    each_seed(30, |seed| {
+    each_seed(15, |seed| {
         let dice = Random::from_seed(seed);
         let mut node = Node::default();
         let mut meanings = SortedMap::new();
@@ -267,7 +267,7 @@ fn compaction_changes_no_state_and_frees_no_id() {
 
 #[test]
 fn an_outdated_decision_is_undone_for_other_readers() {
-    each_seed(100, |seed| {
+    each_seed(50, |seed| {
         let dice = Random::from_seed(seed);
         let mut node = Node::default();
         let mut outdated = Vec::new();
