@@ -221,7 +221,6 @@ async fn read_body(mut body: Incoming) -> Result<Bytes, Response> {
 }
 
 /// Calls the broker's own registry with the rights of `user`, and blocks. `None` if it has none.
-#[allow(dead_code, reason = "for the web UI")]
 pub fn call(
     broker: &Started,
     user: &User,
