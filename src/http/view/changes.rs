@@ -100,7 +100,9 @@ fn apply_to_resource(source: &mut Source<'_>, change: &str, fields: &str) -> Res
             source.require(Operation::AlterConfigs, Cluster, CLUSTER_NAME)?;
             set(&mut source.client, ResourceType::Broker, form)?;
         }
-        _ if form.name.starts_with("__") => return forbidden("Internal topics cannot be changed."),
+        _ if is_internal(source, &form.name) => {
+            return forbidden("Internal topics cannot be changed.");
+        }
         // These three go to this broker, which checks them.
         // POST /api/create-topic name [partitions]: creates a topic
         "create-topic" => create_topic(&mut source.client, form)?,
@@ -113,6 +115,12 @@ fn apply_to_resource(source: &mut Source<'_>, change: &str, fields: &str) -> Res
         _ => return Err(Refusal::not_found("There is no such change.")),
     }
     Ok(())
+}
+
+/// Without the registry's topic, no record with a schema could be read again.
+fn is_internal(source: &Source<'_>, topic: &str) -> bool {
+    let schemas = source.broker.parts.config.current().get(keys::OTTLA_SCHEMA_REGISTRY_TOPIC);
+    topic.starts_with("__") || source.broker.registry.get().is_some() && topic == schemas
 }
 
 fn create_topic(client: &mut Client, form: Form) -> Result<(), ClientError> {

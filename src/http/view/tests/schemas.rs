@@ -89,6 +89,8 @@ fn the_own_registry_is_called_as_the_user() {
     let cluster = broker(&[REGISTRY]);
     let url = cluster.node(1).schema_registry_url().unwrap();
     alice_sees_only_her_schemas(&cluster, url, &file(LOGIN));
+    let page = cluster.node(1).http_address().unwrap();
+    assert_eq!(plain(page, "admin:admin-secret", "/api/delete-topic name=_schemas").0, 403);
 }
 
 #[test]
