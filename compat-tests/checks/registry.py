@@ -42,7 +42,7 @@ def compare(registry: Registry, scenarios: list[Any], clean_up: bool) -> None:
 
 def recorded_scenarios(arguments: argparse.Namespace) -> None:
     port, *ports = free_ports(3)
-    scenarios = [each for each in recorded("cases", "steps") if each["name"].startswith(arguments.scenario)]
+    scenarios = [each for each in recorded("cases", "steps") if each["name"].startswith(arguments.scenario)][::arguments.every]
     with tempfile.TemporaryDirectory(prefix="ottla-registry-") as directory, Broker(directory, ports=ports, settings=[listener(port)]) as broker:
         broker.format().start()
         compare(Registry(port).wait_until_ready(), scenarios, clean_up=True)
@@ -87,6 +87,7 @@ def recorded_topic_alone(_: argparse.Namespace) -> None:
 
 def options(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--scenario", default="", metavar="PREFIX", help="only the scenarios whose names begin so, such as text/avro")
+    parser.add_argument("--every", type=int, default=1, metavar="N", help="only each Nth scenario")
 
 
 def run(arguments: argparse.Namespace) -> tuple[int, ...]:

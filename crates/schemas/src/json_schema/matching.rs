@@ -3,7 +3,7 @@
 use crate::Result;
 
 /// The first of `left` items that cannot have a partner of its own among `right` others, if any.
-/// `fits` is called only as needed, first for equal positions, so an unchanged list takes linear time.
+/// `fits` is called only as needed, so lists in the same order take linear time.
 pub fn first_unmatched(
     left: usize,
     right: usize,
@@ -18,7 +18,8 @@ pub fn first_unmatched(
         let mut free = None;
         while free.is_none() {
             let Some(item) = queue.pop() else { return Ok(Some(start)) };
-            for other in (0..right).map(|offset| (item + offset) % right) {
+            let likely = partners[item.saturating_sub(1)].map_or(0, |previous: usize| previous + 1);
+            for other in (0..right).map(|offset| (likely + offset) % right) {
                 if fits(item, other)? && reached[other].0 != start {
                     reached[other] = (start, item);
                     let Some(owner) = owners[other] else {

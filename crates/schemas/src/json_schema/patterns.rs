@@ -26,7 +26,8 @@ pub fn check_syntax(pattern: &str) -> Result<()> {
 
 enum Engine {
     Linear(regex_lite::Regex),
-    Backtracking(Box<fancy_regex::Regex>),
+    /// With its [`unrolled_size`].
+    Backtracking(Box<fancy_regex::Regex>, usize),
 }
 
 /// Compiled patterns by text and scale; `None` if it does not compile at that scale.
@@ -46,8 +47,9 @@ impl<'a> Patterns<'a> {
                 Some(Engine::Linear(regex)) => {
                     return budget.spend(scan).map(|()| regex.is_match(text));
                 }
-                Some(Engine::Backtracking(regex)) => {
-                    budget.spend(scan.saturating_mul(scale * pattern.len()))?;
+                Some(Engine::Backtracking(regex, size)) => {
+                    // A lookahead in a loop scans the text again for each character.
+                    budget.spend(scan.saturating_mul(scale * size + 4 * text.len()))?;
                     if let Ok(is_match) = regex.is_match(text) {
                         return Ok(is_match);
                     }
@@ -68,9 +70,29 @@ fn compile(pattern: &str, scale: usize) -> Option<Engine> {
     {
         return Some(Engine::Linear(regex));
     }
-    let mut builder = fancy_regex::RegexBuilder::new(&translate(pattern, true));
+    let pattern = translate(pattern, true);
+    let unrolled =
+        unrolled_size(&Expr::parse_tree(&pattern).ok()?.expr).filter(|parts| *parts <= size)?;
+    let mut builder = fancy_regex::RegexBuilder::new(&pattern);
     builder.delegate_size_limit(size).max_prog_size(size / 16).backtrack_limit(128 * scale);
-    Some(Engine::Backtracking(builder.build().ok()?.into()))
+    Some(Engine::Backtracking(builder.build().ok()?.into(), unrolled))
+}
+
+/// The parts of a pattern with its counted repetitions, which no limit on backtracking bounds.
+fn unrolled_size(expr: &Expr) -> Option<usize> {
+    let size =
+        expr.children_iter().try_fold(1, |sum, child| unrolled_size(child)?.checked_add(sum))?;
+    match expr {
+        Expr::Repeat { child, lo, hi, .. } => {
+            // The text bounds the repetitions of one character, but not those of an empty match.
+            let is_character =
+                matches!(**child, Expr::Any { .. } | Expr::Literal { .. } | Expr::Delegate { .. });
+            size.checked_mul(1.max(if is_character || *hi == usize::MAX { *lo } else { *hi }))
+        }
+        // Neither Java nor JavaScript has these.
+        Expr::SubroutineCall(_) => None,
+        _ => Some(size),
+    }
 }
 
 /// Replaces the escapes of Java and JavaScript that mean something else in Rust. fancy-regex would take

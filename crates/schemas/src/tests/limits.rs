@@ -68,10 +68,23 @@ fn shared_subschemas_are_compared_once() {
 }
 
 #[test]
+fn shifted_alternatives_take_linear_time() {
+    let [old, new] = [500, 1000].map(|count| {
+        valid(
+            Json,
+            &format!("{{'oneOf':[{}]}}", list(count, |at| format!("{{'const':{}}}", count - at))),
+        )
+    });
+    assert_eq!(new.incompatibilities(&old, &mut Budget::new(10_000)), Ok(vec![]));
+}
+
+#[test]
 fn work_and_output_are_bounded() {
     assert_fails(chain("{'allOf':[NEXT,NEXT]}", 50).encode("null", None), "too complex");
     let backtracking = valid(Json, r"{'pattern':'^(a+)+\\1b'}");
     assert_fails(backtracking.encode(&format!("\"{}cb\"", "a".repeat(60)), None), "too complex");
+    let repetitions = valid(Json, "{'pattern':'(?:(?:(?=a)a{0}){60000}){0,60000}'}");
+    assert_fails(repetitions.encode("\"a\"", None), "too complex");
     let nulls = valid(Avro, "{'type':'array','items':'null'}");
     assert_fails(nulls.decode(&[0xfe, 0xff, 0xff, 0xff, 0x7f, 0]), "too large");
     let many = valid(Json, &format!("{{'enum':[{}]}}", list(999, |at| at.to_string())));
