@@ -16,6 +16,7 @@ from xml.etree import ElementTree
 
 from rig import network, software
 from rig.broker import Broker, free_ports
+from rig.registry import listener
 from rig.steps import run_steps, total
 
 PYTHON = ("confluent-kafka[avro,json,protobuf,schemaregistry]==2.16.1", "grpcio-tools==1.86.0", "pytest==9.2.0", "trivup==0.12.2")
@@ -59,7 +60,7 @@ def descriptors(text: str) -> str:
 @contextmanager
 def registry(binary: Path) -> Iterator[dict[str, str]]:
     *ports, port = free_ports(3)
-    settings = [f"ottla.schema.registry.listener=127.0.0.1:{port}", "group.initial.rebalance.delay.ms=0"]
+    settings = [listener(port), "group.initial.rebalance.delay.ms=0"]
     with tempfile.TemporaryDirectory() as directory, Broker(directory, binary=binary, ports=ports, settings=settings) as broker:
         yield {"broker": broker.format().start().address, "url": f"http://127.0.0.1:{port}"}
 

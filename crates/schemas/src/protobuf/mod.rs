@@ -28,7 +28,7 @@ use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
 
 use self::types::Types;
 use crate::limits::{MAX_SCHEMA_BYTES, check};
-use crate::{Budget, Reference, Result, SchemaError};
+use crate::{Budget, Reference, Result, SchemaError, bail};
 
 /// Types, fields, constants, imports, ranges and values of options in a schema with its references.
 const MAX_DECLARATIONS: usize = 100_000;
@@ -67,8 +67,12 @@ impl Schema {
 
     pub fn validate(&self) -> Result<()> {
         self.types.validate()?;
+        let lengths = [self.text().len(), self.normalized().len()];
+        if lengths.contains(&0) {
+            bail!("the schema is empty");
+        }
         // Indentation and full names make a text longer, and what is stored must be parsed again.
-        let bytes = self.text().len().max(self.normalized().len()) + self.reference_bytes;
+        let bytes = lengths[0].max(lengths[1]) + self.reference_bytes;
         check(bytes, MAX_SCHEMA_BYTES, "the schema is too large when it is printed", " bytes")
     }
 

@@ -164,6 +164,7 @@ fn errors_say_what_is_wrong() {
     ] {
         assert_refused(register(&proto3(body), &[]), error);
     }
+    assert_refused(register("// Nothing.", &[]), "empty");
     assert_refused(register("edition = '2023';", &[]), "editions are not supported");
     assert_refused(register("message M {}", &["message {"]), "other.proto: line 1");
     assert_refused(
