@@ -30,7 +30,7 @@ ROWS = {
     "franz-go": (software.go("go-registry"), FORMATS),
 }
 # The second adds a field, and the third changes its type.
-RECORDS = [{"item": "Zoë's book", "bySize": {"S": 1}, **more} for more in ({}, {"count": 2}, {"count": "two"})]
+RECORDS = [{"item": "Zoë's book", "boxSizes": [1, 300], **more} for more in ({}, {"count": 2}, {"count": "two"})]
 SECONDS = 600
 # It expects the error code 409, where Confluent's registry 8.3 has 40901.
 OUTDATED_TEST = "test_api_register_schema_incompatible"
@@ -39,14 +39,15 @@ OUTDATED_TEST = "test_api_register_schema_incompatible"
 def schema(kind: str, record: dict) -> str:
     count = {int: ("int", "integer", "int32"), str: ("string",) * 3}[type(record["count"])][FORMATS.index(kind)] if "count" in record else None
     if kind == "AVRO":
-        fields = [{"name": "item", "type": "string"}, {"name": "bySize", "type": {"type": "map", "values": "int"}}]
+        fields = [{"name": "item", "type": "string"}, {"name": "boxSizes", "type": {"type": "array", "items": "int"}}]
         fields += [{"name": "count", "type": count, "default": record["count"]}] if count else []
         return json.dumps({"type": "record", "name": "shop.Order", "fields": fields})
     if kind == "JSON":
-        properties = {"item": {"type": "string"}, "bySize": {"type": "object"}, **({"count": {"type": count}} if count else {})}
+        properties = {"item": {"type": "string"}, "boxSizes": {"type": "array"}, **({"count": {"type": count}} if count else {})}
         return json.dumps({"title": "Order", "type": "object", "properties": properties, "additionalProperties": False})
+    # No map: the JavaScript client misreads one that was registered as text (docs/compatibility.md).
     more = f"{count} count = 3;" if count else ""
-    return f'syntax = "proto3"; package shop; message Order {{ string item = 1; map<string, int32> by_size = 2; {more} }}'
+    return f'syntax = "proto3"; package shop; message Order {{ string item = 1; repeated int32 box_sizes = 2; {more} }}'
 
 
 def descriptors(text: str) -> str:
