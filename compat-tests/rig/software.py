@@ -26,6 +26,7 @@ JVM = ["java", "-Xshare:auto", "-XX:TieredStopAtLevel=1"]
 DEBIAN = {
     "kcat": "kcat",
     "curl": "curl",
+    "wrk": "wrk",
     "mvn": "maven",
     "javac": "default-jdk-headless",
     "ensurepip": "python3-venv",

@@ -27,6 +27,7 @@ mod permissions;
 mod placeholders;
 pub mod quorum;
 mod quorum_servers;
+pub mod registry;
 mod repair;
 pub mod replication;
 mod sasl;
@@ -74,6 +75,7 @@ use crate::coordinator::group::GroupConfig;
 use crate::coordinator::transaction::{TransactionConfig, TransactionMachine};
 use crate::coordinator::{GroupCoordinator, GroupEnvironment, TransactionCoordinator};
 use crate::handlers;
+use crate::http::registry::BuiltIn;
 use crate::http::{Http, HttpSecurity, Started};
 use crate::log_manager::LogStore;
 use crate::metrics::RequestMetrics;
@@ -103,6 +105,7 @@ pub struct Broker {
     /// The addresses for clients, or those of a node that is only a controller.
     advertised: Vec<Endpoint>,
     http: Option<Http>,
+    registry: Option<BuiltIn>,
     admissions: Arc<Admissions>,
     runtimes: Runtimes,
     control: Runtimes,
@@ -132,6 +135,7 @@ impl Broker {
         let controllers = listeners::bind(&config, ListenerKind::Controller, &tls)?;
         let secure = SecureTransports::new(&config, &tls, platform)?;
         let platform = &zookeeper.redirect(Platform { secure, ..platform.clone() });
+        let registry = registry::bind(&config)?;
         let http = listeners::serve_http(&config, platform.descriptors)?;
         let of_users = if config.node().is_broker { &clients } else { &controllers };
         let security = http_security::configure(http.as_ref(), &config, &tls, of_users, platform)?;
@@ -167,25 +171,22 @@ impl Broker {
             Err(error) => return Err(abort_start(error, core, http, [runtimes, control]).await),
         };
         zookeeper.announce(&settings, &advertised);
-        if let Some(http) = &http {
-            let started =
-                for_http(parts, address, security, &admissions, logins, &membership, &runtimes);
-            let SecureTransports { brokers, controllers, .. } = platform.secure.clone();
-            http.started(Started { to_brokers: brokers, to_controllers: controllers, ..started });
-        }
-        kafka_lines::node_started(&settings, &clients);
-        Ok(Self {
+        let broker = Self {
             core,
             membership,
             clients,
             controllers,
             advertised,
             http,
+            registry: None,
             admissions,
             runtimes,
             control,
             zookeeper,
-        })
+        };
+        let started = for_http(&broker, address, security, logins, &platform.secure);
+        let broker = broker.serve_http(started, registry, platform.descriptors).await;
+        broker.inspect(|it| kafka_lines::node_started(&settings, &it.clients))
     }
 
     /// Waits for a failure that this broker cannot recover from, such as that of the disk with the
@@ -240,6 +241,9 @@ impl Broker {
         let node = self.core.parts.node_id;
         self.stop_actions();
         self.zookeeper.leave().await;
+        if let Some(registry) = self.registry {
+            registry.stop().await;
+        }
         self.membership.leave(&self.core.parts).await;
         for listener in self.clients {
             listener.stop(DRAIN_TIMEOUT).await;
@@ -485,14 +489,13 @@ fn groups(
 
 /// What health and metrics are made of.
 fn for_http(
-    parts: &Arc<BrokerParts>,
+    broker: &Broker,
     address: Option<SocketAddr>,
     security: HttpSecurity,
-    admissions: &Arc<Admissions>,
     authenticators: Vec<Arc<Authenticator>>,
-    membership: &Membership,
-    runtimes: &Runtimes,
+    secure: &SecureTransports,
 ) -> Started {
+    let Broker { core: Core { parts, .. }, membership, admissions, runtimes, .. } = broker;
     let state = membership.watch();
     Started {
         parts: Arc::clone(parts),
@@ -500,10 +503,11 @@ fn for_http(
         security,
         admissions: Arc::clone(admissions),
         authenticators,
-        to_brokers: None,
-        to_controllers: None,
+        to_brokers: secure.brokers.clone(),
+        to_controllers: secure.controllers.clone(),
         state: Box::new(move || state.borrow().name()),
         request_threads: runtimes.handles(),
+        registry: Default::default(),
     }
 }
 

@@ -54,7 +54,9 @@ pub struct ClientConfig {
     /// Why a config provider has failed.
     unresolved: Option<String>,
     read: RefCell<SortedSet<String>>,
-    warnings: Vec<String>,
+    pub warnings: Vec<String>,
+    /// The variables, for Java's options.
+    pub env: Vec<(String, String)>,
 }
 
 /// Text for a message. With these characters it may be several settings that ran together, a piece
@@ -78,10 +80,10 @@ impl ClientConfig {
         let mut properties = properties.iter().cloned().collect();
         let env = Sources::from_process(None, Vec::new()).env;
         let unresolved = resolve_properties(&mut properties, &env).err().map(|it| it.to_string());
-        Self { properties, unresolved, read: RefCell::default(), warnings: Vec::new() }
+        Self { properties, unresolved, read: RefCell::default(), warnings: Vec::new(), env }
     }
 
-    fn text(&self, key: &str) -> Option<&str> {
+    pub fn text(&self, key: &str) -> Option<&str> {
         self.read.borrow_mut().insert(key.to_owned());
         self.properties.get(key).map(|value| value.java_trim())
     }
@@ -284,31 +286,45 @@ impl ClientConfig {
         assignors
     }
 
+    /// Returns the error of a config provider that has failed.
+    pub fn check_providers(&self) -> Result<(), Failure> {
+        self.unresolved.as_ref().map_or(Ok(()), |error| Err(Failure::told(error)))
+    }
+
+    /// Reads the key stores of the `ssl.*` settings with this prefix.
+    pub fn tls(&self, prefix: &str) -> Result<ClientTls, Failure> {
+        let lookup = |key: &str| match java_option(key) {
+            Some(name) => java_options::property(&self.env, name),
+            None => self.text(&format!("{prefix}{key}")).map(str::to_owned),
+        };
+        // Stores are recognised by their contents, but Kafka's tools need these.
+        let types = ["ssl.keystore.type", "ssl.truststore.type"];
+        self.read.borrow_mut().extend(types.map(|key| format!("{prefix}{key}")));
+        ClientTls::new(&lookup).map_err(|error| Failure::Told(error.to_string()))
+    }
+
+    /// For a tool that calls no broker. If the settings also describe the way to one, they are shared
+    /// with other tools, and that part gets no warnings.
+    pub fn skip_connection(&self) {
+        if self.text("bootstrap.servers").is_some() | self.text("security.protocol").is_some() {
+            let is_for_broker = |key: &&String| key.starts_with("ssl.") || key.starts_with("sasl.");
+            self.read.borrow_mut().extend(self.properties.keys().filter(is_for_broker).cloned());
+        }
+    }
+
     /// Reads the key stores and credentials that `security.protocol` calls for.
     pub fn security(&self) -> Result<(SecurityProtocol, Security), Failure> {
-        if let Some(error) = &self.unresolved {
-            return Err(Failure::told(error));
-        }
+        self.check_providers()?;
         let protocols = [Plaintext, Ssl, SaslPlaintext, SaslSsl].map(|it| (it.name(), it));
         let protocol = self.choice("security.protocol", &protocols)?.unwrap_or(Plaintext);
         let lookup = |key: &str| self.text(key).map(str::to_owned);
         let mut security = Security::default();
         if matches!(protocol, Ssl | SaslSsl) {
-            let env = Sources::from_process(None, Vec::new()).env;
-            let lookup = |key: &str| match java_option(key) {
-                Some(name) => java_options::property(&env, name),
-                None => lookup(key),
-            };
-            let tls = ClientTls::new(&lookup).map_err(|error| Failure::Told(error.to_string()))?;
-            security.tls = Some(Arc::new(tls));
-            // Stores are recognised by their contents, but Kafka's tools need these.
-            let types = ["ssl.keystore.type", "ssl.truststore.type"];
-            self.read.borrow_mut().extend(types.map(str::to_owned));
+            security.tls = Some(Arc::new(self.tls("")?));
         }
         if matches!(protocol, SaslPlaintext | SaslSsl) {
-            let env = Sources::from_process(None, Vec::new()).env;
             let login =
-                ClientLogin::for_client(&lookup, &|name| java_options::property(&env, name));
+                ClientLogin::for_client(&lookup, &|name| java_options::property(&self.env, name));
             security.login = Some(login.map_err(|error| Failure::Told(error.to_string()))?);
         }
         Ok((protocol, security))
@@ -340,7 +356,7 @@ impl ClientConfig {
         })
     }
 
-    fn into_warnings(mut self) -> Vec<String> {
+    pub fn into_warnings(mut self) -> Vec<String> {
         let read = self.read.into_inner();
         let unread = self.properties.keys().filter(|key| !read.contains(*key));
         // `add-controller` takes the file of a node, where that node's keys do have an effect.
@@ -354,8 +370,12 @@ impl ClientConfig {
         self.warnings
     }
 
-    /// A client, which connects with its first call. Prints the warnings.
-    pub fn client(mut self, servers: Servers<'_>, client_id: &str) -> Result<Client, Failure> {
+    /// The settings of a client, and the warnings.
+    pub fn settings(
+        mut self,
+        servers: Servers<'_>,
+        client_id: &str,
+    ) -> Result<(ClientSettings, Vec<String>), Failure> {
         let found = match servers {
             Servers::Brokers(text) if let Some(address) = text.strip_prefix(zookeeper::PREFIX) => {
                 Some(zookeeper::find_brokers(address, self.security()?.0)?)
@@ -364,7 +384,7 @@ impl ClientConfig {
         };
         let settings =
             self.connection(found.as_deref().map_or(servers, Servers::Brokers), client_id)?;
-        let java = java_options::properties(&Sources::from_process(None, Vec::new()).env);
+        let java = java_options::properties(&self.env);
         if let Some(tls) = &settings.security.tls {
             self.warnings.extend(tls.warnings().into_iter().chain(java_warnings(java.keys())));
         }
@@ -373,8 +393,14 @@ impl ClientConfig {
             let values = self.properties.values().map(String::as_str);
             self.warnings.extend(strimzi_warnings(values, java.keys()));
         }
+        Ok((settings, self.into_warnings()))
+    }
+
+    /// A client, which connects with its first call. Prints the warnings.
+    pub fn client(self, servers: Servers<'_>, client_id: &str) -> Result<Client, Failure> {
+        let (settings, warnings) = self.settings(servers, client_id)?;
         let report = |line: &str| drop(writeln!(Messages(&mut io::stderr()), "{line}"));
-        self.into_warnings().iter().for_each(|warning| report(&format!("Warning: {warning}")));
+        warnings.iter().for_each(|warning| report(&format!("Warning: {warning}")));
         Ok(Client::new(settings, SystemClock::shared(), Box::new(report)))
     }
 }

@@ -10,17 +10,24 @@
 //! coordinator.
 
 pub mod access;
+mod acls;
 mod brokers;
 mod changes;
 mod faults;
 mod groups;
-mod local;
+mod list;
+pub mod local;
 mod overview;
+mod produce;
+mod quotas;
 mod records;
+mod schemas;
+mod search;
 #[cfg(test)]
 mod tests;
 mod topics;
 mod transactions;
+mod users;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -38,18 +45,20 @@ use self::local::LocalConnections;
 use super::login::{Logins, Peer};
 use super::{Answer, HttpState, Started};
 use crate::broker::authorizer::{CLUSTER_NAME, Operation, ResourceType};
-use crate::client::{Client, ClientError, ClientSettings, LocalBroker};
+use crate::client::{Client, ClientError};
 use crate::cluster::{ClusterImage, Topic};
-use crate::network::{ConnectionInfo, ListenerInfo};
+use crate::config::keys;
 use crate::protocol::ErrorCode;
-use crate::protocol::apis::ListenerKind;
 use crate::sys::tasks;
 
 /// The files of the page with their paths and types. It loads nothing else.
-const FILES: [(&str, &str, &str); 3] = [
+const FILES: [(&str, &str, &str); 6] = [
     ("/", "text/html; charset=utf-8", include_str!("page/index.html")),
     ("/view.css", "text/css; charset=utf-8", include_str!("page/view.css")),
     ("/view.js", "text/javascript; charset=utf-8", include_str!("page/view.js")),
+    ("/produce.js", "text/javascript; charset=utf-8", include_str!("page/produce.js")),
+    ("/schemas.js", "text/javascript; charset=utf-8", include_str!("page/schemas.js")),
+    ("/security.js", "text/javascript; charset=utf-8", include_str!("page/security.js")),
 ];
 
 /// Headers of every response. The page may only use its own files and data, and the browser refuses
@@ -107,6 +116,10 @@ impl Source<'_> {
             let reason = format!("{user} lacks the right {operation:?} on {kind:?} {name}.");
             Refusal::new(StatusCode::FORBIDDEN, reason)
         })
+    }
+
+    fn has_authorizer(&self) -> bool {
+        !self.broker.parts.config.current().get(keys::AUTHORIZER_CLASS_NAME).is_empty()
     }
 
     fn may_describe_topic(&self, name: &str) -> bool {
@@ -237,6 +250,16 @@ fn respond(source: &mut Source<'_>, name: &str, query: &str) -> Result<Vec<u8>, 
         "records" => json(&records::search(source, &parsed(query)?)?),
         // GET /api/record topic partition offset: one record
         "record" => json(&records::whole(source, &parsed(query)?)?),
+        // GET /api/subjects [filter] [skip]: a page of the schema registry's subjects
+        "subjects" => json(&schemas::list(source, &parsed(query)?)?),
+        // GET /api/subject name [version]: the versions of a subject, and the schema of one
+        "subject" => json(&schemas::describe(source, &parsed(query)?)?),
+        // GET /api/acls [filter] [skip]: a page of the ACLs
+        "acls" => json(&acls::list(&mut source.client, &parsed(query)?)?),
+        // GET /api/users [filter] [skip]: a page of the SCRAM users
+        "users" => json(&users::list(&mut source.client, &parsed(query)?)?),
+        // GET /api/quotas [filter] [skip]: a page of the quotas
+        "quotas" => json(&quotas::list(&mut source.client, &parsed(query)?)?),
         // GET /api/faults [filter]: the rules and recent requests of failures on demand
         "faults" => json(&faults::describe(source, &parsed(query)?)?),
         _ => Err(Refusal::not_found("There is no such data.")),
@@ -265,27 +288,9 @@ fn source(
         let reason = "This node is only a controller. Open the page of a broker.";
         return Err(Refusal::not_found(reason));
     };
-    let (own, parts) = ((address.ip().to_string(), address.port()), Arc::clone(&broker.parts));
-    let name = parts.config.current().node().inter_broker_listener.clone();
-    let session = ConnectionInfo {
-        listener: Arc::new(ListenerInfo { name, kind: ListenerKind::Broker }),
-        principal: user.principal().clone(),
-        peer: user.address,
-        software: Default::default(),
-        on_close: Default::default(),
-    };
-    let connect = Arc::new(move || local.open(&parts, &session, &runtime));
-    let settings = ClientSettings {
-        bootstrap_servers: vec![own.clone()],
-        controllers: false,
-        client_id: "ottla-view".to_owned(),
-        request_timeout: TIMEOUT,
-        api_timeout: TIMEOUT,
-        security: broker.security.node.clone(),
-        local: Some(LocalBroker { address: own.clone(), connect }),
-    };
+    let settings = local.client_settings(broker, address, &user, runtime, TIMEOUT);
     let mut client = Client::new(settings, Arc::clone(&broker.parts.clock), Box::new(|_| {}));
-    client.set_address(broker.parts.node_id.0, own);
+    client.set_address(broker.parts.node_id.0, (address.ip().to_string(), address.port()));
     Ok(Source { broker, user, image: Arc::clone(&broker.parts.image.borrow()), client })
 }
 
