@@ -153,7 +153,10 @@ impl Core {
             && wanted.get(keys::CONTROLLER_QUORUM_AUTO_JOIN_ENABLE)
             && within(GATHERING_TIMEOUT, self.quorum.become_voter()).await.is_none()
         {
-            warn!("This node is not a voter yet. The others must reach its inter-broker listener");
+            warn!(
+                "This node is not a voter yet. The others must reach its inter-broker listener, and \
+                 with an authorizer its principal needs Alter on the cluster"
+            );
         }
         added_directories::confirm(
             store,

@@ -289,7 +289,12 @@ impl Bound {
         let mut answers = core.protect(dispatcher(&core.parts));
         let position = shared_listener::position(&settings, &clients);
         if position.is_some() {
-            answers = shared_listener::dispatcher(answers, &settings, started.subscribe());
+            answers = shared_listener::dispatcher(
+                answers,
+                &settings,
+                started.subscribe(),
+                zookeeper.has_company(),
+            );
         }
         let shared =
             || listeners::shared(&settings, admissions, answers.clone(), runtimes.handles());

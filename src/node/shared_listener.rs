@@ -32,6 +32,7 @@ pub fn dispatcher(
     inner: Arc<Dispatcher>,
     config: &Config,
     started: watch::Receiver<bool>,
+    has_company: impl Fn() -> bool + Send + Sync + 'static,
 ) -> Arc<Dispatcher> {
     let name = config.node().controller_listener_names.first().cloned().unwrap_or_default();
     let listener = Arc::new(ListenerInfo { name, kind: ListenerKind::Controller });
@@ -40,6 +41,10 @@ pub fn dispatcher(
     let is_shared = move |name: &str| name.split('@').next() == Some(&shared);
     Arc::new(move |connection, frame| {
         if is_for_controller(&frame) && is_shared(&connection.listener.name) {
+            // A single broker offers its controller to nobody.
+            if !has_company() {
+                return Box::pin(std::future::ready(Reply::Close));
+            }
             let listener = Arc::clone(&listener);
             let session = Arc::new(ConnectionInfo { listener, ..(*connection).clone() });
             let reply = inner(Arc::clone(&session), frame);

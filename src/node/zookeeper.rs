@@ -35,6 +35,12 @@ impl ZooKeeper {
         platform
     }
 
+    /// Tells whether other controllers can have a reason to call.
+    pub fn has_company(&self) -> impl Fn() -> bool + Send + Sync + use<> {
+        let has_company = self.0.as_ref().map(Presence::has_company);
+        move || has_company.as_ref().is_some_and(|it| it())
+    }
+
     /// Lets other brokers find the node.
     pub fn start(&mut self, core: &Core) {
         let Some(presence) = &mut self.0 else { return };

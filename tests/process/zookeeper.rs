@@ -62,3 +62,17 @@ fn brokers_meet_in_zookeeper_and_go_on_without_it() {
     majority.iter_mut().for_each(wait_for_start);
     assert_eq!(majority[0].tool("topics", "--list"), "orders\n");
 }
+
+#[test]
+fn a_single_broker_serves_no_requests_of_controllers() {
+    let runtime = tokio::runtime::Runtime::new().unwrap();
+    let mut server = broker(1, &runtime.block_on(ZooKeeper::default().listen()).unwrap());
+    wait_for_start(&mut server);
+    let is_served = |client_id: &[u8; 13]| {
+        let api_versions = [0, 0, 0, 23, 0, 18, 0, 0, 0, 0, 0, 1, 0, 13];
+        let mut stream = TcpStream::connect(server.address).unwrap();
+        stream.write_all(&[&api_versions[..], client_id].concat()).unwrap();
+        matches!(stream.read(&mut [0]), Ok(1))
+    };
+    assert_eq!([b"some-client-9", b"raft-client-9"].map(is_served), [true, false]);
+}

@@ -15,8 +15,11 @@ pub const CONNECT: &str = "zookeeper.connect";
 pub const CONNECTION_TIMEOUT: &str = "zookeeper.connection.timeout.ms";
 pub const SET_ACL: &str = "zookeeper.set.acl";
 
-/// Ottla's folder in an old broker's log directory. Kafka starts only if it is named like a partition.
-pub const IMPORT_FOLDER: &str = "__ottla-0";
+/// Begins the name of Ottla's folder in an old broker's log directory. Kafka starts only if that is
+/// named like a partition, and like another one in each directory.
+pub const IMPORT_PREFIX: &str = "__ottla-";
+/// The imported copy in that folder.
+pub const IMPORTED_DATA: &str = "data";
 /// The file in which a node that has met its cluster in ZooKeeper has its id and the other members.
 pub const STANDING_FILE: &str = "ottla-members.json";
 
@@ -25,20 +28,29 @@ const ORIGIN: &str = "found through ZooKeeper";
 /// Kafka's default for the replicas of internal topics.
 const INTERNAL_REPLICAS: usize = 3;
 
-/// The log directory with the imported copy of an old one.
-pub fn imported_dir(log_dir: &Path) -> PathBuf {
-    log_dir.join(IMPORT_FOLDER).join("data")
+pub fn is_import_folder(name: &str) -> bool {
+    name.strip_prefix(IMPORT_PREFIX).is_some_and(|number| number.parse::<u16>().is_ok())
+}
+
+/// True if an old broker's log directory has an imported copy.
+pub(crate) fn has_import(log_dir: &Path) -> bool {
+    let mut entries = log_dir.read_dir().into_iter().flatten().flatten();
+    entries.any(|it| {
+        it.file_name().to_str().is_some_and(is_import_folder)
+            && it.path().join(IMPORTED_DATA).exists()
+    })
 }
 
 /// Completes a properties file for ZooKeeper, also after the line with its address was removed.
 pub(crate) fn complete_file(settings: &mut GivenSettings) {
+    if settings.contains_key(keys::PROCESS_ROLES.name) {
+        return;
+    }
     let dirs = settings.get(keys::LOG_DIRS.name).or_else(|| settings.get(keys::LOG_DIR.name));
     let has_met = entries(dirs.map_or("/tmp/kafka-logs", |it| &it.text))
         .map(Path::new)
-        .any(|dir| imported_dir(dir).exists() || dir.join(STANDING_FILE).exists());
-    if settings.contains_key(keys::PROCESS_ROLES.name)
-        || !(has_met || settings.contains_key(CONNECT))
-    {
+        .any(|dir| has_import(dir) || dir.join(STANDING_FILE).exists());
+    if !has_met && !settings.contains_key(CONNECT) {
         return;
     }
     without_file::complete(settings, Some(Port::Default));

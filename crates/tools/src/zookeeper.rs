@@ -12,7 +12,7 @@ use crate::Failure;
 use crate::config::listeners::SecurityProtocol;
 use crate::config::{Sources, java_options};
 use crate::network::client::Tcp;
-use crate::sys::clock::{sleep, within};
+use crate::sys::clock::{SystemClock, sleep, within};
 use crate::types::SortedMap;
 
 /// The tools that take the option. `cub kafka-ready` uses the first.
@@ -23,6 +23,8 @@ pub const PREFIX: &str = "zookeeper://";
 
 /// As in Kafka's old tools. Jobs often start together with ZooKeeper and the brokers.
 const TIMEOUT: Duration = Duration::from_secs(30);
+/// For a host name that is not known. The service has probably been removed.
+const UNKNOWN_HOST_TIMEOUT: Duration = Duration::from_secs(2);
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Turns `--zookeeper` into a value of `--bootstrap-server`.
@@ -91,6 +93,8 @@ fn retry<T>(
         ensemble.map_err(|reason| Failure::Told(format!("--zookeeper: {reason}")))?;
     ensemble.restricts_nodes = true;
     let mut obstacle = Error::TimedOut.to_string();
+    let clock = SystemClock::shared();
+    let start = clock.monotonic();
     let repeated = async {
         loop {
             let result = async {
@@ -106,7 +110,14 @@ fn retry<T>(
             };
             match result.await {
                 Ok(found) => return found,
-                Err(error) => obstacle = error.to_string(),
+                Err(error) => {
+                    obstacle = error.to_string();
+                    if matches!(error, Error::UnknownHost)
+                        && clock.monotonic() > start + UNKNOWN_HOST_TIMEOUT
+                    {
+                        return None;
+                    }
+                }
             }
             sleep(RETRY_INTERVAL).await;
         }

@@ -20,6 +20,9 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// A broker with an empty volume founds only after this time. If ZooKeeper has lost its data, the
 /// members of a cluster restore the roster meanwhile.
 const FOUNDING_DELAY: Duration = Duration::from_millis(1500);
+/// The same while brokers are missing that the settings or the roster suggest. They may never come,
+/// or only when this one is healthy.
+const LONG_FOUNDING_DELAY: Duration = Duration::from_secs(15);
 const FIRST_WARNING: Duration = Duration::from_secs(3);
 const WARNING_INTERVAL: Duration = Duration::from_secs(30);
 
@@ -110,6 +113,11 @@ impl<'a> Meeting<'a> {
                     return Ok(admission);
                 }
                 Err(Obstacle::Fatal(reason)) => return Err(reason),
+                Err(Obstacle::Unreachable(
+                    error @ (Error::Denied | Error::TooLarge | Error::InvalidNode(_)),
+                )) if self.old.is_some() => {
+                    return Err(format!("cannot import from {at}: {error}. {START_AFRESH}"));
+                }
                 Err(Obstacle::Waiting(awaited)) => {
                     last_contact = now;
                     awaited
@@ -156,6 +164,12 @@ impl<'a> Meeting<'a> {
         };
         let old_ids = self.read_old_ids(session).await?;
         let (before, _) = roster::read(session).await?;
+        let waited = self.env.clock.monotonic() - *since;
+        let (_, needed) = settings::most_replicas(self.config, false);
+        // A new container of a single broker has neither the volume nor the address of the last one.
+        if self.id.is_none() && needed <= 1 && old_ids.len() <= 1 && waited >= LONG_FOUNDING_DELAY {
+            self.id = before.predecessor(&self.attempt);
+        }
         let address = settings::address(self.config);
         let id_in = |roster: &Roster, known: Option<i32>| {
             known.unwrap_or_else(|| roster.generate_id(&address, &old_ids))
@@ -166,7 +180,9 @@ impl<'a> Meeting<'a> {
         }
         self.check_running_brokers(session, id).await?;
         let origin = self.read_origin(session, at).await?;
-        let may_found = self.old.is_some() || self.env.clock.monotonic() >= *since + FOUNDING_DELAY;
+        let delay =
+            if before.members.len() < needed { LONG_FOUNDING_DELAY } else { FOUNDING_DELAY };
+        let may_found = self.old.is_some() || waited >= delay;
         // The volumes of a lost cluster may turn up again, so its successor gets another id.
         let old_id = origin.as_ref().filter(|_| before.cluster.is_none() || self.old.is_some());
         let imported = origin.as_ref().map(|(id, epoch)| format!("{id}/{epoch}"));
@@ -183,6 +199,11 @@ impl<'a> Meeting<'a> {
                  data. To import again, stop them, and remove Ottla's data from each. To join \
                  without the old data, give this broker an empty volume"
             )));
+        }
+        if standing.is_founder() && before.cluster.is_some() {
+            warn!(
+                "No broker has the data of the last cluster. Topics, users and ACLs are again those in ZooKeeper"
+            );
         }
         let needs_tree = if self.old.is_some() { fits } else { standing.is_founder() };
         let tree =
@@ -267,8 +288,8 @@ fn wait_for_members(roster: &Roster) -> Obstacle {
         true => "other brokers to show up in ZooKeeper".to_owned(),
         false => format!(
             "the brokers {ids:?}, which have the metadata of this ZooKeeper's cluster. Start them. \
-             If they are gone for good, delete the node {} in ZooKeeper, or remove all volumes \
-             (`docker compose down -v`)",
+             If a majority has lost its volumes, see docs/zookeeper.md. To begin an empty cluster, \
+             delete the node {} in ZooKeeper, or remove all volumes (`docker compose down -v`)",
             roster::PATH
         ),
     })

@@ -83,6 +83,7 @@ impl Presence {
         let attempt = async {
             let mut session = ensemble.connect(&*self.shared.env.transport).await.ok()?;
             let rival = self.shared.attend(&mut session, true, false).await.ok()?;
+            let _ = self.shared.warn_of_later_run(&mut session).await;
             session.close().await;
             rival
         };
@@ -93,6 +94,12 @@ impl Presence {
     /// get new host names at once, and then their metadata logs have only the old ones.
     pub fn redirect(&self, inner: Arc<dyn Transport>) -> Arc<dyn Transport> {
         Arc::new(Redirect { inner, shared: Arc::clone(&self.shared) })
+    }
+
+    /// Tells whether the cluster has other members by now.
+    pub fn has_company(&self) -> impl Fn() -> bool + Send + Sync + use<> {
+        let shared = Arc::clone(&self.shared);
+        move || shared.standing.lock().as_ref().is_some_and(|it| !it.others.is_empty())
     }
 
     /// Starts the task. It calls `fail` if the node turns out to be a second cluster.
@@ -194,6 +201,17 @@ impl Shared {
         Ok(None)
     }
 
+    async fn warn_of_later_run(&self, session: &mut Session) -> Result<(), Error> {
+        let imported = self.standing.lock().as_ref().and_then(|it| it.cluster.imported.clone());
+        let origin = metadata::origin(&session.read_trees(&metadata::ORIGIN).await?);
+        if imported.zip(origin).is_some_and(|(then, (id, epoch))| then != format!("{id}/{epoch}")) {
+            warn!(
+                "Kafka has run after the import. Its changes to topics, users and ACLs are not used"
+            );
+        }
+        Ok(())
+    }
+
     /// Brings the roster and this node's copy up to date. Returns why the node must stop, if it must.
     async fn attend(
         &self,
@@ -204,7 +222,8 @@ impl Shared {
         let Some(own) = self.standing.lock().clone() else { return Ok(None) };
         let mut change = |roster: &mut Roster| {
             roster.attend(&own, is_starting);
-            if admits {
+            // A founder first needs its election, in which it would wait for those that it knows.
+            if admits || !own.others.is_empty() {
                 roster.admit_all(&own.cluster);
             }
         };

@@ -9,8 +9,8 @@ use crate::config::{Config, keys};
 
 /// The wait for a ZooKeeper that does not seem to exist.
 const SHORT_WAIT: Duration = Duration::from_secs(4);
-/// The waits for one that seems to be starting, with old data and without.
-const IMPORT_WAIT: Duration = Duration::from_secs(20);
+/// The waits for one that seems to be starting.
+const MEDIUM_WAIT: Duration = Duration::from_secs(20);
 const LONG_WAIT: Duration = Duration::from_secs(60);
 
 pub fn ensemble(config: &Config) -> Result<Option<Ensemble>, String> {
@@ -34,9 +34,15 @@ pub fn address(config: &Config) -> Address {
     own.map(|it| (it.host.clone().unwrap_or_default(), it.port)).unwrap_or_default()
 }
 
-/// A setting with which a single broker does not work. `has_offsets` if the old one has committed
-/// offsets, so that it did work.
+/// A setting with which a single broker does not work.
 pub fn sign_of_company(config: &Config, has_offsets: bool) -> Option<String> {
+    let (key, count) = most_replicas(config, has_offsets);
+    (count > 1).then(|| format!("{key} is {count} (for a single broker, set it to 1)"))
+}
+
+/// The setting that needs the most brokers. `has_offsets` if the old broker has committed offsets, so
+/// that there were enough for them.
+pub fn most_replicas(config: &Config, has_offsets: bool) -> (&'static str, usize) {
     let offsets = keys::OFFSETS_TOPIC_REPLICATION_FACTOR;
     // The files of other images than Confluent's set it to 1.
     let had_kafkas_default = config.container().is_none()
@@ -47,8 +53,8 @@ pub fn sign_of_company(config: &Config, has_offsets: bool) -> Option<String> {
         (keys::DEFAULT_REPLICATION_FACTOR.name, config.get(keys::DEFAULT_REPLICATION_FACTOR)),
         (keys::MIN_INSYNC_REPLICAS.name, config.get(keys::MIN_INSYNC_REPLICAS)),
     ];
-    let (key, count) = replicas.into_iter().find(|(_, count)| *count > 1)?;
-    Some(format!("{key} is {count} (for a single broker, set it to 1)"))
+    let (key, count) = replicas.into_iter().max_by_key(|(_, count)| *count).unwrap_or_default();
+    (key, usize::try_from(count).unwrap_or(0))
 }
 
 /// How long a broker that seems to be the only one waits for a ZooKeeper that fails so.
@@ -58,8 +64,9 @@ pub fn longest_wait(config: &Config, at: &Ensemble, error: &Error, has_data: boo
     let usual = match error {
         Error::UnknownHost => SHORT_WAIT,
         _ if has_data && at.is_on_loopback() => SHORT_WAIT,
-        _ if has_data => IMPORT_WAIT,
-        _ if !is_first || !at.is_on_loopback() => LONG_WAIT,
+        _ if has_data => MEDIUM_WAIT,
+        _ if !at.is_on_loopback() => LONG_WAIT,
+        _ if !is_first => MEDIUM_WAIT,
         // Scripts that start ZooKeeper in the broker's container find none in this image.
         _ if config.container().is_some() => Duration::ZERO,
         _ => SHORT_WAIT,

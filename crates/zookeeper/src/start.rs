@@ -7,7 +7,7 @@ use tracing::{info, warn};
 
 use crate::cluster::records::MetadataRecord;
 use crate::config::Config;
-use crate::config::zookeeper::{CONNECT, IMPORT_FOLDER};
+use crate::config::zookeeper::{CONNECT, IMPORT_PREFIX};
 use crate::controller::bootstrap::{self, Levels};
 use crate::log_manager::meta_properties::MetaProperties;
 use crate::meeting::{Admission, Meeting};
@@ -136,7 +136,7 @@ fn settle(
         staging.commit(&import.topic_ids)?;
         info!(
             "Imported the data of the broker with ZooKeeper. Ottla works on a copy in \
-             {IMPORT_FOLDER}; the old files stay as they are"
+             {IMPORT_PREFIX}*; the old files stay as they are"
         );
     }
     let Standing { cluster, me, .. } = standing;

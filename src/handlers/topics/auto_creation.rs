@@ -182,9 +182,9 @@ mod tests {
     #[test]
     fn internal_topics_have_their_own_settings() {
         let config = Config::from_overrides(&[("offsets.topic.num.partitions", "5")]).unwrap();
-        let offsets = topic("__consumer_offsets", &config);
+        let offsets = topic("__consumer_offsets", &config, 1);
         assert_eq!((offsets.partitions, offsets.replication_factor), (5, 1));
         assert!(offsets.settings.contains(&("cleanup.policy".into(), Some("compact".into()))));
-        assert_eq!(topic("__transaction_state", &config).partitions, 50);
+        assert_eq!(topic("__transaction_state", &config, 1).partitions, 50);
     }
 }

@@ -13,7 +13,7 @@ use crate::keys;
 use crate::properties;
 use crate::sources::{Given, GivenSettings, OVERRIDE};
 use crate::without_file::{self, entries};
-use crate::zookeeper::imported_dir;
+use crate::zookeeper::has_import;
 
 /// The volume that the Dockerfile declares, as those of Apache and Confluent do.
 pub const DEFAULT: &str = "/var/lib/kafka/data";
@@ -146,17 +146,16 @@ fn ambiguous(one: &str, other: &str) -> String {
 impl Files<'_> {
     fn content(&self, dir: &str) -> Content {
         let dir = self.root.join(dir.trim_start_matches('/'));
-        if imported_dir(&dir).exists() {
-            return Content::Data(None);
-        }
         let file = dir.join("meta.properties");
         let Ok(bytes) = std::fs::read(&file) else {
-            let exists = file.exists() || dir.join("__cluster_metadata-0").exists();
+            let exists =
+                file.exists() || dir.join("__cluster_metadata-0").exists() || has_import(&dir);
             return if exists { Content::Data(None) } else { Content::Nothing };
         };
         let all = properties::parse(&properties::decode(&bytes));
         let get = |key: &str| all.iter().find(|it| it.key == key).map(|it| it.value.as_str());
         match get("version") {
+            Some("0") if has_import(&dir) => Content::Data(None),
             Some("0") => Content::ZooKeeperData,
             _ => Content::Data(get("node.id").and_then(|id| id.parse().ok())),
         }

@@ -88,7 +88,7 @@ pub fn from_zookeeper(
     config: &Config,
 ) -> Result<Import, String> {
     let mut import = Import::default();
-    let topics = topics::read(tree, old, &standing.cluster.id, config)?;
+    let topics = topics::read(tree, old, standing, config)?;
     topics::add(&mut import, &topics);
     for topic in &topics {
         settings::add_topic(&mut import, tree, &topic.name)?;
@@ -119,7 +119,8 @@ pub fn from_folders(old: &OldData, standing: &Standing, config: &Config) -> Impo
     import.warnings.push(
         "ZooKeeper's metadata are missing, so the topics are imported from the folders alone. Nothing \
          in them is deleted or compacted until you set their cleanup.policy, retention.ms and \
-         retention.bytes. Other settings, ACLs, quotas and SCRAM users are not imported"
+         retention.bytes. Other settings, ACLs, quotas and SCRAM users are not imported. To import \
+         again with ZooKeeper, stop the broker and remove __ottla-* from its log directories"
             .to_owned(),
     );
     if !config.get(keys::AUTHORIZER_CLASS_NAME).is_empty() {

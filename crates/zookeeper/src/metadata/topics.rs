@@ -40,18 +40,28 @@ fn brokers(topics: &[Topic]) -> SortedSet<BrokerId> {
 pub fn read(
     tree: &Tree,
     old: Option<&OldData>,
-    cluster_id: &str,
+    standing: &Standing,
     config: &Config,
 ) -> Result<Vec<Topic>, String> {
     let may_delete = config.get(keys::DELETE_TOPIC_ENABLE);
     let stays =
         |name: &&str| !may_delete || !tree.contains_key(&format!("{DELETED_TOPICS}/{name}"));
     let topic = |name| {
-        let mut topic = read_topic(tree, name, cluster_id)?;
+        let mut topic = read_topic(tree, name, &standing.cluster.id)?;
         // ZooKeeper's volume can be older than the broker's.
         for (number, partition) in (0..).zip(&mut topic.partitions) {
             let log = old.and_then(|old| old.logs.get(&TopicPartition::new(name, number)));
             let epoch = LeaderEpoch(log.map_or(0, |log| log.leader_epoch));
+            let is_replica = partition.replicas.contains(&BrokerId(standing.me.id))
+                && log.and_then(|log| log.topic_id).is_none_or(|id| id == topic.id.id);
+            if is_replica && partition.replicas.len() > 1 && epoch > partition.leader_epoch {
+                return Err(format!(
+                    "ZooKeeper's data is older than the log of {name}-{number}, so it could elect a \
+                     replica that lacks records. Give ZooKeeper its latest volume, and import again \
+                     on all brokers. {}",
+                    crate::START_AFRESH
+                ));
+            }
             partition.leader_epoch = partition.leader_epoch.max(epoch);
         }
         Ok(topic)

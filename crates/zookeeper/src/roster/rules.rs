@@ -1,9 +1,9 @@
 //! Who founds the cluster of a ZooKeeper, and who joins it. `[P]`
 //!
 //! A broker without a metadata log enters itself as waiting, whether it is new or has lost its
-//! volume. It is *admitted* before it formats anything: by a member whose quorum has a leader, or by
+//! volume. It is *admitted* before it formats anything: by a running member, or by
 //! founding. A broker founds only if nobody is admitted, that is, if each broker that ever had a part
-//! of the last cluster has come back without it. Silence and timeouts never count.
+//! of the last cluster has come back without it.
 //!
 //! Members keep a copy of the roster, and restore it if ZooKeeper has lost its data.
 
@@ -95,8 +95,17 @@ impl Roster {
         }
     }
 
+    /// The id of the only other member, if this attempt still waits.
+    pub fn predecessor(&self, attempt: &str) -> Option<i32> {
+        match &self.members[..] {
+            [other, me] if me.attempt == attempt && !me.is_admitted => Some(other.id),
+            _ => None,
+        }
+    }
+
     /// Enters a broker as waiting, unless this attempt is known. It founds `proposal` if it may.
     pub fn apply(&mut self, me: &Member, proposal: Option<&Cluster>) {
+        self.members.retain(|it| it.attempt != me.attempt || it.id == me.id || it.is_admitted);
         if !self.members.iter().any(|member| member.attempt == me.attempt) {
             self.put(me.clone());
         }

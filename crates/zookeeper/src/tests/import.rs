@@ -13,9 +13,9 @@ async fn a_power_failure_at_any_step_loses_nothing() {
         host.disk.power_lost(&Random::from_seed(step));
         host.disk.repair();
         let (config, _) = host.start().await.unwrap_or_else(|error| panic!("{step}: {error}"));
-        let old = [("/a", "orders-0"), ("/b", "orders-1")];
-        for (copy, (dir, folder)) in config.node().log_dirs.iter().zip(old) {
-            assert_eq!(*copy, Path::new(dir).join("__ottla-0/data"));
+        let old = [("/a", "orders-0", 0), ("/b", "orders-1", 1)];
+        for (copy, (dir, folder, number)) in config.node().log_dirs.iter().zip(old) {
+            assert_eq!(*copy, Path::new(dir).join(format!("__ottla-{number}/data")));
             for dir in [Path::new(dir), copy] {
                 assert_eq!(host.disk.bytes(&dir.join(folder).join(SEGMENT)), folder.as_bytes());
             }
@@ -51,7 +51,7 @@ async fn a_copy_in_use_is_never_replaced() {
     host.start().await.unwrap();
     host.disk.remove_dir_all("/a/__ottla-0".as_ref()).unwrap();
     assert!(host.error().await.contains("was not imported with the other"));
-    assert!(host.disk.exists("/b/__ottla-0/data/orders-1".as_ref()));
+    assert!(host.disk.exists("/b/__ottla-1/data/orders-1".as_ref()));
 }
 
 #[tokio::test(start_paused = true)]
@@ -84,4 +84,13 @@ async fn nothing_is_imported_beside_a_running_kafka_or_under_another_id() {
     // Its own predecessor was killed.
     zookeeper.put("/brokers/ids/7", "{}");
     host.start().await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn replicas_that_are_newer_than_zookeeper_are_not_imported() {
+    let zookeeper = old_zookeeper();
+    zookeeper.put("/brokers/topics/orders", r#"{"partitions":{"0":[7,8],"1":[7]}}"#);
+    let host = Host::with_old_data(&zookeeper, &[]);
+    host.write("/a/orders-0/leader-epoch-checkpoint", "0\n1\n4 0\n");
+    assert!(host.error().await.contains("older than the log of orders-0"));
 }

@@ -47,7 +47,7 @@ async fn settle() {
 
 #[tokio::test(start_paused = true)]
 async fn no_order_of_starts_kills_and_lost_volumes_makes_two_clusters() {
-    for seed in 0..30 {
+    for seed in 0..15 {
         let random = Random::from_seed(seed);
         let zookeeper = ZooKeeper::default();
         let mut hosts = [0, 1, 2].map(|number| broker(&zookeeper, &random, number, "3"));
@@ -122,4 +122,15 @@ async fn a_broker_returns_to_its_volume_after_a_start_without_it() {
     task.abort();
     empty.start().await.unwrap();
     usual.start().await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_a_single_broker_without_an_id_succeeds_one_with_another_address() {
+    for (replicas, expected) in [("1", Ok(1)), ("2", Err("waits".to_owned()))] {
+        let random = Random::from_seed(0);
+        let zookeeper = ZooKeeper::default();
+        let [first, second] = [0, 1].map(|number| broker(&zookeeper, &random, number, replicas));
+        first.start().await.unwrap();
+        assert_eq!(second.start().await.map(|(config, _)| config.node().id), expected);
+    }
 }

@@ -19,7 +19,7 @@ use std::path::{Path, PathBuf};
 pub use self::old::OldData;
 pub use self::staging::Staging;
 use crate::config::Config;
-use crate::config::zookeeper::{IMPORT_FOLDER, STANDING_FILE, imported_dir};
+use crate::config::zookeeper::{IMPORT_PREFIX, IMPORTED_DATA, STANDING_FILE, is_import_folder};
 use crate::log::file_names::{
     LOCK, META_PROPERTIES, METADATA_LOG, PartitionDirectory, QUORUM_STATE,
 };
@@ -45,7 +45,7 @@ pub enum Contents {
 pub fn contents(disk: &dyn Disk, dirs: &[PathBuf], names_zookeeper: bool) -> Contents {
     let of = |dir: &PathBuf| match read_identity(disk, dir) {
         Ok(Some(all)) if all.get("version").is_some_and(|it| it != "0") => Contents::Formatted,
-        _ if disk.exists(&imported_dir(dir)) => Contents::Imported,
+        _ if disk.exists(&imported_dir(disk, dir)) => Contents::Imported,
         Ok(Some(all)) if all.contains_key("broker.id") => Contents::Old,
         _ if disk.exists(&dir.join(METADATA_LOG).join(QUORUM_STATE)) => Contents::Formatted,
         // Users delete the file when Kafka complains of another cluster id.
@@ -56,13 +56,28 @@ pub fn contents(disk: &dyn Disk, dirs: &[PathBuf], names_zookeeper: bool) -> Con
     dirs.iter().map(of).max().unwrap_or(Contents::Nothing)
 }
 
+/// The name of Ottla's folder in an old log directory.
+fn find_import_folder(disk: &dyn Disk, dir: &Path) -> Option<String> {
+    disk.list(dir).ok()?.into_iter().map(|it| it.name).filter(|it| is_import_folder(it)).min()
+}
+
+/// Its path; if there is none, one that does not exist.
+fn import_folder(disk: &dyn Disk, dir: &Path) -> PathBuf {
+    dir.join(find_import_folder(disk, dir).unwrap_or_else(|| format!("{IMPORT_PREFIX}0")))
+}
+
+fn imported_dir(disk: &dyn Disk, dir: &Path) -> PathBuf {
+    import_folder(disk, dir).join(IMPORTED_DATA)
+}
+
 fn has_partitions(disk: &dyn Disk, dir: &Path) -> bool {
     let entries = disk.list(dir).unwrap_or_default();
     entries.iter().any(|it| it.is_dir && old_partition(&it.name).is_some())
 }
 
 fn old_partition(folder: &str) -> Option<PartitionDirectory> {
-    PartitionDirectory::parse(folder).filter(|_| ![IMPORT_FOLDER, METADATA_LOG].contains(&folder))
+    PartitionDirectory::parse(folder)
+        .filter(|_| !is_import_folder(folder) && folder != METADATA_LOG)
 }
 
 /// Takes the locks that the old broker holds while it runs.
@@ -86,10 +101,10 @@ pub fn lock(disk: &dyn Disk, dirs: &[PathBuf]) -> Result<Vec<Box<dyn DiskLock>>,
 
 /// The log directories after an import. Completes one that was killed between its renames.
 pub fn imported_dirs(disk: &dyn Disk, dirs: &[PathBuf]) -> Result<Vec<PathBuf>, String> {
-    let copies: Vec<_> = dirs.iter().map(|dir| imported_dir(dir)).collect();
+    let copies: Vec<_> = dirs.iter().map(|dir| imported_dir(disk, dir)).collect();
     let attempt = |dirs: &[PathBuf]| Some(load(disk, dirs).ok()??.me.attempt);
     let choose = |(dir, copy): (&PathBuf, &PathBuf)| {
-        let staged = attempt(&[staging::staging_dir(dir)]);
+        let staged = attempt(&[staging::staging_dir(disk, dir)]);
         if !disk.exists(copy) && staged.is_some() && staged == attempt(&copies) {
             staging::rename(disk, dir)?;
         }
@@ -97,7 +112,7 @@ pub fn imported_dirs(disk: &dyn Disk, dirs: &[PathBuf]) -> Result<Vec<PathBuf>, 
             Contents::Imported => old::check_unchanged(disk, dir).map(|()| copy.clone()),
             Contents::Old => Err(format!(
                 "{} has data of a broker with ZooKeeper that was not imported with the other log \
-                 directories. Remove it from log.dirs. Or remove {IMPORT_FOLDER} from the others, \
+                 directories. Remove it from log.dirs. Or remove {IMPORT_PREFIX}* from the others, \
                  which gives up what was written since, and imports all again",
                 dir.display()
             )),

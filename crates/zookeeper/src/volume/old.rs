@@ -5,11 +5,11 @@ use std::path::{Path, PathBuf};
 
 use tracing::warn;
 
-use super::{cannot, check_id, old_partition, read_identity, read_text};
+use super::{cannot, check_id, import_folder, old_partition, read_identity, read_text};
 use crate::START_AFRESH;
 use crate::cluster::is_internal_topic;
 use crate::config::Config;
-use crate::config::zookeeper::IMPORT_FOLDER;
+use crate::config::zookeeper::IMPORT_PREFIX;
 use crate::log::checkpoint_text::{decode_epochs, decode_partition_metadata};
 use crate::log::file_names::{
     DirectoryState, FileKind, LEADER_EPOCH_CHECKPOINT, META_PROPERTIES, PARTITION_METADATA, Phase,
@@ -152,18 +152,18 @@ fn end(files: &[Entry]) -> (i64, u64) {
     files.iter().filter_map(segment).max().unwrap_or_default()
 }
 
-pub(super) fn ends_file(dir: &Path) -> PathBuf {
-    dir.join(IMPORT_FOLDER).join("imported")
+pub(super) fn ends_file(disk: &dyn Disk, dir: &Path) -> PathBuf {
+    import_folder(disk, dir).join("imported")
 }
 
 /// Fails if the old broker has run again and stored records, which the copy lacks.
 pub(super) fn check_unchanged(disk: &dyn Disk, dir: &Path) -> Result<(), String> {
-    let file = ends_file(dir);
+    let file = ends_file(disk, dir);
     let grown = grown_logs(disk, dir)
         .map_err(|error| cannot("compare the old logs with", &file, &error))?;
     let choice = format!(
         "To go on with Ottla's data, remove the file {}. To give that up and import again, remove \
-         the folder {IMPORT_FOLDER} from all log directories of all brokers",
+         the folder {IMPORT_PREFIX}* from all log directories of all brokers",
         file.display()
     );
     if let Some(name) = grown.iter().find(|name| !is_internal_topic(&name.topic)) {
@@ -176,7 +176,7 @@ pub(super) fn check_unchanged(disk: &dyn Disk, dir: &Path) -> Result<(), String>
 }
 
 fn grown_logs(disk: &dyn Disk, dir: &Path) -> io::Result<Vec<TopicPartition>> {
-    let Some(text) = read_text(disk, &ends_file(dir))? else { return Ok(Vec::new()) };
+    let Some(text) = read_text(disk, &ends_file(disk, dir))? else { return Ok(Vec::new()) };
     let ends = text.lines().filter_map(|line| {
         let mut words = line.rsplitn(3, ' ');
         let size = words.next()?.parse().ok()?;

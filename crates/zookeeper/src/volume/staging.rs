@@ -7,8 +7,8 @@ use std::sync::{Arc, Weak};
 use tracing::info;
 
 use super::old::{OldData, ends_file, unusable};
-use super::{cannot, write};
-use crate::config::zookeeper::{IMPORT_FOLDER, imported_dir};
+use super::{cannot, find_import_folder, import_folder, imported_dir, write};
+use crate::config::zookeeper::IMPORT_PREFIX;
 use crate::log::checkpoint_text::encode_partition_metadata;
 use crate::log::file_names::{
     CLEAN_SHUTDOWN, CLEANER_CHECKPOINT, FileKind, HIGH_WATERMARK_CHECKPOINT, LOG_START_CHECKPOINT,
@@ -36,15 +36,15 @@ pub struct Staging {
     old: Arc<OldData>,
 }
 
-pub(super) fn staging_dir(dir: &Path) -> PathBuf {
-    dir.join(IMPORT_FOLDER).join("staging")
+pub(super) fn staging_dir(disk: &dyn Disk, dir: &Path) -> PathBuf {
+    import_folder(disk, dir).join("staging")
 }
 
 /// Puts the copy of one directory in use.
 pub(super) fn rename(disk: &dyn Disk, dir: &Path) -> Result<(), String> {
-    let renamed = disk.rename(&staging_dir(dir), &imported_dir(dir));
-    let synced = renamed.and_then(|()| disk.sync_dir(&dir.join(IMPORT_FOLDER)));
-    synced.map_err(|error| cannot("rename", &staging_dir(dir), &error))
+    let renamed = disk.rename(&staging_dir(disk, dir), &imported_dir(disk, dir));
+    let synced = renamed.and_then(|()| disk.sync_dir(&import_folder(disk, dir)));
+    synced.map_err(|error| cannot("rename", &staging_dir(disk, dir), &error))
 }
 
 impl Staging {
@@ -66,11 +66,12 @@ impl Staging {
     }
 
     pub fn dirs(&self) -> Vec<PathBuf> {
-        self.old.dirs.iter().map(|dir| staging_dir(dir)).collect()
+        self.old.dirs.iter().map(|dir| staging_dir(&*self.disk, dir)).collect()
     }
 
     /// Gives the logs their topic ids, and puts the formatted copies in use. The first rename decides.
     pub fn commit(self, topic_ids: &SortedMap<String, ImportedId>) -> Result<(), String> {
+        let copies: SortedMap<_, _> = self.old.dirs.iter().zip(self.dirs()).collect();
         for (name, log) in &self.old.logs {
             // A log with another id than ZooKeeper's is one of a deleted topic, and stays stray.
             let id = match topic_ids.get(&*name.topic) {
@@ -78,19 +79,19 @@ impl Staging {
                 _ => log.topic_id,
             };
             if let Some(id) = id {
-                let path = staging_dir(&log.dir).join(name.to_string()).join(PARTITION_METADATA);
+                let path = copies[&&log.dir].join(name.to_string()).join(PARTITION_METADATA);
                 write(&*self.disk, &path, encode_partition_metadata(id).as_bytes())?;
             }
         }
         for dir in &self.old.dirs {
-            write(&*self.disk, &ends_file(dir), self.old.ends(dir).as_bytes())?;
+            write(&*self.disk, &ends_file(&*self.disk, dir), self.old.ends(dir).as_bytes())?;
         }
         self.old.dirs.iter().try_for_each(|dir| rename(&*self.disk, dir))
     }
 
     fn remove(&self) -> Result<(), String> {
         // After the first rename, the next start makes the others.
-        if self.old.dirs.iter().any(|dir| self.disk.exists(&imported_dir(dir))) {
+        if self.old.dirs.iter().any(|dir| self.disk.exists(&imported_dir(&*self.disk, dir))) {
             return Ok(());
         }
         self.dirs().iter().filter(|dir| self.disk.exists(dir)).try_for_each(|dir| {
@@ -117,7 +118,13 @@ impl Staging {
             bytes >> 20,
             dir.display()
         );
-        let target = staging_dir(dir);
+        if find_import_folder(disk, dir).is_none() {
+            let taken: Vec<_> =
+                self.old.dirs.iter().filter_map(|it| find_import_folder(disk, it)).collect();
+            let mut names = (0..=taken.len()).map(|number| format!("{IMPORT_PREFIX}{number}"));
+            create(&dir.join(names.find(|name| !taken.contains(name)).unwrap_or_default()))?;
+        }
+        let target = staging_dir(disk, dir);
         create(&target)?;
         for (name, log) in logs() {
             let folder = target.join(name.to_string());
@@ -203,5 +210,6 @@ fn copy_file(
     }
     // Retention goes by it for records without timestamps.
     target.set_modified(source.modified()?)?;
-    target.sync()
+    // An empty file is only an entry of its folder.
+    if len == 0 { Ok(()) } else { target.sync() }
 }
