@@ -155,7 +155,8 @@ impl PartitionChange<'_> {
         let Some(leader) = leader else { return };
         if target.elr.contains(&leader) {
             target.isr = vec![leader];
-            target.elr.retain(|replica| *replica != leader);
+            // If the leader commits alone, the others fall behind. Imported metadata can have several.
+            target.elr.retain(|replica| *replica != leader && self.min_isr > 1);
         } else if unclean {
             record.isr = Some(vec![leader.0]);
             if self.partition.leader_recovery_state != LeaderRecoveryState::Recovering {
@@ -314,6 +315,10 @@ mod tests {
     }
 
     fn change(case: &Case) -> Option<PartitionChangeRecord> {
+        change_with(case, 2)
+    }
+
+    fn change_with(case: &Case, min_isr: usize) -> Option<PartitionChangeRecord> {
         let alive = brokers(case.alive);
         PartitionChange {
             partition: &case.partition,
@@ -325,7 +330,7 @@ mod tests {
             election: case.election,
             unclean_shutdown: case.lost.map(BrokerId),
             recovery: case.partition.leader_recovery_state,
-            min_isr: 2,
+            min_isr,
             elr_enabled: case.elr,
             metadata_version: 33,
         }
@@ -334,6 +339,14 @@ mod tests {
 
     fn case(partition: PartitionRegistration, isr: &'static [i32], alive: &'static [i32]) -> Case {
         Case { partition, isr, alive, election: Election::Online, elr: false, lost: None }
+    }
+
+    #[test]
+    fn others_stay_eligible_only_while_the_new_leader_cannot_commit() {
+        let stopped = PartitionRegistration { elr: brokers(&[1, 2, 3]), ..partition(&[], -1) };
+        let case = Case { elr: true, ..case(stopped, &[], &[1]) };
+        let eligible = |min_isr| change_with(&case, min_isr).unwrap().eligible_leader_replicas;
+        assert_eq!([1, 2].map(eligible), [Some(vec![]), Some(vec![2, 3])]);
     }
 
     #[test]
