@@ -46,6 +46,7 @@ const LAYERS: &[&str] = &[
     "server",
     "sys",
     "types",
+    "zookeeper",
 ];
 
 /// Modules whose loggers are named after another path, with that name. Users may have set its level.

@@ -173,7 +173,7 @@ mod tests {
 
     #[test]
     fn explicit_broker_defaults_apply_to_created_topics() {
-        let of = |given: &[(&str, &str)]| topic("t", &Config::from_overrides(given).unwrap());
+        let of = |given: &[(&str, &str)]| topic("t", &Config::from_overrides(given).unwrap(), 1);
         let (none, three) = (of(&[]), of(&[("num.partitions", "3")]));
         assert_eq!((none.partitions, none.replication_factor), (-1, -1));
         assert_eq!((three.partitions, three.replication_factor), (3, -1));
