@@ -295,7 +295,7 @@ fn the_tests_of_known_failures_exist() {
 #[test]
 fn the_keys_without_effect_are_those_that_no_code_reads() {
     // These validate, describe or send settings, which is no effect.
-    const NOT_READERS: [&str; 9] = [
+    const NOT_READERS: [&str; 10] = [
         "tools",
         "config/keys.rs",
         "config/checks.rs",
@@ -303,6 +303,7 @@ fn the_keys_without_effect_are_those_that_no_code_reads() {
         "controller/setting_rules.rs",
         "handlers/configs",
         "node/unsupported",
+        "zookeeper/metadata/settings.rs",
         "command_line",
         "protocol",
     ];
