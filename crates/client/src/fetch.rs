@@ -8,6 +8,7 @@ use crate::protocol::messages::fetch_response::{AbortedTransaction, PartitionDat
 use crate::records::batch::{BatchError, BatchView, batches};
 use crate::records::compression::stored_records;
 use crate::records::control::EndTransactionMarker;
+use crate::records::old_batches::in_format_2;
 use crate::records::record::{Record, Records};
 use crate::types::{Sort as _, SortedSet, TopicPartition};
 
@@ -105,6 +106,9 @@ impl Fetched {
         for batch in batches(bytes).map_while(Result::ok) {
             if !aborted.hides(&batch) {
                 batch.check_crc().map_err(|error| corrupt(name, error))?;
+                let mut buffer = Bytes::new();
+                let batch =
+                    in_format_2(batch, &mut buffer).map_err(|error| corrupt(name, error))?;
                 let plain = stored_records(&batch).map_err(|error| corrupt(name, error))?;
                 let epoch = batch.header().leader_epoch.0;
                 for record in Records::new(batch.header(), &plain) {

@@ -15,9 +15,11 @@ use super::machine::{ShardMachine, ShardRecord};
 use crate::log::LogSlice;
 use crate::partition::waiters::Isolation;
 use crate::partition::{Limits, Partition, PartitionError, Position, Reader};
+use crate::records::append_plan::ValidateError;
 use crate::records::batch::{BatchError, BatchView, batches};
 use crate::records::compression::{CompressionError, decompress};
 use crate::records::control::EndTransactionMarker;
+use crate::records::old_batches::in_format_2;
 use crate::records::record::{RecordError, Records};
 use crate::sys::tasks;
 use crate::types::{LeaderEpoch, Offset, SortedMap};
@@ -45,6 +47,9 @@ pub enum LoadError {
     /// A record is damaged.
     #[error(transparent)]
     Record(#[from] RecordError),
+    /// A message of format 0 or 1 is damaged.
+    #[error(transparent)]
+    OldMessage(#[from] ValidateError),
     /// A batch cannot be decompressed.
     #[error(transparent)]
     Compression(#[from] CompressionError),
@@ -138,7 +143,7 @@ impl<M: ShardMachine> Loading<M> {
         for batch in batches(bytes) {
             let batch = batch?;
             if batch.header().next_offset() > from {
-                self.replay_batch(&batch)?;
+                self.replay_batch(&in_format_2(batch, &mut Bytes::new())?)?;
             }
         }
         Ok(())

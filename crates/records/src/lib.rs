@@ -10,6 +10,7 @@ mod decoder;
 pub mod down_conversion;
 mod lz4;
 mod message_set;
+pub mod old_batches;
 pub mod record;
 mod record_stream;
 mod snappy;

@@ -25,6 +25,7 @@ use crate::client::consumer::{self, Consumer, FetchSettings, Reset};
 use crate::protocol::ErrorCode;
 use crate::records::batch::{BatchHeader, BatchView, batches};
 use crate::records::compression::{Codec, decompress};
+use crate::records::old_batches::in_format_2;
 use crate::records::record::{Record, Records};
 use crate::types::{SortedMap, TopicPartition};
 
@@ -352,6 +353,8 @@ impl<'r, 's> Reader<'r, 's> {
         most: usize,
         rows: &mut Vec<Row>,
     ) -> Result<(), String> {
+        let mut buffer = bytes::Bytes::new();
+        let batch = in_format_2(*batch, &mut buffer).map_err(|error| error.to_string())?;
         let header = batch.header();
         let codec = header.codec().ok_or("unknown codec")?;
         let plain = match codec {

@@ -157,6 +157,17 @@ fn commits_of_all_versions_are_loaded() {
 }
 
 #[test]
+fn commits_in_old_message_formats_are_loaded() {
+    let new = batch(BatchOptions::default(), &[(offset_key(1, "g"), Some(offset_value(1, 7)))]);
+    for magic in [0, 1] {
+        let mut old = crate::records::down_conversion::DownConverter::new(magic, 1000, true);
+        old.convert(&new, Offset::ZERO, 1000).unwrap();
+        let (mut machine, ..) = load(&[old.into_bytes().into()]);
+        assert_eq!(committed(&mut machine, "g").0, 7);
+    }
+}
+
+#[test]
 fn groups_of_all_versions_are_loaded() {
     let mut records: Vec<Pair> = (0..=4)
         .map(|version| (group_key(&format!("v{version}")), Some(group_value(version))))

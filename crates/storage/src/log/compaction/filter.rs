@@ -84,7 +84,9 @@ impl Filter<'_> {
     ) -> Result<(Fate, Option<AbortedTransaction>), String> {
         let header = batch.header();
         if header.magic != MAGIC_V2 {
-            // Batches that this broker cannot read are not in the map.
+            // Batches that this broker cannot read are not in the map. They stay, and so must all later
+            // tombstones, which may delete their keys.
+            self.expiry_time = Timestamp(i64::MIN);
             return Ok((Fate::Whole, None));
         }
         if header.attributes.is_control() {
@@ -230,4 +232,42 @@ fn rebuild<'r>(
     // Parsed again, because the checksum has changed.
     let header = BatchHeader::parse(&bytes).map_err(|error| error.to_string())?;
     Ok(Fate::Changed(header, bytes))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::records::batch_builder::{BatchBuilder, BatchOptions};
+    use crate::records::down_conversion::DownConverter;
+
+    #[test]
+    fn a_tombstone_stays_after_a_message_of_an_old_format() {
+        let batch = |offset, value| {
+            let mut builder = BatchBuilder::new(BatchOptions {
+                base_offset: Offset(offset),
+                ..BatchOptions::default()
+            });
+            builder.append(Timestamp(0), Some(b"key"), value);
+            builder.build().unwrap()
+        };
+        let mut old = DownConverter::new(1, 1000, true);
+        old.convert(&batch(0, Some(b"old")), Offset::ZERO, 1000).unwrap();
+        let mut map = OffsetMap::new(10, 1000, 0.9);
+        map.put(b"key", Offset(1));
+        map.reached(Offset(1));
+        let mut filter = Filter {
+            map: &map,
+            transactions: CleanedTransactions::new(Vec::new()),
+            producers: &HashMap::default(),
+            high_watermark: Offset(9),
+            now: Timestamp(1),
+            expiry_time: Timestamp(9),
+            delete_retention_ms: 1,
+            counts: FilterCounts::default(),
+        };
+        let mut fate = |bytes: &[u8]| filter.decide(&BatchView::parse(bytes).unwrap()).unwrap().0;
+        let Fate::Changed(_, expired) = fate(&batch(1, None)) else { panic!("it has no horizon") };
+        assert_eq!(fate(&expired), Fate::Gone);
+        assert_eq!([fate(&old.into_bytes()), fate(&expired)], [Fate::Whole, Fate::Whole]);
+    }
 }
