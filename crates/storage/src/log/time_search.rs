@@ -12,6 +12,7 @@ use super::segment::Segment;
 use super::{Log, LogError};
 use crate::records::batch::{BatchHeader, BatchView};
 use crate::records::compression::{Codec, stored_records};
+use crate::records::old_batches::in_format_2;
 use crate::records::record::Records;
 use crate::sys::disk::DiskFile;
 use crate::sys::page_cache::{CacheMiss, OnMiss};
@@ -130,6 +131,8 @@ impl Sought {
 
     /// The first matching record of a batch.
     fn find_in(self, batch: &BatchView<'_>) -> Result<Option<TimestampAndOffset>, String> {
+        let mut buffer = bytes::Bytes::new();
+        let batch = &in_format_2(*batch, &mut buffer).map_err(|error| error.to_string())?;
         let header = batch.header();
         let plain = stored_records(batch)?;
         for record in Records::new(header, &plain) {
@@ -254,5 +257,23 @@ impl Log {
     /// Converts the error of a search, which can take the log directory offline.
     pub fn search_failed(&self, error: io::Error) -> LogError {
         self.explain(error)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::records::batch_builder::{BatchBuilder, BatchOptions};
+    use crate::records::down_conversion::DownConverter;
+
+    #[test]
+    fn a_message_of_format_1_is_found_by_its_time() {
+        let mut builder = BatchBuilder::new(BatchOptions::default());
+        builder.append(Timestamp(7), None, None);
+        let mut old = DownConverter::new(1, 1000, true);
+        old.convert(&builder.build().unwrap(), Offset::ZERO, 1000).unwrap();
+        let found = Sought::From(Timestamp(5), Offset::ZERO)
+            .find_in(&BatchView::parse(&old.into_bytes()).unwrap());
+        assert_eq!(found.unwrap().map(|it| it.timestamp), Some(Timestamp(7)));
     }
 }
