@@ -41,7 +41,9 @@ fn parse_argument(argument: &str) -> Option<((&str, u16), &str)> {
 /// True if the exporter's YAML file protects its port. A missing file was part of the former image.
 fn is_secured(file: &str) -> bool {
     let path = std::path::Path::new(file);
-    let Ok(text) = sources::read_text(path) else { return path.is_file() };
+    let Ok(text) = sources::read_text(path) else {
+        return path.is_file() || path.try_exists().is_err();
+    };
     let lines = text.split(['\n', '\r']).filter(|line| !line.trim_start().starts_with('#'));
     let mut of_server = lines.skip_while(|line| !line.contains("httpServer"));
     of_server.any(|line| {
