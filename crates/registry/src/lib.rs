@@ -154,7 +154,11 @@ fn run_task(task: Task, mut results: Results) -> Result<Results, Error> {
     // Only a comparison can take much longer than its input is large.
     let is_slow = matches!(task, Task::Compare(_));
     let priority = if is_slow { Priority::Background } else { Priority::Normal };
-    run_with_stack("registry-task", priority, TASK_STACK_BYTES, || results.run(task))
-        .map_err(|error| Code::Internal.because(format!("Cannot process the schema: {error}")))?;
+    let clock = ottla_system::sys::clock::SystemClock::shared();
+    let deadline = clock.monotonic() + REQUEST_TIMEOUT;
+    run_with_stack("registry-task", priority, TASK_STACK_BYTES, || {
+        results.run(task, &|| clock.monotonic() > deadline)
+    })
+    .map_err(|error| Code::Internal.because(format!("Cannot process the schema: {error}")))?;
     Ok(results)
 }

@@ -9,7 +9,7 @@ use uuid::Uuid;
 use crate::content::Content;
 
 /// Maximum size of the earlier versions that one request compares, with what they refer to.
-const MAX_COMPARED_BYTES: usize = 64 << 20;
+pub const MAX_COMPARED_BYTES: usize = 64 << 20;
 
 /// A compatibility level.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -62,8 +62,13 @@ impl Source {
         Schema::parse(self.format, &self.text, &Vec::from_iter(references))
     }
 
-    fn size(&self) -> usize {
-        self.text.len() + self.dependencies.iter().map(|(_, text)| text.len()).sum::<usize>()
+    pub fn size(&self) -> usize {
+        self.text.len()
+            + self
+                .dependencies
+                .iter()
+                .map(|it| size_of_val(it) + it.0.len() + it.1.len())
+                .sum::<usize>()
     }
 
     /// Avro schemas are the same with properties in another order, and with references written out.
@@ -99,7 +104,7 @@ pub struct Comparison {
 
 impl Comparison {
     /// The reasons against the first version that is not compatible.
-    fn run(&self) -> Result<Vec<String>, SchemaError> {
+    fn run(&self, is_late: &dyn Fn() -> bool) -> Result<Vec<String>, SchemaError> {
         if self.earlier.iter().map(|(_, old)| old.size()).sum::<usize>() > MAX_COMPARED_BYTES {
             let limit = MAX_COMPARED_BYTES >> 20;
             return Err(SchemaError::Limit(format!("the versions to compare exceed {limit} MiB")));
@@ -107,6 +112,10 @@ impl Comparison {
         let new = self.new.parse()?;
         let mut budget = Budget::default();
         for (number, old) in &self.earlier {
+            // Each version has a budget of its own to load.
+            if is_late() {
+                return Err(SchemaError::Limit("the versions take too long to compare".to_owned()));
+            }
             let old = match old.parse() {
                 Ok(old) => old,
                 Err(error) => return Ok(vec![format!("Version {number} is invalid: {error}")]),
@@ -152,7 +161,7 @@ pub struct Results {
 }
 
 impl Results {
-    pub fn run(&mut self, task: Task) {
+    pub fn run(&mut self, task: Task, is_late: &dyn Fn() -> bool) {
         match task {
             Task::Print(source, normalizes) => {
                 let printed = source.parse().map(|schema| {
@@ -167,7 +176,7 @@ impl Results {
                 self.formatted = Some((source, text));
             }
             Task::Compare(comparison) => {
-                let reasons = comparison.run();
+                let reasons = comparison.run(is_late);
                 self.compared = Some((comparison, reasons));
             }
             Task::Fingerprint(all) => {

@@ -33,6 +33,7 @@ struct Node {
     state: State,
     log: Vec<Record>,
     hidden: Option<&'static str>,
+    is_late: bool,
 }
 
 impl Node {
@@ -71,7 +72,7 @@ impl Node {
             match call.decide() {
                 Ok(decision) => return decision,
                 Err(Stop::Refused(error)) => return refused(error.into()),
-                Err(Stop::Needs(task)) => results.run(*task),
+                Err(Stop::Needs(task)) => results.run(*task, &|| self.is_late),
             }
         }
     }
@@ -308,4 +309,25 @@ fn damaged_requests_and_records_are_refused_or_stored_faithfully() {
             node.append(record);
         }
     });
+}
+
+#[test]
+fn an_alias_needs_the_rights_to_change_its_target() {
+    let mut node = Node { hidden: Some("theirs"), ..Node::default() };
+    node.send("PUT /config/mine", &json!({"alias": "theirs"}));
+    assert!(node.log.is_empty());
+    assert_eq!(node.send("PUT /config/mine", &json!({"alias": "ours"}))["alias"], "ours");
+}
+
+#[test]
+fn names_of_references_and_the_time_of_a_comparison_are_limited() {
+    let mut node = Node::default();
+    assert_eq!(node.register("a", &json!({"schemaType": "JSON", "schema": "{}"})), 1);
+    let referring = |len| {
+        let reference = json!({"name": "n".repeat(len), "subject": "a", "version": 1});
+        json!({"schemaType": "JSON", "schema": "{}", "references": [reference]})
+    };
+    assert_eq!([4097, 4096].map(|len| node.register("b", &referring(len))), [42201, 2]);
+    node.is_late = true;
+    assert_eq!(node.register("b", &referring(1)), 42201);
 }

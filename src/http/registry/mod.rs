@@ -14,7 +14,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use http_body_util::{BodyExt as _, Limited};
+use http_body_util::{BodyExt as _, Full, Limited};
 use hyper::body::{Body as _, Bytes, Incoming};
 use hyper::http::request::Parts;
 use hyper::server::conn::http1;
@@ -23,7 +23,7 @@ use hyper::{Method, Request};
 use hyper_util::rt::TokioIo;
 use ottla_registry::{Registry, Response};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{Notify, Semaphore};
+use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 
 pub use self::access::{Access, Standalone};
 pub use self::headers::Cors;
@@ -47,6 +47,8 @@ pub const BROKER_TIMEOUT: Duration = Duration::from_secs(4);
 const MAX_BODY_BYTES: usize = 4 << 20;
 /// Only a few larger bodies are in memory at a time.
 const SMALL_BODY_BYTES: u64 = 64 << 10;
+/// Limits the larger responses that clients have not read yet.
+const MAX_UNSENT_BYTES: usize = 256 << 20;
 /// Time for which a connection is kept while others wait to be accepted.
 const CONNECTION_GRACE: Duration = Duration::from_secs(1);
 
@@ -71,6 +73,7 @@ struct Service {
     /// Logins in progress count as failed, so there must be fewer than an address may fail.
     login_turns: Semaphore,
     large_bodies: Arc<Semaphore>,
+    unsent_bytes: Arc<Semaphore>,
     connections: Arc<Slots>,
     clock: Arc<dyn Clock>,
 }
@@ -89,6 +92,7 @@ impl Server {
             logins: Logins::default(),
             login_turns: Semaphore::new(MAX_DATA_REQUESTS),
             large_bodies: Arc::new(Semaphore::new(MAX_DATA_REQUESTS)),
+            unsent_bytes: Arc::new(Semaphore::new(MAX_UNSENT_BYTES)),
             connections: Slots::new(max_connections(descriptors), CONNECTION_GRACE, clock.clone()),
             clock,
         });
@@ -163,7 +167,10 @@ impl Service {
             (_, None) => Response::error(406, "Responses are JSON, which Accept does not allow"),
             (Some(peer), _) => self.respond(&request, body, peer).await.unwrap_or_else(|it| it),
         };
-        let mut answer = headers::answer(response, media_type);
+        let busy =
+            || headers::answer(Response::error(503, "Too many responses are unread"), media_type);
+        let answer = count_until_sent(headers::answer(response, media_type), &self.unsent_bytes);
+        let mut answer = answer.await.unwrap_or_else(busy);
         if let Access::Standalone(standalone) = &self.access {
             standalone.cors.add_headers(&request.headers, answer.headers_mut());
         }
@@ -207,6 +214,29 @@ impl Service {
     }
 }
 
+struct CountedBody {
+    bytes: Bytes,
+    _permit: OwnedSemaphorePermit,
+}
+
+impl AsRef<[u8]> for CountedBody {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes
+    }
+}
+
+/// `None` if the body is large, and `budget` has too few bytes left.
+async fn count_until_sent(answer: Answer, budget: &Arc<Semaphore>) -> Option<Answer> {
+    let len = answer.body().size_hint().lower();
+    if len <= SMALL_BODY_BYTES {
+        return Some(answer);
+    }
+    let _permit = Arc::clone(budget).try_acquire_many_owned(len.try_into().ok()?).ok()?;
+    let (head, body) = answer.into_parts();
+    let bytes = body.collect().await.ok()?.to_bytes();
+    Some(Answer::from_parts(head, Full::new(Bytes::from_owner(CountedBody { bytes, _permit }))))
+}
+
 async fn read_body(mut body: Incoming) -> Result<Bytes, Response> {
     if body.is_end_stream() {
         return Ok(Bytes::new());
@@ -236,4 +266,19 @@ pub fn call(
         Err(refusal) => refusal,
     };
     Some((response.status, response.body))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn large_responses_count_until_they_are_dropped() {
+        let budget = Arc::new(Semaphore::new(100_000));
+        let count = |len| count_until_sent(Answer::new(vec![0_u8; len].into()), &budget);
+        let unread = count(100_000).await.unwrap();
+        assert!(count(100_000).await.is_none() && count(100).await.is_some());
+        drop(unread);
+        assert!(count(100_000).await.is_some());
+    }
 }

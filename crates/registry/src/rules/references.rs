@@ -26,6 +26,11 @@ impl<'a> Call<'a> {
     ) -> Result<(), Error> {
         check_limits(references.len(), 0)?;
         for reference in references {
+            if reference.name.len() > crate::subject::MAX_SUBJECT_BYTES {
+                return Err(
+                    Code::InvalidSchema.because("Invalid schema: a reference's name is too long")
+                );
+            }
             let target = self.target(context, reference)?;
             if target.is_deleted && !with_deleted {
                 return Err(missing(reference));

@@ -15,7 +15,10 @@ use crate::record::{Entry, Record};
 use crate::request::{Fields, Right};
 use crate::state::Version;
 use crate::subject::{ALL_CONTEXTS, DEFAULT_CONTEXT, context_of, is_context};
-use crate::tasks::{Comparison, Level, Source, Task};
+use crate::tasks::{Comparison, Level, MAX_COMPARED_BYTES, Source, Task};
+
+/// Bounds the memory and time of one task. The request then asks for the next ones.
+const FINGERPRINTS_AT_ONCE: usize = 16;
 
 /// The body of such a request.
 struct Submission {
@@ -339,6 +342,9 @@ impl<'a> Call<'a> {
                 Err(error) if error.code == Code::Forbidden => {}
                 source => missing.push((version.content.clone(), source.ok())),
             }
+            if missing.len() == FINGERPRINTS_AT_ONCE {
+                break;
+            }
         }
         if !missing.is_empty() {
             return Err(Stop::Needs(Task::Fingerprint(missing).into()));
@@ -368,8 +374,17 @@ impl<'a> Call<'a> {
             if level.is_transitive() { usize::MAX } else { usize::from(level != Level::NONE) };
         let versions =
             versions.iter().rev().filter(|it| !it.is_deleted).filter(is_in_group).take(count);
-        let earlier = versions.map(|it| Ok((it.number, self.source(it.context(), &it.content)?)));
-        let earlier = earlier.collect::<Result<_, Error>>()?;
+        let mut earlier = Vec::new();
+        let mut bytes = 0;
+        for version in versions {
+            let source = self.source(version.context(), &version.content)?;
+            bytes += source.size();
+            earlier.push((version.number, source));
+            // The comparison refuses that much.
+            if bytes > MAX_COMPARED_BYTES {
+                break;
+            }
+        }
         let comparison = Comparison { level, new: candidate.source.clone(), earlier };
         match &self.results.compared {
             _ if comparison.earlier.is_empty() => Ok(Vec::new()),

@@ -8,7 +8,7 @@ use crate::content::Metadata;
 use crate::error::{Code, Error};
 use crate::record::{Config, Record};
 use crate::request::{Fields, Right};
-use crate::subject::{ALL_CONTEXTS, context_of, has_prefix, is_context, join};
+use crate::subject::{ALL_CONTEXTS, context_of, has_prefix, is_context, join, qualify};
 use crate::tasks::Level;
 
 pub const IMPORT: &str = "IMPORT";
@@ -77,7 +77,16 @@ impl<'a> Call<'a> {
     pub(super) fn set_config(&self, scope: String) -> Decided {
         self.require_configure(&scope)?;
         let mut config = self.state.configs.get(&scope).cloned().unwrap_or_default();
-        update(&mut config, &self.request.fields()?)?;
+        let fields = self.request.fields()?;
+        update(&mut config, &fields)?;
+        // An alias redirects the changes of users with more rights.
+        if let Some(alias) =
+            fields.text("alias")?.filter(|it| !it.is_empty() && !is_context(&scope))
+        {
+            let target = qualify(context_of(&scope), &alias);
+            self.require(Right::Register(&target))?;
+            self.require(Right::Delete(&target))?;
+        }
         self.admit(&scope)?;
         self.require_writable(&scope)?;
         let mut body = config.clone();

@@ -107,7 +107,7 @@ impl Reader<'_> {
             // This node may have the last copy of the schemas.
             self.topic.confirm(None)?;
             return Err(Failure::lasting(format!(
-                "{name} was deleted; the schemas are served from memory until a restart"
+                "{name} was deleted; the schemas are served from memory until any registry starts"
             )));
         }
         self.topic.create()?;
