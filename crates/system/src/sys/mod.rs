@@ -9,6 +9,7 @@ pub mod disk;
 pub mod hash;
 #[cfg(any(test, feature = "testing"))]
 pub mod memory_disk;
+pub mod object_store;
 pub mod os;
 pub mod page_cache;
 pub mod process;
