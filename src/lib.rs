@@ -44,6 +44,7 @@ use ottla_records as records;
 use ottla_security as security;
 use ottla_storage::{log, log_manager};
 use ottla_system::sys;
+use ottla_tiering as tiering;
 use ottla_types as types;
 
 #[cfg(test)]

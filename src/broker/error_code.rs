@@ -11,6 +11,7 @@ use crate::partition::{CommitError, PartitionError};
 use crate::protocol::ErrorCode;
 use crate::records::append_plan::{ErrorKind, ValidateError};
 use crate::records::down_conversion::DownConversionError;
+use crate::tiering::read::RemoteError;
 
 /// Kafka's message for [`ErrorCode::InvalidRequest`] when there is no other.
 pub const INVALID_REQUEST_TEXT: &str = "This most likely occurs because of a request being \
@@ -36,7 +37,9 @@ pub fn partition_error(error: &PartitionError) -> ErrorCode {
         PartitionError::OffsetOutOfRange => ErrorCode::OffsetOutOfRange,
         PartitionError::NotEnoughReplicas { .. } => ErrorCode::NotEnoughReplicas,
         PartitionError::PolicyViolation => ErrorCode::PolicyViolation,
-        PartitionError::UnderRepair(_) => ErrorCode::KafkaStorageError,
+        PartitionError::MovedToRemote => ErrorCode::OffsetMovedToTieredStorage,
+        PartitionError::Remote(RemoteError::Unreadable(_)) => ErrorCode::CorruptMessage,
+        PartitionError::UnderRepair(_) | PartitionError::Remote(_) => ErrorCode::KafkaStorageError,
         PartitionError::Append(error) => append_error(error),
         PartitionError::Log(error) => log_error(error),
     }

@@ -16,10 +16,12 @@ mod large_requests;
 pub mod markers;
 pub mod metadata_answers;
 mod other_brokers;
+mod own_produce;
 mod producer_ids;
 mod quotas;
 pub mod share;
 pub mod telemetry;
+pub mod tiering;
 pub mod tls;
 
 use std::sync::{Arc, OnceLock};
@@ -85,6 +87,8 @@ pub struct BrokerParts {
     pub log_store: Arc<LogStore>,
     /// Replicas that move to other log directories.
     pub moves: Arc<Moves>,
+    /// `None` unless tiered storage is on.
+    pub tiering: Option<Arc<tiering::Tiering>>,
     /// The sessions of incremental fetches.
     pub fetch_sessions: FetchSessions,
     /// The sessions of share groups, and their state in the partitions that this broker leads.

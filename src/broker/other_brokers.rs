@@ -24,6 +24,8 @@ pub struct OtherBrokers {
     listener: String,
     transport: Arc<dyn Transport>,
     clients: NodeClients,
+    /// For the batches that this broker produces.
+    pub(super) producers: NodeClients,
     pub markers: Arc<Batcher<MarkerEntry>>,
     pub verifications: Arc<Batcher<VerificationEntry>>,
     pub share_state: Arc<Batcher<StateEntry>>,
@@ -41,7 +43,8 @@ impl OtherBrokers {
         let (markers, verifications) =
             (Batcher::new(pool(), timeout), Batcher::new(pool(), timeout));
         let (share_state, clients) = (Batcher::new(pool(), timeout), pool());
-        Self { local, listener, transport, clients, markers, verifications, share_state }
+        let producers = pool();
+        Self { local, listener, transport, clients, producers, markers, verifications, share_state }
     }
 
     /// Opens connections to other brokers, with this node's credentials.

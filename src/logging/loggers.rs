@@ -44,7 +44,9 @@ const LAYERS: &[&str] = &[
     "replicated",
     "security",
     "server",
+    "stores",
     "sys",
+    "tiering",
     "types",
     "zookeeper",
 ];

@@ -21,6 +21,7 @@ use super::follower::Follower;
 use super::lifecycle::{BrokerState, LifecycleHandle, Registered, Request};
 use super::repair::Repairs;
 use super::storage::{self, Platform};
+use super::tiering::TieringTask;
 use super::zookeeper::GATHERING_TIMEOUT;
 use super::{
     StartError, added_directories, follow, lost_replicas, moves, parts, quorum, register,
@@ -41,6 +42,10 @@ const FAILURE_PATIENCE: Duration = Duration::from_millis(200);
 
 /// The broker epoch of a node that is no broker.
 const NO_BROKER_EPOCH: i64 = -1;
+
+/// What a broker runs in the background once it is unfenced.
+type ActiveTasks =
+    (LifecycleHandle, Background, Option<LogCleaner>, Option<Repairs>, Option<TieringTask>);
 
 /// A node that follows the metadata log, or leads it.
 #[derive(Debug)]
@@ -140,13 +145,14 @@ impl Core {
                 background,
                 cleaner: None,
                 repairs: None,
+                tiering: None,
             });
         }
         let timeout = wanted.millis(keys::INITIAL_BROKER_REGISTRATION_TIMEOUT_MS);
         self.quorum.find_leader(timeout).await.map_err(StartError::Unregistered)?;
         let image = self.quorum.caught_up(&parts.controller).await?;
         // Before the registration, so that this broker gets no replicas.
-        unsupported::check_image(&image)?;
+        unsupported::check_image(&image, unsupported::allows_tiering(&wanted))?;
         self.authorizer.iter().for_each(|authorizer| authorizer.complete_initial_load());
         // Whoever sees three brokers expects that one of them may fail.
         if wanted.shares_listener()
@@ -167,14 +173,14 @@ impl Core {
         let registered = register(parts, endpoints).await?;
         let image = within(timeout, self.image_with_registration()).await;
         let image = image.ok_or(StartError::StaysFenced)??;
-        unsupported::check_cluster(wanted.node(), &image, &*platform.disk)?;
+        unsupported::check_cluster(&wanted, &image, &*platform.disk)?;
         storage::load(store, &wanted, &image)?;
         let marked = lost_replicas::start(parts, registered.is_clean, control);
         let follower = follow(parts, Some(marked), platform, admissions, failure, control)?;
         match self.become_active(registered, &wanted, &follower.applied, clients, platform).await {
-            Ok((lifecycle, background, cleaner, repairs)) => {
+            Ok((lifecycle, background, cleaner, repairs, tiering)) => {
                 let (lifecycle, background) = (Some(lifecycle), Some(background));
-                Ok(Membership { lifecycle, follower, background, cleaner, repairs: Some(repairs) })
+                Ok(Membership { lifecycle, follower, background, cleaner, repairs, tiering })
             }
             Err(error) => {
                 self.stop_replication(follower);
@@ -191,7 +197,7 @@ impl Core {
         applied: &watch::Receiver<Offset>,
         clients: &[Listener],
         platform: &Platform,
-    ) -> Result<(LifecycleHandle, Background, Option<LogCleaner>, Repairs), StartError> {
+    ) -> Result<ActiveTasks, StartError> {
         let Self { parts, failure, control, .. } = self;
         let store = &parts.log_store;
         control.spawn(replication::serve_isr_requests(parts.clone()));
@@ -220,7 +226,8 @@ impl Core {
             LogCleaner::start(parts.config.clone(), store.clone(), platform.clock.clone())
                 .map_err(StartError::Thread)?;
         let repairs = Repairs::start(parts.clone()).map_err(StartError::Thread)?;
-        Ok((lifecycle, background, cleaner, repairs))
+        let tiering = TieringTask::start(parts).map_err(StartError::Thread)?;
+        Ok((lifecycle, background, cleaner, Some(repairs), tiering))
     }
 
     /// Ends the threads that follow the metadata and copy records.
@@ -257,7 +264,10 @@ impl Core {
 
     /// Ends the work in the background and closes the logs, after clients were shut out.
     pub fn close_logs(&self, membership: Membership) {
-        let Membership { lifecycle, follower, background, cleaner, repairs } = membership;
+        let Membership { lifecycle, follower, background, cleaner, repairs, tiering } = membership;
+        if let Some(tiering) = tiering {
+            tiering.stop();
+        }
         if let Some(repairs) = repairs {
             repairs.stop();
         }
@@ -296,6 +306,7 @@ pub struct Membership {
     background: Option<Background>,
     cleaner: Option<LogCleaner>,
     repairs: Option<Repairs>,
+    tiering: Option<TieringTask>,
 }
 
 impl Membership {

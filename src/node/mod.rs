@@ -37,6 +37,7 @@ pub mod storage;
 pub mod test_broker;
 #[cfg(test)]
 mod tests;
+mod tiering;
 mod topics_at_start;
 pub mod transports;
 mod unsupported;
@@ -62,6 +63,7 @@ use self::transports::SecureTransports;
 use self::zookeeper::ZooKeeper;
 use crate::broker::faults::FaultState;
 use crate::broker::share::persister::Persister;
+use crate::broker::tiering::Tiering;
 use crate::broker::tls::Tls;
 use crate::broker::{
     BrokerParts, FetchSessions, LargeRequests, MarkerWriter, MetadataAnswers, OtherBrokers,
@@ -120,7 +122,8 @@ impl Broker {
         }
         // Before anything is written or bound.
         authorizer::check_settings(&config)?;
-        Self::start_on(config, &system_platform()).await
+        let remote_store = tiering::open_store(&config)?;
+        Self::start_on(config, &Platform { remote_store, ..system_platform() }).await
     }
 
     async fn start_on(mut config: Config, platform: &Platform) -> Result<Self, StartError> {
@@ -338,6 +341,7 @@ fn system_platform() -> Platform {
         descriptors: descriptors::raise_limit_if_low(),
         transport: Arc::new(Tcp),
         secure: SecureTransports::default(),
+        remote_store: None,
     }
 }
 
@@ -360,7 +364,7 @@ async fn abort_start(
 
 /// Formats new directories if the node may, and opens all of them, unless that would damage them.
 pub fn open_storage(config: &Config, platform: &Platform) -> Result<Arc<LogStore>, StartError> {
-    unsupported::check_stored(config.node(), &*platform.disk)?;
+    unsupported::check_stored(config, &*platform.disk)?;
     let (mut added, mut formatted) = (Vec::new(), Ok(()));
     if config.formats_itself() {
         added = added_directories::find(config.node(), &*platform.disk);
@@ -436,10 +440,11 @@ fn parts(
         isr_requests: IsrRequests::default(),
         log_store: store.clone(),
         moves,
-        fetch_sessions: FetchSessions::new(
-            usize::try_from(sessions).unwrap_or(0),
-            platform.random.clone(),
-        ),
+        tiering: platform
+            .remote_store
+            .clone()
+            .map(|it| Tiering::new(it, settings, &platform.clock)),
+        fetch_sessions: FetchSessions::new(sessions.max(0) as usize, platform.random.clone()),
         groups,
         transactions: transactions(node_id, &config, &producer_ids, &markers, platform),
         share_state,
@@ -596,7 +601,7 @@ fn follow(
     };
     cordon(parts);
     let mut ignored = IgnoredMetadata::default();
-    let mut guard = unsupported::Guard::new(failure.clone());
+    let mut guard = unsupported::Guard::new(failure.clone(), &parts.config.current());
     let descriptors = platform.descriptors;
     let apply = move |delta: &ClusterDelta, image: &ClusterImage| {
         if image.broker(node).is_some() && !is_registered(image) {

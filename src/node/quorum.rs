@@ -275,6 +275,7 @@ mod tests {
             descriptors: 100,
             transport: Arc::new(Tcp),
             secure: Default::default(),
+            remote_store: None,
         }
     }
 

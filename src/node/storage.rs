@@ -7,8 +7,9 @@ use tracing::{info, warn};
 
 use super::background::Job;
 use super::transports::SecureTransports;
+use crate::broker::tiering::RemoteStore;
 use crate::cluster::records::level;
-use crate::cluster::{ClusterImage, ConfigResource};
+use crate::cluster::{ClusterImage, ConfigResource, is_internal_topic};
 use crate::config::{Config, RuntimeConfig, keys, topic};
 use crate::log::LogConfig;
 use crate::log_manager::{Known, LogStore, StoreError, StoreOptions};
@@ -16,6 +17,7 @@ use crate::network::client::Transport;
 use crate::sys::clock::Clock;
 use crate::sys::disk::Disk;
 use crate::sys::random::Random;
+use crate::tiering::record::METADATA_TOPIC;
 use crate::types::{BrokerId, TopicId, TopicPartition};
 
 /// Maximum number of files that stay open without being in use.
@@ -44,6 +46,8 @@ pub struct Platform {
     pub transport: Arc<dyn Transport>,
     /// What requests use instead where the listener is secured.
     pub secure: SecureTransports,
+    /// `None` unless tiered storage is on.
+    pub remote_store: Option<RemoteStore>,
 }
 
 /// Locks the directories and checks which node and cluster they belong to.
@@ -69,7 +73,13 @@ pub fn open(config: &Config, platform: &Platform) -> Result<Arc<LogStore>, Store
 /// The current settings for the logs of a topic.
 pub fn log_config(config: &Config, image: &ClusterImage, name: &str) -> LogConfig {
     let overrides = image.settings(&ConfigResource::topic(name)).cloned().unwrap_or_default();
-    topic::log_config(&overrides, config)
+    let mut log = topic::log_config(&overrides, config);
+    log.tiering.take_if(|_| is_internal_topic(name) || name == METADATA_TOPIC);
+    if name == METADATA_TOPIC {
+        // Synced segments are deleted on the word of these records, so a power failure must not take them.
+        log.flush_messages = 1;
+    }
+    log
 }
 
 /// Loads all logs that the metadata contains; renames the others, which are stray.

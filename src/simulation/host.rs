@@ -29,6 +29,7 @@ pub fn platform(disk: &MemoryDisk, clock: Arc<dyn Clock>, random: &Random) -> Pl
         descriptors: 1000,
         transport: Arc::new(Tcp),
         secure: Default::default(),
+        remote_store: None,
     }
 }
 

@@ -21,7 +21,7 @@ pub mod leaders;
 mod link;
 mod metadata;
 pub mod offsets;
-mod partitioner;
+pub mod partitioner;
 pub mod producer;
 mod runtime;
 mod session;

@@ -5,7 +5,9 @@
 use super::definition::is_effective_when_dynamic;
 use super::listener_config::{ListenerKey, definition_of};
 use super::sources::Given;
-use super::{Config, Scope, advertised, keys, nearest, providers, table, without_file, zookeeper};
+use super::{
+    Config, Scope, advertised, keys, nearest, providers, table, tiering, without_file, zookeeper,
+};
 use crate::security::sasl::strimzi_warnings;
 use crate::security::tls::java_warnings;
 
@@ -22,9 +24,6 @@ pub const SUPER_USERS: &str = "super.users";
 pub const ALLOW_EVERYONE: &str = "allow.everyone.if.no.acl.found";
 /// The only class that `replica.selector.class` supports.
 pub const RACK_AWARE: &str = "org.apache.kafka.common.replica.RackAwareReplicaSelector";
-
-/// Keys of plug-ins, whose names users choose.
-const PLUG_IN_PREFIXES: [&str; 2] = ["rsm.config.", "rlmm.config."];
 
 /// The keys of single listeners besides those of TLS and SASL.
 const CONNECTION_LIMITS: [&str; 2] = ["max.connections", "max.connection.creation.rate"];
@@ -71,7 +70,9 @@ pub fn of_stored(config: &Config, scope: Scope, key: &str, text: &str) -> Option
             let is_applied = !advertised::is_read_only(known) && is_effective_when_dynamic(key);
             (!is_applied).then(|| format!("{key} has no effect; only its static value counts"))
         }
-        (Scope::Broker, None) if is_supported(key) && is_read_once(key) => {
+        (Scope::Broker, None)
+            if is_supported(key) && is_read_once(key) || tiering::is_of_plugin(config, key) =>
+        {
             Some(format!("{} has no effect; only its static value counts", key.escape_debug()))
         }
         (Scope::Broker, _) => of_key(config, key, text),
@@ -126,6 +127,9 @@ pub fn of_key(config: &Config, key: &str, text: &str) -> Option<String> {
     if key == keys::GROUP_SHARE_PERSISTER_CLASS_NAME.name && !PERSISTERS.contains(&text) {
         return Some(format!("{key} has no effect: only Kafka's own persisters are supported"));
     }
+    if let Some(warning) = tiering::warning(config, key) {
+        return Some(warning);
+    }
     if key.starts_with("zookeeper.") {
         return zookeeper::warning(config, key, text);
     }
@@ -152,8 +156,10 @@ pub fn of_key(config: &Config, key: &str, text: &str) -> Option<String> {
     if let Some(rest) = key.strip_prefix(providers::PREFIX) {
         return of_provider_key(config, rest).map(no_effect);
     }
-    let is_of_plug_in = PLUG_IN_PREFIXES.iter().any(|prefix| key.starts_with(prefix));
-    Some(if is_of_plug_in { not_yet(key) } else { unknown(Scope::Broker, key) })
+    if tiering::is_of_plugin(config, key) {
+        return tiering::why_ignored(config, key).map(no_effect);
+    }
+    Some(unknown(Scope::Broker, key))
 }
 
 /// The key that has replaced one of Kafka before 3.0.

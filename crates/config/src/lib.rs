@@ -40,6 +40,7 @@ pub mod rules;
 mod runtime;
 mod secrets;
 mod sources;
+pub mod tiering;
 pub mod topic;
 pub mod topics_at_start;
 pub mod value;
@@ -186,6 +187,7 @@ impl Config {
         } else {
             zookeeper::complete_file(&mut gathered.settings);
         }
+        tiering::complete(&mut gathered.settings);
         let mut config = Self {
             given: HashMap::default(),
             dynamic_default: HashMap::default(),
@@ -223,6 +225,7 @@ impl Config {
             images::security::complete(&mut config, variables, root)?;
         }
         config.topics_at_start = config.read_topics_at_start(variables)?;
+        tiering::check(&config).map_err(ConfigError::Conflict)?;
         let warnings = checks::check(&config)?;
         config.warnings.extend(ignored::warnings(&config));
         config.warnings.extend(warnings);

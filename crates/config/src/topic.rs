@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::{Config, Definition, FromValue, Scope, Value, keys, table};
 use crate::log::compaction::cleaner::CleanerLimits;
-use crate::log::{CleanupPolicy, LogConfig};
+use crate::log::{CleanupPolicy, LogConfig, TieringConfig};
 use crate::records::batch::TimestampType;
 use crate::records::compression::{Codec, Compression, CompressionType};
 
@@ -106,6 +106,8 @@ pub fn log_config(overrides: &Overrides, config: &Config) -> LogConfig {
         min_insync_replicas: topic.get("min.insync.replicas", defaults.min_insync_replicas),
         unclean_leader_election_enable: topic
             .get("unclean.leader.election.enable", defaults.unclean_leader_election_enable),
+        tiering: topic.get("remote.storage.enable", false).then(|| topic.tiering()),
+        remote_delete_on_disable: topic.get("remote.log.delete.on.disable", false),
     }
 }
 
@@ -134,6 +136,24 @@ impl Reader<'_> {
         match internal.and_then(|size| u64::try_from(size).ok()) {
             Some(size) => size,
             None => self.size("segment.bytes", or),
+        }
+    }
+
+    fn tiering(self) -> TieringConfig {
+        let get_or = |name, inherits: i64, inherited: i64| match self.get(name, inherits) {
+            value if value == inherits => inherited,
+            value => value,
+        };
+        let local_retention_ms = get_or("local.retention.ms", -2, self.get("retention.ms", -1));
+        let local_retention_bytes =
+            get_or("local.retention.bytes", -2, self.get("retention.bytes", -1));
+        TieringConfig {
+            // A changed default of the broker can make a tiered topic compacted.
+            copies: !self.get("remote.log.copy.disable", false) && !self.cleanup_policy().compact,
+            local_retention_ms,
+            local_retention_bytes,
+            copy_lag_ms: get_or("remote.copy.lag.ms", -1, local_retention_ms),
+            copy_lag_bytes: get_or("remote.copy.lag.bytes", -1, local_retention_bytes),
         }
     }
 

@@ -26,6 +26,9 @@ impl Partition {
         (max_bytes, at_least_one): (usize, bool),
         misses: &mut CacheMisses,
     ) -> Result<Option<LogSlice>, PartitionError> {
+        if state.is_remote(from) {
+            return self.find_remote_batches(state, (from, end), (max_bytes, at_least_one), misses);
+        }
         let (log, on_miss) = (&state.log, misses.on_miss());
         let may_retry = on_miss == OnMiss::Fail;
         let miss = match log.try_read(from, end, max_bytes, at_least_one, on_miss) {
@@ -45,6 +48,19 @@ impl Partition {
 
     /// The aborted transactions between two offsets; `None` as for [`Self::find_batches`].
     pub(super) fn find_aborted(
+        &self,
+        state: &PartitionState,
+        range: (Offset, Offset),
+        misses: &mut CacheMisses,
+    ) -> Result<Option<Vec<AbortedTransaction>>, PartitionError> {
+        match state.is_remote(range.0) {
+            true => self.find_remote_aborted(state, range, misses),
+            false => self.find_local_aborted(state, range, misses),
+        }
+    }
+
+    /// Those whose markers are in local segments.
+    pub(super) fn find_local_aborted(
         &self,
         state: &PartitionState,
         range: (Offset, Offset),

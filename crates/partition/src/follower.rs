@@ -61,6 +61,12 @@ impl Partition {
         Ok(state.position())
     }
 
+    /// What a follower of the leader of `epoch` fetches next.
+    pub(super) fn next_position(&self, epoch: LeaderEpoch) -> Result<Position, PartitionError> {
+        let state = self.state.lock();
+        state.check_follows(epoch).map(|()| state.position())
+    }
+
     /// True once this replica has had all records that a leader knew to be committed, except while
     /// some of them are being repaired.
     pub fn has_caught_up(&self) -> bool {
@@ -218,7 +224,8 @@ impl PartitionState {
     /// Readers look at the log again, and no offset is beyond its end.
     pub(super) fn truncated(&mut self) {
         let high = self.high_watermark.min(self.log.log_end_offset());
-        self.high_watermark = high.max(self.log.log_start_offset());
+        self.high_watermark = high.max(self.log.local_start_offset());
+        self.forget_remote();
         self.log.high_watermark_advanced(self.high_watermark);
         self.fail_waiters();
     }

@@ -50,11 +50,11 @@ mod damage;
 pub mod fetch_queue;
 pub mod follower;
 pub mod isr;
-mod move_pace;
 mod move_plan;
 pub mod moves;
 mod moving;
 mod read;
+mod remote;
 pub mod replicas;
 pub mod replication;
 mod role;
@@ -71,6 +71,7 @@ use ottla_protocol as protocol;
 use ottla_records as records;
 use ottla_storage::{log, log_manager};
 use ottla_system::sys;
+use ottla_tiering as tiering;
 use ottla_types as types;
 
 use std::sync::{Arc, Weak};
@@ -83,6 +84,7 @@ pub use self::read::{
     FetchingReplica, Limits, LogOffsetSnapshot, LookupError, OffsetQuestion, Position, Readable,
     Reader, until_cached,
 };
+pub use self::remote::TieredView;
 use self::replicas::Replicas;
 pub use self::role::Leadership;
 use self::role::{PartitionState, Role, min_in_sync};
@@ -171,6 +173,12 @@ pub enum PartitionError {
     /// The records are damaged here, and another replica may have them.
     #[error(transparent)]
     UnderRepair(LogError),
+    /// A follower asks for records that only remote storage has.
+    #[error("the offset has moved to tiered storage")]
+    MovedToRemote,
+    /// The records are in remote storage, and not in memory.
+    #[error(transparent)]
+    Remote(#[from] tiering::read::RemoteError),
     /// The batch is invalid.
     #[error(transparent)]
     Append(#[from] AppendError),
@@ -267,7 +275,16 @@ impl Partition {
     pub fn set_config(&self, config: Arc<LogConfig>) {
         self.config.store(Arc::clone(&config));
         let mut state = self.state.lock();
+        let before = Arc::clone(state.log.config());
+        let start = state.log.log_start_offset();
         state.log.set_config(config);
+        if before.tiering.is_some() != state.log.config().tiering.is_some() {
+            state.forget_remote();
+        }
+        state.wake_tiering();
+        if state.log.log_start_offset() != start {
+            state.log_start_moved();
+        }
         // A lower `min.insync.replicas` can commit records.
         let stable = state.last_stable();
         state.advance(None, stable, self.clock.monotonic());

@@ -54,9 +54,15 @@ impl PartitionState {
         }
         self.log.check_online()?;
         let (log_start, log_end) = (self.log.log_start_offset(), self.log.log_end_offset());
+        if copy.config().tiering != self.log.config().tiering {
+            copy.set_config(Arc::clone(self.log.config()));
+        }
         let from = loop {
             match self.next_step(copy) {
                 Step::CaughtUp => break log_end,
+                Step::Read(from) if self.is_remote(from) => {
+                    copy.continue_after_remote(&self.log.state_at_local_start()?)?;
+                }
                 Step::Read(from) => break from,
                 Step::Truncate(offset) => {
                     let before = (copy.log_end_offset(), copy.epochs().latest());
@@ -223,6 +229,7 @@ impl Partition {
         }
         let before = state.log.log_start_offset();
         state.log = store.promote(&self.name, &mut state.log, future)?;
+        state.wake_tiering();
         if state.log.log_start_offset() != before {
             state.log_start_moved();
         }

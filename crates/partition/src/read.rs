@@ -44,7 +44,8 @@ pub struct Reader {
 }
 
 impl Reader {
-    fn is_debugger(&self) -> bool {
+    /// True for a broker that compares or repairs replicas, or a tool in its manner.
+    pub fn is_debugger(&self) -> bool {
         self.isolation == Isolation::LogEnd && !self.leader_only
     }
 }
@@ -109,6 +110,22 @@ pub struct Readable {
     pub diverging: Option<(LeaderEpoch, Offset)>,
     /// There is more to read.
     pub undrained: bool,
+    /// The batches are from remote storage, so a wait would not add to them.
+    pub is_remote: bool,
+}
+
+impl Readable {
+    /// No batches, and none to come.
+    pub fn nothing(offsets: LogOffsetSnapshot) -> Self {
+        Self {
+            offsets,
+            slice: None,
+            aborted: Vec::new(),
+            diverging: None,
+            undrained: false,
+            is_remote: false,
+        }
+    }
 }
 
 /// A lookup of an offset.
@@ -160,7 +177,11 @@ impl PartitionState {
         }
     }
 
-    fn check_readable(&self, epoch: LeaderEpoch, leader_only: bool) -> Result<(), PartitionError> {
+    pub(super) fn check_readable(
+        &self,
+        epoch: LeaderEpoch,
+        leader_only: bool,
+    ) -> Result<(), PartitionError> {
         self.check_epoch(epoch)?;
         match self.role {
             Role::Leader(_) => Ok(()),
@@ -183,7 +204,7 @@ impl PartitionState {
     }
 
     /// A record that was found, if the client can see it.
-    fn if_visible(
+    pub(super) fn if_visible(
         &self,
         question: &OffsetQuestion,
         found: Option<TimestampAndOffset>,
@@ -311,13 +332,7 @@ impl Partition {
             });
         }
         let offsets = state.offsets();
-        let nothing = Readable {
-            offsets,
-            slice: None,
-            aborted: Vec::new(),
-            diverging: None,
-            undrained: false,
-        };
+        let nothing = Readable::nothing(offsets);
         let (from, diverging) =
             (position.fetch_offset, state.divergence(position, offsets.log_start)?);
         // A wrong epoch can also hide that the logs diverge. A follower that keeps up is not affected.
@@ -334,6 +349,9 @@ impl Partition {
         }
         if from < offsets.log_start || from > offsets.log_end {
             return Err(PartitionError::OffsetOutOfRange);
+        }
+        if reader.follower.is_some() && state.can_skip_from(from) {
+            return Err(PartitionError::MovedToRemote);
         }
         let end = offsets.end_for(reader.isolation);
         if from >= end {
@@ -357,7 +375,8 @@ impl Partition {
         if let Some(replica) = reader.follower.filter(|_| !slice.regions.is_empty()) {
             state.sent_to(replica.broker, from);
         }
-        Ok(Some(Readable { slice: Some(slice), aborted, undrained: true, ..nothing }))
+        let is_remote = state.is_remote(from);
+        Ok(Some(Readable { slice: Some(slice), aborted, undrained: true, is_remote, ..nothing }))
     }
 
     /// Records a fetch of a follower, which acknowledges all records before its position. `seen`
@@ -450,6 +469,16 @@ impl Partition {
     /// The offset that a ListOffsets timestamp names; `None` when no record fits. Reads the disk
     /// on another thread and without the partition's lock.
     pub async fn offset_for(
+        &self,
+        question: &OffsetQuestion,
+    ) -> Result<Option<TimestampAndOffset>, LookupError> {
+        if self.config.load().tiering.is_some() {
+            return Box::pin(self.offset_in_tiers(question)).await;
+        }
+        self.offset_on_disk(question).await
+    }
+
+    pub(super) async fn offset_on_disk(
         &self,
         question: &OffsetQuestion,
     ) -> Result<Option<TimestampAndOffset>, LookupError> {

@@ -14,6 +14,7 @@ use std::time::Duration;
 
 use super::byte_marks::ByteMarks;
 use super::isr::{IsrAnswer, IsrChange};
+use super::remote::Tier;
 use super::replicas::{ActiveBrokers, Assignment, Replicas};
 use super::waiters::{Growth, OffsetWaiters, Watchers};
 use super::{Partition, PartitionError};
@@ -52,6 +53,7 @@ pub(super) struct PartitionState {
     pub(super) has_caught_up: bool,
     /// Where a follower may have met damage; -1 for nowhere.
     pub(super) suspect: Offset,
+    pub(super) tier: Option<Box<Tier>>,
     pub(super) marks: ByteMarks,
     pub(super) watchers: Watchers,
     /// Producers and coordinators that wait for the high watermark.
@@ -86,6 +88,7 @@ impl PartitionState {
             high_watermark,
             has_caught_up: false,
             suspect: Offset::NONE,
+            tier: None,
             marks: ByteMarks::default(),
             watchers: Watchers::default(),
             committed: OffsetWaiters::default(),
@@ -259,6 +262,11 @@ impl Partition {
             _ if leads => state.start_leading(self.local, leadership, now)?,
             _ => state.follow(new_epoch),
         }
+        if new_epoch {
+            // Tiering can have been off meanwhile, so the copies must be confirmed again.
+            state.log.forget_tiered_end();
+            state.wake_tiering();
+        }
         if leadership.is_unclean {
             state.unclean_epoch = leadership.leader_epoch;
         }
@@ -328,6 +336,7 @@ impl Partition {
         let mut state = self.state.lock();
         state.role = Role::Gone;
         state.log.retire();
+        state.forget_remote();
         state.watchers.close_queues();
         state.fail_waiters();
     }

@@ -4,6 +4,7 @@
 //! in place of an epoch.
 
 mod date;
+pub mod pace;
 pub mod sorted;
 
 use std::fmt;

@@ -14,6 +14,7 @@ use crate::records::batch::{BatchView, HEADER_LEN, MAGIC_V2, batches};
 use crate::records::batch_builder::{BatchBuilder, BatchOptions};
 use crate::records::compression::{Codec, decompress};
 use crate::records::record::Records;
+use crate::tiering::read::RemoteError;
 use crate::types::{LeaderEpoch, Offset, SortedMap, Timestamp};
 
 /// Number of bytes that are read for one batch, and after which it takes no further letter.
@@ -44,7 +45,7 @@ impl Original {
 }
 
 /// Returns a batch with at least the first of the letters, and the offset before which it has all.
-/// Waits for the disk.
+/// Waits for the disk; `WouldBlock` while remote records are not downloaded.
 pub(super) fn build(
     source: &Source,
     letters: &[DeadLetters],
@@ -52,7 +53,7 @@ pub(super) fn build(
     now: Timestamp,
 ) -> io::Result<(Bytes, Offset)> {
     let (mut originals, known_end) = match source.copies_records {
-        true => read_originals(&source.log, letters),
+        true => read_originals(&source.log, letters)?,
         false => (SortedMap::new(), Offset(i64::MAX)),
     };
     let each = letters.iter().flat_map(|it| {
@@ -99,9 +100,9 @@ fn headers(source: &Source, offset: Offset, letter: &DeadLetters) -> [(&'static 
 fn read_originals(
     log: &Partition,
     letters: &[DeadLetters],
-) -> (SortedMap<Offset, Original>, Offset) {
+) -> io::Result<(SortedMap<Offset, Original>, Offset)> {
     let (mut originals, mut size) = (SortedMap::new(), 0);
-    let Some(first) = letters.first() else { return (originals, Offset::NONE) };
+    let Some(first) = letters.first() else { return Ok((originals, Offset::NONE)) };
     let reader = Reader { isolation: Isolation::HighWatermark, leader_only: false, follower: None };
     let position = Position {
         fetch_offset: first.first_offset,
@@ -113,6 +114,9 @@ fn read_originals(
     let (bytes, end) = match read.map(|readable| readable.slice) {
         Ok(Some(slice)) => (slice.read().unwrap_or_default(), slice.end_offset),
         Err(PartitionError::OffsetOutOfRange) => (Bytes::new(), log.offsets().log_start),
+        Err(PartitionError::Remote(RemoteError::Pending(_) | RemoteError::Unavailable(_))) => {
+            return Err(io::ErrorKind::WouldBlock.into());
+        }
         _ => (Bytes::new(), first.last_offset + 1),
     };
     let has_letter = |from: Offset, to: Offset| {
@@ -128,7 +132,7 @@ fn read_originals(
         let records = Records::new(header, &payload).map_while(Result::ok);
         for record in records.filter(|record| has_letter(record.offset, record.offset)) {
             if size >= ROUND_BYTES {
-                return (originals, record.offset);
+                return Ok((originals, record.offset));
             }
             let original =
                 Original { key: record.key.map(Vec::from), value: record.value.map(Vec::from) };
@@ -136,7 +140,7 @@ fn read_originals(
             originals.insert(record.offset, original);
         }
     }
-    (originals, end)
+    Ok((originals, end))
 }
 
 /// The uncompressed records of a batch, if they can be copied.

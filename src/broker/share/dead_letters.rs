@@ -8,7 +8,6 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use ottla_groups::Quoted;
 use ottla_groups::share::partition::{DeadLetters, SharePartition};
 use tracing::error;
@@ -16,23 +15,13 @@ use tracing::error;
 use super::LedPartition;
 use super::dead_letter_batch::{Source, build};
 use crate::broker::BrokerParts;
-use crate::broker::error_code::{commit_error, missing_error, partition_error};
-use crate::broker::other_brokers::while_leading;
-use crate::cluster::{ClusterImage, ConfigResource};
+use crate::broker::own_produce::{Target, produce};
+use crate::cluster::ConfigResource;
 use crate::config::keys;
 use crate::controller::CreateTopic;
-use crate::log::ProducerContext;
-use crate::network::client::NodeClients;
-use crate::partition::Acks;
 use crate::protocol::ErrorCode;
-use crate::protocol::messages::produce_request::{
-    PartitionProduceData, ProduceRequest, TopicProduceData,
-};
-use crate::protocol::messages::produce_response::ProduceResponse;
-use crate::records::append_plan::AppendOrigin;
-use crate::sys::clock::{sleep, within};
+use crate::sys::clock::sleep;
 use crate::sys::page_cache::run_blocking;
-use crate::types::{LeaderEpoch, TopicId};
 
 /// The setting by which a topic accepts dead letters.
 const ENABLE: &str = "errors.deadletterqueue.group.enable";
@@ -46,16 +35,10 @@ const RETRY_TIMEOUT: Duration = Duration::from_secs(60);
 enum Failure {
     /// The topic may be unusable only for a while.
     Code(ErrorCode),
+    /// The records must come from remote storage first.
+    Remote,
     /// Only an operator can mend it.
     Permanent(String),
-}
-
-/// The partition of the dead-letter topic.
-struct Target<'a> {
-    topic: &'a str,
-    topic_id: TopicId,
-    partition: i32,
-    max_bytes: usize,
 }
 
 pub(super) async fn run(parts: &BrokerParts, partition: &LedPartition) -> Infallible {
@@ -89,6 +72,11 @@ async fn write_all(parts: &BrokerParts, partition: &LedPartition, mut letters: V
             {
                 sleep(backoff).await;
                 backoff = (backoff * 2).min(MAX_BACKOFF);
+                continue;
+            }
+            Err(Failure::Remote) => {
+                sleep(MIN_BACKOFF).await;
+                since = parts.clock.monotonic();
                 continue;
             }
             Err(Failure::Code(code)) => code.name().to_owned(),
@@ -138,15 +126,18 @@ async fn write_batch(
     let settings = parts.shares.settings(parts, &partition.key.group_id);
     let topic = settings.dead_letter_topic.as_deref();
     let topic = topic.ok_or_else(|| Failure::Permanent("it has no topic for them".to_owned()))?;
-    let target = find_target(parts, topic, partition.key.partition).await?;
+    let (target, max_bytes) = find_target(parts, topic, partition.key.partition).await?;
     let source = Source {
         group_id: Arc::clone(&partition.key.group_id),
         log: Arc::clone(&partition.log),
         copies_records: settings.copies_dead_letters,
     };
-    let (all, max_bytes, now) = (letters.to_vec(), target.max_bytes, parts.clock.wall());
+    let (all, now) = (letters.to_vec(), parts.clock.wall());
     let built = run_blocking(move || build(&source, &all, max_bytes, now)).await;
-    let (batch, end) = built.map_err(|error| Failure::Permanent(error.to_string()))?;
+    let (batch, end) = built.map_err(|error| match error.kind() {
+        std::io::ErrorKind::WouldBlock => Failure::Remote,
+        _ => Failure::Permanent(error.to_string()),
+    })?;
     let error = match partition.queue.is_closed() {
         true => ErrorCode::NotLeaderOrFollower,
         false => produce(parts, &target, batch).await,
@@ -163,11 +154,12 @@ async fn write_batch(
 }
 
 /// The broker writes with its own rights, so the topic must consent, and have the reserved prefix.
+/// Also returns its `max.message.bytes`.
 async fn find_target<'a>(
     parts: &BrokerParts,
     topic: &'a str,
     source_partition: i32,
-) -> Result<Target<'a>, Failure> {
+) -> Result<(Target<'a>, usize), Failure> {
     let (config, image) = (parts.config.current(), Arc::clone(&parts.image.borrow()));
     let refusal = |problem: &str| Failure::Permanent(format!("topic {} {problem}", Quoted(topic)));
     let prefix = config.get(keys::ERRORS_DEADLETTERQUEUE_TOPIC_NAME_PREFIX);
@@ -188,12 +180,8 @@ async fn find_target<'a>(
     let max_bytes = setting("max.message.bytes").and_then(|value| value.parse().ok());
     let max_bytes = max_bytes.unwrap_or_else(|| config.get(keys::MESSAGE_MAX_BYTES));
     let partitions = i32::try_from(found.partitions.len()).unwrap_or(i32::MAX);
-    Ok(Target {
-        topic,
-        topic_id: found.id,
-        partition: source_partition % partitions.max(1),
-        max_bytes: usize::try_from(max_bytes).unwrap_or(0),
-    })
+    let partition = source_partition % partitions.max(1);
+    Ok((Target { topic, topic_id: found.id, partition }, usize::try_from(max_bytes).unwrap_or(0)))
 }
 
 /// Even success is a reason to retry, because the topic takes a moment to arrive here.
@@ -212,61 +200,4 @@ async fn create(parts: &BrokerParts, topic: &str) -> Failure {
         }
         _ => Failure::Code(ErrorCode::UnknownTopicOrPartition),
     }
-}
-
-/// Like a producer with acks=all.
-async fn produce(parts: &BrokerParts, target: &Target<'_>, batch: Bytes) -> ErrorCode {
-    let image = Arc::clone(&parts.image.borrow());
-    let timeout = parts.config.current().millis(keys::REQUEST_TIMEOUT_MS);
-    if parts.other_brokers.other_leader(&image, target.topic, target.partition).is_some() {
-        let error = produce_elsewhere(parts, &image, target, batch, timeout).await;
-        return error.unwrap_or(ErrorCode::NetworkException);
-    }
-    let log = match parts.partitions.get_by_id(target.topic_id, target.partition) {
-        Ok(log) => log,
-        Err(missing) => return missing_error(missing, true),
-    };
-    let context = ProducerContext::of(AppendOrigin::Client);
-    let required = match log.append_in(LeaderEpoch::NONE, &batch, &context, Acks::All) {
-        Ok(appended) => appended.required,
-        Err(error) => return partition_error(&error),
-    };
-    commit_error(within(timeout, log.committed(required)).await)
-}
-
-/// `None` without a response.
-async fn produce_elsewhere(
-    parts: &BrokerParts,
-    image: &ClusterImage,
-    target: &Target<'_>,
-    batch: Bytes,
-    timeout: Duration,
-) -> Option<ErrorCode> {
-    let leader = image.partition(target.topic, target.partition)?.leader?;
-    let endpoint = parts.other_brokers.endpoint(image, leader)?;
-    // Connections of their own, because these requests wait for replication.
-    let clients = parts.shares.dead_letter_clients.get_or_init(|| {
-        let transport = Arc::clone(parts.other_brokers.transport());
-        NodeClients::new(transport, format!("broker-{}", parts.node_id), timeout)
-    });
-    let records = Some(batch.into());
-    let data = PartitionProduceData { index: target.partition, records, ..Default::default() };
-    let topic = TopicProduceData {
-        name: target.topic.into(),
-        topic_id: target.topic_id,
-        partition_data: vec![data],
-        ..Default::default()
-    };
-    let request = ProduceRequest {
-        transactional_id: None,
-        acks: -1,
-        timeout_ms: i32::try_from(timeout.as_millis()).unwrap_or(i32::MAX),
-        topic_data: vec![topic],
-        ..Default::default()
-    };
-    let sent = async { clients.call((&endpoint.host, endpoint.port), &request).await.ok() };
-    let name = (target.topic, target.partition);
-    let response: ProduceResponse =
-        while_leading(parts.image.subscribe(), name, leader, sent).await?;
-    ErrorCode::from_code(response.responses.first()?.partition_responses.first()?.error_code)
 }

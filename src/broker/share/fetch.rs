@@ -16,6 +16,7 @@ use crate::partition::waiters::Isolation;
 use crate::partition::{BatchList, CacheMisses, Limits, PartitionError};
 use crate::protocol::ErrorCode;
 use crate::sys::clock::{Clock, within};
+use crate::tiering::read::{Download, RemoteError, or_downloaded};
 
 /// Number of reads that find only aborted or removed records before other tasks have their turn.
 const READS_PER_TURN: usize = 8;
@@ -73,9 +74,10 @@ pub async fn fetch(
         if !has_session() {
             return Vec::new();
         }
-        let mut attempt = Attempt { params, now, misses: &mut misses, is_unfinished: false };
+        let mut attempt =
+            Attempt { params, now, misses: &mut misses, is_unfinished: false, download: None };
         let fetched = attempt.run(partitions, is_last);
-        let is_unfinished = attempt.is_unfinished;
+        let Attempt { is_unfinished, download, .. } = attempt;
         if fetched.iter().flatten().flatten().any(|delivery| !delivery.acquired.is_empty()) {
             return fetched;
         }
@@ -84,7 +86,7 @@ pub async fn fetch(
             continue;
         }
         let is_due = |fetched: &Result<_, _>| match fetched {
-            Ok(_) => params.min_bytes == 0 && !is_unfinished,
+            Ok(_) => params.min_bytes == 0 && !is_unfinished && download.is_none(),
             // After other errors a member would return at once, and fail in the same way.
             Err(error) => *error == ErrorCode::NotLeaderOrFollower,
         };
@@ -94,7 +96,9 @@ pub async fn fetch(
         misses = CacheMisses::default();
         match &waiting {
             _ if is_unfinished => tokio::task::yield_now().await,
-            Some(waiting) => drop(within(deadline - now, waiting.fetch.woken()).await),
+            Some(waiting) => {
+                drop(within(deadline - now, or_downloaded(waiting.fetch.woken(), download)).await)
+            }
             // The partitions are read once more, since they may have changed before.
             None if may_wait() => waiting = Some(Waiting::begin(partitions, params.min_bytes)),
             None => deadline = now,
@@ -137,6 +141,8 @@ struct Attempt<'a> {
     misses: &'a mut CacheMisses,
     /// A partition may have records after those that were skipped.
     is_unfinished: bool,
+    /// Remote records are on their way.
+    download: Option<Download>,
 }
 
 impl Attempt<'_> {
@@ -209,6 +215,10 @@ impl Attempt<'_> {
                 Ok(None) => return Some(Ok(Delivery::default())),
                 Err(PartitionError::OffsetOutOfRange) => {
                     state.follow_log_start(partition.log.offsets().log_start);
+                }
+                Err(PartitionError::Remote(RemoteError::Pending(download))) => {
+                    self.download.get_or_insert(download);
+                    return Some(Ok(Delivery::default()));
                 }
                 Err(error) => return Some(Err(partition_error(&error))),
             }

@@ -46,7 +46,6 @@ use super::error_code::missing_error;
 use crate::cluster::features::SHARE_VERSION;
 use crate::config::{Config, keys};
 use crate::coordinator::group::delivery_settings;
-use crate::network::client::NodeClients;
 use crate::network::{CloseHook, ConnectionInfo};
 use crate::protocol::ErrorCode;
 use crate::sys::hash::HashMap;
@@ -80,8 +79,6 @@ pub struct ShareManager {
     /// Only its counters are kept up to date.
     figures: Arc<Mutex<ShareFigures>>,
     next_connection: AtomicU64,
-    /// To the leaders of dead-letter topics.
-    dead_letter_clients: OnceLock<NodeClients>,
 }
 
 #[derive(Debug, Default)]

@@ -57,7 +57,7 @@ pub fn read(
     readable: Readable,
     isolation: Isolation,
 ) -> (PartitionStatus, PartitionAnswer) {
-    let Readable { offsets, slice, aborted, diverging, undrained } = readable;
+    let Readable { offsets, slice, aborted, diverging, undrained, .. } = readable;
     let bytes = slice.as_ref().map_or(0, |slice| slice.len());
     // As in Kafka, there is no list of transactions if the first batch did not fit.
     let has_transactions = isolation == Isolation::LastStable

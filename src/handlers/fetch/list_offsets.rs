@@ -1,8 +1,11 @@
 //! ListOffsets: the offset for a timestamp, or for a special value such as the end of the log.
 
+use std::time::Duration;
+
 use super::legacy::segment_offsets::offsets_before;
 use crate::broker::authorizer::Operation;
 use crate::broker::error_code::partition_error;
+use crate::config::tiering;
 use crate::handlers::RequestContext;
 use crate::handlers::access::AuthorizedTopic;
 use crate::handlers::duplicates::{Named, merge_topics};
@@ -14,6 +17,7 @@ use crate::protocol::messages::list_offsets_request::{ListOffsetsPartition, List
 use crate::protocol::messages::list_offsets_response::{
     ListOffsetsPartitionResponse, ListOffsetsResponse, ListOffsetsTopicResponse,
 };
+use crate::sys::clock::within;
 use crate::types::LeaderEpoch;
 
 /// Replica id of consumers.
@@ -63,7 +67,9 @@ pub async fn handle(
             let found = match authorized {
                 Err(error) => Err(error),
                 Ok(_) if is_repeated => Err(ErrorCode::InvalidRequest),
-                Ok(topic) => look_up(context, topic, part, isolation, leader_only).await,
+                Ok(topic) => {
+                    look_up(context, topic, part, isolation, leader_only, request.timeout_ms).await
+                }
             };
             partitions.push(found.unwrap_or_else(|error| ListOffsetsPartitionResponse {
                 partition_index: part.partition_index,
@@ -83,6 +89,7 @@ async fn look_up(
     part: &ListOffsetsPartition,
     isolation: Option<Isolation>,
     leader_only: bool,
+    timeout_ms: i32,
 ) -> Result<ListOffsetsPartitionResponse, ErrorCode> {
     let spec = spec(part.timestamp, context.api_version)?;
     let current_leader_epoch = LeaderEpoch(part.current_leader_epoch);
@@ -99,7 +106,13 @@ async fn look_up(
             offsets.map_err(|error| lookup_error(&error, context.api_version))?;
         return Ok(answer);
     }
-    let found = partition.offset_for(&question).await;
+    let found = partition.offset_for(&question);
+    let found = match partition.log_config().tiering {
+        None => found.await,
+        Some(_) => within(remote_time_left(context, timeout_ms), found)
+            .await
+            .ok_or(ErrorCode::RequestTimedOut)?,
+    };
     let found = found.map_err(|error| lookup_error(&error, context.api_version))?;
     if let Some(found) = found {
         answer.timestamp = found.timestamp.0;
@@ -109,6 +122,15 @@ async fn look_up(
         }
     }
     Ok(answer)
+}
+
+/// The time for lookups in remote storage, which all partitions of a request share (KIP-1075).
+fn remote_time_left(context: &RequestContext<'_>, timeout_ms: i32) -> Duration {
+    let timeout = match u64::try_from(timeout_ms) {
+        Ok(millis @ 1..) => Duration::from_millis(millis),
+        _ => context.broker.config.current().millis(tiering::LIST_OFFSETS_TIMEOUT_MS),
+    };
+    timeout.saturating_sub(context.broker.clock.monotonic().saturating_sub(context.received))
 }
 
 fn lookup_error(error: &LookupError, version: i16) -> ErrorCode {

@@ -24,7 +24,7 @@ use crate::broker::authorizer::Operation;
 use crate::broker::fetch_sessions::session::{FINAL_EPOCH, NO_SESSION};
 use crate::broker::fetch_sessions::{Kind, Shared};
 use crate::config::ignored::RACK_AWARE;
-use crate::config::keys;
+use crate::config::{keys, tiering};
 use crate::metrics::Fetcher;
 use crate::partition::replicas::NO_BROKER_EPOCH;
 use crate::partition::waiters::Isolation;
@@ -33,6 +33,7 @@ use crate::protocol::apis::ListenerKind;
 use crate::protocol::messages::fetch_request::FetchRequest;
 use crate::protocol::messages::fetch_response::FetchResponse;
 use crate::sys::clock::within;
+use crate::tiering::read::or_downloaded;
 use crate::types::BrokerId;
 
 /// First version that followers can serve (KIP-392).
@@ -77,7 +78,7 @@ pub async fn handle(context: &RequestContext<'_>, request: FetchRequest) -> Fetc
     if context.api_version < legacy::FORMAT_2_FROM {
         return legacy::handle(context, request).await;
     }
-    let params = Params::of(context, &request);
+    let mut params = Params::of(context, &request);
     count(context, params.reader.follower.map_or(Fetcher::Consumer, |_| Fetcher::Follower));
     let sessions = &context.broker.fetch_sessions;
     let (fetch, kind) = match sessions.open(&*context.broker.clock, &request, params.by_topic_id) {
@@ -92,7 +93,11 @@ pub async fn handle(context: &RequestContext<'_>, request: FetchRequest) -> Fetc
     let result = loop {
         let read =
             |misses: &mut _| read_pending(&mut fetch.lock(), context, &params, first, misses);
-        let result = until_cached(read).await;
+        let mut result = until_cached(read).await;
+        if first && result.download.is_some() {
+            params.wait_for_remote(context);
+            out_of_time = false;
+        }
         if out_of_time || result.is_enough(&params) {
             break result;
         }
@@ -106,13 +111,15 @@ pub async fn handle(context: &RequestContext<'_>, request: FetchRequest) -> Fetc
                 break result;
             }
             fetch.watch_pending(params.reader.isolation);
-            fetch.waiter(params.min_bytes - result.bytes)
+            fetch.waiter((params.min_bytes - result.bytes).max(1))
         };
         let time_left = params.time_left(context);
         let wait = result.throttling.retry_after.map_or(time_left, |retry| retry.min(time_left));
+        let waiter = or_downloaded(waiter, result.download.take());
         drop(result);
         first = false;
-        out_of_time = within(wait, waiter).await.is_none() && wait == time_left;
+        out_of_time =
+            within(wait, waiter).await.is_none() && wait == time_left || time_left.is_zero();
     };
     if params.is_metered && context.meter.is_some_and(|meter| !meter.admit_fetch(result.bytes)) {
         return held_back(kind);
@@ -198,6 +205,13 @@ impl Params {
             knows_divergence: context.api_version >= KNOWS_DIVERGENCE,
             is_metered: meter.is_some(),
         }
+    }
+
+    /// As in Kafka, remote records get `remote.fetch.max.wait.ms` even if the client would not wait.
+    #[cold]
+    fn wait_for_remote(&mut self, context: &RequestContext<'_>) {
+        let wait = context.broker.config.current().millis(tiering::FETCH_MAX_WAIT_MS);
+        self.deadline = self.deadline.max(context.received + wait);
     }
 
     fn time_left(&self, context: &RequestContext<'_>) -> Duration {

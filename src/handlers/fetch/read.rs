@@ -15,9 +15,10 @@ use crate::handlers::RequestContext;
 use crate::handlers::access::AuthorizedFetch;
 use crate::partition::waiters::Isolation;
 use crate::partition::{
-    CacheMisses, Limits, LogOffsetSnapshot, Partition, PartitionError, Position,
+    CacheMisses, Limits, LogOffsetSnapshot, Partition, PartitionError, Position, Readable,
 };
 use crate::protocol::ErrorCode;
+use crate::tiering::read::{Download, RemoteError};
 use crate::types::{BrokerId, LeaderEpoch, Offset};
 
 /// The result of reading the partitions once.
@@ -33,6 +34,8 @@ pub struct ReadResult {
     nothing_known: bool,
     /// The effect of the rate limit for followers.
     pub throttling: Throttling,
+    /// Remote records of a partition are on their way.
+    pub download: Option<Download>,
 }
 
 impl ReadResult {
@@ -42,7 +45,7 @@ impl ReadResult {
         self.urgent
             || self.throttling.bytes.lagging > 0
             || self.nothing_known
-            || self.bytes >= params.min_bytes
+            || self.bytes >= params.min_bytes.max(self.download.is_some().into())
     }
 }
 
@@ -70,6 +73,7 @@ pub fn read_pending(
                 result.urgent |= found.error || found.redirects;
                 result.parts.push((slot, found, answer));
             }
+            Ok(PartitionRead::Delayed(found, answer)) => result.parts.push((slot, found, answer)),
             Err(error) => {
                 let Some(entry) = fetch.session.entry(slot) else { continue };
                 unknown.push((slot, ERROR, answer::unknown(&entry.key, error)));
@@ -141,6 +145,7 @@ fn read_partition(
             Ok(None) => return Ok(PartitionRead::Missed(limits.max_bytes)),
             Ok(Some(readable)) => {
                 let offsets = readable.offsets;
+                so_far.urgent |= readable.is_remote;
                 // While the request waited, this broker may have learned that it leads.
                 let is_new = first || entry.state.seen.is_none();
                 if let (true, None, Some(follower)) =
@@ -167,6 +172,12 @@ fn read_partition(
                 let topic = Some(Arc::clone(&partition.name().topic));
                 entry.state = SessionPartition { topic, ..SessionPartition::default() };
             }
+            Err(PartitionError::Remote(error)) if !params.reader.is_debugger() => {
+                let offsets = partition.offsets();
+                entry.state.partition = Some(partition);
+                entry.state.seen = Some(offsets);
+                return Ok(without_remote(&entry.key, offsets, error, params, so_far));
+            }
             Err(error) => {
                 entry.state.partition = Some(partition);
                 entry.state.seen = None;
@@ -175,6 +186,24 @@ fn read_partition(
         }
     }
     Err(unknown(&entry.key))
+}
+
+/// The result for a partition whose remote records are not in memory. It delays no other partition.
+#[cold]
+fn without_remote(
+    key: &PartitionKey,
+    offsets: LogOffsetSnapshot,
+    error: RemoteError,
+    params: &Params,
+    so_far: &mut ReadResult,
+) -> PartitionRead {
+    let RemoteError::Pending(download) = error else {
+        return PartitionRead::Delayed(ERROR, answer::failed(key, partition_error(&error.into())));
+    };
+    so_far.download.get_or_insert(download);
+    let nothing = Readable { undrained: true, ..Readable::nothing(offsets) };
+    let (found, answer) = answer::read(key, nothing, params.reader.isolation);
+    PartitionRead::Delayed(found, answer)
 }
 
 /// The partitions for the response, after which the session knows what the client has seen.
@@ -224,12 +253,10 @@ const ERROR: PartitionStatus = PartitionStatus {
 
 /// The result of reading one partition.
 #[derive(Debug)]
-#[expect(
-    clippy::large_enum_variant,
-    reason = "passed on at once; a box would be one for each read"
-)]
 enum PartitionRead {
     Answer(PartitionStatus, PartitionAnswer),
+    /// No reason to respond early, even with an error: the client would return at once.
+    Delayed(PartitionStatus, PartitionAnswer),
     /// Something must be loaded from the disk first; the response could then have so many bytes.
     Missed(usize),
 }

@@ -47,6 +47,7 @@ fn platform() -> Platform {
         descriptors: 1000,
         transport: Arc::new(Tcp),
         secure: Default::default(),
+        remote_store: None,
     }
 }
 

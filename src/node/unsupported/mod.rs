@@ -1,9 +1,7 @@
 //! Finds features of Kafka whose stored state this node would damage, because it does not have them.
 //!
-//! A tiered log has its older records in remote storage. Loading it here would cut its leader epochs
-//! to the local segments, and Kafka would later delete the remote ones as a dead branch. A controller
-//! would let tiering be switched off without Kafka's checks. A feature level of a newer Kafka can
-//! change what any record means.
+//! A broker without a store cannot serve the older records of a tiered log, nor tell which local ones
+//! may go. A feature level of a newer Kafka can change what any record means.
 //!
 //! The node looks three times: at its own metadata before it changes a file, at those of the cluster
 //! before it loads a log, and at each change before it applies it.
@@ -22,7 +20,7 @@ use crate::cluster::records::MetadataRecord;
 use crate::cluster::{
     ClusterDelta, ClusterImage, ConfigResource, ResourceType, Settings, features,
 };
-use crate::config::NodeConfig;
+use crate::config::{Config, tiering};
 use crate::log::checkpoint_text::decode_offsets;
 use crate::log::file_names::{
     FileKind, LOG_START_CHECKPOINT, METADATA_LOG, Phase, REMOTE_LOG_INDEX_CACHE, SegmentFile,
@@ -36,6 +34,7 @@ use crate::protocol::messages::{
 };
 use crate::raft::read_stored;
 use crate::sys::disk::{Disk, read_small_file};
+use crate::tiering::record::METADATA_TOPIC;
 use crate::types::Offset;
 
 /// Maximum number of topics that a message names.
@@ -59,16 +58,14 @@ const RELEVANT: [Option<i16>; 7] = [
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Unsupported {
     #[error(
-        "tiered storage is not supported, and remote.storage.enable=true is set for {0}. Ottla \
-         would serve only the local records, and make Kafka delete remote ones. Run this node with \
-         Apache Kafka. To move it to Ottla, first delete these topics there, or copy their records \
-         and set remote.storage.enable=false with remote.log.delete.on.disable=true, which deletes \
-         the remote ones"
+        "tiered storage is off on this broker, and remote.storage.enable=true is set for {0}. Set \
+         ottla.remote.storage.url, or remote.log.storage.system.enable=true with the settings of \
+         Aiven's plugin. If another plugin has written the objects, run this node with Apache Kafka"
     )]
     TieredTopics(String),
     #[error(
-        "tiered storage is not supported, and {} has its first records in remote storage, but the \
-         metadata lack its topic. Restore the metadata and run this node with Apache Kafka; or, if \
+        "{} has its first records in remote storage, but the \
+         metadata lack its topic. Restore the metadata; or, if \
          the topic was deleted, move that folder out of the log directory",
         .0.display()
     )]
@@ -88,7 +85,8 @@ impl From<Unsupported> for StartError {
 
 /// Checks the metadata in this node's files, and changes none. What cannot be read is left to the
 /// opening of the metadata log, and to [`check_cluster`].
-pub fn check_stored(node: &NodeConfig, disk: &dyn Disk) -> Result<(), StartError> {
+pub fn check_stored(config: &Config, disk: &dyn Disk) -> Result<(), StartError> {
+    let node = config.node();
     let (mut image, mut found) = (ClusterImage::empty(""), Ok(()));
     let read = read_stored(disk, &node.metadata_log_dir, &mut |value| {
         // The frame version and these types take one byte each.
@@ -103,7 +101,7 @@ pub fn check_stored(node: &NodeConfig, disk: &dyn Disk) -> Result<(), StartError
     if let Err(error) = read {
         debug!("The metadata log was not read to its end: {error}");
     }
-    found.and_then(|()| check_image(&image)).map_err(|reason| {
+    found.and_then(|()| check_image(&image, allows_tiering(config))).map_err(|reason| {
         let folder = node.metadata_log_dir.join(METADATA_LOG);
         StartError::Storage(format!(
             "{reason}. No file was changed. If other controllers run and that is done already, move \
@@ -115,31 +113,36 @@ pub fn check_stored(node: &NodeConfig, disk: &dyn Disk) -> Result<(), StartError
 
 /// Checks the current metadata of the cluster, and the logs that they do not explain.
 pub fn check_cluster(
-    node: &NodeConfig,
+    config: &Config,
     image: &ClusterImage,
     disk: &dyn Disk,
 ) -> Result<(), Unsupported> {
-    check_image(image)?;
-    let orphan = node.log_dirs.iter().find_map(|dir| tiered_orphan(dir, image, disk));
+    check_image(image, allows_tiering(config))?;
+    // With its metadata topic in place, an unknown topic was deleted while this node was down.
+    if allows_tiering(config) && image.topic(METADATA_TOPIC).is_some() {
+        return Ok(());
+    }
+    let orphan = config.node().log_dirs.iter().find_map(|dir| tiered_orphan(dir, image, disk));
     orphan.map_or(Ok(()), |path| Err(Unsupported::TieredLog(path)))
 }
 
 /// Checks each change of the metadata while the node runs.
 pub struct Guard {
     failure: Failure,
+    allows_tiering: bool,
     has_refused: bool,
 }
 
 impl Guard {
-    pub fn new(failure: Failure) -> Self {
-        Self { failure, has_refused: false }
+    pub fn new(failure: Failure, config: &Config) -> Self {
+        Self { failure, allows_tiering: allows_tiering(config), has_refused: false }
     }
 
     /// True if the change may be applied. Otherwise the node stops, and no later one may.
     pub fn admits(&mut self, delta: &ClusterDelta, image: &ClusterImage) -> bool {
         let is_affected = |it| image.settings(it).is_some_and(|settings| is_tiered(it, settings));
         if (delta.features_changed || delta.configs.iter().any(is_affected))
-            && let Err(reason) = check_image(image)
+            && let Err(reason) = check_image(image, self.allows_tiering)
         {
             self.failure.report(reason.to_string());
             self.has_refused = true;
@@ -148,9 +151,17 @@ impl Guard {
     }
 }
 
+/// True if the node may run in a cluster with tiered topics.
+pub fn allows_tiering(config: &Config) -> bool {
+    tiering::is_on(config) || !config.node().is_broker
+}
+
 /// Checks features and the settings of all topics.
-pub fn check_image(image: &ClusterImage) -> Result<(), Unsupported> {
+pub fn check_image(image: &ClusterImage, allows_tiering: bool) -> Result<(), Unsupported> {
     image.features.iter().try_for_each(|(name, level)| check_feature(name, *level))?;
+    if allows_tiering {
+        return Ok(());
+    }
     let tiered = image.configs.iter().filter(|(resource, settings)| is_tiered(resource, settings));
     let names: Vec<Arc<str>> = tiered.map(|(resource, _)| resource.name.clone()).collect();
     let named = names.get(..MAX_NAMES).unwrap_or(&names).join(", ");

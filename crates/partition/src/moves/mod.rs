@@ -19,12 +19,12 @@ use std::time::Duration;
 
 use parking_lot::{Condvar, Mutex};
 
-use super::move_pace::MovePace;
 use super::table::{Missing, PartitionTable};
 use super::{Partition, PartitionError};
 use crate::log_manager::{FutureLog, LogStore, may_move};
 use crate::sys::clock::Clock;
 use crate::sys::thread::{Priority, spawn};
+use crate::types::pace::MovePace;
 use crate::types::{DirectoryId, SortedMap, TopicId, TopicPartition};
 
 /// The copy is synced after so many bytes, so that the final swap is short.

@@ -562,7 +562,7 @@ fn wanted(id: PartitionId, position: &Position, partition_max_bytes: i32) -> Fet
 }
 
 /// The leader's answer for a partition, or its error.
-fn fetched(data: PartitionData) -> Result<Fetched, ErrorCode> {
+pub fn fetched(data: PartitionData) -> Result<Fetched, ErrorCode> {
     if data.error_code != 0 {
         return Err(ErrorCode::from_code(data.error_code).unwrap_or(ErrorCode::UnknownServerError));
     }

@@ -26,6 +26,7 @@ use parking_lot::Mutex;
 
 use self::fetch_plan::PartitionId;
 pub use self::fetcher::FetchSettings;
+pub use self::fetcher::fetched;
 use self::fetcher::{Fetcher, Orders, Surroundings};
 use self::throttle::Throttles;
 use super::replicas::NO_BROKER_EPOCH;

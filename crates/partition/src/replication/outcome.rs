@@ -51,6 +51,12 @@ pub fn apply(
     match answer {
         Ok(fetched) => of_replica(partition.replicate(asked, fetched)),
         Err(ErrorCode::OffsetOutOfRange) => Outcome::OutOfRange,
+        // The task of tiered storage lets the log continue later.
+        Err(ErrorCode::OffsetMovedToTieredStorage)
+            if !partition.note_moved_to_remote(asked.fetch_offset) =>
+        {
+            of_replica(partition.next_position(asked.current_leader_epoch))
+        }
         // There is a newer leader epoch, which this broker learns from its metadata.
         Err(error @ ErrorCode::FencedLeaderEpoch) => Outcome::Stop(Reason::Leader(error)),
         // The leader's metadata may be older than those of this broker, or its disk has failed.

@@ -12,8 +12,8 @@ use arc_swap::ArcSwap;
 use parking_lot::Mutex;
 
 use crate::cluster::{ClusterImage, ResourceType};
-use crate::move_pace::MovePace;
 use crate::sys::clock::Clock;
+use crate::types::pace::MovePace;
 use crate::types::{BrokerId, SortedMap, SortedSet, TopicPartition};
 
 /// The bytes of a second are spread over at least so many responses, if the batches allow it.

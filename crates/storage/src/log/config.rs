@@ -16,6 +16,21 @@ pub struct CleanupPolicy {
     pub compact: bool,
 }
 
+/// The settings of a tiered log. A negative value is no limit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct TieringConfig {
+    /// False with `remote.log.copy.disable`. Retention then works as without tiering.
+    pub copies: bool,
+    /// `local.retention.ms`
+    pub local_retention_ms: i64,
+    /// `local.retention.bytes`
+    pub local_retention_bytes: i64,
+    /// `remote.copy.lag.ms`
+    pub copy_lag_ms: i64,
+    /// `remote.copy.lag.bytes`
+    pub copy_lag_bytes: i64,
+}
+
 /// The settings of one log. Sizes are in bytes, times in milliseconds.
 #[derive(Clone, Debug, PartialEq)]
 pub struct LogConfig {
@@ -71,6 +86,10 @@ pub struct LogConfig {
     pub min_insync_replicas: i32,
     /// `unclean.leader.election.enable`
     pub unclean_leader_election_enable: bool,
+    /// `None` without `remote.storage.enable`.
+    pub tiering: Option<TieringConfig>,
+    /// `remote.log.delete.on.disable`
+    pub remote_delete_on_disable: bool,
 }
 
 const HOUR_MS: i64 = 60 * 60 * 1000;
@@ -116,6 +135,8 @@ impl Default for LogConfig {
             message_timestamp_after_max_ms: HOUR_MS,
             min_insync_replicas: 1,
             unclean_leader_election_enable: false,
+            tiering: None,
+            remote_delete_on_disable: false,
         }
     }
 }

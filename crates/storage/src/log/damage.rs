@@ -163,7 +163,8 @@ impl Log {
         offsets: &[Offset],
         on_miss: OnMiss,
     ) -> io::Result<Option<Damage>> {
-        for offset in offsets.iter().filter(|it| (self.log_start..self.log_end).contains(it)) {
+        let local = self.local_start_offset()..self.log_end;
+        for offset in offsets.iter().filter(|it| local.contains(it)) {
             let Some((segment, _)) = self.segments_from(*offset).next() else { continue };
             let is_open =
                 |it: &&Damage| it.kind == DamageKind::Epoch && it.offsets.end > self.log_start;

@@ -236,7 +236,7 @@ impl Log {
     /// The log's directory was renamed to that of another log: neither the name nor the records
     /// after `synced` are durable.
     pub fn renamed(&mut self, synced: Offset) {
-        self.recovery_point = synced.min(self.log_end).max(self.log_start);
+        self.recovery_point = synced.min(self.log_end).max(self.local_start_offset());
         self.dir_is_new = true;
         self.settled = false;
         self.publish_marks();

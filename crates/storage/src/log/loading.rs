@@ -179,7 +179,8 @@ impl Loader {
             return Err(io::ErrorKind::NotFound.into());
         };
         let first = self.segments.keys().next().copied().unwrap_or(base);
-        let log_start = self.options.log_start.max(first);
+        let local_start = self.options.log_start.max(first);
+        let log_start = if config.tiering.is_some() { self.options.log_start } else { local_start };
         self.epochs.truncate_from_start(log_start);
         let was_clean = clean && kind == LogKind::Partition;
         let is_unknown = recovery_point.is_none() && kind == LogKind::Partition && !was_clean;
@@ -205,7 +206,7 @@ impl Loader {
             active,
             log_start,
             log_end,
-            recovery_point: recovery_point.max(log_start),
+            recovery_point: recovery_point.max(local_start),
             last_flush: now,
             roll_jitter: 0,
             epochs: self.epochs,
@@ -221,26 +222,32 @@ impl Loader {
             gaps: self.gaps,
             unconfirmed_epoch: self.unconfirmed_epoch,
             following: None,
+            tiered: Default::default(),
         };
         log.publish_marks();
         if let Some(offset) = cleaned_to.filter(|offset| *offset <= log_end) {
             log.marks.set_cleaned_to(offset);
         }
-        log.high_watermark_advanced(self.options.high_watermark.min(log_end).max(log_start));
+        log.high_watermark_advanced(self.options.high_watermark.min(log_end).max(local_start));
         log.note_recovered_damage(self.marker, self.has_transactions)?;
         if is_unknown && !log.closed.is_empty() && log_end > log.recovery_point {
             // Without a recovery point, recovery accepts gaps between segments. The first one that is
             // written must be behind them, or the next recovery would delete what follows.
-            // One segment at a time, because a sync keeps its files open.
-            let bases = log.closed.range(log.recovery_point + 1..).map(|(base, _)| *base);
-            for end in bases.chain([log_end]).collect::<Vec<_>>() {
-                let flush = log.collect_flush(end)?;
-                flush.run()?;
-                log.finish_flush(&flush);
-            }
+            sync_segments(&mut log)?;
         }
         Ok((log, self.report))
     }
+}
+
+/// One segment at a time, because a sync keeps its files open.
+fn sync_segments(log: &mut Log) -> io::Result<()> {
+    let bases = log.closed.range(log.recovery_point + 1..).map(|(base, _)| *base);
+    for end in bases.chain([log.log_end]).collect::<Vec<_>>() {
+        let flush = log.collect_flush(end)?;
+        flush.run()?;
+        log.finish_flush(&flush);
+    }
+    Ok(())
 }
 
 fn is_damage(error: &io::Error) -> bool {

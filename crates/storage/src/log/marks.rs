@@ -25,6 +25,7 @@ pub struct LogMarks {
     /// -1 if the log was never compacted.
     cleaned_to: AtomicI64,
     compacted: AtomicBool,
+    tiered: AtomicBool,
     uncleanable: AtomicBool,
     damaged: AtomicBool,
     /// The flags of the log's directory, if it has one.
@@ -46,6 +47,7 @@ impl Default for LogMarks {
             new: AtomicBool::new(false),
             cleaned_to: AtomicI64::new(-1),
             compacted: AtomicBool::new(false),
+            tiered: AtomicBool::new(false),
             uncleanable: AtomicBool::new(false),
             damaged: AtomicBool::new(false),
             pending_jobs: OnceLock::new(),
@@ -142,6 +144,16 @@ impl LogMarks {
 
     pub(super) fn set_compacted(&self, compacted: bool) {
         self.compacted.store(compacted, Ordering::Release);
+    }
+
+    pub fn is_tiered(&self) -> bool {
+        self.tiered.load(Ordering::Acquire)
+    }
+
+    pub(super) fn set_tiered(&self, tiered: bool) {
+        if self.tiered.swap(tiered, Ordering::AcqRel) != tiered {
+            self.changed();
+        }
     }
 
     pub fn set_uncleanable(&self, uncleanable: bool) {

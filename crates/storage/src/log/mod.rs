@@ -35,7 +35,8 @@
 //!
 //! *Retention* deletes whole segments from the front (`retention.rs`). *Compaction* rewrites closed
 //! segments with only the latest record of each key, which leaves gaps between offsets
-//! (`compaction/`). *Truncation* removes the end, where a follower differs from its leader.
+//! (`compaction/`). *Truncation* removes the end, where a follower differs from its leader. A
+//! *tiered* log deletes segments that have a remote copy, and keeps its start (`tiered.rs`).
 //!
 //! # In this code
 //!
@@ -81,6 +82,7 @@ mod side_files;
 pub mod snapshot;
 #[cfg(test)]
 pub(crate) mod tests;
+pub mod tiered;
 pub mod time_index;
 mod time_search;
 mod truncation;
@@ -93,7 +95,7 @@ use std::sync::Arc;
 
 pub use self::append::{AppendError, AppendInfo};
 pub use self::batch_list::ListedBatch;
-pub use self::config::{CleanupPolicy, LogConfig};
+pub use self::config::{CleanupPolicy, LogConfig, TieringConfig};
 use self::epochs::Epochs;
 pub use self::error::{DirectoryHealth, LogError, ReadError};
 use self::files::{Folder, OpenFiles};
@@ -106,7 +108,9 @@ pub use self::recovery::RecoveryReport;
 use self::segment::{IndexRules, Segment};
 use self::side_files::{EpochFile, TopicIdFile};
 pub use self::side_files::{copy_side_files, stored_epochs_start};
-pub use self::time_search::{OffsetFor, OffsetSpec, TimeSearch, TimestampAndOffset};
+pub use self::time_search::{
+    OffsetFor, OffsetSpec, TimeSearch, TimestampAndOffset, first_record_from,
+};
 use self::truncation::DeletedSegment;
 pub use self::txn_index::AbortedTransaction;
 use crate::sys::clock::Clock;
@@ -208,6 +212,7 @@ pub struct Log {
     unconfirmed_epoch: LeaderEpoch,
     /// `None` unless its replica follows.
     following: Option<expiry::LastSeen>,
+    tiered: tiered::TieredMarks,
 }
 
 impl Log {
@@ -291,7 +296,14 @@ impl Log {
     pub fn set_config(&mut self, config: Arc<LogConfig>) {
         self.marks.set_flush_ms(config.flush_ms);
         self.marks.set_compacted(config.cleanup_policy.compact);
+        let switches_tiering = self.config.tiering.is_some() != config.tiering.is_some();
         self.config = config;
+        if switches_tiering {
+            self.rewinds += 1;
+            self.forget_tiered_end();
+            self.move_log_start(self.first_base());
+            self.publish_marks();
+        }
     }
 
     /// The id of its topic.
@@ -356,6 +368,7 @@ impl Log {
         let marks = &*self.marks;
         marks.set_flush_ms(self.config.flush_ms);
         marks.set_compacted(self.config.cleanup_policy.compact);
+        marks.set_tiered(self.config.tiering.is_some());
         marks.set_recovery_point(self.recovery_point);
         marks.set_extent(self.log_start, self.log_end);
         marks.set_segments(self.first_base(), self.active.base(), self.size());

@@ -167,6 +167,21 @@ impl ProducerFiles {
         if !self.tracked || !self.producers.needs_snapshot() {
             return Ok(());
         }
+        self.write_snapshot()
+    }
+
+    /// Continues with the state that another log had at `offset`.
+    pub(super) fn restore(
+        &mut self,
+        entries: &[snapshot::SnapshotEntry],
+        offset: Offset,
+        now: Timestamp,
+    ) -> io::Result<()> {
+        self.producers.load(entries, offset, now, i64::MAX);
+        self.write_snapshot()
+    }
+
+    fn write_snapshot(&mut self) -> io::Result<()> {
         let offset = self.end();
         let bytes = snapshot::encode(&self.producers.to_snapshot());
         let opened = self.folder.files.disk().open(&self.path(offset), Open::Create);

@@ -49,7 +49,8 @@ pub struct LogSlice {
 }
 
 impl LogSlice {
-    fn empty(at: Offset, skips_to: Option<Offset>) -> Self {
+    /// Nothing to read at this offset.
+    pub fn empty(at: Offset, skips_to: Option<Offset>) -> Self {
         Self { regions: Vec::new(), first_offset: at, end_offset: at, skips_to }
     }
 
@@ -122,7 +123,7 @@ impl Log {
 
     fn check_readable(&self, from: Offset) -> Result<(), ReadError> {
         self.check_online()?;
-        let (log_start, log_end) = (self.log_start, self.log_end);
+        let (log_start, log_end) = (self.local_start_offset(), self.log_end);
         if from < log_start || from > log_end {
             return Err(ReadError::OffsetOutOfRange { offset: from, log_start, log_end });
         }
@@ -211,7 +212,7 @@ impl Log {
         let mut aborted = Vec::new();
         // An abort is in the index of the segment with its marker. That can be any later one, up to
         // the first at whose end no transaction is open.
-        let (mut is_relevant, mut is_continued) = (true, false);
+        let (mut is_relevant, mut is_continued) = (true, from < self.local_start_offset());
         for (segment, end) in self.segments_from(from) {
             let goes_on =
                 is_relevant && segment.base() != self.active.base() && segment.has_open_end(end);

@@ -82,7 +82,9 @@ impl Loader {
         let torn_from = self.marker.map_or(torn_from, |marker| marker.torn_from.min(torn_from));
         // The file with the epochs can be older or newer than the batches that follow.
         let epochs_before = self.epochs.clone();
-        self.epochs.truncate_from_end(unsynced);
+        // No batch here has those of remote records.
+        let first = self.segments.keys().next().filter(|_| self.options.config.tiering.is_some());
+        self.epochs.truncate_from_end(first.map_or(unsynced, |first| unsynced.max(*first)));
         let marked = self.marker.map(|marker| self.segments.range(..=marker.from).next_back());
         let marked = marked.map(|found| found.map_or(Offset::ZERO, |(base, _)| *base));
         let mut doubtful = marked.map_or(unsynced, |from| from.min(unsynced));

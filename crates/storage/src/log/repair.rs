@@ -466,7 +466,10 @@ impl Log {
     /// Takes the leader epochs from the batches. Later ones, which have no records yet, stay.
     fn rebuild_epochs(&mut self) -> io::Result<()> {
         let mut epochs = self.epochs.clone();
-        epochs.clear();
+        match self.config.tiering {
+            Some(_) => epochs.truncate_from_end(self.first_base()),
+            None => epochs.clear(),
+        }
         self.segments().try_for_each(|segment| note_epochs(segment, &mut epochs))?;
         let latest = epochs.get().latest().map(|entry| entry.epoch);
         for entry in self.epochs().entries() {

@@ -51,6 +51,20 @@ pub enum DeletionReason {
     Age,
 }
 
+/// Of the segments that local retention would delete in a tiered log, keeps those without a copy.
+/// `ends` has the offset after each segment of the log. Returns true if the active segment must be
+/// rolled, so that it can be copied.
+pub fn keep_uncopied(
+    reasons: &mut Vec<DeletionReason>,
+    ends: &[Offset],
+    copied_end: Offset,
+) -> bool {
+    let closed = ends.len().saturating_sub(1);
+    let has_active = reasons.len() > closed;
+    reasons.truncate(ends[..closed].partition_point(|end| *end <= copied_end));
+    has_active && reasons.len() == closed
+}
+
 /// The segments to delete, as the reason for each, from the front. `segments` are all segments of
 /// the log in order, the active one last.
 pub fn deletable(

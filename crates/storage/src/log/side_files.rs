@@ -119,6 +119,12 @@ impl EpochFile {
         self.stale |= self.epochs.truncate_from_start(start);
     }
 
+    /// Replaces all entries.
+    pub fn replace(&mut self, epochs: &Epochs) {
+        self.stale |= self.epochs != *epochs;
+        self.epochs.clone_from(epochs);
+    }
+
     /// Removes all entries.
     pub fn clear(&mut self) {
         self.stale |= !self.epochs.is_empty();

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use super::marks::LogMarks;
 use super::scan::{HeaderScan, damaged};
 use super::segment::Segment;
-use super::{Log, LogError};
+use super::{FileSlice, Log, LogError};
 use crate::records::batch::{BatchHeader, BatchView};
 use crate::records::compression::{Codec, stored_records};
 use crate::records::old_batches::in_format_2;
@@ -146,6 +146,25 @@ impl Sought {
     }
 }
 
+/// The first record in `slice` with the timestamp `target` or a later one, and an offset of at least
+/// `from`.
+pub fn first_record_from(
+    slice: &FileSlice,
+    target: Timestamp,
+    from: Offset,
+) -> io::Result<Option<TimestampAndOffset>> {
+    let search = TimeSearch {
+        file: Arc::clone(&slice.file),
+        start: slice.position,
+        end: slice.position + slice.len as u64,
+        sought: Sought::From(target, from),
+        marks: Arc::default(),
+        log_start: from,
+        rewinds: 0,
+    };
+    search.run()
+}
+
 impl TimeSearch {
     /// Reads batches until a record matches. Waits for the disk.
     ///
@@ -183,18 +202,30 @@ impl Log {
     /// result with it.
     pub fn offset_for(&self, spec: OffsetSpec, on_miss: OnMiss) -> Result<OffsetFor, LogError> {
         self.check_online()?;
+        let is_tiered = self.config.tiering.is_some();
+        let has_copies = self.tiered.end > Offset::ZERO;
+        let at = |offset| {
+            let epoch = self.epochs().epoch_for_offset(offset);
+            TimestampAndOffset::at(offset, epoch.unwrap_or(LeaderEpoch::NONE))
+        };
         let known = match spec {
             OffsetSpec::Latest => {
                 let epoch = self.epochs().latest().map_or(LeaderEpoch::NONE, |entry| entry.epoch);
                 TimestampAndOffset::at(self.log_end, epoch)
             }
+            OffsetSpec::EarliestLocal if is_tiered => at(self.local_start_offset()),
             OffsetSpec::Earliest | OffsetSpec::EarliestLocal => {
                 let first = self.epochs().earliest();
                 let first = first.filter(|entry| entry.start_offset <= self.log_start);
                 let epoch = first.map_or(LeaderEpoch::NONE, |entry| entry.epoch);
                 TimestampAndOffset::at(self.log_start, epoch)
             }
-            // There is no tiered storage.
+            OffsetSpec::LatestTiered if has_copies => at(self.tiered.end + -1),
+            OffsetSpec::EarliestPendingUpload
+                if has_copies || is_tiered && self.local_start_offset() == self.log_start =>
+            {
+                at(self.tiered.end.max(self.log_start))
+            }
             OffsetSpec::LatestTiered | OffsetSpec::EarliestPendingUpload => TimestampAndOffset {
                 timestamp: Timestamp::NONE,
                 offset: Offset::NONE,

@@ -4,9 +4,11 @@ use std::io;
 
 use super::damage::{Damage, Trust};
 use super::recovery::replay_segment;
-use super::retention::{DeletionReason, LogPosition, RetentionPolicy, SegmentSummary, deletable};
+use super::retention::{
+    DeletionReason, LogPosition, RetentionPolicy, SegmentSummary, deletable, keep_uncopied,
+};
 use super::segment::Segment;
-use super::{Log, LogError, LogKind};
+use super::{Log, LogError, LogKind, TieringConfig};
 use crate::sys::page_cache::{CacheMiss, OnMiss};
 use crate::types::{Offset, Timestamp};
 
@@ -45,7 +47,8 @@ impl Log {
             return Ok(false);
         }
         if offset < self.first_base() {
-            self.restart_files(offset)?;
+            // Nothing here has the producer state in the remote part of a tiered log.
+            self.restart_files(offset.min(self.log_start))?;
             return Ok(true);
         }
         tracing::info!(dir = %self.folder.path.display(), %offset, log_end = %self.log_end, "truncating");
@@ -77,7 +80,7 @@ impl Log {
         restarted.map_err(|error| self.broken(error))
     }
 
-    fn restart_files(&mut self, offset: Offset) -> io::Result<()> {
+    pub(super) fn restart_files(&mut self, offset: Offset) -> io::Result<()> {
         self.rewind(offset.min(self.recovery_point))?;
         while let Some((_, previous)) = self.closed.pop_last() {
             let segment = std::mem::replace(&mut self.active, *previous);
@@ -94,7 +97,8 @@ impl Log {
         self.epochs.clear();
         self.epochs.write()?;
         self.producers.restart(offset)?;
-        self.sync_names()
+        self.sync_names()?;
+        self.store_tiered_start()
     }
 
     /// Makes the names of the log's files durable, so that removed segments do not return.
@@ -110,6 +114,7 @@ impl Log {
     /// new end of the log.
     fn rewind(&mut self, offset: Offset) -> io::Result<()> {
         self.rewinds += 1;
+        self.forget_tiered_end();
         self.marks.cut_at(offset);
         self.gaps.retain(&self.folder, |gap| gap.start < offset)?;
         self.settled = false;
@@ -134,7 +139,7 @@ impl Log {
         Ok(())
     }
 
-    fn move_log_start(&mut self, offset: Offset) {
+    pub(super) fn move_log_start(&mut self, offset: Offset) {
         if offset > self.log_start {
             self.log_start = offset;
             self.settled = false;
@@ -158,7 +163,10 @@ impl Log {
         on_miss: OnMiss,
     ) -> Result<Result<usize, CacheMiss>, LogError> {
         self.check_online()?;
-        let gone = self.find_deletable(high_watermark, on_miss).and_then(|reasons| {
+        let gone = self.find_deletable(high_watermark, on_miss).and_then(|(reasons, rolls)| {
+            if rolls {
+                self.roll_to(self.log_end)?;
+            }
             if reasons.is_empty() { Ok(0) } else { self.delete_first(&reasons) }
         });
         self.publish_marks();
@@ -172,27 +180,40 @@ impl Log {
         on_miss: OnMiss,
     ) -> Result<Result<Option<Offset>, CacheMiss>, LogError> {
         self.check_online()?;
-        let found = self.find_deletable(self.marks.high_watermark(), on_miss).map(|reasons| {
-            let mut deletable = self.segments().zip(reasons);
-            let is_due = |(segment, reason): &(&Segment, DeletionReason)| {
-                segment.trust() == Trust::Unchecked && *reason != DeletionReason::LogStart
-            };
-            deletable.find(is_due).map(|(segment, _)| segment.base())
-        });
+        let found =
+            self.find_deletable(self.marks.high_watermark(), on_miss).map(|(reasons, _)| {
+                let mut deletable = self.segments().zip(reasons);
+                let is_due = |(segment, reason): &(&Segment, DeletionReason)| {
+                    segment.trust() == Trust::Unchecked && *reason != DeletionReason::LogStart
+                };
+                deletable.find(is_due).map(|(segment, _)| segment.base())
+            });
         self.or_miss(found)
     }
 
+    /// The settings of local retention, if it applies.
+    fn offloading(&self) -> Option<TieringConfig> {
+        self.config.tiering.filter(|tiering| tiering.copies)
+    }
+
+    /// Also returns whether the active segment of a tiered log must be rolled.
     fn find_deletable(
         &self,
         high_watermark: Offset,
         on_miss: OnMiss,
-    ) -> io::Result<Vec<DeletionReason>> {
+    ) -> io::Result<(Vec<DeletionReason>, bool)> {
         let policy = RetentionPolicy {
             // Only snapshots determine the retention of the metadata log.
             delete: self.kind == LogKind::Partition && self.config.cleanup_policy.delete,
             retention_ms: self.config.retention_ms,
             retention_bytes: self.config.retention_bytes,
         };
+        let offloading = self.offloading();
+        let policy = offloading.map_or(policy, |tiering| RetentionPolicy {
+            delete: true,
+            retention_ms: tiering.local_retention_ms,
+            retention_bytes: tiering.local_retention_bytes,
+        });
         let by_age = policy.delete && policy.retention_ms >= 0;
         // The missing records can be younger than the others, and followers adopt the log start.
         let pending = self.damage().find(|damage| damage.is_unreadable() && !damage.has_no_copy);
@@ -204,7 +225,8 @@ impl Log {
             // Determined only if needed, because it may have to be read.
             let closed = segment.base() != self.active.base();
             // A follower's clock decides nothing: it waits until the leader's log start has passed.
-            let by_age = by_age && (self.following.is_none() || end <= self.log_start);
+            let is_harmless = end <= self.log_start || offloading.is_some();
+            let by_age = by_age && (self.following.is_none() || is_harmless);
             let largest = if by_age && (closed || segment.size() > 0) {
                 segment.largest_or_modified(on_miss)?
             } else {
@@ -216,19 +238,31 @@ impl Log {
                 largest_timestamp: largest,
             });
         }
-        Ok(deletable(&summaries, &policy, &position, self.clock.wall()))
+        let mut reasons = deletable(&summaries, &policy, &position, self.clock.wall());
+        if offloading.is_none() {
+            return Ok((reasons, false));
+        }
+        let ends: Vec<_> = self.segments_from(self.first_base()).map(|(_, end)| end).collect();
+        let copied_end = self.tiered.deletable_end.max(self.log_start);
+        let rolls = keep_uncopied(&mut reasons, &ends, copied_end);
+        Ok((reasons, rolls))
     }
 
     fn delete_first(&mut self, reasons: &[DeletionReason]) -> io::Result<usize> {
         if reasons.len() > self.closed.len() {
             self.roll_to(self.log_end)?;
         }
+        let end = self.segments().nth(reasons.len()).map_or(self.log_start, Segment::base);
+        if self.offloading().is_none() {
+            self.move_log_start(end);
+        }
+        if self.first_base() < self.log_start {
+            self.store_tiered_start()?;
+        }
         let mut gone = 0;
         for reason in reasons {
             let Some((base, segment)) = self.closed.pop_first() else { break };
-            let next = self.first_base();
             tracing::info!(dir = %self.folder.path.display(), %base, size = segment.size(), ?reason, "deleting segment");
-            self.move_log_start(next.max(self.log_start));
             self.delete_later(*segment)?;
             gone += 1;
         }
@@ -279,7 +313,7 @@ impl Log {
         }
         // If there are no producers now, there were none before that matter.
         let none = self.producers.get().is_empty() && self.producers.end() >= end;
-        self.producers.reload(self.log_start, end, self.clock.wall())?;
+        self.producers.reload(self.local_start_offset(), end, self.clock.wall())?;
         if !none && self.producers.end() < end {
             let from = self.producers.end();
             let first = self.base_for(from);

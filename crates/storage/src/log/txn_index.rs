@@ -52,7 +52,8 @@ impl AbortedTransaction {
         bytes
     }
 
-    fn read(bytes: &[u8]) -> io::Result<Self> {
+    /// Parses an entry.
+    pub fn read(bytes: &[u8]) -> io::Result<Self> {
         let (version, rest) = bytes.split_at_checked(2).unwrap_or_default();
         if version != [0, 0] {
             return Err(damaged("unknown version of an entry"));

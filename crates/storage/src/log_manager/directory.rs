@@ -248,11 +248,11 @@ impl LogDirectory {
         self.write_recovery_points()
     }
 
-    /// Writes the log start offsets that differ from the start of the first segment.
+    /// Writes the log start offsets of tiered logs, and those within a segment.
     pub(super) fn write_log_starts(&self) -> io::Result<()> {
         self.write_offsets(LOG_START_CHECKPOINT, |marks| {
             let start = marks.log_start();
-            (start > marks.first_base()).then_some(start)
+            (start > marks.first_base() || marks.is_tiered()).then_some(start)
         })
     }
 

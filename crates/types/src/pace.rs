@@ -1,4 +1,4 @@
-//! The rate limit for copies of replicas, to other log directories or brokers. `[P]`
+//! The rate limit for copies of replicas, to other log directories, brokers or remote storage. `[P]`
 
 use std::time::Duration;
 

@@ -1,0 +1,106 @@
+//! Verified batches in memory. They look like a file, so they leave the broker as local ones do.
+
+use std::fmt;
+use std::io::{self, IoSlice};
+use std::os::fd::BorrowedFd;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use tokio::sync::OwnedSemaphorePermit;
+
+use super::verify::BatchEnd;
+use crate::log::{FileSlice, LogSlice};
+use crate::records::batch::BatchHeader;
+use crate::sys::disk::DiskFile;
+use crate::types::Offset;
+
+pub struct Chunk {
+    pub bytes: Bytes,
+    pub batches: Vec<BatchEnd>,
+    /// Responses keep a chunk alive, so its memory is free only when it is dropped.
+    pub _memory: OwnedSemaphorePermit,
+}
+
+impl fmt::Debug for Chunk {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "a chunk of {} bytes", self.bytes.len())
+    }
+}
+
+impl Chunk {
+    /// The batch with `offset`, or else the next one, and all after it.
+    pub fn batches_from(&self, offset: Offset) -> &[BatchEnd] {
+        &self.batches[self.batches.partition_point(|batch| batch.next_offset <= offset)..]
+    }
+
+    /// As [`Log::read`](crate::log::Log::read), and whether any of the batches is transactional.
+    pub fn slice(
+        self: &Arc<Self>,
+        (from, up_to): (Offset, Offset),
+        (max_bytes, at_least_one): (usize, bool),
+    ) -> (LogSlice, bool) {
+        let rest = self.batches_from(from);
+        let before = self.batches[..self.batches.len() - rest.len()].last();
+        let start = before.map_or(0, |batch| batch.position as usize);
+        let fitting = rest.partition_point(|batch| batch.position as usize - start <= max_bytes);
+        let visible = rest.partition_point(|batch| batch.next_offset <= up_to);
+        let batches = &rest[..fitting.max(at_least_one.into()).min(visible)];
+        let mut slice = LogSlice::empty(from, None);
+        if let Some((last, first)) =
+            batches.last().zip(BatchHeader::parse(&self.bytes[start..]).ok())
+        {
+            let len = last.position as usize - start;
+            slice.regions.push(FileSlice { file: self.clone(), position: start as u64, len });
+            slice.first_offset = first.base_offset;
+            slice.end_offset = last.next_offset;
+        }
+        (slice, batches.iter().any(|batch| batch.is_transactional))
+    }
+}
+
+fn read_only<T>() -> io::Result<T> {
+    Err(io::ErrorKind::Unsupported.into())
+}
+
+impl DiskFile for Chunk {
+    fn len(&self) -> io::Result<u64> {
+        Ok(self.bytes.len() as u64)
+    }
+
+    fn read_at(&self, into: &mut [u8], position: u64) -> io::Result<usize> {
+        let rest = usize::try_from(position).ok().and_then(|start| self.bytes.get(start..));
+        io::Read::read(&mut rest.unwrap_or_default(), into)
+    }
+
+    fn try_read_at(&self, into: &mut [u8], position: u64) -> io::Result<usize> {
+        self.read_at(into, position)
+    }
+
+    fn write_all_at(&self, _: &mut [IoSlice<'_>], _: u64) -> io::Result<()> {
+        read_only()
+    }
+
+    fn set_len(&self, _: u64) -> io::Result<()> {
+        read_only()
+    }
+
+    fn sync(&self) -> io::Result<()> {
+        read_only()
+    }
+
+    fn modified(&self) -> io::Result<i64> {
+        read_only()
+    }
+
+    fn set_modified(&self, _: i64) -> io::Result<()> {
+        read_only()
+    }
+
+    fn set_read_only(&self) -> io::Result<()> {
+        read_only()
+    }
+
+    fn descriptor(&self) -> Option<BorrowedFd<'_>> {
+        None
+    }
+}

@@ -1,0 +1,91 @@
+//! The remote segments of one partition, as its records have left them. `[P]`
+
+use std::sync::Arc;
+
+use uuid::Uuid;
+
+use crate::record::{Event, RemoteSegment, SegmentState};
+use crate::types::{Offset, SortedMap};
+
+/// A segment whose deletion has not finished.
+#[derive(Clone, Debug)]
+pub struct TableEntry {
+    pub segment: Arc<RemoteSegment>,
+    pub state: SegmentState,
+    /// Its copy had finished, so nobody uploads to its keys any more.
+    pub was_complete: bool,
+}
+
+#[derive(Clone, Debug, Default)]
+pub struct SegmentTable {
+    entries: SortedMap<(Offset, Uuid), TableEntry>,
+    starts: SortedMap<Uuid, Offset>,
+    deleted_end: Offset,
+}
+
+impl SegmentTable {
+    /// Applies a record. As in Kafka, one with an invalid change of state has no effect: writes are
+    /// repeated, and those of a former leader can come late.
+    pub fn apply(&mut self, event: Event) {
+        match event {
+            Event::Added(segment) if self.starts.contains_key(&segment.id) => {}
+            Event::Added(segment) => {
+                self.starts.insert(segment.id, segment.start);
+                let key = (segment.start, segment.id);
+                let state = SegmentState::CopyStarted;
+                let entry = TableEntry { segment: Arc::new(segment), state, was_complete: false };
+                self.entries.insert(key, entry);
+            }
+            Event::Updated { id, state, .. } => self.update(id, state),
+        }
+    }
+
+    fn update(&mut self, id: Uuid, state: SegmentState) {
+        use SegmentState::{CopyFinished, CopyStarted, DeletionFinished, DeletionStarted};
+        let Some(key) = self.starts.get(&id).map(|start| (*start, id)) else { return };
+        let Some(entry) = self.entries.get_mut(&key) else { return };
+        match (entry.state, state) {
+            (CopyStarted, CopyFinished) => {
+                entry.was_complete = true;
+                // Tiering was off meanwhile, or an unclean election has set the log back.
+                self.deleted_end = self.deleted_end.min(entry.segment.start);
+            }
+            (CopyFinished, DeletionStarted) => {
+                self.deleted_end = self.deleted_end.max(entry.segment.end);
+            }
+            (CopyStarted, DeletionStarted) => {}
+            (DeletionStarted, DeletionFinished) => {
+                self.entries.remove(&key);
+                self.starts.remove(&id);
+                return;
+            }
+            _ => return,
+        }
+        entry.state = state;
+    }
+
+    /// All segments, by their first offset.
+    pub fn entries(&self) -> impl ExactSizeIterator<Item = &TableEntry> + Clone {
+        self.entries.values()
+    }
+
+    /// The segments that can be read, by their first offset.
+    pub fn finished(&self) -> impl Iterator<Item = &Arc<RemoteSegment>> {
+        let finished = self.entries().filter(|it| it.state == SegmentState::CopyFinished);
+        finished.map(|entry| &entry.segment)
+    }
+
+    /// `None` before its first record, and after its last.
+    pub fn state_of(&self, segment: &RemoteSegment) -> Option<SegmentState> {
+        self.entries.get(&(segment.start, segment.id)).map(|entry| entry.state)
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.entries.is_empty()
+    }
+
+    /// The offset up to which a leader has deleted finished segments.
+    pub fn deleted_end(&self) -> Offset {
+        self.deleted_end
+    }
+}

@@ -1,0 +1,283 @@
+//! Creates, reads and writes `__remote_log_metadata`.
+//!
+//! It is read on demand, and always up to what its leader has committed at that time. So a worker sees
+//! its own writes, and all on which this broker has relied before a restart.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tracing::warn;
+
+use super::TierError;
+use super::leader_calls::Leader;
+use super::shared_call::SharedCall;
+use crate::broker::BrokerParts;
+use crate::broker::own_produce::{Target, produce};
+use crate::client::partitioner::partition_of;
+use crate::config::{Config, tiering as keys};
+use crate::controller::CreateTopic;
+use crate::protocol::ErrorCode;
+use crate::records::batch::{BatchView, batches};
+use crate::records::batch_builder::{BatchBuilder, BatchOptions};
+use crate::records::compression::stored_records;
+use crate::records::record::Records;
+use crate::sys::clock::within;
+use crate::tiering::record::{Event, METADATA_TOPIC, PartitionId, RemoteSegment, SegmentState};
+use crate::tiering::table::SegmentTable;
+use crate::types::{LeaderEpoch, Offset, SortedMap, TopicId, TopicPartition};
+
+/// Kafka's defaults for the topic.
+const PARTITIONS: i64 = 50;
+const REPLICAS: i64 = 3;
+const MIN_ISR: i64 = 2;
+/// Maximum number of records in a batch.
+const BATCH_RECORDS: usize = 500;
+/// Maximum time until this broker's metadata have the topic after its creation.
+const CREATION_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// What a partition of the topic says, up to an offset.
+#[derive(Debug, Default)]
+struct Replayed {
+    topic_id: TopicId,
+    /// The next offset and the epoch before it; `None` before the first read.
+    position: Option<(Offset, LeaderEpoch)>,
+    tables: SortedMap<PartitionId, Arc<SegmentTable>>,
+}
+
+#[derive(Debug, Default)]
+struct MetadataPartition {
+    reading: SharedCall,
+    replayed: Mutex<Replayed>,
+}
+
+#[derive(Debug)]
+pub(super) struct MetadataTopic {
+    /// The number of partitions over which the records are spread.
+    count: i32,
+    is_count_set: bool,
+    creation: SharedCall,
+    partitions: Mutex<SortedMap<i32, Arc<MetadataPartition>>>,
+}
+
+impl MetadataTopic {
+    pub(super) fn new(config: &Config) -> Self {
+        let count = keys::PARTITIONS.get(config);
+        Self {
+            count: count.unwrap_or(PARTITIONS) as i32,
+            is_count_set: count.is_some(),
+            creation: SharedCall::default(),
+            partitions: Mutex::default(),
+        }
+    }
+
+    fn index_of(&self, id: PartitionId) -> i32 {
+        partition_of(&id.partitioning_key(), self.count.unsigned_abs()).cast_signed()
+    }
+
+    /// True if this broker leads the metadata partition of `id`.
+    pub(super) fn is_led_here(&self, parts: &BrokerParts, id: PartitionId) -> bool {
+        parts.partitions.get(METADATA_TOPIC, self.index_of(id)).is_ok_and(|it| it.is_leader())
+    }
+
+    /// The segments of a partition, as committed now. Creates the topic if needed.
+    pub(super) async fn table(
+        &self,
+        parts: &BrokerParts,
+        id: PartitionId,
+    ) -> Result<Arc<SegmentTable>, TierError> {
+        if parts.image.borrow().topic(METADATA_TOPIC).is_none() {
+            self.creation.run(self.create(parts)).await?;
+        }
+        let partition = self.catch_up(parts, self.index_of(id)).await?;
+        let table = partition.replayed.lock().tables.get(&id).cloned();
+        Ok(table.unwrap_or_default())
+    }
+
+    /// The partitions that have segments, as far as their metadata can be read.
+    pub(super) async fn all_partitions(
+        &self,
+        parts: &BrokerParts,
+    ) -> Vec<(PartitionId, TopicPartition)> {
+        let mut found = Vec::new();
+        for index in 0..self.topic_id(parts).map_or(0, |_| self.count) {
+            let Ok(partition) = self.catch_up(parts, index).await else { continue };
+            let image = Arc::clone(&parts.image.borrow());
+            partition.replayed.lock().tables.retain(|id, table| {
+                let topic = table.entries().next().map(|entry| Arc::clone(&entry.segment.topic));
+                found.extend(topic.map(|topic| (*id, TopicPartition::new(topic, id.partition))));
+                !table.is_empty() || image.topic_by_id(id.topic_id).is_some()
+            });
+        }
+        found
+    }
+
+    /// Commits a new state for segments of one partition. After an error it may still be committed.
+    pub(super) async fn write(
+        &self,
+        parts: &BrokerParts,
+        segments: &[Arc<RemoteSegment>],
+        state: SegmentState,
+    ) -> Result<(), TierError> {
+        for segments in segments.chunks(BATCH_RECORDS) {
+            let (mut batch, now) = (BatchBuilder::new(BatchOptions::default()), parts.clock.wall());
+            for segment in segments {
+                let value =
+                    segment.encode(state, parts.node_id, now).map_err(std::io::Error::other)?;
+                batch.append(now, None, Some(&value));
+            }
+            let partition = self.index_of(segments[0].partition);
+            let target =
+                Target { topic: METADATA_TOPIC, topic_id: self.topic_id(parts)?, partition };
+            let error =
+                produce(parts, &target, batch.build().map_err(std::io::Error::other)?).await;
+            if error != ErrorCode::None {
+                let reason =
+                    format!("cannot write to {METADATA_TOPIC}-{partition}: {}", error.name());
+                return Err(TierError::Cluster(reason));
+            }
+        }
+        Ok(())
+    }
+
+    /// With a wrong number of partitions, the segments would be looked for in the wrong one. Only an
+    /// explicit setting may differ, because partitions can be added by mistake, and not removed.
+    fn topic_id(&self, parts: &BrokerParts) -> Result<TopicId, TierError> {
+        let image = parts.image.borrow();
+        let missing = || TierError::Cluster(format!("{METADATA_TOPIC} does not exist"));
+        let topic = image.topic(METADATA_TOPIC).ok_or_else(missing)?;
+        let (found, count) = (topic.partitions.len(), self.count as usize);
+        if found == count || found > count && self.is_count_set {
+            return Ok(topic.id);
+        }
+        let key = keys::PARTITIONS.name(&parts.config.current());
+        Err(TierError::Failed(format!(
+            "{METADATA_TOPIC} has {found} partitions, not {count}. Set {key} to the number that it was created with"
+        )))
+    }
+
+    async fn create(&self, parts: &BrokerParts) -> Result<(), TierError> {
+        let config = parts.config.current();
+        let brokers = parts.image.borrow().brokers.len() as i64;
+        let replicas = keys::REPLICAS.get(&config).unwrap_or_else(|| brokers.min(REPLICAS));
+        let min_isr =
+            keys::MIN_ISR.get(&config).unwrap_or(if replicas < REPLICAS { 1 } else { MIN_ISR });
+        let settings = [
+            ("cleanup.policy", "delete".to_owned()),
+            ("retention.ms", keys::RETENTION_MS.get(&config).unwrap_or(-1).to_string()),
+            ("remote.storage.enable", "false".to_owned()),
+            ("min.insync.replicas", min_isr.to_string()),
+            // Defaults of the broker must not cost the only list of the objects.
+            ("retention.bytes", "-1".to_owned()),
+            ("unclean.leader.election.enable", "false".to_owned()),
+        ];
+        let topic = CreateTopic {
+            name: METADATA_TOPIC.to_owned(),
+            partitions: self.count,
+            replication_factor: replicas as i16,
+            assignments: Vec::new(),
+            settings: settings.map(|(name, value)| (name.to_owned(), Some(value))).into(),
+        };
+        if let Err(error) = parts.controller.create_topic(topic).await
+            && error.code != ErrorCode::TopicAlreadyExists
+        {
+            return Err(TierError::Cluster(format!("cannot create {METADATA_TOPIC}: {error}")));
+        }
+        let mut images = parts.image.subscribe();
+        within(CREATION_TIMEOUT, images.wait_for(|image| image.topic(METADATA_TOPIC).is_some()))
+            .await;
+        Ok(())
+    }
+
+    async fn catch_up(
+        &self,
+        parts: &BrokerParts,
+        index: i32,
+    ) -> Result<Arc<MetadataPartition>, TierError> {
+        let id = PartitionId { topic_id: self.topic_id(parts)?, partition: index };
+        let partition = Arc::clone(self.partitions.lock().entry(index).or_default());
+        partition.reading.run(Box::pin(partition.read(parts, id))).await?;
+        Ok(partition)
+    }
+}
+
+impl MetadataPartition {
+    async fn read(&self, parts: &BrokerParts, id: PartitionId) -> Result<(), TierError> {
+        let leader = Leader::of(parts, id)?;
+        let end = leader.committed_end().await?;
+        let known = {
+            let replayed = self.replayed.lock();
+            replayed.position.filter(|_| replayed.topic_id == id.topic_id)
+        };
+        let mut position = match known {
+            // In another epoch, the same offset can follow other records.
+            Some((next, epoch))
+                if next == end && [leader.epoch, LeaderEpoch::NONE].contains(&epoch) =>
+            {
+                return Ok(());
+            }
+            Some(position) => position,
+            None => {
+                let start = (leader.log_start().await?, LeaderEpoch::NONE);
+                *self.replayed.lock() = Replayed {
+                    topic_id: id.topic_id,
+                    position: Some(start),
+                    tables: SortedMap::new(),
+                };
+                start
+            }
+        };
+        loop {
+            let from = position.0;
+            let records = match leader.fetch(from, position.1).await {
+                Ok(fetched) if fetched.diverging.is_none() => fetched.records,
+                Ok(_) | Err(ErrorCode::OffsetOutOfRange) => {
+                    warn!("{METADATA_TOPIC}-{} has lost records, and is read again", id.partition);
+                    self.replayed.lock().position = None;
+                    return Err(leader.error(ErrorCode::OffsetOutOfRange));
+                }
+                Err(error) => return Err(leader.error(error)),
+            };
+            let mut whole = batches(&records).map_while(Result::ok);
+            let applied =
+                whole.try_for_each(|batch| self.replayed.lock().apply(&batch, &mut position));
+            if position.0 >= end && applied.is_ok() {
+                return Ok(());
+            }
+            if applied.is_err() || position.0 == from {
+                leader.report_damage(position.0).await;
+                return Err(TierError::Failed(format!(
+                    "cannot read offset {} of {METADATA_TOPIC}-{}: {}",
+                    position.0,
+                    id.partition,
+                    applied.err().as_deref().unwrap_or("there is no valid batch")
+                )));
+            }
+        }
+    }
+}
+
+impl Replayed {
+    fn apply(
+        &mut self,
+        batch: &BatchView<'_>,
+        position: &mut (Offset, LeaderEpoch),
+    ) -> Result<(), String> {
+        let header = batch.header();
+        batch.check_crc().map_err(|error| error.to_string())?;
+        // Only the first batch can begin before the log start, and the topic is not compacted.
+        if header.base_offset != position.0 && position.1 != LeaderEpoch::NONE {
+            return Err(format!("the next batch has offset {}", header.base_offset));
+        }
+        let plain = stored_records(batch)?;
+        for record in Records::new(header, &plain).filter(|_| !header.attributes.is_control()) {
+            let value = record.map_err(|error| error.to_string())?.value.unwrap_or_default();
+            if let Some(event) = Event::decode(value).map_err(|error| error.to_string())? {
+                Arc::make_mut(self.tables.entry(event.partition()).or_default()).apply(event);
+            }
+        }
+        *position = (header.next_offset(), header.leader_epoch);
+        self.position = Some(*position);
+        Ok(())
+    }
+}

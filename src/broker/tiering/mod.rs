@@ -1,0 +1,249 @@
+//! The tasks of tiered storage. The crate `ottla-tiering` explains the protocol and has its decisions.
+//!
+//! Each tiered replica has a worker, which runs a round every `remote.log.manager.task.interval.ms`:
+//!
+//! ```text
+//!   read the metadata topic ─▶ tell the replica what is remote ─┬▶ leader: expire, then copy
+//!        metadata_topic.rs                 worker.rs            │    expiry.rs      copy.rs
+//!                                                               └▶ follower that is behind: restore.rs
+//! ```
+//!
+//! A worker outlives its replica while objects are left to delete. For a deleted topic, the leader of
+//! its metadata partition starts one, too, so a crash leaves no objects behind. All of it runs on one
+//! thread, and no request waits for it unless it reads remote records.
+
+mod copy;
+mod expiry;
+mod leader_calls;
+mod metadata_topic;
+mod restore;
+mod shared_call;
+mod worker;
+
+use std::convert::Infallible;
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+use tokio::task::JoinSet;
+
+use self::metadata_topic::MetadataTopic;
+use self::shared_call::SharedCall;
+use self::worker::Worker;
+use super::BrokerParts;
+use crate::config::{RuntimeConfig, tiering as keys};
+use crate::partition::PartitionError;
+use crate::sys::clock::{Clock, sleep, within};
+use crate::sys::object_store::ObjectStore;
+use crate::tiering::limiter::{Limiter, Limits};
+use crate::tiering::read::{DownloadSettings, Downloader, RemoteError};
+use crate::tiering::record::PartitionId;
+use crate::tiering::stats::TopicStats;
+use crate::types::{Offset, SortedMap, TopicPartition};
+
+/// Minimum time between two searches for new tiered replicas.
+const SCAN_PAUSE: Duration = Duration::from_millis(20);
+/// Minimum time between two reads of all metadata partitions.
+const MIN_SWEEP_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The store in the settings.
+#[derive(Clone, Debug)]
+pub struct RemoteStore {
+    pub objects: Arc<dyn ObjectStore>,
+    /// The size of the ranges in which Kafka's plugin reads a segment.
+    pub chunk_size: u32,
+}
+
+/// Why a round ends early.
+#[derive(Clone, Debug, thiserror::Error)]
+enum TierError {
+    /// The replica has another role or other settings now, or was truncated.
+    #[error("the replica has changed")]
+    Outdated,
+    /// Another node is not ready, as is usual for a moment after a start or an election.
+    #[error("{0}")]
+    Cluster(String),
+    #[error("{0}")]
+    Failed(String),
+}
+
+impl From<PartitionError> for TierError {
+    fn from(error: PartitionError) -> Self {
+        match error {
+            PartitionError::NotLeaderOrFollower | PartitionError::Gone => Self::Outdated,
+            error => Self::Failed(error.to_string()),
+        }
+    }
+}
+
+impl From<io::Error> for TierError {
+    fn from(error: io::Error) -> Self {
+        Self::Failed(error.to_string())
+    }
+}
+
+impl From<RemoteError> for TierError {
+    fn from(error: RemoteError) -> Self {
+        Self::Failed(error.to_string())
+    }
+}
+
+/// A number of segments, and their size.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct SegmentTotals {
+    pub count: u64,
+    pub bytes: u64,
+}
+
+impl FromIterator<u64> for SegmentTotals {
+    fn from_iter<I: IntoIterator<Item = u64>>(sizes: I) -> Self {
+        let add = |sum: Self, size| Self { count: sum.count + 1, bytes: sum.bytes + size };
+        sizes.into_iter().fold(Self::default(), add)
+    }
+}
+
+/// What a worker has found in its last round.
+#[derive(Clone, Debug, Default)]
+pub struct TierFigures {
+    pub is_leader: bool,
+    /// The offset after the last one with a copy.
+    pub tiered_end: Option<Offset>,
+    /// Complete segments in the store.
+    pub remote: SegmentTotals,
+    /// Segments in the metadata topic, in any state but the last.
+    pub listed: u64,
+    /// Closed segments without a copy.
+    pub copy_lag: SegmentTotals,
+    /// Segments whose deletion has started.
+    pub delete_lag: SegmentTotals,
+    /// Why the round has failed.
+    pub error: Option<String>,
+}
+
+/// What others see of a worker.
+#[derive(Debug)]
+pub struct TieredPartition {
+    pub name: TopicPartition,
+    pub figures: Mutex<TierFigures>,
+    pub stats: Arc<TopicStats>,
+    wake: Arc<Notify>,
+}
+
+/// Tiered storage on one broker.
+#[derive(Debug)]
+pub struct Tiering {
+    store: RemoteStore,
+    pub downloader: Arc<Downloader>,
+    metadata: MetadataTopic,
+    copies: Limiter,
+    deletions: Limiter,
+    /// See `Worker::confirm_image`.
+    confirmation: SharedCall,
+    workers: Mutex<SortedMap<PartitionId, Arc<TieredPartition>>>,
+}
+
+impl Tiering {
+    pub fn new(store: RemoteStore, settings: &RuntimeConfig, clock: &Arc<dyn Clock>) -> Arc<Self> {
+        let (config, settings) = (settings.current(), settings.clone());
+        let downloads = DownloadSettings {
+            buffer_bytes: config.get(keys::READ_BUFFER_BYTES).unsigned_abs(),
+            max_pending: config.get(keys::MAX_PENDING_READS).unsigned_abs() as usize,
+            limits: Box::new(move || {
+                let config = settings.current();
+                Limits {
+                    calls: config.get(keys::READERS),
+                    bytes_per_second: config.get(keys::FETCH_RATE),
+                }
+            }),
+        };
+        Arc::new(Self {
+            downloader: Downloader::new(Arc::clone(&store.objects), Arc::clone(clock), downloads),
+            store,
+            metadata: MetadataTopic::new(&config),
+            copies: Limiter::default(),
+            deletions: Limiter::default(),
+            confirmation: SharedCall::default(),
+            workers: Mutex::default(),
+        })
+    }
+
+    /// The partitions that have a worker. Those of one topic are neighbours.
+    pub fn partitions(&self) -> Vec<Arc<TieredPartition>> {
+        self.workers.lock().values().cloned().collect()
+    }
+
+    /// Does all work, until it is dropped.
+    pub async fn run(self: &Arc<Self>, parts: &Arc<BrokerParts>) -> Infallible {
+        tokio::select! {
+            biased;
+            never = self.downloader.run() => never,
+            never = self.follow_replicas(parts) => never,
+            never = self.find_leftovers(parts) => never,
+        }
+    }
+
+    /// Starts a worker for each tiered replica.
+    async fn follow_replicas(self: &Arc<Self>, parts: &Arc<BrokerParts>) -> Infallible {
+        let (mut tasks, mut images) = (JoinSet::new(), parts.image.subscribe());
+        loop {
+            let image = Arc::clone(&images.borrow_and_update());
+            for replica in parts.partitions.online() {
+                let name = replica.name();
+                if replica.log_config().tiering.is_some()
+                    && let Some(topic) = image.topic(&name.topic)
+                {
+                    let id = PartitionId { topic_id: topic.id, partition: name.partition };
+                    self.ensure_worker(parts, id, name, &mut tasks);
+                }
+            }
+            drop(image);
+            sleep(SCAN_PAUSE).await;
+            within(parts.config.current().millis(keys::INTERVAL_MS), images.changed()).await;
+        }
+    }
+
+    /// Starts workers for the segments of topics that are deleted, or no longer tiered.
+    async fn find_leftovers(self: &Arc<Self>, parts: &Arc<BrokerParts>) -> Infallible {
+        let mut tasks = JoinSet::new();
+        loop {
+            sleep(parts.config.current().millis(keys::INTERVAL_MS).max(MIN_SWEEP_INTERVAL)).await;
+            for (id, name) in self.metadata.all_partitions(parts).await {
+                let replica = parts.partitions.get_by_id(id.topic_id, id.partition);
+                let is_deleted = parts.image.borrow().topic_by_id(id.topic_id).is_none();
+                if replica.is_ok_and(|it| it.is_leader())
+                    || is_deleted && self.metadata.is_led_here(parts, id)
+                {
+                    self.ensure_worker(parts, id, &name, &mut tasks);
+                }
+            }
+        }
+    }
+
+    fn ensure_worker(
+        self: &Arc<Self>,
+        parts: &Arc<BrokerParts>,
+        id: PartitionId,
+        name: &TopicPartition,
+        tasks: &mut JoinSet<()>,
+    ) {
+        let mut workers = self.workers.lock();
+        if workers.contains_key(&id) {
+            return;
+        }
+        let of_topic =
+            PartitionId { partition: 0, ..id }..PartitionId { partition: i32::MAX, ..id };
+        let stats = workers.range(of_topic).next().map(|(_, other)| Arc::clone(&other.stats));
+        let shared = Arc::new(TieredPartition {
+            name: name.clone(),
+            figures: Mutex::default(),
+            stats: stats.unwrap_or_default(),
+            wake: Arc::default(),
+        });
+        workers.insert(id, Arc::clone(&shared));
+        drop(workers);
+        while tasks.try_join_next().is_some() {}
+        tasks.spawn(Worker::new(Arc::clone(parts), Arc::clone(self), id, shared).run());
+    }
+}
