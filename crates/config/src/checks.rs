@@ -1,12 +1,14 @@
 //! Validation of settings that depend on each other, with Kafka's rules. `[P]`
 
 use super::listeners::parse_ip_overrides;
-use super::{Config, ConfigError, keys};
+use super::topic::{self, Overrides};
+use super::{Config, ConfigError, Invalid, Scope, Value, keys, table};
 
 /// Checks combinations of settings. Returns warnings about those that are allowed but unusual.
 pub fn check(config: &Config) -> Result<Vec<String>, ConfigError> {
     check_ids(config)?;
     check_log_times(config)?;
+    check_tiering(config)?;
     check_replication(config)?;
     check_connections(config)?;
     check_cordoned(config)?;
@@ -51,6 +53,122 @@ fn check_log_times(config: &Config) -> Result<(), ConfigError> {
         threads == 0 || config.get(keys::LOG_CLEANER_DEDUPE_BUFFER_SIZE) / threads > 1024 * 1024,
         "log.cleaner.dedupe.buffer.size must be at least 1MB per cleaner thread.",
     )
+}
+
+/// At the start, Kafka checks local retention under the names of topic keys, and no copy lag.
+fn check_tiering(config: &Config) -> Result<(), ConfigError> {
+    const URL: &str = "ottla.remote.storage.url";
+    require(
+        !config.text(URL).is_some_and(|url| may_have_credentials(&url)),
+        &format!(
+            "{URL} must have no user, password or query. Credentials have their own settings."
+        ),
+    )?;
+    let enabled = config.lookup("remote.log.storage.system.enable");
+    if !config.node().is_broker || !matches!(enabled, Some((_, Value::Boolean(true)))) {
+        return Ok(());
+    }
+    let limits = ["bytes", "ms"].map(|unit| TierLimits::new(unit, &Overrides::new(), config));
+    let checked = limits.iter().try_for_each(|limits| limits.check_local(""));
+    checked.map_err(|invalid| ConfigError::Conflict(invalid.message))
+}
+
+/// The URL of the store is shown like any other setting.
+fn may_have_credentials(url: &str) -> bool {
+    !url.trim().starts_with("file:///") && url.contains(['@', '?'])
+}
+
+/// Retention and copy lag of a tiered topic, by size or by time. In errors, the keys follow a
+/// `prefix`.
+struct TierLimits {
+    /// How the keys end: `bytes` or `ms`.
+    unit: &'static str,
+    total: i64,
+    /// -2 stands for the total.
+    local: i64,
+    copy_lag: i64,
+}
+
+impl TierLimits {
+    fn new(unit: &'static str, overrides: &Overrides, config: &Config) -> Self {
+        let get = |key| topic::get(&format!("{key}.{unit}"), overrides, config).unwrap_or(-1);
+        Self {
+            unit,
+            total: get("retention"),
+            local: get("local.retention"),
+            copy_lag: get("remote.copy.lag"),
+        }
+    }
+
+    fn check_local(&self, prefix: &str) -> Result<(), Invalid> {
+        let Self { unit, total, local, .. } = *self;
+        let key = format!("{prefix}retention.{unit}");
+        let reason = match local {
+            _ if total < 0 => return Ok(()),
+            -1 => format!("Value must not be -1 as {key} value is set as {total}."),
+            _ if local > total => {
+                format!("Value must not be more than {key} property value: {total}")
+            }
+            _ => return Ok(()),
+        };
+        Err(Invalid::value(&format!("{prefix}local.retention.{unit}"), &local.to_string(), &reason))
+    }
+
+    fn check_copy_lag(&self, prefix: &str) -> Result<(), Invalid> {
+        let Self { unit, total, local, copy_lag } = *self;
+        let local = if local == -2 { total } else { local };
+        if local < 0 || copy_lag <= local {
+            return Ok(());
+        }
+        let reason = format!(
+            "Value must not exceed {prefix}local.retention.{unit} (effective value: {local})"
+        );
+        Err(Invalid::value(
+            &format!("{prefix}remote.copy.lag.{unit}"),
+            &copy_lag.to_string(),
+            &reason,
+        ))
+    }
+
+    fn check_without_copies(&self) -> Result<(), Invalid> {
+        let Self { unit, total, local, .. } = *self;
+        if local == -2 || local == total {
+            return Ok(());
+        }
+        let message = format!(
+            "When `remote.log.copy.disable` is set to true, the `local.retention.{unit}` and \
+             `retention.{unit}` must be set to the identical value because there will be no more \
+             logs copied to the remote storage."
+        );
+        Err(Invalid::whole("remote.log.copy.disable", message))
+    }
+}
+
+impl Config {
+    /// Checks that retention and copy lag of a tiered topic fit each other.
+    #[doc(hidden)]
+    pub fn check_tiered_topic(&self, overrides: &Overrides) -> Result<(), Invalid> {
+        let limits = ["bytes", "ms"].map(|unit| TierLimits::new(unit, overrides, self));
+        limits.iter().try_for_each(|limits| limits.check_local(""))?;
+        limits.iter().try_for_each(|limits| limits.check_copy_lag(""))?;
+        if topic::get("remote.log.copy.disable", overrides, self) == Some(true) {
+            limits.iter().try_for_each(TierLimits::check_without_copies)?;
+        }
+        Ok(())
+    }
+
+    /// Checks the defaults for tiered topics if any default for topics differs from `before`. Kafka
+    /// does so even while tiering is off.
+    #[doc(hidden)]
+    pub fn check_tiered_defaults(&self, before: &Self) -> Result<(), Invalid> {
+        let is_unchanged = |key| topic::broker_value(key, self) == topic::broker_value(key, before);
+        if table().of(Scope::Topic).all(is_unchanged) {
+            return Ok(());
+        }
+        let limits = ["ms", "bytes"].map(|unit| TierLimits::new(unit, &Overrides::new(), self));
+        limits.iter().try_for_each(|limits| limits.check_local("log."))?;
+        limits.iter().try_for_each(|limits| limits.check_copy_lag("log."))
+    }
 }
 
 fn check_replication(config: &Config) -> Result<(), ConfigError> {
@@ -132,4 +250,53 @@ fn warnings(config: &Config) -> Vec<String> {
         ));
     }
     odd
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_broker_with_tiering_checks_local_retention_at_the_start() {
+        let on = ("remote.log.storage.system.enable", "true");
+        let local = ("log.local.retention.ms", "-1");
+        assert_eq!(
+            Config::from_overrides(&[on, local]).unwrap_err().to_string(),
+            "Invalid value -1 for configuration local.retention.ms: Value must not be -1 as \
+             retention.ms value is set as 604800000."
+        );
+        Config::from_overrides(&[local]).unwrap();
+        Config::from_overrides(&[on, local, ("log.retention.hours", "-1")]).unwrap();
+        Config::from_overrides(&[on, ("log.remote.copy.lag.ms", "604800001")]).unwrap();
+        let controller = [
+            ("process.roles", "controller"),
+            ("listeners", "CONTROLLER://localhost:9093"),
+            ("controller.listener.names", "CONTROLLER"),
+            ("controller.quorum.voters", "1@localhost:9093"),
+        ];
+        Config::from_overrides(&[&controller[..], &[on, local]].concat()).unwrap();
+    }
+
+    #[test]
+    fn defaults_for_tiered_topics_are_checked_when_a_default_changes() {
+        let before = Config::from_overrides(&[("log.remote.copy.lag.ms", "604800001")]).unwrap();
+        let check = |key: &str, value: &str| {
+            let after = before.with_dynamic(&[(key.into(), value.into())].into(), true);
+            after.check_tiered_defaults(&before).err().map(|invalid| invalid.name)
+        };
+        assert_eq!(check("num.io.threads", "9"), None);
+        assert_eq!(check("log.retention.ms", "604800001"), None);
+        assert_eq!(check("log.roll.ms", "9").unwrap(), "log.remote.copy.lag.ms");
+        assert_eq!(check("log.local.retention.ms", "-1").unwrap(), "log.local.retention.ms");
+    }
+
+    #[test]
+    fn a_url_with_credentials_is_refused_and_not_quoted() {
+        let load = |url| Config::from_overrides(&[("ottla.remote.storage.url", url)]);
+        for url in ["s3://key:hunter2@bucket", "s3://key:a/hunter2@bucket", "az://c?sig=hunter2"] {
+            let error = load(url).unwrap_err().to_string();
+            assert!(error.contains("Credentials") && !error.contains("hunter2"), "{error}");
+        }
+        load("file:///home/a@b/objects").unwrap();
+    }
 }

@@ -163,6 +163,11 @@ fn check_values(
         refuse_names(single, &names(&is_per_broker))?;
     }
     refuse_names("Addresses of a running broker cannot be changed here", &names(&is_address))?;
+    if let Err(invalid) =
+        config.with_dynamic(settings, is_default_of_all).check_tiered_defaults(config)
+    {
+        return refuse_configuration(&invalid.message);
+    }
     // Kafka's message, including the name of the Java exception.
     match config.check_dynamic(settings, is_default_of_all) {
         Err(ConfigError::Conflict(text)) => return refuse(format!("requirement failed: {text}")),
@@ -321,6 +326,20 @@ mod tests {
             check(&[("cordoned.log.dirs", "/nowhere")], false),
             "requirement failed: All entries in cordoned.log.dirs must be present in log.dirs or \
              log.dir. Missing entries : /nowhere"
+        );
+    }
+
+    #[test]
+    fn local_retention_cannot_exceed_the_total() {
+        let config = Config::from_overrides(&[("log.retention.bytes", "5")]).unwrap();
+        let check =
+            |size| check_values(&settings(&[("log.local.retention.bytes", size)]), true, &config);
+        assert_eq!(check("5"), Ok(()));
+        assert_eq!(
+            text(check("6")),
+            "Invalid value org.apache.kafka.common.config.ConfigException: Invalid value 6 for \
+             configuration log.local.retention.bytes: Value must not be more than \
+             log.retention.bytes property value: 5 for configuration Invalid dynamic configuration"
         );
     }
 

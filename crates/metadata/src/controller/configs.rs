@@ -43,6 +43,16 @@ pub trait ConfigRules: Debug + Send + Sync + 'static {
         resource: &ConfigResource,
         settings: &BTreeMap<Arc<str>, Arc<str>>,
     ) -> Result<(), ApiError>;
+
+    /// Checks the step from a resource's settings to others, which are valid by themselves.
+    fn validate_change(
+        &self,
+        _kind: ResourceType,
+        _before: &Map,
+        _after: &Map,
+    ) -> Result<(), ApiError> {
+        Ok(())
+    }
 }
 
 impl ControllerMachine {
@@ -190,7 +200,8 @@ impl ControllerMachine {
                 return Err(value_too_long());
             }
         }
-        self.rules.validate(resource, settings)
+        self.rules.validate(resource, settings)?;
+        self.rules.validate_change(resource.kind, before, settings)
     }
 
     fn check_special(

@@ -12,6 +12,7 @@ use crate::types::SortedSet;
 
 type Settings = BTreeMap<Arc<str>, Arc<str>>;
 
+const TIERED: &str = "remote.storage.enable";
 const TAGS: &str = "streams.rack.aware.assignment.tags";
 
 /// The scope of a resource's keys.
@@ -55,6 +56,27 @@ impl ConfigRules for SettingRules {
             ResourceType::Broker | ResourceType::BrokerLogger => Ok(()),
         }
     }
+
+    fn validate_change(
+        &self,
+        kind: ResourceType,
+        before: &Settings,
+        after: &Settings,
+    ) -> Result<(), ApiError> {
+        let is_on = |name, settings| own(Scope::Topic, name, settings) == Some(true);
+        let ends_tiering =
+            kind == ResourceType::Topic && is_on(TIERED, before) && !is_on(TIERED, after);
+        if ends_tiering && !is_on("remote.log.delete.on.disable", after) {
+            return config(
+                "It is invalid to disable remote storage without deleting remote data. If you want \
+                 to keep the remote data and turn to read only, please set \
+                 `remote.storage.enable=true,remote.log.copy.disable=true`. If you want to disable \
+                 remote storage and delete all remote data, please set \
+                 `remote.storage.enable=false,remote.log.delete.on.disable=true`.",
+            );
+        }
+        Ok(())
+    }
 }
 
 fn request(message: impl Into<String>) -> Result<(), ApiError> {
@@ -90,14 +112,29 @@ fn check_topic(broker: &Config, settings: &Settings) -> Result<(), ApiError> {
              ({max})"
         ));
     }
-    // An error whatever the broker's settings are: remote storage is not supported.
-    if topic::get("remote.storage.enable", settings, broker).unwrap_or(false) {
+    if topic::get(TIERED, settings, broker).unwrap_or(false) {
+        check_tiered_topic(broker, settings)?;
+    }
+    Ok(())
+}
+
+/// The name does not count: Kafka accepts the setting for an internal topic, and brokers ignore it.
+fn check_tiered_topic(broker: &Config, settings: &Settings) -> Result<(), ApiError> {
+    if !matches!(broker.lookup("remote.log.storage.system.enable"), Some((_, Value::Boolean(true))))
+    {
         return config(
             "Tiered Storage functionality is disabled in the broker. Topic cannot be configured \
              with remote log storage.",
         );
     }
-    Ok(())
+    let policies: Vec<String> = topic::get("cleanup.policy", settings, broker).unwrap_or_default();
+    if policies.iter().any(|policy| policy != "delete") {
+        return config(
+            "Remote log storage only supports topics with cleanup.policy=delete or cleanup.policy \
+             being an empty list.",
+        );
+    }
+    broker.check_tiered_topic(settings).or_else(|invalid| config(invalid.message))
 }
 
 fn check_group(broker: &Config, settings: &Settings) -> Result<(), ApiError> {
@@ -260,6 +297,67 @@ mod tests {
         }
         let both = [("min.compaction.lag.ms", "9"), ("max.compaction.lag.ms", "8")];
         assert!(check(&topic, &both).unwrap_err().1.starts_with("conflict topic config setting"));
+    }
+
+    /// Changes a topic on a node with tiering. Settings are separated by spaces.
+    fn change(before: &str, after: &str) -> Result<(), ApiError> {
+        let node = [
+            ("remote.log.storage.system.enable", "true"),
+            ("ottla.remote.storage.url", "file:///objects"),
+            ("log.retention.bytes", "9"),
+        ];
+        let rules = SettingRules::new(RuntimeConfig::new(Config::from_overrides(&node).unwrap()));
+        let [before, after]: [Settings; 2] = [before, after].map(|text| {
+            let pairs = text.split(' ').filter_map(|pair| pair.split_once('='));
+            pairs.map(|(key, value)| (key.into(), value.into())).collect()
+        });
+        rules.validate(&ConfigResource::topic("t"), &after)?;
+        rules.validate_change(ResourceType::Topic, &before, &after)
+    }
+
+    #[test]
+    fn only_tiered_topics_need_limits_that_fit() {
+        let tiered = |settings| change("", &format!("{TIERED}=true {settings}"));
+        for settings in [
+            "cleanup.policy=",
+            "local.retention.bytes=9 remote.copy.lag.bytes=9 remote.log.copy.disable=true",
+            "retention.ms=-1 local.retention.ms=-1 remote.copy.lag.ms=5",
+            "local.retention.ms=0 remote.copy.lag.ms=-1",
+        ] {
+            assert_eq!(tiered(settings), Ok(()), "{settings}");
+        }
+        for (settings, text) in [
+            ("cleanup.policy=delete,compact", "only supports topics with cleanup.policy=delete"),
+            ("local.retention.bytes=10", "not be more than retention.bytes property value: 9"),
+            (
+                "retention.ms=0 local.retention.ms=-1",
+                "not be -1 as retention.ms value is set as 0.",
+            ),
+            ("remote.copy.lag.bytes=10", "not exceed local.retention.bytes (effective value: 9)"),
+            ("local.retention.ms=0 remote.copy.lag.ms=1", "1 for configuration remote.copy.lag.ms"),
+            ("local.retention.ms=1 remote.log.copy.disable=true", "`retention.ms` must be set to"),
+        ] {
+            let error = tiered(settings).unwrap_err();
+            assert_eq!(error.code, ErrorCode::InvalidConfig);
+            assert!(error.message.unwrap().contains(text), "{settings}");
+            assert_eq!(change("", settings), Ok(()));
+        }
+    }
+
+    #[test]
+    fn tiering_ends_only_with_consent_to_delete() {
+        let before = "remote.storage.enable=TRUE remote.log.delete.on.disable=true";
+        for after in ["", "remote.storage.enable=false"] {
+            let message = change(before, after).unwrap_err().message.unwrap();
+            assert!(
+                message.starts_with("It is invalid to disable") && message.ends_with("=true`.")
+            );
+            assert_eq!(
+                change(before, &format!("{after} remote.log.delete.on.disable=true")),
+                Ok(())
+            );
+        }
+        assert_eq!(change(before, "remote.storage.enable=true"), Ok(()));
     }
 
     #[test]
