@@ -67,6 +67,7 @@ pub use definition::{Definition, Invalid, Scope, UpdateMode, table};
 pub use keys::Key;
 pub use node::NodeConfig;
 pub use runtime::RuntimeConfig;
+pub use secrets::holds_credentials;
 pub use sources::Sources;
 pub use value::{FromValue, Type, Value};
 

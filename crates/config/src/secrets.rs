@@ -20,6 +20,23 @@ pub fn is_secret(name: &str) -> bool {
     !is_public && definition_of(name).is_none_or(Definition::is_sensitive)
 }
 
+/// True for passwords, and for keys of the plugins for tiered storage that may hold credentials. The
+/// prefix of those can be any, and is not known to a tool, or before all settings are read.
+pub fn holds_credentials(name: &str) -> bool {
+    const OF_PLUGINS: [&str; 6] = [
+        "rsm.config.",
+        "rlmm.config.",
+        "storage.aws.",
+        "storage.azure.",
+        "storage.gcs.",
+        "remote.log.metadata.",
+    ];
+    match definition_of(name) {
+        Some(known) => known.is_sensitive(),
+        None => OF_PLUGINS.iter().any(|part| name.contains(part)),
+    }
+}
+
 impl Config {
     /// True if a part of the static value is from a config provider.
     #[doc(hidden)]
@@ -144,6 +161,24 @@ mod tests {
         let config = Config::load(sources.clone()).unwrap();
         let text = format!("{sources:?} {config:?} {:?}", config.in_force("ssl.key.password"));
         assert!(text.contains("Password") && !text.contains("hunter2"), "{text}");
+    }
+
+    #[test]
+    fn no_line_of_a_plugins_credentials_is_shown() {
+        for variable in [
+            "KAFKA_RSM_CONFIG_STORAGE_GCS_CREDENTIALS_JSON",
+            "KAFKA_MINE_STORAGE_GCS_CREDENTIALS_JSON",
+            "KAFKA_RLMM_CONFIG_REMOTE_LOG_METADATA_COMMON_CLIENT_SSL_KEYSTORE_KEY",
+        ] {
+            let mut sources = sources(&[]);
+            sources.env.push((variable.to_owned(), "hunter2\nhunter2".to_owned()));
+            let config = Config::load(sources).unwrap();
+            assert!(config.others().any(|(_, text, _)| text.trim() == "hunter2\nhunter2"));
+            let shown: Vec<_> =
+                config.others().map(|(key, text, _)| (key, config.shown(key, text))).collect();
+            let text = format!("{shown:?} {:?}", config.warnings());
+            assert!(!text.contains("hunter2"), "{text}");
+        }
     }
 
     /// CVE-2024-31141, CVE-2026-112375

@@ -4,8 +4,8 @@
 //! command need a shell, so the image's start script runs them.
 
 use super::DEFAULT_CLUSTER_ID;
+use crate::holds_credentials;
 use crate::keys;
-use crate::listener_config::definition_of;
 use crate::properties;
 use crate::sources::{Given, GivenSettings};
 use crate::types::{JavaTrim as _, Sort as _};
@@ -183,7 +183,7 @@ fn from_variable((name, value): &(String, String)) -> Vec<(String, Given)> {
         return vec![(key, Given { text: value.replace("\\\n", ""), origin })];
     }
     // The further lines of a private key or a login module must not be taken for keys and shown.
-    let line = match definition_of(&key).is_some_and(|known| known.is_sensitive()) {
+    let line = match holds_credentials(&key) {
         true => {
             let lines = value.trim_end().lines();
             let join =

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use clap::Parser;
 
 use crate::client::{Client, ClientError, check};
-use crate::config::listener_config::definition_of;
+use crate::config::holds_credentials;
 use crate::controller::invalid_name;
 use crate::protocol::messages::describe_configs_request::{
     DescribeConfigsRequest, DescribeConfigsResource,
@@ -406,9 +406,7 @@ impl Options {
 
     /// Kafka's tool repeats passwords in its errors, which end up in logs.
     fn without_secrets(&self, arguments: &str) -> String {
-        let is_secret = |key: &String| {
-            scram::is_mechanism(key) || definition_of(key).is_some_and(|it| it.is_sensitive())
-        };
+        let is_secret = |key: &String| scram::is_mechanism(key) || holds_credentials(key);
         let has_secret = |text: &&String| {
             settings(text).is_ok_and(|all| all.iter().any(|(key, _)| is_secret(key)))
         };
