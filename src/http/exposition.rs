@@ -10,7 +10,7 @@ use prometheus_client::registry::Registry;
 
 use super::families::{Families, Metric, label, partition_labels};
 use super::figures::Figures;
-use super::{exporter, groups};
+use super::{exporter, groups, tiering};
 use crate::network::LoginCounts;
 use crate::partition::PartitionFigures;
 use crate::partition::traffic::Traffic;
@@ -58,6 +58,7 @@ impl prometheus_client::collector::Collector for Collector {
             partitions(families, figures)?;
             groups::encode(families, figures)?;
         }
+        figures.tiering.iter().try_for_each(|it| tiering::encode(families, it))?;
         figures.clients.encode(families)?;
         exporter::encode(families, figures)
     }

@@ -11,6 +11,7 @@ use super::clients::Clients;
 use super::lag::{Groups, Leaders};
 use super::rates::{Rates, Samples};
 use crate::broker::share::ShareFigures;
+use crate::broker::tiering::Tiering;
 use crate::cluster::ClusterImage;
 use crate::metrics::{Fetcher, RequestMetrics, RequestTimes};
 use crate::network::LoginCounts;
@@ -83,6 +84,8 @@ pub struct Figures {
     pub shares: ShareFigures,
     /// Quotas and telemetry of single clients.
     pub clients: Clients,
+    /// `None` unless tiered storage is on.
+    pub tiering: Option<Arc<Tiering>>,
 }
 
 impl Figures {
@@ -154,6 +157,7 @@ impl Collector {
             rebalances: parts.groups.rebalances(),
             shares: parts.shares.figures(),
             clients: Clients::collect(parts),
+            tiering: parts.tiering.clone(),
         }
     }
 }

@@ -26,6 +26,7 @@ pub mod registry;
 mod slots;
 #[cfg(test)]
 mod tests;
+mod tiering;
 mod view;
 
 use std::convert::Infallible;

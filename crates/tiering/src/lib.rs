@@ -13,7 +13,7 @@
 //!
 //! Replicas roll at different offsets, so segments of different leaders overlap. After an unclean
 //! election they can even hold different records. A replica's leader epochs tell which parts are its
-//! own `history.rs`. From that, `plan.rs` decides what is copied and what is deleted.
+//! own (`history.rs`). From that, `plan.rs` decides what is copied and what is deleted.
 //!
 //! `objects.rs` has the layout in the store, and `read/` serves records from it. The tasks that do what
 //! the plans say are in the broker, in `broker/tiering/`.
@@ -26,6 +26,8 @@ pub mod read;
 pub mod record;
 pub mod stats;
 pub mod table;
+#[cfg(test)]
+mod tests;
 
 use ottla_protocol as protocol;
 use ottla_records as records;

@@ -1,5 +1,6 @@
 //! What the metrics of tiered storage count.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 /// Calls of one kind since the start.
@@ -12,8 +13,7 @@ pub struct CallCounter {
 }
 
 impl CallCounter {
-    /// Counts a call with its bytes, or with `None` one that has failed.
-    pub fn count(&self, bytes: Option<u64>) {
+    fn count(&self, bytes: Option<u64>) {
         self.requests.fetch_add(1, Ordering::Relaxed);
         match bytes {
             Some(bytes) => self.bytes.fetch_add(bytes, Ordering::Relaxed),
@@ -30,4 +30,14 @@ pub struct TopicStats {
     pub delete: CallCounter,
     /// Followers that have continued after a remote segment.
     pub restore: CallCounter,
+    /// Those of all topics, which do not fall when one is deleted.
+    pub total: Option<Arc<Self>>,
+}
+
+impl TopicStats {
+    /// Counts a call with its bytes, or with `None` one that has failed.
+    pub fn count(&self, kind: fn(&Self) -> &CallCounter, bytes: Option<u64>) {
+        kind(self).count(bytes);
+        self.total.iter().for_each(|total| kind(total).count(bytes));
+    }
 }

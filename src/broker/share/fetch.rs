@@ -97,7 +97,7 @@ pub async fn fetch(
         match &waiting {
             _ if is_unfinished => tokio::task::yield_now().await,
             Some(waiting) => {
-                drop(within(deadline - now, or_downloaded(waiting.fetch.woken(), download)).await)
+                within(deadline - now, or_downloaded(waiting.fetch.woken(), download)).await;
             }
             // The partitions are read once more, since they may have changed before.
             None if may_wait() => waiting = Some(Waiting::begin(partitions, params.min_bytes)),

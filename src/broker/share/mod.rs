@@ -30,8 +30,8 @@ mod partition;
 pub mod persister;
 mod task;
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, OnceLock};
 
 use ottla_groups::DeliverySettings;
 use ottla_groups::share::partition::RecordCounts;

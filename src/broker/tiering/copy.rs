@@ -127,7 +127,7 @@ impl Worker {
         let size = upload.size;
         let copied = self.copy(replica, upload).await;
         if !matches!(copied, Err(TierError::Outdated)) {
-            self.shared.stats.copy.count(copied.is_ok().then_some(size));
+            self.shared.stats.count(|it| &it.copy, copied.is_ok().then_some(size));
         }
         copied.map(|()| Next::Now)
     }

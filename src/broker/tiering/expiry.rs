@@ -166,7 +166,7 @@ impl Worker {
             Ok::<_, std::io::Error>(())
         };
         let deleted = deleted.await;
-        self.shared.stats.delete.count(deleted.is_ok().then_some(segment.size));
+        self.shared.stats.count(|it| &it.delete, deleted.is_ok().then_some(segment.size));
         deleted.map_err(|error| TierError::Failed(format!("cannot delete {segment}: {error}")))
     }
 }

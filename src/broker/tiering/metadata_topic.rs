@@ -94,6 +94,11 @@ impl MetadataTopic {
         Ok(table.unwrap_or_default())
     }
 
+    /// The segments of a partition, as far as they have been read.
+    pub(super) fn last_read(&self, id: PartitionId) -> Option<Arc<SegmentTable>> {
+        self.partitions.lock().get(&self.index_of(id))?.replayed.lock().tables.get(&id).cloned()
+    }
+
     /// The partitions that have segments, as far as their metadata can be read.
     pub(super) async fn all_partitions(
         &self,

@@ -41,7 +41,7 @@ use crate::tiering::limiter::{Limiter, Limits};
 use crate::tiering::read::{DownloadSettings, Downloader, RemoteError};
 use crate::tiering::record::PartitionId;
 use crate::tiering::stats::TopicStats;
-use crate::types::{Offset, SortedMap, TopicPartition};
+use crate::types::{SortedMap, TopicPartition};
 
 /// Minimum time between two searches for new tiered replicas.
 const SCAN_PAUSE: Duration = Duration::from_millis(20);
@@ -108,10 +108,8 @@ impl FromIterator<u64> for SegmentTotals {
 #[derive(Clone, Debug, Default)]
 pub struct TierFigures {
     pub is_leader: bool,
-    /// The offset after the last one with a copy.
-    pub tiered_end: Option<Offset>,
-    /// Complete segments in the store.
-    pub remote: SegmentTotals,
+    /// Size of the complete segments in the store.
+    pub remote_bytes: u64,
     /// Segments in the metadata topic, in any state but the last.
     pub listed: u64,
     /// Closed segments without a copy.
@@ -136,6 +134,8 @@ pub struct TieredPartition {
 pub struct Tiering {
     store: RemoteStore,
     pub downloader: Arc<Downloader>,
+    /// Of all topics.
+    pub stats: Arc<TopicStats>,
     metadata: MetadataTopic,
     copies: Limiter,
     deletions: Limiter,
@@ -162,6 +162,7 @@ impl Tiering {
             downloader: Downloader::new(Arc::clone(&store.objects), Arc::clone(clock), downloads),
             store,
             metadata: MetadataTopic::new(&config),
+            stats: Arc::default(),
             copies: Limiter::default(),
             deletions: Limiter::default(),
             confirmation: SharedCall::default(),
@@ -172,6 +173,13 @@ impl Tiering {
     /// The partitions that have a worker. Those of one topic are neighbours.
     pub fn partitions(&self) -> Vec<Arc<TieredPartition>> {
         self.workers.lock().values().cloned().collect()
+    }
+
+    /// The size of a partition's remote segments, as last read, and why its worker here has failed.
+    pub fn describe(&self, id: PartitionId) -> (Option<u64>, Option<String>) {
+        let table = self.metadata.last_read(id);
+        let size = table.map(|table| table.finished().map(|segment| segment.size).sum());
+        (size, self.workers.lock().get(&id).and_then(|it| it.figures.lock().error.clone()))
     }
 
     /// Does all work, until it is dropped.
@@ -238,7 +246,9 @@ impl Tiering {
         let shared = Arc::new(TieredPartition {
             name: name.clone(),
             figures: Mutex::default(),
-            stats: stats.unwrap_or_default(),
+            stats: stats.unwrap_or_else(|| {
+                Arc::new(TopicStats { total: Some(Arc::clone(&self.stats)), ..Default::default() })
+            }),
             wake: Arc::default(),
         });
         workers.insert(id, Arc::clone(&shared));

@@ -51,7 +51,7 @@ impl Worker {
                 continue;
             }
             let state = self.state_after(segment, log_start).await;
-            self.shared.stats.restore.count(state.is_ok().then_some(0));
+            self.shared.stats.count(|it| &it.restore, state.is_ok().then_some(0));
             match state {
                 Ok(state) => {
                     info!(

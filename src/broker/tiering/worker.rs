@@ -201,7 +201,7 @@ impl Worker {
         if table.is_empty() || is_listed || !is_in_charge {
             return Ok(Next::Never);
         }
-        self.set_figures(table, true, &History::default(), &[]);
+        self.set_figures(table, true, &[]);
         self.delete_topic(table).await
     }
 
@@ -216,7 +216,7 @@ impl Worker {
             if !view.is_leader || table.is_empty() {
                 return Ok(Next::Never);
             }
-            self.set_figures(table, true, &History::default(), &[]);
+            self.set_figures(table, true, &[]);
             return self.expire(replica, table).await;
         }
         if self.correct_epochs(replica, table).await? {
@@ -225,7 +225,7 @@ impl Worker {
         let history = History::of(table, &view.log);
         let uncopied = plan::uncopied(&view.segments, &history, &view.log);
         let hole = history.holes.first().cloned();
-        self.set_figures(table, view.is_leader, &history, uncopied);
+        self.set_figures(table, view.is_leader, uncopied);
         self.publish(replica, history).await?;
         if !view.is_leader {
             return if view.is_behind {
@@ -290,20 +290,13 @@ impl Worker {
         }
     }
 
-    fn set_figures(
-        &self,
-        table: &SegmentTable,
-        is_leader: bool,
-        history: &History,
-        uncopied: &[LocalSegment],
-    ) {
+    fn set_figures(&self, table: &SegmentTable, is_leader: bool, uncopied: &[LocalSegment]) {
         let complete = table.entries().filter(|entry| entry.was_complete);
         let deleted = complete.clone().filter(|it| it.state == SegmentState::DeletionStarted);
         let mut figures = self.shared.figures.lock();
         *figures = TierFigures {
             is_leader,
-            tiered_end: history.tiered_end,
-            remote: complete.map(|entry| entry.segment.size).collect(),
+            remote_bytes: complete.map(|entry| entry.segment.size).sum(),
             listed: table.entries().len() as u64,
             copy_lag: uncopied.iter().rev().skip(1).map(|segment| segment.size).collect(),
             delete_lag: deleted.map(|entry| entry.segment.size).collect(),

@@ -25,6 +25,7 @@ mod schemas;
 mod search;
 #[cfg(test)]
 mod tests;
+mod tiers;
 mod topics;
 mod transactions;
 mod users;

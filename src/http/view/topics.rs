@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::brokers::{Setting, settings, sizes};
 use super::overview::is_under_replicated;
+use super::tiers::{self, Tiers};
 use super::{Refusal, Source};
 use crate::broker::authorizer::{self, Operation};
 use crate::client::ClientError;
@@ -172,6 +173,8 @@ struct Partition {
     start: Option<i64>,
     end: Option<i64>,
     size: Option<i64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    tiers: Option<Tiers>,
 }
 
 /// The partitions of a topic, at most the first [`PARTITIONS`], and its settings.
@@ -184,6 +187,7 @@ pub fn describe(source: &mut Source<'_>, query: &Query) -> Result<Description, R
     };
     let sizes = sizes(source, &[&topic]);
     let ends = Ends::of(source, partitions(&topic))?;
+    let mut tiers = tiers::of(source, &topic)?.into_iter();
     let ids = |brokers: &[BrokerId]| brokers.iter().map(|id| id.0).collect();
     let described = topic.partitions.iter().zip(partitions(&topic));
     let described = described.map(|(partition, name)| Partition {
@@ -194,6 +198,7 @@ pub fn describe(source: &mut Source<'_>, query: &Query) -> Result<Description, R
         start: ends.start(&name),
         end: ends.end(&name),
         size: sizes.get(&name).copied(),
+        tiers: tiers.next(),
     });
     Ok(Description { id: uuid_text(topic.id), partitions: described.collect(), settings })
 }

@@ -120,8 +120,7 @@ fn check_topic(broker: &Config, settings: &Settings) -> Result<(), ApiError> {
 
 /// The name does not count: Kafka accepts the setting for an internal topic, and brokers ignore it.
 fn check_tiered_topic(broker: &Config, settings: &Settings) -> Result<(), ApiError> {
-    if !matches!(broker.lookup("remote.log.storage.system.enable"), Some((_, Value::Boolean(true))))
-    {
+    if !crate::config::tiering::is_on(broker) {
         return config(
             "Tiered Storage functionality is disabled in the broker. Topic cannot be configured \
              with remote log storage.",

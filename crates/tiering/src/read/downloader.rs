@@ -120,10 +120,13 @@ impl Downloader {
                 self.load_chunk(segment, *start, bytes.end, boundaries).await
             }
         };
-        request.stats.fetch.count(result.as_ref().ok().map(|item| match item {
-            Some(Item::Chunk(chunk)) => chunk.batches.last().map_or(0, |it| it.position.into()),
-            _ => 0,
-        }));
+        request.stats.count(
+            |it| &it.fetch,
+            result.as_ref().ok().map(|item| match item {
+                Some(Item::Chunk(chunk)) => chunk.batches.last().map_or(0, |it| it.position.into()),
+                _ => 0,
+            }),
+        );
         let error = result.as_ref().err().cloned();
         let failures = self.cache.lock().finish(&request, result, self.clock.monotonic());
         if let Some(error) = error.filter(|_| failures.is_power_of_two()) {

@@ -356,12 +356,23 @@ async function topic([name, tab], query) {
     ['First offset', one => number(one.start), 'number wide'],
     ['Next offset', one => number(one.end), 'number'],
     ['Size', one => size(one.size), 'number'],
-  ], partitions, '')];
+  ], partitions, ''), ...tiers(partitions.filter(one => one.tiers))];
   const { signal } = leaving;
   const form = await produceForm(name, partitions, query);
   signal.throwIfAborted();
   const [bar, list] = records(name, partitions, query);
   return [heading, tabs, bar, form, list];
+}
+
+function tiers(partitions) {
+  const range = (first, last) => first != null && last != null && first <= last ? `${number(first)} to ${number(last)}` : '–';
+  if (!partitions.length) return [];
+  return [element('h2', {}, 'Tiered storage'), table([
+    ['Partition', one => [String(one.index), element('small', { class: 'alert' }, one.tiers.error ?? '')]],
+    ['Offsets in the store', one => range(one.start, one.tiers.last_remote), 'number'],
+    ['Size in the store', one => size(one.tiers.remote_size), 'number'],
+    ["Offsets on the leader's disk", one => range(one.tiers.first_local, one.end - 1), 'number'],
+  ], partitions, '')];
 }
 
 async function consumers(name) {

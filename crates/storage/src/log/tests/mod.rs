@@ -8,6 +8,7 @@ mod damage;
 pub mod fuzz;
 mod lying_headers;
 mod recovering;
+mod tiers;
 mod timestamps;
 mod transactions;
 

@@ -1,0 +1,135 @@
+//! The local part of a tiered log, also with a power failure at each step.
+
+use super::*;
+use crate::sys::memory_disk::Fault;
+use crate::sys::random::Random;
+
+const END: Offset = Offset(40);
+
+/// A log that keeps as little as it may, with four epochs and a producer that has only the first record.
+fn filled() -> (Bench, Log) {
+    let mut bench = Bench::small();
+    bench.config.tiering = Some(TieringConfig {
+        copies: true,
+        local_retention_ms: -1,
+        local_retention_bytes: 0,
+        copy_lag_ms: 0,
+        copy_lag_bytes: 0,
+    });
+    let (mut log, _) = bench.open();
+    append_in(&mut log, produced(5, 0, 0, &["first"]), LeaderEpoch(0)).unwrap();
+    for offset in 1..END.0 as i32 {
+        append_in(&mut log, batch(&["value"]), LeaderEpoch(offset / 10)).unwrap();
+    }
+    (bench, log)
+}
+
+fn offload(log: &mut Log, tiered_end: Offset) -> Option<()> {
+    if let Some((end, flush)) = log.set_tiered_end(tiered_end).ok()? {
+        flush.run().ok()?;
+        log.finish_tiered_flush(end, &flush);
+    }
+    log.run_retention(END).ok().map(drop)
+}
+
+fn assert_continues(log: &Log) {
+    assert_eq!(log.log_start_offset(), Offset::ZERO);
+    assert!(log.producers().get(ProducerId(5)).is_some());
+    for offset in 0..log.log_end_offset().0 {
+        assert_eq!(
+            log.epochs().epoch_for_offset(Offset(offset)),
+            Some(LeaderEpoch(offset as i32 / 10))
+        );
+    }
+}
+
+#[test]
+fn local_retention_deletes_only_what_is_copied_and_rolls_the_rest() {
+    let (_bench, mut log) = filled();
+    let bases: Vec<_> = log.segments().map(Segment::base).collect();
+    assert_eq!(log.run_retention(END).unwrap(), 0);
+    offload(&mut log, bases[2] + -1).unwrap();
+    assert_eq!(log.local_start_offset(), bases[1]);
+    assert!(log.read(Offset(0), END, 100, true).is_err());
+    offload(&mut log, bases[bases.len() - 1]).unwrap();
+    assert_eq!(
+        log.segments().map(Segment::base).collect::<Vec<_>>(),
+        [bases[bases.len() - 1], END]
+    );
+    assert_continues(&log);
+    log.set_config(Arc::default());
+    assert_eq!(log.log_start_offset(), bases[bases.len() - 1]);
+}
+
+#[test]
+fn a_truncation_takes_back_what_was_copied() {
+    let (_bench, mut log) = filled();
+    let (end, flush) = log.set_tiered_end(END).unwrap().unwrap();
+    log.finish_tiered_flush(end, &flush);
+    log.truncate_to(Offset(30)).unwrap();
+    assert_eq!(log.run_retention(END).unwrap(), 0);
+}
+
+#[test]
+fn a_damaged_segment_is_no_copy() {
+    let (bench, mut log) = filled();
+    let mut upload = log.begin_upload(Offset::ZERO).unwrap().unwrap();
+    bench.disk.flip(&bench.path("00000000000000000000.log"), 220, 1);
+    upload.check.run().unwrap();
+    assert!(log.finish_upload(&upload).is_err());
+    assert!(log.begin_upload(Offset::ZERO).is_err());
+}
+
+#[test]
+fn a_lost_producer_snapshot_is_derived_for_the_copy() {
+    let (bench, log) = filled();
+    let upload = log.begin_upload(Offset::ZERO).unwrap().unwrap();
+    bench.disk.lose(&bench.path(&format!("{:020}.snapshot", upload.end)));
+    assert_eq!(log.begin_upload(Offset::ZERO).unwrap().unwrap().producers, upload.producers);
+}
+
+#[test]
+fn the_state_before_the_local_start_survives_a_power_failure() {
+    let mut checked = 0;
+    for seed in 0..300 {
+        let (bench, mut log) = filled();
+        log.roll_to(END).unwrap();
+        bench.disk.break_with(Fault::stop(seed / 5));
+        offload(&mut log, END);
+        let has_deleted = log.local_start_offset() > Offset::ZERO;
+        drop(log);
+        bench.disk.power_lost(&Random::from_seed(seed));
+        bench.disk.repair();
+        let (log, _) = bench.open();
+        if has_deleted {
+            assert_eq!(log.log_end_offset(), END, "{seed}");
+            assert_continues(&log);
+            checked += 1;
+        }
+    }
+    assert!(checked > 50, "{checked}");
+}
+
+#[test]
+fn a_follower_continues_after_remote_records_with_their_state_or_not_at_all() {
+    let (_bench, mut source) = filled();
+    offload(&mut source, Offset(30)).unwrap();
+    let state = source.state_at_local_start().unwrap();
+    let mut restored = 0;
+    for seed in 0..250 {
+        let bench = Bench::new(LogConfig::clone(source.config()));
+        let (mut log, _) = bench.open();
+        bench.disk.break_with(Fault::stop(seed / 5));
+        let is_done = log.continue_after_remote(&state).is_ok();
+        drop(log);
+        bench.disk.power_lost(&Random::from_seed(seed));
+        bench.disk.repair();
+        let (log, _) = bench.open();
+        if is_done || log.log_end_offset() > Offset::ZERO {
+            assert_eq!((log.local_start_offset(), log.log_end_offset()), (state.end, state.end));
+            assert_continues(&log);
+            restored += 1;
+        }
+    }
+    assert!((1..250).contains(&restored), "{restored}");
+}
