@@ -22,7 +22,7 @@ impl<T> Clone for Key<T> {
 impl<T> Copy for Key<T> {}
 
 impl<T> Key<T> {
-    pub(crate) const fn new(name: &'static str) -> Self {
+    const fn new(name: &'static str) -> Self {
         Self { name, value: PhantomData }
     }
 }
@@ -103,6 +103,7 @@ keys! {
     ERRORS_DEADLETTERQUEUE_TOPIC_NAME_PREFIX: String = "errors.deadletterqueue.topic.name.prefix",
     FETCH_MAX_BYTES: i32 = "fetch.max.bytes",
     FETCH_PURGATORY_PURGE_INTERVAL_REQUESTS: i32 = "fetch.purgatory.purge.interval.requests",
+    FOLLOWER_FETCH_LAST_TIERED_OFFSET_ENABLE: bool = "follower.fetch.last.tiered.offset.enable",
     FOLLOWER_REPLICATION_THROTTLED_RATE: Option<i64> = "follower.replication.throttled.rate",
     GROUP_CONSUMER_ASSIGNMENT_INTERVAL_MS: i32 = "group.consumer.assignment.interval.ms",
     GROUP_CONSUMER_ASSIGNOR_OFFLOAD_ENABLE: bool = "group.consumer.assignor.offload.enable",
@@ -274,6 +275,8 @@ keys! {
     OTTLA_LOG_VERIFY_INTERVAL_MS: i64 = "ottla.log.verify.interval.ms",
     OTTLA_MAX_BROKER_PARTITIONS: i32 = "ottla.max.broker.partitions",
     OTTLA_MAX_PARTITIONS: i32 = "ottla.max.partitions",
+    OTTLA_REMOTE_READ_BUFFER_BYTES: i32 = "ottla.remote.read.buffer.bytes",
+    OTTLA_REMOTE_STORAGE_URL: Option<String> = "ottla.remote.storage.url",
     OTTLA_SCHEMA_REGISTRY_GROUP_ID: String = "ottla.schema.registry.group.id",
     OTTLA_SCHEMA_REGISTRY_LISTENER: Option<String> = "ottla.schema.registry.listener",
     OTTLA_SCHEMA_REGISTRY_TOPIC: String = "ottla.schema.registry.topic",
@@ -289,6 +292,23 @@ keys! {
     QUEUED_MAX_REQUESTS: i32 = "queued.max.requests",
     QUOTA_WINDOW_NUM: i32 = "quota.window.num",
     QUOTA_WINDOW_SIZE_SECONDS: i32 = "quota.window.size.seconds",
+    REMOTE_FETCH_MAX_WAIT_MS: i32 = "remote.fetch.max.wait.ms",
+    REMOTE_LIST_OFFSETS_REQUEST_TIMEOUT_MS: i64 = "remote.list.offsets.request.timeout.ms",
+    REMOTE_LOG_MANAGER_COPIER_THREAD_POOL_SIZE: i32 = "remote.log.manager.copier.thread.pool.size",
+    REMOTE_LOG_MANAGER_COPY_MAX_BYTES_PER_SECOND: i64 = "remote.log.manager.copy.max.bytes.per.second",
+    REMOTE_LOG_MANAGER_EXPIRATION_THREAD_POOL_SIZE: i32 = "remote.log.manager.expiration.thread.pool.size",
+    REMOTE_LOG_MANAGER_FETCH_MAX_BYTES_PER_SECOND: i64 = "remote.log.manager.fetch.max.bytes.per.second",
+    REMOTE_LOG_MANAGER_TASK_INTERVAL_MS: i64 = "remote.log.manager.task.interval.ms",
+    REMOTE_LOG_MANAGER_TASK_RETRY_BACKOFF_MAX_MS: i64 = "remote.log.manager.task.retry.backoff.max.ms",
+    REMOTE_LOG_MANAGER_TASK_RETRY_BACKOFF_MS: i64 = "remote.log.manager.task.retry.backoff.ms",
+    REMOTE_LOG_MANAGER_TASK_RETRY_JITTER: f64 = "remote.log.manager.task.retry.jitter",
+    REMOTE_LOG_METADATA_MANAGER_CLASS_NAME: String = "remote.log.metadata.manager.class.name",
+    REMOTE_LOG_METADATA_MANAGER_IMPL_PREFIX: String = "remote.log.metadata.manager.impl.prefix",
+    REMOTE_LOG_READER_MAX_PENDING_TASKS: i32 = "remote.log.reader.max.pending.tasks",
+    REMOTE_LOG_READER_THREADS: i32 = "remote.log.reader.threads",
+    REMOTE_LOG_STORAGE_MANAGER_CLASS_NAME: Option<String> = "remote.log.storage.manager.class.name",
+    REMOTE_LOG_STORAGE_MANAGER_IMPL_PREFIX: String = "remote.log.storage.manager.impl.prefix",
+    REMOTE_LOG_STORAGE_SYSTEM_ENABLE: bool = "remote.log.storage.system.enable",
     REPLICA_ALTER_LOG_DIRS_IO_MAX_BYTES_PER_SECOND: Option<i64> = "replica.alter.log.dirs.io.max.bytes.per.second",
     REPLICA_FETCH_BACKOFF_MS: i32 = "replica.fetch.backoff.ms",
     REPLICA_FETCH_MAX_BYTES: i32 = "replica.fetch.max.bytes",

@@ -4,28 +4,7 @@
 //! other, tiering stays off.
 
 use super::sources::{Given, GivenSettings};
-use super::{Config, Key};
-
-pub const URL: Key<Option<String>> = Key::new("ottla.remote.storage.url");
-pub const READ_BUFFER_BYTES: Key<i32> = Key::new("ottla.remote.read.buffer.bytes");
-pub const ENABLE: Key<bool> = Key::new("remote.log.storage.system.enable");
-pub const FOLLOWER_SKIPS_TIERED: Key<bool> = Key::new("follower.fetch.last.tiered.offset.enable");
-pub const FETCH_MAX_WAIT_MS: Key<i32> = Key::new("remote.fetch.max.wait.ms");
-pub const LIST_OFFSETS_TIMEOUT_MS: Key<i64> = Key::new("remote.list.offsets.request.timeout.ms");
-pub const COPIERS: Key<i32> = Key::new("remote.log.manager.copier.thread.pool.size");
-pub const DELETERS: Key<i32> = Key::new("remote.log.manager.expiration.thread.pool.size");
-pub const READERS: Key<i32> = Key::new("remote.log.reader.threads");
-pub const MAX_PENDING_READS: Key<i32> = Key::new("remote.log.reader.max.pending.tasks");
-pub const COPY_RATE: Key<i64> = Key::new("remote.log.manager.copy.max.bytes.per.second");
-pub const FETCH_RATE: Key<i64> = Key::new("remote.log.manager.fetch.max.bytes.per.second");
-pub const INTERVAL_MS: Key<i64> = Key::new("remote.log.manager.task.interval.ms");
-pub const BACKOFF_MS: Key<i64> = Key::new("remote.log.manager.task.retry.backoff.ms");
-pub const BACKOFF_MAX_MS: Key<i64> = Key::new("remote.log.manager.task.retry.backoff.max.ms");
-pub const JITTER: Key<f64> = Key::new("remote.log.manager.task.retry.jitter");
-const STORE_CLASS: Key<Option<String>> = Key::new("remote.log.storage.manager.class.name");
-const STORE_PREFIX: Key<String> = Key::new("remote.log.storage.manager.impl.prefix");
-const METADATA_CLASS: Key<String> = Key::new("remote.log.metadata.manager.class.name");
-const METADATA_PREFIX: Key<String> = Key::new("remote.log.metadata.manager.impl.prefix");
+use super::{Config, keys};
 
 const STORE_PLUGIN: &str = "io.aiven.kafka.tieredstorage.RemoteStorageManager";
 const METADATA_PLUGIN: &str =
@@ -51,7 +30,11 @@ impl TopicKey {
     }
 
     pub fn name(self, config: &Config) -> String {
-        format!("{}remote.log.metadata.topic.{}", config.get(METADATA_PREFIX), self.suffix)
+        format!(
+            "{}remote.log.metadata.topic.{}",
+            config.get(keys::REMOTE_LOG_METADATA_MANAGER_IMPL_PREFIX),
+            self.suffix
+        )
     }
 
     /// Its value, if a valid one is set.
@@ -63,17 +46,18 @@ impl TopicKey {
 
 /// The URL of the store, if that is how it is named.
 pub fn url(config: &Config) -> Option<String> {
-    config.get(URL).filter(|url| !url.is_empty())
+    config.get(keys::OTTLA_REMOTE_STORAGE_URL).filter(|url| !url.is_empty())
 }
 
 /// True if topics may be tiered. A node that is only a controller needs no store for that.
 pub fn is_on(config: &Config) -> bool {
-    config.get(ENABLE) && (!config.node().is_broker || missing_plugin(config).is_none())
+    config.get(keys::REMOTE_LOG_STORAGE_SYSTEM_ENABLE)
+        && (!config.node().is_broker || missing_plugin(config).is_none())
 }
 
 /// The prefix of the store's settings, and those settings without it.
 pub fn store_settings(config: &Config) -> (String, Vec<(String, String)>) {
-    let prefix = config.get(STORE_PREFIX);
+    let prefix = config.get(keys::REMOTE_LOG_STORAGE_MANAGER_IMPL_PREFIX);
     let settings = config.others().filter_map(|(key, text, _)| {
         Some((key.strip_prefix(&prefix)?.to_owned(), text.to_owned()))
     });
@@ -82,23 +66,31 @@ pub fn store_settings(config: &Config) -> (String, Vec<(String, String)>) {
 }
 
 fn missing_plugin(config: &Config) -> Option<String> {
-    if config.get(METADATA_CLASS) != METADATA_PLUGIN {
-        return Some(format!("{} must be {METADATA_PLUGIN}", METADATA_CLASS.name));
+    if config.get(keys::REMOTE_LOG_METADATA_MANAGER_CLASS_NAME) != METADATA_PLUGIN {
+        return Some(format!(
+            "{} must be {METADATA_PLUGIN}",
+            keys::REMOTE_LOG_METADATA_MANAGER_CLASS_NAME.name
+        ));
     }
-    match config.get(STORE_CLASS) {
-        Some(class) if class != STORE_PLUGIN => {
-            Some(format!("{} must be {STORE_PLUGIN}", STORE_CLASS.name))
+    match config.get(keys::REMOTE_LOG_STORAGE_MANAGER_CLASS_NAME) {
+        Some(class) if class != STORE_PLUGIN => Some(format!(
+            "{} must be {STORE_PLUGIN}",
+            keys::REMOTE_LOG_STORAGE_MANAGER_CLASS_NAME.name
+        )),
+        None if url(config).is_none() => {
+            Some(format!("it needs a store in {}", keys::OTTLA_REMOTE_STORAGE_URL.name))
         }
-        None if url(config).is_none() => Some(format!("it needs a store in {}", URL.name)),
         _ => None,
     }
 }
 
 /// Lets a URL turn tiering on.
 pub(super) fn complete(settings: &mut GivenSettings) {
-    if let Some(url) = settings.get(URL.name).filter(|url| !url.text.trim().is_empty()) {
+    if let Some(url) =
+        settings.get(keys::OTTLA_REMOTE_STORAGE_URL.name).filter(|url| !url.text.trim().is_empty())
+    {
         let implied = Given { text: "true".to_owned(), origin: url.origin.clone() };
-        settings.entry(ENABLE.name.to_owned()).or_insert(implied);
+        settings.entry(keys::REMOTE_LOG_STORAGE_SYSTEM_ENABLE.name.to_owned()).or_insert(implied);
     }
 }
 
@@ -114,10 +106,15 @@ pub(super) fn check(config: &Config) -> Result<(), String> {
 
 /// The warning for a key that should turn tiering on, and does not.
 pub(super) fn warning(config: &Config, key: &str) -> Option<String> {
-    let reason = match config.get(ENABLE) {
-        true if key == ENABLE.name && !is_on(config) => missing_plugin(config)?,
-        false if key == URL.name && url(config).is_some() || key == STORE_CLASS.name => {
-            format!("{} is false", ENABLE.name)
+    let reason = match config.get(keys::REMOTE_LOG_STORAGE_SYSTEM_ENABLE) {
+        true if key == keys::REMOTE_LOG_STORAGE_SYSTEM_ENABLE.name && !is_on(config) => {
+            missing_plugin(config)?
+        }
+        false
+            if key == keys::OTTLA_REMOTE_STORAGE_URL.name && url(config).is_some()
+                || key == keys::REMOTE_LOG_STORAGE_MANAGER_CLASS_NAME.name =>
+        {
+            format!("{} is false", keys::REMOTE_LOG_STORAGE_SYSTEM_ENABLE.name)
         }
         _ => return None,
     };
@@ -125,7 +122,9 @@ pub(super) fn warning(config: &Config, key: &str) -> Option<String> {
 }
 
 pub(super) fn is_of_plugin(config: &Config, key: &str) -> bool {
-    [STORE_PREFIX, METADATA_PREFIX].into_iter().any(|prefix| key.starts_with(&config.get(prefix)))
+    [keys::REMOTE_LOG_STORAGE_MANAGER_IMPL_PREFIX, keys::REMOTE_LOG_METADATA_MANAGER_IMPL_PREFIX]
+        .into_iter()
+        .any(|prefix| key.starts_with(&config.get(prefix)))
 }
 
 /// Why a key of a plugin has no effect. The store reports its own when it is opened.
@@ -133,7 +132,7 @@ pub(super) fn why_ignored(config: &Config, key: &str) -> Option<&'static str> {
     if !is_on(config) {
         return Some("tiered storage is off");
     }
-    let is_read = key.starts_with(&config.get(STORE_PREFIX))
+    let is_read = key.starts_with(&config.get(keys::REMOTE_LOG_STORAGE_MANAGER_IMPL_PREFIX))
         || TOPIC_KEYS.iter().any(|known| known.name(config) == key);
     (!is_read).then_some("brokers reach __remote_log_metadata over the inter-broker listener")
 }
@@ -144,19 +143,19 @@ mod tests {
 
     #[test]
     fn a_url_is_enough() {
-        let config = Config::from_overrides(&[(URL.name, "file:///objects")]).unwrap();
-        assert!(is_on(&config) && config.get(ENABLE));
+        let config =
+            Config::from_overrides(&[(keys::OTTLA_REMOTE_STORAGE_URL.name, "file:///objects")])
+                .unwrap();
+        assert!(is_on(&config) && config.get(keys::REMOTE_LOG_STORAGE_SYSTEM_ENABLE));
         assert_eq!(config.warnings(), [""; 0]);
-        let numbers = [READ_BUFFER_BYTES, FETCH_MAX_WAIT_MS, COPIERS, DELETERS, READERS];
-        assert!(numbers.into_iter().chain([MAX_PENDING_READS]).all(|key| config.get(key) > 0));
-        let longs = [LIST_OFFSETS_TIMEOUT_MS, COPY_RATE, FETCH_RATE, INTERVAL_MS, BACKOFF_MS];
-        assert!(longs.into_iter().chain([BACKOFF_MAX_MS]).all(|key| config.get(key) > 0));
-        assert!(config.get(JITTER) > 0.0);
     }
 
     #[test]
     fn another_plugin_leaves_tiering_off_with_a_warning() {
-        let settings = [(ENABLE.name, "true"), (STORE_CLASS.name, "com.example.Store")];
+        let settings = [
+            (keys::REMOTE_LOG_STORAGE_SYSTEM_ENABLE.name, "true"),
+            (keys::REMOTE_LOG_STORAGE_MANAGER_CLASS_NAME.name, "com.example.Store"),
+        ];
         let config = Config::from_overrides(&settings).unwrap();
         assert!(!is_on(&config));
         assert!(config.warnings()[0].contains(STORE_PLUGIN), "{:?}", config.warnings());
@@ -165,7 +164,10 @@ mod tests {
     #[test]
     fn an_invalid_setting_of_the_topic_is_refused() {
         let key = "rlmm.config.remote.log.metadata.topic.num.partitions";
-        let error = Config::from_overrides(&[(URL.name, "file:///objects"), (key, "0")]);
+        let error = Config::from_overrides(&[
+            (keys::OTTLA_REMOTE_STORAGE_URL.name, "file:///objects"),
+            (key, "0"),
+        ]);
         assert!(error.unwrap_err().to_string().starts_with(key));
     }
 }

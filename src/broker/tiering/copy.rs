@@ -14,7 +14,7 @@ use tracing::info;
 
 use super::TierError;
 use super::worker::{Next, Replica, Worker};
-use crate::config::tiering as keys;
+use crate::config::keys;
 use crate::log::file_names::FileKind;
 use crate::log::tiered::SegmentUpload;
 use crate::sys::clock::within;
@@ -113,8 +113,8 @@ impl Worker {
         let limits = || {
             let config = parts.config.current();
             Limits {
-                calls: config.get(keys::COPIERS),
-                bytes_per_second: config.get(keys::COPY_RATE),
+                calls: config.get(keys::REMOTE_LOG_MANAGER_COPIER_THREAD_POOL_SIZE),
+                bytes_per_second: config.get(keys::REMOTE_LOG_MANAGER_COPY_MAX_BYTES_PER_SECOND),
             }
         };
         let permit =

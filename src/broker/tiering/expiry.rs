@@ -8,8 +8,7 @@ use tracing::info;
 
 use super::TierError;
 use super::worker::{Next, Replica, Worker};
-use crate::config::keys::REQUEST_TIMEOUT_MS;
-use crate::config::tiering as keys;
+use crate::config::keys;
 use crate::controller::AllocateProducerIds;
 use crate::sys::clock::within;
 use crate::sys::page_cache::run_blocking;
@@ -92,7 +91,7 @@ impl Worker {
         };
         let in_time = async {
             let confirmed =
-                within(parts.config.current().millis(REQUEST_TIMEOUT_MS), confirm).await;
+                within(parts.config.current().millis(keys::REQUEST_TIMEOUT_MS), confirm).await;
             confirmed
                 .flatten()
                 .ok_or_else(|| TierError::Cluster("the controller does not respond".to_owned()))
@@ -152,7 +151,8 @@ impl Worker {
         segment: &RemoteSegment,
         was_complete: bool,
     ) -> Result<(), TierError> {
-        let calls = self.parts.config.current().get(keys::DELETERS);
+        let calls =
+            self.parts.config.current().get(keys::REMOTE_LOG_MANAGER_EXPIRATION_THREAD_POOL_SIZE);
         let limits = || Limits { calls, bytes_per_second: i64::MAX };
         let _permit = self.tiering.deletions.admit(&*self.parts.clock, &limits).await;
         let store = &self.tiering.store.objects;

@@ -15,7 +15,7 @@ use super::shared_call::SharedCall;
 use crate::broker::BrokerParts;
 use crate::broker::own_produce::{Target, produce};
 use crate::client::partitioner::partition_of;
-use crate::config::{Config, tiering as keys};
+use crate::config::{Config, tiering};
 use crate::controller::CreateTopic;
 use crate::protocol::ErrorCode;
 use crate::records::batch::{BatchView, batches};
@@ -62,7 +62,7 @@ pub(super) struct MetadataTopic {
 
 impl MetadataTopic {
     pub(super) fn new(config: &Config) -> Self {
-        let count = keys::PARTITIONS.get(config);
+        let count = tiering::PARTITIONS.get(config);
         Self {
             count: count.unwrap_or(PARTITIONS) as i32,
             is_count_set: count.is_some(),
@@ -155,7 +155,7 @@ impl MetadataTopic {
         if found == count || found > count && self.is_count_set {
             return Ok(topic.id);
         }
-        let key = keys::PARTITIONS.name(&parts.config.current());
+        let key = tiering::PARTITIONS.name(&parts.config.current());
         Err(TierError::Failed(format!(
             "{METADATA_TOPIC} has {found} partitions, not {count}. Set {key} to the number that it was created with"
         )))
@@ -164,12 +164,12 @@ impl MetadataTopic {
     async fn create(&self, parts: &BrokerParts) -> Result<(), TierError> {
         let config = parts.config.current();
         let brokers = parts.image.borrow().brokers.len() as i64;
-        let replicas = keys::REPLICAS.get(&config).unwrap_or_else(|| brokers.min(REPLICAS));
+        let replicas = tiering::REPLICAS.get(&config).unwrap_or_else(|| brokers.min(REPLICAS));
         let min_isr =
-            keys::MIN_ISR.get(&config).unwrap_or(if replicas < REPLICAS { 1 } else { MIN_ISR });
+            tiering::MIN_ISR.get(&config).unwrap_or(if replicas < REPLICAS { 1 } else { MIN_ISR });
         let settings = [
             ("cleanup.policy", "delete".to_owned()),
-            ("retention.ms", keys::RETENTION_MS.get(&config).unwrap_or(-1).to_string()),
+            ("retention.ms", tiering::RETENTION_MS.get(&config).unwrap_or(-1).to_string()),
             ("remote.storage.enable", "false".to_owned()),
             ("min.insync.replicas", min_isr.to_string()),
             // Defaults of the broker must not cost the only list of the objects.

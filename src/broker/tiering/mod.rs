@@ -33,7 +33,7 @@ use self::metadata_topic::MetadataTopic;
 use self::shared_call::SharedCall;
 use self::worker::Worker;
 use super::BrokerParts;
-use crate::config::{RuntimeConfig, tiering as keys};
+use crate::config::{RuntimeConfig, keys};
 use crate::partition::PartitionError;
 use crate::sys::clock::{Clock, sleep, within};
 use crate::sys::object_store::ObjectStore;
@@ -148,13 +148,15 @@ impl Tiering {
     pub fn new(store: RemoteStore, settings: &RuntimeConfig, clock: &Arc<dyn Clock>) -> Arc<Self> {
         let (config, settings) = (settings.current(), settings.clone());
         let downloads = DownloadSettings {
-            buffer_bytes: config.get(keys::READ_BUFFER_BYTES).unsigned_abs(),
-            max_pending: config.get(keys::MAX_PENDING_READS).unsigned_abs() as usize,
+            buffer_bytes: config.get(keys::OTTLA_REMOTE_READ_BUFFER_BYTES).unsigned_abs(),
+            max_pending: config.get(keys::REMOTE_LOG_READER_MAX_PENDING_TASKS).unsigned_abs()
+                as usize,
             limits: Box::new(move || {
                 let config = settings.current();
                 Limits {
-                    calls: config.get(keys::READERS),
-                    bytes_per_second: config.get(keys::FETCH_RATE),
+                    calls: config.get(keys::REMOTE_LOG_READER_THREADS),
+                    bytes_per_second: config
+                        .get(keys::REMOTE_LOG_MANAGER_FETCH_MAX_BYTES_PER_SECOND),
                 }
             }),
         };
@@ -208,7 +210,11 @@ impl Tiering {
             }
             drop(image);
             sleep(SCAN_PAUSE).await;
-            within(parts.config.current().millis(keys::INTERVAL_MS), images.changed()).await;
+            within(
+                parts.config.current().millis(keys::REMOTE_LOG_MANAGER_TASK_INTERVAL_MS),
+                images.changed(),
+            )
+            .await;
         }
     }
 
@@ -216,7 +222,14 @@ impl Tiering {
     async fn find_leftovers(self: &Arc<Self>, parts: &Arc<BrokerParts>) -> Infallible {
         let mut tasks = JoinSet::new();
         loop {
-            sleep(parts.config.current().millis(keys::INTERVAL_MS).max(MIN_SWEEP_INTERVAL)).await;
+            sleep(
+                parts
+                    .config
+                    .current()
+                    .millis(keys::REMOTE_LOG_MANAGER_TASK_INTERVAL_MS)
+                    .max(MIN_SWEEP_INTERVAL),
+            )
+            .await;
             for (id, name) in self.metadata.all_partitions(parts).await {
                 let replica = parts.partitions.get_by_id(id.topic_id, id.partition);
                 let is_deleted = parts.image.borrow().topic_by_id(id.topic_id).is_none();

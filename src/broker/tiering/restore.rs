@@ -8,7 +8,7 @@ use tracing::info;
 use super::TierError;
 use super::leader_calls::{EARLIEST_LOCAL, Leader};
 use super::worker::{Next, Replica, Worker};
-use crate::config::tiering as keys;
+use crate::config::keys;
 use crate::log::epochs::Epochs;
 use crate::log::snapshot;
 use crate::log::tiered::RemoteState;
@@ -35,7 +35,8 @@ impl Worker {
             return Ok(Next::AfterInterval);
         }
         let is_new = log.local_start == log.log_end;
-        let skips_all = is_new && self.parts.config.current().get(keys::FOLLOWER_SKIPS_TIERED);
+        let skips_all = is_new
+            && self.parts.config.current().get(keys::FOLLOWER_FETCH_LAST_TIERED_OFFSET_ENABLE);
         let wanted = if skips_all { Offset(i64::MAX) } else { local_start };
         let useful = table.finished().filter(|segment| segment.end > log.log_end.max(log_start));
         let mut candidates: Vec<&Arc<RemoteSegment>> = useful.collect();

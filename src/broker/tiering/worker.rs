@@ -9,7 +9,7 @@ use uuid::Uuid;
 use super::copy::Attempt;
 use super::{TierError, TierFigures, TieredPartition, Tiering};
 use crate::broker::BrokerParts;
-use crate::config::tiering as keys;
+use crate::config::keys;
 use crate::partition::{Partition, PartitionError, TieredView};
 use crate::sys::clock::{sleep, within};
 use crate::sys::page_cache::run_blocking;
@@ -116,7 +116,11 @@ impl Worker {
                 Ok(Next::Never) => return,
                 Ok(Next::Now) => tokio::task::yield_now().await,
                 Ok(Next::AfterInterval) => {
-                    let interval = self.parts.config.current().millis(keys::INTERVAL_MS);
+                    let interval = self
+                        .parts
+                        .config
+                        .current()
+                        .millis(keys::REMOTE_LOG_MANAGER_TASK_INTERVAL_MS);
                     within(interval, self.shared.wake.notified()).await;
                 }
                 Err(TierError::Outdated) => sleep(MIN_PAUSE).await,
@@ -143,7 +147,11 @@ impl Worker {
         let (config, now) = (self.parts.config.current(), self.parts.clock.monotonic());
         let (first, longest, quiet) = match error {
             TierError::Cluster(_) => (MIN_PAUSE, MAX_PAUSE, QUIET_FAILURES),
-            _ => (config.millis(keys::BACKOFF_MS), config.millis(keys::BACKOFF_MAX_MS), 0),
+            _ => (
+                config.millis(keys::REMOTE_LOG_MANAGER_TASK_RETRY_BACKOFF_MS),
+                config.millis(keys::REMOTE_LOG_MANAGER_TASK_RETRY_BACKOFF_MAX_MS),
+                0,
+            ),
         };
         let name = &self.shared.name;
         if self.failures < quiet {
@@ -161,7 +169,7 @@ impl Worker {
         let pause = first.saturating_mul(1 << self.failures.min(20)).min(longest);
         self.failures = self.failures.saturating_add(1);
         let random = self.parts.random.below(1000) as f64 / 1000.0;
-        pause.mul_f64(1.0 - config.get(keys::JITTER) * random)
+        pause.mul_f64(1.0 - config.get(keys::REMOTE_LOG_MANAGER_TASK_RETRY_JITTER) * random)
     }
 
     async fn round(&mut self) -> Result<Next, TierError> {

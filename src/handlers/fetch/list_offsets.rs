@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::legacy::segment_offsets::offsets_before;
 use crate::broker::authorizer::Operation;
 use crate::broker::error_code::partition_error;
-use crate::config::tiering;
+use crate::config::keys;
 use crate::handlers::RequestContext;
 use crate::handlers::access::AuthorizedTopic;
 use crate::handlers::duplicates::{Named, merge_topics};
@@ -128,7 +128,7 @@ async fn look_up(
 fn remote_time_left(context: &RequestContext<'_>, timeout_ms: i32) -> Duration {
     let timeout = match u64::try_from(timeout_ms) {
         Ok(millis @ 1..) => Duration::from_millis(millis),
-        _ => context.broker.config.current().millis(tiering::LIST_OFFSETS_TIMEOUT_MS),
+        _ => context.broker.config.current().millis(keys::REMOTE_LIST_OFFSETS_REQUEST_TIMEOUT_MS),
     };
     timeout.saturating_sub(context.broker.clock.monotonic().saturating_sub(context.received))
 }

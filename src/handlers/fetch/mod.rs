@@ -24,7 +24,7 @@ use crate::broker::authorizer::Operation;
 use crate::broker::fetch_sessions::session::{FINAL_EPOCH, NO_SESSION};
 use crate::broker::fetch_sessions::{Kind, Shared};
 use crate::config::ignored::RACK_AWARE;
-use crate::config::{keys, tiering};
+use crate::config::keys;
 use crate::metrics::Fetcher;
 use crate::partition::replicas::NO_BROKER_EPOCH;
 use crate::partition::waiters::Isolation;
@@ -210,7 +210,7 @@ impl Params {
     /// As in Kafka, remote records get `remote.fetch.max.wait.ms` even if the client would not wait.
     #[cold]
     fn wait_for_remote(&mut self, context: &RequestContext<'_>) {
-        let wait = context.broker.config.current().millis(tiering::FETCH_MAX_WAIT_MS);
+        let wait = context.broker.config.current().millis(keys::REMOTE_FETCH_MAX_WAIT_MS);
         self.deadline = self.deadline.max(context.received + wait);
     }
 

@@ -122,10 +122,11 @@ impl RemoteLog {
         local_start: Offset,
         limits: (usize, bool),
     ) -> Result<RemoteRead, RemoteError> {
-        let is_sequential = self.release_before(from);
         while from < local_start {
             let extent = self.extent_at(from)?;
             let chunk = self.chunk_at(&extent.segment, from);
+            // Not earlier: the lookup may need that chunk to learn where the next one begins.
+            let is_sequential = self.release_before(from);
             if is_sequential || chunk.is_ok() {
                 self.read_ahead(from, local_start, if is_sequential { CHUNKS_AHEAD } else { 1 });
             }
