@@ -3,7 +3,9 @@
 use std::io;
 use std::sync::Arc;
 
+use ottla_stores::StoreSettings;
 use tokio::sync::oneshot;
+use tracing::{info, warn};
 
 use super::StartError;
 use crate::broker::BrokerParts;
@@ -17,7 +19,16 @@ pub fn open_store(config: &Config) -> Result<Option<RemoteStore>, StartError> {
     if !tiering::is_on(config) || !config.node().is_broker {
         return Ok(None);
     }
-    Err(StartError::Storage("this build has no remote store".to_owned()))
+    let refusal = |reason| StartError::Storage(format!("cannot use remote storage: {reason}"));
+    let (prefix, plugin) = tiering::store_settings(config);
+    let settings =
+        StoreSettings::parse(tiering::url(config).as_deref(), &plugin).map_err(refusal)?;
+    for key in settings.ignored() {
+        warn!("{prefix}{} has no effect", key.escape_debug());
+    }
+    let objects = settings.open().map_err(refusal)?;
+    info!("Remote storage is {settings}");
+    Ok(Some(RemoteStore { objects, chunk_size: settings.chunk_size() }))
 }
 
 /// The thread of tiered storage.

@@ -1,0 +1,18 @@
+//! The object stores of tiered storage: S3 and compatible ones, GCS, Azure, and a directory.
+//!
+//! The crate `object_store` has their protocols and credentials. `settings.rs` reads a URL or the keys
+//! of Aiven's plugin for Kafka, `backend.rs` makes a client of them, and `store.rs` adds the limits.
+
+mod backend;
+mod http;
+mod settings;
+mod store;
+#[cfg(test)]
+mod tests;
+
+use ottla_network as network;
+use ottla_security as security;
+use ottla_system::sys;
+use ottla_types as types;
+
+pub use self::settings::StoreSettings;
