@@ -4,6 +4,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 
+use super::remote_log_metadata;
 use crate::protocol::catalogue::{Kind, RecordType};
 use crate::protocol::json::decode;
 use crate::protocol::messages::RECORD_TYPES;
@@ -33,6 +34,8 @@ pub enum Decoder {
     ShareState,
     /// Records of the metadata log.
     Metadata,
+    /// Records of `__remote_log_metadata`.
+    RemoteLogMetadata,
 }
 
 /// The type of a plain key or value.
@@ -93,6 +96,11 @@ impl Decoder {
             Self::Metadata => {
                 let text = metadata(record.value.unwrap_or_default())
                     .unwrap_or_else(|error| format!("Error at {offset}, skipping. {error}"));
+                (None, Some(text.into_bytes()))
+            }
+            Self::RemoteLogMetadata => {
+                let text = remote_log_metadata::describe(record.value.unwrap_or_default())
+                    .unwrap_or_else(|error| format!("Error at offset {offset}, skipping. {error}"));
                 (None, Some(text.into_bytes()))
             }
             Self::Groups | Self::Transactions | Self::ShareState => match self.dumped(record) {
@@ -240,14 +248,20 @@ fn with_state(json: &str, mut value: Reader, version: i16) -> Result<String, Dec
     Ok(json.replacen(&number, &format!("\"transactionStatus\":\"{name}\""), 1))
 }
 
-/// A record of the metadata log: a frame version, the type, its version, and the data.
-fn metadata(value: &[u8]) -> Result<String, String> {
+/// Returns the type, version and data of a metadata record, which follow a frame version.
+pub(super) fn unframe(value: &[u8]) -> Result<(u32, u32, Reader), String> {
     let mut reader = reader(value);
     let mut number = || reader.unsigned_varint().map_err(|error| error.to_string());
     let (frame, kind, version) = (number()?, number()?, number()?);
     if frame != 1 {
         return Err(format!("Could not deserialize metadata record with frame version {frame}."));
     }
+    Ok((kind, version, reader))
+}
+
+/// A record of the metadata log.
+fn metadata(value: &[u8]) -> Result<String, String> {
+    let (kind, version, mut reader) = unframe(value)?;
     let entry = RECORD_TYPES.iter().find(|entry| {
         entry.kind == Kind::Metadata
             && entry.key.map(i64::from) == Some(kind.into())

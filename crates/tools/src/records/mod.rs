@@ -15,5 +15,6 @@ pub mod lines;
 mod printer;
 pub mod produce;
 mod range;
+mod remote_log_metadata;
 mod text_format;
 pub mod topic_options;

@@ -55,7 +55,7 @@ pub struct Options {
     /// Decodes the records of the metadata log and its snapshots.
     #[arg(long)]
     cluster_metadata_decoder: bool,
-    /// Decodes the records of __remote_log_metadata. Not supported yet.
+    /// Decodes the records of __remote_log_metadata.
     #[arg(long)]
     remote_log_metadata_decoder: bool,
     /// Decodes the records of __share_group_state.
@@ -142,9 +142,7 @@ impl Options {
             () if self.offsets_decoder => Decoder::Groups,
             () if self.transaction_log_decoder => Decoder::Transactions,
             () if self.cluster_metadata_decoder => Decoder::Metadata,
-            () if self.remote_log_metadata_decoder => {
-                return Err(Failure::told("--remote-log-metadata-decoder is not supported yet"));
-            }
+            () if self.remote_log_metadata_decoder => Decoder::RemoteLogMetadata,
             () if self.share_group_state_decoder => Decoder::ShareState,
             () => Decoder::plain(
                 self.key_decoder_class.as_deref().unwrap_or_default(),
@@ -159,6 +157,7 @@ impl Options {
             || self.offsets_decoder
             || self.transaction_log_decoder
             || self.cluster_metadata_decoder
+            || self.remote_log_metadata_decoder
             || self.share_group_state_decoder
             || self.value_decoder_class.is_some()
             || self.key_decoder_class.is_some()
