@@ -43,7 +43,7 @@ fn check_log_times(config: &Config) -> Result<(), ConfigError> {
         at_least(config.get(keys::LOG_ROLL_JITTER_MS), 0),
         "log.roll.jitter.ms must be greater than or equal to 0",
     )?;
-    let retention = super::topic::retention_ms(config);
+    let retention = topic::retention_ms(config);
     require(
         retention == -1 || retention >= 1,
         "log.retention.ms must be unlimited (-1) or, greater than or equal to 1",
