@@ -4,7 +4,6 @@ import contextlib
 import json
 import os
 import secrets
-import shutil
 import ssl
 import subprocess
 import urllib.request
@@ -26,12 +25,7 @@ Object = dict[str, Any]
 
 def programs() -> Path:
     software.need_linux("the servers of Kubernetes")
-    if not shutil.which("micromamba"):
-        raise software.Missing("needs micromamba, to install Kubernetes and Helm from conda-forge")
-    recipe = " ".join(PACKAGES)
-    directory = software.named("kubernetes", recipe).resolve()
-    create = ["micromamba", "create", "-q", "-y", "-p", directory / "env", "--override-channels", "-c", "conda-forge", *PACKAGES]
-    return software.once(directory, recipe, lambda: sh(create)) / "env/bin"
+    return software.conda(*PACKAGES)
 
 
 def self_signed(directory: Path, names: str) -> tuple[Path, Path]:

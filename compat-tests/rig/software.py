@@ -168,6 +168,16 @@ def venv(*packages):
         return once(directory, recipe, build) / "bin/python"
 
 
+def conda(*packages: str) -> Path:
+    """The directory with the programs of these packages from conda-forge."""
+    recipe = " ".join(packages)
+    if not shutil.which("micromamba"):
+        raise Missing(f"needs micromamba, to install {recipe} from conda-forge")
+    directory = named("conda", recipe).resolve()
+    create = ["micromamba", "create", "-q", "-y", "-p", directory / "env", "--override-channels", "-c", "conda-forge", *packages]
+    return once(directory, recipe, lambda: sh(create)) / "env/bin"
+
+
 def python_sources(package):
     """The unpacked source archive of a Python package."""
     directory = named("sources", package)

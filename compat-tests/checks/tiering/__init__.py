@@ -1,0 +1,33 @@
+"""Tiered storage: Ottla reads and writes the objects of Kafka with Aiven's plugin, and loses no record when the store or nodes fail.
+
+The steps with "sample" in their names use a directory as the store, most others MinIO. The files of a failed step are kept."""
+
+import argparse
+import random
+from pathlib import Path
+
+from checks.tiering import failures, replicas, retention, sample
+from rig import software
+from rig.steps import run_steps
+
+
+def options(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("--binary", type=Path, help="this program instead of building one")
+    parser.add_argument("--scenario", action="append", metavar="TEXT", help="only the steps with this in their names; can be repeated")
+    parser.add_argument("--rounds", type=int, default=12, help="kills of a node under load")
+    parser.add_argument("--seed", type=int, default=random.randrange(10**6))
+
+
+def prepare(_: argparse.Namespace) -> None:
+    software.need("kcat")
+    software.jars(*software.KAFKA_COORDINATES)
+
+
+def run(arguments: argparse.Namespace) -> tuple[int, ...]:
+    steps = [step for module in (sample, retention, replicas, failures) for step in module.STEPS
+             if any(text.replace(" ", "_") in step.__name__ for text in arguments.scenario or [""])]
+    if not steps:
+        raise RuntimeError(f"no step has one of {arguments.scenario} in its name")
+    prepare(arguments)
+    arguments.binary = arguments.binary or software.ottla()
+    return tuple(run_steps(steps, arguments))

@@ -1,0 +1,151 @@
+"""Steps with a store that is down, hangs, refuses the keys or has damaged objects."""
+
+import re
+import signal
+from pathlib import Path
+
+from checks.tiering.scenario import let_rounds_pass, on_cluster, tiered
+from rig import software
+from rig.object_store import ACCESS_KEY, SECRET_KEY
+from rig.steps import expect, until
+from rig.tiering import BATCH_RECORDS, EARLIEST, EARLIEST_LOCAL, LATEST, LATEST_TIERED, OUT_OF_RANGE, TieredCluster, Topic, batches, call, equal
+
+
+def expect_only_tiering_waits(topic: Topic, reason: str) -> None:
+    cluster = topic.cluster
+    plain = Topic(cluster, "remote.storage.enable=false", name="plain")
+    plain.write(10)
+    topic.write(100)
+    wanted = [{"Topic": each.name, "Partitions": [{"PartitionMaxBytes": 1 << 20}]} for each in (topic, plain)]
+    response = call(topic.leader(), "Fetch", 12, MaxWaitMs=500, MinBytes=1, Topics=wanted)
+    remote, local = (each["Partitions"][0] for each in response["Responses"])
+    equal("local records beside a remote read", list(batches(local["Records"])), [range(10)])
+    if remote["Records"] or remote["ErrorCode"] == OUT_OF_RANGE:
+        raise RuntimeError(f"a remote read has given {remote}")
+    try:
+        equal("the offset for time 0", topic.offset(0), 0)
+    except OSError as error:
+        expect("ListOffsets for 0: error", str(error))
+    for name in ("remotecopyerrors_total", "remotefetcherrors_total", "remotecopylagbytes"):
+        until(f"{name} rises", lambda name=name: topic.fetch(0) and cluster.metric(name, topic.name) > 0)
+    expect(f"(?i)(WARN|ERROR).*({reason})", topic.leader().log.read_text())
+    let_rounds_pass()
+    equal("offsets", [topic.offset(each) for each in (EARLIEST, EARLIEST_LOCAL, LATEST_TIERED)], [0, 200, 199])
+    equal("local segments", topic.local_segments(topic.leader().data), [200, 250, 300])
+    equal("the first local batch", next(batches(topic.fetch(200)["Records"]), None), range(200, 210))
+
+
+def expect_recovery(topic: Topic) -> None:
+    topic.await_offset(EARLIEST_LOCAL, 300, 60)
+    topic.expect_records()
+    topic.await_objects(range(0, 300, 50))
+
+
+@on_cluster()
+def the_store_is_down(cluster: TieredCluster) -> None:
+    topic = tiered(cluster)
+    cluster.store.kill()
+    expect_only_tiering_waits(topic, "refused")
+    equal("the exit code", cluster.nodes[0].stop(), 0)
+    cluster.nodes[0].start()
+    topic.await_offset(LATEST, 320)
+    topic.write(10)
+    cluster.store.start()
+    expect_recovery(topic)
+
+
+@on_cluster("rsm.config.storage.s3.api.call.timeout=3000", "rsm.config.storage.s3.api.call.attempt.timeout=3000")
+def the_store_hangs(cluster: TieredCluster) -> None:
+    topic = tiered(cluster)
+    cluster.store.process.send_signal(signal.SIGSTOP)
+    expect_only_tiering_waits(topic, "timed? ?out|no response")
+    cluster.store.process.send_signal(signal.SIGCONT)
+    expect_recovery(topic)
+
+
+@on_cluster()
+def a_node_stops_while_the_store_hangs(cluster: TieredCluster) -> None:
+    topic = tiered(cluster)
+    cluster.store.process.send_signal(signal.SIGSTOP)
+    topic.write(100)
+    topic.fetch(0)
+    let_rounds_pass()
+    equal("the exit code", cluster.nodes[0].stop(), 0)
+    cluster.store.process.send_signal(signal.SIGCONT)
+    cluster.nodes[0].start()
+    expect_recovery(topic)
+
+
+@on_cluster(f"rlmm.config.remote.log.metadata.common.client.ssl.key.password={SECRET_KEY}")
+def a_wrong_secret_is_reported_and_never_shown(cluster: TieredCluster) -> None:
+    topic = tiered(cluster)
+    node = topic.leader()
+    key = "rsm.config.storage.aws.secret.access.key"
+    node.stop()
+    node.prefix = ("env", "KAFKA_LOG4J_ROOT_LOGLEVEL=TRACE")
+    node.configure(f"{key}={SECRET_KEY}-wrong").start()
+    expect_only_tiering_waits(topic, "SignatureDoesNotMatch")
+    described = call(node, "DescribeConfigs", 4, IncludeSynonyms=True, Resources=[{"ResourceType": 4, "ResourceName": "1", "ConfigurationKeys": None}])
+    settings = [str(described), software.sh([node.binary, "config", node.properties]), cluster.page("/api/broker?id=1")]
+    for text in settings:
+        expect(key, text)
+    for text in [*settings, cluster.page("/metrics"), cluster.page(f"/api/topic?name={topic.name}")]:
+        equal("credentials", re.findall(f"{ACCESS_KEY}|{SECRET_KEY}", text), [])
+    node.stop()
+    node.configure(f"{key}={SECRET_KEY}").start()
+    expect_recovery(topic)
+
+
+def flipped(data: bytes, position: int) -> bytes:
+    return data[:position] + bytes([data[position] ^ 1]) + data[position + 1:]
+
+
+def expect_no_wrong_records(topic: Topic, damage: str, whole_log: bytes) -> None:
+    """A fetch in the second segment gives the true bytes or none, and does not make the consumer skip records."""
+    for offset in range(50, 100, BATCH_RECORDS):
+        response = topic.fetch(offset)
+        data = response["Records"] or b""
+        if response["ErrorCode"] == OUT_OF_RANGE or data not in whole_log or data and offset not in next(batches(data), ()):
+            raise RuntimeError(f"{damage}: a fetch at {offset} has given error {response['ErrorCode']} and {list(batches(data))}")
+
+
+@on_cluster()
+def damaged_objects_are_never_served(cluster: TieredCluster) -> None:
+    topic = tiered(cluster)
+    node = topic.leader()
+    objects = {key: cluster.store.call("GET", key) for key in topic.object_keys()}
+    logs = [data for key, data in objects.items() if key.endswith(".log")]
+    indexes, log, manifest = list(objects)[3:6]
+    size = len(logs[1]) // 5
+    damages = {
+        "a bit of a record": (log, flipped(logs[1], 2 * size + 500)),
+        # No checksum covers the next three.
+        "a bit of an offset": (log, flipped(logs[1], 2 * size + 7)),
+        "a bit of a length": (log, flipped(logs[1], 2 * size + 8)),
+        "a bit of a leader epoch": (log, flipped(logs[1], 2 * size + 13)),
+        "a short segment": (log, logs[1][:3 * size]),
+        "another segment": (log, logs[2]),
+        "no segment": (log, None),
+        "an index that points too far": (indexes, objects[indexes][:4] + (4 * size).to_bytes(4, "big") + objects[indexes][8:]),
+        "short indexes": (indexes, objects[indexes][:11]),
+        "a short manifest": (manifest, objects[manifest][:100]),
+        "no manifest": (manifest, None),
+    }
+    for damage, (key, data) in damages.items():
+        # Empties the caches.
+        node.stop()
+        cluster.store.call("DELETE" if data is None else "PUT", key, data)
+        logged = len(node.log.read_text())
+        node.start()
+        until("other segments are served", lambda: topic.fetch(150)["Records"], 30)
+        expect_no_wrong_records(topic, damage, b"".join(logs))
+        if key == log:
+            expect(f"(WARN|ERROR).*{Path(key).stem}", node.log.read_text()[logged:])
+        cluster.store.call("PUT", key, objects[key])
+        until(f"all is served after the repair of {damage}", lambda: all(topic.fetch(offset)["Records"] for offset in range(50, 100, 10)), 30)
+    topic.expect_records()
+    equal("objects", topic.object_keys(), list(objects))
+
+
+STEPS = [the_store_is_down, the_store_hangs, a_node_stops_while_the_store_hangs, a_wrong_secret_is_reported_and_never_shown,
+         damaged_objects_are_never_served]
