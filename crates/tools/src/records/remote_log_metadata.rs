@@ -1,5 +1,8 @@
 //! Records of `__remote_log_metadata` as Kafka's classes print them. `[P]`
 
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+
 use super::internal_records::unframe;
 use crate::protocol::Message as _;
 use crate::protocol::messages::remote_log_segment_metadata_record::RemoteLogSegmentMetadataRecord as Segment;
@@ -34,14 +37,17 @@ pub fn describe(value: &[u8]) -> Result<String, String> {
 /// Each record has types of its own for the same fields.
 macro_rules! partition {
     ($entry:expr) => {
-        format!("{}:{}-{}", $entry.id, $entry.name, $entry.partition)
+        format!("{}:{}-{}", URL_SAFE_NO_PAD.encode($entry.id), $entry.name, $entry.partition)
     };
 }
 
 macro_rules! segment_id {
     ($entry:expr) => {{
         let partition = partition!($entry.topic_id_partition);
-        format!("RemoteLogSegmentId{{topicIdPartition={partition}, id={}}}", $entry.id)
+        format!(
+            "RemoteLogSegmentId{{topicIdPartition={partition}, id={}}}",
+            URL_SAFE_NO_PAD.encode($entry.id)
+        )
     }};
 }
 
@@ -92,7 +98,7 @@ fn snapshot(record: &Snapshot) -> String {
         "RemoteLogSegmentMetadataSnapshot{{segmentId={}, startOffset={}, endOffset={}, \
          maxTimestampMs={}, segmentLeaderEpochs={{{}}}, segmentSizeInBytes={}, customMetadata={}, \
          state={}, txnIdxEmpty={}}}",
-        record.segment_id,
+        URL_SAFE_NO_PAD.encode(record.segment_id),
         record.start_offset,
         record.end_offset,
         record.max_timestamp_ms,
