@@ -237,6 +237,7 @@ fn is_sound(data: &PartitionData) -> bool {
 pub struct Fetched {
     /// First offset that can be read.
     pub log_start: i64,
+    pub last_stable: i64,
     /// Where the next fetch goes on.
     pub next: i64,
     pub records: BTreeMap<i64, Record>,
@@ -246,8 +247,12 @@ impl Fetched {
     fn of(data: &PartitionData, from: i64) -> Self {
         let bytes = data.records.as_ref().and_then(Records::bytes).cloned();
         let aborted = data.aborted_transactions.as_deref().unwrap_or_default();
-        let mut fetched =
-            Self { log_start: data.log_start_offset, next: from, records: BTreeMap::new() };
+        let mut fetched = Self {
+            last_stable: data.last_stable_offset,
+            log_start: data.log_start_offset,
+            next: from,
+            records: BTreeMap::new(),
+        };
         fetched.take(&bytes.unwrap_or_default(), &mut Aborted::new(aborted));
         fetched
     }

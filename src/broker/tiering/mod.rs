@@ -26,7 +26,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, Semaphore};
 use tokio::task::JoinSet;
 
 use self::metadata_topic::MetadataTopic;
@@ -47,6 +47,9 @@ use crate::types::{SortedMap, TopicPartition};
 const SCAN_PAUSE: Duration = Duration::from_millis(20);
 /// Minimum time between two reads of all metadata partitions.
 const MIN_SWEEP_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Maximum number of replicas that are synced at a time.
+const DISK_THREADS: usize = 4;
 
 /// The store in the settings.
 #[derive(Clone, Debug)]
@@ -137,6 +140,8 @@ pub struct Tiering {
     /// Of all topics.
     pub stats: Arc<TopicStats>,
     metadata: MetadataTopic,
+    /// Thousands of workers would otherwise each get a thread that waits for the disk.
+    disk_work: Semaphore,
     copies: Limiter,
     deletions: Limiter,
     /// See `Worker::confirm_image`.
@@ -165,6 +170,7 @@ impl Tiering {
             store,
             metadata: MetadataTopic::new(&config),
             stats: Arc::default(),
+            disk_work: Semaphore::new(DISK_THREADS),
             copies: Limiter::default(),
             deletions: Limiter::default(),
             confirmation: SharedCall::default(),

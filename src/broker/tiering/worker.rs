@@ -280,6 +280,7 @@ impl Worker {
         let downloader = Arc::clone(&self.tiering.downloader);
         let remote = RemoteLog { history, downloader, stats: Arc::clone(&self.shared.stats) };
         let wake = Arc::clone(&self.shared.wake);
+        let _turn = self.tiering.disk_work.acquire().await;
         replica.call(move |partition, view| partition.set_remote(view, remote, wake)).await?;
         if self.published.replace(replica.clone()).is_none() && self.id.partition == 0 {
             self.warn_of_few_replicas();

@@ -399,6 +399,10 @@ pub async fn check_records(
         let fetched = connection.fetch(place, read.end, committed).await;
         let Some(fetched) = fetched.filter(|it| it.log_start == start) else { return false };
         if fetched.next == read.end {
+            // Remote records have not arrived in time.
+            if is_quiet && place.0 != Kind::Compacted && read.end < fetched.last_stable {
+                return false;
+            }
             break;
         }
         read.end = fetched.next;

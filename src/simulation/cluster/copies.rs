@@ -182,7 +182,8 @@ impl World {
             let logs = self.committed.logs.iter().filter(|(name, _)| !is_compacted(name));
             let logs = logs.filter(|(name, _)| !disowned.contains(*name));
             for (name, log) in logs.filter(|(name, _)| self.replicas(name).contains(&id)) {
-                let mut bases = log.batches.range(log.start..).map(|(base, _)| *base);
+                let start = log.start.max(self.local_start(id, name).unwrap_or_default());
+                let mut bases = log.batches.range(start..).map(|(base, _)| *base);
                 if let Some(base) = bases.find(|it| !copies.contains_key(&(name.clone(), *it))) {
                     return Err(format!("{name} on {id} lacks the batch at {base}"));
                 }

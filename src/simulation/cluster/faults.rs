@@ -140,9 +140,10 @@ impl World {
         self.network.restart_proxy(id, port, until);
     }
 
-    /// Ends the faults of the network and of clocks.
+    /// Ends the faults of the network, of clocks and of the store.
     pub(super) fn heal(&mut self) {
         self.network.heal();
+        self.repair_store();
         self.skewed = self.skewed.map(|(id, _)| (id, self.now));
     }
 

@@ -19,7 +19,9 @@ use super::network::{
     Answer, BROKER_PORT, CONTROLLER_PORT, Envelope, Message, Network, address, unanswered,
 };
 use super::planted::{EpochFiles, Planted, lead_unregistered};
+use super::tiering::MemoryStore;
 use crate::broker::BrokerParts;
+use crate::broker::tiering::RemoteStore;
 use crate::cluster::ClusterImage;
 use crate::config::Config;
 use crate::network::{Admissions, ConnectionInfo, ConnectionLimits};
@@ -202,6 +204,7 @@ pub struct Host {
     planted: Planted,
     old_epochs: EpochFiles,
     pub backup: Option<Snapshot>,
+    pub store: Option<Arc<MemoryStore>>,
     pub process: Option<Process>,
 }
 
@@ -224,6 +227,7 @@ impl Host {
             planted,
             old_epochs: EpochFiles::default(),
             backup: None,
+            store: None,
             process: None,
         }
     }
@@ -256,6 +260,10 @@ impl Host {
         timeline.clock.shift(self.skew);
         let platform = Platform {
             transport: network.of((self.id, self.life)),
+            remote_store: self
+                .store
+                .clone()
+                .map(|objects| RemoteStore { objects, chunk_size: 256 }),
             ..platform(&self.disk, timeline.clock.clone(), random)
         };
         let planted = self.planted;

@@ -10,7 +10,7 @@ use crate::cluster::{
 };
 use crate::log_manager::LogHolder as _;
 use crate::partition::waiters::Isolation;
-use crate::partition::{Limits, Partition, Position, Reader};
+use crate::partition::{Limits, Partition, PartitionError, Position, Reader};
 use crate::records::batch::batches;
 use crate::simulation::model::{Kind, Model};
 use crate::types::{BrokerId, LeaderEpoch, Offset, TopicId};
@@ -190,7 +190,13 @@ pub fn has_uncommitted_records(nodes: &[Arc<BrokerParts>]) -> bool {
 }
 
 /// When nothing happens any more, the assigned brokers have equal replicas, and others have none.
-pub fn compare_replicas(nodes: &[Arc<BrokerParts>], image: &ClusterImage, history: &History) {
+/// `wait` lets time pass for a download.
+pub fn compare_replicas(
+    nodes: &[Arc<BrokerParts>],
+    image: &ClusterImage,
+    wrong_epochs: &BTreeSet<String>,
+    wait: &mut dyn FnMut(String),
+) {
     for (name, topic) in image.topics.iter() {
         for (number, partition) in (0..).zip(&topic.partitions) {
             let mut all = Vec::new();
@@ -206,9 +212,9 @@ pub fn compare_replicas(nodes: &[Arc<BrokerParts>], image: &ClusterImage, histor
                 assert_eq!(offsets.last_stable, offsets.log_end, "{name}-{number} on {id} hangs");
                 // Each replica deletes and compacts for itself.
                 let is_whole = [Kind::Kept.topic(), Kind::Recreated.topic()].contains(&&**name);
-                let has_wrong_epochs = history.wrong_epochs.contains(&replica.name().to_string());
+                let has_wrong_epochs = wrong_epochs.contains(&replica.name().to_string());
                 let whole =
-                    is_whole.then(|| (log(&replica, has_wrong_epochs), producers(&replica)));
+                    is_whole.then(|| (log(&replica, has_wrong_epochs, wait), producers(&replica)));
                 all.push((offsets.log_end, whole));
             }
             assert!(all.iter().all(|it| *it == all[0]), "{name}-{number} differs: {all:?}");
@@ -218,7 +224,7 @@ pub fn compare_replicas(nodes: &[Arc<BrokerParts>], image: &ClusterImage, histor
 
 /// All bytes of a log. Checks that its leader epochs agree with its batches. After damage the first
 /// epochs can be missing, which looks like the work of retention.
-fn log(replica: &Partition, has_wrong_epochs: bool) -> Vec<u8> {
+fn log(replica: &Partition, has_wrong_epochs: bool, wait: &mut dyn FnMut(String)) -> Vec<u8> {
     let reader = Reader { isolation: Isolation::LogEnd, leader_only: false, follower: None };
     let limits = Limits { max_bytes: 1 << 24, at_least_one: true };
     let mut position = Position {
@@ -229,8 +235,12 @@ fn log(replica: &Partition, has_wrong_epochs: bool) -> Vec<u8> {
     };
     let mut all = Vec::new();
     while position.fetch_offset < replica.offsets().log_end {
-        let bytes =
-            replica.read(&reader, &position, limits).unwrap().slice.unwrap().read().unwrap();
+        let read = replica.read(&reader, &position, limits);
+        if let Err(PartitionError::Remote(error)) = read {
+            wait(format!("{}: {error}", replica.name()));
+            continue;
+        }
+        let bytes = read.unwrap().slice.unwrap().read().unwrap();
         for batch in batches(&bytes).map(Result::unwrap) {
             let (name, header) = (replica.name(), batch.header());
             replica.with_log(&mut |log| {

@@ -13,6 +13,7 @@
 //! any replica has it intact, which `copies.rs` finds out from the disks.
 //!
 //! `groups/` runs consumer, share and streams groups on the same cluster, with the same faults.
+//! `tiering/` adds tiered topics and a failing store.
 //! `single_node.rs` and `replication.rs` are smaller deployments with faults and seeds of their own.
 //! `planted.rs` has the errors that test the simulation itself.
 //!
@@ -39,6 +40,7 @@ mod scale;
 mod scenarios;
 mod settings;
 mod single_node;
+mod tiering;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -101,6 +103,7 @@ struct World {
     loses_power: bool,
     /// The clients are those of `groups/`.
     has_only_groups: bool,
+    store: Option<Arc<tiering::MemoryStore>>,
 }
 
 impl World {
@@ -146,6 +149,7 @@ impl World {
                 && deployment.min_isr() > 1
                 && !deployment.hazards.destroy_copies(),
             has_only_groups: false,
+            store: None,
             deployment,
             random,
         };
@@ -218,6 +222,7 @@ impl World {
             }
         }
         self.now += quantum;
+        self.store.iter().for_each(|store| store.advance_to(self.now));
         for at in 0..self.hosts.len() {
             let id = self.hosts[at].id;
             let _in_log_lines = tracing::info_span!("node", id, at = ?self.now).entered();
@@ -321,6 +326,10 @@ impl World {
 
     fn live(&mut self) {
         self.start_nodes();
+        self.live_with_topics();
+    }
+
+    fn live_with_topics(&mut self) {
         self.spawn_clients();
         // An operator waits for a healthy cluster. Faults pile up higher without one.
         let has_operator = self.deployment.planted == Planted::Nothing && self.random.below(4) > 0;
@@ -329,6 +338,7 @@ impl World {
             let pause = self.up_to(4000);
             self.run(pause);
             trouble += pause;
+            self.disturb_tiering();
             match self.random.below(12) {
                 0 if has_operator => self.operate(),
                 _ => self.disturb(),
@@ -412,7 +422,12 @@ impl World {
             let has_log = |parts: &Arc<BrokerParts>| parts.partitions.get(name, 0).is_ok();
             assert!(!parts.iter().any(has_log), "{name} was deleted and has a log");
         }
-        compare_replicas(&parts, &image, &self.history);
+        drop(topics);
+        let (wrong_epochs, end) = (self.history.wrong_epochs.clone(), self.now + RECOVERY);
+        compare_replicas(&parts, &image, &wrong_epochs, &mut |reason| {
+            assert!(self.now < end, "a replica does not serve its remote records: {reason}");
+            self.step();
+        });
     }
 }
 

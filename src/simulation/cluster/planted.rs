@@ -44,6 +44,10 @@ pub enum Planted {
     OldEpochFile,
     /// A restarted broker leads and follows as before, although it has not registered again.
     LeadsUnregistered,
+    /// Remote segments are deleted before their retention has passed.
+    ExpiresEarly,
+    /// A full store acknowledges uploads, so local segments are deleted without a copy.
+    DeletedWithoutCopy,
 }
 
 /// With `PLANTED=1`, the tests also look for the errors that a usual run has no time for.

@@ -157,7 +157,7 @@ impl World {
     }
 
     /// Runs in longer steps where that delays no message.
-    fn run_idle(&mut self, time: Duration) {
+    pub(super) fn run_idle(&mut self, time: Duration) {
         let end = self.now + time;
         while self.now < end {
             self.step_by(if self.network.is_silent() {

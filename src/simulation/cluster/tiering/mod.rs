@@ -1,0 +1,245 @@
+//! The same cluster, faults and checks with tiered topics, and a store that fails too (`store.rs`).
+//!
+//! Topics become tiered while clients run, and keep little or nothing on disk. An operator pauses
+//! copying, deletes records, and switches tiering off and on. In the end each replica must serve all
+//! records. Then the topics are deleted, with more faults, and the store must become empty.
+//!
+//! `SEEDS=2000 cargo test --release --lib a_tiered_cluster_keeps` runs that many seeds.
+
+mod store;
+
+use std::time::Duration;
+
+use self::store::Condition;
+pub use self::store::MemoryStore;
+use super::brokers::delete;
+use super::deployment::Deployment;
+use super::planted::{Planted, expect_found};
+use super::settings::Range::Between;
+use super::settings::{Range, SWITCH, draw_from};
+use super::{RECOVERY, World};
+use crate::log_manager::LogHolder as _;
+use crate::protocol::messages::delete_records_request::{
+    DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic,
+};
+use crate::protocol::messages::delete_records_response::DeleteRecordsResponse;
+use crate::protocol::messages::incremental_alter_configs_request::{
+    AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
+};
+use crate::protocol::messages::incremental_alter_configs_response::IncrementalAlterConfigsResponse;
+use crate::simulation::clients::{PARTITIONS, Surroundings};
+use crate::simulation::connection::{Connection, Subject};
+use crate::simulation::model::Kind;
+use crate::sys::random::Random;
+use crate::testing::fuzz::{each_seed, pick};
+use crate::types::Offset;
+
+const TIERED: [Kind; 3] = [Kind::Kept, Kind::Expiring, Kind::Recreated];
+
+const ALWAYS: &[(&str, Range)] = &[
+    ("offsets.topic.num.partitions", Between(1, 1)),
+    ("transaction.state.log.num.partitions", Between(1, 1)),
+    ("log.retention.check.interval.ms", Between(500, 5000)),
+    ("remote.log.manager.task.interval.ms", Between(1000, 5000)),
+    ("remote.log.manager.task.retry.backoff.max.ms", Between(1000, 10_000)),
+    ("rlmm.config.remote.log.metadata.topic.num.partitions", Between(1, 3)),
+];
+
+const SOMETIMES: &[(&str, Range)] = &[
+    ("follower.fetch.last.tiered.offset.enable", SWITCH),
+    ("remote.log.manager.copier.thread.pool.size", Between(1, 3)),
+    ("remote.log.manager.copy.max.bytes.per.second", Between(5000, 100_000)),
+    ("remote.log.manager.expiration.thread.pool.size", Between(1, 3)),
+    ("remote.log.reader.max.pending.tasks", Between(2, 20)),
+    ("remote.log.reader.threads", Between(2, 5)),
+];
+
+/// Changes settings of a topic, which are separated by spaces. Tries until that is acknowledged.
+async fn alter(kind: Kind, settings: String, connection: Connection, around: Surroundings) {
+    let configs = settings.split(' ').filter_map(|it| it.split_once('=')).map(|(name, value)| {
+        AlterableConfig { name: name.into(), value: Some(value.into()), ..Default::default() }
+    });
+    let resource = AlterConfigsResource {
+        resource_type: 2,
+        resource_name: kind.topic().into(),
+        configs: configs.collect(),
+        ..Default::default()
+    };
+    let request =
+        IncrementalAlterConfigsRequest { resources: vec![resource], ..Default::default() };
+    loop {
+        let response: Option<IncrementalAlterConfigsResponse> = connection.call(1, &request).await;
+        if response.is_some_and(|it| it.responses[0].error_code == 0) {
+            return around.note(&connection, format!("{kind:?} has {settings}"));
+        }
+        around.rest(1000).await;
+    }
+}
+
+async fn delete_some_records(connection: Connection, around: Surroundings) {
+    let place = (Kind::Expiring, around.random.below(PARTITIONS as u64) as i32);
+    let Some(start) = connection.log_start(place).await else { return };
+    let offset = start + around.random.below(40) as i64;
+    around.model.lock().deleting(place, offset);
+    around.note(&connection, format!("{place:?} is deleted before {offset}"));
+    let partitions =
+        vec![DeleteRecordsPartition { partition_index: place.1, offset, ..Default::default() }];
+    let topic =
+        DeleteRecordsTopic { name: place.0.topic().into(), partitions, ..Default::default() };
+    let request = DeleteRecordsRequest { topics: vec![topic], ..Default::default() };
+    let _: Option<DeleteRecordsResponse> =
+        connection.call_about(Subject::Partition(place), 2, &request).await;
+}
+
+impl World {
+    fn tiered(seed: u64, planted: Planted) -> Self {
+        let random = Random::from_seed(!seed);
+        let mut deployment = Deployment::of_seed(seed, &random).with_hazards(seed);
+        deployment.settings.extend(draw_from(ALWAYS, SOMETIMES, &random));
+        deployment.settings.insert("ottla.remote.storage.url".into(), "file:///unused".into());
+        deployment.quantum = deployment.quantum.max(3 * super::host::QUANTUM);
+        let mut world = Self::deploy(seed, deployment);
+        world.store = Some(MemoryStore::new(random, planted));
+        world.hosts.iter_mut().for_each(|host| host.store.clone_from(&world.store));
+        world.start_nodes();
+        let mut settings = world.draw_tiering();
+        if planted == Planted::ExpiresEarly {
+            settings += " retention.ms=15000";
+        }
+        world.finish("a topic is tiered", world.alter_topic(Kind::Kept, settings));
+        for kind in [Kind::Expiring, Kind::Recreated] {
+            let (change, around) =
+                (world.alter_topic(kind, world.draw_tiering()), world.around.clone());
+            let longest = *pick(&world.random, &[1, 1, 50_000]);
+            world.spawn(async move {
+                around.rest(longest).await;
+                change.await;
+            });
+        }
+        world
+    }
+
+    fn alter_topic(&self, kind: Kind, settings: String) -> impl Future<Output = ()> + use<> {
+        alter(kind, settings, self.connection(), self.around.clone())
+    }
+
+    fn draw_tiering(&self) -> String {
+        let local = pick(&self.random, &["bytes=0", "bytes=1", "bytes=1500", "ms=3000"]);
+        format!("remote.storage.enable=true remote.log.copy.disable=false local.retention.{local}")
+    }
+
+    /// Sometimes a fault of the store, or a change by the operator, if the cluster has tiering.
+    pub(super) fn disturb_tiering(&mut self) {
+        use Condition::{Down, Full, Slow, Uncertain, Wrong};
+        let Some(store) = &self.store else { return };
+        let kind = *pick(&self.random, &TIERED);
+        match self.random.below(60) {
+            0..12 => {
+                let condition = *pick(&self.random, &[Slow, Down, Full, Uncertain, Wrong]);
+                let until = self.now + self.up_to(15_000);
+                self.note(format!("the store is {condition:?} until {until:?}"));
+                store.set_condition(condition, until);
+            }
+            12..18 => self.spawn(self.alter_topic(kind, self.draw_tiering())),
+            18..22 => self.spawn(delete_some_records(self.connection(), self.around.clone())),
+            22 | 23 if kind != Kind::Kept => {
+                let paused =
+                    "remote.log.copy.disable=true local.retention.ms=-2 local.retention.bytes=-2";
+                self.spawn(self.alter_topic(kind, paused.to_owned()));
+            }
+            24 => {
+                // Each replica gives up what it does not have on disk when it learns of this.
+                (0..PARTITIONS).for_each(|it| {
+                    self.around.model.lock().deleting((Kind::Expiring, it), i64::MAX)
+                });
+                let off = "remote.storage.enable=false remote.log.delete.on.disable=true";
+                self.spawn(self.alter_topic(Kind::Expiring, off.to_owned()));
+            }
+            _ => {}
+        }
+    }
+
+    pub(super) fn repair_store(&self) {
+        self.store.iter().for_each(|store| store.set_condition(Condition::Sound, self.now));
+    }
+
+    /// The offset before which a running node needs no records of this log on its disk.
+    pub(super) fn local_start(&self, id: i32, log: &str) -> Option<Offset> {
+        let (topic, number) = log.rsplit_once('-').filter(|_| self.store.is_some())?;
+        let replica = self.process(id)?.parts.partitions.get(topic, number.parse().ok()?).ok()?;
+        let mut start = None;
+        replica.with_log(&mut |log| start = Some(log.local_start_offset()));
+        start
+    }
+
+    /// Runs without faults until no worker fails or lags.
+    fn expect_tiering_to_catch_up(&mut self) {
+        self.wait_until(|world| {
+            let tierings = world.processes().filter_map(|it| it.parts.tiering.as_ref());
+            for partition in tierings.flat_map(|tiering| tiering.partitions()) {
+                let figures = partition.figures.lock();
+                let lags =
+                    figures.copy_lag.count > 0 && *partition.name.topic == *Kind::Kept.topic();
+                if figures.error.is_some() || figures.is_leader && lags {
+                    return Err(format!("{} has {figures:?}", partition.name));
+                }
+            }
+            Ok(())
+        });
+    }
+
+    fn delete_tiered_topics(&mut self) {
+        // Uploads are under way.
+        self.spawn_producers();
+        self.run(self.up_to(5000));
+        self.applications.stop(&self.around);
+        for kind in TIERED {
+            let (connection, brokers) = (self.connection(), self.brokers.clone());
+            self.disturb_tiering();
+            self.finish("a topic is deleted", async move {
+                while brokers.image().topic(kind.topic()).is_some() {
+                    delete(&connection, kind.topic()).await;
+                }
+            });
+        }
+        for _ in 0..self.random.below(4) {
+            self.run(self.up_to(500));
+            self.kill(self.any_node());
+        }
+        self.applications.stop(&self.around);
+        self.wait_until(Self::check_health);
+        let (store, end) = (self.store.clone().unwrap(), self.now + 2 * RECOVERY);
+        while let Some(key) = store.any_key() {
+            assert!(self.now < end, "{key} stays in the store");
+            self.run_idle(Duration::from_secs(1));
+        }
+        self.expect_no_failure();
+    }
+}
+
+fn live(seed: u64, planted: Planted) -> World {
+    let mut world = World::tiered(seed, planted);
+    world.live_with_topics();
+    world.expect_tiering_to_catch_up();
+    world.delete_tiered_topics();
+    world
+}
+
+#[test]
+fn a_tiered_cluster_keeps_its_records_and_leaves_no_objects() {
+    each_seed(2, |seed| {
+        let downloads =
+            live(seed, Planted::Nothing).store.as_ref().unwrap().contents.lock().downloads;
+        // Some seeds keep all of their few records on disk.
+        assert!(downloads > 0 || seed > 1, "nothing was read from the store");
+    });
+}
+
+#[test]
+fn planted_early_deletions_are_found() {
+    expect_found(&[(Planted::ExpiresEarly, 3)], &["is before the log start"], live);
+    if super::planted::wants_all() {
+        let texts = ["all records are read", "are stuck", "without faults"];
+        expect_found(&[(Planted::DeletedWithoutCopy, 20)], &texts, live);
+    }
+}
