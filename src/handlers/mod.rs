@@ -127,6 +127,8 @@ pub enum Outcome<R> {
     Silence,
     /// Send nothing and close the connection, for this reason.
     Close(String),
+    /// Send nothing and close the connection without a warning: the client has made no mistake.
+    Disconnect,
 }
 
 /// What the handler of an API with the response `R` can return.
@@ -147,6 +149,7 @@ impl<R: Response> IntoReply<R> for Outcome<R> {
             Self::Encoded(body) => call.reply_encoded(body),
             Self::Silence => Reply::Silence,
             Self::Close(reason) => call.close(reason),
+            Self::Disconnect => Reply::Close,
         }
     }
 }

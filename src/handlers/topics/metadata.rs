@@ -34,6 +34,12 @@ pub async fn handle(
     request: MetadataRequest,
 ) -> Outcome<MetadataResponse> {
     let image = failover::image(context).await;
+    // As when the last broker stops. A response with topics but no brokers makes librdkafka forget
+    // all addresses, and it may not return to its bootstrap servers.
+    let wants_topics = request.topics.as_ref().is_none_or(|topics| !topics.is_empty());
+    if wants_topics && image.unfenced_brokers().next().is_none() {
+        return Outcome::Disconnect;
+    }
     let view = View { image: &image, listener: &context.connection.listener.name };
     let (version, listener) = (context.api_version, &context.connection.listener);
     let controller = view.any_broker(&context.broker.random);

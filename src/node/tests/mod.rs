@@ -91,6 +91,25 @@ async fn a_broker_keeps_its_records_after_a_restart() {
 }
 
 #[tokio::test]
+async fn the_last_broker_to_stop_describes_no_topics_without_brokers() {
+    let dir = tempfile::tempdir().unwrap();
+    let broker = Broker::start(config(dir.path())).await.unwrap();
+    let mut client = client(&broker);
+    assert_eq!(create(&mut client, "led"), 0);
+    broker.membership.leave(broker.parts()).await;
+    let mut images = broker.parts().image.subscribe();
+    let fenced = images.wait_for(|image| image.unfenced_brokers().count() == 0);
+    within(Duration::from_secs(20), fenced).await.unwrap().unwrap();
+
+    let of_health_check = MetadataRequest { topics: Some(Vec::new()), ..Default::default() };
+    let response: MetadataResponse = client.call(12, &of_health_check);
+    assert!(response.brokers.is_empty());
+    client.send(12, &MetadataRequest { topics: None, ..Default::default() });
+    assert!(client.is_closed());
+    broker.stop().await;
+}
+
+#[tokio::test]
 async fn a_second_broker_on_the_same_directory_is_refused() {
     let dir = tempfile::tempdir().unwrap();
     let first = Broker::start(config(dir.path())).await.unwrap();
