@@ -88,6 +88,9 @@ async fn serve(
         Err(error) if has_flags && is_taken(&error) => return failed(&error, SECOND_BROKER),
         Err(error) => return failed(&error, ""),
     };
+    if let Some(line) = broker.overridden_addresses() {
+        warn!("{line}");
+    }
     // Scripts and test containers wait for this line. From now on the broker serves requests.
     kafka_lines::server_started(&broker.config());
     for line in broker.banner() {

@@ -78,6 +78,20 @@ def a_wrong_address_can_be_removed(binary: str) -> None:
             until("the static address is back", lambda: addresses(binary, broker.address) == [broker.address])
 
 
+def a_start_warns_of_a_stored_address_that_differs(binary: str) -> None:
+    with tempfile.TemporaryDirectory() as directory, Broker(directory, binary=binary) as broker:
+        broker.format()
+        broker.start()
+        for address in broker.address, f"localhost:{broker.ports[0]}":
+            expect("Completed", advertise(binary, broker.address, 1, address))
+            broker.stop()
+            broker.start()
+        warnings = "\n".join(re.findall(f"WARN.*{KEY}.*", broker.log.read_text()))
+        expect(rf"\A.*=PLAINTEXT://localhost:\d+ overrides the static PLAINTEXT://{broker.address}.*\Z", warnings)
+        expect("Completed", tool(binary, warnings.split("`")[1].removeprefix("ottla ")))
+        expect(broker.address, addresses(binary, broker.address)[0])
+
+
 def kafka_uses_the_static_address(binary: str) -> None:
     with tempfile.TemporaryDirectory() as directory, Broker(directory, binary=binary) as broker:
         broker.format()
@@ -103,5 +117,6 @@ def options(parser: argparse.ArgumentParser) -> None:
 
 
 def run(arguments: argparse.Namespace) -> tuple[int, ...]:
-    steps = [a_cluster_follows_and_no_leader_changes, a_wrong_address_can_be_removed, kafka_uses_the_static_address]
+    steps = [a_cluster_follows_and_no_leader_changes, a_wrong_address_can_be_removed, a_start_warns_of_a_stored_address_that_differs,
+             kafka_uses_the_static_address]
     return tuple(run_steps(steps, str(arguments.binary or software.ottla())))

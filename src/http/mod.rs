@@ -125,6 +125,7 @@ impl Started {
 pub struct Http {
     node: Arc<HttpState>,
     address: SocketAddr,
+    exporter_address: Option<SocketAddr>,
     slots: PortSlots,
     thread: Runtimes,
 }
@@ -193,19 +194,25 @@ impl Http {
             others: Slots::new(others, CONNECTION_GRACE, clock.clone()),
             for_data: Slots::new(MAX_DATA_REQUESTS, DATA_GRACE, clock),
         };
-        let http = Self { node: Arc::default(), address, slots, thread };
+        let http = Self { node: Arc::default(), address, exporter_address: None, slots, thread };
         http.add_port(listener, Routes::All)?;
         info!("Serving health and metrics at http://{address}");
         Ok(http)
     }
 
     /// Also serves the metrics on the JMX exporter's port, with the same TLS and login.
-    pub fn serve_as_exporter(&self, listener: Listener) -> io::Result<()> {
+    pub fn serve_as_exporter(&mut self, listener: Listener) -> io::Result<()> {
         let address = listener.local_address();
         info!(
             "Serving metrics at {address} in place of the JMX exporter, whose rules have no effect"
         );
+        self.exporter_address = Some(address);
         self.add_port(listener, Routes::Exporter)
+    }
+
+    /// Where the JMX exporter's port is bound, if it is served.
+    pub fn exporter_address(&self) -> Option<SocketAddr> {
+        self.exporter_address
     }
 
     fn add_port(&self, listener: Listener, routes: Routes) -> io::Result<()> {

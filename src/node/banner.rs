@@ -18,6 +18,26 @@ impl Broker {
         first.map(|it| local::reachable(it.local_address()).to_string()).unwrap_or_default()
     }
 
+    /// A warning if clients get stored addresses in place of those in the static settings.
+    pub(crate) fn overridden_addresses(&self) -> Option<String> {
+        let dynamic =
+            advertised::dynamic(self.config().node(), &self.core.parts.controller.image())?;
+        let list = |all: &[Endpoint]| Vec::from_iter(all.iter().map(Endpoint::to_string)).join(",");
+        let is_same = dynamic.len() == self.advertised.len()
+            && dynamic.iter().all(|it| self.advertised.contains(it));
+        (!is_same).then(|| {
+            format!(
+                "The stored dynamic advertised.listeners={} overrides the static {}. To remove it, \
+                 run `ottla configs --bootstrap-server {} --alter --broker {} --delete-config \
+                 advertised.listeners`",
+                list(&dynamic),
+                list(&self.advertised),
+                self.bootstrap_server(),
+                self.node_id()
+            )
+        })
+    }
+
     /// The last lines of a start.
     pub(crate) fn banner(&self) -> Vec<String> {
         let config = self.config();

@@ -69,9 +69,9 @@ fn bind_one(
 
 /// Starts the HTTP server on `ottla.http.listener`, if that is set, and on the JMX exporter's port.
 pub fn serve_http(config: &Config, descriptors: usize) -> Result<Option<Http>, StartError> {
-    let http = serve_http_listener(config, descriptors)?;
+    let mut http = serve_http_listener(config, descriptors)?;
     let Some((host, port)) = config.exporter_address() else { return Ok(http) };
-    match &http {
+    match &mut http {
         Some(http) if http.address().port() == port => {}
         Some(http) => match listen_for_http(host, port) {
             Ok(listener) => http.serve_as_exporter(listener).map_err(StartError::Thread)?,
@@ -115,6 +115,7 @@ fn serve_http_listener(config: &Config, descriptors: usize) -> Result<Option<Htt
 pub fn exposure_warning<'l>(
     listeners: impl Iterator<Item = &'l Listener>,
     http: Option<SocketAddr>,
+    exporter: Option<SocketAddr>,
 ) -> Option<String> {
     let is_exposed = |address: &SocketAddr| !address.ip().to_canonical().is_loopback();
     let (mut exposed, mut restricted, mut settings) = (Vec::new(), Vec::new(), Vec::new());
@@ -132,6 +133,10 @@ pub fn exposure_warning<'l>(
     if let Some(address) = http.filter(is_exposed) {
         exposed.push(format!("HTTP ({address})"));
         settings.push(format!("ottla.http.listener=127.0.0.1:{}", address.port()));
+    }
+    if let Some(address) = exporter.filter(is_exposed) {
+        exposed.push(format!("the JMX exporter's port ({address})"));
+        settings.push(format!("-javaagent:JAR=127.0.0.1:{}:FILE", address.port()));
     }
     (!exposed.is_empty()).then(|| {
         format!(
@@ -274,7 +279,7 @@ mod tests {
             let config = Config::from_overrides(&[("listeners", listeners)]).unwrap();
             let kinds = [ListenerKind::Broker, ListenerKind::Controller];
             let bound = kinds.map(|kind| bind(&config, kind, &Tls::default()).unwrap());
-            exposure_warning(bound.iter().flatten(), http.parse().ok())
+            exposure_warning(bound.iter().flatten(), http.parse().ok(), None)
         };
         let local = "PLAINTEXT://localhost:0,CONTROLLER://127.0.0.1:0";
         assert_eq!(warning(local, "[::1]:9404"), None);
@@ -285,6 +290,15 @@ mod tests {
         assert!(line.contains("PLAINTEXT (") && !line.contains("CONTROLLER ("), "{line}");
         let advice = line.split(['=', ';']).nth(1).unwrap();
         assert_eq!(warning(advice, ""), None, "{advice}");
+    }
+
+    #[test]
+    fn the_port_of_the_jmx_exporter_can_be_exposed_alone() {
+        let http = "127.0.0.1:9404".parse().ok();
+        let warning = |exporter: &str| exposure_warning([].iter(), http, exporter.parse().ok());
+        assert_eq!(warning("127.0.0.1:7071"), None);
+        let line = warning("[::]:7071").unwrap();
+        assert!(line.contains("([::]:7071)") && line.contains("=127.0.0.1:7071:"), "{line}");
     }
 
     fn bind_ssl(settings: &[(&str, &str)]) -> Result<Vec<Listener>, StartError> {
@@ -304,7 +318,7 @@ mod tests {
             let mut settings: Vec<_> = keys.iter().map(|(key, text)| (&**key, &**text)).collect();
             settings.push(("listener.name.ssl.ssl.client.auth", client_auth));
             let listeners = bind_ssl(&settings).unwrap();
-            assert_eq!(exposure_warning(listeners.iter(), None).is_some(), is_exposed);
+            assert_eq!(exposure_warning(listeners.iter(), None, None).is_some(), is_exposed);
         }
     }
 

@@ -324,7 +324,8 @@ fn warn_of_exposure<'l>(
     http: Option<&Http>,
 ) {
     let open_http = http.filter(|_| !config.get(keys::OTTLA_HTTP_METRICS_LOGIN_ENABLE));
-    if let Some(line) = listeners::exposure_warning(bound, open_http.map(Http::address)) {
+    let exporter = open_http.and_then(Http::exporter_address);
+    if let Some(line) = listeners::exposure_warning(bound, open_http.map(Http::address), exporter) {
         warn!("{line}");
     }
 }
