@@ -245,12 +245,40 @@ def edits_of_confluents_format_command_add_users() -> None:
     same(f"exit code after {output}", 1, code)
 
 
+def formatting_needs_no_voters() -> None:
+    """A single node gets the user. With ZooKeeper, the command has no effect and says so."""
+    user, file = "--add-scram SCRAM-SHA-256=[name=alice,password=secret]", "/etc/kafka/kafka.properties"
+    edited = f"cd /etc/confluent/docker; sed -i 's/kafka-storage format/& {user}/' ensure; exec ./run"
+    own = f"kafka-storage format -g -t $CLUSTER_ID -c {file} {user}; exec "
+    for script, node in (edited, 1), (own + "/etc/confluent/docker/launch", 2), (own + f"kafka-server-start {file}", 1):
+        keeps_data(DATA, command=["sh", "-ec", script], KAFKA_NODE_ID=node,
+                   inside=["kafka-configs --bootstrap-server localhost:9092 --describe --user alice | grep SCRAM-SHA-256"])
+        with broker(command=["sh", "-ec", script], KAFKA_BROKER_ID=node, KAFKA_ZOOKEEPER_CONNECT="localhost:2181"):
+            expect("WARN kafka-storage format .* no effect.*kafka-configs", docker("logs", BROKER))
+            write()
+            read()
+    code, output = attempt("run", "--rm", "--env=KAFKA_CONTROLLER_QUORUM_BOOTSTRAP_SERVERS=localhost:9093", IMAGE, "sh", "-ec", edited)
+    same("exit code", 1, code)
+    expect("you must specify one of the following: --standalone", output)
+
+
+def variables_take_precedence_over_a_replaced_file() -> None:
+    script = "echo num.partitions=3 > /etc/kafka/kafka.properties; exec /etc/confluent/docker/run"
+    with broker(command=["sh", "-c", script], KAFKA_NUM_PARTITIONS=2, KAFKA_CREATE_TOPICS="a"):
+        same("partitions", "a:0:0\na:1:0\n", job(f"kafka-get-offsets --bootstrap-server {INSIDE}"))
+
+
+def licences_are_included() -> None:
+    expect("(?s)Apache License.*Copyright 2008 Google", job("cd /usr/share/doc/ottla; cat LICENSE NOTICE"))
+
+
 def metrics_are_on_the_port_of_the_jmx_exporter() -> None:
     agent = "-javaagent:/opt/jmx_prometheus_javaagent-0.20.0.jar={}:/opt/kafka.yml"
     with broker(KAFKA_OPTS=agent.format(7071) + " -javaagent:/opt/jolokia.jar=port=8778"):
         for path in "/metrics", "/", "/api/overview":
             expect("kafka_server_replicamanager", job(f"curl -fsS {BROKER}:7071{path}"))
         expect("jolokia.jar has no effect", docker("logs", BROKER))
+        expect(r"without authentication to .*JMX exporter's port \(\S+:7071\)", docker("logs", BROKER))
     with broker(EXTRA_ARGS=agent.format(9404)):
         same("warnings", [], re.findall("WARN.*JMX", docker("logs", BROKER)))
     with broker(KAFKA_OPTS=agent.format(7071), KAFKA_OTTLA_HTTP_METRICS_LOGIN_ENABLE="true", KAFKA_CLIENT_USERS="alice",
@@ -338,6 +366,7 @@ def failures_on_demand_need_their_variable():
 STEPS = [no_settings_serve_the_host_and_other_containers, an_empty_host_is_the_name_of_the_container, apache, confluent, bitnami, wurstmeister,
          debezium, strimzi, data_of_earlier_images_is_found, a_volume_of_another_user_is_explained,
          apaches_steps_are_sourced_one_by_one, copies_of_confluents_steps_find_their_helpers, edits_of_confluents_format_command_add_users,
+         formatting_needs_no_voters, variables_take_precedence_over_a_replaced_file, licences_are_included,
          metrics_are_on_the_port_of_the_jmx_exporter, the_log_and_the_process_look_like_kafkas, topics_have_options_of_kafka_topics,
          confluents_schema_registry, a_schema_registry_with_logins, failures_on_demand_need_their_variable]
 

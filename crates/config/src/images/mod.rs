@@ -18,7 +18,7 @@ pub mod variables;
 use std::path::Path;
 
 use self::variables::Variables;
-use super::sources::{Gathered, Given, GivenSettings};
+use super::sources::{Gathered, Given, GivenSettings, Sources};
 use super::without_file::{self, ADVERTISED, LISTENERS, Port};
 use super::{ConfigError, keys};
 
@@ -36,7 +36,7 @@ const TEMPLATE_HEAD: &str = "# Defaults of Ottla's image.";
 /// Set by Confluent's `launch` when it names its edited file.
 const FILE_HAS_EDITS: &str = "OTTLA_FILE_HAS_EDITS";
 
-/// The line that Confluent's file has for the format tool.
+/// The line that Confluent's file has for scripts that start the broker without `launch`.
 const TEMPLATE_VOTERS: (&str, &str) = ("controller.quorum.voters", "1@localhost:9093");
 
 /// Where the data of Kafka's own `server.properties` is.
@@ -75,6 +75,17 @@ impl Template {
         without_file::SETTINGS.iter().chain(&TEMPLATE_LINES).any(|line| *line == (key, value))
             || (self.has_only_edits && (key, value) == TEMPLATE_VOTERS)
     }
+}
+
+/// Makes a tool read Confluent's file as `launch` does. Returns false for other files.
+pub fn read_as_launch(sources: &mut Sources) -> bool {
+    let file = sources.file.as_deref().and_then(|file| std::path::absolute(file).ok());
+    let is_confluents = Variables(&sources.env).is_in_image()
+        && file.is_some_and(|file| file == Path::new("/etc/kafka/kafka.properties"));
+    if is_confluents {
+        sources.env.push((FILE_HAS_EDITS.to_owned(), "true".to_owned()));
+    }
+    is_confluents
 }
 
 /// What a node in the image knows about its container.

@@ -8,7 +8,7 @@ use clap::{Parser, Subcommand};
 
 use super::format::{self, Platform, directories};
 use crate::cluster::features::{print_dependencies, print_mapping};
-use crate::config::{Config, Sources};
+use crate::config::{Config, Sources, images};
 use crate::log_manager::meta_properties::MetaProperties;
 use crate::log_manager::verify::verify;
 use crate::raft;
@@ -68,13 +68,18 @@ impl Tool for Options {
         match self.command {
             Command::Info { config } => info(&load(config)?, &*RealDisk::shared(), console.out),
             Command::Format(arguments) => {
-                let config = load(arguments.config.clone())?;
+                let mut sources = Sources::from_process(arguments.config.clone(), Vec::new());
+                let is_for_launch = images::read_as_launch(&mut sources);
+                let config = Config::load(sources).map_err(|it| Failure::Told(it.to_string()))?;
                 let platform = Platform {
                     disk: RealDisk::shared(),
                     random: Random::from_system(),
                     now: SystemClock::shared().wall(),
                 };
-                format::run(&arguments, &config, &platform, console.out)
+                match is_for_launch {
+                    true => format::run_for_launch(arguments, &config, &platform, console.out),
+                    false => format::run(&arguments, &config, &platform, console.out),
+                }
             }
             Command::Verify { config, discard_damaged } => {
                 check(&load(config)?, &RealDisk::shared(), discard_damaged, console.out)

@@ -91,6 +91,27 @@ pub fn run(
     Ok(())
 }
 
+/// Formats for the image's `launch`, which also starts nodes whose settings name no quorum.
+pub fn run_for_launch(
+    mut arguments: Arguments,
+    config: &Config,
+    platform: &Platform,
+    out: &mut dyn Write,
+) -> Result<(), Failure> {
+    if config.uses_zookeeper() {
+        return Ok(writeln!(
+            out,
+            "WARN kafka-storage format and its options have no effect: with zookeeper.connect, the \
+             broker formats its directories when it has found its cluster. Add users with \
+             kafka-configs after the start."
+        )?);
+    }
+    let has_choice = arguments.no_initial_controllers || arguments.initial_controllers.is_some();
+    let is_alone = config.node().is_controller && !config.has_quorum_settings();
+    arguments.standalone |= is_alone && !has_choice;
+    run(&arguments, config, platform, out)
+}
+
 fn refuse<T>(text: impl Into<String>) -> Result<T, Failure> {
     Err(Failure::Told(text.into()))
 }
