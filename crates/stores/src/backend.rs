@@ -1,137 +1,259 @@
 //! The client for each kind of store, and what an interrupted upload leaves there.
 
-use std::path::PathBuf;
+use std::io;
+use std::net::IpAddr;
 use std::time::Duration;
-use std::{fs, io};
 
-use hyper::{Method, Request, StatusCode};
-use object_store::aws::{AmazonS3, AmazonS3Builder};
-use object_store::azure::MicrosoftAzureBuilder;
+use hyper::header::AUTHORIZATION;
+use hyper::http::request::Builder;
+use hyper::{Method, Request, StatusCode, Uri};
+use object_store::aws::{AmazonS3, AmazonS3Builder, AmazonS3ConfigKey};
+use object_store::azure::{
+    AzureAccessKey, AzureAuthorizer, AzureConfigKey, AzureCredential, MicrosoftAzure,
+    MicrosoftAzureBuilder,
+};
 use object_store::client::HttpRequestBody;
-use object_store::gcp::GoogleCloudStorageBuilder;
-use object_store::local::LocalFileSystem;
-use object_store::multipart::MultipartStore as _;
+use object_store::gcp::{GoogleCloudStorage, GoogleCloudStorageBuilder, GoogleConfigKey};
+use object_store::multipart::MultipartStore;
 use object_store::path::Path;
 use object_store::signer::{SignedUrlOptions, Signer as _};
-use object_store::{ObjectStore, RetryConfig};
+use object_store::{ObjectStore, ObjectStoreExt as _, RetryConfig};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
+use crate::checksums::Checksums;
+use crate::directory::Directory;
 use crate::http::{Connections, elements};
-use crate::settings::{Kind, StoreSettings};
-use crate::sys::page_cache::run_blocking;
+use crate::settings::{Kind, StoreSettings, checked_endpoint};
 
 /// Retries are few and quick, because callers back off and report.
 const RETRIES: usize = 2;
 const RETRY_TIMEOUT: Duration = Duration::from_secs(2);
 const SIGNATURE_LIFETIME: Duration = Duration::from_secs(900);
+const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'/').remove(b'-').remove(b'.').remove(b'_');
 
+/// Variables of other clients that choose an identity or a route.
+const UNREAD_VARIABLES: [&str; 5] =
+    ["_PROFILE", "_CREDENTIALS_FILE", "_CA_BUNDLE", "_PROXY_URL", "_CONNECTION_STRING"];
+
+/// The environment of the process.
+pub type Variables = [(String, String)];
+
+/// The connections and the bucket's URL are for requests that the library lacks.
 pub enum Backend {
     S3(AmazonS3, Connections),
-    Directory(LocalFileSystem, PathBuf),
-    /// Azure drops the blocks of an interrupted upload by itself, and GCS with a rule of the bucket.
-    Other(Box<dyn ObjectStore>),
+    Gcs { bucket: GoogleCloudStorage, connections: Connections, url: String },
+    Azure { container: MicrosoftAzure, connections: Connections, url: String, account: String },
+    Directory(Directory),
 }
 
-impl Backend {
-    /// The settings take precedence over the usual variables of each store.
-    pub fn open(settings: &StoreSettings) -> io::Result<Self> {
-        let connections = Connections::new(settings.checks_certificate, settings.request_timeout);
+/// Applies the variables, and then the settings. The three builders have no trait in common.
+macro_rules! configured {
+    ($builder:ty, $prefix:literal, $settings:expr, $variables:expr) => {{
         let retry = RetryConfig {
             max_retries: RETRIES,
             retry_timeout: RETRY_TIMEOUT,
             ..Default::default()
         };
-        // The three builders have the same methods, and no trait for them.
-        macro_rules! build {
-            ($builder:expr) => {{
-                let mut builder =
-                    $builder.with_retry(retry).with_http_connector(connections.clone());
-                for (name, value) in &settings.options {
-                    builder = builder.with_config(name.parse()?, value);
-                }
-                builder.build()?
-            }};
+        let mut builder = <$builder>::new().with_retry(retry);
+        for (name, value) in $variables.iter().filter(|it| it.0.starts_with($prefix)) {
+            if UNREAD_VARIABLES.iter().any(|it| name.ends_with(it)) {
+                tracing::warn!("The variable {name} has no effect on remote storage");
+            } else if let Ok(key) = name.to_ascii_lowercase().parse() {
+                builder = builder.with_config(key, value);
+            }
         }
-        let bucket = &settings.bucket;
-        Ok(match settings.kind {
-            Kind::S3 => {
-                let builder = AmazonS3Builder::from_env().with_bucket_name(bucket);
-                Self::S3(build!(builder.with_disable_bulk_delete(true)), connections)
-            }
-            Kind::Gcs => {
-                let builder = GoogleCloudStorageBuilder::from_env().with_bucket_name(bucket);
-                Self::Other(Box::new(build!(builder.with_disable_bulk_delete(true))))
-            }
-            Kind::Azure => Self::Other(Box::new(build!(
-                MicrosoftAzureBuilder::from_env().with_container_name(bucket)
-            ))),
+        for (name, value) in &$settings.options {
+            builder = builder.with_config(name.parse()?, value);
+        }
+        builder
+    }};
+}
+
+/// The endpoint with the bucket as its subdomain. An address has none.
+pub fn virtual_host(endpoint: &str, bucket: &str) -> Option<String> {
+    let uri = endpoint.parse::<Uri>().ok()?;
+    let is_name = uri.host()?.trim_matches(['[', ']']).parse::<IpAddr>().is_err();
+    is_name.then(|| endpoint.replacen("://", &format!("://{bucket}."), 1))
+}
+
+pub fn unless_missing(result: io::Result<()>) -> io::Result<()> {
+    result
+        .or_else(|error| if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) })
+}
+
+impl Backend {
+    pub fn open(settings: &StoreSettings, variables: &Variables) -> io::Result<Self> {
+        let mut variables = variables.to_vec();
+        variables.retain(|(name, value)| {
+            !value.is_empty() && !settings.unused_variables.iter().any(|it| name.starts_with(it))
+        });
+        if let Some(needed) = settings.needed_variable
+            && !variables.iter().any(|it| it.0.starts_with(needed))
+        {
+            return Err(io::Error::other(format!(
+                "storage.aws.credentials.provider.class needs a variable {needed}*"
+            )));
+        }
+        let connections = Connections::new(settings.checks_certificate, settings.request_timeout);
+        match settings.kind {
+            Kind::S3 => Self::s3(settings, &variables, connections),
+            Kind::Gcs => Self::gcs(settings, &variables, connections),
+            Kind::Azure => Self::azure(settings, &variables, connections),
             Kind::Directory => {
-                if settings.is_from_url {
-                    fs::create_dir_all(bucket)?;
-                }
-                let files = LocalFileSystem::new_with_prefix(bucket)?;
-                Self::Directory(files.with_fsync(true).with_automatic_cleanup(true), bucket.into())
+                Directory::open(settings.bucket.as_ref(), settings.is_from_url).map(Self::Directory)
             }
-        })
+        }
+    }
+
+    fn s3(
+        settings: &StoreSettings,
+        variables: &Variables,
+        connections: Connections,
+    ) -> io::Result<Self> {
+        use AmazonS3ConfigKey::{Endpoint, S3Endpoint};
+        let mut builder = configured!(AmazonS3Builder, "AWS_", settings, variables);
+        let endpoint = [S3Endpoint, Endpoint].iter().find_map(|it| builder.get_config_value(it));
+        let endpoint =
+            endpoint.as_deref().map(checked_endpoint).transpose().map_err(io::Error::other)?;
+        if settings.is_virtual_hosted {
+            let host = endpoint.and_then(|it| virtual_host(it, &settings.bucket));
+            builder =
+                builder.with_virtual_hosted_style_request(endpoint.is_none() || host.is_some());
+            if let Some(host) = host {
+                builder = builder.with_config(S3Endpoint, host);
+            }
+        }
+        let builder = builder.with_bucket_name(&settings.bucket).with_disable_bulk_delete(true);
+        Ok(Self::S3(builder.with_http_connector(connections.clone()).build()?, connections))
+    }
+
+    fn gcs(
+        settings: &StoreSettings,
+        variables: &Variables,
+        connections: Connections,
+    ) -> io::Result<Self> {
+        let builder = configured!(GoogleCloudStorageBuilder, "GOOGLE_", settings, variables);
+        let endpoint = builder.get_config_value(&GoogleConfigKey::BaseUrl);
+        let endpoint = endpoint.as_deref().unwrap_or("https://storage.googleapis.com");
+        let endpoint = checked_endpoint(endpoint).map_err(io::Error::other)?;
+        let bucket = builder
+            .with_config(GoogleConfigKey::BaseUrl, endpoint)
+            .with_bucket_name(&settings.bucket)
+            .with_disable_bulk_delete(true)
+            .with_http_connector(Checksums::new(connections.clone(), None))
+            .build()?;
+        Ok(Self::Gcs { bucket, connections, url: format!("{endpoint}/{}", settings.bucket) })
+    }
+
+    fn azure(
+        settings: &StoreSettings,
+        variables: &Variables,
+        connections: Connections,
+    ) -> io::Result<Self> {
+        let mut builder = configured!(MicrosoftAzureBuilder, "AZURE_", settings, variables);
+        if let Some((_, url)) = variables.iter().find(|it| it.0 == "IDENTITY_ENDPOINT") {
+            builder = builder.with_msi_endpoint(url);
+        }
+        let value = |key| builder.get_config_value(&key);
+        // With these the library would upload to another place than deletions go to.
+        for key in [AzureConfigKey::UseEmulator, AzureConfigKey::UseFabricEndpoint] {
+            if value(key).is_some_and(|it| it != "false") {
+                return Err(io::Error::other(format!(
+                    "{} is not supported; give the endpoint",
+                    key.as_ref().to_uppercase()
+                )));
+            }
+        }
+        let account = value(AzureConfigKey::AccountName).ok_or_else(|| {
+            io::Error::other("storage.azure.account.name or AZURE_STORAGE_ACCOUNT_NAME is missing")
+        })?;
+        let endpoint = value(AzureConfigKey::Endpoint)
+            .unwrap_or_else(|| format!("https://{account}.blob.core.windows.net"));
+        let endpoint = checked_endpoint(&endpoint).map_err(io::Error::other)?;
+        let key = value(AzureConfigKey::AccessKey).map(|key| AzureAccessKey::try_new(&key));
+        let key = key.transpose().map_err(|_| io::Error::other("the account key is not base64"))?;
+        let signer = key.map(|key| (AzureCredential::AccessKey(key), account.clone()));
+        let container = builder
+            .with_endpoint(endpoint.to_owned())
+            .with_container_name(&settings.bucket)
+            .with_http_connector(Checksums::new(connections.clone(), signer))
+            .build()?;
+        let url = format!("{endpoint}/{}", settings.bucket);
+        Ok(Self::Azure { container, connections, url, account })
     }
 
     pub fn objects(&self) -> &dyn ObjectStore {
         match self {
             Self::S3(bucket, _) => bucket,
-            Self::Directory(files, _) => files,
-            Self::Other(store) => &**store,
+            Self::Gcs { bucket, .. } => bucket,
+            Self::Azure { container, .. } => container,
+            Self::Directory(directory) => &directory.files,
         }
     }
 
-    /// Fails if the directory is gone, as when its volume is not mounted. Uploads would create it on
-    /// another disk, and deletions would succeed.
-    pub async fn check_root(&self) -> io::Result<()> {
-        let Self::Directory(_, root) = self else { return Ok(()) };
-        let path = root.clone();
-        let found = run_blocking(move || fs::metadata(path)).await;
-        found.map(drop).map_err(|error| io::Error::other(format!("{}: {error}", root.display())))
+    pub async fn delete(&self, path: &Path) -> io::Result<()> {
+        match self {
+            Self::Directory(directory) => directory.delete(path).await,
+            // The library sends a batch, in whose result a missing container is a missing blob.
+            Self::Azure { container, connections, url, account } => {
+                let url = format!("{url}/{}", utf8_percent_encode(path.as_ref(), ESCAPED));
+                let mut request = Request::delete(url)
+                    .body(HttpRequestBody::empty())
+                    .map_err(io::Error::other)?;
+                let credential = container.credentials().get_credential().await?;
+                AzureAuthorizer::new(&credential, account).try_authorize(&mut request)?;
+                let response = connections.send(request).await.map_err(io::Error::other)?;
+                match response.status() {
+                    StatusCode::ACCEPTED | StatusCode::NOT_FOUND => Ok(()),
+                    status => Err(io::Error::other(format!(
+                        "Delete Blob: {status} {}",
+                        response.body().escape_ascii()
+                    ))),
+                }
+            }
+            _ => unless_missing(self.objects().delete(path).await.map_err(Into::into)),
+        }
     }
 
+    /// The error is `Unsupported` if the store denies or lacks the requests.
     pub async fn abort_uploads(&self, path: &Path) -> io::Result<()> {
         match self {
             Self::S3(bucket, connections) => {
-                abort_multipart_uploads(bucket, connections, path).await
+                let query = SignedUrlOptions::new()
+                    .with_query([("uploads", ""), ("prefix", path.as_ref())]);
+                let root = Path::default();
+                let url =
+                    bucket.signed_url_opts(Method::GET, &root, SIGNATURE_LIFETIME, &query).await?;
+                abort_listed(Request::get(url.as_str()), bucket, connections, path).await
             }
-            Self::Directory(files, _) => {
-                let file = files.path_to_filesystem(path)?;
-                run_blocking(move || remove_staged(&file)).await
+            Self::Gcs { bucket, connections, url } => {
+                let prefix = utf8_percent_encode(path.as_ref(), ESCAPED);
+                let mut list = Request::get(format!("{url}?uploads&prefix={prefix}"));
+                let token = &bucket.credentials().get_credential().await?.bearer;
+                if !token.is_empty() {
+                    list = list.header(AUTHORIZATION, format!("Bearer {token}"));
+                }
+                abort_listed(list, bucket, connections, path).await
             }
-            Self::Other(_) => Ok(()),
+            // Azure drops uncommitted blocks after a week.
+            Self::Azure { .. } => Ok(()),
+            Self::Directory(directory) => directory.abort_uploads(path).await,
         }
     }
 }
 
-/// The library writes `NAME#NUMBER`, and then renames it.
-fn remove_staged(file: &std::path::Path) -> io::Result<()> {
-    let staged = format!("{}#", file.display());
-    let folder = file.parent().unwrap_or(file);
-    for entry in fs::read_dir(folder)? {
-        let path = entry?.path();
-        if path.to_string_lossy().starts_with(&staged) {
-            fs::remove_file(path)?;
-        }
-    }
-    Ok(())
-}
-
-/// The library cannot list uploads, but it signs any request.
-async fn abort_multipart_uploads(
-    bucket: &AmazonS3,
+/// Sends ListMultipartUploads, and aborts those of the key.
+async fn abort_listed(
+    list: Builder,
+    bucket: &dyn MultipartStore,
     connections: &Connections,
     path: &Path,
 ) -> io::Result<()> {
-    let query = SignedUrlOptions::new().with_query([("uploads", ""), ("prefix", path.as_ref())]);
-    let url =
-        bucket.signed_url_opts(Method::GET, &Path::default(), SIGNATURE_LIFETIME, &query).await?;
-    let request =
-        Request::get(url.as_str()).body(HttpRequestBody::empty()).map_err(io::Error::other)?;
+    let request = list.body(HttpRequestBody::empty()).map_err(io::Error::other)?;
     let response = connections.send(request).await.map_err(io::Error::other)?;
     let (status, text) = (response.status(), String::from_utf8_lossy(response.body()));
-    if !status.is_success() {
+    // Some stores say so when there are no uploads.
+    if !status.is_success() && status != StatusCode::NOT_FOUND {
         let is_lasting = text == "AccessDenied"
             || [StatusCode::NOT_IMPLEMENTED, StatusCode::METHOD_NOT_ALLOWED].contains(&status);
         let kind = if is_lasting { io::ErrorKind::Unsupported } else { io::ErrorKind::Other };
@@ -142,7 +264,12 @@ async fn abort_multipart_uploads(
         let is_own =
             elements(upload, "Key").iter().any(|key| key.rsplit('/').next() == path.filename());
         for id in elements(upload, "UploadId").into_iter().filter(|_| is_own) {
-            bucket.abort_multipart(path, &id.to_owned()).await?;
+            match bucket.abort_multipart(path, &id.to_owned()).await {
+                Err(error @ object_store::Error::PermissionDenied { .. }) => {
+                    return Err(io::Error::new(io::ErrorKind::Unsupported, error));
+                }
+                aborted => unless_missing(aborted.map_err(Into::into))?,
+            }
         }
     }
     Ok(())

@@ -1,6 +1,6 @@
 //! The connections to a store, on the broker's own HTTP and TLS.
 //!
-//! Each request has a time limit, and each response a maximum size. Of an error only its code is passed
+//! A request ends when it stalls, and a response has a maximum size. Of an error only its code is passed
 //! on, because servers repeat keys and signatures in the rest.
 
 use std::pin::Pin;
@@ -11,26 +11,25 @@ use bytes::Bytes;
 use http_body_util::BodyExt as _;
 use hyper::client::conn::http1::{self, SendRequest};
 use hyper::header::{HOST, HeaderValue, RANGE, USER_AGENT};
-use hyper::{Response, Uri};
+use hyper::{Method, Response, StatusCode, Uri};
 use hyper_util::rt::TokioIo;
 use object_store::ClientOptions;
 use object_store::client::{
-    HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpRequestBody,
-    HttpResponse, HttpService,
+    HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpService,
 };
 use parking_lot::Mutex;
 use tokio::task::AbortHandle;
 
 use crate::network::client::{connect, encrypt};
+use crate::progress::{Progress, WatchedBody};
 use crate::security::tls::{ClientTls, explain_io};
 use crate::sys::clock::{Clock, SystemClock, within};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-/// A request may take this long, and a second more for each [`SLOWEST_RATE`] bytes.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
-const SLOWEST_RATE: usize = 100_000;
-/// Maximum size of a response beyond the range that was requested.
-const MAX_EXTRA_BYTES: usize = 1 << 20;
+/// Maximum size of a response that is not a range of an object.
+const MAX_DOCUMENT_BYTES: usize = 1 << 20;
+/// How much of an error is searched for its code.
+const MAX_ERROR_BYTES: usize = 16 << 10;
 /// The read buffer of a connection.
 const BUFFER_BYTES: usize = 256 << 10;
 const MAX_IDLE_CONNECTIONS: usize = 16;
@@ -41,7 +40,7 @@ const MAX_IDLE: Duration = Duration::from_secs(15);
 struct Connection {
     /// Scheme, host and port.
     origin: String,
-    sender: SendRequest<HttpRequestBody>,
+    sender: SendRequest<WatchedBody>,
     task: AbortHandle,
     idle_since: Duration,
 }
@@ -62,7 +61,7 @@ pub struct Connections {
     idle: Arc<Mutex<Vec<Connection>>>,
 }
 
-fn failure(kind: HttpErrorKind, reason: impl ToString) -> HttpError {
+pub fn failure(kind: HttpErrorKind, reason: impl ToString) -> HttpError {
     HttpError::new_boxed(kind, reason.to_string().into())
 }
 
@@ -90,23 +89,39 @@ impl Connections {
     }
 
     pub async fn send(&self, request: HttpRequest) -> Result<Response<Bytes>, HttpError> {
-        let wanted = range_len(&request).unwrap_or(0);
-        let seconds = (wanted + request.body().content_length()) / SLOWEST_RATE;
-        let timeout =
-            self.timeout.unwrap_or_else(|| REQUEST_TIMEOUT + Duration::from_secs(seconds as u64));
-        let timed_out = || failure(HttpErrorKind::Timeout, format!("timed out after {timeout:?}"));
-        let response = within(timeout, self.exchange(request, wanted + MAX_EXTRA_BYTES)).await;
-        let response = response.ok_or_else(timed_out)??;
-        if response.status().is_success() {
+        let may_fail_late = request.method() == Method::POST;
+        let progress = Progress::default();
+        let exchange = progress.watch(self.exchange(request, &progress));
+        let response = within(self.timeout.unwrap_or(Duration::MAX), exchange).await.flatten();
+        let response = response.ok_or_else(|| failure(HttpErrorKind::Timeout, "timed out"))??;
+        let status = response.status();
+        if status.is_success() && !may_fail_late {
             return Ok(response);
         }
         let text = String::from_utf8_lossy(response.body());
-        let is_code =
-            |code: &&str| code.len() < 64 && code.chars().all(|c| c.is_ascii_alphanumeric());
+        // The status of CompleteMultipartUpload is sent before its result is known.
+        if status.is_success() && !text.contains("<Error") {
+            return Ok(response);
+        }
+        // Unlike keys and signatures, codes are words.
+        let is_code = |code: &&str| {
+            let small = code.bytes().filter(u8::is_ascii_lowercase).count();
+            code.len() < 64
+                && 2 * small >= code.len()
+                && code.bytes().all(|it| it.is_ascii_alphanumeric())
+        };
         let code = elements(&text, "Code").into_iter().find(is_code).unwrap_or_default().to_owned();
-        // Their status is that of a missing object, whose deletion would count as done.
-        if ["NoSuchBucket", "ContainerNotFound"].contains(&&*code) {
-            return Err(failure(HttpErrorKind::Unknown, code));
+        if status.is_success() {
+            return Err(failure(
+                HttpErrorKind::Interrupted,
+                format!("the store has failed: {code}"),
+            ));
+        }
+        // For a missing bucket, or from another server, a deletion must not count as done.
+        if status == StatusCode::NOT_FOUND
+            && !["NoSuchKey", "NoSuchUpload", "BlobNotFound"].contains(&&*code)
+        {
+            return Err(failure(HttpErrorKind::Unknown, format!("{status} {code}")));
         }
         Ok(response.map(|_| code.into()))
     }
@@ -114,8 +129,9 @@ impl Connections {
     async fn exchange(
         &self,
         mut request: HttpRequest,
-        max_bytes: usize,
+        progress: &Progress,
     ) -> Result<Response<Bytes>, HttpError> {
+        let wanted = range_len(&request).unwrap_or(MAX_DOCUMENT_BYTES);
         let uri = std::mem::take(request.uri_mut());
         let host = uri.authority().and_then(|it| HeaderValue::from_str(it.as_str()).ok());
         let host =
@@ -126,15 +142,21 @@ impl Connections {
         request.headers_mut().entry(USER_AGENT).or_insert(agent);
         let mut connection =
             self.connection(&uri).await.map_err(|it| failure(HttpErrorKind::Connect, it))?;
-        let response = connection.sender.send_request(request).await;
+        let response = connection.sender.send_request(request.map(|body| progress.of(body))).await;
         let (head, mut incoming) =
             response.map_err(|it| failure(HttpErrorKind::Request, it))?.into_parts();
-        let announced = hyper::body::Body::size_hint(&incoming).lower();
+        let max_bytes = if head.status.is_success() { wanted } else { MAX_ERROR_BYTES };
+        let announced = hyper::body::Body::size_hint(&incoming).exact().unwrap_or(u64::MAX);
         let mut body = Vec::with_capacity(announced.min(max_bytes as u64) as usize);
         while let Some(frame) = incoming.frame().await {
             let frame = frame.map_err(|error| failure(HttpErrorKind::Interrupted, error))?;
             let data = frame.into_data().unwrap_or_default();
+            progress.report();
             if body.len() + data.len() > max_bytes {
+                if !head.status.is_success() {
+                    body.extend_from_slice(&data[..max_bytes - body.len()]);
+                    break;
+                }
                 return Err(failure(
                     HttpErrorKind::Decode,
                     "the response is longer than requested",

@@ -3,7 +3,7 @@
 //! No error quotes a value that can be a secret.
 
 use std::fmt;
-use std::ops::RangeInclusive;
+use std::ops::{Range, RangeInclusive};
 use std::time::Duration;
 
 use crate::types::SortedMap;
@@ -22,9 +22,26 @@ const FIXED: [(&str, &str); 5] = [
     ("storage.aws.credentials.file", ""),
 ];
 
-/// Classes of the AWS SDK whose sources of credentials are tried anyway.
-const CREDENTIAL_PROVIDERS: [&str; 5] =
-    ["Default", "EnvironmentVariable", "WebIdentityTokenFile", "Container", "InstanceProfile"];
+/// Words in unknown keys below `storage.` that ask for a route or a protection.
+const PROTECTIONS: [&str; 6] = ["proxy", "sse", "kms", "encryption", "ssl", "tls"];
+
+/// The beginnings of the variables for each source of credentials.
+const AWS_SOURCES: [&str; 6] = [
+    "AWS_ACCESS_KEY",
+    "AWS_SECRET_",
+    "AWS_SESSION_",
+    "AWS_TOKEN",
+    "AWS_WEB_IDENTITY_",
+    "AWS_CONTAINER_",
+];
+
+/// Classes of the AWS SDK, each with its part of [`AWS_SOURCES`].
+const CREDENTIAL_PROVIDERS: [(&str, Range<usize>); 4] = [
+    ("EnvironmentVariable", 0..4),
+    ("WebIdentityTokenFile", 4..5),
+    ("Container", 5..6),
+    ("InstanceProfile", 0..0),
+];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Kind {
@@ -99,6 +116,7 @@ const KINDS: [Names; 4] = [
 /// Of the library's two names, the one that takes precedence over all variables.
 const S3_ENDPOINT: &str = "aws_endpoint_url_s3";
 
+/// Where a store is, and how to reach it. It is shown without credentials.
 pub struct StoreSettings {
     pub(crate) kind: Kind,
     /// Or the container, or the directory.
@@ -108,6 +126,11 @@ pub struct StoreSettings {
     pub(crate) is_from_url: bool,
     /// With their names in `object_store`.
     pub(crate) options: SortedMap<&'static str, String>,
+    /// Beginnings of the variables that would give another identity than the settings ask for.
+    pub(crate) unused_variables: Vec<&'static str>,
+    /// The beginning of a variable without which the chosen provider has no credentials.
+    pub(crate) needed_variable: Option<&'static str>,
+    pub(crate) is_virtual_hosted: bool,
     pub(crate) storage_class: Option<String>,
     pub(crate) checks_certificate: bool,
     pub(crate) part_bytes: u64,
@@ -123,6 +146,12 @@ impl fmt::Display for StoreSettings {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let prefix = if self.masks_prefix { "" } else { &self.prefix };
         write!(f, "{}://{}/{prefix}", KINDS[self.kind as usize].scheme, self.bucket.escape_debug())
+    }
+}
+
+impl fmt::Debug for StoreSettings {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "StoreSettings({self})")
     }
 }
 
@@ -162,14 +191,31 @@ fn class_name(names: &Names) -> String {
 
 /// The class, the bucket and the prefix that a URL stands for.
 fn split_url(url: &str) -> Option<[String; 3]> {
-    let (scheme, rest) = url.split_once("://")?;
+    let (scheme, rest) = url.split_once("://").filter(|_| !url.contains(['?', '#']))?;
     let names = KINDS.iter().find(|names| names.scheme == scheme)?;
     if names.kind == Kind::Directory {
-        return rest.starts_with('/').then(|| [class_name(names), rest.to_owned(), String::new()]);
+        let root = percent_encoding::percent_decode_str(rest).decode_utf8().ok()?;
+        return rest
+            .starts_with('/')
+            .then(|| [class_name(names), root.into_owned(), String::new()]);
     }
     let folder = format!("{}/", rest.trim_end_matches('/'));
-    let (bucket, prefix) = folder.split_once('/').filter(|_| !rest.contains(['@', '?']))?;
+    let (bucket, prefix) = folder.split_once('/').filter(|_| !rest.contains('@'))?;
     Some([class_name(names), bucket.to_owned(), prefix.to_owned()])
+}
+
+/// An endpoint without its last slashes, which would become part of the keys.
+pub(crate) fn checked_endpoint(url: &str) -> Result<&str, &'static str> {
+    let uri = url.parse::<hyper::Uri>().unwrap_or_default();
+    // An invalid port would count as the default one.
+    let has_valid_port = uri.port().is_some() || uri.authority().is_some_and(|it| it == it.host());
+    if url.contains(['@', '?', '#'])
+        || !has_valid_port
+        || !matches!(uri.scheme_str(), Some("http" | "https"))
+    {
+        return Err("the endpoint must be an http:// or https:// URL without credentials");
+    }
+    Ok(url.trim_end_matches('/'))
 }
 
 impl StoreSettings {
@@ -204,6 +250,9 @@ impl StoreSettings {
             options: options.collect(),
             prefix: keys.or_from_url("key.prefix", prefix)?.unwrap_or_default(),
             is_from_url: url.is_some(),
+            unused_variables: Vec::new(),
+            needed_variable: None,
+            is_virtual_hosted: false,
             storage_class: None,
             checks_certificate: true,
             part_bytes: keys
@@ -219,18 +268,28 @@ impl StoreSettings {
         match names.kind {
             Kind::S3 => settings.read_s3(keys)?,
             Kind::Gcs => settings.read_gcs(keys)?,
-            Kind::Azure => settings.read_connection_string(keys)?,
+            Kind::Azure => settings.read_azure(keys)?,
             // No key is ever written with other contents.
             Kind::Directory => drop(keys.flag("storage.overwrite.enabled")?),
         }
-        settings.check_endpoint()?;
+        for name in [S3_ENDPOINT, "base_url", "endpoint"] {
+            settings.options.get(name).map(|url| checked_endpoint(url)).transpose()?;
+        }
+        let protects = |key: &&String| {
+            key.starts_with("storage.") && key.split('.').any(|word| PROTECTIONS.contains(&word))
+        };
+        if let Some(key) = keys.0.keys().find(protects) {
+            return Err(format!("the plugin's {} is not supported", key.escape_debug()));
+        }
         settings.ignored.extend(keys.0.keys().cloned());
         Ok(settings)
     }
 
     fn check_names(&self) -> Result<(), &'static str> {
         let is_legal = |c: char| c.is_ascii_alphanumeric() || "._-$".contains(c);
-        if self.kind != Kind::Directory && !self.bucket.chars().all(is_legal) {
+        if self.kind != Kind::Directory
+            && (self.bucket.starts_with('.') || !self.bucket.chars().all(is_legal))
+        {
             return Err("the name of the bucket or container is invalid");
         }
         // The library would use other keys than the plugin for such a prefix.
@@ -238,62 +297,58 @@ impl StoreSettings {
         match object_store::path::Path::parse(&key) {
             Ok(path) if path.as_ref() == key => Ok(()),
             _ => Err(
-                "key.prefix is not supported with a leading /, with //, or with . or .. as a folder",
+                "key.prefix is not supported with a leading /, with //, with control characters, or with . or .. as a folder",
             ),
         }
     }
 
-    fn check_endpoint(&self) -> Result<(), &'static str> {
-        let is_valid = |url: &String| {
-            let parsed = url.parse::<hyper::Uri>();
-            !url.contains(['@', '?'])
-                && parsed.is_ok_and(|it| matches!(it.scheme_str(), Some("http" | "https")))
+    fn read_s3_credentials(&mut self, keys: &mut Unread) -> Result<(), String> {
+        let [has_id, has_secret, has_token] =
+            ["access_key_id", "secret_access_key", "token"].map(|it| self.options.contains_key(it));
+        if has_id != has_secret || (has_token && !has_id) {
+            return Err(
+                "storage.aws.access.key.id and storage.aws.secret.access.key are both needed"
+                    .into(),
+            );
+        }
+        let key = "storage.aws.credentials.provider.class";
+        let name = |it| format!("software.amazon.awssdk.auth.credentials.{it}CredentialsProvider");
+        let sources = match keys.text(key) {
+            Some(_) if has_id => return Err(format!("{key} excludes storage.aws.access.key.id")),
+            None if has_id => 0..0,
+            Some(class) if class != name("Default") => {
+                let known = CREDENTIAL_PROVIDERS.into_iter().find(|it| name(it.0) == class);
+                known
+                    .ok_or_else(|| {
+                        format!("this {key} is not supported; give keys, or the AWS_* variables")
+                    })?
+                    .1
+            }
+            _ => return Ok(()),
         };
-        let mut given =
-            [S3_ENDPOINT, "base_url", "endpoint"].into_iter().filter_map(|it| self.options.get(it));
-        given
-            .all(is_valid)
-            .then_some(())
-            .ok_or("the endpoint must be an http:// or https:// URL without credentials")
+        self.unused_variables = AWS_SOURCES.to_vec();
+        self.needed_variable = self.unused_variables.drain(sources).next();
+        Ok(())
     }
 
     fn read_s3(&mut self, keys: &mut Unread) -> Result<(), String> {
-        let provider = "storage.aws.credentials.provider.class";
-        let is_known = |class: String| {
-            let name =
-                |it| format!("software.amazon.awssdk.auth.credentials.{it}CredentialsProvider");
-            CREDENTIAL_PROVIDERS.into_iter().any(|it| name(it) == class)
-        };
-        if !keys.text(provider).is_none_or(is_known) {
-            return Err(format!(
-                "this {provider} is not supported; give keys, or the AWS_* variables"
-            ));
-        }
+        self.read_s3_credentials(keys)?;
         let mut millis =
             |key| Ok::<_, String>(keys.number(key, 1..=u64::MAX / 2)?.map(Duration::from_millis));
         self.call_timeout = millis("storage.s3.api.call.timeout")?;
         self.request_timeout = millis("storage.s3.api.call.attempt.timeout")?;
         self.storage_class = keys.text("storage.s3.storage.class");
+        if let Some(class @ ("GLACIER" | "DEEP_ARCHIVE")) = self.storage_class.as_deref() {
+            return Err(format!("objects in storage.s3.storage.class {class} cannot be read"));
+        }
         self.checks_certificate =
             keys.flag("storage.aws.certificate.check.enabled")? != Some(false);
         // The signature covers each upload, and batches are verified after a download.
         keys.flag("storage.aws.checksum.check.enabled")?;
-        if keys.flag("storage.s3.path.style.access.enabled")? != Some(false) {
-            return Ok(());
+        if let Some(is_path_style) = keys.flag("storage.s3.path.style.access.enabled")? {
+            self.is_virtual_hosted = !is_path_style;
+            self.unused_variables.push("AWS_VIRTUAL_HOSTED_");
         }
-        if let Some(endpoint) = self.options.get_mut(S3_ENDPOINT) {
-            let uri = endpoint.parse::<hyper::Uri>().unwrap_or_default();
-            // An address has no subdomains.
-            if uri
-                .host()
-                .is_some_and(|it| it.trim_matches(['[', ']']).parse::<std::net::IpAddr>().is_ok())
-            {
-                return Ok(());
-            }
-            *endpoint =
-                endpoint.trim_end_matches('/').replacen("://", &format!("://{}.", self.bucket), 1);
-        }
-        self.options.insert("virtual_hosted_style_request", "true".to_owned());
         Ok(())
     }
 
@@ -302,9 +357,32 @@ impl StoreSettings {
             self.part_bytes = PART_BYTES;
             self.ignored.push(KINDS[Kind::Gcs as usize].part_size.to_owned());
         }
-        let has_credentials = self.options.keys().any(|option| *option != "base_url");
-        if keys.flag("storage.gcs.credentials.default")? == Some(false) && !has_credentials {
-            self.options.insert("skip_signature", "true".to_owned());
+        let given = self.options.keys().filter(|option| **option != "base_url").count();
+        match (given, keys.flag("storage.gcs.credentials.default")?) {
+            (0, None | Some(true)) => return Ok(()),
+            // With an empty token, requests are anonymous.
+            (0, Some(false)) => drop(self.options.insert("bearer_token", String::new())),
+            (1, None | Some(false)) => {}
+            _ => {
+                return Err(
+                    "storage.gcs.credentials.json, .path and .default exclude each other".into()
+                );
+            }
+        }
+        self.unused_variables = vec!["GOOGLE_SERVICE_", "GOOGLE_APPLICATION_", "GOOGLE_BEARER_"];
+        Ok(())
+    }
+
+    fn read_azure(&mut self, keys: &mut Unread) -> Result<(), String> {
+        self.read_connection_string(keys)?;
+        if self.options.contains_key("account_key") {
+            self.options.insert("credential_type", "access_key".to_owned());
+        } else if self.options.contains_key("sas_token") {
+            self.options.insert("credential_type", "sas_token".to_owned());
+            if self.options.contains_key("endpoint") {
+                // The library demands a name that it does not use.
+                self.options.entry("account_name").or_default();
+            }
         }
         Ok(())
     }
