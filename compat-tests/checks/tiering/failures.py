@@ -86,7 +86,7 @@ def a_wrong_secret_is_reported_and_never_shown(cluster: TieredCluster) -> None:
     node.configure(f"{key}={SECRET_KEY}-wrong").start()
     expect_only_tiering_waits(topic, "SignatureDoesNotMatch")
     described = call(node, "DescribeConfigs", 4, IncludeSynonyms=True, Resources=[{"ResourceType": 4, "ResourceName": "1", "ConfigurationKeys": None}])
-    settings = [str(described), software.sh([node.binary, "config", node.properties]), cluster.page("/api/broker?id=1")]
+    settings = [str(described), software.sh([node.binary, "config", "--print", node.properties]), cluster.page("/api/broker?id=1")]
     for text in settings:
         expect(key, text)
     for text in [*settings, cluster.page("/metrics"), cluster.page(f"/api/topic?name={topic.name}")]:

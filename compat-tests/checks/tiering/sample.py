@@ -70,7 +70,7 @@ def the_sample_is_served_whole_across_restarts(arguments: argparse.Namespace) ->
 
 
 def without_plugin(broker: Broker) -> Broker:
-    broker.properties.write_text(re.sub(r"(?m)^(remote|rsm|rlmm)\..*\n", "", broker.properties.read_text()))
+    broker.properties.write_text(re.sub(r"(?m)^(remote|rsm)\..*\n", "", broker.properties.read_text()))
     return broker
 
 
