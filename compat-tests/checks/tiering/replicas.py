@@ -74,6 +74,40 @@ def a_follower_returns_behind_the_local_start(cluster: TieredCluster) -> None:
     topic.expect_records(75)
 
 
+@on_cluster(nodes=3)
+def a_new_replica_of_a_wholly_remote_log_waits_for_the_store(cluster: TieredCluster) -> None:
+    topic = tiered(cluster)
+    topic.alter("local.retention.ms=1")
+    topic.await_offset(EARLIEST_LOCAL, 220)
+    topic.delete_records(75)
+    topic.await_objects([50, 100, 150, 200])
+    cluster.store.kill()
+    with contextlib.suppress(RuntimeError):
+        topic.reassign(2, seconds=3)
+    equal("leader and in-sync replicas", topic.state(), (1, 1))
+    cluster.store.start()
+    for node in (2, 3):
+        topic.reassign(node)
+        topic.expect_records(75)
+    topic.write(10)
+    topic.await_objects([50, 100, 150, 200, 220])
+
+
+@on_cluster(nodes=3)
+def a_follower_misses_a_pause_of_tiering(cluster: TieredCluster) -> None:
+    topic = tiered(cluster, (1, 2))
+    cluster.nodes[1].stop()
+    topic.alter("remote.storage.enable=false", "remote.log.delete.on.disable=true")
+    topic.await_objects([])
+    topic.write(100)
+    topic.alter("remote.storage.enable=true")
+    topic.await_offset(EARLIEST_LOCAL, 300)
+    cluster.nodes[1].start()
+    topic.reassign(2)
+    topic.expect_records(200)
+    topic.await_objects([200, 250])
+
+
 @on_cluster()
 def a_move_between_log_directories(cluster: TieredCluster) -> None:
     topic = tiered(cluster)
@@ -202,5 +236,6 @@ def stays_empty(cluster: TieredCluster) -> bool:
 
 STEPS: list[Step] = [
     a_new_replica_copies_only_the_local_part, a_new_replica_can_skip_all_that_is_tiered, a_follower_returns_behind_the_local_start,
+    a_new_replica_of_a_wholly_remote_log_waits_for_the_store, a_follower_misses_a_pause_of_tiering,
     a_move_between_log_directories, two_histories_after_an_unclean_election, an_interrupted_upload_is_cleaned_up,
     three_nodes_under_kills_lose_no_record_and_leave_no_object]

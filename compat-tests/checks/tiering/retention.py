@@ -210,6 +210,25 @@ def the_metadata_topic_is_never_tiered(cluster: TieredCluster) -> None:
     topic.expect_records()
 
 
+@on_cluster(f"ottla.remote.read.buffer.bytes={8 << 20}")
+def a_small_read_buffer_serves_many_partitions_and_a_larger_batch(cluster: TieredCluster) -> None:
+    wire.create_topic(cluster.address, "wide", 24)
+    request = wire.produce("wide", dict.fromkeys(range(24), wire.batch([bytes(100_000)])))
+    for _ in range(40):
+        cluster.ask(request)
+    cluster.alter(2, "wide", "remote.storage.enable=true", "local.retention.ms=1")
+    until("all is remote", lambda: not any(path.stat().st_size for path in cluster.nodes[0].data.glob("wide-*/*.log")))
+    equal("records", len(set(consume(cluster.address, "wide", "%p %o\n").splitlines())), 24 * 40)
+    if (ratio := cluster.metric("remotefetchbytes_total", "wide") / (24 * 40 * 100_000)) > 3:
+        raise RuntimeError(f"each byte was downloaded {ratio:.1f} times")
+    topic = Topic(cluster, f"max.message.bytes={20 << 20}", f"internal.segment.bytes={20 << 20}", "local.retention.ms=1")
+    topic.values = ["." * (10 << 20)]
+    topic.append(wire.batch([topic.values[0].encode()]))
+    topic.await_offset(EARLIEST_LOCAL, 1)
+    topic.expect_records()
+
+
 STEPS = [retention_by_size, retention_by_time_rolls_an_idle_partition, copy_lag_holds_segments_back, list_offsets_searches_both_tiers,
          an_open_transaction_is_not_copied_and_an_aborted_one_not_read, delete_records_deletes_whole_objects, a_deleted_topic_leaves_no_object,
-         copy_disable_keeps_remote_records_readable, switching_off_and_on_again, the_metadata_topic_is_never_tiered]
+         copy_disable_keeps_remote_records_readable, switching_off_and_on_again, the_metadata_topic_is_never_tiered,
+         a_small_read_buffer_serves_many_partitions_and_a_larger_batch]

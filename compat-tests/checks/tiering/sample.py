@@ -15,7 +15,7 @@ from checks.tiering.scenario import Step, let_rounds_pass, scratch
 from rig import software
 from rig.broker import Broker
 from rig.steps import expect, until
-from rig.tiering import EARLIEST_LOCAL, LATEST, LATEST_TIERED, consume, equal, list_offset, output
+from rig.tiering import EARLIEST_LOCAL, LATEST, LATEST_TIERED, call, consume, equal, list_offset, output
 
 TOPIC = "tiered"
 METADATA = "__remote_log_metadata-3/00000000000000000000.log"
@@ -153,6 +153,33 @@ def the_sample_is_refused_untouched_with_tiering_off(arguments: argparse.Namespa
         expect_refused(without_plugin(broker), "remote.storage.enable=true")
 
 
+def lost_checkpoints_cost_no_remote_record(arguments: argparse.Namespace) -> None:
+    for pattern in ("*-checkpoint", "tiered-0/leader-epoch-checkpoint"):
+        with unpacked(arguments.binary, "remote.log.manager.task.interval.ms=200") as broker:
+            objects = files(broker.directory / "objects")
+            for path in broker.data.glob(pattern):
+                path.unlink()
+            broker.start()
+            let_rounds_pass()
+            expect_unchanged(broker.directory / "objects", objects)
+            expect_served(broker)
+
+
+def zeroed_indexes_hide_no_aborted_transaction(arguments: argparse.Namespace) -> None:
+    """The transaction that begins at 802 is aborted in the next segment."""
+    wanted = [{"Topic": TOPIC, "Partitions": [{"FetchOffset": 802, "PartitionMaxBytes": 1 << 16}]}]
+    for kept in (0, -34):
+        with unpacked(arguments.binary) as broker:
+            path = next(broker.directory.rglob(f"{998:020}-*.indexes"))
+            path.write_bytes(path.read_bytes()[:kept].ljust(path.stat().st_size, b"\0"))
+            broker.start()
+            let_rounds_pass()
+            found = call(broker, "Fetch", 12, IsolationLevel=1, MaxWaitMs=500, MinBytes=1, Topics=wanted)["Responses"][0]["Partitions"][0]
+            if found["Records"]:
+                equal("aborted transactions", [each["FirstOffset"] for each in found["AbortedTransactions"]], [802])
+            until("the log names the segment", lambda name=path.stem: name in broker.tail(), 10)
+
+
 def java_consumers_and_share_groups_skip_aborted_remote_records(arguments: argparse.Namespace) -> None:
     share_state = [f"share.coordinator.state.topic.{key}=1" for key in ("replication.factor", "min.isr", "num.partitions")]
     count, digest = RECORDS["read_committed"]
@@ -172,4 +199,4 @@ def java_consumers_and_share_groups_skip_aborted_remote_records(arguments: argpa
 STEPS: list[Step] = [
     the_sample_is_served_whole_across_restarts, a_url_is_enough_for_the_sample, segments_of_the_sample_become_the_objects_and_records_that_kafka_wrote,
     the_sample_is_refused_untouched_with_encryption, the_sample_is_refused_untouched_with_tiering_off,
-    java_consumers_and_share_groups_skip_aborted_remote_records]
+    lost_checkpoints_cost_no_remote_record, zeroed_indexes_hide_no_aborted_transaction, java_consumers_and_share_groups_skip_aborted_remote_records]
