@@ -147,5 +147,44 @@ def damaged_objects_are_never_served(cluster: TieredCluster) -> None:
     equal("objects", topic.object_keys(), list(objects))
 
 
+def expect_nothing_moves_with(topics: list[Topic], key: str, wrong: str, right: str, warning: str) -> None:
+    node = topics[0].leader()
+    node.stop()
+    node.configure(f"{key}={wrong}").start()
+    for topic in topics:
+        topic.write(100)
+    until("the log says why", lambda: warning in node.log.read_text())
+    let_rounds_pass()
+    equal("local starts", {topic.offset(EARLIEST_LOCAL) for topic in topics}, {200})
+    node.stop()
+    node.configure(f"{key}={right}").start()
+    for topic in topics:
+        expect_recovery(topic)
+
+
+@on_cluster()
+def a_wrong_prefix_gets_no_objects(cluster: TieredCluster) -> None:
+    expect_nothing_moves_with([tiered(cluster)], "rsm.config.key.prefix", "typo/", "", "Correct its location")
+
+
+@on_cluster()
+def a_wrong_number_of_metadata_partitions_gets_no_records(cluster: TieredCluster) -> None:
+    # Enough that some are not listed in the first partition.
+    topics = [Topic(cluster, name=f"t{number}") for number in range(8)]
+    for topic in topics:
+        topic.write(220)
+        topic.await_offset(EARLIEST_LOCAL, 200)
+    expect_nothing_moves_with(topics, "rlmm.config.remote.log.metadata.topic.num.partitions", "1", "3", "the number that it was created with")
+
+
+@on_cluster()
+def deletions_fit_into_small_batches(cluster: TieredCluster) -> None:
+    topic = tiered(cluster)
+    cluster.alter(2, "__remote_log_metadata", "max.message.bytes=250")
+    topic.delete_records(200)
+    topic.await_objects([])
+
+
 STEPS = [the_store_is_down, the_store_hangs, a_node_stops_while_the_store_hangs, a_wrong_secret_is_reported_and_never_shown,
-         damaged_objects_are_never_served]
+         damaged_objects_are_never_served, a_wrong_prefix_gets_no_objects, a_wrong_number_of_metadata_partitions_gets_no_records,
+         deletions_fit_into_small_batches]

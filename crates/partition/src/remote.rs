@@ -214,6 +214,11 @@ impl Partition {
         if is_same { Ok(state) } else { Err(PartitionError::NotLeaderOrFollower) }
     }
 
+    /// See [`Log::restore_first_epochs`](crate::log::Log::restore_first_epochs). Waits for the disk.
+    pub fn restore_first_epochs(&self, view: &TieredView) -> Result<bool, PartitionError> {
+        Ok(self.lock_as_in(view)?.log.restore_first_epochs()?)
+    }
+
     /// Corrects the epochs of the remote part.
     pub fn set_remote_epochs(
         &self,
@@ -227,12 +232,13 @@ impl Partition {
         Ok(())
     }
 
-    /// Serves remote records from `remote`, and lets retention delete the local ones that it has. Waits
-    /// for the disk.
+    /// Serves remote records from `remote`, and lets retention delete the local ones that it has if it
+    /// `may_delete`. Waits for the disk.
     pub fn set_remote(
         &self,
         view: &TieredView,
         remote: RemoteLog,
+        may_delete: bool,
         wake_task: Arc<Notify>,
     ) -> Result<(), PartitionError> {
         let mut state = self.lock_as_in(view)?;
@@ -242,7 +248,7 @@ impl Partition {
             state.tier.replace(Box::new(Tier { remote: Some(remote), is_behind, wake_task }));
         drop(state);
         drop(previous);
-        let Some((end, flush)) = flush else { return Ok(()) };
+        let Some((end, flush)) = flush.filter(|_| may_delete) else { return Ok(()) };
         let synced = flush.run();
         let log = &mut self.lock_as_in(view)?.log;
         synced.map_err(|error| log.health().explain(log.dir(), error))?;

@@ -9,8 +9,10 @@
 use std::ops::Range;
 
 use serde_json::Value;
+use uuid::Uuid;
 
 use crate::record::RemoteSegment;
+use crate::records::crc::crc32c;
 use crate::types::uuid_text;
 
 /// Maximum size of a manifest that is read.
@@ -44,6 +46,35 @@ pub enum Index {
 
 const INDEX_NAMES: [&str; 5] =
     ["offset", "timestamp", "producerSnapshot", "leaderEpoch", "transaction"];
+
+/// Checksums of the two indexes whose damage the batches would not show. The layout has no field for
+/// them, so they are the last six bytes of the segment's id: a UUID of version 8, whereas Kafka draws
+/// those of version 4.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct IndexChecksums {
+    pub times: u16,
+    pub aborts: u32,
+}
+
+impl IndexChecksums {
+    pub fn of(time_index: &[u8], transaction_index: &[u8]) -> Self {
+        Self { times: crc32c(time_index) as u16, aborts: crc32c(transaction_index) }
+    }
+
+    /// An id with 74 bits of `random`.
+    pub fn into_id(self, random: Uuid) -> Uuid {
+        let bits =
+            random.as_u128() >> 48 << 48 | u128::from(self.times) << 32 | u128::from(self.aborts);
+        uuid::Builder::from_custom_bytes(bits.to_be_bytes()).into_uuid()
+    }
+
+    /// `None` for a segment of Kafka.
+    pub fn in_id(id: Uuid) -> Option<Self> {
+        let bits = id.as_u128();
+        (id.get_version_num() == 8)
+            .then_some(Self { times: (bits >> 32) as u16, aborts: bits as u32 })
+    }
+}
 
 /// The text of a manifest. `sizes` are those of the indexes.
 pub fn manifest(segment: &RemoteSegment, sizes: [usize; 5], chunk_size: u32) -> String {

@@ -12,8 +12,10 @@ use crate::types::{Offset, SortedMap};
 pub struct TableEntry {
     pub segment: Arc<RemoteSegment>,
     pub state: SegmentState,
-    /// Its copy had finished, so nobody uploads to its keys any more.
+    /// Its copy had finished.
     pub was_complete: bool,
+    /// Its copy was started twice, so an upload that had failed can still arrive.
+    pub was_repeated: bool,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -28,12 +30,20 @@ impl SegmentTable {
     /// repeated, and those of a former leader can come late.
     pub fn apply(&mut self, event: Event) {
         match event {
-            Event::Added(segment) if self.starts.contains_key(&segment.id) => {}
+            Event::Added(segment) if self.starts.contains_key(&segment.id) => {
+                let known = self.entries.get_mut(&(segment.start, segment.id));
+                known.into_iter().for_each(|entry| entry.was_repeated = true);
+            }
             Event::Added(segment) => {
                 self.starts.insert(segment.id, segment.start);
                 let key = (segment.start, segment.id);
                 let state = SegmentState::CopyStarted;
-                let entry = TableEntry { segment: Arc::new(segment), state, was_complete: false };
+                let entry = TableEntry {
+                    segment: Arc::new(segment),
+                    state,
+                    was_complete: false,
+                    was_repeated: false,
+                };
                 self.entries.insert(key, entry);
             }
             Event::Updated { id, state, .. } => self.update(id, state),

@@ -20,7 +20,7 @@ use crate::log::tiered::SegmentUpload;
 use crate::sys::clock::within;
 use crate::sys::page_cache::run_blocking;
 use crate::tiering::limiter::Limits;
-use crate::tiering::objects::{Index, Object, manifest};
+use crate::tiering::objects::{Index, IndexChecksums, Object, manifest};
 use crate::tiering::plan::{self, LocalSegment};
 use crate::tiering::record::{RemoteSegment, SegmentState};
 use crate::tiering::table::SegmentTable;
@@ -42,6 +42,8 @@ enum Stage {
     /// Its first record is not known to be committed.
     Announced,
     Uploading,
+    /// An upload has failed, and a second record "started" says so.
+    Repeating,
     /// Its record "finished" may be committed, so it must not be abandoned.
     Finishing,
 }
@@ -50,6 +52,7 @@ enum Stage {
 struct Indexes {
     bytes: Bytes,
     sizes: [usize; 5],
+    checksums: IndexChecksums,
 }
 
 impl Indexes {
@@ -61,7 +64,11 @@ impl Indexes {
             upload.epochs.encode().into_bytes(),
             upload.index(FileKind::TxnIndex)?,
         ];
-        Ok(Self { bytes: parts.concat().into(), sizes: parts.map(|part| part.len()) })
+        let checksums = IndexChecksums::of(
+            &parts[Index::Timestamp as usize],
+            &parts[Index::Transaction as usize],
+        );
+        Ok(Self { checksums, bytes: parts.concat().into(), sizes: parts.map(|part| part.len()) })
     }
 }
 
@@ -136,14 +143,18 @@ impl Worker {
         let (indexes, mut upload) =
             run_blocking(move || Ok((Indexes::read(&upload)?, upload))).await?;
         let (segment, stage) = self.begin_attempt(replica, &upload, &indexes)?;
-        if stage == Stage::Announced {
+        if stage != Stage::Repeating {
             self.write(from_ref(&segment), SegmentState::CopyStarted).await?;
-            self.set_stage(Stage::Uploading);
+            self.set_stage(if stage == Stage::Announced {
+                Stage::Uploading
+            } else {
+                Stage::Repeating
+            });
         }
         let store = &self.tiering.store;
         let uploaded = async {
             let key = Object::Log.key(&segment);
-            if stage == Stage::Uploading {
+            if stage != Stage::Announced {
                 for object in Object::ALL {
                     store.objects.abort_uploads(&object.key(&segment)).await?;
                 }
@@ -220,7 +231,7 @@ impl Worker {
             )));
         }
         let segment = Arc::new(RemoteSegment {
-            id: self.parts.random.uuid(),
+            id: indexes.checksums.into_id(self.parts.random.uuid()),
             topic: Arc::clone(&self.shared.name.topic),
             partition: self.id,
             start: upload.base,

@@ -18,8 +18,8 @@ use crate::tiering::plan;
 use crate::tiering::record::{RemoteSegment, SegmentState};
 use crate::tiering::table::SegmentTable;
 
-/// An upload can still arrive after its broker has died. So the objects of an incomplete copy are
-/// deleted once more after this time, before the segment is forgotten.
+/// An upload can still arrive after its broker has died. So the objects of an incomplete or repeated
+/// copy are deleted once more after this time, before the segment is forgotten.
 const LATE_UPLOADS: Duration = Duration::from_secs(30);
 /// Maximum number of segments whose objects one round deletes.
 const DELETIONS_PER_ROUND: usize = 100;
@@ -119,10 +119,9 @@ impl Worker {
             if must_wait || result.is_err() || finished.len() == DELETIONS_PER_ROUND {
                 continue;
             }
-            match self.delete_objects(segment, entry.was_complete).await {
-                Ok(()) if entry.was_complete || first.is_some() => {
-                    finished.push(Arc::clone(segment))
-                }
+            let is_settled = entry.was_complete && !entry.was_repeated;
+            match self.delete_objects(segment, is_settled).await {
+                Ok(()) if is_settled || first.is_some() => finished.push(Arc::clone(segment)),
                 Ok(()) => drop(self.first_deleted.insert(segment.id, self.parts.clock.monotonic())),
                 Err(error) => result = Err(error),
             }
@@ -149,7 +148,7 @@ impl Worker {
     async fn delete_objects(
         &self,
         segment: &RemoteSegment,
-        was_complete: bool,
+        is_settled: bool,
     ) -> Result<(), TierError> {
         let calls =
             self.parts.config.current().get(keys::REMOTE_LOG_MANAGER_EXPIRATION_THREAD_POOL_SIZE);
@@ -158,7 +157,7 @@ impl Worker {
         let store = &self.tiering.store.objects;
         let deleted = async {
             for key in Object::ALL.map(|object| object.key(segment)) {
-                if !was_complete {
+                if !is_settled {
                     store.abort_uploads(&key).await?;
                 }
                 store.delete(&key).await?;

@@ -89,6 +89,7 @@ impl MetadataTopic {
         if parts.image.borrow().topic(METADATA_TOPIC).is_none() {
             self.creation.run(self.create(parts)).await?;
         }
+        self.check_count(parts).await?;
         let partition = self.catch_up(parts, self.index_of(id)).await?;
         let table = partition.replayed.lock().tables.get(&id).cloned();
         Ok(table.unwrap_or_default())
@@ -124,7 +125,9 @@ impl MetadataTopic {
         segments: &[Arc<RemoteSegment>],
         state: SegmentState,
     ) -> Result<(), TierError> {
-        for segments in segments.chunks(BATCH_RECORDS) {
+        let (mut rest, mut count) = (segments, BATCH_RECORDS);
+        while !rest.is_empty() {
+            let (segments, later) = rest.split_at(count.min(rest.len()));
             let (mut batch, now) = (BatchBuilder::new(BatchOptions::default()), parts.clock.wall());
             for segment in segments {
                 let value =
@@ -136,6 +139,11 @@ impl MetadataTopic {
                 Target { topic: METADATA_TOPIC, topic_id: self.topic_id(parts)?, partition };
             let error =
                 produce(parts, &target, batch.build().map_err(std::io::Error::other)?).await;
+            if error == ErrorCode::MessageTooLarge && segments.len() > 1 {
+                count = segments.len() / 2;
+                continue;
+            }
+            rest = later;
             if error != ErrorCode::None {
                 let reason =
                     format!("cannot write to {METADATA_TOPIC}-{partition}: {}", error.name());
@@ -155,10 +163,26 @@ impl MetadataTopic {
         if found == count || found > count && self.is_count_set {
             return Ok(topic.id);
         }
-        let key = tiering::PARTITIONS.name(&parts.config.current());
-        Err(TierError::Failed(format!(
+        Err(self.wrong_count(parts, found))
+    }
+
+    fn wrong_count(&self, parts: &BrokerParts, found: usize) -> TierError {
+        let (key, count) = (tiering::PARTITIONS.name(&parts.config.current()), self.count);
+        TierError::Failed(format!(
             "{METADATA_TOPIC} has {found} partitions, not {count}. Set {key} to the number that it was created with"
-        )))
+        ))
+    }
+
+    /// If the topic has more partitions than the setting says, all its records must agree with the setting.
+    async fn check_count(&self, parts: &BrokerParts) -> Result<(), TierError> {
+        let found = parts.image.borrow().topic(METADATA_TOPIC).map_or(0, |it| it.partitions.len());
+        for index in (0..found as i32).filter(|_| found > self.count as usize) {
+            let partition = self.catch_up(parts, index).await?;
+            if partition.replayed.lock().tables.keys().any(|id| self.index_of(*id) != index) {
+                return Err(self.wrong_count(parts, found));
+            }
+        }
+        Ok(())
     }
 
     async fn create(&self, parts: &BrokerParts) -> Result<(), TierError> {

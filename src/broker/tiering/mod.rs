@@ -50,6 +50,8 @@ const MIN_SWEEP_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Maximum number of replicas that are synced at a time.
 const DISK_THREADS: usize = 4;
+/// Maximum number of workers that look for their objects at a time.
+const PROBES: usize = 16;
 
 /// The store in the settings.
 #[derive(Clone, Debug)]
@@ -142,6 +144,8 @@ pub struct Tiering {
     metadata: MetadataTopic,
     /// Thousands of workers would otherwise each get a thread that waits for the disk.
     disk_work: Semaphore,
+    /// See `Worker::confirm_store`.
+    probes: Semaphore,
     copies: Limiter,
     deletions: Limiter,
     /// See `Worker::confirm_image`.
@@ -171,6 +175,7 @@ impl Tiering {
             metadata: MetadataTopic::new(&config),
             stats: Arc::default(),
             disk_work: Semaphore::new(DISK_THREADS),
+            probes: Semaphore::new(PROBES),
             copies: Limiter::default(),
             deletions: Limiter::default(),
             confirmation: SharedCall::default(),

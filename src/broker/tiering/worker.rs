@@ -1,5 +1,6 @@
 //! The rounds of one partition, and their retries.
 
+use std::io::ErrorKind;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,6 +15,7 @@ use crate::partition::{Partition, PartitionError, TieredView};
 use crate::sys::clock::{sleep, within};
 use crate::sys::page_cache::run_blocking;
 use crate::tiering::history::{History, recover_epochs};
+use crate::tiering::objects::Object;
 use crate::tiering::plan::{self, LocalSegment};
 use crate::tiering::read::RemoteLog;
 use crate::tiering::record::{METADATA_TOPIC, PartitionId, RemoteSegment, SegmentState};
@@ -68,6 +70,8 @@ pub(super) struct Worker {
     /// When it has first deleted the objects of incomplete copies.
     pub first_deleted: SortedMap<Uuid, Duration>,
     was_leader: bool,
+    /// See [`Self::confirm_store`].
+    has_confirmed_store: bool,
     /// The replica has been told what is remote, and was like this.
     published: Option<Replica>,
     failures: u32,
@@ -97,6 +101,7 @@ impl Worker {
             condemned: Vec::new(),
             first_deleted: SortedMap::new(),
             was_leader: false,
+            has_confirmed_store: false,
             published: None,
             failures: 0,
             warned: None,
@@ -234,7 +239,13 @@ impl Worker {
         let uncopied = plan::uncopied(&view.segments, &history, &view.log);
         let hole = history.holes.first().cloned();
         self.set_figures(table, view.is_leader, uncopied);
+        let ends = history.extents.last().zip(history.extents.first());
+        let probes =
+            ends.map(|(last, first)| [last, first].map(|it| Object::Manifest.key(&it.segment)));
         self.publish(replica, history).await?;
+        if let Some(keys) = probes.filter(|_| !self.has_confirmed_store) {
+            return self.confirm_store(&keys, view.is_leader).await;
+        }
         if !view.is_leader {
             return if view.is_behind {
                 self.restore(replica, table).await
@@ -244,7 +255,8 @@ impl Worker {
         }
         // Each must go on if the other fails: the store can be full, or refuse deletions.
         let expired = self.expire(replica, table).await;
-        let copied = self.copy_next(replica, uncopied).await;
+        // With a hole, the table may be the wrong one, and new copies would be lost with it.
+        let copied = self.copy_next(replica, if hole.is_none() { uncopied } else { &[] }).await;
         if matches!(expired, Ok(Next::Now)) || matches!(copied, Ok(Next::Now)) {
             return Ok(Next::Now);
         }
@@ -258,12 +270,47 @@ impl Worker {
         )))
     }
 
+    /// Looks for one of these objects, before anything is copied or deleted. With a wrong bucket or prefix,
+    /// the records would end up in two places, and deletions would succeed without an effect.
+    async fn confirm_store(
+        &mut self,
+        keys: &[String; 2],
+        is_leader: bool,
+    ) -> Result<Next, TierError> {
+        let store = &self.tiering.store.objects;
+        let _turn = self.tiering.probes.acquire().await;
+        let found = match store.get(&keys[0], 0..1).await {
+            Err(error) if error.kind() == ErrorKind::NotFound => store.get(&keys[1], 0..1).await,
+            found => found,
+        };
+        let Err(error) = found else {
+            self.has_confirmed_store = true;
+            return Ok(Next::Now);
+        };
+        if is_leader {
+            self.shared.stats.count(|it| &it.copy, None);
+        }
+        Err(TierError::Failed(match error.kind() {
+            ErrorKind::NotFound => format!(
+                "the store lacks this partition's objects, such as {}. Correct its location, or give them up with delete-records",
+                keys[0]
+            ),
+            _ => format!("cannot read {}: {error}", keys[0]),
+        }))
+    }
+
     /// True if the replica's epochs were wrong.
     async fn correct_epochs(
         &self,
         replica: &Replica,
         table: &SegmentTable,
     ) -> Result<bool, TierError> {
+        let log = &replica.view.log;
+        let lacks_first =
+            log.local_start < log.log_end && log.epochs.epoch_for_offset(log.local_start).is_none();
+        if lacks_first && replica.call(Partition::restore_first_epochs).await? {
+            return Ok(true);
+        }
         let epochs = recover_epochs(table, &replica.view.log);
         if epochs == replica.view.log.epochs {
             return Ok(false);
@@ -280,8 +327,11 @@ impl Worker {
         let downloader = Arc::clone(&self.tiering.downloader);
         let remote = RemoteLog { history, downloader, stats: Arc::clone(&self.shared.stats) };
         let wake = Arc::clone(&self.shared.wake);
+        let may_delete = self.has_confirmed_store;
         let _turn = self.tiering.disk_work.acquire().await;
-        replica.call(move |partition, view| partition.set_remote(view, remote, wake)).await?;
+        replica
+            .call(move |partition, view| partition.set_remote(view, remote, may_delete, wake))
+            .await?;
         if self.published.replace(replica.clone()).is_none() && self.id.partition == 0 {
             self.warn_of_few_replicas();
         }

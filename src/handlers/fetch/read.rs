@@ -159,8 +159,7 @@ fn read_partition(
                 }
                 entry.state.partition = Some(partition);
                 entry.state.seen = Some(offsets);
-                let isolation = params.reader.isolation;
-                let (found, answer) = answer::read(&entry.key, readable, isolation);
+                let (found, answer) = answer::read(&entry.key, readable, params.reader.isolation);
                 if let Some(lags) = lags {
                     so_far.throttling.bytes.add(found.bytes, lags);
                 }
@@ -174,8 +173,7 @@ fn read_partition(
             }
             Err(PartitionError::Remote(error)) if !params.reader.is_debugger() => {
                 let offsets = partition.offsets();
-                entry.state.partition = Some(partition);
-                entry.state.seen = Some(offsets);
+                (entry.state.partition, entry.state.seen) = (Some(partition), Some(offsets));
                 return Ok(without_remote(&entry.key, offsets, error, params, so_far));
             }
             Err(error) => {

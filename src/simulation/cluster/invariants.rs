@@ -134,8 +134,12 @@ impl History {
                 if it.log_start > seen.log_end && *topic.name == *Kind::Expiring.topic() {
                     model.may_forget_producers((Kind::Expiring, number), it.log_start.0);
                 }
+                // Recovery cuts a last batch after a gap, unless the replica had caught up with it.
+                let may_end_after_gap = !is_candidate
+                    && super::copies::is_compacted(&topic.name)
+                    && !replica.has_matched_leader();
                 // A lost replica can have a missing segment that nobody has noticed yet.
-                if !is_excused && !partition.is_lost(id) {
+                if !is_excused && !may_end_after_gap && !partition.is_lost(id) {
                     seen.high_watermark = seen.high_watermark.max(it.high_watermark);
                 }
                 seen.log_end = it.log_end;

@@ -15,11 +15,15 @@ use super::producers::{Prepared, ProducerContext, ProducerError, Producers, Prod
 use super::snapshot;
 use super::txn_index::{AbortedTransaction, TransactionIndex};
 use crate::records::append_plan::{AppendOrigin, BatchFacts};
-use crate::sys::disk::{DiskFile, Open, read_small_file};
+use crate::sys::disk::{DiskFile, Open, read_small_file, replace_file_unsynced};
 use crate::types::{Offset, SortedSet, Timestamp};
 
 /// Maximum size of a snapshot.
 const SIZE_LIMIT: usize = 1 << 30;
+
+/// A second copy of the snapshot at the local start of a tiered log, after its offset. No local batch
+/// could replace that one. Kafka ignores the file.
+const SPARE_SNAPSHOT: &str = "local-start-producers";
 
 /// Producer state and its snapshots.
 #[derive(Debug)]
@@ -345,7 +349,30 @@ pub(super) fn read_snapshot(
     let path = folder.path.join(segment_file(offset, FileKind::ProducerSnapshot));
     let bytes = read_small_file(&**folder.files.disk(), &path, SIZE_LIMIT)?;
     let invalid = |error| io::Error::new(io::ErrorKind::InvalidData, error);
-    bytes.map(|bytes| snapshot::decode(&bytes).map_err(invalid)).transpose()
+    let decode = |bytes: Vec<u8>| {
+        snapshot::decode(&bytes)
+            .or_else(|error| read_spare_snapshot(folder, offset).ok_or_else(|| invalid(error)))
+    };
+    bytes.map(decode).transpose()
+}
+
+fn read_spare_snapshot(folder: &Folder, offset: Offset) -> Option<Vec<snapshot::SnapshotEntry>> {
+    let path = folder.path.join(SPARE_SNAPSHOT);
+    let bytes = read_small_file(&**folder.files.disk(), &path, SIZE_LIMIT).ok()??;
+    snapshot::decode(bytes.strip_prefix(&offset.0.to_be_bytes())?).ok()
+}
+
+pub(super) fn write_spare_snapshot(
+    folder: &Folder,
+    offset: Offset,
+    bytes: &[u8],
+) -> io::Result<()> {
+    let contents = [&offset.0.to_be_bytes(), bytes].concat();
+    folder.changed(replace_file_unsynced(
+        &**folder.files.disk(),
+        &folder.path.join(SPARE_SNAPSHOT),
+        &contents,
+    ))
 }
 
 fn remove_if_there(removed: io::Result<()>) -> io::Result<()> {

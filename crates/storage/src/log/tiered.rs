@@ -18,12 +18,14 @@ use super::epochs::Epochs;
 use super::file_names::{FileKind, segment_file};
 use super::files::Folder;
 use super::flush::Flush;
-use super::producer_files::read_snapshot;
-use super::recovery::replay_segment;
+use super::producer_files::{read_snapshot, write_spare_snapshot};
+use super::recovery::{note_epochs, replay_segment};
 use super::segment::Segment;
+use super::side_files::EpochFile;
 use super::snapshot::{self, SnapshotEntry};
 use super::{Log, LogError, LogMarks};
-use crate::sys::disk::{DiskFile, read_small_file};
+use crate::records::batch::MAGIC_V2;
+use crate::sys::disk::{DiskFile, read_small_file, replace_file};
 use crate::sys::page_cache::OnMiss;
 use crate::types::{Offset, Timestamp};
 
@@ -125,6 +127,30 @@ impl Log {
         self.tiered = TieredMarks::default();
     }
 
+    /// Takes the epochs of the first local records from their batches. A crash can set the log start back
+    /// after they have left the file. True if there were any.
+    pub fn restore_first_epochs(&mut self) -> Result<bool, LogError> {
+        self.check_online()?;
+        let known = self.epochs().clone();
+        let end = known.earliest().map_or(self.log_end, |first| first.start_offset);
+        let mut found = EpochFile::new(&self.folder);
+        for segment in self.segments().take_while(|segment| segment.base() < end) {
+            let first = unless_damaged(segment.find(segment.base(), OnMiss::Wait));
+            // Messages of the old formats have none, and would be scanned again in each round.
+            if first
+                .map_err(|error| self.explain(error))?
+                .flatten()
+                .is_some_and(|it| it.header.magic == MAGIC_V2)
+            {
+                note_epochs(segment, &mut found).map_err(|error| self.explain(error))?;
+            }
+        }
+        found.truncate_from_end(end);
+        known.entries().iter().for_each(|entry| found.note(entry.epoch, entry.start_offset));
+        self.set_remote_epochs(found.get())?;
+        Ok(*self.epochs() != known)
+    }
+
     /// Replaces the leader epochs, of which only those before the local start may differ.
     pub fn set_remote_epochs(&mut self, epochs: &Epochs) -> Result<(), LogError> {
         self.check_online()?;
@@ -205,6 +231,18 @@ impl Log {
         Ok(producers.get().to_snapshot())
     }
 
+    /// Must precede the deletion of the segments before `base`, from which a damaged producer snapshot
+    /// could be derived again.
+    pub(super) fn secure_producers_at(&self, base: Offset) -> io::Result<()> {
+        let entries = self.producers_at(base)?;
+        let (disk, bytes) = (&**self.folder.files.disk(), snapshot::encode(&entries));
+        let path = self.folder.path.join(segment_file(base, FileKind::ProducerSnapshot));
+        if unless_damaged(read_snapshot(&self.folder, base))?.flatten().is_none() {
+            replace_file(disk, &path, &bytes)?;
+        }
+        write_spare_snapshot(&self.folder, base, &bytes)
+    }
+
     /// The state at the local start, for a copy in another log directory.
     pub fn state_at_local_start(&self) -> Result<RemoteState, LogError> {
         let end = self.first_base();
@@ -228,6 +266,7 @@ impl Log {
         self.epochs.truncate_from_end(state.end);
         self.epochs.truncate_from_start(state.log_start);
         self.producers.restore(&state.producers, state.end, self.clock.wall())?;
+        self.secure_producers_at(state.end)?;
         // The name of the topic must survive with the segment, or the log would be stray.
         self.collect_flush(state.log_start)?.run()?;
         self.active = Segment::create(&self.folder, state.end, self.clock.wall())?;

@@ -255,6 +255,8 @@ impl Log {
         let end = self.segments().nth(reasons.len()).map_or(self.log_start, Segment::base);
         if self.offloading().is_none() {
             self.move_log_start(end);
+        } else {
+            self.secure_producers_at(end)?;
         }
         if self.first_base() < self.log_start {
             self.store_tiered_start()?;

@@ -4,7 +4,7 @@
 //! had time to come back, so many readers take turns and do not undo each other's work.
 
 use std::ops::Range;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -27,6 +27,8 @@ const ENTRY_BYTES: usize = 2048;
 /// How long a download is safe from eviction before its first use, and after a use.
 const UNUSED_GRACE: Duration = Duration::from_secs(5);
 const USED_GRACE: Duration = Duration::from_millis(500);
+/// A response whose client has not read for one to two times this must give its memory to others.
+const STALL_INTERVAL: Duration = Duration::from_secs(10);
 /// After this time without use, an entry goes although there is room.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long a failure is returned instead of another attempt. It doubles with each further one.
@@ -114,6 +116,9 @@ pub struct Cache {
     pub loading: usize,
     /// The memory of entries since the last [`Self::trim`].
     added: usize,
+    /// Chunks that have left the cache, and that responses may still have.
+    lent: Vec<Weak<Chunk>>,
+    next_revocation: Duration,
 }
 
 impl Cache {
@@ -178,9 +183,11 @@ impl Cache {
 
     /// Drops a chunk that its reader has passed. True if it was here.
     pub fn release(&mut self, key: Key) -> bool {
-        let entry = self.entries.get(&key);
-        entry.is_some_and(|it| matches!(it.content, Content::Ready(_)))
-            && self.entries.remove(&key).is_some()
+        let content = self.entries.get(&key).map(|entry| &entry.content);
+        let Some(Content::Ready(Item::Chunk(chunk))) = content else { return false };
+        self.lent.retain(|chunk| chunk.strong_count() > 0);
+        self.lent.push(Arc::downgrade(chunk));
+        self.entries.remove(&key).is_some()
     }
 
     /// As [`Self::release`], for the chunk of a segment that ends at `offset`.
@@ -204,10 +211,21 @@ impl Cache {
         }
     }
 
+    /// Frees memory for a download that waits. Returns the number of chunks that were revoked.
+    pub fn make_room(&mut self, now: Duration) -> usize {
+        self.evict_chunks(now);
+        if now < self.next_revocation {
+            return 0;
+        }
+        self.next_revocation = now + STALL_INTERVAL;
+        self.lent.iter().filter_map(Weak::upgrade).filter(|chunk| chunk.revoke_if_unused()).count()
+    }
+
     /// Drops what has been idle for long, and more while indexes use too much memory.
     pub fn trim(&mut self, now: Duration) {
         self.added = 0;
         for idle in [IDLE_TIMEOUT, UNUSED_GRACE, Duration::ZERO] {
+            self.evict_chunks(now.saturating_sub(idle));
             self.entries.retain(|_, entry| !entry.is_evictable(now.saturating_sub(idle)));
             if self.entries.values().map(Entry::memory).sum::<usize>() <= INDEX_BYTES * 3 / 4 {
                 break;

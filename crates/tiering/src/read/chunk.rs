@@ -4,8 +4,10 @@ use std::fmt;
 use std::io::{self, IoSlice};
 use std::os::fd::BorrowedFd;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
+use parking_lot::RwLock;
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::verify::BatchEnd;
@@ -15,19 +17,40 @@ use crate::sys::disk::DiskFile;
 use crate::types::Offset;
 
 pub struct Chunk {
-    pub bytes: Bytes,
+    /// Responses keep a chunk alive, so its memory is free only when it is dropped or revoked.
+    contents: RwLock<Option<(Bytes, OwnedSemaphorePermit)>>,
     pub batches: Vec<BatchEnd>,
-    /// Responses keep a chunk alive, so its memory is free only when it is dropped.
-    pub _memory: OwnedSemaphorePermit,
+    /// It was read since the last [`Self::revoke_if_unused`].
+    is_used: AtomicBool,
 }
 
 impl fmt::Debug for Chunk {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "a chunk of {} bytes", self.bytes.len())
+        write!(f, "a chunk of {} batches", self.batches.len())
     }
 }
 
 impl Chunk {
+    pub fn new(contents: (Bytes, OwnedSemaphorePermit), batches: Vec<BatchEnd>) -> Arc<Self> {
+        Arc::new(Self {
+            contents: RwLock::new(Some(contents)),
+            batches,
+            is_used: AtomicBool::new(true),
+        })
+    }
+
+    /// Frees its memory unless it was read since the last call. A response with it then fails, which
+    /// closes its connection.
+    pub fn revoke_if_unused(&self) -> bool {
+        !self.is_used.swap(false, Ordering::Relaxed) && self.contents.write().take().is_some()
+    }
+
+    fn bytes(&self) -> io::Result<Bytes> {
+        self.is_used.store(true, Ordering::Relaxed);
+        let bytes = self.contents.read().as_ref().map(|(bytes, _)| bytes.clone());
+        bytes.ok_or_else(|| io::ErrorKind::TimedOut.into())
+    }
+
     /// The batch with `offset`, or else the next one, and all after it.
     pub fn batches_from(&self, offset: Offset) -> &[BatchEnd] {
         &self.batches[self.batches.partition_point(|batch| batch.next_offset <= offset)..]
@@ -46,8 +69,9 @@ impl Chunk {
         let visible = rest.partition_point(|batch| batch.next_offset <= up_to);
         let batches = &rest[..fitting.max(at_least_one.into()).min(visible)];
         let mut slice = LogSlice::empty(from, None);
-        if let Some((last, first)) =
-            batches.last().zip(BatchHeader::parse(&self.bytes[start..]).ok())
+        if let Some((last, first)) = batches
+            .last()
+            .zip(self.bytes().ok().and_then(|it| BatchHeader::parse(&it[start..]).ok()))
         {
             let len = last.position as usize - start;
             slice.regions.push(FileSlice { file: self.clone(), position: start as u64, len });
@@ -64,11 +88,12 @@ fn read_only<T>() -> io::Result<T> {
 
 impl DiskFile for Chunk {
     fn len(&self) -> io::Result<u64> {
-        Ok(self.bytes.len() as u64)
+        Ok(self.bytes()?.len() as u64)
     }
 
     fn read_at(&self, into: &mut [u8], position: u64) -> io::Result<usize> {
-        let rest = usize::try_from(position).ok().and_then(|start| self.bytes.get(start..));
+        let bytes = self.bytes()?;
+        let rest = usize::try_from(position).ok().and_then(|start| bytes.get(start..));
         io::Read::read(&mut rest.unwrap_or_default(), into)
     }
 

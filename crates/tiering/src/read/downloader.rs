@@ -170,10 +170,9 @@ impl Downloader {
             let range = with_next_header(start.position + first_len);
             loaded = self.download(segment, Object::Log, range).await?;
         }
-        let (bytes, _memory) = loaded;
-        let batches = verify::sound_batches(segment, start, &bytes);
+        let batches = verify::sound_batches(segment, start, &loaded.0);
         if !batches.is_empty() {
-            return Ok(Some(Item::Chunk(Arc::new(Chunk { bytes, batches, _memory }))));
+            return Ok(Some(Item::Chunk(Chunk::new(loaded, batches))));
         }
         if start.is_exact {
             let reason =
@@ -243,7 +242,12 @@ impl Downloader {
         }
         let mut reserved = pin!(Arc::clone(&self.memory).acquire_many_owned(bytes));
         loop {
-            self.cache.lock().evict_chunks(self.clock.monotonic());
+            let revoked = self.cache.lock().make_room(self.clock.monotonic());
+            if revoked > 0 {
+                tracing::warn!(
+                    "Took back {revoked} chunks of remote records from clients that do not read their responses. They will be disconnected"
+                );
+            }
             if let Some(memory) = within(EVICTION_INTERVAL, &mut reserved).await {
                 return memory.ok();
             }

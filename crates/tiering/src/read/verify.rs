@@ -6,6 +6,7 @@
 use super::boundaries::Boundary;
 use crate::log::AbortedTransaction;
 use crate::log::txn_index::ENTRY_LEN;
+use crate::objects::IndexChecksums;
 use crate::record::RemoteSegment;
 use crate::records::batch::{BatchHeader, BatchView, MAGIC_V2};
 use crate::types::{Offset, Timestamp};
@@ -64,6 +65,10 @@ pub fn aborted_transactions(
     segment: &RemoteSegment,
     index: &[u8],
 ) -> Option<Vec<AbortedTransaction>> {
+    let found = IndexChecksums::of(&[], index).aborts;
+    if IndexChecksums::in_id(segment.id).is_some_and(|known| known.aborts != found) {
+        return None;
+    }
     let mut next = segment.start;
     let entries = index.chunks(ENTRY_LEN).map(|bytes| {
         let entry = AbortedTransaction::read(bytes).ok().filter(|entry| {
@@ -85,9 +90,37 @@ pub fn time_entries(segment: &RemoteSegment, index: &[u8]) -> Vec<(Timestamp, Of
         (Timestamp(i64::from_be_bytes(*timestamp)), Offset(offset))
     });
     let last = (segment.largest_timestamp, segment.end + -1);
-    if !entries.clone().chain([last]).is_sorted_by(|a, b| a.0 <= b.0 && a.1 <= b.1) {
+    let found = IndexChecksums::of(index, &[]).times;
+    if IndexChecksums::in_id(segment.id).is_some_and(|known| known.times != found)
+        || !entries.clone().chain([last]).is_sorted_by(|a, b| a.0 <= b.0 && a.1 <= b.1)
+    {
         return Vec::new();
     }
     let step = entries.len() / TIME_ENTRIES + 1;
     entries.step_by(step).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::tests::segment;
+
+    #[test]
+    fn each_flipped_bit_in_our_own_indexes_is_found() {
+        let aborts = [&[0, 0][..], &[7_i64, 2, 5, 6].map(i64::to_be_bytes).concat()].concat();
+        let times = [&9_i64.to_be_bytes()[..], &4_u32.to_be_bytes()].concat();
+        let id = IndexChecksums::of(&times, &aborts).into_id(uuid::Uuid::max());
+        let segment = RemoteSegment { id, ..segment(&[(0, 0)], 90) };
+        assert_eq!(aborted_transactions(&segment, &aborts).unwrap().len(), 1);
+        assert_eq!(time_entries(&segment, &times), [(Timestamp(9), Offset(4))]);
+        for bit in 0..aborts.len() * 8 {
+            let flipped = |index: &[u8]| {
+                let mut flipped = index.to_vec();
+                flipped[bit / 8 % index.len()] ^= 1 << (bit % 8);
+                flipped
+            };
+            assert_eq!(aborted_transactions(&segment, &flipped(&aborts)), None);
+            assert_eq!(time_entries(&segment, &flipped(&times)), []);
+        }
+    }
 }

@@ -21,7 +21,7 @@ fn epochs(starts: &[(i32, i64)]) -> Epochs {
 }
 
 /// A segment with a byte for each record, whose timestamps are its offsets.
-fn segment(starts: &[(i32, i64)], end: i64) -> RemoteSegment {
+pub fn segment(starts: &[(i32, i64)], end: i64) -> RemoteSegment {
     let (start, last_epoch) = (starts[0].1, starts[starts.len() - 1].0);
     RemoteSegment {
         id: Uuid::from_u64_pair(start as u64, (end as u64) << 8 | last_epoch as u64),

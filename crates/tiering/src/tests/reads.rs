@@ -4,6 +4,7 @@ use std::io;
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
 
 use bytes::Bytes;
 
@@ -13,7 +14,7 @@ use crate::limiter::Limits;
 use crate::objects::manifest;
 use crate::read::{DownloadSettings, Downloader, RemoteError, RemoteLog, RemoteRead};
 use crate::records::batch_builder::{BatchBuilder, BatchOptions};
-use crate::sys::clock::TimerClock;
+use crate::sys::clock::{TimerClock, within};
 use crate::sys::disk::DiskFile;
 use crate::sys::object_store::{ObjectStore, StoreCall};
 use crate::sys::random::Random;
@@ -172,4 +173,21 @@ async fn more_readers_than_memory_download_little_twice() {
     let lengths = readers.collect::<tokio::task::JoinSet<_>>().join_all().await;
     assert_eq!(lengths, [objects.log.len(); 12]);
     assert!(objects.downloaded.load(Ordering::Relaxed) < 13 * objects.log.len());
+}
+
+#[tokio::test(start_paused = true)]
+async fn responses_that_nobody_reads_give_their_memory_back() {
+    let (logs, mut unread) = (Objects::new(&[3_000_000], 1).logs(4), Vec::new());
+    for log in &logs {
+        loop {
+            match log.read((Offset(0), Offset(1)), Offset(1), (0, true)) {
+                Ok(RemoteRead::Batches { slice, .. }) => break unread.push(slice),
+                Err(RemoteError::Pending(download)) => {
+                    within(Duration::from_secs(30), download.ended()).await.unwrap()
+                }
+                other => panic!("{other:?}"),
+            }
+        }
+    }
+    assert!(unread[0].read().is_err() && unread[3].read().is_ok());
 }

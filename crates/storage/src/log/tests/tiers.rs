@@ -133,3 +133,29 @@ fn a_follower_continues_after_remote_records_with_their_state_or_not_at_all() {
     }
     assert!((1..250).contains(&restored), "{restored}");
 }
+
+#[test]
+fn producers_survive_damage_to_all_snapshots() {
+    for is_before_offload in [true, false] {
+        let (bench, mut log) = filled();
+        let damage = || {
+            let names = bench.names().into_iter().filter(|name| name.ends_with(".snapshot"));
+            names.for_each(|name| bench.disk.flip(&bench.path(&name), 12, 1));
+        };
+        is_before_offload.then(damage);
+        offload(&mut log, Offset(30)).unwrap();
+        (!is_before_offload).then(damage);
+        drop(log);
+        assert_continues(&bench.open().0);
+    }
+}
+
+#[test]
+fn epochs_return_with_a_log_start_that_was_set_back() {
+    let (bench, mut log) = filled();
+    log.delete_records_before(Offset(25)).unwrap();
+    log.close_clean().unwrap();
+    let (mut log, _) = bench.open_clean();
+    assert!(log.restore_first_epochs().unwrap() && !log.restore_first_epochs().unwrap());
+    assert_continues(&log);
+}
