@@ -48,7 +48,7 @@ impl Committed {
     pub fn forget_from(&mut self, log: &str, offset: Offset) {
         let log = self.logs.get_mut(log).unwrap();
         log.batches.split_off(&offset);
-        log.end = offset;
+        (log.start, log.end) = (log.start.min(offset), offset);
     }
 }
 
@@ -149,6 +149,21 @@ impl World {
     /// The committed batches of which any of these nodes has an intact copy.
     pub(super) fn copies_of(&self, ids: impl IntoIterator<Item = i32>) -> BTreeSet<BatchId> {
         ids.into_iter().flat_map(|id| self.copies(id).into_keys()).collect()
+    }
+
+    /// The logs that now end before an earlier log start, with their ends. [`Self::copies`] leaves out
+    /// expired batches, so it does not show their loss.
+    pub(super) fn logs_ending_before_their_start(&self) -> BTreeMap<String, Offset> {
+        let ends = self.committed.logs.iter().filter_map(|(name, log)| {
+            let (topic, number) =
+                name.rsplit_once('-').filter(|it| it.0 == Kind::Expiring.topic())?;
+            let number = number.parse().ok()?;
+            let replicas =
+                self.processes().filter_map(|it| it.parts.partitions.get(topic, number).ok());
+            let end = replicas.map(|replica| replica.offsets().log_end).max()?;
+            (end < log.start).then(|| (name.clone(), end))
+        });
+        ends.collect()
     }
 
     /// The brokers to which the log in a folder with this name is assigned.

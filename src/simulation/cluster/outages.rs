@@ -15,6 +15,7 @@ use super::World;
 use super::brokers::places;
 use crate::simulation::host::End;
 use crate::testing::fuzz::pick;
+use crate::types::Offset;
 
 impl World {
     /// Takes a snapshot of the volumes of each node that has none, and replaces some others.
@@ -116,21 +117,26 @@ impl World {
             let after = self.copies_of(self.deployment.brokers());
             let mut first_lost = BTreeMap::new();
             for (log, offset) in before.difference(&after) {
-                first_lost.entry(log).or_insert(*offset);
+                first_lost.entry(log.clone()).or_insert(*offset);
             }
-            for (log, offset) in first_lost {
-                self.note(format!("no replica has {log} at {offset} any more"));
-                self.committed.forget_from(log, offset);
-                let (topic, number) = log.rsplit_once('-').unwrap();
-                let number = number.parse().unwrap();
-                self.history.forget_from(&self.brokers.image(), topic, number, offset);
-                if let Some(place) = places().find(|it| (it.0.topic(), it.1) == (topic, number)) {
-                    self.around.model.lock().forget_from(place, offset.0);
-                }
-            }
+            self.excuse(&first_lost);
             self.network.heal();
             self.start_in_any_order();
             self.wait_until(Self::check_health);
+            self.excuse(&self.logs_ending_before_their_start());
+        }
+    }
+
+    fn excuse(&mut self, first_lost: &BTreeMap<String, Offset>) {
+        for (log, &offset) in first_lost {
+            self.note(format!("no replica has {log} at {offset} any more"));
+            self.committed.forget_from(log, offset);
+            let (topic, number) = log.rsplit_once('-').unwrap();
+            let number = number.parse().unwrap();
+            self.history.forget_from(&self.brokers.image(), topic, number, offset);
+            if let Some(place) = places().find(|it| (it.0.topic(), it.1) == (topic, number)) {
+                self.around.model.lock().forget_from(place, offset.0);
+            }
         }
     }
 

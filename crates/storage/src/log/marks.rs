@@ -146,6 +146,7 @@ impl LogMarks {
         self.compacted.store(compacted, Ordering::Release);
     }
 
+    /// The log can have remote segments, so its first local one does not show its start.
     pub fn is_tiered(&self) -> bool {
         self.tiered.load(Ordering::Acquire)
     }

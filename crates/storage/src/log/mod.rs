@@ -368,7 +368,9 @@ impl Log {
         let marks = &*self.marks;
         marks.set_flush_ms(self.config.flush_ms);
         marks.set_compacted(self.config.cleanup_policy.compact);
-        marks.set_tiered(self.config.tiering.is_some());
+        // If tiering is switched on again, remote segments that still await their deletion must not
+        // look like the beginning of the log.
+        marks.set_tiered(self.config.tiering.is_some() || self.config.remote_delete_on_disable);
         marks.set_recovery_point(self.recovery_point);
         marks.set_extent(self.log_start, self.log_end);
         marks.set_segments(self.first_base(), self.active.base(), self.size());

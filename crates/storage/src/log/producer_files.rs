@@ -6,9 +6,11 @@
 //! and more is replayed.
 
 use std::io;
+use std::ops::RangeInclusive;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use super::check::unless_damaged;
 use super::file_names::{FileKind, segment_file};
 use super::files::Folder;
 use super::producers::{Prepared, ProducerContext, ProducerError, Producers, ProducersUpdate};
@@ -204,6 +206,20 @@ impl ProducerFiles {
             into.push(self.folder.files.disk().open(&self.path(*offset), Open::Read)?);
         }
         Ok(())
+    }
+
+    /// Lets the next sync include the snapshots in a range. A process that was killed can have left
+    /// them in the page cache.
+    pub(super) fn sync_again(&mut self, offsets: RangeInclusive<Offset>) -> io::Result<()> {
+        for offset in self.snapshots.iter().filter(|it| offsets.contains(it)) {
+            // A lost one is written again before it is needed.
+            if unless_damaged(self.folder.files.disk().open(&self.path(*offset), Open::Read))?
+                .is_some()
+            {
+                self.unsynced.insert(*offset);
+            }
+        }
+        self.folder.changed(Ok(()))
     }
 
     /// The newest snapshot that may not be durable.

@@ -112,8 +112,9 @@ impl Log {
         if whole <= self.tiered.deletable_end.max(self.first_base()) {
             return Ok(None);
         }
-        let flush = self.collect_flush(whole).map_err(|error| self.explain(error))?;
-        Ok(Some((whole, flush)))
+        let noted = self.producers.sync_again(self.tiered.deletable_end + 1..=whole);
+        let flush = noted.and_then(|()| self.collect_flush(whole));
+        Ok(Some((whole, flush.map_err(|error| self.explain(error))?)))
     }
 
     /// Lets retention delete the segments before `end`.
@@ -145,7 +146,10 @@ impl Log {
                 note_epochs(segment, &mut found).map_err(|error| self.explain(error))?;
             }
         }
-        found.truncate_from_end(end);
+        // No checksum covers the epoch of a batch. One that is too high would displace all before it.
+        let is_wrong = |epoch| known.earliest().is_some_and(|first| epoch > first.epoch);
+        let wrong = found.get().entries().iter().find(|entry| is_wrong(entry.epoch));
+        found.truncate_from_end(wrong.map_or(end, |entry| entry.start_offset.min(end)));
         known.entries().iter().for_each(|entry| found.note(entry.epoch, entry.start_offset));
         self.set_remote_epochs(found.get())?;
         Ok(*self.epochs() != known)

@@ -159,3 +159,42 @@ fn epochs_return_with_a_log_start_that_was_set_back() {
     assert!(log.restore_first_epochs().unwrap() && !log.restore_first_epochs().unwrap());
     assert_continues(&log);
 }
+
+#[test]
+fn a_forged_epoch_does_not_displace_those_before_it() {
+    let (bench, mut log) = filled();
+    let (second, size) =
+        log.segments_from(Offset::ZERO).map(|(it, end)| (end, it.size())).next().unwrap();
+    log.delete_records_before(second).unwrap();
+    log.close_clean().unwrap();
+    let last_epoch = size as usize - batch(&["value"]).len() + 15;
+    bench.disk.flip(&bench.path("00000000000000000000.log"), last_epoch, 4);
+    let (mut log, _) = bench.open_clean();
+    assert!(log.restore_first_epochs().unwrap());
+    assert_continues(&log);
+}
+
+#[test]
+fn the_start_stays_in_the_checkpoint_after_tiering_is_switched_off() {
+    let (bench, mut log) = filled();
+    log.set_config(Arc::new(LogConfig {
+        tiering: None,
+        remote_delete_on_disable: true,
+        ..bench.config.clone()
+    }));
+    assert!(log.marks.is_tiered());
+}
+
+#[test]
+fn snapshots_of_a_killed_process_are_synced_before_their_segments_go() {
+    for seed in 0..30 {
+        let (bench, mut log) = filled();
+        log.roll_to(END).unwrap();
+        drop(log);
+        let (mut log, _) = bench.open();
+        offload(&mut log, Offset(30)).unwrap();
+        drop(log);
+        bench.disk.power_lost(&Random::from_seed(seed));
+        assert_continues(&bench.open().0);
+    }
+}
