@@ -13,6 +13,8 @@ use crate::sys::clock::{sleep, within};
 
 /// Pause before the controller is asked again.
 const RETRY_DELAY: Duration = Duration::from_millis(20);
+/// Maximum wait for topics to reach this node's metadata. They may have been deleted again.
+const ARRIVAL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Creates the topics that do not exist. Existing ones are not changed.
 ///
@@ -44,14 +46,15 @@ pub async fn create(controller: &Controller, config: &Config) -> Result<(), Star
         Ok(results) => results,
         Err(error) => return Err(refused(&missing[0].name, error)),
     };
-    let mut outcome = Ok(());
+    let (mut outcome, mut existing) = (Ok(()), Vec::new());
     for (topic, result) in missing.iter().zip(results) {
         match result {
             Ok(created) => {
-                info!("Created topic {} ({} partitions)", topic.name, created.partitions)
+                info!("Created topic {} ({} partitions)", topic.name, created.partitions);
+                existing.push(&topic.name);
             }
             // Another node with the same configuration has created it.
-            Err(error) if error.code == ErrorCode::TopicAlreadyExists => {}
+            Err(error) if error.code == ErrorCode::TopicAlreadyExists => existing.push(&topic.name),
             Err(error) if error.code == ErrorCode::InvalidReplicationFactor && goes_on(config) => {
                 warn!("{}", refused(&topic.name, error));
             }
@@ -62,6 +65,12 @@ pub async fn create(controller: &Controller, config: &Config) -> Result<(), Star
             Err(error) => outcome = Err(refused(&topic.name, error)),
         }
     }
+    // The controller's response can overtake its records, and the first client expects the topics.
+    let mut images = controller.watch();
+    let arrived = async {
+        let _ = images.wait_for(|it| existing.iter().all(|name| it.topic(name).is_some())).await;
+    };
+    within(ARRIVAL_TIMEOUT, arrived).await;
     outcome
 }
 
