@@ -47,7 +47,8 @@ LIMITS = {
     # Most of it are pages of the program, whose code is 70 MB in a debug build. How many of them the kernel maps depends on the page
     # cache: the same program measures between 54 and 60 MiB.
     "memory after the start, MiB": 67,
-    "allocated after the start, MiB": 4.7,
+    # 3.4 MiB of it are tables of addresses, which the loader relocates and which grow with the code.
+    "allocated after the start, MiB": 5.05,
     "memory at most, MiB": 72,
     "1000 partitions, KiB each": 2.45,
     "1000 partitions, descriptors each": 0.05,

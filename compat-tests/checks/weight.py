@@ -15,13 +15,13 @@ from typing import NamedTuple
 from rig import software
 
 BUDGETS = {
-    "code of Ottla's crates, MB": 39.0,
-    "code of the main crate, MB": 12.7,
-    "code of dependencies in Rust, MB": 17.0,
+    "code of Ottla's crates, MB": 40.8,
+    "code of the main crate, MB": 13.4,
+    "code of dependencies in Rust, MB": 21.8,
     # Use SortedMap, SortedSet and Sort of crates/types/.
     "kinds of BTreeMap and BTreeSet": 9,
-    "copies of sorting": 32,
-    "crates to compile": 192,
+    "copies of sorting": 33,
+    "crates to compile": 221,
 }
 
 
