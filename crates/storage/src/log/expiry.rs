@@ -31,8 +31,14 @@ impl Log {
         let Some(seen) = self.following else { return now };
         let closed = self.closed.values().rev().map(|segment| &**segment);
         let newest = [&self.active].into_iter().chain(closed).find(|segment| segment.size() > 0);
-        let Some(newest) = newest else { return now };
-        let largest = newest.largest(OnMiss::Wait).map_or(Timestamp::NONE, |it| it.timestamp);
+        let largest = match newest {
+            Some(newest) => {
+                Some(newest.largest(OnMiss::Wait).map_or(Timestamp::NONE, |it| it.timestamp))
+            }
+            // All its records can be remote.
+            None => self.producers().to_snapshot().iter().map(|it| it.timestamp).max(),
+        };
+        let Some(largest) = largest else { return now };
         let passed = self.clock.monotonic().saturating_sub(seen.since).as_millis();
         now.min(Timestamp(largest.0.saturating_add(i64::try_from(passed).unwrap_or(i64::MAX))))
     }

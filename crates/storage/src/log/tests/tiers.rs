@@ -198,3 +198,15 @@ fn snapshots_of_a_killed_process_are_synced_before_their_segments_go() {
         assert_continues(&bench.open().0);
     }
 }
+
+#[test]
+fn the_clock_of_a_follower_without_local_records_expires_no_producer() {
+    let (bench, mut log) = filled();
+    log.roll_to(END).unwrap();
+    offload(&mut log, END).unwrap();
+    assert_eq!(log.size(), 0);
+    log.set_following(true);
+    bench.clock.jump(std::time::Duration::from_hours(8 * 24));
+    log.remove_expired_producers(86_400_000);
+    assert_continues(&log);
+}
