@@ -49,7 +49,7 @@ async fn a_directory_keeps_the_contract() {
 }
 
 #[tokio::test]
-#[ignore = "needs a server"]
+#[ignore = "needs a store: URL in OTTLA_TEST_STORE, endpoint and keys in OTTLA_TEST_PLUGIN"]
 async fn a_server_keeps_the_contract() {
     let [url, plugin] =
         ["OTTLA_TEST_STORE", "OTTLA_TEST_PLUGIN"].map(|it| std::env::var(it).unwrap());
