@@ -213,8 +213,12 @@ impl<'a> Sources<'a> {
         let records = self.read(broker, wanted.name, from, FETCH_BYTES).await?;
         let known = wanted.usable(&records, from, false);
         let all = wanted.usable(&records, from, true);
-        if known.len() == all.len() || wanted.damage.kind == DamageKind::Epoch {
+        if known.len() == all.len() {
             return Some(known);
+        }
+        if wanted.damage.kind == DamageKind::Epoch {
+            let is_original = first_header(&all).is_some_and(|it| wanted.is_original(&it));
+            return Some(if is_original { all } else { known });
         }
         if wanted.is_committed {
             return Some(all);
@@ -300,6 +304,15 @@ impl Wanted<'_> {
         let epoch = Some(header.leader_epoch);
         self.epochs.epoch_for_offset(before) <= epoch
             && epoch <= self.epochs.epoch_for_offset(after)
+    }
+
+    /// True if the damaged batch is this one with an impossible epoch. A recovery that has met it has
+    /// lost the right one from the log's epochs, too.
+    fn is_original(&self, header: &BatchHeader) -> bool {
+        BatchHeader::parse(self.damaged).is_ok_and(|own| {
+            (own.base_offset, own.crc) == (header.base_offset, header.crc)
+                && !self.has_possible_epoch(&own)
+        })
     }
 
     /// Batches with the same offset and epoch are the same (KIP-101).

@@ -90,6 +90,8 @@ pub struct Rewrite {
     pub shortened: Vec<Damage>,
     /// The end of the last fetched batch.
     patched_to: Offset,
+    /// A batch that replaces one with a wrong epoch contradicts the log's epochs, too.
+    corrects_epochs: bool,
 }
 
 impl Rewrite {
@@ -107,6 +109,8 @@ impl Rewrite {
             self.written.push(Segment::create_cleaned(&self.folder, base, self.now)?);
         }
         self.patched_to = header.next_offset();
+        self.corrects_epochs |= damage.kind == DamageKind::Epoch
+            && self.epochs.epoch_for_offset(header.base_offset) != Some(header.leader_epoch);
         self.written.last_mut().map_or(Ok(()), |last| last.append_unindexed(batch.bytes()))
     }
 
@@ -239,6 +243,7 @@ impl Log {
             replaced: Vec::new(),
             shortened: Vec::new(),
             patched_to: Offset::ZERO,
+            corrects_epochs: false,
         }
     }
 
@@ -301,7 +306,7 @@ impl Log {
                 self.segment_mut(last).iter_mut().for_each(|it| it.set_trust(Trust::Unchecked));
             }
         }
-        if rewrite.is_whole {
+        if rewrite.is_whole || rewrite.corrects_epochs {
             self.rebuild_epochs()?;
         }
         self.marks.set_uncleanable(false);

@@ -267,6 +267,40 @@ fn wrong_leader_epochs_hide_no_divergence_even_with_a_replica_down() {
     }
 }
 
+/// Recovery derives the epochs from the batches, so neither has the right one any more.
+#[test]
+fn a_wrong_epoch_in_both_the_batch_and_the_checkpoint_is_repaired() {
+    // Too high, and too low.
+    for (at, bit) in [(13, 4), (12, 0x80)] {
+        let mut world = filled(&[2, 1, 3]);
+        world.stop_and_wait(2);
+        world.expect_within(15_000, |world| world.copied(0).leader == Some(BrokerId(1)));
+        // The first batch of the new epoch is the last one of its segment.
+        world.fill_copied(0, 1, 10);
+        for id in [1, 3] {
+            let replica = world.parts(id).partitions.get(TOPIC, 0).unwrap();
+            replica.with_log(&mut |log| log.roll_to(log.log_end_offset()).unwrap());
+        }
+        world.fill_copied(0, 3, 10);
+        world.kill(3);
+        let (segment, disk) = (file(51, ".log"), world.disk(3).clone());
+        disk.tamper(&segment, |bytes| bytes[19 * 78 + at] ^= bit);
+        disk.shared().remove_file("/data/recovery-point-offset-checkpoint".as_ref()).unwrap();
+        world.history.may_have_lost_records(3);
+        world.history.wrong_epochs.insert(format!("{TOPIC}-0"));
+        [2, 3].into_iter().for_each(|id| world.start(id));
+        world.run(Duration::from_secs(70));
+        assert!(world.disk(1).bytes(&segment) == disk.bytes(&segment), "{at}");
+        let epoch = |id| {
+            let mut epoch = None;
+            let replica = world.parts(id).partitions.get(TOPIC, 0).unwrap();
+            replica.with_log(&mut |log| epoch = log.epochs().epoch_for_offset(Offset(RECORDS)));
+            epoch
+        };
+        assert_eq!((epoch(3), world.damage_found(3)), (epoch(1), 1), "{at}");
+    }
+}
+
 #[test]
 fn appends_go_on_after_a_damaged_header_in_the_last_segment() {
     let mut world = filled(&[1, 2]);
