@@ -67,7 +67,7 @@ pub fn is_compacted(log: &str) -> bool {
 
 /// The batches of a segment that have the right checksum. Those after a damaged one count only if it
 /// `has_flips`: a broker does not search behind a torn write, where a value could pose as a batch.
-fn sound_batches(segment: &[u8], has_flips: bool) -> Vec<(BatchHeader, Range<usize>)> {
+pub fn sound_batches(segment: &[u8], has_flips: bool) -> Vec<(BatchHeader, Range<usize>)> {
     let (mut found, mut at) = (Vec::new(), 0);
     while let Some(magic) = segment.get(at + MAGIC_END - 1) {
         let batch = (*magic == MAGIC_V2 as u8).then(|| BatchView::parse(&segment[at..]).ok());

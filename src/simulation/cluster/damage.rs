@@ -3,7 +3,8 @@
 //! Left out, because no broker could keep its promises:
 //! * the last intact copy of a committed batch, and batches that are not committed;
 //! * the metadata of a second voter before the first has recovered;
-//! * the oldest segment of a log, whose removal looks like retention.
+//! * the oldest segment of a log, whose removal looks like retention;
+//! * a base offset that moves its batch into a gap of compaction, where it contradicts nothing.
 //!
 //! No checksum covers the base offset and leader epoch of a batch, or the transaction index. Clients
 //! cannot notice these flips, so what a broker sends of such a log is ignored until it is repaired.
@@ -17,7 +18,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use super::World;
-use super::copies::{file_name, folder_name, is_compacted};
+use super::copies::{file_name, folder_name, is_compacted, sound_batches};
 use crate::log::file_names::{
     LEADER_EPOCH_CHECKPOINT, METADATA_LOG, PARTITION_METADATA, QUORUM_STATE,
     RECOVERY_POINT_CHECKPOINT,
@@ -25,6 +26,7 @@ use crate::log::file_names::{
 use crate::records::batch::{HEADER_LEN, LOG_OVERHEAD, STAMP_LEN};
 use crate::sys::memory_disk::MemoryDisk;
 use crate::testing::fuzz::pick;
+use crate::types::Offset;
 
 /// The bytes that tell one batch from all others: up to the end of its checksum.
 const IDENTITY_LEN: usize = 21;
@@ -88,6 +90,21 @@ impl Flip {
         let is_there =
             |all: Vec<u8>| all.get(self.position..).is_some_and(|it| it.starts_with(&self.bytes));
         self.disk.shared().exists(&self.file) && is_there(self.disk.bytes(&self.file))
+    }
+
+    /// True if it is in a closed segment of a compacted log, all of whose batches are still in order.
+    fn keeps_order(&self) -> bool {
+        if !is_compacted(folder_name(&self.file)) {
+            return false;
+        }
+        let mut segments = self.disk.files(self.file.parent().unwrap());
+        segments.retain(|it| file_name(it).ends_with(".log"));
+        let bounds = segments.iter().flat_map(|segment| {
+            let base = Offset(file_name(segment).trim_end_matches(".log").parse().unwrap());
+            let batches = sound_batches(&self.disk.bytes(segment), false).into_iter();
+            [base].into_iter().chain(batches.flat_map(|(it, _)| [it.base_offset, it.next_offset()]))
+        });
+        segments.last() != Some(&self.file) && bounds.is_sorted()
     }
 
     fn is_in(&self, suffix: &str) -> bool {
@@ -277,8 +294,13 @@ impl World {
         disk.flip(&file, at, bit);
         let (position, bytes) = (around.start, disk.bytes(&file)[around].to_vec());
         let byte = at - position;
+        let flip = Flip { node, disk, file, bytes, position, is_forgery };
+        let file = &flip.file;
+        if is_forgery && byte < OFFSET_LEN && flip.keeps_order() {
+            return flip.disk.flip(file, at, bit);
+        }
         self.note(format!("on {node}, {bit:#04x} of byte {position}+{byte} in {file:?} flips"));
-        self.flips.lock().0.push(Flip { node, disk, file, bytes, position, is_forgery });
+        self.flips.lock().0.push(flip);
     }
 
     /// Removes a segment, with or without its indexes.
