@@ -57,6 +57,7 @@ pub mod compaction;
 mod config;
 pub mod damage;
 mod entry_file;
+mod epoch_scan;
 pub mod epochs;
 mod error;
 mod expiry;

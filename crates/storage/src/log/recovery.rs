@@ -10,6 +10,7 @@ use std::io::{self, IoSlice};
 use std::ops::{ControlFlow, Range};
 
 use super::damage::{Damage, DamageKind, Trust};
+use super::epoch_scan::note_epochs;
 use super::epochs::Epochs;
 use super::file_names::Phase;
 use super::loading::Loader;
@@ -23,7 +24,7 @@ use crate::records::append_plan::BatchFacts;
 use crate::records::batch::{BatchHeader, BatchView, MAGIC_V2};
 use crate::sys::disk::DiskFile;
 use crate::sys::page_cache::OnMiss;
-use crate::types::Offset;
+use crate::types::{LeaderEpoch, Offset};
 
 /// What had to be done to open a log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -59,7 +60,7 @@ impl Loader {
         if !self.report.epochs_rebuilt {
             return Ok(());
         }
-        self.segments.values().try_for_each(|segment| note_epochs(segment, &mut self.epochs))?;
+        note_epochs(&mut self.segments.values(), &Epochs::default(), &mut self.epochs)?;
         self.epochs.write()
     }
 
@@ -436,8 +437,15 @@ fn note_epoch(
         return;
     }
     // The walk cannot see that the epoch of the last batch in a segment is too high.
-    if epochs.get().latest().is_some_and(|it| it.start_offset == before && it.epoch > epoch) {
+    if let Some(last) = epochs.get().latest().filter(|it| it.start_offset == before)
+        && last.epoch > epoch
+        && known.epoch_for_offset(before) != Some(last.epoch)
+    {
         epochs.truncate_from_end(before);
+        let between = epochs.get().latest().map_or(LeaderEpoch(0), |it| it.epoch)..=epoch;
+        if let Some(stored) = known.epoch_for_offset(before).filter(|it| between.contains(it)) {
+            epochs.note(stored, before);
+        }
     }
     let skipped = if first > next { known.entries() } else { &[] };
     let skipped =
@@ -446,21 +454,6 @@ fn note_epoch(
         if epochs.get().latest().is_none_or(|latest| epoch > latest.epoch) {
             epochs.note(epoch, start);
         }
-    }
-}
-
-/// Adds the epochs of a segment's batches, as far as their headers can be read.
-pub(super) fn note_epochs(segment: &Segment, epochs: &mut EpochFile) -> io::Result<()> {
-    let scanned = segment.scan(0, OnMiss::Wait, |at| {
-        if at.header.magic == MAGIC_V2 {
-            epochs.note(at.header.leader_epoch, at.header.base_offset);
-        }
-        ControlFlow::Continue(())
-    });
-    match scanned {
-        // Such as a torn batch at the end, which recovery truncates.
-        Err(error) if error.kind() == io::ErrorKind::InvalidData => Ok(()),
-        other => other,
     }
 }
 

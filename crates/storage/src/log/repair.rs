@@ -12,15 +12,17 @@ use std::sync::Arc;
 
 use super::compaction::plan::SegmentSizes;
 use super::damage::{Damage, DamageKind, Trust};
+use super::epoch_scan::note_epochs;
 use super::epochs::Epochs;
 use super::files::Folder;
 use super::producer_files::ProducerFiles;
-use super::recovery::{Rebuild, note_epochs, replay_segment};
+use super::recovery::{Rebuild, replay_segment};
 use super::segment::Segment;
 use super::walk::{DamagedRange, PAGE};
 use super::{Log, LogError};
-use crate::records::batch::BatchView;
+use crate::records::batch::{BatchView, LOG_OVERHEAD};
 use crate::sys::disk::{read_small_file, replace_file};
+use crate::sys::page_cache::OnMiss;
 use crate::types::{Offset, Timestamp};
 
 /// The name of the marker's file, which Kafka ignores.
@@ -319,7 +321,7 @@ impl Log {
         let Some(segment) = self.segment_mut(damage.base) else { return Ok(()) };
         segment.give_up(damage);
         let settled = match damage.kind {
-            DamageKind::Epoch => self.rebuild_epochs(),
+            DamageKind::Epoch => self.settle_epoch(damage),
             DamageKind::Gap => {
                 let gap = damage.offsets.clone();
                 self.gaps
@@ -468,14 +470,31 @@ impl Log {
         Ok(producers)
     }
 
-    /// Takes the leader epochs from the batches. Later ones, which have no records yet, stay.
-    fn rebuild_epochs(&mut self) -> io::Result<()> {
+    /// Makes a batch and the log's epochs agree. If its neighbours contradict the batch, it gets the
+    /// log's epoch, which no checksum covers.
+    fn settle_epoch(&mut self, damage: &Damage) -> io::Result<()> {
+        let offset = damage.offsets.start;
+        let is_stray = self.rebuild_epochs()?.contains(&offset);
+        let epoch = self.epochs().epoch_for_offset(offset).filter(|_| is_stray);
+        let Some((segment, epoch)) = self.segment(damage.base).zip(epoch) else { return Ok(()) };
+        // The log may have changed since the damage was found.
+        let batch = segment.find(offset, OnMiss::Wait)?;
+        let Some(batch) = batch.filter(|it| it.header.base_offset == offset) else { return Ok(()) };
+        let file = segment.file()?;
+        file.write_at(&epoch.0.to_be_bytes(), batch.position + LOG_OVERHEAD as u64)?;
+        tracing::warn!(dir = %self.dir().display(), %offset, %epoch, "corrected the leader epoch of a batch");
+        file.sync()
+    }
+
+    /// Takes the leader epochs from the batches. Later ones, which have no records yet, stay. Returns
+    /// the offsets of batches whose epoch has not counted.
+    fn rebuild_epochs(&mut self) -> io::Result<Vec<Offset>> {
         let mut epochs = self.epochs.clone();
         match self.config.tiering {
             Some(_) => epochs.truncate_from_end(self.first_base()),
             None => epochs.clear(),
         }
-        self.segments().try_for_each(|segment| note_epochs(segment, &mut epochs))?;
+        let strays = note_epochs(&mut self.segments(), self.epochs(), &mut epochs)?;
         let latest = epochs.get().latest().map(|entry| entry.epoch);
         for entry in self.epochs().entries() {
             if entry.start_offset >= self.log_end && Some(entry.epoch) > latest {
@@ -485,6 +504,6 @@ impl Log {
         epochs.truncate_from_start(self.log_start);
         self.epochs = epochs;
         self.settled = false;
-        self.epochs.write()
+        self.epochs.write().map(|()| strays)
     }
 }

@@ -14,12 +14,13 @@ use std::io;
 use std::sync::Arc;
 
 use super::check::{SegmentCheck, unless_damaged};
+use super::epoch_scan::note_epochs;
 use super::epochs::Epochs;
 use super::file_names::{FileKind, segment_file};
 use super::files::Folder;
 use super::flush::Flush;
 use super::producer_files::{read_snapshot, write_spare_snapshot};
-use super::recovery::{note_epochs, replay_segment};
+use super::recovery::replay_segment;
 use super::segment::Segment;
 use super::side_files::EpochFile;
 use super::snapshot::{self, SnapshotEntry};
@@ -134,7 +135,7 @@ impl Log {
         self.check_online()?;
         let known = self.epochs().clone();
         let end = known.earliest().map_or(self.log_end, |first| first.start_offset);
-        let mut found = EpochFile::new(&self.folder);
+        let (mut found, mut segments) = (EpochFile::new(&self.folder), Vec::new());
         for segment in self.segments().take_while(|segment| segment.base() < end) {
             let first = unless_damaged(segment.find(segment.base(), OnMiss::Wait));
             // Messages of the old formats have none, and would be scanned again in each round.
@@ -143,9 +144,11 @@ impl Log {
                 .flatten()
                 .is_some_and(|it| it.header.magic == MAGIC_V2)
             {
-                note_epochs(segment, &mut found).map_err(|error| self.explain(error))?;
+                segments.push(segment);
             }
         }
+        note_epochs(&mut segments.into_iter(), &known, &mut found)
+            .map_err(|error| self.explain(error))?;
         // No checksum covers the epoch of a batch. One that is too high would displace all before it.
         let is_wrong = |epoch| known.earliest().is_some_and(|first| epoch > first.epoch);
         let wrong = found.get().entries().iter().find(|entry| is_wrong(entry.epoch));

@@ -1,6 +1,7 @@
 //! The local part of a tiered log, also with a power failure at each step.
 
 use super::*;
+use crate::log::damage::DamageKind;
 use crate::sys::memory_disk::Fault;
 use crate::sys::random::Random;
 
@@ -172,6 +173,45 @@ fn a_forged_epoch_does_not_displace_those_before_it() {
     let (mut log, _) = bench.open_clean();
     assert!(log.restore_first_epochs().unwrap());
     assert_continues(&log);
+}
+
+#[test]
+fn one_wrong_epoch_in_a_batch_costs_none_of_the_remote_records() {
+    let len = batch(&["value"]).len();
+    for (is_clean, wrong) in [(true, 0), (true, 64), (false, 0), (false, 1), (false, 64)] {
+        for offset in 20..END.0 - 1 {
+            let (bench, mut log) = filled();
+            // The first batch of an epoch ends a segment.
+            log.truncate_to(Offset(31)).unwrap();
+            log.roll_to(Offset(31)).unwrap();
+            for _ in 31..END.0 {
+                append_in(&mut log, batch(&["value"]), LeaderEpoch(3)).unwrap();
+            }
+            offload(&mut log, Offset(20)).unwrap();
+            let base = log.segments_from(Offset(offset)).next().unwrap().0.base();
+            log.close_clean().unwrap();
+            let at = (offset - base.0) as usize * len + 15;
+            bench.disk.tamper(&bench.path(&format!("{:020}.log", base.0)), |it| it[at] = wrong);
+            let (mut log, _) = if is_clean { bench.open_clean() } else { bench.open() };
+            let check = |log: &mut Log| {
+                let mut check = log.begin_check(base).unwrap();
+                check.run().unwrap();
+                log.finish_check(&check).unwrap();
+                log.damage().find(|it| it.kind == DamageKind::Epoch).cloned()
+            };
+            if let Some(damage) = check(&mut log) {
+                log.give_up(&damage).unwrap();
+            }
+            let case = format!("{is_clean} {wrong} {offset}");
+            assert_eq!(check(&mut log), None, "{case}");
+            // A lower epoch can be in order with its neighbours.
+            let is_certain = |other: &i64| *other != offset || wrong > 3 && offset == 30;
+            for other in (0..log.log_end_offset().0).filter(is_certain) {
+                let epoch = log.epochs().epoch_for_offset(Offset(other));
+                assert_eq!(epoch, Some(LeaderEpoch(other as i32 / 10)), "{case}: {other}");
+            }
+        }
+    }
 }
 
 #[test]
