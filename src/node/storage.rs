@@ -78,6 +78,10 @@ pub fn log_config(config: &Config, image: &ClusterImage, name: &str) -> LogConfi
     if name == METADATA_TOPIC {
         // Synced segments are deleted on the word of these records, so a power failure must not take them.
         log.flush_messages = 1;
+        // Nor must the broker's defaults, if someone has created the topic by hand.
+        let unlimited = |key, value| if overrides.contains_key(key) { value } else { -1 };
+        log.retention_ms = unlimited("retention.ms", log.retention_ms);
+        log.retention_bytes = unlimited("retention.bytes", log.retention_bytes);
     }
     log
 }

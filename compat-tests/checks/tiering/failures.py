@@ -1,14 +1,17 @@
 """Steps with a store that is down, hangs, refuses the keys or has damaged objects."""
 
+import os
 import re
 import signal
 from pathlib import Path
 
 from checks.tiering.scenario import let_rounds_pass, on_cluster, tiered
 from rig import software
-from rig.object_store import ACCESS_KEY, SECRET_KEY
+from rig.object_store import ACCESS_KEY, BUCKET, SECRET_KEY
 from rig.steps import expect, until
 from rig.tiering import BATCH_RECORDS, EARLIEST, EARLIEST_LOCAL, LATEST, LATEST_TIERED, OUT_OF_RANGE, TieredCluster, Topic, batches, call, equal
+
+REPLICA_NOT_AVAILABLE, STORAGE_ERROR = 9, 56
 
 
 def expect_only_tiering_waits(topic: Topic, reason: str) -> None:
@@ -177,6 +180,34 @@ def a_wrong_number_of_metadata_partitions_gets_no_records(cluster: TieredCluster
     expect_nothing_moves_with(topics, "rlmm.config.remote.log.metadata.topic.num.partitions", "1", "3", "the number that it was created with")
 
 
+def errors_of_long_fetches(topic: Topic) -> set[int]:
+    """They outlast the time for which a broker remembers a failed download."""
+    wanted = [{"Topic": topic.name, "Partitions": [{"PartitionMaxBytes": 1 << 20}]}]
+    responses = [call(topic.leader(), "Fetch", 12, MaxWaitMs=wait, MinBytes=1, Topics=wanted) for wait in (1000, 2000)]
+    return {response["Responses"][0]["Partitions"][0]["ErrorCode"] for response in responses}
+
+
+@on_cluster()
+def a_fetch_that_waits_long_gets_the_error(cluster: TieredCluster) -> None:
+    topic = tiered(cluster)
+    node = topic.leader()
+    node.stop()
+    cluster.store.call("DELETE", topic.object_keys()[1])
+    node.start()
+    until("other segments are served", lambda: topic.fetch(150)["Records"], 30)
+    equal("errors without the object", errors_of_long_fetches(topic), {STORAGE_ERROR})
+    node.stop()
+    node.configure("rlmm.config.remote.log.metadata.topic.num.partitions=7").start()
+    equal("errors without the list of objects", errors_of_long_fetches(topic), {REPLICA_NOT_AVAILABLE})
+
+
+@on_cluster("auto.create.topics.enable=true", "default.replication.factor=1", "min.insync.replicas=1")
+def a_client_that_asks_for_the_metadata_topic_gets_the_right_one(cluster: TieredCluster) -> None:
+    until("the topic exists", lambda: call(cluster.nodes[0], "Metadata", 9, Topics=[{"Name": "__remote_log_metadata"}],
+                                           AllowAutoTopicCreation=True)["Topics"][0]["Partitions"])
+    tiered(cluster).expect_records()
+
+
 @on_cluster()
 def deletions_fit_into_small_batches(cluster: TieredCluster) -> None:
     topic = tiered(cluster)
@@ -185,6 +216,16 @@ def deletions_fit_into_small_batches(cluster: TieredCluster) -> None:
     topic.await_objects([])
 
 
+@on_cluster()
+def the_server_keeps_the_contract_of_a_store(cluster: TieredCluster) -> None:
+    """The test of crates/stores that needs a server: parts, ranges, odd names and a missing bucket."""
+    plugin = [line.removeprefix("rsm.config.") for line in cluster.store.settings() if re.search("endpoint|region|path.style|aws", line)]
+    variables = {"OTTLA_TEST_STORE": f"s3://{BUCKET}", "OTTLA_TEST_PLUGIN": " ".join(plugin)}
+    command = ["cargo", "test", "--workspace", "--lib", "--", "--ignored", "a_server_keeps_the_contract"]
+    expect("ok. 1 passed", software.sh(command, cwd=software.REPOSITORY, env=os.environ | variables))
+
+
 STEPS = [the_store_is_down, the_store_hangs, a_node_stops_while_the_store_hangs, a_wrong_secret_is_reported_and_never_shown,
          damaged_objects_are_never_served, a_wrong_prefix_gets_no_objects, a_wrong_number_of_metadata_partitions_gets_no_records,
-         deletions_fit_into_small_batches]
+         a_fetch_that_waits_long_gets_the_error, a_client_that_asks_for_the_metadata_topic_gets_the_right_one, deletions_fit_into_small_batches,
+         the_server_keeps_the_contract_of_a_store]

@@ -53,7 +53,7 @@ impl PartitionState {
         self.tier
             .as_ref()
             .and_then(|tier| tier.remote.as_ref())
-            .ok_or_else(|| Download::later().into())
+            .ok_or_else(|| Download::after_metadata().into())
     }
 
     /// True for an offset that only remote storage has.

@@ -94,6 +94,8 @@ pub struct SessionPartition {
     pub watched: Option<Isolation>,
     /// The offsets at the last read.
     pub seen: Option<LogOffsetSnapshot>,
+    /// Why a remote read has failed during the present request.
+    pub remote_error: Option<ErrorCode>,
     /// The name that the topic had when its id was last known.
     pub topic: Option<Arc<str>>,
     /// The number of the first request that the partition's metrics do not include yet; `None` for

@@ -60,6 +60,29 @@ pub(super) struct MetadataTopic {
     partitions: Mutex<SortedMap<i32, Arc<MetadataPartition>>>,
 }
 
+/// The topic as it is created in a cluster with so many brokers.
+pub fn definition(config: &Config, brokers: usize) -> CreateTopic {
+    let replicas = tiering::REPLICAS.get(config).unwrap_or_else(|| (brokers as i64).min(REPLICAS));
+    let min_isr =
+        tiering::MIN_ISR.get(config).unwrap_or(if replicas < REPLICAS { 1 } else { MIN_ISR });
+    let settings = [
+        ("cleanup.policy", "delete".to_owned()),
+        ("retention.ms", tiering::RETENTION_MS.get(config).unwrap_or(-1).to_string()),
+        ("remote.storage.enable", "false".to_owned()),
+        ("min.insync.replicas", min_isr.to_string()),
+        // Defaults of the broker must not cost the only list of the objects.
+        ("retention.bytes", "-1".to_owned()),
+        ("unclean.leader.election.enable", "false".to_owned()),
+    ];
+    CreateTopic {
+        name: METADATA_TOPIC.to_owned(),
+        partitions: tiering::PARTITIONS.get(config).unwrap_or(PARTITIONS) as i32,
+        replication_factor: replicas as i16,
+        assignments: Vec::new(),
+        settings: settings.map(|(name, value)| (name.to_owned(), Some(value))).into(),
+    }
+}
+
 impl MetadataTopic {
     pub(super) fn new(config: &Config) -> Self {
         let count = tiering::PARTITIONS.get(config);
@@ -186,27 +209,7 @@ impl MetadataTopic {
     }
 
     async fn create(&self, parts: &BrokerParts) -> Result<(), TierError> {
-        let config = parts.config.current();
-        let brokers = parts.image.borrow().brokers.len() as i64;
-        let replicas = tiering::REPLICAS.get(&config).unwrap_or_else(|| brokers.min(REPLICAS));
-        let min_isr =
-            tiering::MIN_ISR.get(&config).unwrap_or(if replicas < REPLICAS { 1 } else { MIN_ISR });
-        let settings = [
-            ("cleanup.policy", "delete".to_owned()),
-            ("retention.ms", tiering::RETENTION_MS.get(&config).unwrap_or(-1).to_string()),
-            ("remote.storage.enable", "false".to_owned()),
-            ("min.insync.replicas", min_isr.to_string()),
-            // Defaults of the broker must not cost the only list of the objects.
-            ("retention.bytes", "-1".to_owned()),
-            ("unclean.leader.election.enable", "false".to_owned()),
-        ];
-        let topic = CreateTopic {
-            name: METADATA_TOPIC.to_owned(),
-            partitions: self.count,
-            replication_factor: replicas as i16,
-            assignments: Vec::new(),
-            settings: settings.map(|(name, value)| (name.to_owned(), Some(value))).into(),
-        };
+        let topic = definition(&parts.config.current(), parts.image.borrow().brokers.len());
         if let Err(error) = parts.controller.create_topic(topic).await
             && error.code != ErrorCode::TopicAlreadyExists
         {

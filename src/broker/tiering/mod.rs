@@ -15,7 +15,7 @@
 mod copy;
 mod expiry;
 mod leader_calls;
-mod metadata_topic;
+pub mod metadata_topic;
 mod restore;
 mod shared_call;
 mod worker;

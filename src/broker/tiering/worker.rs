@@ -262,12 +262,19 @@ impl Worker {
         }
         copied.and(expired)?;
         let Some(hole) = hole else { return Ok(Next::AfterInterval) };
-        Err(TierError::Failed(format!(
-            "offsets {} to {} are neither on this disk nor in {METADATA_TOPIC}. Let another replica lead, \
-             restore that topic, or give them up with delete-records",
-            hole.start,
-            hole.end + -1
-        )))
+        let (first, last) = (hole.start, hole.end + -1);
+        Err(TierError::Failed(
+            match table.finished().any(|it| (it.start..it.end).contains(&first)) {
+                true => format!(
+                    "offsets {first} to {last} are in the store, but with other leader epochs than this \
+                 replica has. Let another replica lead"
+                ),
+                false => format!(
+                    "offsets {first} to {last} are neither on this disk nor in {METADATA_TOPIC}. Let another \
+                 replica lead, restore that topic, or give them up with delete-records"
+                ),
+            },
+        ))
     }
 
     /// Looks for one of these objects, before anything is copied or deleted. With a wrong bucket or prefix,

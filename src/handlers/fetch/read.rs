@@ -114,6 +114,7 @@ fn read_partition(
 ) -> Result<PartitionRead, ErrorCode> {
     let entry = fetch.session.entry_mut(slot).ok_or(ErrorCode::UnknownServerError)?;
     let authorized = context.authorize_fetch(params.is_of_broker, &entry.key, &entry.state)?;
+    entry.state.remote_error.take_if(|_| first);
     let wanted = entry.wanted;
     let own = usize::try_from(wanted.max_bytes).unwrap_or(0);
     let max_bytes = params.max_bytes.saturating_sub(so_far.bytes).min(own);
@@ -174,7 +175,8 @@ fn read_partition(
             Err(PartitionError::Remote(error)) if !params.reader.is_debugger() => {
                 let offsets = partition.offsets();
                 (entry.state.partition, entry.state.seen) = (Some(partition), Some(offsets));
-                return Ok(without_remote(&entry.key, offsets, error, params, so_far));
+                let failure = &mut entry.state.remote_error;
+                return Ok(without_remote(&entry.key, offsets, (error, failure), params, so_far));
             }
             Err(error) => {
                 entry.state.partition = Some(partition);
@@ -187,18 +189,24 @@ fn read_partition(
 }
 
 /// The result for a partition whose remote records are not in memory. It delays no other partition.
+/// A `failure` stands while the download is repeated, or a client that waits long would never see it.
 #[cold]
 fn without_remote(
     key: &PartitionKey,
     offsets: LogOffsetSnapshot,
-    error: RemoteError,
+    (error, failure): (RemoteError, &mut Option<ErrorCode>),
     params: &Params,
     so_far: &mut ReadResult,
 ) -> PartitionRead {
     let RemoteError::Pending(download) = error else {
-        return PartitionRead::Delayed(ERROR, answer::failed(key, partition_error(&error.into())));
+        let error = *failure.insert(partition_error(&error.into()));
+        return PartitionRead::Delayed(ERROR, answer::failed(key, error));
     };
+    let error = download.awaits_metadata().then_some(ErrorCode::ReplicaNotAvailable).or(*failure);
     so_far.download.get_or_insert(download);
+    if let Some(error) = error {
+        return PartitionRead::Delayed(ERROR, answer::failed(key, error));
+    }
     let nothing = Readable { undrained: true, ..Readable::nothing(offsets) };
     let (found, answer) = answer::read(key, nothing, params.reader.isolation);
     PartitionRead::Delayed(found, answer)

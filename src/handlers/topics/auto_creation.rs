@@ -6,6 +6,7 @@ use tracing::{info, warn};
 
 use crate::broker::BrokerParts;
 use crate::broker::share::persister;
+use crate::broker::tiering::metadata_topic;
 use crate::config::{Config, Key, keys};
 use crate::controller::{CreateTopic, CreateTopics, Results};
 use crate::handlers::quotas::mutations;
@@ -15,6 +16,7 @@ use crate::protocol::messages::create_topics_request::{
     CreatableTopic, CreatableTopicConfig, CreateTopicsRequest,
 };
 use crate::protocol::{ApiError, ErrorCode};
+use crate::tiering::record::METADATA_TOPIC;
 use crate::types::Sort as _;
 
 /// The version of CreateTopics that is forwarded; every controller has it.
@@ -135,6 +137,7 @@ pub fn topic(name: &str, config: &Config, brokers: usize) -> CreateTopic {
             ],
         ),
         "__share_group_state" => persister::state_topic(config, brokers),
+        METADATA_TOPIC => metadata_topic::definition(config, brokers),
         _ => CreateTopic {
             name: name.to_owned(),
             partitions: set(config, keys::NUM_PARTITIONS).unwrap_or(-1),

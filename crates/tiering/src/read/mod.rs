@@ -39,23 +39,39 @@ const RETRY_PAUSE: Duration = Duration::from_millis(20);
 /// What a read is waiting for.
 #[derive(Clone, Debug, thiserror::Error)]
 #[error("the records are not downloaded yet")]
-pub struct Download(Option<watch::Receiver<()>>);
+pub struct Download(Awaited);
+
+#[derive(Clone, Debug)]
+enum Awaited {
+    End(watch::Receiver<()>),
+    Turn,
+    Metadata,
+}
 
 impl Download {
     fn until(done: &watch::Sender<()>) -> Self {
-        Self(Some(done.subscribe()))
+        Self(Awaited::End(done.subscribe()))
     }
 
     /// For a read that cannot begin yet.
     pub fn later() -> Self {
-        Self(None)
+        Self(Awaited::Turn)
+    }
+
+    /// For a read of a replica that does not know its remote segments yet.
+    pub fn after_metadata() -> Self {
+        Self(Awaited::Metadata)
+    }
+
+    pub fn awaits_metadata(&self) -> bool {
+        matches!(self.0, Awaited::Metadata)
     }
 
     /// Waits until it is worth reading again.
     pub async fn ended(self) {
         match self.0 {
-            Some(mut done) => drop(done.changed().await),
-            None => sleep(RETRY_PAUSE).await,
+            Awaited::End(mut done) => drop(done.changed().await),
+            Awaited::Turn | Awaited::Metadata => sleep(RETRY_PAUSE).await,
         }
     }
 }
