@@ -545,6 +545,19 @@ async fn announced_frames_without_data_use_no_memory() {
 }
 
 #[tokio::test]
+async fn a_large_frame_can_take_longer_than_a_window() {
+    let (server, body) = (start(), vec![9; 600_000]);
+    let mut slow = connect(&server).await;
+    for part in framed(&body).chunks(200_000) {
+        tokio::time::pause();
+        sys::clock::sleep(Duration::from_secs(11)).await;
+        tokio::time::resume();
+        slow.write_all(part).await.unwrap();
+    }
+    assert!(receive(&mut slow).await == body);
+}
+
+#[tokio::test]
 async fn incomplete_frames_do_not_lock_out_other_clients() {
     let server = start();
     let mut halves = Vec::new();

@@ -3,7 +3,7 @@
 use std::io;
 use std::time::Duration;
 
-use tokio::io::{AsyncRead, AsyncWrite, DuplexStream};
+use tokio::io::{AsyncRead, AsyncWrite, BufReader, DuplexStream};
 use tokio::net::{TcpStream, lookup_host};
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
@@ -11,6 +11,9 @@ use tokio_rustls::client::TlsStream;
 use super::Pending;
 use crate::security::tls::{self, ClientTls};
 use crate::sys::clock::within;
+
+/// Number of bytes for one read from a socket with TLS. rustls alone reads at most one record.
+const TLS_READ_BYTES: usize = 64 * 1024;
 
 /// The bytes of a connection.
 pub trait Socket: AsyncRead + AsyncWrite + Unpin + Send + Sync {
@@ -28,9 +31,9 @@ impl Socket for TcpStream {
     }
 }
 
-impl Socket for TlsStream<TcpStream> {
+impl Socket for TlsStream<BufReader<TcpStream>> {
     fn tcp(&mut self) -> Option<&mut TcpStream> {
-        Some(self.get_mut().0)
+        Some(self.get_mut().0.get_mut())
     }
 }
 
@@ -59,6 +62,7 @@ pub fn encrypt<'a>(
         let Some(tls) = tls else { return Ok(Box::new(socket) as Box<dyn Socket>) };
         let name = tls::server_name(host);
         let name = name.map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))?;
+        let socket = BufReader::with_capacity(TLS_READ_BYTES, socket);
         Ok(Box::new(TlsConnector::from(tls.config()).connect(name, socket).await?))
     })
 }

@@ -10,6 +10,7 @@ mod tests;
 
 use std::cell::RefCell;
 use std::fmt;
+use std::future::poll_fn;
 use std::io::{self, IoSlice};
 use std::os::fd::AsFd as _;
 use std::pin::Pin;
@@ -31,6 +32,12 @@ const BATCH_BYTES: usize = 128 * 1024;
 
 /// Maximum size of a record.
 const RECORD_BYTES: usize = 16 * 1024 + 256 + 5;
+
+/// Maximum number of bytes that a read lets the socket gather. None is decrypted meanwhile.
+const GATHERED_BYTES: usize = 512 * 1024;
+
+/// Maximum time for that.
+const GATHER_TIMEOUT: Duration = Duration::from_millis(4);
 
 thread_local! {
     static BUFFERS: RefCell<Buffers> = RefCell::new(Buffers {
@@ -71,6 +78,25 @@ impl TlsStream {
             return self.socket.poll_read_ready(cx);
         }
         Poll::Ready(Ok(()))
+    }
+
+    /// Waits briefly for the next `expected` plain bytes, which the client must be about to send.
+    /// Clients write each record by itself, and waking for it costs more than decrypting it.
+    ///
+    /// False if little has come. A client with a small buffer may be waiting for an acknowledgement,
+    /// which the kernel delays until the socket is read.
+    pub async fn gather(&self, expected: usize) -> io::Result<bool> {
+        // Records are larger than their plain bytes, so at least this many are still to come.
+        let missing = expected.saturating_sub(self.buffered()).min(GATHERED_BYTES);
+        let is_ready = poll_fn(|cx| Poll::Ready(self.poll_read_ready(cx).is_ready()));
+        if missing <= RECORD_BYTES || is_ready.await {
+            return Ok(true);
+        }
+        let Some(_mark) = LowWaterMark::set(&self.socket, missing) else { return Ok(false) };
+        match within(GATHER_TIMEOUT, poll_fn(|cx| self.poll_read_ready(cx))).await {
+            Some(ready) => ready.map(|()| true),
+            None => Ok(rustix::io::ioctl_fionread(&self.socket)? >= BATCH_BYTES as u64),
+        }
     }
 
     /// Reads plain bytes and returns their number; 0 at the end of the stream. An end without
@@ -157,6 +183,21 @@ impl Drop for TlsStream {
 impl fmt::Debug for TlsStream {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("TlsStream").field("socket", &self.socket).finish_non_exhaustive()
+    }
+}
+
+/// While it exists, a socket is readable only with enough bytes.
+struct LowWaterMark<'a>(&'a TcpStream);
+
+impl<'a> LowWaterMark<'a> {
+    fn set(socket: &'a TcpStream, bytes: usize) -> Option<Self> {
+        os::set_low_water_mark(socket.as_fd(), bytes).then(|| Self(socket))
+    }
+}
+
+impl Drop for LowWaterMark<'_> {
+    fn drop(&mut self) {
+        os::set_low_water_mark(self.0.as_fd(), 1);
     }
 }
 

@@ -197,6 +197,65 @@ async fn decrypted_bytes_count_as_unread_when_the_client_has_closed() {
 }
 
 #[tokio::test]
+async fn gathering_ends_when_the_client_pauses_and_hides_nothing() {
+    let ((mut stream, mut peer), mut into) = (pair("TLSv1.3").await, vec![0; 1 << 20]);
+    let (mut gathers, long) = (true, Duration::from_secs(30));
+    // Cancelled while it gathers.
+    assert!(within(Duration::ZERO, stream.read_expected(&mut into, &mut true)).await.is_none());
+    peer.write_all(&[7; 100]).await.unwrap();
+    assert_eq!(within(long, stream.read(&mut into)).await.unwrap().unwrap(), 100);
+    let write = async {
+        tokio::task::yield_now().await;
+        peer.write_all(&[8; 200]).await.unwrap();
+    };
+    let (read, ()) =
+        tokio::join!(within(long, stream.read_expected(&mut into, &mut gathers)), write);
+    assert_eq!((read.unwrap().unwrap(), gathers), (200, false));
+    peer.get_mut().1.send_close_notify();
+    peer.flush().await.unwrap();
+    assert_eq!(within(long, stream.read_expected(&mut into, &mut true)).await.unwrap().unwrap(), 0);
+}
+
+#[tokio::test]
+async fn records_that_come_one_by_one_are_read_together() {
+    let ((mut stream, mut peer), sent) = (pair("TLSv1.3").await, pattern(0..30 << 14));
+    let is_supported = os::set_low_water_mark(peer.get_ref().0.as_fd(), 1);
+    tokio::time::pause();
+    let (mut into, mut len, mut reads) = (vec![0; sent.len()], 0, 0);
+    let read = async {
+        while len < sent.len() {
+            len += stream.read_expected(&mut into[len..], &mut true).await.unwrap();
+            reads += 1;
+        }
+    };
+    let write = async {
+        for record in sent.chunks(1 << 14) {
+            peer.write_all(record).await.and(peer.flush().await).unwrap();
+            tokio::task::yield_now().await;
+        }
+    };
+    tokio::join!(read, write);
+    assert!(into == sent);
+    assert!(reads <= 10 || !is_supported, "{reads}");
+}
+
+#[tokio::test]
+async fn expected_bytes_arrive_through_a_small_buffer() {
+    let ((mut stream, mut peer), sent) = (pair("TLSv1.3").await, pattern(0..600_000));
+    let Stream::Tls(tls) = &stream else { unreachable!() };
+    socket2::SockRef::from(tls.socket()).set_recv_buffer_size(64 << 10).unwrap();
+    let (mut into, mut len) = (vec![0; sent.len()], 0);
+    let read = async {
+        while len < sent.len() {
+            len += stream.read_expected(&mut into[len..], &mut true).await.unwrap();
+        }
+    };
+    let write = async { peer.write_all(&sent).await.and(peer.flush().await).unwrap() };
+    within(Duration::from_secs(60), async { tokio::join!(read, write) }).await.unwrap();
+    assert!(into == sent);
+}
+
+#[tokio::test]
 async fn a_forged_record_ends_the_stream() {
     let (mut stream, mut peer) = pair("TLSv1.3").await;
     peer.get_mut().0.write_all(&[&[23, 3, 3, 0, 32][..], &[0; 32]].concat()).await.unwrap();

@@ -2,7 +2,8 @@
 
 use std::fs::File;
 use std::io::{self, IoSlice, IoSliceMut};
-use std::os::fd::BorrowedFd;
+use std::os::fd::{AsRawFd as _, BorrowedFd};
+use std::sync::LazyLock;
 
 use memmap2::{Advice, MmapMut};
 use rustix::fs::{OFlags, fcntl_getfl, fcntl_setfl};
@@ -25,6 +26,27 @@ pub fn send(socket: BorrowedFd<'_>, slices: &[IoSlice<'_>], more: bool) -> io::R
 
 pub fn set_cork(socket: BorrowedFd<'_>, is_corked: bool) -> io::Result<()> {
     Ok(rustix::net::sockopt::set_tcp_cork(socket, is_corked)?)
+}
+
+#[expect(unsafe_code, reason = "neither rustix nor socket2 has SO_RCVLOWAT")]
+pub fn set_low_water_mark(socket: BorrowedFd<'_>, bytes: usize) -> bool {
+    // With older kernels a socket can be full, and never become readable.
+    static IS_RELIABLE: LazyLock<bool> = LazyLock::new(|| {
+        is_at_least(&rustix::system::uname().release().to_string_lossy(), [5, 12])
+    });
+    let Ok(bytes) = libc::c_int::try_from(bytes) else { return false };
+    let (value, len) = ((&raw const bytes).cast(), size_of_val(&bytes) as libc::socklen_t);
+    // SAFETY: the descriptor is borrowed, and the kernel only reads the `len` bytes of `bytes`.
+    let set = || unsafe {
+        libc::setsockopt(socket.as_raw_fd(), libc::SOL_SOCKET, libc::SO_RCVLOWAT, value, len)
+    };
+    *IS_RELIABLE && set() == 0
+}
+
+/// Compares a kernel's release, such as `6.1.0-18-amd64`.
+pub(super) fn is_at_least(release: &str, version: [u32; 2]) -> bool {
+    let numbers = release.split(['.', '-']).map_while(|part| part.parse::<u32>().ok());
+    numbers.ge(version)
 }
 
 pub fn can_send_file() -> bool {

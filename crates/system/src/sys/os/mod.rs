@@ -54,6 +54,10 @@ per_system! {
     /// While a socket is corked, it sends only full packets. Uncorking sends the rest.
     fn set_cork(socket: BorrowedFd<'_>, is_corked: bool) -> io::Result<()>;
 
+    /// Keeps a TCP socket from becoming readable before it has so many bytes, is full or has ended.
+    /// A lower number takes effect at once. False if the system cannot do that.
+    fn set_low_water_mark(socket: BorrowedFd<'_>, bytes: usize) -> bool;
+
     /// False if [`send_file`] is `Unsupported`.
     fn can_send_file() -> bool;
 

@@ -36,6 +36,10 @@ pub fn set_cork(_: BorrowedFd<'_>, _: bool) -> io::Result<()> {
     Ok(())
 }
 
+pub fn set_low_water_mark(_: BorrowedFd<'_>, _: usize) -> bool {
+    false
+}
+
 pub fn can_send_file() -> bool {
     false
 }

@@ -92,3 +92,11 @@ fn a_refused_buffer_size_is_reduced() {
     assert_eq!(size_for(0, 5000), Some(1));
     assert_eq!(size_for(1000, 0), None);
 }
+
+#[cfg(target_os = "linux")]
+#[test]
+fn kernel_releases_are_compared_as_numbers() {
+    let is_new = |release| linux::is_at_least(release, [5, 12]);
+    assert!(["5.12", "5.15.0-91-generic", "6.1.0", "10.0-rc1"].into_iter().all(is_new));
+    assert!(!["5.4.254", "4.18.0-513.el8.x86_64", "5", "", "new"].into_iter().any(is_new));
+}
