@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tracing::{info, warn};
 
 use super::background::Job;
@@ -16,6 +17,7 @@ use crate::log_manager::{Known, LogStore, StoreError, StoreOptions};
 use crate::network::client::Transport;
 use crate::sys::clock::Clock;
 use crate::sys::disk::Disk;
+use crate::sys::hash::HashMap;
 use crate::sys::random::Random;
 use crate::tiering::record::METADATA_TOPIC;
 use crate::types::{BrokerId, TopicId, TopicPartition};
@@ -88,7 +90,12 @@ pub fn log_config(config: &Config, image: &ClusterImage, name: &str) -> LogConfi
 
 /// Loads all logs that the metadata contains; renames the others, which are stray.
 pub fn load(store: &LogStore, config: &Config, image: &ClusterImage) -> Result<(), StoreError> {
-    let config_of = |topic: &str| Arc::new(log_config(config, image, topic));
+    // Deriving the settings takes as long as opening a small log, so a topic's logs share them.
+    let configs = Mutex::new(HashMap::<String, Arc<LogConfig>>::default());
+    let config_of = |topic: &str| {
+        let derive = || Arc::new(log_config(config, image, topic));
+        Arc::clone(configs.lock().entry(topic.to_owned()).or_insert_with(derive))
+    };
     let node = BrokerId(config.node().id);
     let topic_of = |name: &TopicPartition, found| topic_of(image, node, name, found);
     let directory_of = |name: &TopicPartition| {

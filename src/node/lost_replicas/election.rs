@@ -58,9 +58,10 @@ struct Choice<'a> {
 
 /// Runs as long as the broker.
 pub async fn run(parts: &BrokerParts) {
-    let mut leaderless = Selection::new(parts, |partition, node| {
-        partition.leader.is_none() && (partition.replicas.len() > 1 || partition.is_lost(node))
-    });
+    let mut leaderless =
+        Selection::new(parts.node_id, parts.image.subscribe(), |partition, node| {
+            partition.leader.is_none() && (partition.replicas.len() > 1 || partition.is_lost(node))
+        });
     let mut since = SortedMap::<(TopicId, i32, LeaderEpoch), Duration>::new();
     let mut next_warning = Duration::ZERO;
     while leaderless.update(RETRY_INTERVAL).await {

@@ -185,7 +185,8 @@ fn sign_of_loss(
 
 /// Removes the marks of replicas that have caught up, as long as the broker runs.
 async fn restore(parts: &BrokerParts) {
-    let mut lost = Selection::new(parts, PartitionRegistration::is_lost);
+    let mut lost =
+        Selection::new(parts.node_id, parts.image.subscribe(), PartitionRegistration::is_lost);
     while lost.update(CHECK_INTERVAL).await {
         let caught_up = lost.iter().filter(|(replica, _)| {
             let partition = parts.partitions.get_by_id(replica.topic_id, replica.name.partition);

@@ -4,14 +4,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::Replica;
-use crate::broker::BrokerParts;
 use crate::cluster::{Change, ClusterImage, PartitionRegistration, Topic};
-use crate::sys::clock::within;
+use crate::sys::clock::{sleep, within};
 use crate::sys::watch;
 use crate::types::{BrokerId, SortedMap, TopicPartition};
 
 /// Pause before the next attempt after a change of the selection. It doubles with each attempt.
 const FIRST_PAUSE: Duration = Duration::from_millis(5);
+
+/// The least time between two updates, for each selected replica. After an update its caller visits
+/// all of them, on the thread that also runs the controller. Without this pause it would do so for
+/// each of the many small steps in which a large cluster recovers, and delay the next one.
+const PAUSE_PER_REPLICA: Duration = Duration::from_micros(10);
 
 /// Whether a broker's replica is selected.
 pub type Filter = fn(&PartitionRegistration, BrokerId) -> bool;
@@ -29,10 +33,13 @@ pub struct Selection {
 
 impl Selection {
     /// Empty until the first update.
-    pub fn new(parts: &BrokerParts, filter: Filter) -> Self {
-        let (mut images, image) = (parts.image.subscribe(), Arc::new(ClusterImage::empty("")));
+    pub fn new(
+        node: BrokerId,
+        mut images: watch::Receiver<Arc<ClusterImage>>,
+        filter: Filter,
+    ) -> Self {
         images.mark_changed();
-        let (node, by_topic) = (parts.node_id, SortedMap::new());
+        let (image, by_topic) = (Arc::new(ClusterImage::empty("")), SortedMap::new());
         Self { node, filter, images, image, by_topic, pause: FIRST_PAUSE }
     }
 
@@ -45,6 +52,11 @@ impl Selection {
     /// Waits for new metadata or, while replicas are selected, at most `longest_pause`. False when
     /// no more metadata come.
     pub async fn update(&mut self, longest_pause: Duration) -> bool {
+        let selected: usize = self.by_topic.values().map(Vec::len).sum();
+        let least = PAUSE_PER_REPLICA * u32::try_from(selected).unwrap_or(u32::MAX);
+        if least > FIRST_PAUSE {
+            sleep(least).await;
+        }
         let changed = if self.by_topic.is_empty() {
             Some(self.images.changed().await)
         } else {
@@ -80,5 +92,40 @@ impl Selection {
             self.by_topic.insert(Arc::clone(&topic.name), replicas);
             self.pause = FIRST_PAUSE;
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::types::TopicId;
+
+    /// The updates while the metadata change each millisecond for a second.
+    async fn updates(selected: usize) -> usize {
+        let node = BrokerId(1);
+        let partition = PartitionRegistration { replicas: vec![node], ..Default::default() };
+        let (name, partitions) = (Arc::<str>::from("t"), vec![Arc::new(partition); selected]);
+        let topic = Topic { name: Arc::clone(&name), id: TopicId::from_u128(1000), partitions };
+        let mut image = ClusterImage::empty("c");
+        image.topics = [(name, Arc::new(topic))].into_iter().collect();
+        let image = Arc::new(image);
+        let (sender, images) = watch::channel(Arc::clone(&image));
+        tokio::spawn(async move {
+            for _ in 0..1000 {
+                sleep(Duration::from_millis(1)).await;
+                sender.send_replace(Arc::clone(&image));
+            }
+        });
+        let (mut selection, mut count) = (Selection::new(node, images, |_, _| true), 0);
+        while selection.update(Duration::from_secs(1)).await {
+            count += 1;
+        }
+        count
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_large_selections_skip_changes() {
+        assert!(updates(100).await >= 1000);
+        assert!((5..=12).contains(&updates(10_000).await));
     }
 }

@@ -56,11 +56,15 @@ impl Disk for RealDisk {
         let mut entries = Vec::new();
         for entry in fs::read_dir(path)? {
             let entry = entry?;
-            let (is_dir, len) = if entry.file_type().is_ok_and(|kind| kind.is_dir()) {
+            let kind = entry.file_type().ok();
+            let (is_dir, len) = if kind.is_some_and(|kind| kind.is_dir()) {
                 (true, 0)
             } else {
-                // Links are followed. Files that have been removed meanwhile are left out.
-                let Ok(metadata) = fs::metadata(entry.path()) else { continue };
+                // Only the whole path follows a link, but it takes longer to look up.
+                let is_file = kind.is_some_and(|kind| kind.is_file());
+                let metadata = if is_file { entry.metadata() } else { fs::metadata(entry.path()) };
+                // Files that have been removed meanwhile are left out.
+                let Ok(metadata) = metadata else { continue };
                 (metadata.is_dir(), if metadata.is_dir() { 0 } else { metadata.len() })
             };
             let name = entry.file_name().to_string_lossy().into_owned();
