@@ -723,6 +723,10 @@ impl ClassicGroup {
         if self.leader.is_none() {
             self.leader = Some(member.id.clone());
         }
+        if self.members.is_empty() {
+            // Many groups have one member.
+            self.members.reserve_exact(1);
+        }
         self.members.insert(member.id.clone(), member);
     }
 
