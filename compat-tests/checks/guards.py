@@ -18,6 +18,8 @@ from typing import NamedTuple
 from rig import allocated, software, wire
 from rig.broker import Broker
 from rig.cluster import Cluster, Node
+from rig.security import Security
+from rig.steps import until
 
 LIMITS = {
     # A request takes three: receive, send, wait. Produce also writes, and fetch reads the index and a batch header. Fractions come from
@@ -44,6 +46,9 @@ LIMITS = {
     "system calls, follower, 16 KB": 4.6,
     "instructions, leader, 16 KB": 740_000,
     "instructions, follower, 16 KB": 295_000,
+    # Nodes and tools read 64 KiB at a time, and less at the end of a response.
+    "reads of a client, 500 KB over TLS": 20,
+    "instructions, start, each log": 120_000,
     # Most of it are pages of the program, whose code is 70 MB in a debug build. How many of them the kernel maps depends on the page
     # cache: the same program measures between 54 and 60 MiB.
     "memory after the start, MiB": 67,
@@ -249,6 +254,30 @@ class Guards:
                 repeat(connection, request, COUNTED)
                 yield f"instructions, {name}", dump_instructions(broker, counts) / COUNTED
 
+    def tls(self) -> Iterator[tuple[str, float]]:
+        trace, admin, times = self.directory / "tls-trace", Security().admin, 10
+        request = wire.produce(TOPIC, {0: wire.batch([b"x" * 100_000] * 5)})
+        with Broker(self.directory / "tls", binary=self.binary, security=Security()) as broker:
+            wire.create_topic(broker.format().start().address, TOPIC, login=admin)
+            connection = wire.Connection(broker.address, login=admin)
+            until("the partition is served", lambda: not wire.produced(TOPIC, connection.call(request))[0])
+            repeat(connection, request, times - 1)
+            software.sh(["strace", "-f", "-qq", "-e", "trace=recvfrom", "-o", trace, self.binary, "console-consumer", "--bootstrap-server", broker.address,
+                         "--command-config", admin.file(self.directory), "--topic", TOPIC, "--partition", "0", "--offset", "earliest",
+                         "--max-messages", str(5 * times)])
+            yield "reads of a client, 500 KB over TLS", trace.read_text().count("recvfrom(") / times
+
+    def loading(self) -> Iterator[tuple[str, float]]:
+        """After a clean stop."""
+        counts, logs = self.directory / "loading-counts", 300
+        with Broker(self.directory / "loading", binary=self.binary, settings=["num.recovery.threads.per.data.dir=1"]) as broker:
+            wire.create_topic(broker.format().start().address, TOPIC, logs)
+            broker.stop()
+            broker.prefix = ("valgrind", "-q", "--tool=callgrind", f"--callgrind-out-file={counts}", "--toggle-collect=*::load_directory")
+            if not (instructions := dump_instructions(broker.start(), counts)):
+                raise RuntimeError("the broker has no function load_directory; is this a debug build?")
+            yield "instructions, start, each log", instructions / logs
+
     @contextlib.contextmanager
     def replica(self, name: str, *prefix: str | Path) -> Iterator[tuple[Node, dict[str, wire.Connection]]]:
         """One of three brokers, which runs behind `prefix`. For each of ROLES there is a topic of that name in which it has that role;
@@ -307,7 +336,7 @@ def options(parser):
 
 def prepare(_arguments):
     software.need_linux("/proc, strace and valgrind")
-    software.need("strace", "valgrind", "cc")
+    software.need("strace", "valgrind", "cc", "openssl")
 
 
 def run(arguments):
@@ -315,7 +344,7 @@ def run(arguments):
     guards = Guards(arguments.binary or software.ottla())
     lines, failed = [], 0
     for part in (guards.start, guards.rest, guards.partitions, guards.idle_connections, guards.system_calls, guards.instructions,
-                 guards.replicated_system_calls, guards.replicated_instructions):
+                 guards.tls, guards.loading, guards.replicated_system_calls, guards.replicated_instructions):
         for figure, value in part():
             limit = LIMITS.get(figure)
             bad = limit is not None and value > limit
