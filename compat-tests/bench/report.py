@@ -10,6 +10,8 @@ RAW_HEADER = """Raw results: the tables as the benchmarks print them. The perfor
 "times better" is the bare quotient, with the range of the rounds, also where a broker was saturated and it means nothing.
 """
 COMPARED = ["Kafka 4.4.0", "Ottla", "ahead"]
+# The column with what no broker can beat.
+LIMIT = "bare chain"
 # Blocks of the page that show several benchmarks in one table.
 MERGED = {
     "real-clients": ("java-clients", "librdkafka"),
@@ -45,8 +47,9 @@ def table(head: list[str], rows: list[list[str]]) -> str:
 
 def short_table(block: str, raw: str) -> str:
     if compared := comparison.read(block, raw):
-        head = ["figure", *COMPARED]
-        rows = [[each.figure, *each.cells()] for each in compared]
+        limits = {figure: [comparison.rounded(cells[LIMIT])] for figure, cells in page.rows(raw).items() if LIMIT in cells}
+        head = ["figure", *COMPARED, *[LIMIT] * bool(limits)]
+        rows = [[each.figure, *each.cells(), *limits.get(each.figure, [])] for each in compared]
     else:
         head = raw.splitlines()[0].strip("| ").split(" | ")
         rows = [[figure, *map(comparison.rounded, cells.values())] for figure, cells in page.rows(raw).items()]
@@ -66,7 +69,7 @@ def short_block(block: str, raw: str) -> str:
 
 def conditions(raw: str) -> str:
     """The number of rounds, and what has affected them."""
-    found = re.findall(r"One round|\d+ rounds|Disturbed", raw)
+    found = re.findall(r"One round|\d+ rounds|Disturbed|Stalled", raw)
     if (compiler := re.search(r"JIT compiler had at most (\d+)%", raw)) and int(compiler[1]) > 10:
         found.append("still compiling")
     return "".join(f", {each.lower()}" for each in found)

@@ -73,6 +73,10 @@ class Pages(unittest.TestCase):
         self.assertEqual(report.kafka_ahead({"any": block}, {"any": "there"}).splitlines()[2:],
                          ["| [any](#there) | c | 1 | 2 | Kafka, 2 times |", "| [any](#there) | a p99.9, ms | 1 | 9 | level |"])
 
+    def test_a_limit_is_shown_and_not_compared(self):
+        block = report.table(["figure", "Kafka 4.4.0, warm", "Ottla", report.LIMIT, "times better"], [["a, s", "8", "2", "1.23", "4"]])
+        self.assertEqual(report.short_block("any", block).splitlines()[-1], "| a, s | 8 | 2 | Ottla, 4 times | 1.2 |")
+
     def test_a_merged_table_names_what_affected_each_benchmark(self):
         note = "\n\n3 rounds. The JIT compiler had at most 15% of Kafka's CPU time. Disturbed: Ottla (6% of a core)."
         self.assertEqual(report.merged_block({"one": raw("a | 1 | 1 | 1", "b | 2 | 2 | 1") + note, "two": ""}).splitlines()[2:],

@@ -7,6 +7,7 @@
 
 mod batch;
 mod bulk;
+mod chain;
 mod connection;
 mod consumer_groups;
 mod idle;
@@ -53,6 +54,8 @@ enum What {
     ShareGroup(share_group::Options),
     /// Opens connections, uses each once and holds them until its input ends.
     Idle(idle::Options),
+    /// Stands in for a broker at the address: only receives, writes, forwards and acknowledges.
+    Chain(chain::Options),
 }
 
 fn main() -> ExitCode {
@@ -66,6 +69,7 @@ fn main() -> ExitCode {
         What::Join(options) => consumer_groups::join(broker, &options),
         What::ShareGroup(options) => share_group::run(broker, &options),
         What::Idle(options) => idle::run(broker, &options),
+        What::Chain(options) => chain::serve(broker, &options),
     };
     match outcome {
         Ok(result) => {

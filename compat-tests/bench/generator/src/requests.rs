@@ -70,11 +70,16 @@ pub struct Options {
     /// 0, 1 or -1.
     #[arg(long, default_value_t = -1, allow_hyphen_values = true)]
     pub acks: i16,
+    /// Send nothing else, not even to create the topic.
+    #[arg(long)]
+    pub bare: bool,
 }
 
 /// Runs it.
 pub fn run(broker: SocketAddr, options: &Options) -> Outcome {
-    create_topic(broker, &options.topic, options.partitions)?;
+    if !options.bare {
+        create_topic(broker, &options.topic, options.partitions)?;
+    }
     let pace = &options.pace;
     let mut connections =
         (0..pace.connections).map(|_| Connection::open(broker)).collect::<Result<Vec<_>, _>>()?;
