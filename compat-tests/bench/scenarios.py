@@ -403,6 +403,8 @@ SCENARIOS = {
 }
 # The rounds that a shared Kafka with the usual settings gets before its first scenario, whichever that is.
 WARMING = ("small-requests", "small-batches", "latency")
+# Those whose loads report tail latencies, which a stall of the machine would decide.
+LATENCIES = ("records-100b", "records-1kb", "small-batches", "latency", "java-clients", "transactions", "cold-reads", "synchronous-writes", "wide-fetches")
 
 
 def current_name(name):
