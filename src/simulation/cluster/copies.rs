@@ -176,14 +176,20 @@ impl World {
 
     /// The copies of a node that must not be destroyed: no other replica has the batch. While replicas
     /// move, any of the others can be removed, so all of them must have it.
+    ///
+    /// In a compacted log, copies beside a damaged batch are not enough. This node may have removed
+    /// that batch, and without a replica that says so, the other log ends at the damage.
     pub(super) fn last_copies(&self, id: i32) -> BTreeSet<BatchId> {
         let others = self.deployment.brokers().filter(|other| *other != id);
         let others: BTreeMap<_, _> = others.map(|other| (other, self.copies(other))).collect();
+        let damaged = self.flips.lock().damaged_logs();
         let is_last = |batch: &BatchId| {
             let replicas = self.replicas(&batch.0);
             let has = |other: &&i32| others.get(other).is_some_and(|it| it.contains_key(batch));
             let needed = if self.deployment.hazards.outages { 1 } else { replicas.len() - 1 };
+            let is_damaged = |other: &i32| damaged.contains(&(*other, batch.0.clone()));
             replicas.iter().filter(has).count() < needed.max(1)
+                || is_compacted(&batch.0) && replicas.iter().filter(has).all(is_damaged)
         };
         self.copies(id).into_keys().filter(is_last).collect()
     }

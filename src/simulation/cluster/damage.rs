@@ -142,6 +142,12 @@ impl Flips {
         flips.filter(|it| it.remains()).map(|it| folder_name(&it.file).to_owned()).collect()
     }
 
+    /// The nodes and logs in which a batch is damaged.
+    pub fn damaged_logs(&self) -> BTreeSet<(i32, String)> {
+        let flips = self.0.iter().filter(|it| it.is_in(".log") && it.remains());
+        flips.map(|it| (it.node, folder_name(&it.file).to_owned())).collect()
+    }
+
     pub fn are_in_file(&self, node: i32, file: &Path) -> bool {
         self.0.iter().any(|it| it.node == node && it.file == file && it.remains())
     }
