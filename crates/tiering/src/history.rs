@@ -39,6 +39,8 @@ pub struct History {
     pub restorable_end: Offset,
     /// Offsets from the log start on that are neither remote nor local.
     pub holes: Vec<Range<Offset>>,
+    /// The log start, or the end of the last hole whose records are known to be deleted.
+    pub deleted_end: Offset,
 }
 
 /// The offset up to which a segment has the records of the log with these epochs; `None` if it has none.
@@ -73,6 +75,7 @@ impl History {
             }
         }
         history.add_hole(covered..log.local_start);
+        history.deleted_end = start_after_holes(table, log, &history);
         history
     }
 
@@ -84,6 +87,18 @@ impl History {
     pub fn extents_from(&self, offset: Offset) -> &[Extent] {
         &self.extents[self.extents.partition_point(|extent| extent.offsets.end <= offset)..]
     }
+}
+
+/// A replica can have missed how the log start has moved. A hole counts as deleted only with evidence:
+/// otherwise the metadata topic may have lost records, and the objects still exist.
+fn start_after_holes(table: &SegmentTable, log: &LogOutline, history: &History) -> Offset {
+    let first_remote = table.finished().find(|segment| segment.end > log.log_start);
+    let first_epoch = log.epochs.earliest().map(|entry| entry.start_offset);
+    let traces = [first_remote.map(|segment| segment.start), first_epoch];
+    let first_trace = traces.into_iter().flatten().min().unwrap_or(log.local_start);
+    let ends = history.holes.iter().map(|hole| hole.end);
+    let explained = ends.filter(|end| *end <= table.deleted_end().max(first_trace));
+    explained.max().unwrap_or(log.log_start)
 }
 
 /// The epochs of a log with those of its remote part taken from the table.

@@ -62,7 +62,7 @@ pub fn expiry(
     };
     let mut log_start = log.log_start;
     if config.tiering.is_some() {
-        log_start = start_after_holes(table, log, &history);
+        log_start = history.deleted_end;
         let limit = u64::try_from(config.retention_bytes).ok();
         let limit = limit.filter(|_| config.cleanup_policy.delete);
         log_start = start_after_retention(&history, log_start, log, local, limit, &is_old);
@@ -84,18 +84,6 @@ pub fn expiry(
             || is_of_other_history && history.holes.is_empty() && is_old(segment)
     });
     Expiry { log_start, segments: due.map(|entry| Arc::clone(&entry.segment)).collect() }
-}
-
-/// A replica can have missed how the log start has moved. A hole counts as deleted only with evidence:
-/// otherwise the metadata topic may have lost records, and the objects still exist.
-fn start_after_holes(table: &SegmentTable, log: &LogOutline, history: &History) -> Offset {
-    let first_remote = table.finished().find(|segment| segment.end > log.log_start);
-    let first_epoch = log.epochs.earliest().map(|entry| entry.start_offset);
-    let traces = [first_remote.map(|segment| segment.start), first_epoch];
-    let first_trace = traces.into_iter().flatten().min().unwrap_or(log.local_start);
-    let ends = history.holes.iter().map(|hole| hole.end);
-    let explained = ends.filter(|end| *end <= table.deleted_end().max(first_trace));
-    explained.max().unwrap_or(log.log_start)
 }
 
 fn start_after_retention(

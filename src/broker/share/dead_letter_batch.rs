@@ -114,7 +114,9 @@ fn read_originals(
     let (bytes, end) = match read.map(|readable| readable.slice) {
         Ok(Some(slice)) => (slice.read().unwrap_or_default(), slice.end_offset),
         Err(PartitionError::OffsetOutOfRange) => (Bytes::new(), log.offsets().log_start),
-        Err(PartitionError::Remote(RemoteError::Pending(_) | RemoteError::Unavailable(_))) => {
+        Err(PartitionError::Remote(
+            RemoteError::Pending(_) | RemoteError::Unavailable(_) | RemoteError::Deleted(_),
+        )) => {
             return Err(io::ErrorKind::WouldBlock.into());
         }
         _ => (Bytes::new(), first.last_offset + 1),

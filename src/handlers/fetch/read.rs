@@ -178,6 +178,10 @@ fn read_partition(
                 let failure = &mut entry.state.remote_error;
                 return Ok(without_remote(&entry.key, offsets, (error, failure), params, so_far));
             }
+            // A repair must not wait for these records: the election of a leader can wait for it.
+            Err(PartitionError::Remote(RemoteError::Deleted(_))) => {
+                return Ok(failed(&entry.key, ErrorCode::OffsetOutOfRange));
+            }
             Err(error) => {
                 entry.state.partition = Some(partition);
                 entry.state.seen = None;

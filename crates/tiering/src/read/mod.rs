@@ -96,6 +96,9 @@ pub enum RemoteError {
     /// The store has failed, or lacks the records.
     #[error("{0}")]
     Unavailable(Arc<str>),
+    /// Retention has deleted it, and a crash has set the log start back. The next leader moves it again.
+    #[error("offset {0} was deleted")]
+    Deleted(Offset),
     /// An object is damaged, or has a form that is not supported.
     #[error("{0}")]
     Unreadable(Arc<str>),
@@ -217,7 +220,11 @@ impl RemoteLog {
 
     fn extent_at(&self, offset: Offset) -> Result<&Extent, RemoteError> {
         let extent = self.history.extents_from(offset).first();
-        extent.filter(|it| it.offsets.start <= offset).ok_or_else(|| RemoteError::missing(offset))
+        match extent.filter(|it| it.offsets.start <= offset) {
+            Some(extent) => Ok(extent),
+            None if offset < self.history.deleted_end => Err(RemoteError::Deleted(offset)),
+            None => Err(RemoteError::missing(offset)),
+        }
     }
 
     fn get(
