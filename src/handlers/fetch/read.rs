@@ -116,9 +116,7 @@ fn read_partition(
     let authorized = context.authorize_fetch(params.is_of_broker, &entry.key, &entry.state)?;
     entry.state.remote_error.take_if(|_| first);
     let wanted = entry.wanted;
-    let own = usize::try_from(wanted.max_bytes).unwrap_or(0);
-    let max_bytes = params.max_bytes.saturating_sub(so_far.bytes).min(own);
-    let limits = Limits { max_bytes, at_least_one: so_far.bytes == 0 };
+    let limits = limits(params, &wanted, so_far.bytes);
     let position = position(params, &wanted);
     for _ in 0..2 {
         let partition = match &entry.state.partition {
@@ -178,18 +176,27 @@ fn read_partition(
                 let failure = &mut entry.state.remote_error;
                 return Ok(without_remote(&entry.key, offsets, (error, failure), params, so_far));
             }
-            // A repair must not wait for these records: the election of a leader can wait for it.
-            Err(PartitionError::Remote(RemoteError::Deleted(_))) => {
-                return Ok(failed(&entry.key, ErrorCode::OffsetOutOfRange));
-            }
             Err(error) => {
-                entry.state.partition = Some(partition);
-                entry.state.seen = None;
-                return Ok(failed(&entry.key, partition_error(&error)));
+                (entry.state.partition, entry.state.seen) = (Some(partition), None);
+                return Ok(failed(&entry.key, read_error(&error)));
             }
         }
     }
     Err(unknown(&entry.key))
+}
+
+/// For a partition in a response that has `bytes` already.
+fn limits(params: &Params, wanted: &FetchPosition, bytes: usize) -> Limits {
+    let own = usize::try_from(wanted.max_bytes).unwrap_or(0);
+    Limits { max_bytes: params.max_bytes.saturating_sub(bytes).min(own), at_least_one: bytes == 0 }
+}
+
+fn read_error(error: &PartitionError) -> ErrorCode {
+    match error {
+        // A repair must not wait for these records: the election of a leader can wait for it.
+        PartitionError::Remote(RemoteError::Deleted(_)) => ErrorCode::OffsetOutOfRange,
+        _ => partition_error(error),
+    }
 }
 
 /// The result for a partition whose remote records are not in memory. It delays no other partition.

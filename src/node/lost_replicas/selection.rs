@@ -103,8 +103,9 @@ mod tests {
     /// The updates while the metadata change each millisecond for a second.
     async fn updates(selected: usize) -> usize {
         let node = BrokerId(1);
-        let partition = PartitionRegistration { replicas: vec![node], ..Default::default() };
-        let (name, partitions) = (Arc::<str>::from("t"), vec![Arc::new(partition); selected]);
+        let partition =
+            Arc::new(PartitionRegistration { replicas: vec![node], ..Default::default() });
+        let (name, partitions) = (Arc::<str>::from("t"), vec![partition; selected]);
         let topic = Topic { name: Arc::clone(&name), id: TopicId::from_u128(1000), partitions };
         let mut image = ClusterImage::empty("c");
         image.topics = [(name, Arc::new(topic))].into_iter().collect();
