@@ -90,7 +90,7 @@ pub fn log_config(config: &Config, image: &ClusterImage, name: &str) -> LogConfi
 
 /// Loads all logs that the metadata contains; renames the others, which are stray.
 pub fn load(store: &LogStore, config: &Config, image: &ClusterImage) -> Result<(), StoreError> {
-    // Deriving the settings takes as long as opening a small log, so a topic's logs share them.
+    // Deriving the settings is a large part of opening a small log, so a topic's logs share them.
     let configs = Mutex::new(HashMap::<String, Arc<LogConfig>>::default());
     let config_of = |topic: &str| {
         let derive = || Arc::new(log_config(config, image, topic));

@@ -6,7 +6,7 @@ import signal
 from pathlib import Path
 
 from checks.tiering.scenario import let_rounds_pass, on_cluster, tiered
-from rig import software
+from rig import software, wire
 from rig.object_store import ACCESS_KEY, BUCKET, SECRET_KEY
 from rig.steps import expect, until
 from rig.tiering import BATCH_RECORDS, EARLIEST, EARLIEST_LOCAL, LATEST, LATEST_TIERED, OUT_OF_RANGE, TieredCluster, Topic, batches, call, equal
@@ -208,6 +208,30 @@ def a_client_that_asks_for_the_metadata_topic_gets_the_right_one(cluster: Tiered
     tiered(cluster).expect_records()
 
 
+@on_cluster("auto.create.topics.enable=true", nodes=3)
+def the_metadata_topic_gets_three_replicas_while_a_node_is_down(cluster: TieredCluster) -> None:
+    def partitions() -> list[dict]:
+        return call(cluster.nodes[0], "Metadata", 9, Topics=[{"Name": "__remote_log_metadata"}], AllowAutoTopicCreation=True)["Topics"][0]["Partitions"]
+    cluster.nodes[2].stop()
+    until("two brokers are left", lambda: len(call(cluster.nodes[0], "Metadata", 9, Topics=[])["Brokers"]) == 2)
+    until("the topic exists", partitions)
+    equal("replicas", {len(each["ReplicaNodes"]) for each in partitions()}, {3})
+
+
+@on_cluster("log.retention.ms=500", "log.retention.bytes=1")
+def default_retention_spares_a_metadata_topic_that_was_created_by_hand(cluster: TieredCluster) -> None:
+    node = cluster.nodes[0]
+    wire.create_topic(node.address, "__remote_log_metadata", 3)
+    topic = Topic(cluster, "retention.ms=-1", "retention.bytes=-1")
+    topic.write(220)
+    topic.await_offset(EARLIEST_LOCAL, 200)
+    let_rounds_pass()
+    node.stop()
+    node.start()
+    until("remote records are served", lambda: topic.fetch(0)["Records"], 20)
+    topic.expect_records()
+
+
 @on_cluster()
 def deletions_fit_into_small_batches(cluster: TieredCluster) -> None:
     topic = tiered(cluster)
@@ -228,4 +252,5 @@ def the_server_keeps_the_contract_of_a_store(cluster: TieredCluster) -> None:
 STEPS = [the_store_is_down, the_store_hangs, a_node_stops_while_the_store_hangs, a_wrong_secret_is_reported_and_never_shown,
          damaged_objects_are_never_served, a_wrong_prefix_gets_no_objects, a_wrong_number_of_metadata_partitions_gets_no_records,
          a_fetch_that_waits_long_gets_the_error, a_client_that_asks_for_the_metadata_topic_gets_the_right_one, deletions_fit_into_small_batches,
+         the_metadata_topic_gets_three_replicas_while_a_node_is_down, default_retention_spares_a_metadata_topic_that_was_created_by_hand,
          the_server_keeps_the_contract_of_a_store]

@@ -30,9 +30,14 @@ pub fn start(context: &RequestContext<'_>, mut names: Vec<String>) {
     if names.is_empty() {
         return;
     }
-    let brokers = context.image().unfenced_brokers().count();
-    let creation =
-        create(context, names.iter().map(|name| topic(name, &config, brokers)).collect());
+    let image = context.image();
+    let brokers = image.unfenced_brokers().count();
+    let topics = names.iter().map(|name| match name.as_str() {
+        // Brokers that are down count, as when tiering creates it.
+        METADATA_TOPIC => metadata_topic::definition(&config, image.brokers.len()),
+        _ => topic(name, &config, brokers),
+    });
+    let creation = create(context, topics.collect());
     info!("Sent auto-creation request for {names:?} to the active controller.");
     // In a task of its own, because this request is dropped when its client disconnects.
     tokio::spawn(async move {
@@ -137,7 +142,6 @@ pub fn topic(name: &str, config: &Config, brokers: usize) -> CreateTopic {
             ],
         ),
         "__share_group_state" => persister::state_topic(config, brokers),
-        METADATA_TOPIC => metadata_topic::definition(config, brokers),
         _ => CreateTopic {
             name: name.to_owned(),
             partitions: set(config, keys::NUM_PARTITIONS).unwrap_or(-1),

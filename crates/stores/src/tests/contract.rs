@@ -48,8 +48,9 @@ async fn a_directory_keeps_the_contract() {
     assert!(dir.path().join(format!("a b/{ODD_PREFIX}kept")).exists());
 }
 
+/// `OTTLA_TEST_STORE` has the URL of a bucket, `OTTLA_TEST_PLUGIN` its endpoint and keys.
 #[tokio::test]
-#[ignore = "needs a store: URL in OTTLA_TEST_STORE, endpoint and keys in OTTLA_TEST_PLUGIN"]
+#[ignore = "needs an S3 server: `compat-tests/run tiering` runs it"]
 async fn a_server_keeps_the_contract() {
     let [url, plugin] =
         ["OTTLA_TEST_STORE", "OTTLA_TEST_PLUGIN"].map(|it| std::env::var(it).unwrap());
