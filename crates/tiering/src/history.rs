@@ -91,12 +91,20 @@ impl History {
 
 /// A replica can have missed how the log start has moved. A hole counts as deleted only with evidence:
 /// otherwise the metadata topic may have lost records, and the objects still exist.
+///
+/// No evidence counts for a hole in which a finished segment ends. The deleted segments may have been
+/// those of another history, and this one may look foreign only because the log's epochs are damaged.
 fn start_after_holes(table: &SegmentTable, log: &LogOutline, history: &History) -> Offset {
     let first_remote = table.finished().find(|segment| segment.end > log.log_start);
     let first_epoch = log.epochs.earliest().map(|entry| entry.start_offset);
     let traces = [first_remote.map(|segment| segment.start), first_epoch];
     let first_trace = traces.into_iter().flatten().min().unwrap_or(log.local_start);
-    let ends = history.holes.iter().map(|hole| hole.end);
+    let holes = &history.holes;
+    let occupied = table.finished().filter_map(|segment| {
+        let at = holes.partition_point(|hole| hole.end < segment.end);
+        holes.get(at).filter(|hole| hole.start < segment.end).map(|_| at)
+    });
+    let ends = holes.iter().take(occupied.min().unwrap_or(holes.len())).map(|hole| hole.end);
     let explained = ends.filter(|end| *end <= table.deleted_end().max(first_trace));
     explained.max().unwrap_or(log.log_start)
 }

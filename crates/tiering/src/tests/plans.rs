@@ -114,6 +114,23 @@ fn a_hole_moves_the_log_start_only_with_evidence() {
 }
 
 #[test]
+fn wrong_epochs_delete_nothing_after_another_history_has_expired() {
+    // After two unclean elections, the abandoned history has the higher epoch.
+    for (own, other) in [(2, 0), (0, 1)] {
+        let abandoned = segment(&[(other, 100)], 300);
+        let live = [segment(&[(own, 100)], 150), segment(&[(own, 150)], 200)];
+        let mut table = finished(&[&live[..], std::slice::from_ref(&abandoned)].concat());
+        update(&mut table, &abandoned, DeletionStarted);
+        for wrong in 0..4 {
+            let mut log = outline(200, 300, &[(wrong, 100), (4, 200)]);
+            log.log_start = Offset(100);
+            log.epochs = recover_epochs(&table, &log);
+            assert_eq!(expired(&table, &log, &config(-1, -1)), (100, vec![]), "{own} {wrong}");
+        }
+    }
+}
+
+#[test]
 fn an_interrupted_copy_stays_until_it_is_replaced() {
     let mut table = finished(&three());
     update(&mut table, &segment(&[(2, 200)], 290), CopyStarted);
