@@ -235,6 +235,9 @@ fn replace(
 
 /// Decides about damage for which no replica has the batches.
 fn give_up(partition: &Partition, damage: &Damage, has_leader: bool) -> Result<(), LogError> {
+    if with_log(partition, |log| log.restore_epoch(damage)).transpose()? == Some(true) {
+        return Ok(());
+    }
     if damage.kind == DamageKind::Torn && !partition.has_matched_leader() {
         // A leader may yet have the log truncated before the hole.
         return if has_leader { Ok(()) } else { partition.cut_at_torn() };

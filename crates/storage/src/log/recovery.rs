@@ -175,6 +175,7 @@ impl Loader {
         let mut walk = segment.walk(following)?;
         walk.unsynced_from = torn_from;
         walk.known_epochs = known.clone();
+        walk.keeps_strays = !self.has_replicas;
         if self.has_replicas && following.is_none() && self.marker.is_none() {
             // A copy of a compacted log can end after a gap.
             let LogOptions { recovery_point, high_watermark, cleaned_to, .. } = self.options;

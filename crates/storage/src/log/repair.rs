@@ -20,10 +20,10 @@ use super::recovery::{Rebuild, replay_segment};
 use super::segment::Segment;
 use super::walk::{DamagedRange, PAGE};
 use super::{Log, LogError};
-use crate::records::batch::{BatchView, LOG_OVERHEAD};
+use crate::records::batch::{BatchView, LOG_OVERHEAD, MAGIC_V2};
 use crate::sys::disk::{read_small_file, replace_file};
 use crate::sys::page_cache::OnMiss;
-use crate::types::{Offset, Timestamp};
+use crate::types::{LeaderEpoch, Offset, Timestamp};
 
 /// The name of the marker's file, which Kafka ignores.
 pub(super) const REPAIR_MARKER: &str = "repair-checkpoint";
@@ -339,6 +339,36 @@ impl Log {
         settled.and_then(|()| self.settle_damage()).map_err(|error| self.broken(error))
     }
 
+    /// Mends `damage` if it is one batch in which only the leader epoch is wrong; false if it is not.
+    /// For damage that no replica can replace: the batch gets the epoch that the log has for it.
+    pub fn restore_epoch(&mut self, damage: &Damage) -> Result<bool, LogError> {
+        let epoch = self.lost_epoch(damage).map_err(|error| self.explain(error))?;
+        let Some(epoch) = epoch else { return Ok(false) };
+        let mut restore = || {
+            self.write_epoch(damage, damage.bytes.start, epoch)?;
+            self.segment_mut(damage.base).iter_mut().for_each(|segment| segment.forget(damage));
+            self.rebuild_indexes(damage.base, damage.base)?;
+            self.settle_damage()
+        };
+        let restored = restore();
+        self.publish_marks();
+        restored.map(|()| true).map_err(|error| self.broken(error))
+    }
+
+    fn lost_epoch(&self, damage: &Damage) -> io::Result<Option<LeaderEpoch>> {
+        let segment = self.segment(damage.base).filter(|it| it.holes().any(|hole| hole == damage));
+        let Some(segment) = segment else { return Ok(None) };
+        let mut walk = segment.walk(None)?;
+        let Some(batch) = walk.batch_at(damage.bytes.start)? else { return Ok(None) };
+        let header = batch.facts.header;
+        let is_all = batch.end() == damage.bytes.end
+            && header.magic == MAGIC_V2
+            && damage.offsets.contains(&header.base_offset)
+            && damage.offsets.contains(&header.last_offset());
+        let epoch = self.epochs().epoch_for_offset(header.base_offset.max(self.log_start));
+        Ok(epoch.filter(|epoch| is_all && *epoch != header.leader_epoch))
+    }
+
     /// Ends the log at its first torn hole, as recovery does without other replicas. What follows is
     /// set aside. False if there is no such hole.
     pub fn cut_at_torn(&mut self) -> Result<bool, LogError> {
@@ -480,8 +510,13 @@ impl Log {
         // The log may have changed since the damage was found.
         let batch = segment.find(offset, OnMiss::Wait)?;
         let Some(batch) = batch.filter(|it| it.header.base_offset == offset) else { return Ok(()) };
-        let file = segment.file()?;
-        file.write_at(&epoch.0.to_be_bytes(), batch.position + LOG_OVERHEAD as u64)?;
+        self.write_epoch(damage, batch.position, epoch)
+    }
+
+    fn write_epoch(&self, damage: &Damage, position: u64, epoch: LeaderEpoch) -> io::Result<()> {
+        let Some(segment) = self.segment(damage.base) else { return Ok(()) };
+        let (file, offset) = (segment.file()?, damage.offsets.start);
+        file.write_at(&epoch.0.to_be_bytes(), position + LOG_OVERHEAD as u64)?;
         tracing::warn!(dir = %self.dir().display(), %offset, %epoch, "corrected the leader epoch of a batch");
         file.sync()
     }

@@ -39,7 +39,7 @@ pub struct WalkedBatch {
 }
 
 impl WalkedBatch {
-    fn end(&self) -> u64 {
+    pub(super) fn end(&self) -> u64 {
         self.position + self.facts.header.total_len as u64
     }
 }
@@ -54,6 +54,9 @@ pub struct SegmentWalk {
     pub confirmed_end: Offset,
     /// The epochs of the log. Of two batches whose epochs are out of order, they clear the first.
     pub known_epochs: Epochs,
+    /// A batch with a stray epoch counts as sound, and is returned with the likeliest one. For a log
+    /// that would otherwise end there.
+    pub keeps_strays: bool,
     /// It reads from the disk itself, and leaves the page cache as it is.
     pub bypasses_cache: bool,
     file: Arc<dyn DiskFile>,
@@ -85,6 +88,7 @@ impl SegmentWalk {
             unsynced_from: Offset(i64::MAX),
             confirmed_end: Offset(i64::MAX),
             known_epochs: Epochs::default(),
+            keeps_strays: false,
             bypasses_cache: false,
             file,
             size,
@@ -150,7 +154,7 @@ impl SegmentWalk {
             } else if is_overlapping {
                 fits = false;
             } else if self.is_stray_epoch(&held, &header) {
-                self.reject_held();
+                self.settle_stray(header.leader_epoch);
             }
         }
         let sound = self.accept_held();
@@ -171,6 +175,16 @@ impl SegmentWalk {
             && !between.is_empty()
             && !between.contains(&batch.leader_epoch)
             && self.known_epochs.epoch_for_offset(batch.base_offset) != Some(batch.leader_epoch)
+    }
+
+    /// Decides about the held batch, whose epoch is stray. `next` is that of the batch after it.
+    fn settle_stray(&mut self, next: LeaderEpoch) {
+        let Some(held) = self.held.as_mut().filter(|_| self.keeps_strays) else {
+            return self.reject_held();
+        };
+        let header = &mut held.facts.header;
+        let known = self.known_epochs.epoch_for_offset(header.base_offset);
+        header.leader_epoch = known.unwrap_or(next).max(self.epoch).min(next);
     }
 
     fn has_gap(&self) -> bool {
@@ -247,7 +261,7 @@ impl SegmentWalk {
     }
 
     /// The batch at `position`, if it is complete and has the right checksum.
-    fn batch_at(&mut self, position: u64) -> io::Result<Option<WalkedBatch>> {
+    pub(super) fn batch_at(&mut self, position: u64) -> io::Result<Option<WalkedBatch>> {
         let Ok(header) = BatchHeader::parse(self.bytes_at(position, HEADER_LEN)?) else {
             return Ok(None);
         };

@@ -96,6 +96,11 @@ impl Segment {
         self.damage = known.into();
     }
 
+    /// Forgets damage that was mended in place.
+    pub fn forget(&mut self, damage: &Damage) {
+        self.damage = self.damage.iter().filter(|it| *it != damage).cloned().collect();
+    }
+
     /// Forgets what a truncation to `offset` removes, and returns where its first hole begins.
     pub(super) fn forget_damage_from(&mut self, offset: Offset) -> Option<u64> {
         let first = self.holes().find(|it| it.offsets.start >= offset).map(|it| it.bytes.start);

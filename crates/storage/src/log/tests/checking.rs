@@ -174,6 +174,48 @@ fn a_bit_in_a_segment_costs_only_its_batch_until_the_repair() {
 }
 
 #[test]
+fn a_wrong_epoch_costs_no_record_where_no_replica_has_a_copy() {
+    let sound = all_batches(&written(1));
+    let expected = derived(&written(1).open_clean().0, &sound);
+    let cases = [(true, false), (false, false), (false, true)];
+    for (number, (path, bytes)) in files(&written(1), ".log").iter().enumerate() {
+        // The epoch of the last batch in a segment is no reason to reject it.
+        let lengths = headers(bytes).into_iter().map(|header| header.total_len);
+        let ends = lengths.scan(0, |end, len| Some(std::mem::replace(end, *end + len)));
+        let mut starts: Vec<_> = ends.collect();
+        starts.pop();
+        for (start, (clean, has_replicas)) in starts.iter().flat_map(|at| cases.map(|it| (at, it)))
+        {
+            let (bench, what) = (written(1), format!("{number} {start} {clean} {has_replicas}"));
+            bench.disk.flip(path, start + 15, 64);
+            let recovery_point = Some(Offset::ZERO).filter(|_| !clean);
+            let recovery_point = recovery_point.or(bench.options().recovery_point);
+            let options = LogOptions { clean, recovery_point, ..bench.options() };
+            let mut log =
+                checked(Log::open_replica(&bench.dir(), options, has_replicas).unwrap().0);
+            let damage = log.damage().next().cloned().expect(&what);
+            assert!(log.restore_epoch(&damage).unwrap(), "{what}");
+            assert_eq!(all_batches(&bench), sound, "{what}");
+            let log = checked(log);
+            assert!(!log.marks().is_damaged(), "{what}");
+            assert_eq!(derived(&log, &sound), expected, "{what}");
+        }
+    }
+}
+
+#[test]
+fn a_batch_with_a_wrong_checksum_keeps_its_epoch() {
+    let bench = written(1);
+    let path = &files(&bench, ".log")[1].0;
+    bench.disk.flip(path, 15, 64);
+    bench.disk.flip(path, 62, 1);
+    let (mut log, damaged) = (checked(bench.open_clean().0), all_batches(&bench));
+    let damage = log.damage().next().cloned().unwrap();
+    assert!(!log.restore_epoch(&damage).unwrap() && log.is_under_repair());
+    assert_eq!(all_batches(&bench), damaged);
+}
+
+#[test]
 fn a_missing_segment_is_found_and_restored() {
     let bench = written(1);
     let (sound, segments) = (all_batches(&bench), files(&bench, ".log"));
