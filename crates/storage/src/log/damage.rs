@@ -164,8 +164,10 @@ impl Log {
         on_miss: OnMiss,
     ) -> io::Result<Option<Damage>> {
         let local = self.local_start_offset()..self.log_end;
-        for offset in offsets.iter().filter(|it| local.contains(it)) {
-            let Some((segment, _)) = self.segments_from(*offset).next() else { continue };
+        // The entry for a remote offset can be that of the first local batch, too.
+        let offsets = offsets.iter().filter(|it| **it >= self.log_start);
+        for offset in offsets.map(|it| local.start.max(*it)).filter(|it| local.contains(it)) {
+            let Some((segment, _)) = self.segments_from(offset).next() else { continue };
             let is_open =
                 |it: &&Damage| it.kind == DamageKind::Epoch && it.offsets.end > self.log_start;
             if let Some(known) = segment.damage().iter().find(is_open) {
@@ -174,7 +176,7 @@ impl Log {
             if segment.trust() != Trust::Unchecked {
                 continue;
             }
-            let Some(at) = unless_damaged(segment.find(*offset, on_miss))?.flatten() else {
+            let Some(at) = unless_damaged(segment.find(offset, on_miss))?.flatten() else {
                 continue;
             };
             let first = at.header.base_offset.max(self.log_start);

@@ -215,6 +215,20 @@ fn one_wrong_epoch_in_a_batch_costs_none_of_the_remote_records() {
 }
 
 #[test]
+fn a_wrong_epoch_in_the_checkpoint_truncates_no_follower_to_a_remote_offset() {
+    let (bench, mut log) = filled();
+    offload(&mut log, Offset(20)).unwrap();
+    let local_start = log.local_start_offset();
+    assert!(local_start > Offset(10) && local_start < Offset(20), "{local_start}");
+    log.close_clean().unwrap();
+    bench.disk.tamper(&bench.path("leader-epoch-checkpoint"), |it| {
+        *it = "0\n3\n0 0\n2 10\n3 30\n".into();
+    });
+    let found = bench.open_clean().0.contradicted_epoch(&[Offset(9), Offset(10)], OnMiss::Wait);
+    assert_eq!(found.unwrap().map(|damage| damage.offsets.start), Some(local_start));
+}
+
+#[test]
 fn the_start_stays_in_the_checkpoint_after_tiering_is_switched_off() {
     let (bench, mut log) = filled();
     log.set_config(Arc::new(LogConfig {
