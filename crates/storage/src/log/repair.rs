@@ -339,13 +339,15 @@ impl Log {
         settled.and_then(|()| self.settle_damage()).map_err(|error| self.broken(error))
     }
 
-    /// Mends `damage` if it is one batch in which only the leader epoch is wrong; false if it is not.
-    /// For damage that no replica can replace: the batch gets the epoch that the log has for it.
-    pub fn restore_epoch(&mut self, damage: &Damage) -> Result<bool, LogError> {
-        let epoch = self.lost_epoch(damage).map_err(|error| self.explain(error))?;
-        let Some(epoch) = epoch else { return Ok(false) };
+    /// Mends `damage` if only leader epochs are wrong in it; false if more is. For damage that no
+    /// replica can replace: the batches get the epochs that the log has for them.
+    pub fn restore_epochs(&mut self, damage: &Damage) -> Result<bool, LogError> {
+        let wrong = self.wrong_epochs(damage).map_err(|error| self.explain(error))?;
+        let Some(wrong) = wrong.filter(|wrong| !wrong.is_empty()) else { return Ok(false) };
         let mut restore = || {
-            self.write_epoch(damage, damage.bytes.start, epoch)?;
+            for (position, epoch) in &wrong {
+                self.write_epoch(damage, *position, *epoch)?;
+            }
             self.segment_mut(damage.base).iter_mut().for_each(|segment| segment.forget(damage));
             self.rebuild_indexes(damage.base, damage.base)?;
             self.settle_damage()
@@ -355,18 +357,24 @@ impl Log {
         restored.map(|()| true).map_err(|error| self.broken(error))
     }
 
-    fn lost_epoch(&self, damage: &Damage) -> io::Result<Option<LeaderEpoch>> {
+    /// The positions of the batches in `damage` whose epoch is not the log's, each with the log's.
+    /// `None` unless batches with right checksums and offsets fill it.
+    fn wrong_epochs(&self, damage: &Damage) -> io::Result<Option<Vec<(u64, LeaderEpoch)>>> {
         let segment = self.segment(damage.base).filter(|it| it.holes().any(|hole| hole == damage));
         let Some(segment) = segment else { return Ok(None) };
-        let mut walk = segment.walk(None)?;
-        let Some(batch) = walk.batch_at(damage.bytes.start)? else { return Ok(None) };
-        let header = batch.facts.header;
-        let is_all = batch.end() == damage.bytes.end
-            && header.magic == MAGIC_V2
-            && damage.offsets.contains(&header.base_offset)
-            && damage.offsets.contains(&header.last_offset());
-        let epoch = self.epochs().epoch_for_offset(header.base_offset.max(self.log_start));
-        Ok(epoch.filter(|epoch| is_all && *epoch != header.leader_epoch))
+        let (mut walk, mut wrong) = (segment.walk(None)?, Vec::new());
+        let (mut position, mut next) = (damage.bytes.start, damage.offsets.start);
+        while position < damage.bytes.end {
+            let Some(batch) = walk.batch_at(position)? else { return Ok(None) };
+            let header = batch.facts.header;
+            if header.magic != MAGIC_V2 || header.base_offset < next {
+                return Ok(None);
+            }
+            let epoch = self.epochs().epoch_for_offset(header.base_offset.max(self.log_start));
+            wrong.extend(epoch.filter(|it| *it != header.leader_epoch).map(|it| (position, it)));
+            (position, next) = (batch.end(), header.next_offset());
+        }
+        Ok((position == damage.bytes.end && next <= damage.offsets.end).then_some(wrong))
     }
 
     /// Ends the log at its first torn hole, as recovery does without other replicas. What follows is

@@ -194,13 +194,25 @@ fn a_wrong_epoch_costs_no_record_where_no_replica_has_a_copy() {
             let mut log =
                 checked(Log::open_replica(&bench.dir(), options, has_replicas).unwrap().0);
             let damage = log.damage().next().cloned().expect(&what);
-            assert!(log.restore_epoch(&damage).unwrap(), "{what}");
+            assert!(log.restore_epochs(&damage).unwrap(), "{what}");
             assert_eq!(all_batches(&bench), sound, "{what}");
             let log = checked(log);
             assert!(!log.marks().is_damaged(), "{what}");
             assert_eq!(derived(&log, &sound), expected, "{what}");
         }
     }
+}
+
+#[test]
+fn neighbours_with_wrong_epochs_are_restored_together() {
+    let bench = written(1);
+    let (sound, (path, bytes)) = (all_batches(&bench), &files(&bench, ".log")[1]);
+    bench.disk.flip(path, 15, 64);
+    bench.disk.flip(path, headers(bytes)[0].total_len + 15, 32);
+    let mut log = checked(bench.open_clean().0);
+    let damage = log.damage().next().cloned().unwrap();
+    assert!(log.restore_epochs(&damage).unwrap() && !log.marks().is_damaged());
+    assert_eq!(all_batches(&bench), sound);
 }
 
 #[test]
@@ -211,7 +223,7 @@ fn a_batch_with_a_wrong_checksum_keeps_its_epoch() {
     bench.disk.flip(path, 62, 1);
     let (mut log, damaged) = (checked(bench.open_clean().0), all_batches(&bench));
     let damage = log.damage().next().cloned().unwrap();
-    assert!(!log.restore_epoch(&damage).unwrap() && log.is_under_repair());
+    assert!(!log.restore_epochs(&damage).unwrap() && log.is_under_repair());
     assert_eq!(all_batches(&bench), damaged);
 }
 
