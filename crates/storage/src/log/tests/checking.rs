@@ -188,9 +188,10 @@ fn a_wrong_epoch_costs_no_record_where_no_replica_has_a_copy() {
         {
             let (bench, what) = (written(1), format!("{number} {start} {clean} {has_replicas}"));
             bench.disk.flip(path, start + 15, 64);
-            let recovery_point = Some(Offset::ZERO).filter(|_| !clean);
-            let recovery_point = recovery_point.or(bench.options().recovery_point);
-            let options = LogOptions { clean, recovery_point, ..bench.options() };
+            let options = match clean {
+                true => LogOptions { clean, ..bench.options() },
+                false => LogOptions { recovery_point: Some(Offset::ZERO), ..bench.options() },
+            };
             let mut log =
                 checked(Log::open_replica(&bench.dir(), options, has_replicas).unwrap().0);
             let damage = log.damage().next().cloned().expect(&what);
