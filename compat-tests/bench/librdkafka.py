@@ -1,5 +1,5 @@
-"""librdkafka (by confluent-kafka; Apache-2.0, BSD-2-Clause) as a load: `produce` or `consume` so many records of a size.
-Prints MB/s. The time of Python is in it, and is the same beside either broker."""
+"""librdkafka (by confluent-kafka; Apache-2.0, BSD-2-Clause) as a load: `produce` or `consume` so many records of a size, over TLS if an
+authority's file follows. Prints MB/s. The time of Python is in it, and is the same beside either broker."""
 
 import sys
 import time
@@ -7,10 +7,11 @@ import time
 from confluent_kafka import Consumer, Producer, TopicPartition
 
 PARTITIONS = 4
+TLS = {"security.protocol": "SSL", "ssl.ca.location": sys.argv[6]} if sys.argv[6:] else {}
 
 
 def produce(address, topic, records, size):
-    producer = Producer({"bootstrap.servers": address, "linger.ms": 5, "acks": 1, "queue.buffering.max.messages": 1_000_000})
+    producer = Producer({"bootstrap.servers": address, "linger.ms": 5, "acks": 1, "queue.buffering.max.messages": 1_000_000, **TLS})
     failed, value = [], b"v" * size
 
     def delivered(error, _):
@@ -37,7 +38,7 @@ def produce(address, topic, records, size):
 def consume(address, topic, records):
     # Without the last, a client whose queue is full once does not fetch for a second: the sooner the answers, the longer it rests.
     consumer = Consumer({"bootstrap.servers": address, "group.id": "bench", "enable.auto.commit": False, "auto.offset.reset": "earliest",
-                         "fetch.queue.backoff.ms": 10})
+                         "fetch.queue.backoff.ms": 10, **TLS})
     consumer.assign([TopicPartition(topic, partition, 0) for partition in range(PARTITIONS)])
     begun, seen = time.monotonic(), 0
     while seen < records:

@@ -14,24 +14,24 @@ COMPARED = ["Kafka 4.4.0", "Ottla", "ahead"]
 LIMIT = "bare chain"
 # Blocks of the page that show several benchmarks in one table.
 MERGED = {
-    "real-clients": ("java-clients", "librdkafka"),
-    "throughput": ("records-100b", "records-1kb", "small-batches", "compression", "throughput-by-partitions", "small-requests"),
-    "latencies": ("latency", "cold-reads", "wide-fetches"),
-    "start-and-memory": ("start", "crash-recovery", "many-partitions", "idle-connections"),
+    "throughput": ("java-clients", "librdkafka", "records-1kb", "small-batches"),
+    "latencies": ("latency", "synchronous-writes"),
+    "start-and-memory": ("start", "crash-recovery", "image"),
+    "groups": ("classic-groups", "group-protocols"),
 }
 SHOWN_IN = {block: merged for merged, blocks in MERGED.items() for block in blocks}
 # Rows that stay in the raw results, as "block: figure". Those that favour Kafka are still listed in its section.
 OMITTED = re.compile(r"""
       .*(p99\.9|at\ most),\ ms                                    # a handful of samples in a load of seconds
-    | (records-\w+|small-batches):.*MB/s                          # the offered rate, and what follows from the CPU time
-    | java-clients:\ generator:.*                                 # these are similar to rows that are shown
-    | latency:.*\ ack\ .* | small-requests:\ (metadata|api).* | start:\ first\ response.* | .*after\ a\ (clean\ )?stop,.*
-    | transactions:\ (the\ same\ without|commit).* | security:\ (logins|fetch\ with).*
+    | (records-1kb|small-batches):.*MB/s                          # the offered rate, and what follows from the CPU time
+    | java-clients:\ (produce\ p50|EndToEndLatency\ mean).*       # these are similar to rows that are shown
+    | small-batches:\ consume.* | latency:\ (.*\ ack\ |20,000).* | start:\ (first\ response|binary|SIGTERM).*
+    | image:\ (image,\ unpacked|memory|kafka-console).* | security:\ (logins|fetch\ with|produce\ with\ a).* | security:.*(instructions|without\ security).*
+    | classic-groups:\ (heartbeat|1000\ members|join|1000000|.*a\ stop|memory,\ MiB).* | group-protocols:\ (.*p50|join\ of|slowest|the\ same|1,000\ groups,).*
+    | cluster:.*(is\ both|kafka-clients).* | scale:\ (write|connect).* | tiering:\ (start|look-up).*
     | crash-recovery:\ unflushed.*                                # the size of the load
     | replication:.*(,\ times|full\ speed.*CPU\ s/GB)             # these follow from the rows beside them
-    | (compression|throughput-by-partitions):.*CPU\ s/GB
     | scale:.*,\ CPU\ s
-    | image:\ kafka-(?!topics,|console-consumer,).*               # all tools are alike
     """, re.VERBOSE)
 PLOT = re.compile(r"\n\n!(\[[^]]*\]\([^)]*\))")
 

@@ -99,10 +99,10 @@ class Publishing(WithResults):
 
     def test_no_figure_or_setup_of_an_earlier_run_is_left(self):
         prose = page.BLOCK.sub("", self.page.read_text())
-        text = self.publish(start=f"{START}\n\nSetup: {setup()} One round.", console=f"{START}\n\n{setup('binary')}")
+        text = self.publish(start=f"{START}\n\nSetup: {setup()} One round.", security=f"{START}\n\n{setup('binary')}")
         blocks = page.blocks(report.raw_path(self.page))
-        self.assertEqual((blocks["start"], blocks["console"]), (f"{START}\n\nOne round.", START))
-        self.assertTrue(all(blocks[name].startswith("Not measured") for name in self.steps if name not in ("start", "console")))
+        self.assertEqual((blocks["start"], blocks["security"]), (f"{START}\n\nOne round.", START))
+        self.assertTrue(all(blocks[name].startswith("Not measured") for name in self.steps if name not in ("start", "security")))
         self.assertEqual(text.count("Not measured"), len(self.steps) - 2)
         self.assertEqual([text.count(word) for word in ("abc1234", "Some CPU", "The method.", "Setup:", "Xeon", "EPYC", "¹")], [1, 1, 1, 0, 0, 0, 0])
         self.assertEqual(page.BLOCK.sub("", text), prose)
@@ -133,7 +133,7 @@ class Publishing(WithResults):
 
 class Scenarios(unittest.TestCase):
     def test_the_page_has_a_block_for_each_and_all_its_plots(self):
-        self.assertLessEqual({*scenarios.SCENARIOS, *headline.BLOCKS}, {*page.blocks(PUBLISHED), *report.SHOWN_IN})
+        self.assertLessEqual({*scenarios.PUBLISHED, *headline.BLOCKS}, {*page.blocks(PUBLISHED), *report.SHOWN_IN})
         self.assertEqual(linked_images(PUBLISHED), {f"images/{path.name}" for path in PUBLISHED.parent.glob("images/performance-*")})
 
     def test_old_names_are_accepted(self):

@@ -16,7 +16,7 @@ from enum import Enum
 
 from bench import groups
 from bench.memory import megabytes_for, warm_memory
-from rig import wire
+from rig import certificates, wire
 
 PARTITIONS = 4
 # The defaults: seconds of a load, and of a scenario's warm-up.
@@ -40,16 +40,16 @@ class Run:
         # {what: [(percentile, milliseconds)]}
         self.curves = {}
 
-    def _with_cost(self, load, arguments, writes, size):
+    def _with_cost(self, load, arguments, writes, size, tls=False):
         if writes and self.megabytes:
             warm_memory(min(self.megabytes, megabytes_for(size)) if size else self.megabytes)
         before = self.broker.processor_seconds()
-        said = load(self.broker.address, *arguments)
+        said = load(self.broker.tls_address if tls else self.broker.address, *arguments)
         return said, self.broker.processor_seconds() - before
 
-    def client(self, *arguments, writes=True, size=0):
+    def client(self, *arguments, writes=True, size=0, tls=False):
         """The numbers that another's client prints, and the broker's processor seconds meanwhile. It writes `size` bytes, if that is known."""
-        return self._with_cost(self._client, arguments, writes, size)
+        return self._with_cost(self._client, arguments, writes, size, tls)
 
     def generate(self, *arguments, writes=True, size=0):
         """What the generator says, and the broker's processor seconds meanwhile."""
@@ -133,40 +133,32 @@ def throughput_by_partitions(run):
     return figures
 
 
-def clients(run, client):
+def clients(run, client, tls=False):
     """What another's client gets out of the broker with a million records of 1,000 bytes, and what that costs."""
     records, size = (1_000_000 if run.long else 20_000), 1000
-    run.topic("client")
+    topic, *authority = ("client-tls", certificates.directory() / "ca.pem") if tls else ("client",)
+    run.topic(topic)
     figures = {}
-    for what in ("produce", "consume"):
-        numbers, cost = run.client(client, what, "client", records, size, writes=what == "produce", size=records * size)
+    for step in ("produce", "consume"):
+        numbers, cost = run.client(client, step, topic, records, size, *authority, writes=step == "produce", size=records * size, tls=tls)
+        what = step + " over TLS" * tls
         figures |= {f"{what}, MB/s": numbers[0], f"{what}, CPU s/GB": cost / (records * size / 1e9)}
         figures |= {f"{what} {name}, ms": number for name, number in zip(("p50", "p99", "at most"), numbers[1:])}
     return figures
 
 
 def java_clients(run):
-    """kafka-producer-perf-test, kafka-consumer-perf-test, and EndToEndLatency, which sends one record at a time. They are slower than
-    either broker, so the generator repeats each of the loads."""
+    """kafka-producer-perf-test, kafka-consumer-perf-test, and EndToEndLatency, which sends one record at a time."""
     figures = clients(run, "kafka")
     (mean, _, p99), _ = run.client("kafka", "latency", "client-latency", 5000 if run.long else 200, 100, writes=False)
-    figures |= {"EndToEndLatency mean, ms": mean, "EndToEndLatency p99, ms": p99}
-    run.broker.clear()
-    # As many records as fit into the tool's batch.size.
-    records = 128
-    said, cost = run.produce("full-speed", 0, records, 1000, seconds=run.seconds / 2)
-    own = throughput("produce", said, cost) | run.consume("full-speed", said["bytes"] / 1e9)
-    run.broker.clear()
-    said, _ = run.produce("paced", 80_000 / records, records, 1000)
-    own |= {f"produce at 80 MB/s {name}, ms": said["latency_us"][key] / 1000 for name, key in (("p50", "p50"), ("p99", "p99"), ("at most", "max"))}
-    said, _ = run.generate("tail", "--rate", 1000, "--size", 100, "--seconds", run.seconds / 2, "--warm-up", run.lead_in, writes=False)
-    own |= {f"end to end {name}, ms": said["end_to_end_us"][name] / 1000 for name in ("p50", "p99")}
-    return figures | {f"generator: {name}": value for name, value in own.items()}
+    return figures | {"EndToEndLatency mean, ms": mean, "EndToEndLatency p99, ms": p99}
 
 
 def librdkafka(run):
-    """librdkafka's producer and consumer, by confluent-kafka: a million records of 1,000 bytes."""
-    return clients(run, "librdkafka")
+    """librdkafka's producer and consumer, by confluent-kafka: a million records of 1,000 bytes, without TLS and with it."""
+    figures = clients(run, "librdkafka")
+    run.broker.clear()
+    return figures | clients(run, "librdkafka", tls=True)
 
 
 def latency(run):
@@ -386,10 +378,8 @@ SCENARIOS = {
     "latency": Scenario(latency, "s4", 20),
     "compression": Scenario(compression, "s2-compressed", 32, rounds=2, megabytes=3072),
     "throughput-by-partitions": Scenario(throughput_by_partitions, "s2-partitions", 30, rounds=2, megabytes=4096),
-    "java-clients": Scenario(java_clients, "s3", 62, megabytes=4096,
-                             note="The tools are the limit, so the generator repeats their loads, in batches of 128 KB. "
-                                  "It sends 1,000 records per second in place of EndToEndLatency."),
-    "librdkafka": Scenario(librdkafka, "s3-librdkafka", 10, megabytes=2048),
+    "java-clients": Scenario(java_clients, "s3", 35, megabytes=2048),
+    "librdkafka": Scenario(librdkafka, "s3-librdkafka", 20, megabytes=2048),
     "transactions": Scenario(transactions, "s13", 58, rounds=2, megabytes=4096,
                              note="A small transaction counts from when it was due to the end of its commit."),
     "cold-reads": Scenario(cold_reads, "s6", 52, rounds=2, megabytes=4096),
@@ -401,6 +391,8 @@ SCENARIOS = {
     "start": Scenario(start, "s12", 80, rounds=1, kafka=Kafka.COLD, megabytes=0, note="A round is the median of five starts."),
     "crash-recovery": Scenario(crash_recovery, "s12-unflushed", 125, rounds=1, kafka=Kafka.COLD, megabytes=6144),
 }
+# Those of the performance page. The others serve work on one part of the broker.
+PUBLISHED = ("records-1kb", "small-batches", "latency", "java-clients", "librdkafka", "synchronous-writes", "classic-groups", "start", "crash-recovery")
 # The rounds that a shared Kafka with the usual settings gets before its first scenario, whichever that is.
 WARMING = ("small-requests", "small-batches", "latency")
 # Those whose loads report tail latencies, which a stall of the machine would decide.

@@ -68,3 +68,10 @@ def settings(name: str | None, kind: str = "PKCS12", hosts: tuple[str, ...] = HO
         if kind != "PEM":
             lines.append(f"ssl.{store}.password={PASSWORD}")
     return lines
+
+
+def added_listener(plain: str, tls: str, controller: str) -> list[str]:
+    """Properties of a node with both roles that has a listener SSL beside PLAINTEXT. The arguments are addresses."""
+    listeners = f"PLAINTEXT://{plain},SSL://{tls},CONTROLLER://{controller}"
+    return [f"listeners={listeners}", f"advertised.listeners={listeners}",
+            "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,SSL:SSL,CONTROLLER:PLAINTEXT", *settings("broker")]
