@@ -27,7 +27,7 @@ OMITTED = re.compile(r"""
     | java-clients:\ (produce\ p50|EndToEndLatency\ mean).*       # these are similar to rows that are shown
     | small-batches:\ consume.* | latency:\ (.*\ ack\ |20,000).* | start:\ (first\ response|binary|SIGTERM).*
     | image:\ (image,\ unpacked|memory|kafka-console).* | security:\ (logins|fetch\ with|produce\ with\ a).* | security:.*(instructions|without\ security).*
-    | classic-groups:\ (heartbeat|1000\ members|join|1000000|.*a\ stop|memory,\ MiB).* | group-protocols:\ (.*p50|join\ of|slowest|the\ same|1,000\ groups,).*
+    | classic-groups:\ (heartbeat|1000\ members|join|1000000|.*a\ stop|memory,\ MiB).* | group-protocols:\ (.*p50|1,000\ groups,).*
     | cluster:.*(is\ both|kafka-clients).* | scale:\ (write|connect).* | tiering:\ (start|look-up).*
     | crash-recovery:\ unflushed.*                                # the size of the load
     | replication:.*(,\ times|full\ speed.*CPU\ s/GB)             # these follow from the rows beside them
