@@ -21,6 +21,8 @@ from rig.messages import Client, Messages
 from rig.steps import expect, run_steps, until
 
 RECORDS = 70
+# Of the highest byte of the leader epoch in a batch.
+EPOCH_POSITION = 12
 
 
 def flip(file: Path, position: int) -> None:
@@ -88,6 +90,22 @@ def all_replicas_crash_with_damage_that_was_not_synced(binary: str) -> None:
             flip(segments(node)[place], 500)
         restart(cluster)
         expect_records(cluster, RECORDS)
+
+
+def the_last_batch_of_all_replicas_has_a_future_epoch(binary: str) -> None:
+    for crashes in (True, False):
+        with with_records(binary, 10, "ottla.log.verify.interval.ms=200", "min.insync.replicas=2") as cluster:
+            sound = contents(cluster.nodes[0])
+            if crashes:
+                kill(*cluster.nodes)
+            else:
+                cluster.stop()
+            for node in cluster.nodes:
+                flip(segments(node)[0], len(sound) // 10 * 9 + EPOCH_POSITION)
+            restart(cluster)
+            until("all files are as before", lambda sound=sound: all(contents(node) == sound for node in cluster.nodes), 20, 0.05)
+            produce(cluster, range(10, 12))
+            expect_records(cluster, 12)
 
 
 def a_coordinator_meets_a_damaged_offset(binary: str) -> None:
@@ -160,4 +178,5 @@ def prepare(_arguments: Namespace) -> None:
 
 def run(arguments: Namespace) -> tuple[int, ...]:
     return tuple(run_steps([each_replica_is_damaged_in_another_place, all_replicas_crash_with_damage_that_was_not_synced, a_coordinator_meets_a_damaged_offset,
-                            an_index_of_aborted_transactions_is_damaged, the_only_copy_is_damaged], arguments.binary or software.ottla()))
+                            an_index_of_aborted_transactions_is_damaged, the_last_batch_of_all_replicas_has_a_future_epoch, the_only_copy_is_damaged],
+                           arguments.binary or software.ottla()))

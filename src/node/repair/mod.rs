@@ -235,7 +235,8 @@ fn replace(
 
 /// Decides about damage for which no replica has the batches.
 fn give_up(partition: &Partition, damage: &Damage, has_leader: bool) -> Result<(), LogError> {
-    if with_log(partition, |log| log.restore_epochs(damage)).transpose()? == Some(true) {
+    let current = partition.offsets().leader_epoch;
+    if with_log(partition, |log| log.restore_epochs(damage, current)).transpose()? == Some(true) {
         return Ok(());
     }
     if damage.kind == DamageKind::Torn && !partition.has_matched_leader() {

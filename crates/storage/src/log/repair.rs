@@ -340,13 +340,18 @@ impl Log {
     }
 
     /// Mends `damage` if only leader epochs are wrong in it; false if more is. For damage that no
-    /// replica can replace: the batches get the epochs that the log has for them.
-    pub fn restore_epochs(&mut self, damage: &Damage) -> Result<bool, LogError> {
-        let wrong = self.wrong_epochs(damage).map_err(|error| self.explain(error))?;
+    /// replica can replace: the batches get the epochs that the log has for them. `current` is the
+    /// partition's leader epoch.
+    pub fn restore_epochs(
+        &mut self,
+        damage: &Damage,
+        current: LeaderEpoch,
+    ) -> Result<bool, LogError> {
+        let wrong = self.wrong_epochs(damage, current).map_err(|error| self.explain(error))?;
         let Some(wrong) = wrong.filter(|wrong| !wrong.is_empty()) else { return Ok(false) };
         let mut restore = || {
-            for (position, epoch) in &wrong {
-                self.write_epoch(damage, *position, *epoch)?;
+            for (position, offset, epoch) in &wrong {
+                self.write_epoch(damage.base, *position, *offset, *epoch)?;
             }
             self.segment_mut(damage.base).iter_mut().for_each(|segment| segment.forget(damage));
             self.rebuild_indexes(damage.base, damage.base)?;
@@ -357,10 +362,14 @@ impl Log {
         restored.map(|()| true).map_err(|error| self.broken(error))
     }
 
-    /// The positions of the batches in `damage` whose epoch is not the log's, each with the log's.
+    /// Position, base offset and right epoch of each batch in `damage` whose epoch is wrong.
     /// `None` unless batches with right checksums and offsets fill it.
-    fn wrong_epochs(&self, damage: &Damage) -> io::Result<Option<Vec<(u64, LeaderEpoch)>>> {
-        let segment = self.segment(damage.base).filter(|it| it.holes().any(|hole| hole == damage));
+    fn wrong_epochs(
+        &self,
+        damage: &Damage,
+        current: LeaderEpoch,
+    ) -> io::Result<Option<Vec<(u64, Offset, LeaderEpoch)>>> {
+        let segment = self.segment(damage.base).filter(|it| it.damage().contains(damage));
         let Some(segment) = segment else { return Ok(None) };
         let (mut walk, mut wrong) = (segment.walk(None)?, Vec::new());
         let (mut position, mut next) = (damage.bytes.start, damage.offsets.start);
@@ -371,7 +380,12 @@ impl Log {
                 return Ok(None);
             }
             let epoch = self.epochs().epoch_for_offset(header.base_offset.max(self.log_start));
-            wrong.extend(epoch.filter(|it| *it != header.leader_epoch).map(|it| (position, it)));
+            let overrules = |known: &LeaderEpoch| match damage.kind {
+                // Either could be wrong, but no leader has written an epoch that has not begun.
+                DamageKind::Epoch => (*known..header.leader_epoch).contains(&current),
+                _ => *known != header.leader_epoch,
+            };
+            wrong.extend(epoch.filter(overrules).map(|it| (position, header.base_offset, it)));
             (position, next) = (batch.end(), header.next_offset());
         }
         Ok((position == damage.bytes.end && next <= damage.offsets.end).then_some(wrong))
@@ -518,12 +532,18 @@ impl Log {
         // The log may have changed since the damage was found.
         let batch = segment.find(offset, OnMiss::Wait)?;
         let Some(batch) = batch.filter(|it| it.header.base_offset == offset) else { return Ok(()) };
-        self.write_epoch(damage, batch.position, epoch)
+        self.write_epoch(damage.base, batch.position, offset, epoch)
     }
 
-    fn write_epoch(&self, damage: &Damage, position: u64, epoch: LeaderEpoch) -> io::Result<()> {
-        let Some(segment) = self.segment(damage.base) else { return Ok(()) };
-        let (file, offset) = (segment.file()?, damage.offsets.start);
+    fn write_epoch(
+        &self,
+        base: Offset,
+        position: u64,
+        offset: Offset,
+        epoch: LeaderEpoch,
+    ) -> io::Result<()> {
+        let Some(segment) = self.segment(base) else { return Ok(()) };
+        let file = segment.file()?;
         file.write_at(&epoch.0.to_be_bytes(), position + LOG_OVERHEAD as u64)?;
         tracing::warn!(dir = %self.dir().display(), %offset, %epoch, "corrected the leader epoch of a batch");
         file.sync()

@@ -195,7 +195,7 @@ fn a_wrong_epoch_costs_no_record_where_no_replica_has_a_copy() {
             let mut log =
                 checked(Log::open_replica(&bench.dir(), options, has_replicas).unwrap().0);
             let damage = log.damage().next().cloned().expect(&what);
-            assert!(log.restore_epochs(&damage).unwrap(), "{what}");
+            assert!(log.restore_epochs(&damage, LeaderEpoch::NONE).unwrap(), "{what}");
             assert_eq!(all_batches(&bench), sound, "{what}");
             let log = checked(log);
             assert!(!log.marks().is_damaged(), "{what}");
@@ -212,8 +212,25 @@ fn neighbours_with_wrong_epochs_are_restored_together() {
     bench.disk.flip(path, headers(bytes)[0].total_len + 15, 32);
     let mut log = checked(bench.open_clean().0);
     let damage = log.damage().next().cloned().unwrap();
-    assert!(log.restore_epochs(&damage).unwrap() && !log.marks().is_damaged());
+    assert!(log.restore_epochs(&damage, LeaderEpoch::NONE).unwrap() && !log.marks().is_damaged());
     assert_eq!(all_batches(&bench), sound);
+}
+
+#[test]
+fn the_checkpoint_overrules_the_last_batch_only_if_its_epoch_has_not_begun() {
+    let bench = written(1);
+    let sound = all_batches(&bench);
+    let (path, bytes) = files(&bench, ".log").into_iter().rfind(|it| !it.1.is_empty()).unwrap();
+    let last = headers(&bytes).pop().unwrap();
+    bench.disk.flip(&path, bytes.len() - last.total_len + 15, 64);
+    let mut log = checked(bench.open_clean().0);
+    let damage = log.damage().next().cloned().unwrap();
+    for current in [LeaderEpoch::NONE, LeaderEpoch(last.leader_epoch.0 + 64)] {
+        assert!(!log.restore_epochs(&damage, current).unwrap(), "{current}");
+    }
+    assert!(log.restore_epochs(&damage, last.leader_epoch).unwrap());
+    assert_eq!(all_batches(&bench), sound);
+    assert!(!checked(log).marks().is_damaged());
 }
 
 #[test]
@@ -224,7 +241,7 @@ fn a_batch_with_a_wrong_checksum_keeps_its_epoch() {
     bench.disk.flip(path, 62, 1);
     let (mut log, damaged) = (checked(bench.open_clean().0), all_batches(&bench));
     let damage = log.damage().next().cloned().unwrap();
-    assert!(!log.restore_epochs(&damage).unwrap() && log.is_under_repair());
+    assert!(!log.restore_epochs(&damage, LeaderEpoch::NONE).unwrap() && log.is_under_repair());
     assert_eq!(all_batches(&bench), damaged);
 }
 
