@@ -292,7 +292,7 @@ impl Connection {
         self.buffer = BytesMut::new();
         let mut window = pin!(sleep(WINDOW));
         let mut window_began_at = room.len();
-        let (mut silent, mut gathers) = (Duration::ZERO, true);
+        let mut silent = Duration::ZERO;
         while room.len() < needed {
             if room.len() == end {
                 end = room_for(needed, end, self.proven);
@@ -304,9 +304,7 @@ impl Connection {
             }
             tokio::select! {
                 biased;
-                read = self.stream.read_expected(room.rest(end), &mut gathers) => {
-                    room.advance(received(read)?);
-                }
+                read = self.stream.read_expected(room.rest(end)) => room.advance(received(read)?),
                 () = &mut window => {
                     let arrived = room.len() - window_began_at;
                     if arrived < PACE && self.budget.is_short() {

@@ -58,15 +58,11 @@ impl Stream {
         }
     }
 
-    /// As [`Self::read`], if the client is about to send enough to fill `into`. While `gathers` is
-    /// set, bytes may stay in the socket for a moment; it is cleared when that does not pay.
-    pub async fn read_expected(
-        &mut self,
-        into: &mut [u8],
-        gathers: &mut bool,
-    ) -> io::Result<usize> {
-        if let (Self::Tls(tls), true) = (&self, *gathers) {
-            *gathers = tls.gather(into.len()).await?;
+    /// As [`Self::read`], if the client is about to send enough to fill `into`. Bytes may stay in
+    /// the socket for a moment.
+    pub async fn read_expected(&mut self, into: &mut [u8]) -> io::Result<usize> {
+        if let Self::Tls(tls) = self {
+            tls.gather(into.len()).await?;
         }
         self.read(into).await
     }

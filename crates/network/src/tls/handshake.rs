@@ -59,12 +59,12 @@ impl TlsAcceptor {
         let handshake = within(HANDSHAKE_TIMEOUT, self.handshake(&socket, &mut has_spoken)).await;
         let cause = match handshake {
             Some(Ok(session)) if !self.sets_principal => {
-                return Some(TlsStream { socket, session });
+                return Some(TlsStream::new(socket, session));
             }
             Some(Ok(session)) => match self.tls.principal(session.peer_certificates()) {
                 Ok(principal) => {
                     info.principal = principal;
-                    return Some(TlsStream { socket, session });
+                    return Some(TlsStream::new(socket, session));
                 }
                 Err(error) => error.to_string(),
             },

@@ -39,6 +39,9 @@ const GATHERED_BYTES: usize = 512 * 1024;
 /// Maximum time for that.
 const GATHER_TIMEOUT: Duration = Duration::from_millis(4);
 
+/// Maximum number of bytes between two attempts to gather.
+const MAX_BACKOFF_BYTES: usize = 64 << 20;
+
 thread_local! {
     static BUFFERS: RefCell<Buffers> = RefCell::new(Buffers {
         plain: vec![0; BATCH_BYTES],
@@ -55,9 +58,17 @@ struct Buffers {
 pub struct TlsStream {
     socket: TcpStream,
     session: Session,
+    /// Number of plain bytes that are read before [`Self::gather`] waits again.
+    backoff_left: usize,
+    /// Its value after the next wait that does not pay.
+    next_backoff: usize,
 }
 
 impl TlsStream {
+    fn new(socket: TcpStream, session: Session) -> Self {
+        Self { socket, session, backoff_left: 0, next_backoff: GATHERED_BYTES }
+    }
+
     pub fn socket(&self) -> &TcpStream {
         &self.socket
     }
@@ -83,15 +94,26 @@ impl TlsStream {
     /// Waits briefly for the next `expected` plain bytes, which the client must be about to send.
     /// Clients write each record by itself, and waking for it costs more than decrypting it.
     ///
-    /// False if little has come. A client with a small buffer may be waiting for an acknowledgement,
-    /// which the kernel delays until the socket is read.
-    pub async fn gather(&self, expected: usize) -> io::Result<bool> {
+    /// Backs off if little has come. A client with a small buffer may be waiting for an
+    /// acknowledgement, which the kernel delays until the socket is read.
+    pub async fn gather(&mut self, expected: usize) -> io::Result<()> {
         // Records are larger than their plain bytes, so at least this many are still to come.
         let missing = expected.saturating_sub(self.buffered()).min(GATHERED_BYTES);
         let is_ready = poll_fn(|cx| Poll::Ready(self.poll_read_ready(cx).is_ready()));
-        if missing <= RECORD_BYTES || is_ready.await {
-            return Ok(true);
+        if self.backoff_left > 0 || missing <= RECORD_BYTES || is_ready.await {
+            return Ok(());
         }
+        if self.wait_for(missing).await? {
+            self.next_backoff = (self.next_backoff / 2).max(GATHERED_BYTES);
+        } else {
+            self.backoff_left = self.next_backoff;
+            self.next_backoff = (self.next_backoff * 4).min(MAX_BACKOFF_BYTES);
+        }
+        Ok(())
+    }
+
+    /// False if few of the `missing` bytes have come in time.
+    async fn wait_for(&self, missing: usize) -> io::Result<bool> {
         let Some(_mark) = LowWaterMark::set(&self.socket, missing) else { return Ok(false) };
         match within(GATHER_TIMEOUT, poll_fn(|cx| self.poll_read_ready(cx))).await {
             Some(ready) => ready.map(|()| true),
@@ -116,7 +138,9 @@ impl TlsStream {
                 break;
             }
         }
-        Poll::Ready(Ok(wanted - into.remaining_mut()))
+        let read = wanted - into.remaining_mut();
+        self.backoff_left = self.backoff_left.saturating_sub(read);
+        Poll::Ready(Ok(read))
     }
 
     /// Reads from the socket once and decrypts all complete records; true at its end.

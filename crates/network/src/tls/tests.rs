@@ -199,21 +199,41 @@ async fn decrypted_bytes_count_as_unread_when_the_client_has_closed() {
 #[tokio::test]
 async fn gathering_ends_when_the_client_pauses_and_hides_nothing() {
     let ((mut stream, mut peer), mut into) = (pair("TLSv1.3").await, vec![0; 1 << 20]);
-    let (mut gathers, long) = (true, Duration::from_secs(30));
+    let long = Duration::from_secs(30);
     // Cancelled while it gathers.
-    assert!(within(Duration::ZERO, stream.read_expected(&mut into, &mut true)).await.is_none());
+    assert!(within(Duration::ZERO, stream.read_expected(&mut into)).await.is_none());
     peer.write_all(&[7; 100]).await.unwrap();
     assert_eq!(within(long, stream.read(&mut into)).await.unwrap().unwrap(), 100);
     let write = async {
         tokio::task::yield_now().await;
         peer.write_all(&[8; 200]).await.unwrap();
     };
-    let (read, ()) =
-        tokio::join!(within(long, stream.read_expected(&mut into, &mut gathers)), write);
-    assert_eq!((read.unwrap().unwrap(), gathers), (200, false));
+    let (read, ()) = tokio::join!(within(long, stream.read_expected(&mut into)), write);
+    assert_eq!(read.unwrap().unwrap(), 200);
     peer.get_mut().1.send_close_notify();
     peer.flush().await.unwrap();
-    assert_eq!(within(long, stream.read_expected(&mut into, &mut true)).await.unwrap().unwrap(), 0);
+    assert_eq!(within(long, stream.read_expected(&mut into)).await.unwrap().unwrap(), 0);
+}
+
+#[tokio::test]
+async fn a_client_that_sends_only_after_a_read_is_waited_for_ever_more_rarely() {
+    let (mut stream, mut peer) = pair("TLSv1.3").await;
+    let is_supported = os::set_low_water_mark(peer.get_ref().0.as_fd(), 1);
+    tokio::time::pause();
+    let mut into = vec![0; 1 << 20];
+    let mut timeouts = 0;
+    for _ in 0..200 {
+        // Clears the readiness that the last record has left.
+        assert!(within(Duration::ZERO, stream.read(&mut into)).await.is_none());
+        let Stream::Tls(tls) = &mut stream else { unreachable!() };
+        let before = tokio::time::Instant::now();
+        tls.gather(into.len()).await.unwrap();
+        timeouts += u32::from(before.elapsed() >= GATHER_TIMEOUT);
+        peer.write_all(&[7; 1 << 14]).await.and(peer.flush().await).unwrap();
+        assert_eq!(stream.read(&mut into).await.unwrap(), 1 << 14);
+    }
+    // At once, after 512 KiB, and after 2 MiB more.
+    assert_eq!(timeouts, if is_supported { 3 } else { 0 });
 }
 
 #[tokio::test]
@@ -224,7 +244,7 @@ async fn records_that_come_one_by_one_are_read_together() {
     let (mut into, mut len, mut reads) = (vec![0; sent.len()], 0, 0);
     let read = async {
         while len < sent.len() {
-            len += stream.read_expected(&mut into[len..], &mut true).await.unwrap();
+            len += stream.read_expected(&mut into[len..]).await.unwrap();
             reads += 1;
         }
     };
@@ -247,7 +267,7 @@ async fn expected_bytes_arrive_through_a_small_buffer() {
     let (mut into, mut len) = (vec![0; sent.len()], 0);
     let read = async {
         while len < sent.len() {
-            len += stream.read_expected(&mut into[len..], &mut true).await.unwrap();
+            len += stream.read_expected(&mut into[len..]).await.unwrap();
         }
     };
     let write = async { peer.write_all(&sent).await.and(peer.flush().await).unwrap() };
