@@ -235,7 +235,11 @@ def shell(node):
     """What kafka-metadata-shell shows of the newest snapshot of a node that has stopped, in the form of `steps`."""
     command = software.java_command("org.apache.kafka.shell.MetadataShell", *software.KAFKA_COORDINATES, "org.apache.kafka:kafka-shell:4.4.0")
     for line in ("find /image/cluster", "find /image/topics/byName/orders", "cat /image/features/metadataVersion"):
-        printed = software.sh([*command, "--snapshot", node.snapshots()[-1], *line.split()], timeout=SETTLE_SECONDS)
+        # The shell waits until the snapshot is loaded, but not until it is published. On a busy machine it can show an empty image.
+        for _ in range(20):
+            printed = software.sh([*command, "--snapshot", node.snapshots()[-1], *line.split()], timeout=SETTLE_SECONDS)
+            if re.search(r"/brokers/|/orders/|-IV", printed):
+                break
         yield f"metadata-shell {line}", sorted(re.findall(r"/image\S*|\S+-IV\S+", printed))
 
 
