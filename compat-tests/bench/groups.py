@@ -7,6 +7,8 @@ import selectors
 import struct
 import time
 
+from rig.broker import Broker
+from rig.software import sh
 from rig.wire import Connection, array, blob, frame, text
 
 TOPIC = "t"  # of 100 partitions, made before
@@ -79,12 +81,19 @@ def percentile(values, part):
     return sorted(values)[min(len(values) - 1, int(len(values) * part))]
 
 
+def held_mebibytes(broker: Broker) -> float:
+    """Resident memory; for Kafka only the live objects, since its heap is resident whether it is used or not."""
+    if not broker.kafka:
+        return broker.resident_mebibytes()
+    return int(sh(["jcmd", str(broker.process.pid), "GC.class_histogram"]).split()[-1]) / 2**20
+
+
 def live(broker, prefix, groups, seconds):
     """Groups whose members only send heartbeats (each 3 s) and commits (each 5 s)."""
     connection = Connection(broker.address)
     names = [f"{prefix}-{number}" for number in range(groups)]
     ready(connection, names[:200])
-    memory = broker.resident_mebibytes()
+    memory = held_mebibytes(broker)
     connections = [Connection(broker.address) for _ in names]
     for connection, name in zip(connections, names):
         connection.send(join(name))
@@ -124,7 +133,7 @@ def live(broker, prefix, groups, seconds):
     used = (broker.processor_seconds() - before) / (time.monotonic() - begun)
     return {f"{groups} groups, CPU, %": used * 100, "heartbeat p99, ms": percentile(took["beat"], 0.99) * 1000,
             "commit p99, ms": percentile(took["commit"], 0.99) * 1000,
-            "memory, KiB per group": (broker.resident_mebibytes() - memory) * 1024 / groups}
+            "memory, KiB per group": (held_mebibytes(broker) - memory) * 1024 / groups}
 
 
 def storm(broker, members):
