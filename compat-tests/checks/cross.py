@@ -29,6 +29,17 @@ CONDA_RUST = "1.96.0"
 MACH_O_ARM64 = struct.pack("<II", 0xFEEDFACF, 0x0100000C)
 # In the order of their numbers in a batch's attributes.
 CODECS = ("none", "gzip", "snappy", "lz4", "zstd")
+# Zig describes only libSystem. chrono, which object_store uses, asks this framework of every Mac for the time zone.
+CORE_FOUNDATION = """--- !tapi-tbd
+tbd-version: 4
+targets: [ arm64-macos ]
+install-name: '/System/Library/Frameworks/CoreFoundation.framework/Versions/A/CoreFoundation'
+exports:
+  - targets: [ arm64-macos ]
+    symbols: [ _CFRelease, _CFStringGetBytes, _CFStringGetCStringPtr, _CFStringGetLength,
+               _CFTimeZoneCopySystem, _CFTimeZoneGetName, _CFTimeZoneResetSystem ]
+...
+"""
 
 
 @functools.cache
@@ -54,12 +65,12 @@ def cargo(subcommand, target, *flags):
         # For both targets, or each would rebuild the macros that they share.
         environment["RUSTC_BOOTSTRAP"] = "1"
     if conda and target == LINUX:
-        flags = (*flags, "-Zbuild-std")
+        flags = ("-Zbuild-std", *flags)
     sh(["cargo-zigbuild", subcommand, "--locked", "--target", target, "--target-dir", TARGET_DIR, *flags], cwd=software.REPOSITORY, env=environment)
 
 
-def build(target):
-    cargo("zigbuild", target, "--bin", "ottla")
+def build(target, *rustc_flags):
+    cargo("rustc", target, "--bin", "ottla", "--", *rustc_flags)
     return TARGET_DIR / target / "debug/ottla"
 
 
@@ -69,7 +80,10 @@ def require(holds, message):
 
 
 def macos_binary_links():
-    with open(build(MACOS), "rb") as binary:
+    framework = TARGET_DIR / "frameworks/CoreFoundation.framework"
+    framework.mkdir(parents=True, exist_ok=True)
+    (framework / "CoreFoundation.tbd").write_text(CORE_FOUNDATION)
+    with open(build(MACOS, "-L", f"framework={framework.parent}"), "rb") as binary:
         require(binary.read(len(MACH_O_ARM64)) == MACH_O_ARM64, "not a Mach-O file for arm64")
 
 
