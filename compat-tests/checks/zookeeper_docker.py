@@ -77,6 +77,16 @@ class Compose(Stack):
     def wait(self) -> None:
         until("one cluster, with all replicas in sync", lambda: are_in_sync(self.nodes), SECONDS, 1)
 
+    def expire_sessions(self) -> None:
+        """ZooKeeper restores the sessions of killed brokers, and Kafka exits if its id is still registered."""
+        def expired() -> int:
+            return self.compose("logs", "--no-color", "zookeeper").count("Expiring session")
+
+        self.compose("stop", "--timeout", "60")
+        before = expired()
+        self.compose("start", "zookeeper")
+        until("the sessions of the killed brokers expire", lambda: expired() >= before + len(self.nodes), SECONDS, 1)
+
     def __exit__(self, *_: object) -> None:
         (self.directory / "compose.log").write_text(self.compose("logs", "--no-color"))
         self.compose("down", "--volumes", "--timeout", "0")
@@ -99,6 +109,7 @@ def there_and_back(stack: Compose) -> None:
         stack.compose("up", "--detach", "--no-deps", "--force-recreate", f"kafka{node.directory.name}")
     stack.wait()
     same("new containers without ZooKeeper", new, stack.contents())
+    stack.expire_sessions()
     stack.up(OLD_IMAGE)
     stack.wait_for_topics()
     same("Kafka again", old, stack.contents())
