@@ -78,6 +78,9 @@ class Transactional:
 
 
 class Client:
+    # A leader joins again if the metadata of its topics arrive after its first assignment.
+    may_join_twice = True
+
     def __init__(self, address):
         self.address = address
         self.admin = KafkaAdminClient(bootstrap_servers=address)

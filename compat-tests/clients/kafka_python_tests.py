@@ -7,6 +7,7 @@ import types
 from pathlib import Path
 
 import pytest
+from kafka import KafkaConsumer
 
 HERE = Path(__file__).resolve().parent
 LEFT_OUT = dict(line.split("\t") for line in (HERE / "kafka_python_tests.tsv").read_text().splitlines() if not line.startswith("#"))
@@ -54,6 +55,8 @@ sources, address = Path(sys.argv[1]), sys.argv[2]
 OUT, sys.stdout = sys.stdout, sys.stderr
 os.environ.update(KAFKA_URI=f"kafka://{address}", KAFKA_VERSION="4.4.0", KAFKA_ROOT=str(sources))
 provide(sources)
+# A consumer that subscribes while a metadata request is in flight learns of its topic only with the next refresh, also with Kafka.
+KafkaConsumer.DEFAULT_CONFIG["metadata_max_age_ms"] = 5000
 code = pytest.main(["-p", "no:cacheprovider", "-q", "-o", "addopts=", "--timeout=60", "--timeout-method=signal", "--log-level=ERROR",
                     str(sources / "test" / "integration")], plugins=[Report()])
 # The lines show which tests failed.
