@@ -39,7 +39,7 @@ class Identity:
         build = (f"a prebuilt binary (SHA-256 {self.binary[:12]}), measured at commit {self.commit}" if self.prebuilt
                  else f"commit {self.commit}, built as for the image: profile `dist`, statically linked")
         trial = f" **This is a trial with `{self.options}`, not a measurement.**" if self.options else ""
-        return f"Unless noted, figures are from one run. Ottla is {build}. Machine: {self.machine}.{trial}"
+        return f"All figures are from one run. Ottla is {build}. Machine: {self.machine}.{trial}"
 
 
 def commit(repository: Path) -> str:
