@@ -226,9 +226,12 @@ async fn a_client_that_sends_only_after_a_read_is_waited_for_ever_more_rarely() 
         // Clears the readiness that the last record has left.
         assert!(within(Duration::ZERO, stream.read(&mut into)).await.is_none());
         let Stream::Tls(tls) = &mut stream else { unreachable!() };
-        let before = tokio::time::Instant::now();
-        tls.gather(into.len()).await.unwrap();
-        timeouts += u32::from(before.elapsed() >= GATHER_TIMEOUT);
+        let mut gather = Box::pin(tls.gather(into.len()));
+        if within(GATHER_TIMEOUT / 2, &mut gather).await.transpose().unwrap().is_none() {
+            timeouts += 1;
+            gather.as_mut().await.unwrap();
+        }
+        drop(gather);
         peer.write_all(&[7; 1 << 14]).await.and(peer.flush().await).unwrap();
         assert_eq!(stream.read(&mut into).await.unwrap(), 1 << 14);
     }
