@@ -196,6 +196,12 @@ async fn decrypted_bytes_count_as_unread_when_the_client_has_closed() {
     assert!(within(Duration::from_secs(5), stream.closed_before(1000)).await.is_none());
 }
 
+/// Lets the next read gather again; true if it would not have.
+fn end_backoff(stream: &mut Stream) -> bool {
+    let Stream::Tls(tls) = stream else { unreachable!() };
+    std::mem::take(&mut tls.backoff_left) > 0
+}
+
 #[tokio::test]
 async fn gathering_ends_when_the_client_pauses_and_hides_nothing() {
     let ((mut stream, mut peer), mut into) = (pair("TLSv1.3").await, vec![0; 1 << 20]);
@@ -210,6 +216,7 @@ async fn gathering_ends_when_the_client_pauses_and_hides_nothing() {
     };
     let (read, ()) = tokio::join!(within(long, stream.read_expected(&mut into)), write);
     assert_eq!(read.unwrap().unwrap(), 200);
+    assert!(end_backoff(&mut stream));
     peer.get_mut().1.send_close_notify();
     peer.flush().await.unwrap();
     assert_eq!(within(long, stream.read_expected(&mut into)).await.unwrap().unwrap(), 0);
@@ -247,6 +254,7 @@ async fn records_that_come_one_by_one_are_read_together() {
     let (mut into, mut len, mut reads) = (vec![0; sent.len()], 0, 0);
     let read = async {
         while len < sent.len() {
+            end_backoff(&mut stream);
             len += stream.read_expected(&mut into[len..]).await.unwrap();
             reads += 1;
         }
@@ -270,6 +278,7 @@ async fn expected_bytes_arrive_through_a_small_buffer() {
     let (mut into, mut len) = (vec![0; sent.len()], 0);
     let read = async {
         while len < sent.len() {
+            end_backoff(&mut stream);
             len += stream.read_expected(&mut into[len..]).await.unwrap();
         }
     };
