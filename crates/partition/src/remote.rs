@@ -10,8 +10,9 @@ use tokio::sync::Notify;
 
 use super::role::{PartitionState, Role};
 use super::{CacheMisses, LookupError, OffsetQuestion, Partition, PartitionError};
+use crate::log::Ticket;
 use crate::log::epochs::Epochs;
-use crate::log::tiered::{LogVersion, RemoteState, SegmentUpload};
+use crate::log::tiered::{RemoteState, SegmentUpload};
 use crate::log::{
     AbortedTransaction, LogConfig, LogSlice, OffsetSpec, TimestampAndOffset, first_record_from,
 };
@@ -37,7 +38,7 @@ pub(super) struct Tier {
 /// A replica at one time.
 #[derive(Clone, Debug)]
 pub struct TieredView {
-    version: LogVersion,
+    version: Ticket,
     pub leader_epoch: LeaderEpoch,
     pub is_leader: bool,
     /// It follows, and must continue after a remote segment.
@@ -181,7 +182,7 @@ impl Partition {
         log.check_online().ok()?;
         let segments = log.segments().map(|it| LocalSegment { base: it.base(), size: it.size() });
         Some(TieredView {
-            version: log.version(),
+            version: log.ticket([]),
             leader_epoch: state.leader_epoch,
             is_leader: state.leader().is_ok(),
             is_behind: state.tier.as_ref().is_some_and(|tier| tier.is_behind),
@@ -208,7 +209,7 @@ impl Partition {
     ) -> Result<MutexGuard<'_, PartitionState>, PartitionError> {
         let state = self.state.lock();
         state.serves_in(view.leader_epoch)?;
-        let is_same = state.log.has_version(&view.version)
+        let is_same = state.log.honours(&view.version)
             && state.leader().is_ok() == view.is_leader
             && *state.log.config() == view.config;
         if is_same { Ok(state) } else { Err(PartitionError::NotLeaderOrFollower) }

@@ -18,7 +18,7 @@ use super::producer_files::read_snapshot;
 use super::segment::Segment;
 use super::time_index::TimestampOffset;
 use super::walk::{DamagedRange, PAGE, SegmentWalk, WalkedBatch};
-use super::{Log, LogError};
+use super::{Log, LogError, Ticket};
 use crate::records::batch::MAGIC_V2;
 use crate::sys::disk::is_exhaustion;
 use crate::sys::page_cache::OnMiss;
@@ -70,7 +70,8 @@ pub struct SegmentCheck {
     /// With file handles of its own.
     segment: Segment,
     around: Surroundings,
-    rewinds: u64,
+    /// `None` in a stopped node.
+    ticket: Option<Ticket>,
     /// It reads from the disk itself, and leaves the page cache as it is.
     pub bypasses_cache: bool,
     reading: Option<Box<Reading>>,
@@ -99,7 +100,15 @@ struct Reading {
 impl SegmentCheck {
     pub(super) fn new(folder: &Arc<Folder>, segment: Segment, around: Surroundings) -> Self {
         let (folder, findings) = (Arc::clone(folder), Findings::default());
-        Self { folder, segment, around, rewinds: 0, bypasses_cache: false, reading: None, findings }
+        Self {
+            folder,
+            segment,
+            around,
+            ticket: None,
+            bypasses_cache: false,
+            reading: None,
+            findings,
+        }
     }
 
     /// The base offset of the segment.
@@ -271,19 +280,14 @@ impl Log {
         };
         let view = segment.stored_view(&self.folder, self.clock.wall());
         Some(SegmentCheck {
-            rewinds: self.rewinds,
+            ticket: Some(self.ticket([segment])),
             ..SegmentCheck::new(&self.folder, view, around)
         })
     }
 
     /// True if the files of a check have not been replaced or truncated since it began.
     pub fn is_current(&self, check: &SegmentCheck) -> bool {
-        let size = self.segment(check.base()).map(Segment::size);
-        let has_size = |size| size == check.segment.size() || check.around.is_active;
-        Arc::ptr_eq(&self.folder, &check.folder)
-            && self.check_online().is_ok()
-            && self.rewinds == check.rewinds
-            && size.is_some_and(has_size)
+        check.ticket.as_ref().is_some_and(|ticket| self.honours(ticket))
     }
 
     /// Logs that the check of the segment at `base` has failed.

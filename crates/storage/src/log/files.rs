@@ -88,12 +88,19 @@ pub struct Folder {
     pub path: PathBuf,
     /// Counts operations that change names in it.
     changes: AtomicU64,
+    generations: AtomicU64,
 }
 
 impl Folder {
     /// The directory at `path`, whose names may not be durable.
     pub fn new(files: &Arc<OpenFiles>, path: PathBuf) -> Arc<Self> {
-        Arc::new(Self { files: files.clone(), path, changes: AtomicU64::new(1) })
+        let generations = AtomicU64::new(0);
+        Arc::new(Self { files: files.clone(), path, changes: AtomicU64::new(1), generations })
+    }
+
+    /// A number that no other segment in it has had.
+    pub fn next_generation(&self) -> u64 {
+        self.generations.fetch_add(1, Ordering::Relaxed)
     }
 
     /// Records an operation that creates, renames or removes a file, so that the directory must be

@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use super::files::Folder;
 use super::side_files::{self, TopicIdFile};
-use super::{Log, LogError};
+use super::{Log, LogError, Ticket};
 use crate::sys::disk::DiskFile;
 use crate::types::{Offset, TopicId};
 
@@ -24,7 +24,7 @@ pub struct Flush {
     /// The changes in the directory that the sync makes durable.
     changes: u64,
     up_to: Offset,
-    rewinds: u64,
+    ticket: Ticket,
     /// The newest producer snapshot of those that are included.
     snapshot: Option<Offset>,
     /// How often the epoch file had been written.
@@ -45,7 +45,7 @@ impl Flush {
 
     /// False if the log was moved to another directory meanwhile, which syncs all of it.
     pub fn is_of(&self, log: &Log) -> bool {
-        Arc::ptr_eq(&self.folder, &log.folder)
+        self.ticket.is_of(log)
     }
 }
 
@@ -98,7 +98,7 @@ impl Log {
             dirs,
             changes,
             up_to,
-            rewinds: self.rewinds,
+            ticket: self.ticket([]),
             snapshot: self.producers.newest_unsynced(),
             epochs_written: self.epochs.written(),
             topic_id,
@@ -107,7 +107,7 @@ impl Log {
 
     /// Records that a sync is complete.
     pub fn finish_flush(&mut self, flush: &Flush) {
-        if flush.rewinds != self.rewinds {
+        if !self.honours(&flush.ticket) {
             return;
         }
         if let Some(newest) = flush.snapshot {

@@ -42,7 +42,7 @@
 //!
 //! The log knows neither topics nor leaders nor what is committed; its owner does. Writes need
 //! `&mut self` and reads `&self`; the owner puts the log behind a lock. Nothing waits for anything
-//! but the disk.
+//! but the disk. Jobs that release the lock hold a ticket (`ticket.rs`).
 //!
 //! Invariants: log start <= log end; closed segments change only by truncation, and compaction and
 //! repair replace whole segments; a batch is in indexes, epochs and producer state only after it was
@@ -83,6 +83,7 @@ mod side_files;
 pub mod snapshot;
 #[cfg(test)]
 pub(crate) mod tests;
+mod ticket;
 pub mod tiered;
 pub mod time_index;
 mod time_search;
@@ -109,6 +110,7 @@ pub use self::recovery::RecoveryReport;
 use self::segment::{IndexRules, Segment};
 use self::side_files::{EpochFile, TopicIdFile};
 pub use self::side_files::{copy_side_files, stored_epochs_start};
+pub use self::ticket::Ticket;
 pub use self::time_search::{
     OffsetFor, OffsetSpec, TimeSearch, TimestampAndOffset, first_record_from,
 };
@@ -197,7 +199,7 @@ pub struct Log {
     epochs: EpochFile,
     producers: ProducerFiles,
     deleted: Vec<DeletedSegment>,
-    /// Counts changes that invalidate syncs and searches in progress.
+    /// Counts changes that end all tickets.
     rewinds: u64,
     marks: Arc<LogMarks>,
     /// The directory was created for this log, and its name is not synced yet.

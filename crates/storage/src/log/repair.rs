@@ -10,7 +10,6 @@ use std::io;
 use std::ops::Range;
 use std::sync::Arc;
 
-use super::compaction::plan::SegmentSizes;
 use super::damage::{Damage, DamageKind, Trust};
 use super::epoch_scan::note_epochs;
 use super::epochs::Epochs;
@@ -19,7 +18,7 @@ use super::producer_files::ProducerFiles;
 use super::recovery::{Rebuild, replay_segment};
 use super::segment::Segment;
 use super::walk::{DamagedRange, PAGE};
-use super::{Log, LogError};
+use super::{Log, LogError, Ticket};
 use crate::records::batch::{BatchView, LOG_OVERHEAD, MAGIC_V2};
 use crate::sys::disk::{read_small_file, replace_file};
 use crate::sys::page_cache::OnMiss;
@@ -68,10 +67,10 @@ pub struct Rewrite {
     folder: Arc<Folder>,
     /// The last of the segments that it replaces.
     original: Segment,
-    originals: Vec<SegmentSizes>,
+    originals: Vec<Segment>,
     /// It replaces all closed segments, and copies nothing from them.
     pub is_whole: bool,
-    rewinds: u64,
+    ticket: Ticket,
     now: Timestamp,
     /// Fetched batches that would exceed it begin another segment.
     segment_bytes: u64,
@@ -167,7 +166,7 @@ impl Rewrite {
     }
 
     fn base(&self) -> Offset {
-        self.originals.first().map_or_else(|| self.original.base(), |first| first.base)
+        self.originals.first().map_or_else(|| self.original.base(), Segment::base)
     }
 
     fn copy_until(&mut self, end: u64) -> io::Result<()> {
@@ -218,7 +217,9 @@ impl Log {
         let (bytes, offsets) = (last.size()..last.size(), self.first_base()..self.active.base());
         let all = Damage::new(DamageKind::Corrupt, offsets.start, DamagedRange { bytes, offsets });
         let mut rewrite = self.rewrite_of(last, vec![all]);
-        rewrite.originals = self.closed.values().map(|segment| segment.sizes()).collect();
+        rewrite.originals =
+            self.closed.values().map(|it| it.view(&self.folder, rewrite.now)).collect();
+        rewrite.ticket = self.ticket(self.closed.values().map(|segment| &**segment));
         (rewrite.is_whole, rewrite.copied) = (true, last.size());
         Some(rewrite)
     }
@@ -232,9 +233,9 @@ impl Log {
             next_holes: end..self.segments().flat_map(Segment::holes).fold(end, extend),
             folder: Arc::clone(&self.folder),
             original: segment.view(&self.folder, now),
-            originals: vec![segment.sizes()],
+            originals: vec![segment.view(&self.folder, now)],
             is_whole: false,
-            rewinds: self.rewinds,
+            ticket: self.ticket([segment]),
             now,
             segment_bytes: self.config.segment_bytes.min(i32::MAX as u64),
             epochs: self.epochs().clone(),
@@ -251,11 +252,7 @@ impl Log {
 
     /// True if the segments of `rewrite` are as they were when that began.
     pub fn awaits(&self, rewrite: &Rewrite) -> bool {
-        let size = |base| self.closed.get(&base).map(|segment| segment.size());
-        Arc::ptr_eq(&self.folder, &rewrite.folder)
-            && self.check_online().is_ok()
-            && self.rewinds == rewrite.rewinds
-            && rewrite.originals.iter().all(|original| size(original.base) == Some(original.size))
+        self.honours(&rewrite.ticket)
     }
 
     /// Replaces a segment by its finished rewrite, which the log [awaits](Self::awaits).

@@ -24,7 +24,7 @@ use super::recovery::replay_segment;
 use super::segment::Segment;
 use super::side_files::EpochFile;
 use super::snapshot::{self, SnapshotEntry};
-use super::{Log, LogError, LogMarks};
+use super::{Log, LogError};
 use crate::records::batch::MAGIC_V2;
 use crate::sys::disk::{DiskFile, read_small_file, replace_file};
 use crate::sys::page_cache::OnMiss;
@@ -40,13 +40,6 @@ pub(super) struct TieredMarks {
     pub(super) end: Offset,
     /// At most `end`. A power failure takes nothing that the log needs to begin here.
     pub(super) deletable_end: Offset,
-}
-
-/// Identifies a log as long as it only grows, and stays tiered.
-#[derive(Clone, Debug)]
-pub struct LogVersion {
-    marks: Arc<LogMarks>,
-    rewinds: u64,
 }
 
 /// The state at the end of a remote segment, with which an empty log can continue.
@@ -93,14 +86,6 @@ impl Log {
             Some(_) => self.log_start.max(self.first_base()),
             None => self.log_start,
         }
-    }
-
-    pub fn version(&self) -> LogVersion {
-        LogVersion { marks: Arc::clone(&self.marks), rewinds: self.rewinds }
-    }
-
-    pub fn has_version(&self, version: &LogVersion) -> bool {
-        Arc::ptr_eq(&self.marks, &version.marks) && self.rewinds == version.rewinds
     }
 
     /// Notes that all local records before `end` have a committed copy. Retention may delete them after

@@ -6,10 +6,9 @@
 use std::io;
 use std::sync::Arc;
 
-use super::marks::LogMarks;
 use super::scan::{HeaderScan, damaged};
 use super::segment::Segment;
-use super::{FileSlice, Log, LogError};
+use super::{FileSlice, Log, LogError, Ticket};
 use crate::records::batch::{BatchHeader, BatchView};
 use crate::records::compression::{Codec, stored_records};
 use crate::records::old_batches::in_format_2;
@@ -100,10 +99,9 @@ pub struct TimeSearch {
     start: u64,
     end: u64,
     sought: Sought,
-    /// Identifies the log, with its start offset and number of truncations at that time.
-    marks: Arc<LogMarks>,
+    /// `None` for remote batches.
+    ticket: Option<Ticket>,
     log_start: Offset,
-    rewinds: u64,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -158,9 +156,8 @@ pub fn first_record_from(
         start: slice.position,
         end: slice.position + slice.len as u64,
         sought: Sought::From(target, from),
-        marks: Arc::default(),
+        ticket: None,
         log_start: from,
-        rewinds: 0,
     };
     search.run()
 }
@@ -273,16 +270,14 @@ impl Log {
 
     fn search(&self, segment: &Segment, start: u64, sought: Sought) -> io::Result<TimeSearch> {
         let (file, end) = (segment.file()?, segment.size());
-        let marks = Arc::clone(&self.marks);
-        let (log_start, rewinds) = (self.log_start, self.rewinds);
-        Ok(TimeSearch { file, start, end, sought, marks, log_start, rewinds })
+        let ticket = Some(self.ticket([segment]));
+        Ok(TimeSearch { file, start, end, sought, ticket, log_start: self.log_start })
     }
 
-    /// True if the result of a search is invalid, because batches were removed at either end of the
-    /// log.
+    /// True if the result of a search is invalid, because batches were removed meanwhile.
     pub fn was_truncated_since(&self, search: &TimeSearch) -> bool {
-        let is_other = !Arc::ptr_eq(&self.marks, &search.marks);
-        is_other || (self.log_start, self.rewinds) != (search.log_start, search.rewinds)
+        let is_honoured = search.ticket.as_ref().is_some_and(|ticket| self.honours(ticket));
+        !is_honoured || self.log_start != search.log_start
     }
 
     /// Converts the error of a search, which can take the log directory offline.

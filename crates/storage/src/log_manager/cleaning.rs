@@ -7,7 +7,7 @@ use crate::log::LogMarks;
 use crate::log::check::check_segment;
 use crate::log::compaction::cleaner::{CleanerLimits, CleaningError, CleaningReport, Pace, clean};
 use crate::log::compaction::job::CleaningJob;
-use crate::log::compaction::plan::{Candidate, SegmentSizes};
+use crate::log::compaction::plan::Candidate;
 use crate::log::damage::Trust;
 use crate::log::segment::Segment;
 use crate::types::TopicPartition;
@@ -47,7 +47,7 @@ impl LogStore {
         let written = self.directory(&name).map(|of| of.attempt(|| of.write_recovery_points()));
         let Some(Ok(())) = written else { return false };
         tracing::info!("Cleaner 0: Beginning cleaning of log {name}");
-        let mut swap = |compacted: Vec<Segment>, originals: &[SegmentSizes]| {
+        let mut swap = |compacted: Vec<Segment>, originals: &[Segment]| {
             let mut swapped = None;
             let mut compacted = Some(compacted);
             self.with_log(&name, |log| {

@@ -11,7 +11,7 @@ use std::time::Duration;
 use super::filter::{Fate, Filter, FilterCounts};
 use super::job::CleaningJob;
 use super::offset_map::{BYTES_PER_KEY, OffsetMap};
-use super::plan::{SegmentSizes, groups};
+use super::plan::groups;
 use super::transactions::CleanedTransactions;
 use crate::log::LogError;
 use crate::log::files::Folder;
@@ -46,7 +46,7 @@ pub trait Pace {
 
 /// Replaces segments by compacted ones; false if the log has changed: see
 /// [`crate::log::Log::replace_segments`].
-pub type Swap<'s> = dyn FnMut(Vec<Segment>, &[SegmentSizes]) -> Result<bool, LogError> + 's;
+pub type Swap<'s> = dyn FnMut(Vec<Segment>, &[Segment]) -> Result<bool, LogError> + 's;
 
 /// Why a log was not compacted.
 #[derive(Debug, thiserror::Error)]
@@ -205,14 +205,13 @@ impl Work<'_> {
             counts: FilterCounts::default(),
         };
         for group in groups(&sizes, config.segment_bytes, config.segment_index_bytes, end) {
-            let originals = sizes.get(group.clone()).unwrap_or_default();
             let group = segments.get(group).unwrap_or_default();
             let compacted = self.rewrite_group(group, &mut filter)?;
             tracing::debug!(
-                dir = %job.folder.path.display(), into = compacted.len(), of = originals.len(),
+                dir = %job.folder.path.display(), into = compacted.len(), of = group.len(),
                 "swapping in compacted segments"
             );
-            if !swap(compacted, originals)? {
+            if !swap(compacted, group)? {
                 return Err(CleaningError::GivenUp);
             }
             job.folder.files.disk().sync_dir(&job.folder.path)?;

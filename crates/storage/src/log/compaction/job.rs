@@ -5,13 +5,13 @@ use std::io;
 use std::sync::Arc;
 
 use super::filter::LastOfProducer;
-use super::plan::{Candidate, LogOffsets, SegmentSizes, first_too_young, is_overdue};
+use super::plan::{Candidate, LogOffsets, first_too_young, is_overdue};
 use crate::log::damage::Trust;
 use crate::log::file_names::Phase;
 use crate::log::files::Folder;
 use crate::log::segment::Segment;
 use crate::log::truncation::DeletedSegment;
-use crate::log::{Log, LogConfig, LogError, LogMarks};
+use crate::log::{Log, LogConfig, LogError, Ticket};
 use crate::sys::hash::HashMap;
 use crate::sys::page_cache::OnMiss;
 use crate::types::{Offset, ProducerId, Timestamp};
@@ -23,9 +23,8 @@ pub struct CleaningJob {
     pub(super) folder: Arc<Folder>,
     /// Its settings.
     pub(super) config: Arc<LogConfig>,
-    /// Identifies the log.
-    marks: Arc<LogMarks>,
-    rewinds: u64,
+    /// For no segment, because the job replaces them one group after another.
+    ticket: Ticket,
     /// What to compact.
     pub(super) candidate: Candidate,
     /// The segments before the first uncleanable offset, with file handles of their own.
@@ -45,7 +44,7 @@ pub struct CleaningJob {
 impl CleaningJob {
     /// True if the job was taken from `log`, and that has not been truncated since.
     pub fn is_of(&self, log: &Log) -> bool {
-        Arc::ptr_eq(&self.marks, log.marks()) && !log.retired && self.rewinds == log.rewinds
+        log.honours(&self.ticket)
     }
 
     /// What to compact.
@@ -111,8 +110,7 @@ impl Log {
         CleaningJob {
             folder: self.folder.clone(),
             config: self.config.clone(),
-            marks: self.marks.clone(),
-            rewinds: self.rewinds,
+            ticket: self.ticket([]),
             candidate,
             segments: self.closed.range(..until).map(|(_, segment)| view(segment)).collect(),
             later: later.filter(|segment| !segment.aborted().is_empty()).map(view).collect(),
@@ -130,16 +128,11 @@ impl Log {
         &mut self,
         job: &CleaningJob,
         mut compacted: Vec<Segment>,
-        originals: &[SegmentSizes],
+        originals: &[Segment],
     ) -> Result<bool, LogError> {
-        let unchanged = job.is_of(self)
-            && self.health.is_online()
+        let unchanged = self.honours(&job.ticket.for_segments(originals))
             && self.config.cleanup_policy.compact
-            && !self.marks.is_damaged()
-            && originals.iter().all(|original| {
-                let known = self.closed.get(&original.base);
-                known.is_some_and(|known| known.size() == original.size)
-            });
+            && !self.marks.is_damaged();
         if !unchanged {
             // Files that remain after an error are removed at the next start.
             compacted.iter_mut().for_each(|segment| drop(segment.remove()));
@@ -155,13 +148,13 @@ impl Log {
     pub(in crate::log) fn swap(
         &mut self,
         mut compacted: Vec<Segment>,
-        originals: &[SegmentSizes],
+        originals: &[Segment],
     ) -> io::Result<()> {
         for segment in compacted.iter_mut().rev() {
             segment.rename(Phase::Swap)?;
         }
         for original in originals {
-            if let Some(segment) = self.closed.get_mut(&original.base) {
+            if let Some(segment) = self.closed.get_mut(&original.base()) {
                 segment.mark_deleted()?;
             }
         }
@@ -170,13 +163,13 @@ impl Log {
         }
         let due = self.deletion_time();
         for original in originals {
-            let old = self.closed.remove(&original.base);
+            let old = self.closed.remove(&original.base());
             self.deleted.extend(old.map(|segment| DeletedSegment { segment: *segment, due }));
         }
         self.closed.extend(compacted.into_iter().map(|segment| (segment.base(), segment.into())));
         for original in originals {
-            if !self.closed.contains_key(&original.base) {
-                self.producers.forget_snapshot(original.base)?;
+            if !self.closed.contains_key(&original.base()) {
+                self.producers.forget_snapshot(original.base())?;
             }
         }
         Ok(())

@@ -127,7 +127,7 @@ impl Segment {
             time_index: Some(self.times.stored_size()),
             txn_index: Some(self.aborted.size()),
         };
-        Self::open(folder, self.base, &files, now)
+        Self { generation: self.generation, ..Self::open(folder, self.base, &files, now) }
     }
 
     /// The entries in the file of its offset index.

@@ -103,6 +103,8 @@ pub struct IndexRules {
 #[derive(Debug)]
 pub struct Segment {
     base: Offset,
+    /// Tells it from earlier and later segments with its name. Its views have the same.
+    generation: u64,
     log: FileSlot,
     size: u64,
     offsets: OffsetIndex,
@@ -134,6 +136,7 @@ impl Segment {
         let most = files.log / crate::records::batch::MAGIC_END as u64 + 1;
         Self {
             base,
+            generation: folder.next_generation(),
             log: FileSlot::new(folder, base, FileKind::Log),
             size: files.log,
             offsets: OffsetIndex::new(folder, base, index_len),
@@ -206,7 +209,7 @@ impl Segment {
             time_index: Some(sizes.time_index),
             txn_index: Some(self.aborted.size()),
         };
-        Self::open(folder, self.base, &files, now)
+        Self { generation: self.generation, ..Self::open(folder, self.base, &files, now) }
     }
 
     /// Base offset and sizes.
@@ -223,6 +226,10 @@ impl Segment {
     /// one.
     pub fn base(&self) -> Offset {
         self.base
+    }
+
+    pub(super) fn generation(&self) -> u64 {
+        self.generation
     }
 
     /// True without batches and index entries. Its index files need not exist.

@@ -632,3 +632,37 @@ fn a_full_segment_that_grows_by_compaction_keeps_its_records() {
     assert!(compact(&bench, &mut log).written_bytes > 600);
     assert_eq!(contents(&log), before);
 }
+
+/// Each round leaves one closed segment with the same name and size.
+fn overwrite_all_keys(bench: &Bench, log: &mut Log) {
+    for key in ["a", "b", "c"] {
+        put(log, &[(key, Some("one size"))]);
+    }
+    roll(log);
+    compact(bench, log);
+}
+
+#[test]
+fn a_check_that_compaction_overtakes_raises_no_alarm() {
+    let bench = bench();
+    let (mut log, _) = bench.open();
+    overwrite_all_keys(&bench, &mut log);
+    let (mut check, size) = (log.begin_check(Offset::ZERO).unwrap(), log.size());
+    overwrite_all_keys(&bench, &mut log);
+    assert_eq!((log.segments().count(), log.size()), (2, size));
+    check.run().unwrap();
+    log.finish_check(&check).unwrap();
+    assert_eq!((log.health().damage_found(), log.damage().count()), (0, 0));
+}
+
+#[test]
+fn a_repair_and_a_search_that_compaction_overtakes_do_not_count() {
+    let bench = bench();
+    let (mut log, _) = bench.open();
+    overwrite_all_keys(&bench, &mut log);
+    let rewrite = log.begin_whole_rewrite().unwrap();
+    let found = log.offset_for(OffsetSpec::Timestamp(START), OnMiss::Wait);
+    let Ok(OffsetFor::Search(search)) = found else { panic!("{found:?}") };
+    overwrite_all_keys(&bench, &mut log);
+    assert!(!log.awaits(&rewrite) && log.was_truncated_since(&search));
+}
