@@ -13,6 +13,7 @@ use crate::log::file_names::META_PROPERTIES;
 use crate::log_manager::LogStore;
 use crate::log_manager::meta_properties::MetaProperties;
 use crate::sys::disk::Disk;
+use crate::sys::removal::Order;
 use crate::types::{BrokerId, TopicPartition};
 
 /// The unformatted log directories of a broker whose metadata directory is formatted.
@@ -28,7 +29,7 @@ pub fn find(node: &NodeConfig, disk: &dyn Disk) -> Vec<PathBuf> {
 /// Takes back the formatting of added directories, until [`confirm`].
 pub fn make_provisional(added: Vec<PathBuf>, disk: &dyn Disk) -> Result<(), StartError> {
     added.into_iter().filter(|dir| disk.exists(&dir.join(META_PROPERTIES))).try_for_each(|dir| {
-        let removed = disk.remove_file(&dir.join(META_PROPERTIES));
+        let removed = disk.delete_file(&dir.join(META_PROPERTIES), Order::Derived);
         removed
             .and_then(|()| disk.sync_dir(&dir))
             .map_err(|source| StartError::Format { dir, source })

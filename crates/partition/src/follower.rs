@@ -12,6 +12,7 @@ use super::{Partition, PartitionError, Position};
 use crate::log::{AppendError, LogError};
 use crate::records::batch::batches;
 use crate::sys::page_cache::OnMiss;
+use crate::sys::removal::Order;
 use crate::types::{LeaderEpoch, Offset};
 
 /// What a leader has answered to a fetch of one partition.
@@ -48,7 +49,7 @@ impl Partition {
         state.check_follows(epoch)?;
         if state.log.epochs().is_empty() && state.log.log_end_offset() > state.high_watermark {
             let high_watermark = state.high_watermark;
-            state.truncate(high_watermark)?;
+            state.truncate(high_watermark, Order::Uncommitted)?;
         }
         // No checksum covers the epoch of the last batch, and no leader knows one from the future.
         if let Some(last) = state.log.epochs().latest().filter(|last| last.epoch > epoch)
@@ -56,7 +57,7 @@ impl Partition {
             && state.log.read(last.start_offset, end, 1, true).is_ok_and(|it| it.end_offset == end)
             && state.confirm_epochs(&[last.start_offset], OnMiss::Wait).is_ok()
         {
-            state.truncate(last.start_offset)?;
+            state.truncate(last.start_offset, Order::LeaderDiverges)?;
         }
         Ok(state.position())
     }
@@ -126,13 +127,13 @@ impl Partition {
         state.check_follows(epoch)?;
         let end = state.log.log_end_offset();
         if leader.end < end {
-            state.truncate(leader.end)?;
+            state.truncate(leader.end, Order::LeaderDiverges)?;
         } else if leader.start > end {
             tracing::info!(
                 partition = %self.name, log_end = %end, leader_start = %leader.start,
                 "the leader no longer has the next records; starting over at its log start"
             );
-            state.log.truncate_fully_and_start_at(leader.start)?;
+            state.log.truncate_fully_and_start_at(leader.start, Order::LogStart)?;
             state.truncated();
             state.log_start_moved();
         }
@@ -194,10 +195,10 @@ impl PartitionState {
         let last = self.log.log_end_offset() + -1;
         // No miss is returned when it waits for the disk.
         drop(self.confirm_epochs(&[to + -1, to, last], OnMiss::Wait)?);
-        self.truncate(to)
+        self.truncate(to, Order::LeaderDiverges)
     }
 
-    fn truncate(&mut self, to: Offset) -> Result<(), PartitionError> {
+    fn truncate(&mut self, to: Offset, why: Order) -> Result<(), PartitionError> {
         if to < self.high_watermark {
             // Only after an unclean election, or after this replica has lost records.
             tracing::warn!(
@@ -205,7 +206,7 @@ impl PartitionState {
                 "truncating below the high watermark"
             );
         }
-        match self.log.truncate_to(to) {
+        match self.log.truncate_to(to, why) {
             Ok(true) => self.truncated(),
             Ok(false) => {}
             // Nothing has changed, and the follower tries again after the repair.
@@ -283,7 +284,7 @@ impl PartitionState {
                 if self.log.log_start_offset() == log_end && last >= log_end =>
             {
                 // The leader's log starts within its first batch, which this one must have, too.
-                self.log.truncate_fully_and_start_at(first)?;
+                self.log.truncate_fully_and_start_at(first, Order::LogStart)?;
                 self.log.append_as_follower(records.clone(), epoch)?;
             }
             appended => drop(appended?),

@@ -11,6 +11,7 @@ use super::{Partition, PartitionError};
 use crate::log::damage::Trust;
 use crate::log::{AppendError, Log, LogSlice};
 use crate::log_manager::{FutureLog, LogStore};
+use crate::sys::removal::Order;
 use crate::types::{DirectoryId, LeaderEpoch, Offset, TopicId};
 
 /// The progress of a copy.
@@ -66,9 +67,9 @@ impl PartitionState {
                 Step::Read(from) => break from,
                 Step::Truncate(offset) => {
                     let before = (copy.log_end_offset(), copy.epochs().latest());
-                    copy.truncate_to(offset)?;
+                    copy.truncate_to(offset, Order::Derived)?;
                     if before == (copy.log_end_offset(), copy.epochs().latest()) {
-                        copy.truncate_fully_and_start_at(log_start)?;
+                        copy.truncate_fully_and_start_at(log_start, Order::Derived)?;
                     }
                 }
             }
@@ -111,7 +112,7 @@ impl Piece {
     fn add_to(&self, copy: &mut Log, bytes: Bytes) -> Result<Progress, PartitionError> {
         let first = if bytes.is_empty() { self.from } else { self.slice.first_offset };
         if let Some(at) = restart_at(copy.log_end_offset(), self.from, first) {
-            copy.truncate_fully_and_start_at(at)?;
+            copy.truncate_fully_and_start_at(at, Order::Derived)?;
         }
         let len = bytes.len();
         copy.append_as_follower(bytes, self.leader_epoch)?;

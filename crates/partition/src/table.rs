@@ -22,6 +22,7 @@ use crate::cluster::{
 use crate::log::{LogConfig, LogError};
 use crate::log_manager::{DirectoryChoice, LogHolder, LogStore};
 use crate::sys::clock::Clock;
+use crate::sys::removal::Order;
 use crate::types::{BrokerId, TopicId, TopicPartition};
 
 /// Returns the current settings for the logs of a topic.
@@ -204,14 +205,17 @@ impl PartitionTable {
     fn delete_topics(&self, topics: &mut Topics, deleted: &[Arc<Topic>]) {
         let here = deleted.iter().filter_map(|topic| topics.by_id.get(&topic.id).map(Arc::clone));
         let here: Vec<_> = here.collect();
-        self.delete(here.iter().flat_map(|topic| &topic.partitions).filter_map(Hosted::online));
+        self.delete(
+            here.iter().flat_map(|topic| &topic.partitions).filter_map(Hosted::online),
+            Order::TopicDeleted,
+        );
         here.iter().for_each(|replicas| topics.remove(replicas));
     }
 
     fn delete_moved_away(&self, topics: &Topics, changes: &[ChangedPartition]) {
         let local = self.surroundings.local;
         let elsewhere = changes.iter().filter(|change| !change.after.replicas.contains(&local));
-        self.delete(elsewhere.filter_map(|change| topics.online(change)));
+        self.delete(elsewhere.filter_map(|change| topics.online(change)), Order::ReplicaMoved);
     }
 
     fn log_config(&self, image: &ClusterImage, topic: &str) -> Arc<LogConfig> {
@@ -274,14 +278,14 @@ impl PartitionTable {
 
     /// Ends replicas and deletes their logs. Each call rewrites the checkpoints of all other logs, so
     /// it should get as many as possible.
-    fn delete<'p>(&self, partitions: impl Iterator<Item = &'p Arc<Partition>>) {
+    fn delete<'p>(&self, partitions: impl Iterator<Item = &'p Arc<Partition>>, why: Order) {
         let names: Vec<_> = partitions
             .map(|partition| {
                 partition.retire();
                 partition.name().clone()
             })
             .collect();
-        if let Err(error) = self.surroundings.store.delete(&names) {
+        if let Err(error) = self.surroundings.store.delete(&names, why) {
             tracing::error!(%error, "cannot delete logs of deleted partitions");
         }
     }

@@ -9,6 +9,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::sys::removal::Order;
 use crate::sys::watch;
 use bytes::Bytes;
 use tokio::sync::{mpsc, oneshot};
@@ -514,7 +515,7 @@ impl Driver {
     fn truncate(&mut self, end: Offset) -> Result<(), RaftError> {
         self.lower_mark(end)?;
         let mut state = self.shared.state.lock();
-        match state.log.truncate_to(end) {
+        match state.log.truncate_to(end, Order::LeaderDiverges) {
             Ok(_) => info!("The metadata log is truncated to offset {end}"),
             // Nothing has changed, and the leader will ask again.
             Err(error @ LogError::Corrupt { .. }) if state.log.check_online().is_ok() => {
@@ -564,7 +565,10 @@ impl Driver {
         let timestamp = control.timestamp.unwrap_or(Timestamp::NONE);
         info!("Copied the metadata snapshot {}", id.file_name());
         let mut state = self.shared.state.lock();
-        state.log.truncate_fully_and_start_at(id.end_offset).map_err(RaftError::Log)?;
+        state
+            .log
+            .truncate_fully_and_start_at(id.end_offset, Order::Replaced)
+            .map_err(RaftError::Log)?;
         state.snapshots.insert(id, SnapshotFacts { size, timestamp });
         state.membership.truncate(Offset::ZERO);
         state.membership.learn(id.end_offset + -1, control.kraft_version, control.voters);

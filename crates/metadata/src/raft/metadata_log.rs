@@ -22,6 +22,7 @@ use crate::records::batch::{BatchError, BatchView, batches};
 use crate::records::record::RecordError;
 use crate::sys::clock::Clock;
 use crate::sys::disk::{Disk, Entry};
+use crate::sys::removal::Order;
 use crate::types::{BrokerId, LeaderEpoch, Offset, Timestamp};
 
 /// Bytes per read while the log is loaded.
@@ -290,7 +291,7 @@ pub(super) fn open_log(
         && (id.epoch, id.end_offset) > (last_epoch, log.log_end_offset())
     {
         tracing::info!(?id, "the metadata log ends before its newest snapshot and restarts there");
-        log.truncate_fully_and_start_at(id.end_offset)?;
+        log.truncate_fully_and_start_at(id.end_offset, Order::Replaced)?;
     }
     Ok(log)
 }
@@ -407,7 +408,7 @@ fn remove_other_snapshots(
         let Some(snapshot) = MetadataSnapshot::parse(&entry.name) else { continue };
         let id = SnapshotId { end_offset: snapshot.end_offset, epoch: snapshot.epoch };
         if snapshot.phase != SnapshotPhase::Live || !kept.contains_key(&id) {
-            disk.remove_file(&dir.join(&entry.name))?;
+            disk.delete_file(&dir.join(&entry.name), Order::Replaced)?;
         }
     }
     Ok(())

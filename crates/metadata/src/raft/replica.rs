@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use crate::sys::removal::Order;
 use crate::sys::watch;
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -627,7 +628,7 @@ impl Raft {
             let deleted = dir.join(id.deleted_name());
             let removed = disk
                 .rename(&dir.join(id.file_name()), &deleted)
-                .and_then(|()| disk.remove_file(&deleted));
+                .and_then(|()| disk.delete_file(&deleted, Order::Replaced));
             if let Err(error) = moved.map_err(std::io::Error::other).and(removed) {
                 tracing::warn!(?id, %error, "cannot remove an old metadata snapshot");
             }

@@ -19,6 +19,7 @@ use crate::protocol::EncodeError;
 use crate::records::batch::{BatchError, BatchHeader, BatchView, HEADER_LEN};
 use crate::records::record::RecordError;
 use crate::sys::disk::{Disk, DiskFile, Open};
+use crate::sys::removal::Order;
 use crate::types::{Offset, Timestamp};
 
 /// Maximum size of a batch that is read. Kafka writes at most [`MAX_BATCH_BYTES`], unless a single
@@ -125,7 +126,7 @@ impl SnapshotWriter {
     ) -> Result<Self, SnapshotError> {
         let partial = dir.join(id.partial_name(&now.0.to_string()));
         let opened = disk.open(&partial, Open::Create).and_then(|file| {
-            file.set_len(0)?;
+            file.resize(0, Order::Derived)?;
             Ok(file)
         });
         let file =
@@ -175,7 +176,7 @@ impl SnapshotWriter {
     /// Discards the snapshot.
     pub fn abandon(self) {
         // An incomplete file is removed at the next start.
-        let _ = self.disk.remove_file(&self.partial);
+        let _ = self.disk.delete_file(&self.partial, Order::Derived);
     }
 
     fn control(&mut self, records: &[Control]) -> Result<(), SnapshotError> {
@@ -234,7 +235,7 @@ impl SnapshotCopy {
     pub fn create(disk: &Arc<dyn Disk>, dir: &Path, id: SnapshotId) -> Result<Self, SnapshotError> {
         let partial = dir.join(id.partial_name("copy"));
         let opened = disk.open(&partial, Open::Create).and_then(|file| {
-            file.set_len(0)?;
+            file.resize(0, Order::Derived)?;
             Ok(file)
         });
         let file =

@@ -12,6 +12,7 @@ use std::time::Duration;
 use crate::log::file_names::{FileKind, SegmentFile, segment_file};
 use crate::log::{Log, snapshot};
 use crate::sys::disk::{Disk, Entry, Open};
+use crate::sys::removal::Order;
 use crate::types::{Offset, Sort as _};
 
 /// Maximum lag of the mark while records are appended.
@@ -66,7 +67,7 @@ impl SyncMark {
             return Ok(());
         }
         for offset in live_files(&disk.list(dir)?, FileKind::ProducerSnapshot) {
-            disk.remove_file(&path(dir, offset))?;
+            disk.delete_file(&path(dir, offset), Order::Derived)?;
         }
         self.at = None;
         disk.sync_dir(dir)

@@ -11,6 +11,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use super::files::FileSlot;
 use crate::sys::page_cache::OnMiss;
+use crate::sys::removal::Order;
 
 /// Number of entries in memory at which half of them are written to the file.
 const RUN: usize = 512;
@@ -171,7 +172,7 @@ impl<E: IndexEntry> EntryFile<E> {
         let len = self.len();
         let file = self.slot.created()?;
         if self.untrimmed {
-            file.set_len((self.written * E::LEN) as u64)?;
+            file.resize((self.written * E::LEN) as u64, Order::Derived)?;
             self.untrimmed = false;
         }
         let unwritten = self.recent.get(self.written.saturating_sub(self.first_recent)..);

@@ -13,6 +13,7 @@ use parking_lot::Mutex;
 
 use super::file_names::{FileKind, Phase, SegmentFile};
 use crate::sys::disk::{Disk, DiskFile, Open, is_exhaustion};
+use crate::sys::removal::Order;
 use crate::types::{Offset, SortedMap};
 
 /// The disk and its open files, shared by many logs.
@@ -206,12 +207,12 @@ impl FileSlot {
     }
 
     /// Removes the file if it exists.
-    pub fn remove(&self) -> io::Result<()> {
+    pub fn remove(&self, why: Order) -> io::Result<()> {
         let open = self.open.lock().take();
         if let Some((number, _)) = open {
             self.folder.files.forget(number);
         }
-        match self.folder.changed(self.disk().remove_file(&self.path())) {
+        match self.folder.changed(self.disk().delete_file(&self.path(), why)) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
             _ => Ok(()),
         }
@@ -243,7 +244,7 @@ mod tests {
         let (removed, given_up) = (slot(1), slot(2));
         let files = [&removed, &given_up].map(|slot| Arc::downgrade(&slot.created().unwrap()));
         assert!(files.iter().all(|file| file.upgrade().is_some()));
-        removed.remove().unwrap();
+        removed.remove(Order::Operator).unwrap();
         drop(given_up);
         assert!(files.iter().all(|file| file.upgrade().is_none()));
         // A file that was opened twice has its last number.
@@ -253,7 +254,7 @@ mod tests {
         assert!(other.created().is_ok() && another.created().is_ok());
         assert!(first.upgrade().is_none());
         let second = Arc::downgrade(&again.existing().unwrap());
-        again.remove().unwrap();
+        again.remove(Order::Operator).unwrap();
         assert!(second.upgrade().is_none());
     }
 

@@ -12,6 +12,7 @@ use super::loading::segment_files;
 use super::walk::DamagedRange;
 use super::{Log, LogError};
 use crate::sys::disk::{read_small_file, replace_file};
+use crate::sys::removal::Order;
 use crate::types::Offset;
 
 /// The name of the file, which Kafka ignores.
@@ -72,7 +73,7 @@ impl KnownGaps {
         if !all.is_empty() {
             replace_file(disk, &path, text.as_bytes())?;
         } else if disk.exists(&path) {
-            disk.remove_file(&path)?;
+            disk.delete_file(&path, Order::Derived)?;
         }
         self.0 = all;
         Ok(())
@@ -125,7 +126,9 @@ impl Log {
             let is_index = !matches!(file.kind, FileKind::Log | FileKind::ProducerSnapshot);
             let is_orphan = all_new || self.segment(file.offset).is_none();
             if is_index && is_orphan && file.phase == Phase::Live && bases.contains(&file.offset) {
-                self.folder.changed(disk.remove_file(&self.folder.path.join(file.name())))?;
+                self.folder.changed(
+                    disk.delete_file(&self.folder.path.join(file.name()), Order::Derived),
+                )?;
             }
         }
         Ok(())

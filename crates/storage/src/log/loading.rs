@@ -21,6 +21,7 @@ use super::side_files::{EpochFile, TopicIdFile, read_topic_id};
 use super::{Log, LogError, LogKind, LogMarks, LogOptions};
 use crate::sys::disk::{Entry, Open};
 use crate::sys::page_cache::OnMiss;
+use crate::sys::removal::Order;
 use crate::types::{LeaderEpoch, Offset, SortedMap, TopicId};
 
 /// A log while it is loaded.
@@ -263,14 +264,14 @@ fn remove_leftovers(folder: &Folder, entries: &[Entry]) -> io::Result<SortedMap<
     }
     let cleaned = files.keys().filter(|file| file.phase == Phase::Cleaned);
     let unfinished = cleaned.map(|file| file.offset).min().unwrap_or(Offset(i64::MAX));
-    remove(folder, &mut files, |file| match file.phase {
+    remove(folder, &mut files, Order::Earlier, |file| match file.phase {
         Phase::Deleted | Phase::Cleaned => true,
         // The group was not written completely, so its originals still exist.
         Phase::Swap => file.offset >= unfinished,
         Phase::Live => false,
     })?;
     if let Some((from, end)) = swapped_range(folder, &files)? {
-        remove(folder, &mut files, |file| {
+        remove(folder, &mut files, Order::Replaced, |file| {
             file.phase == Phase::Live
                 && file.kind != FileKind::ProducerSnapshot
                 && (from..end).contains(&file.offset)
@@ -300,11 +301,12 @@ fn lists(entries: &[Entry], name: &str) -> bool {
 fn remove(
     folder: &Folder,
     files: &mut SortedMap<SegmentFile, u64>,
+    why: Order,
     unwanted: impl Fn(&SegmentFile) -> bool,
 ) -> io::Result<()> {
     for file in files.keys().filter(|file| unwanted(file)).copied().collect::<Vec<_>>() {
         tracing::debug!(dir = %folder.path.display(), name = file.name(), "removing a file that an interrupted operation left");
-        folder.files.disk().remove_file(&folder.path.join(file.name()))?;
+        folder.files.disk().delete_file(&folder.path.join(file.name()), why)?;
         files.remove(&file);
     }
     Ok(())
@@ -381,7 +383,7 @@ fn sort_files(
             segments.insert(base, segment);
         } else if !missing.contains(&base) {
             tracing::warn!(dir = %folder.path.display(), %base, "removing index files without a log");
-            segment.remove()?;
+            segment.remove(Order::Derived)?;
         }
     }
     Ok((segments, snapshots))

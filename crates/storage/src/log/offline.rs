@@ -15,6 +15,7 @@ use super::repair::RepairMarker;
 use super::segment::Segment;
 use super::side_files::EpochFile;
 use super::walk::DamagedRange;
+use crate::sys::removal::{Finding, Order};
 use crate::types::{Offset, Timestamp};
 
 /// What the checkpoints of its directory say about a log.
@@ -110,7 +111,10 @@ pub fn check_folder(
             }
         }
         let index = |lost: &Offset| dir.join(segment_file(*lost, FileKind::OffsetIndex));
-        missing.iter().filter(|_| discards).try_for_each(|it| disk.remove_file(&index(it)))?;
+        missing
+            .iter()
+            .filter(|_| discards)
+            .try_for_each(|it| disk.delete_file(&index(it), Order::Derived))?;
         findings.damage.retain(|it| it.kind == DamageKind::Corrupt);
         if discards && !findings.damage.is_empty() {
             discard(&folder, &open(), &findings.damage)?;
@@ -137,7 +141,7 @@ fn discard(folder: &Arc<Folder>, original: &Segment, damage: &[Damage]) -> io::R
     let end = original.size()..original.size();
     for bytes in damage.iter().map(|damage| &damage.bytes).chain([&end]) {
         original.read_pages(position..bytes.start, |page| copy.append_unindexed(page))?;
-        original.set_aside(bytes.clone())?;
+        original.copy_aside(bytes.clone(), Finding::Damage)?;
         position = bytes.end;
     }
     copy.sync_batches()?;
@@ -146,7 +150,7 @@ fn discard(folder: &Arc<Folder>, original: &Segment, damage: &[Damage]) -> io::R
     for kind in [FileKind::OffsetIndex, FileKind::TimeIndex] {
         let index = folder.path.join(segment_file(original.base(), kind));
         if disk.exists(&index) {
-            disk.remove_file(&index)?;
+            disk.delete_file(&index, Order::Derived)?;
         }
     }
     copy.rename(Phase::Live)?;

@@ -18,6 +18,7 @@ use super::snapshot;
 use super::txn_index::{AbortedTransaction, TransactionIndex};
 use crate::records::append_plan::{AppendOrigin, BatchFacts};
 use crate::sys::disk::{DiskFile, Open, read_small_file, replace_file_unsynced};
+use crate::sys::removal::Order;
 use crate::types::{Offset, SortedSet, Timestamp};
 
 /// Maximum size of a snapshot.
@@ -192,7 +193,7 @@ impl ProducerFiles {
         let bytes = snapshot::encode(&self.producers.to_snapshot());
         let opened = self.folder.files.disk().open(&self.path(offset), Open::Create);
         let file = self.folder.changed(opened)?;
-        file.set_len(0)?;
+        file.resize(0, Order::Derived)?;
         file.write_at(&bytes, 0)?;
         self.snapshots.insert(offset);
         self.unsynced.insert(offset);
@@ -241,7 +242,7 @@ impl ProducerFiles {
     pub(super) fn forget_snapshot(&mut self, offset: Offset) -> io::Result<()> {
         self.unsynced.remove(&offset);
         if self.snapshots.remove(&offset) {
-            let removed = self.folder.files.disk().remove_file(&self.path(offset));
+            let removed = self.folder.files.disk().delete_file(&self.path(offset), Order::Derived);
             remove_if_there(self.folder.changed(removed))?;
         }
         Ok(())
@@ -349,7 +350,8 @@ impl ProducerFiles {
     pub(super) fn restart(&mut self, offset: Offset) -> io::Result<()> {
         self.unsynced.clear();
         for snapshot in std::mem::take(&mut self.snapshots) {
-            let removed = self.folder.files.disk().remove_file(&self.path(snapshot));
+            let removed =
+                self.folder.files.disk().delete_file(&self.path(snapshot), Order::Derived);
             remove_if_there(self.folder.changed(removed))?;
         }
         self.producers.reset(offset);

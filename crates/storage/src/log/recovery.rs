@@ -24,6 +24,7 @@ use crate::records::append_plan::BatchFacts;
 use crate::records::batch::{BatchHeader, BatchView, MAGIC_V2};
 use crate::sys::disk::DiskFile;
 use crate::sys::page_cache::OnMiss;
+use crate::sys::removal::{Finding, Order};
 use crate::types::{LeaderEpoch, Offset};
 
 /// What had to be done to open a log.
@@ -194,13 +195,16 @@ impl Loader {
         let cut = holes.iter().position(is_cut).and_then(|at| holes.drain(at..).next());
         if let Some(cut) = &cut {
             let is_torn_end = cut.bytes.end == size && cut.offsets.start >= torn_from;
-            if !is_torn_end && self.options.kind == LogKind::Partition {
-                segment.set_aside(cut.bytes.start..size)?;
+            let is_kept = !is_torn_end && self.options.kind == LogKind::Partition;
+            if is_kept {
+                segment.copy_aside(cut.bytes.start..size, Finding::Damage)?;
                 let what = Damage::new(DamageKind::Corrupt, base, cut.clone());
                 self.options
                     .health
                     .note_damage(&self.folder.path, format_args!("{what}. The log ends there"));
             }
+            let why = if is_kept { Order::SetAside } else { Order::InterruptedWrite };
+            segment.cut(cut.bytes.start, why)?;
             let cut = size - cut.bytes.start;
             tracing::warn!(dir = %self.folder.path.display(), %base, cut, %next, "truncated a damaged segment");
             self.report.bytes_truncated += cut;
@@ -315,7 +319,7 @@ impl Loader {
         for part in parts.iter_mut().rev() {
             part.rename(Phase::Swap)?;
         }
-        segment.remove()?;
+        segment.remove(Order::Replaced)?;
         for mut part in parts {
             part.rename(Phase::Live)?;
             self.segments.insert(part.base(), part);
@@ -328,9 +332,12 @@ impl Loader {
         for (base, mut segment) in after.into_iter().rev() {
             tracing::warn!(dir = %self.folder.path.display(), %base, "deleting a segment, because records before it are missing");
             if self.options.kind == LogKind::Partition {
-                segment.set_aside(0..segment.size())?;
+                segment.set_aside(None, Finding::AfterHole)?;
+                segment.remove(Order::SetAside)?;
+            } else {
+                // `raft/damage/` has set aside all that was synced.
+                segment.remove(Order::InterruptedWrite)?;
             }
-            segment.remove()?;
             self.producers.forget_snapshot(base)?;
             self.report.segments_deleted += 1;
         }
@@ -348,7 +355,7 @@ impl Loader {
             }
             tracing::warn!(dir = %self.folder.path.display(), %log_end, %log_start, "log ends before its start; emptying it");
             while let Some((_, mut segment)) = self.segments.pop_last() {
-                segment.remove()?;
+                segment.remove(Order::LogStart)?;
             }
             self.epochs.clear();
             self.producers.restart(log_start)?;

@@ -22,6 +22,7 @@ use super::{Log, LogError, Ticket};
 use crate::records::batch::{BatchView, LOG_OVERHEAD, MAGIC_V2};
 use crate::sys::disk::{read_small_file, replace_file};
 use crate::sys::page_cache::OnMiss;
+use crate::sys::removal::{Finding, Order};
 use crate::types::{LeaderEpoch, Offset, Timestamp};
 
 /// The name of the marker's file, which Kafka ignores.
@@ -146,13 +147,13 @@ impl Rewrite {
     pub fn undo_patch(&mut self) -> io::Result<()> {
         let (count, size) = self.before_patch;
         self.patched_to = Offset::ZERO;
-        self.written.drain(count..).try_for_each(|mut segment| segment.remove())?;
-        self.written.last_mut().map_or(Ok(()), |last| last.cut_unindexed(size))
+        self.written.drain(count..).try_for_each(|mut segment| segment.remove(Order::Derived))?;
+        self.written.last_mut().map_or(Ok(()), |last| last.cut(size, Order::Derived))
     }
 
     /// Keeps a copy of the bytes of `damage` beside the log.
     pub fn set_aside(&self, damage: &Damage) -> io::Result<()> {
-        self.original.set_aside(damage.bytes.clone())
+        self.original.copy_aside(damage.bytes.clone(), Finding::Damage)
     }
 
     /// Copies the rest, and makes the new files durable.
@@ -191,7 +192,7 @@ impl Rewrite {
 impl Drop for Rewrite {
     fn drop(&mut self) {
         // Files that cannot be removed are removed at the next start.
-        self.written.iter_mut().for_each(|segment| drop(segment.remove()));
+        self.written.iter_mut().for_each(|segment| drop(segment.remove(Order::Derived)));
     }
 }
 
@@ -393,11 +394,14 @@ impl Log {
     pub fn cut_at_torn(&mut self) -> Result<bool, LogError> {
         let Some(torn) = self.first_torn().cloned() else { return Ok(false) };
         tracing::warn!(dir = %self.folder.path.display(), "No replica has what a crash has taken, so the log ends there: {torn}");
-        for (segment, _) in self.segments_from(torn.base) {
-            let start = if segment.base() == torn.base { torn.bytes.start } else { 0 };
-            segment.set_aside(start..segment.size()).map_err(|error| self.explain(error))?;
-        }
-        self.truncate_to(torn.offsets.start)
+        // From the end, so that a crash leaves no other hole.
+        let rest: Vec<_> = self.segments_from(torn.base).map(|(segment, _)| segment).collect();
+        let kept = rest.iter().rev().try_for_each(|segment| match segment.base() == torn.base {
+            true => segment.copy_aside(torn.bytes.start..segment.size(), Finding::AfterHole),
+            false => segment.set_aside(None, Finding::AfterHole),
+        });
+        kept.map_err(|error| self.broken(error))?;
+        self.truncate_to(torn.offsets.start, Order::SetAside)
     }
 
     /// Reports the holes that recovery has kept, and writes or removes the marker.
@@ -461,7 +465,11 @@ impl Log {
         self.epochs.file_to_sync(&mut files)?;
         files.iter().try_for_each(|file| file.sync())?;
         self.sync_names()?;
-        let removed = self.folder.files.disk().remove_file(&self.folder.path.join(REPAIR_MARKER));
+        let removed = self
+            .folder
+            .files
+            .disk()
+            .delete_file(&self.folder.path.join(REPAIR_MARKER), Order::Derived);
         self.folder.changed(removed)
     }
 

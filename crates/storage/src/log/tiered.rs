@@ -28,6 +28,7 @@ use super::{Log, LogError};
 use crate::records::batch::MAGIC_V2;
 use crate::sys::disk::{DiskFile, read_small_file, replace_file};
 use crate::sys::page_cache::OnMiss;
+use crate::sys::removal::Order;
 use crate::types::{Offset, Timestamp};
 
 /// Maximum size of an index that is uploaded; the manifest has no larger numbers.
@@ -252,8 +253,8 @@ impl Log {
 
     /// The new segment comes last. Without it, the next start finds an empty log and drops the rest.
     fn restore_files(&mut self, state: &RemoteState) -> io::Result<()> {
-        self.restart_files(state.log_start)?;
-        self.active.remove()?;
+        self.restart_files(state.log_start, Order::Replaced)?;
+        self.active.remove(Order::Derived)?;
         self.epochs.replace(&state.epochs);
         self.epochs.truncate_from_end(state.end);
         self.epochs.truncate_from_start(state.log_start);

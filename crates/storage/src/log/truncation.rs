@@ -10,6 +10,7 @@ use super::retention::{
 use super::segment::Segment;
 use super::{Log, LogError, LogKind, TieringConfig};
 use crate::sys::page_cache::{CacheMiss, OnMiss};
+use crate::sys::removal::Order;
 use crate::types::{Offset, Timestamp};
 
 /// A deleted segment whose files will be removed later, because readers may still use them.
@@ -21,26 +22,26 @@ pub(super) struct DeletedSegment {
 
 impl Log {
     /// Removes all batches with offsets of `offset` or higher; false if there are none.
-    pub fn truncate_to(&mut self, offset: Offset) -> Result<bool, LogError> {
+    pub fn truncate_to(&mut self, offset: Offset, why: Order) -> Result<bool, LogError> {
         self.check_online()?;
         // A log does not end with a hole.
         let is_before = |hole: &&Damage| hole.offsets.start < offset && offset <= hole.offsets.end;
         let holes = self.segments_from(offset + -1).take(1).flat_map(|(it, _)| it.holes());
         let hole = holes.filter(|_| offset < self.log_end).find(is_before);
         if let Some(start) = hole.map(|hole| hole.offsets.start) {
-            return self.truncate_to(start);
+            return self.truncate_to(start, why);
         }
         // The same lookup follows below. If it fails, nothing has changed yet.
         if let Some((segment, _)) = self.segments_from(offset).next() {
             segment.find(offset, OnMiss::Wait).map_err(|error| self.explain(error))?;
         }
         let truncated =
-            self.truncate_files(offset).and_then(|cut| self.settle_damage().map(|()| cut));
+            self.truncate_files(offset, why).and_then(|cut| self.settle_damage().map(|()| cut));
         self.publish_marks();
         truncated.map_err(|error| self.broken(error))
     }
 
-    fn truncate_files(&mut self, offset: Offset) -> io::Result<bool> {
+    fn truncate_files(&mut self, offset: Offset, why: Order) -> io::Result<bool> {
         if offset >= self.log_end {
             // Removes epochs without records, too.
             self.epochs.truncate_from_end(self.log_end);
@@ -48,7 +49,7 @@ impl Log {
         }
         if offset < self.first_base() {
             // Nothing here has the producer state in the remote part of a tiered log.
-            self.restart_files(offset.min(self.log_start))?;
+            self.restart_files(offset.min(self.log_start), why)?;
             return Ok(true);
         }
         tracing::info!(dir = %self.folder.path.display(), %offset, log_end = %self.log_end, "truncating");
@@ -58,10 +59,10 @@ impl Log {
             let Some((_, previous)) = self.closed.pop_last() else { break };
             let segment = std::mem::replace(&mut self.active, *previous);
             self.log_end = segment.base();
-            self.delete_later(segment)?;
+            self.delete_later(segment, why)?;
         }
         let now = self.clock.wall();
-        self.active.truncate_to(offset, now)?;
+        self.active.truncate_to(offset, now, why)?;
         self.log_end = offset;
         // Otherwise a power failure could bring removed batches back between later ones.
         self.active.sync_batches()?;
@@ -73,21 +74,25 @@ impl Log {
 
     /// Removes all records and continues at `offset`: for a follower whose leader's log starts
     /// later, and for the metadata log after a snapshot.
-    pub fn truncate_fully_and_start_at(&mut self, offset: Offset) -> Result<(), LogError> {
+    pub fn truncate_fully_and_start_at(
+        &mut self,
+        offset: Offset,
+        why: Order,
+    ) -> Result<(), LogError> {
         self.check_online()?;
-        let restarted = self.restart_files(offset).and_then(|()| self.settle_damage());
+        let restarted = self.restart_files(offset, why).and_then(|()| self.settle_damage());
         self.publish_marks();
         restarted.map_err(|error| self.broken(error))
     }
 
-    pub(super) fn restart_files(&mut self, offset: Offset) -> io::Result<()> {
+    pub(super) fn restart_files(&mut self, offset: Offset, why: Order) -> io::Result<()> {
         self.rewind(offset.min(self.recovery_point))?;
         while let Some((_, previous)) = self.closed.pop_last() {
             let segment = std::mem::replace(&mut self.active, *previous);
             self.log_end = segment.base();
-            self.delete_later(segment)?;
+            self.delete_later(segment, why)?;
         }
-        self.active.mark_deleted()?;
+        self.active.mark_deleted(why)?;
         let new = Segment::create(&self.folder, offset, self.clock.wall())?;
         let old = std::mem::replace(&mut self.active, new);
         self.deleted.push(DeletedSegment { segment: old, due: self.deletion_time() });
@@ -265,7 +270,11 @@ impl Log {
         for reason in reasons {
             let Some((base, segment)) = self.closed.pop_first() else { break };
             tracing::info!(dir = %self.folder.path.display(), %base, size = segment.size(), ?reason, "deleting segment");
-            self.delete_later(*segment)?;
+            let why = match reason {
+                DeletionReason::LogStart => Order::LogStart,
+                DeletionReason::Size | DeletionReason::Age => Order::Retention,
+            };
+            self.delete_later(*segment, why)?;
             gone += 1;
         }
         self.epochs.write()?;
@@ -273,8 +282,8 @@ impl Log {
     }
 
     /// Renames a segment that no longer belongs to the log. It is removed later.
-    fn delete_later(&mut self, mut segment: Segment) -> io::Result<()> {
-        segment.mark_deleted()?;
+    fn delete_later(&mut self, mut segment: Segment, why: Order) -> io::Result<()> {
+        segment.mark_deleted(why)?;
         self.producers.forget_snapshot(segment.base())?;
         self.deleted.push(DeletedSegment { segment, due: self.deletion_time() });
         Ok(())
@@ -297,7 +306,7 @@ impl Log {
         let mut due = due.into_iter();
         let mut removed = Ok(());
         while let Some(mut deleted) = due.next() {
-            removed = deleted.segment.remove();
+            removed = deleted.segment.remove(Order::Earlier);
             if removed.is_err() {
                 self.deleted.push(deleted);
                 self.deleted.extend(due);

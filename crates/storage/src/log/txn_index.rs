@@ -14,6 +14,7 @@ use super::file_names::FileKind;
 use super::files::{FileSlot, Folder};
 use crate::sys::disk::DiskFile;
 use crate::sys::page_cache::OnMiss;
+use crate::sys::removal::Order;
 use crate::types::{Offset, ProducerId};
 
 /// Length of an entry.
@@ -131,7 +132,7 @@ impl TransactionIndex {
     pub fn append(&mut self, entry: &AbortedTransaction) -> io::Result<()> {
         let file = self.slot.created()?;
         if let Err(error) = file.write_at(&entry.write(), self.len) {
-            let _ = file.set_len(self.len);
+            let _ = file.resize(self.len, Order::Derived);
             return Err(error);
         }
         self.len += ENTRY_LEN as u64;
@@ -178,7 +179,7 @@ impl TransactionIndex {
 
     fn cut(&mut self, len: u64) -> io::Result<()> {
         if len < self.len {
-            self.slot.existing()?.set_len(len)?;
+            self.slot.existing()?.resize(len, Order::Derived)?;
             self.len = len;
         }
         Ok(())

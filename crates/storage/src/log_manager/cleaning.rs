@@ -10,6 +10,7 @@ use crate::log::compaction::job::CleaningJob;
 use crate::log::compaction::plan::Candidate;
 use crate::log::damage::Trust;
 use crate::log::segment::Segment;
+use crate::sys::removal::Order;
 use crate::types::TopicPartition;
 
 impl LogStore {
@@ -60,7 +61,7 @@ impl LogStore {
             });
             // The log was deleted or is being moved.
             for mut segment in compacted.into_iter().flatten() {
-                let _ = segment.remove();
+                let _ = segment.remove(Order::Derived);
             }
             swapped.unwrap_or(Ok(false))
         };

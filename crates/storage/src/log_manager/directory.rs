@@ -16,6 +16,7 @@ use crate::log::file_names::{
 use crate::log::pending_jobs::PendingJobs;
 use crate::log::{DirectoryHealth, LogMarks, Rewound};
 use crate::sys::disk::{Disk, DiskLock, is_exhaustion, read_small_file, replace_file};
+use crate::sys::removal::Order;
 use crate::types::{DirectoryId, Offset, SortedMap, TopicPartition};
 
 /// Maximum size of a checkpoint file.
@@ -317,7 +318,7 @@ impl LogDirectory {
 
     /// Removes the marker. Until it is written again, a stop counts as unclean.
     pub(super) fn remove_clean_shutdown(&self) -> io::Result<()> {
-        match self.disk.remove_file(&self.path.join(CLEAN_SHUTDOWN)) {
+        match self.disk.delete_file(&self.path.join(CLEAN_SHUTDOWN), Order::Derived) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
             Err(error) => Err(error),
             Ok(()) => self.disk.sync_dir(&self.path),

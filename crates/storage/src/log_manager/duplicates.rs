@@ -11,6 +11,7 @@ use super::loading::{DirectoryContents, DirectoryOf, TopicOf};
 use crate::log::checkpoint_text::decode_partition_metadata;
 use crate::log::file_names::{FileKind, PARTITION_METADATA, Phase, SegmentFile};
 use crate::sys::disk::read_small_file;
+use crate::sys::removal::Finding;
 use crate::types::directory::{LOST, UNASSIGNED, is_reserved};
 use crate::types::{DirectoryId, Offset, SortedMap, TopicId, TopicPartition};
 
@@ -50,13 +51,11 @@ impl LogStore {
             let assigned = directory_of(&name);
             let Some(kept) = choose(&folders, assigned, self.all_online()) else { continue };
             for other in folders.iter().filter(|it| !it.is_future && !std::ptr::eq(*it, kept)) {
-                let kept_path = lists[kept.at].0.path().join(&kept.name);
                 let (directory, found) = &mut lists[other.at];
                 found.current.retain(|current| *current != name);
-                let reason = format!("the partition's log is {}", kept_path.display());
                 let path = directory.path().join(&other.name);
                 // An error takes the directory offline, which is reported.
-                let _ = self.set_aside(directory, &name, &path, &reason);
+                let _ = self.set_aside(directory, &name, &path, Finding::Duplicate);
                 if other.bytes > kept.bytes && !other.is_stray {
                     self.incomplete.lock().insert(name.clone());
                 }
@@ -101,9 +100,8 @@ impl LogStore {
         let (directory, found) = listing;
         found.futures.retain(|(_, known)| known != folder);
         found.moved_here.push(name.clone());
-        let reason = "the log was moved into the directory of this copy";
         // An error takes the directory offline, which is reported.
-        let _ = self.set_aside(directory, name, &directory.path().join(folder), reason);
+        let _ = self.set_aside(directory, name, &directory.path().join(folder), Finding::Duplicate);
     }
 
     /// Notes the logs whose directory, according to the metadata, is gone. They were moved by hand:

@@ -15,6 +15,7 @@ use crate::log::pending_jobs::PeriodicJob;
 use crate::log::{Log, LogError, LogMarks};
 use crate::sys::disk::is_exhaustion;
 use crate::sys::page_cache::CacheMisses;
+use crate::sys::removal::Order;
 use crate::sys::tasks::spawn_scoped;
 use crate::types::{Offset, Timestamp, TopicPartition};
 
@@ -158,7 +159,7 @@ impl LogStore {
         };
         for deleted in due {
             let removed = deleted.directory.attempt(|| {
-                match self.options.disk.remove_dir_all(&deleted.path) {
+                match self.options.disk.delete_dir(&deleted.path, Order::Earlier) {
                     Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
                     other => other,
                 }

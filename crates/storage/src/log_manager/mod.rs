@@ -26,6 +26,7 @@ mod tests;
 pub mod verify;
 
 use crate::sys::hash::{HashMap, HashSet};
+use crate::sys::removal::{Finding, Order, set_aside};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock, Weak};
@@ -508,7 +509,7 @@ impl LogStore {
     /// Deletes logs. Their directories are renamed at once and removed after
     /// `file.delete.delay.ms`. The logs return errors from now on. After an error, the other logs
     /// are still deleted.
-    pub fn delete(&self, names: &[TopicPartition]) -> Result<(), LogError> {
+    pub fn delete(&self, names: &[TopicPartition], why: Order) -> Result<(), LogError> {
         let mut touched = Vec::<Arc<LogDirectory>>::new();
         let mut result = Ok(());
         for name in names {
@@ -520,7 +521,7 @@ impl LogStore {
             let delay = self.retire(hosted);
             directory.forget(name);
             let path = directory.path().join(name.to_string());
-            let renamed = self.delete_later_unsynced(&directory, name, &path, delay);
+            let renamed = self.delete_later_unsynced(&directory, name, &path, delay, why);
             result = result.and(renamed);
             if !touched.iter().any(|known| Arc::ptr_eq(known, &directory)) {
                 touched.push(directory);
@@ -569,20 +570,6 @@ impl LogStore {
         directory.path().join(new.name())
     }
 
-    /// Renames the directory of a log, without a sync.
-    fn rename(
-        &self,
-        directory: &LogDirectory,
-        name: &TopicPartition,
-        from: &Path,
-        state: impl FnOnce(String) -> DirectoryState,
-    ) -> Result<PathBuf, LogError> {
-        let to = self.unique_path(directory, name, state);
-        let renamed = directory.attempt(|| self.options.disk.rename(from, &to));
-        renamed.map_err(|error| directory.health().explain(from, error))?;
-        Ok(to)
-    }
-
     fn sync_names(&self, directory: &LogDirectory) -> Result<(), LogError> {
         let path = directory.path();
         let synced = directory.attempt(|| self.options.disk.sync_dir(path));
@@ -596,8 +583,9 @@ impl LogStore {
         name: &TopicPartition,
         path: &Path,
         delay: i64,
+        why: Order,
     ) -> Result<(), LogError> {
-        self.delete_later_unsynced(directory, name, path, delay)?;
+        self.delete_later_unsynced(directory, name, path, delay, why)?;
         self.sync_names(directory)
     }
 
@@ -607,10 +595,14 @@ impl LogStore {
         name: &TopicPartition,
         path: &Path,
         delay: i64,
+        why: Order,
     ) -> Result<(), LogError> {
-        let path = self.rename(directory, name, path, DirectoryState::Deleted)?;
+        let to = self.unique_path(directory, name, DirectoryState::Deleted);
+        let renamed = directory.attempt(|| self.options.disk.rename(path, &to));
+        renamed.map_err(|error| directory.health().explain(path, error))?;
+        tracing::debug!(partition = %name, ?why, "deleting a log");
         let due = Timestamp(self.options.clock.wall().0.saturating_add(delay));
-        self.deleted.lock().push(DeletedDirectory { directory: directory.clone(), path, due });
+        self.deleted.lock().push(DeletedDirectory { directory: directory.clone(), path: to, due });
         Ok(())
     }
 
@@ -628,7 +620,7 @@ impl LogStore {
     ) -> Result<(), LogError> {
         log.retire();
         directory.forget(name);
-        self.set_aside(directory, name, log.dir(), "it is not in the cluster metadata")
+        self.set_aside(directory, name, log.dir(), Finding::NotInMetadata)
     }
 
     /// Renames the directory of a log so that it is neither loaded nor deleted.
@@ -637,16 +629,13 @@ impl LogStore {
         directory: &LogDirectory,
         name: &TopicPartition,
         path: &Path,
-        reason: &str,
+        why: Finding,
     ) -> Result<(), LogError> {
-        let path = self.rename(directory, name, path, DirectoryState::Stray)?;
+        let to = self.unique_path(directory, name, DirectoryState::Stray);
+        let renamed = directory.attempt(|| set_aside(&*self.options.disk, path, &to, why));
+        renamed.map_err(|error| directory.health().explain(path, error))?;
         directory.mark_checkpoints_stale();
-        self.sync_names(directory)?;
-        tracing::warn!(
-            partition = %name, dir = %path.display(), reason,
-            "renamed a stray log; delete it if its records are not needed"
-        );
-        Ok(())
+        self.sync_names(directory)
     }
 }
 

@@ -25,6 +25,7 @@ use super::directory::LogDirectory;
 use super::loading::TopicOf;
 use crate::log::file_names::{DirectoryState, PartitionDirectory};
 use crate::log::{Log, LogError, LogOptions, copy_side_files};
+use crate::sys::removal::{Finding, Order};
 use crate::types::{DirectoryId, Offset, TopicPartition};
 
 /// Maximum number of requested directories for logs that do not exist yet. Above it a new log is
@@ -136,7 +137,7 @@ impl LogStore {
             (log.dir().to_owned(), log.config().file_delete_delay_ms)
         };
         if directory.health().is_online()
-            && let Err(error) = self.delete_later(directory, name, &path, delay)
+            && let Err(error) = self.delete_later(directory, name, &path, delay, Order::Derived)
         {
             tracing::error!(partition = %name, %error, "cannot delete the copy of a log");
         }
@@ -216,7 +217,7 @@ impl LogStore {
             self.leave_future(name, future);
             let delay = source.config().file_delete_delay_ms;
             if let Err(LogError::Storage { source: error, .. }) =
-                self.delete_later(directory, name, &path, delay)
+                self.delete_later(directory, name, &path, delay, Order::Derived)
             {
                 // Two logs must not have the same name.
                 directory.health().fail(&path, &error);
@@ -251,7 +252,9 @@ impl LogStore {
         };
         old.forget(name);
         let delay = source.config().file_delete_delay_ms;
-        if let Err(error) = self.delete_later_unsynced(&old, name, source.dir(), delay) {
+        if let Err(error) =
+            self.delete_later_unsynced(&old, name, source.dir(), delay, Order::Replaced)
+        {
             tracing::error!(partition = %name, %error, "cannot delete the old copy of a log that was moved");
         }
     }
@@ -291,11 +294,16 @@ impl LogStore {
                     self.host_future(directory, name, log);
                     return;
                 }
-                None if log.size() == 0 => self.delete_later(directory, name, path, 0),
-                None => self.set_aside(directory, name, path, "this copy has no topic id"),
+                None if log.size() == 0 => {
+                    self.delete_later(directory, name, path, 0, Order::Derived)
+                }
+                None => self.set_aside(directory, name, path, Finding::NotInMetadata),
             },
             // The original may be damaged, too, or on a disk that has failed.
-            Err(error) => self.set_aside(directory, name, path, &error.to_string()),
+            Err(error) => {
+                tracing::error!(partition = %name, %error, "cannot load the copy of a log");
+                self.set_aside(directory, name, path, Finding::Damage)
+            }
         };
         if let Err(error) = done {
             tracing::error!(partition = %name, %error, "cannot rename the copy of a log");

@@ -10,6 +10,8 @@ use std::os::fd::BorrowedFd;
 use std::path::Path;
 use std::sync::Arc;
 
+use super::removal::Order;
+
 /// How a file is opened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Open {
@@ -47,9 +49,9 @@ pub trait Disk: Send + Sync + Debug + 'static {
     /// Renames a file or directory atomically, and replaces `to` if it exists.
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
     /// Removes a file.
-    fn remove_file(&self, path: &Path) -> io::Result<()>;
+    fn delete_file(&self, path: &Path, why: Order) -> io::Result<()>;
     /// Removes a directory and its contents.
-    fn remove_dir_all(&self, path: &Path) -> io::Result<()>;
+    fn delete_dir(&self, path: &Path, why: Order) -> io::Result<()>;
     /// Makes the creation, renaming and removal of names in this directory durable.
     fn sync_dir(&self, path: &Path) -> io::Result<()>;
     /// Total and usable bytes of the path's volume.
@@ -57,6 +59,18 @@ pub trait Disk: Send + Sync + Debug + 'static {
     /// Takes an exclusive lock on a file, which is created if needed. It ends when the returned
     /// guard is dropped or the process ends. `WouldBlock` if another process has the lock.
     fn lock(&self, path: &Path) -> io::Result<Box<dyn DiskLock>>;
+
+    /// Removes a file, as an operator can.
+    #[cfg(any(test, feature = "testing"))]
+    fn remove_file(&self, path: &Path) -> io::Result<()> {
+        self.delete_file(path, Order::Operator)
+    }
+
+    /// Removes a directory and its contents, as an operator can.
+    #[cfg(any(test, feature = "testing"))]
+    fn remove_dir_all(&self, path: &Path) -> io::Result<()> {
+        self.delete_dir(path, Order::Operator)
+    }
 }
 
 /// A file lock, until it is dropped.
@@ -80,7 +94,7 @@ pub trait DiskFile: Send + Sync + Debug + 'static {
     /// Writes all slices, one after another, from `position`.
     fn write_all_at(&self, slices: &mut [IoSlice<'_>], position: u64) -> io::Result<()>;
     /// Truncates the file or extends it with zeros.
-    fn set_len(&self, len: u64) -> io::Result<()>;
+    fn resize(&self, len: u64, why: Order) -> io::Result<()>;
     /// Makes the contents durable (fdatasync).
     fn sync(&self) -> io::Result<()>;
     /// Milliseconds since 1970 of the last modification.
@@ -91,6 +105,12 @@ pub trait DiskFile: Send + Sync + Debug + 'static {
     fn set_read_only(&self) -> io::Result<()>;
     /// The descriptor for sendfile; `None` for a file in memory.
     fn descriptor(&self) -> Option<BorrowedFd<'_>>;
+
+    /// Changes the length, as an operator can.
+    #[cfg(any(test, feature = "testing"))]
+    fn set_len(&self, len: u64) -> io::Result<()> {
+        self.resize(len, Order::Operator)
+    }
 }
 
 impl dyn DiskFile {
@@ -145,7 +165,7 @@ fn replace(disk: &dyn Disk, path: &Path, contents: &[u8], sync: bool) -> io::Res
     let temporary = std::path::PathBuf::from(name);
     let written = (|| {
         let file = disk.open(&temporary, Open::Create)?;
-        file.set_len(0)?;
+        file.resize(0, Order::Derived)?;
         file.write_at(contents, 0)?;
         if sync {
             file.sync()?;
@@ -153,7 +173,7 @@ fn replace(disk: &dyn Disk, path: &Path, contents: &[u8], sync: bool) -> io::Res
         disk.rename(&temporary, path)
     })();
     if written.is_err() {
-        let _ = disk.remove_file(&temporary);
+        let _ = disk.delete_file(&temporary, Order::Derived);
     }
     written
 }

@@ -19,6 +19,7 @@ use parking_lot::{Condvar, Mutex};
 
 use super::disk::{Disk, DiskFile, DiskLock, Entry, Open};
 use super::random::Random;
+use super::removal::Order;
 use crate::types::{SortedMap, SortedSet};
 
 const SECTOR: usize = 512;
@@ -518,7 +519,7 @@ impl Disk for MemoryDisk {
         Ok(())
     }
 
-    fn remove_file(&self, path: &Path) -> io::Result<()> {
+    fn delete_file(&self, path: &Path, _: Order) -> io::Result<()> {
         let mut volume = self.volume.lock();
         volume.file(path)?;
         volume.mutate_name(&normal(path))?;
@@ -527,7 +528,7 @@ impl Disk for MemoryDisk {
         Ok(())
     }
 
-    fn remove_dir_all(&self, path: &Path) -> io::Result<()> {
+    fn delete_dir(&self, path: &Path, _: Order) -> io::Result<()> {
         let path = normal(path);
         let mut volume = self.volume.lock();
         if !volume.directories.contains_key(&path) {
@@ -671,7 +672,7 @@ impl DiskFile for MemoryFile {
         failed.map_or(Ok(()), Err)
     }
 
-    fn set_len(&self, len: u64) -> io::Result<()> {
+    fn resize(&self, len: u64, _: Order) -> io::Result<()> {
         self.mutate().map_err(|(error, _)| error)?;
         let mut contents = self.contents.lock();
         contents.now.resize(len as usize, 0);

@@ -16,6 +16,7 @@ pub mod process;
 pub mod random;
 pub mod real_disk;
 mod recent_pages;
+pub mod removal;
 pub mod signals;
 pub mod tasks;
 pub mod thread;

@@ -17,6 +17,7 @@ use rustix::io::Errno;
 use super::disk::{Disk, DiskFile, DiskLock, Entry, Open};
 use super::os;
 use super::recent_pages::{self, FileKey};
+use super::removal::Order;
 
 /// The operating system's file system.
 #[derive(Clone, Copy, Debug, Default)]
@@ -81,11 +82,11 @@ impl Disk for RealDisk {
         fs::rename(from, to)
     }
 
-    fn remove_file(&self, path: &Path) -> io::Result<()> {
+    fn delete_file(&self, path: &Path, _: Order) -> io::Result<()> {
         fs::remove_file(path)
     }
 
-    fn remove_dir_all(&self, path: &Path) -> io::Result<()> {
+    fn delete_dir(&self, path: &Path, _: Order) -> io::Result<()> {
         fs::remove_dir_all(path)
     }
 
@@ -244,7 +245,7 @@ impl DiskFile for RealFile {
         Ok(())
     }
 
-    fn set_len(&self, len: u64) -> io::Result<()> {
+    fn resize(&self, len: u64, _: Order) -> io::Result<()> {
         self.file.set_len(len)
     }
 

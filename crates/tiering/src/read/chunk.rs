@@ -14,6 +14,7 @@ use super::verify::BatchEnd;
 use crate::log::{FileSlice, LogSlice};
 use crate::records::batch::BatchHeader;
 use crate::sys::disk::DiskFile;
+use crate::sys::removal::Order;
 use crate::types::Offset;
 
 pub struct Chunk {
@@ -105,7 +106,7 @@ impl DiskFile for Chunk {
         read_only()
     }
 
-    fn set_len(&self, _: u64) -> io::Result<()> {
+    fn resize(&self, _: u64, _: Order) -> io::Result<()> {
         read_only()
     }
 

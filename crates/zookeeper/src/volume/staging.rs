@@ -16,6 +16,7 @@ use crate::log::file_names::{
 };
 use crate::metadata::{IMPORTED_BROKER_EPOCH, ImportedId};
 use crate::sys::disk::{Disk, Entry, Open};
+use crate::sys::removal::Order;
 use crate::sys::tasks::blocking;
 use crate::types::SortedMap;
 
@@ -95,7 +96,7 @@ impl Staging {
             return Ok(());
         }
         self.dirs().iter().filter(|dir| self.disk.exists(dir)).try_for_each(|dir| {
-            self.disk.remove_dir_all(dir).map_err(|error| cannot("remove", dir, &error))
+            self.disk.delete_dir(dir, Order::Derived).map_err(|error| cannot("remove", dir, &error))
         })
     }
 
@@ -203,7 +204,7 @@ fn copy_file(
         let chunk = &mut chunk[..usize::try_from(len - position).unwrap_or(step).min(step)];
         source.read_exact_at(chunk, position)?;
         if is_index && *chunk == ZEROS {
-            target.set_len(len)?;
+            target.resize(len, Order::Derived)?;
             break;
         }
         target.write_at(chunk, position)?;

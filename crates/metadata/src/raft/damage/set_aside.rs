@@ -5,17 +5,17 @@
 //! of the damage. Kafka ignores both kinds of name.
 
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use tracing::error;
 
 use super::segments::{self, Place};
 use super::{Examination, NewStart, WITHOUT_LEADER};
 use crate::log::file_names::FileKind;
-use crate::raft::metadata_log::READ_BYTES;
 use crate::raft::node::Position;
 use crate::raft::sync_mark::{SyncMark, live_files};
 use crate::sys::disk::{Disk, Entry, Open};
+use crate::sys::removal::{Finding, Order, copy, copy_aside, damaged_name, set_aside};
 use crate::types::{LeaderEpoch, Offset};
 
 const REPAIR: &str = ".repair";
@@ -81,7 +81,7 @@ pub(in crate::raft) fn repair_in_progress(entries: &[Entry]) -> Option<Position>
 /// The node has caught up.
 pub(in crate::raft) fn end_repair(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
     for entry in disk.list(dir)?.iter().filter(|entry| entry.name.ends_with(REPAIR)) {
-        disk.remove_file(&dir.join(&entry.name))?;
+        disk.delete_file(&dir.join(&entry.name), Order::Derived)?;
     }
     disk.sync_dir(dir)
 }
@@ -94,11 +94,12 @@ fn cut_end(disk: &dyn Disk, dir: &Path, place: Place) -> io::Result<()> {
         if (Place { segment, position: 0 }) >= place {
             rename_aside(disk, dir, &name)?;
         } else if segment == place.segment {
-            let file = disk.open(&dir.join(&name), Open::Write)?;
+            let path = dir.join(&name);
+            let file = disk.open(&path, Open::Write)?;
             if file.len()? > place.position {
-                copy(disk, &dir.join(&name), 0, &unused_name(disk, dir, &name))?;
+                copy_aside(disk, &path, 0..u64::MAX, &damaged_name(disk, &path), Finding::Damage)?;
                 disk.sync_dir(dir)?;
-                file.set_len(place.position)?;
+                file.resize(place.position, Order::SetAside)?;
                 file.sync()?;
             }
         }
@@ -114,7 +115,7 @@ fn cut_start(disk: &dyn Disk, dir: &Path, start: NewStart) -> io::Result<()> {
         if position > 0 {
             let name = segments::name(base);
             let partial = dir.join(format!("{name}.tmp"));
-            copy(disk, &dir.join(segments::name(segment)), position, &partial)?;
+            copy(disk, &dir.join(segments::name(segment)), position..u64::MAX, &partial)?;
             disk.rename(&partial, &dir.join(name))?;
             disk.sync_dir(dir)?;
         }
@@ -125,31 +126,6 @@ fn cut_start(disk: &dyn Disk, dir: &Path, start: NewStart) -> io::Result<()> {
 }
 
 fn rename_aside(disk: &dyn Disk, dir: &Path, name: &str) -> io::Result<()> {
-    disk.rename(&dir.join(name), &unused_name(disk, dir, name))
-}
-
-fn unused_name(disk: &dyn Disk, dir: &Path, name: &str) -> PathBuf {
-    let mut path = dir.join(format!("{name}.damaged"));
-    let mut number = 1;
-    while disk.exists(&path) {
-        number += 1;
-        path = dir.join(format!("{name}.{number}.damaged"));
-    }
-    path
-}
-
-/// Copies a file from `position` on, and syncs the copy.
-fn copy(disk: &dyn Disk, from: &Path, position: u64, to: &Path) -> io::Result<()> {
-    let source = disk.open(from, Open::Read)?;
-    let target = disk.open(to, Open::Create)?;
-    target.set_len(0)?;
-    let mut copied = 0;
-    loop {
-        let part = source.read_to_end_at(position + copied, READ_BYTES)?;
-        if part.is_empty() {
-            return target.sync();
-        }
-        target.write_at(&part, copied)?;
-        copied += part.len() as u64;
-    }
+    let path = dir.join(name);
+    set_aside(disk, &path, &damaged_name(disk, &path), Finding::Damage)
 }

@@ -22,6 +22,7 @@ use crate::records::compression::stored_records;
 use crate::records::record::Records;
 use crate::sys::clock::Clock;
 use crate::sys::page_cache::OnMiss;
+use crate::sys::removal::Order;
 use crate::types::{Offset, Timestamp};
 
 /// Positions in a segment's file have 31 bits.
@@ -232,7 +233,7 @@ impl Work<'_> {
         }
         if let Err(error) = done {
             // Files that cannot be removed are removed at the next start.
-            writer.segments.iter_mut().for_each(|segment| drop(segment.remove()));
+            writer.segments.iter_mut().for_each(|segment| drop(segment.remove(Order::Derived)));
             return Err(error);
         }
         self.report.written_bytes += writer.segments.iter().map(Segment::size).sum::<u64>();

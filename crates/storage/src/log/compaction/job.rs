@@ -14,6 +14,7 @@ use crate::log::truncation::DeletedSegment;
 use crate::log::{Log, LogConfig, LogError, Ticket};
 use crate::sys::hash::HashMap;
 use crate::sys::page_cache::OnMiss;
+use crate::sys::removal::Order;
 use crate::types::{Offset, ProducerId, Timestamp};
 
 /// The state of a log when its compaction begins.
@@ -135,7 +136,7 @@ impl Log {
             && !self.marks.is_damaged();
         if !unchanged {
             // Files that remain after an error are removed at the next start.
-            compacted.iter_mut().for_each(|segment| drop(segment.remove()));
+            compacted.iter_mut().for_each(|segment| drop(segment.remove(Order::Derived)));
             return Ok(false);
         }
         compacted.iter_mut().for_each(|segment| segment.set_trust(Trust::Sparse));
@@ -155,7 +156,7 @@ impl Log {
         }
         for original in originals {
             if let Some(segment) = self.closed.get_mut(&original.base()) {
-                segment.mark_deleted()?;
+                segment.mark_deleted(Order::Replaced)?;
             }
         }
         for segment in &mut compacted {

@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 use std::io;
 use std::ops::Range;
+use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 
 use super::{Segment, SegmentFiles};
@@ -12,7 +13,7 @@ use crate::log::offset_index::OffsetPosition;
 use crate::log::producer_files::read_snapshot;
 use crate::log::time_index::TimestampOffset;
 use crate::log::walk::{PAGE, SegmentWalk};
-use crate::sys::disk::Open;
+use crate::sys::removal::{Finding, copy_aside, damaged_name, set_aside};
 use crate::types::{Offset, Sort as _, Timestamp};
 
 impl Segment {
@@ -147,12 +148,6 @@ impl Segment {
         Ok(())
     }
 
-    /// Takes back such bytes.
-    pub fn cut_unindexed(&mut self, size: u64) -> io::Result<()> {
-        self.size = size;
-        self.file()?.set_len(size)
-    }
-
     /// Passes bytes of the file to `visit` in pieces, as far as the file has them.
     pub fn read_pages(
         &self,
@@ -166,23 +161,26 @@ impl Segment {
         })
     }
 
-    /// Copies bytes that the log gives up to `NAME.log.POSITION.damaged`, which nothing loads or
-    /// deletes.
-    pub fn set_aside(&self, bytes: Range<u64>) -> io::Result<()> {
+    /// Keeps a copy of bytes that the log gives up, as `NAME.log.POSITION.damaged`.
+    pub fn copy_aside(&self, bytes: Range<u64>, why: Finding) -> io::Result<()> {
         if bytes.is_empty() {
             return Ok(());
         }
-        let folder = self.log.folder();
-        let mut path = self.log.path().into_os_string();
-        path.push(format!(".{}.damaged", bytes.start));
-        let copy = folder.changed(folder.files.disk().open(path.as_ref(), Open::Create))?;
-        // After what an earlier crash has left at the same position.
-        let mut position = copy.len()?;
-        self.read_pages(bytes, |page| {
-            copy.write_at(page, position)?;
-            position += page.len() as u64;
-            Ok(())
-        })?;
-        copy.sync()
+        let (folder, to) = (self.log.folder(), self.damaged_name(bytes.start));
+        folder.changed(copy_aside(&**folder.files.disk(), &self.log.path(), bytes, &to, why))
+    }
+
+    /// Moves its batches to `path`, or else to `NAME.log.0.damaged`. Its other files must be deleted next.
+    pub fn set_aside(&self, path: Option<PathBuf>, why: Finding) -> io::Result<()> {
+        if self.size == 0 {
+            return Ok(());
+        }
+        let (folder, to) = (self.log.folder(), path.unwrap_or_else(|| self.damaged_name(0)));
+        folder.changed(set_aside(&**folder.files.disk(), &self.log.path(), &to, why))
+    }
+
+    fn damaged_name(&self, position: u64) -> PathBuf {
+        let path = self.log.path().with_extension(format!("log.{position}"));
+        damaged_name(&**self.log.folder().files.disk(), &path)
     }
 }

@@ -20,6 +20,7 @@ use super::txn_index::TransactionIndex;
 use crate::records::batch::BatchHeader;
 use crate::sys::disk::DiskFile;
 use crate::sys::page_cache::OnMiss;
+use crate::sys::removal::Order;
 use crate::types::{Offset, Timestamp};
 
 /// Sizes of a segment's files in the directory; `None` if a file is missing.
@@ -185,9 +186,9 @@ impl Segment {
     ) -> io::Result<Self> {
         let mut segment = Self::open(folder, base, &SegmentFiles::default(), now);
         segment.slots().into_iter().for_each(|slot| slot.set_phase(phase));
-        segment.log.created()?.set_len(0)?;
+        segment.log.created()?.resize(0, Order::Derived)?;
         for slot in segment.slots().into_iter().skip(1) {
-            slot.remove()?;
+            slot.remove(Order::Derived)?;
         }
         segment.index_missing = false;
         segment.trust = Trust::Dense;
@@ -337,7 +338,7 @@ impl Segment {
         // Determined before the write, so that nothing can fail after it.
         self.largest(OnMiss::Wait)?;
         if let Err(error) = file.write_all_at(slices, self.size) {
-            file.set_len(self.size)?;
+            file.resize(self.size, Order::InterruptedWrite)?;
             return Err(error);
         }
         batches.into_iter().try_for_each(|batch| self.note(&batch, rules))
@@ -630,12 +631,12 @@ impl Segment {
     // ── truncating ────────────────────────────────────────────────────────────
 
     /// Removes the batch with `offset` and all later ones. Returns the number of bytes removed.
-    pub fn truncate_to(&mut self, offset: Offset, now: Timestamp) -> io::Result<u64> {
+    pub fn truncate_to(&mut self, offset: Offset, now: Timestamp, why: Order) -> io::Result<u64> {
         let found = self.find(offset, OnMiss::Wait)?.map(|at| at.position);
         let hole = self.forget_damage_from(offset);
         let Some(position) = found.into_iter().chain(hole).min() else { return Ok(0) };
         let cut = self.size - position;
-        self.log.existing()?.set_len(position)?;
+        self.log.existing()?.resize(position, why)?;
         self.size = position;
         self.newest = None;
         self.offsets.truncate_to(offset)?;
@@ -698,13 +699,15 @@ impl Segment {
         self.offsets.fits(offset)
     }
 
-    /// Ends a rebuild: removes all bytes after `size`, and writes the indexes.
+    /// Removes all bytes after `size`, before a rebuild ends there.
+    pub fn cut(&mut self, size: u64, why: Order) -> io::Result<()> {
+        self.size = size;
+        self.log.existing()?.resize(size, why)
+    }
+
+    /// Ends the rebuild of a segment of this size, and writes the indexes.
     pub fn finish_rebuild(&mut self, size: u64) -> io::Result<()> {
         self.size = size;
-        let file = self.log.existing()?;
-        if file.len()? > self.size {
-            file.set_len(self.size)?;
-        }
         self.index_missing = false;
         self.index_implausible = false;
         self.seal()
@@ -713,7 +716,7 @@ impl Segment {
     // ── deleting ──────────────────────────────────────────────────────────────
 
     /// Adds `.deleted` to the names of the files, which are then removed after a crash.
-    pub fn mark_deleted(&mut self) -> io::Result<()> {
+    pub fn mark_deleted(&mut self, _: Order) -> io::Result<()> {
         self.rename(Phase::Deleted)
     }
 
@@ -724,7 +727,7 @@ impl Segment {
     }
 
     /// Removes the files.
-    pub fn remove(&mut self) -> io::Result<()> {
-        self.slots().into_iter().try_for_each(|slot| slot.remove())
+    pub fn remove(&mut self, why: Order) -> io::Result<()> {
+        self.slots().into_iter().try_for_each(|slot| slot.remove(why))
     }
 }

@@ -103,7 +103,7 @@ fn appends_continue_after_truncation() {
         let bench = Bench::small();
         let (mut log, _) = bench.open();
         fill(&mut log, 60);
-        assert_eq!(log.truncate_to(Offset(target)).unwrap(), target < 60);
+        assert_eq!(log.truncate_to(Offset(target), Order::LeaderDiverges).unwrap(), target < 60);
         assert_eq!(log.log_end_offset(), Offset(target));
         assert_eq!(read_all(&log), values(0..target));
         fill(&mut log, 70);
@@ -121,7 +121,7 @@ fn a_log_restarts_empty_at_a_given_offset() {
     let bench = Bench::small();
     let (mut log, _) = bench.open();
     fill(&mut log, 30);
-    log.truncate_fully_and_start_at(Offset(100)).unwrap();
+    log.truncate_fully_and_start_at(Offset(100), Order::LogStart).unwrap();
     assert_eq!((log.log_start_offset(), log.log_end_offset()), (Offset(100), Offset(100)));
     assert!(log.epochs().is_empty() && log.producers().is_empty());
     fill(&mut log, 110);
@@ -347,7 +347,7 @@ fn a_log_recovers_after_a_truncation_without_descriptors() {
         drop(log);
         let (mut log, _) = bench.open_clean();
         bench.disk.allow_open(most);
-        let truncated = log.truncate_to(Offset(30));
+        let truncated = log.truncate_to(Offset(30), Order::LeaderDiverges);
         bench.disk.allow_open(usize::MAX);
         let online = log.health().is_online();
         if truncated.is_err() && online {
@@ -433,7 +433,7 @@ fn the_newest_batch_is_found_without_reading_the_file() {
     // Truncated epochs are removed, and later ones are kept.
     let (mut log, _) = bench.open();
     append(&mut log, batch(&["e"])).unwrap();
-    log.truncate_to(Offset(4)).unwrap();
+    log.truncate_to(Offset(4), Order::LeaderDiverges).unwrap();
     assert_eq!(find(&log, 3).unwrap(), (2, 4));
     assert_eq!(texts(&log, 2), ["c", "d"]);
     append(&mut log, batch(&["f", "g"])).unwrap();
@@ -458,7 +458,7 @@ fn the_real_disk_behaves_like_the_one_in_memory() {
     let slice = log.read(Offset(30), Offset(40), 1000, true).unwrap();
     assert!(slice.regions[0].file.descriptor().is_some());
     log.flush(Offset(20)).unwrap();
-    log.truncate_to(Offset(35)).unwrap();
+    log.truncate_to(Offset(35), Order::LeaderDiverges).unwrap();
     fill(&mut log, 50);
     drop(log);
     let mut log = open(Some(Offset(20)));

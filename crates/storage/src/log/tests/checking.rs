@@ -395,7 +395,7 @@ fn a_truncation_takes_no_producer_state_from_before_its_snapshot() {
     }
     // The first batch claims 17 offsets.
     bench.disk.tamper(&files(&bench, ".log")[0].0, |bytes| bytes[26] ^= 0x10);
-    log.truncate_to(Offset(2)).unwrap();
+    log.truncate_to(Offset(2), Order::LeaderDiverges).unwrap();
     assert_eq!(log.producers().iter().next().unwrap().1.last_sequence(), 1);
 }
 

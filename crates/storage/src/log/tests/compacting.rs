@@ -465,7 +465,7 @@ fn a_truncation_during_compaction_cancels_it() {
     before.retain(|(offset, ..)| *offset < cut.0);
     let job = log.begin_cleaning(log.cleaning_candidate().unwrap().unwrap());
     let done = clean(&job, &LIMITS, &*bench.clock, &mut Steps(u64::MAX), &mut |new, old| {
-        log.truncate_to(cut).unwrap();
+        log.truncate_to(cut, Order::LeaderDiverges).unwrap();
         log.replace_segments(&job, new, old)
     });
     assert!(matches!(done, Err(CleaningError::GivenUp)), "{done:?}");

@@ -48,7 +48,7 @@ fn work(bench: &Bench, promised: &mut Promised) -> Result<(), ()> {
     // The truncated records are no longer guaranteed.
     promised.acknowledged.truncate(17);
     promised.synced = promised.synced.min(17);
-    log.truncate_to(Offset(17)).map_err(drop)?;
+    log.truncate_to(Offset(17), Order::LeaderDiverges).map_err(drop)?;
     sequence = 17;
     for _ in 0..8 {
         promised.append(&mut log, 4, &mut sequence)?;
@@ -177,7 +177,7 @@ fn removed_records_do_not_return_after_a_power_failure() {
         };
         fill(&mut log, "old", 1);
         log.flush(log.log_end_offset()).unwrap();
-        log.truncate_to(Offset(4)).unwrap();
+        log.truncate_to(Offset(4), Order::LeaderDiverges).unwrap();
         fill(&mut log, "new", 2);
         drop(log);
         bench.disk.power_lost(&Random::from_seed(seed));

@@ -28,6 +28,7 @@ use crate::records::batch_builder::{BatchBuilder, BatchOptions};
 use crate::sys::clock::ManualClock;
 use crate::sys::memory_disk::MemoryDisk;
 use crate::sys::page_cache::OnMiss;
+use crate::sys::removal::Order;
 use crate::types::{ProducerEpoch, ProducerId};
 
 pub const START: Timestamp = Timestamp(1_700_000_000_000);

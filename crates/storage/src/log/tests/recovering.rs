@@ -95,7 +95,7 @@ fn an_incomplete_batch_at_the_end_is_truncated() {
         assert_eq!(read_all(&log), values(0..kept));
         fill(&mut log, 25);
         assert_eq!(read_all(&log), values(0..25));
-        log.truncate_to(last).unwrap();
+        log.truncate_to(last, Order::LeaderDiverges).unwrap();
         drop(log);
     }
 }

@@ -67,7 +67,7 @@ fn a_truncation_takes_back_what_was_copied() {
     let (_bench, mut log) = filled();
     let (end, flush) = log.set_tiered_end(END).unwrap().unwrap();
     log.finish_tiered_flush(end, &flush);
-    log.truncate_to(Offset(30)).unwrap();
+    log.truncate_to(Offset(30), Order::LeaderDiverges).unwrap();
     assert_eq!(log.run_retention(END).unwrap(), 0);
 }
 
@@ -182,7 +182,7 @@ fn one_wrong_epoch_in_a_batch_costs_none_of_the_remote_records() {
         for offset in 20..END.0 - 1 {
             let (bench, mut log) = filled();
             // The first batch of an epoch ends a segment.
-            log.truncate_to(Offset(31)).unwrap();
+            log.truncate_to(Offset(31), Order::LeaderDiverges).unwrap();
             log.roll_to(Offset(31)).unwrap();
             for _ in 31..END.0 {
                 append_in(&mut log, batch(&["value"]), LeaderEpoch(3)).unwrap();

@@ -86,7 +86,7 @@ fn a_truncation_invalidates_a_running_search() {
     let search = lookup(&log);
     fill(&mut log, 80);
     assert!(!log.was_truncated_since(&search));
-    log.truncate_to(Offset(60)).unwrap();
+    log.truncate_to(Offset(60), Order::LeaderDiverges).unwrap();
     assert!(log.was_truncated_since(&search));
     let search = lookup(&log);
     assert!(!log.was_truncated_since(&search));

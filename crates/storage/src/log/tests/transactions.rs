@@ -150,7 +150,7 @@ fn work(bench: &Bench, seed: u64) -> Result<(), Box<dyn std::error::Error>> {
             bench.checkpoint.write();
         }
     }
-    log.truncate_to(log.log_end_offset() + -9)?;
+    log.truncate_to(log.log_end_offset() + -9, Order::LeaderDiverges)?;
     append(&mut log, batch(&["plain"]))?;
     log.close_clean()?;
     bench.checkpoint.write();

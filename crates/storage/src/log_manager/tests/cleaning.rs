@@ -46,9 +46,9 @@ fn the_dirtiest_log_is_compacted_first() {
     assert_eq!(held.0.lock().marks().cleaned_to(), Some(ends[1]));
     assert!(!store.clean_dirtiest(&limits, &mut Unhurried));
     // A truncated log is dirty from its end on; a deleted one is removed from the checkpoint.
-    held.0.lock().truncate_to(Offset(20)).unwrap();
+    held.0.lock().truncate_to(Offset(20), Order::LeaderDiverges).unwrap();
     assert_eq!(held.0.lock().marks().cleaned_to(), Some(Offset(20)));
-    store.delete(&[name(1)]).unwrap();
+    store.delete(&[name(1)], Order::TopicDeleted).unwrap();
     let lines = ["/a", "/b"].map(|dir| {
         let path = format!("{dir}/cleaner-offset-checkpoint");
         if site.disk.exists(Path::new(&path)) { site.text(&path) } else { String::new() }

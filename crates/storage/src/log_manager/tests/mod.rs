@@ -24,6 +24,7 @@ use crate::sys::clock::ManualClock;
 use crate::sys::disk::{Disk, Open};
 use crate::sys::memory_disk::{Fault, MemoryDisk};
 use crate::sys::random::Random;
+use crate::sys::removal::Order;
 use crate::types::{
     BrokerId, DirectoryId, LeaderEpoch, Offset, SortedSet, TopicId, TopicPartition,
 };
@@ -592,7 +593,7 @@ fn a_deleted_log_is_removed_later_and_can_be_created_again() {
     let end = held.0.lock().log_end_offset();
     held.0.lock().flush(end).unwrap();
     store.run_recovery_point_checkpoint();
-    store.delete(&[name(0)]).unwrap();
+    store.delete(&[name(0)], Order::TopicDeleted).unwrap();
     assert_eq!(site.text("/a/recovery-point-offset-checkpoint"), "0\n0\n");
     assert!(append(&mut held.0.lock(), batch(&["x"])).is_err());
     assert!(!slice.read().unwrap().is_empty(), "who was reading goes on");
@@ -734,8 +735,8 @@ fn a_log_truncated_before_its_start_survives_a_restart() {
         store.run_log_start_checkpoint();
         // Another leader has other records from there on.
         match restart {
-            true => held.0.lock().truncate_fully_and_start_at(Offset(10)).unwrap(),
-            false => drop(held.0.lock().truncate_to(Offset(10)).unwrap()),
+            true => held.0.lock().truncate_fully_and_start_at(Offset(10), Order::LogStart).unwrap(),
+            false => drop(held.0.lock().truncate_to(Offset(10), Order::LeaderDiverges).unwrap()),
         }
         fill(&mut held.0.lock(), 15);
         held.0.lock().flush(Offset(15)).unwrap();
@@ -755,7 +756,7 @@ fn a_truncation_updates_the_checkpoint_before_the_next_append() {
     held.0.lock().flush(Offset(20)).unwrap();
     store.run_recovery_point_checkpoint();
     assert_eq!(site.text("/a/recovery-point-offset-checkpoint"), "0\n1\nt 0 20\n");
-    held.0.lock().truncate_to(Offset(11)).unwrap();
+    held.0.lock().truncate_to(Offset(11), Order::LeaderDiverges).unwrap();
     assert_eq!(site.text("/a/recovery-point-offset-checkpoint"), "0\n1\nt 0 11\n");
 }
 
@@ -767,7 +768,7 @@ fn a_truncation_during_a_flush_invalidates_it() {
     let mut log = held.0.lock();
     fill(&mut log, 20);
     let flush = log.begin_flush(Offset(20)).unwrap().unwrap();
-    log.truncate_to(Offset(5)).unwrap();
+    log.truncate_to(Offset(5), Order::LeaderDiverges).unwrap();
     fill(&mut log, 25);
     flush.run().unwrap();
     log.finish_flush(&flush);

@@ -137,7 +137,7 @@ impl Run {
         let uncommitted = (self.end - self.high_watermark) as u64;
         let at = self.high_watermark + self.random.below(uncommitted + 1) as i64;
         self.on_log(&format!("truncate to {at}"), |log| {
-            log.truncate_to(Offset(at)).unwrap();
+            log.truncate_to(Offset(at), Order::LeaderDiverges).unwrap();
             assert_eq!(log.log_end_offset(), Offset(at));
         });
         // The batch that contains the offset is removed completely.

@@ -201,7 +201,7 @@ fn copies_are_deleted_with_their_log_or_alone() {
     assert!(future.lock().check_online().is_err());
     assert_eq!(site.text("/b/recovery-point-offset-checkpoint"), "0\n0\n");
     let again = store.create_future(&name(0), &held.0.lock(), &store.directories()[1]).unwrap();
-    store.delete(&[name(0)]).unwrap();
+    store.delete(&[name(0)], Order::TopicDeleted).unwrap();
     assert!(again.lock().check_online().is_err());
     assert_eq!((ending(&site, B, "-delete"), ending(&site, A, "-delete")), (2, 1));
     assert_eq!(logs(&site, &name(0)), 0);

@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::sys::disk::{DiskFile, DiskLock, Entry};
+use crate::sys::removal::Order;
 
 #[derive(Debug)]
 struct MacDisk(MemoryDisk);
@@ -33,11 +34,11 @@ impl Disk for MacDisk {
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
         self.0.rename(&self.resolve(from), &self.resolve(to))
     }
-    fn remove_file(&self, path: &Path) -> io::Result<()> {
-        self.0.remove_file(&self.resolve(path))
+    fn delete_file(&self, path: &Path, why: Order) -> io::Result<()> {
+        self.0.delete_file(&self.resolve(path), why)
     }
-    fn remove_dir_all(&self, path: &Path) -> io::Result<()> {
-        self.0.remove_dir_all(&self.resolve(path))
+    fn delete_dir(&self, path: &Path, why: Order) -> io::Result<()> {
+        self.0.delete_dir(&self.resolve(path), why)
     }
     fn sync_dir(&self, path: &Path) -> io::Result<()> {
         self.0.sync_dir(&self.resolve(path))
@@ -98,7 +99,7 @@ fn a_topic_that_differs_in_case_cannot_open_or_delete_the_others_log() {
     let upper = TopicPartition::new("T", 0);
     let error = store.open_log(&upper, TopicId::from_u128(8888), small(), ANYWHERE).unwrap_err();
     assert!(error.to_string().contains("ignores case, and t-0 exists"), "{error}");
-    store.delete(&[upper]).unwrap();
+    store.delete(&[upper], Order::TopicDeleted).unwrap();
     assert!(store.all_online());
     drop((held, store));
     assert_eq!(take(&load(&site), 0).0.lock().log_end_offset(), end);
