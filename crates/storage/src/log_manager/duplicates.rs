@@ -3,6 +3,7 @@
 //! A crash during a move leaves such folders, but so does an operator who moves files or brings back
 //! an old disk. The two cannot be told apart, so nothing is deleted here.
 
+use std::path::Path;
 use std::sync::Arc;
 
 use super::LogStore;
@@ -10,7 +11,7 @@ use super::directory::LogDirectory;
 use super::loading::{DirectoryContents, DirectoryOf, TopicOf};
 use crate::log::checkpoint_text::decode_partition_metadata;
 use crate::log::file_names::{FileKind, PARTITION_METADATA, Phase, SegmentFile};
-use crate::sys::disk::read_small_file;
+use crate::sys::disk::{Disk, read_small_file};
 use crate::sys::removal::Finding;
 use crate::types::directory::{LOST, UNASSIGNED, is_reserved};
 use crate::types::{DirectoryId, Offset, SortedMap, TopicId, TopicPartition};
@@ -45,7 +46,8 @@ impl LogStore {
             // A directory that cannot be read is offline from now on.
             folders.retain_mut(|folder| self.measure(lists[folder.at].0, folder).is_ok());
             for folder in &mut folders {
-                let found = self.topic_id_in(lists[folder.at].0, folder);
+                let found =
+                    topic_id_in(&*self.options.disk, &lists[folder.at].0.path().join(&folder.name));
                 folder.is_stray = found.is_some() && topic_of(&name, found).is_none();
             }
             let assigned = directory_of(&name);
@@ -73,20 +75,8 @@ impl LogStore {
 
     fn measure(&self, directory: &LogDirectory, folder: &mut Folder) -> std::io::Result<()> {
         let path = directory.path().join(&folder.name);
-        let entries = directory.attempt(|| self.options.disk.list(&path))?;
-        let sizes = entries.iter().filter_map(|entry| {
-            let file = SegmentFile::parse(&entry.name)?;
-            let is_segment = file.kind == FileKind::Log && file.phase != Phase::Deleted;
-            (is_segment && (entry.len > 0 || file.offset > Offset::ZERO)).then_some(entry.len)
-        });
-        folder.bytes = sizes.reduce(u64::saturating_add);
+        folder.bytes = directory.attempt(|| size_of_records(&*self.options.disk, &path))?;
         Ok(())
-    }
-
-    fn topic_id_in(&self, directory: &LogDirectory, folder: &Folder) -> Option<TopicId> {
-        let path = directory.path().join(&folder.name).join(PARTITION_METADATA);
-        let bytes = read_small_file(&*self.options.disk, &path, MAX_METADATA_BYTES).ok()??;
-        decode_partition_metadata(str::from_utf8(&bytes).ok()?).ok()
     }
 
     /// Sets aside a copy in the directory of its own log, which was moved there by hand. A directory
@@ -134,6 +124,23 @@ impl LogStore {
             found.current.push(name);
         }
     }
+}
+
+/// Size of the segments in a folder; `None` if it has never had a record.
+pub(super) fn size_of_records(disk: &dyn Disk, folder: &Path) -> std::io::Result<Option<u64>> {
+    let entries = disk.list(folder)?;
+    let sizes = entries.iter().filter_map(|entry| {
+        let file = SegmentFile::parse(&entry.name)?;
+        let is_segment = file.kind == FileKind::Log && file.phase != Phase::Deleted;
+        (is_segment && (entry.len > 0 || file.offset > Offset::ZERO)).then_some(entry.len)
+    });
+    Ok(sizes.reduce(u64::saturating_add))
+}
+
+pub(super) fn topic_id_in(disk: &dyn Disk, folder: &Path) -> Option<TopicId> {
+    let path = folder.join(PARTITION_METADATA);
+    let bytes = read_small_file(disk, &path, MAX_METADATA_BYTES).ok()??;
+    decode_partition_metadata(str::from_utf8(&bytes).ok()?).ok()
 }
 
 /// The folders of partitions that have anything else than exactly one log.

@@ -21,12 +21,13 @@ mod maintenance;
 pub mod meta_properties;
 mod moving;
 mod on_demand;
+pub mod set_aside;
 #[cfg(test)]
 mod tests;
 pub mod verify;
 
 use crate::sys::hash::{HashMap, HashSet};
-use crate::sys::removal::{Finding, Order, set_aside};
+use crate::sys::removal::{self, Finding, Order};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock, Weak};
@@ -632,7 +633,7 @@ impl LogStore {
         why: Finding,
     ) -> Result<(), LogError> {
         let to = self.unique_path(directory, name, DirectoryState::Stray);
-        let renamed = directory.attempt(|| set_aside(&*self.options.disk, path, &to, why));
+        let renamed = directory.attempt(|| removal::set_aside(&*self.options.disk, path, &to, why));
         renamed.map_err(|error| directory.health().explain(path, error))?;
         directory.mark_checkpoints_stale();
         self.sync_names(directory)

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use clap::{Parser, Subcommand};
 
 use super::format::{self, Platform, directories};
+use super::set_aside;
 use crate::cluster::features::{print_dependencies, print_mapping};
 use crate::config::{Config, Sources, images};
 use crate::log_manager::meta_properties::MetaProperties;
@@ -45,6 +46,8 @@ enum Command {
         #[arg(long)]
         discard_damaged: bool,
     },
+    /// List the data that a node has set aside instead of deleting it; put it back or discard it.
+    SetAside(set_aside::Arguments),
     /// Shows the levels of all features that belong to a release.
     VersionMapping {
         /// A release, such as 4.0 or 4.0-IV1; the latest if it is missing.
@@ -83,6 +86,10 @@ impl Tool for Options {
             }
             Command::Verify { config, discard_damaged } => {
                 check(&load(config)?, &RealDisk::shared(), discard_damaged, console.out)
+            }
+            Command::SetAside(arguments) => {
+                let config = load(arguments.config.clone())?;
+                set_aside::run(&arguments, &config, &*RealDisk::shared(), console.out)
             }
             Command::VersionMapping { release_version } => {
                 print_mapping(release_version.as_deref(), console.out)

@@ -118,7 +118,9 @@ impl Tool for Options {
             let path = Path::new(name);
             let kind = path.extension().and_then(|kind| kind.to_str()).unwrap_or_default();
             let done = match kind {
-                "log" | "checkpoint" => self.print_log(path, &decoder, &mut problems, console),
+                "log" | "checkpoint" | "damaged" => {
+                    self.print_log(path, &decoder, &mut problems, console)
+                }
                 "index" => self.print_index(path, &mut problems, console),
                 "timeindex" => self.print_time_index(path, &mut problems, console),
                 "snapshot" => print_producers(path, console),

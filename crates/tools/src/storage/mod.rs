@@ -3,3 +3,4 @@
 pub mod directories;
 pub mod dump_log;
 pub mod format;
+mod set_aside;

@@ -7,6 +7,7 @@ mod misplaced;
 mod model;
 mod moving;
 mod portable;
+mod set_aside;
 
 use std::io;
 use std::path::{Path, PathBuf};
