@@ -8,7 +8,7 @@ use super::with_log;
 use crate::broker::BrokerParts;
 use crate::config::keys;
 use crate::log::Log;
-use crate::log::check::SegmentCheck;
+use crate::log::damage::check::SegmentCheck;
 use crate::partition::Partition;
 use crate::sys::clock::sleep;
 use crate::types::{Offset, Sort as _};

@@ -5,7 +5,7 @@ use std::io::{self, IoSlice};
 
 use bytes::Bytes;
 
-use super::check::unless_damaged;
+use super::damage::check::unless_damaged;
 use super::producers::{CachedBatch, Prepared, ProducerContext, ProducerError, ProducersUpdate};
 use super::segment::{Appended, Segment};
 use super::{Log, LogError};

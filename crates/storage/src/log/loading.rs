@@ -8,14 +8,14 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
+use super::damage::gaps::{GAP_CHECKPOINT, KnownGaps};
+use super::damage::repair::{REPAIR_MARKER, RepairMarker};
 use super::file_names::{
     FileKind, LEADER_EPOCH_CHECKPOINT, PARTITION_METADATA, Phase, SegmentFile,
 };
 use super::files::Folder;
-use super::gaps::{GAP_CHECKPOINT, KnownGaps};
 use super::producer_files::ProducerFiles;
 use super::recovery::RecoveryReport;
-use super::repair::{REPAIR_MARKER, RepairMarker};
 use super::segment::{Segment, SegmentFiles};
 use super::side_files::{EpochFile, TopicIdFile, read_topic_id};
 use super::{Log, LogError, LogKind, LogMarks, LogOptions};

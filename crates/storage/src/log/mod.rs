@@ -29,7 +29,7 @@
 //! which the log is known to be on disk (`flush.rs`). After a shutdown that was not clean, the
 //! segments from there on are read again: a torn end is cut off, and all else is derived anew
 //! (`recovery.rs`). Invalid bytes in what was synced are *damage*, which is kept for a repair from
-//! other replicas (`damage.rs`).
+//! other replicas (`damage/`).
 //!
 //! # Removal
 //!
@@ -48,26 +48,21 @@
 //! repair replace whole segments; a batch is in indexes, epochs and producer state only after it was
 //! written to the file.
 
-mod abort_check;
 mod append;
 mod batch_list;
-pub mod check;
 pub mod checkpoint_text;
 pub mod compaction;
 mod config;
 pub mod damage;
 mod entry_file;
-mod epoch_scan;
 pub mod epochs;
 mod error;
 mod expiry;
 pub mod file_names;
 pub mod files;
 pub mod flush;
-mod gaps;
 mod loading;
 mod marks;
-pub mod offline;
 pub mod offset_index;
 pub mod pending_jobs;
 mod producer_entry;
@@ -75,7 +70,6 @@ mod producer_files;
 pub mod producers;
 mod read;
 mod recovery;
-pub mod repair;
 pub mod retention;
 mod scan;
 pub mod segment;
@@ -89,7 +83,6 @@ pub mod time_index;
 mod time_search;
 mod truncation;
 pub mod txn_index;
-pub mod walk;
 
 use std::io;
 use std::path::Path;
@@ -209,8 +202,8 @@ pub struct Log {
     /// All files are as a clean shutdown requires.
     settled: bool,
     retired: bool,
-    incomplete: Option<Box<repair::RepairMarker>>,
-    gaps: gaps::KnownGaps,
+    incomplete: Option<Box<damage::repair::RepairMarker>>,
+    gaps: damage::gaps::KnownGaps,
     /// An epoch that only the header of the last batch has, which no checksum covers; else -1.
     unconfirmed_epoch: LeaderEpoch,
     /// `None` unless its replica follows.

@@ -10,7 +10,7 @@ use std::ops::RangeInclusive;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use super::check::unless_damaged;
+use super::damage::check::unless_damaged;
 use super::file_names::{FileKind, segment_file};
 use super::files::Folder;
 use super::producers::{Prepared, ProducerContext, ProducerError, Producers, ProducersUpdate};

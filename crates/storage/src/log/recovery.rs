@@ -4,13 +4,14 @@
 //! A power failure can take the unsynced end of a segment and leave the next one. Without other
 //! replicas the log ends at such a hole, because a leader must not serve a log in which acknowledged
 //! records are missing between others. Damage in what was synced, and any hole in a log with other
-//! replicas, stays for `repair.rs`.
+//! replicas, stays for a repair.
 
 use std::io::{self, IoSlice};
 use std::ops::{ControlFlow, Range};
 
+use super::damage::epoch_scan::note_epochs;
+use super::damage::walk::{DamagedRange, SegmentWalk, WalkedBatch};
 use super::damage::{Damage, DamageKind, Trust};
-use super::epoch_scan::note_epochs;
 use super::epochs::Epochs;
 use super::file_names::Phase;
 use super::loading::Loader;
@@ -18,7 +19,6 @@ use super::producer_files::ProducerFiles;
 use super::scan::{BatchAt, walk_sound};
 use super::segment::{Appended, IndexRules, Segment};
 use super::side_files::EpochFile;
-use super::walk::{DamagedRange, SegmentWalk, WalkedBatch};
 use super::{LogKind, LogOptions};
 use crate::records::append_plan::BatchFacts;
 use crate::records::batch::{BatchHeader, BatchView, MAGIC_V2};

@@ -13,8 +13,8 @@
 use std::io;
 use std::sync::Arc;
 
-use super::check::{SegmentCheck, unless_damaged};
-use super::epoch_scan::note_epochs;
+use super::damage::check::{SegmentCheck, unless_damaged};
+use super::damage::epoch_scan::note_epochs;
 use super::epochs::Epochs;
 use super::file_names::{FileKind, segment_file};
 use super::files::Folder;

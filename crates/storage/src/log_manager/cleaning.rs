@@ -4,11 +4,11 @@ use std::io;
 
 use super::LogStore;
 use crate::log::LogMarks;
-use crate::log::check::check_segment;
 use crate::log::compaction::cleaner::{CleanerLimits, CleaningError, CleaningReport, Pace, clean};
 use crate::log::compaction::job::CleaningJob;
 use crate::log::compaction::plan::Candidate;
 use crate::log::damage::Trust;
+use crate::log::damage::check::check_segment;
 use crate::log::segment::Segment;
 use crate::sys::removal::Order;
 use crate::types::TopicPartition;

@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 
 use super::directory::LogDirectory;
 use super::{LogStore, Owner};
-use crate::log::check::check_segment;
+use crate::log::damage::check::check_segment;
 use crate::log::flush::Flush;
 use crate::log::pending_jobs::PeriodicJob;
 use crate::log::{Log, LogError, LogMarks};

@@ -5,12 +5,12 @@ use std::path::Path;
 use std::sync::Arc;
 
 use super::directory::{Offsets, read_offsets};
+use crate::log::damage::offline::{Checkpointed, OfflineReport, check_folder};
 use crate::log::file_names::{
     CLEAN_SHUTDOWN, CLEANER_CHECKPOINT, DirectoryState, HIGH_WATERMARK_CHECKPOINT, LOCK,
     LOG_START_CHECKPOINT, METADATA_LOG, PartitionDirectory, RECOVERY_POINT_CHECKPOINT,
 };
 use crate::log::files::OpenFiles;
-use crate::log::offline::{Checkpointed, OfflineReport, check_folder};
 use crate::sys::disk::Disk;
 use crate::types::{Offset, Sort as _};
 

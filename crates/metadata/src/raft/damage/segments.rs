@@ -9,9 +9,9 @@ use std::path::Path;
 use std::sync::Arc;
 
 use super::{read_text, tear};
+use crate::log::damage::walk::{SegmentWalk, WalkedBatch};
 use crate::log::epochs::Epochs;
 use crate::log::file_names::{FileKind, LEADER_EPOCH_CHECKPOINT, segment_file};
-use crate::log::walk::{SegmentWalk, WalkedBatch};
 use crate::raft::VoterSet;
 use crate::raft::control::Control;
 use crate::raft::sync_mark::live_files;

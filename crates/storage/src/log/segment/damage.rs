@@ -7,12 +7,12 @@ use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 
 use super::{Segment, SegmentFiles};
+use crate::log::damage::walk::{PAGE, SegmentWalk};
 use crate::log::damage::{Damage, DamageKind, Trust};
 use crate::log::files::Folder;
 use crate::log::offset_index::OffsetPosition;
 use crate::log::producer_files::read_snapshot;
 use crate::log::time_index::TimestampOffset;
-use crate::log::walk::{PAGE, SegmentWalk};
 use crate::sys::removal::{Finding, copy_aside, damaged_name, set_aside};
 use crate::types::{Offset, Sort as _, Timestamp};
 

@@ -4,9 +4,9 @@ use std::cell::RefCell;
 
 use super::transactions::{Producer, end, produce};
 use super::*;
-use crate::log::check::check_segment;
 use crate::log::damage::DamageKind;
-use crate::log::offline::{Checkpointed, check_folder};
+use crate::log::damage::check::check_segment;
+use crate::log::damage::offline::{Checkpointed, check_folder};
 use crate::sys::memory_disk::Fault;
 use crate::sys::random::Random;
 

@@ -4,17 +4,17 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-use super::LogKind;
 use super::check::{Findings, SegmentCheck, Surroundings};
-use super::damage::{Damage, DamageKind};
-use super::file_names::{FileKind, Phase, segment_file};
-use super::files::{Folder, OpenFiles};
 use super::gaps::KnownGaps;
-use super::loading::{group_files, missing_segments, segment_files};
 use super::repair::RepairMarker;
-use super::segment::Segment;
-use super::side_files::EpochFile;
 use super::walk::DamagedRange;
+use super::{Damage, DamageKind};
+use crate::log::LogKind;
+use crate::log::file_names::{FileKind, Phase, segment_file};
+use crate::log::files::{Folder, OpenFiles};
+use crate::log::loading::{group_files, missing_segments, segment_files};
+use crate::log::segment::Segment;
+use crate::log::side_files::EpochFile;
 use crate::sys::removal::{Finding, Order};
 use crate::types::{Offset, Timestamp};
 

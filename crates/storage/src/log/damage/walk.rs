@@ -7,8 +7,8 @@ use std::io;
 use std::ops::Range;
 use std::sync::Arc;
 
-use super::epochs::Epochs;
-use super::scan::Checksum;
+use crate::log::epochs::Epochs;
+use crate::log::scan::Checksum;
 use crate::records::append_plan::BatchFacts;
 use crate::records::batch::{
     BatchHeader, BatchView, HEADER_LEN, LOG_OVERHEAD, MAGIC_END, MAGIC_V2,
@@ -39,7 +39,7 @@ pub struct WalkedBatch {
 }
 
 impl WalkedBatch {
-    pub(super) fn end(&self) -> u64 {
+    pub(in crate::log) fn end(&self) -> u64 {
         self.position + self.facts.header.total_len as u64
     }
 }
@@ -261,7 +261,7 @@ impl SegmentWalk {
     }
 
     /// The batch at `position`, if it is complete and has the right checksum.
-    pub(super) fn batch_at(&mut self, position: u64) -> io::Result<Option<WalkedBatch>> {
+    pub(in crate::log) fn batch_at(&mut self, position: u64) -> io::Result<Option<WalkedBatch>> {
         let Ok(header) = BatchHeader::parse(self.bytes_at(position, HEADER_LEN)?) else {
             return Ok(None);
         };

@@ -6,9 +6,9 @@
 use std::io;
 use std::ops::ControlFlow;
 
-use super::epochs::Epochs;
-use super::segment::Segment;
-use super::side_files::EpochFile;
+use crate::log::epochs::Epochs;
+use crate::log::segment::Segment;
+use crate::log::side_files::EpochFile;
 use crate::records::batch::MAGIC_V2;
 use crate::sys::page_cache::OnMiss;
 use crate::types::{LeaderEpoch, Offset};
@@ -16,7 +16,7 @@ use crate::types::{LeaderEpoch, Offset};
 /// Adds the epochs of the segments' batches, as far as their headers can be read. `known` are those
 /// that the log has had. Returns the base offsets of stray batches: their neighbours are in order,
 /// and their own epoch is neither between theirs nor known.
-pub(super) fn note_epochs(
+pub(in crate::log) fn note_epochs(
     segments: &mut dyn Iterator<Item = &Segment>,
     known: &Epochs,
     epochs: &mut EpochFile,

@@ -8,17 +8,17 @@ use std::io;
 use std::sync::Arc;
 
 use super::abort_check::AbortCheck;
-use super::damage::{Damage, DamageKind, Trust};
-use super::epochs::Epochs;
-use super::file_names::{FileKind, segment_file};
-use super::files::Folder;
 use super::gaps::KnownGaps;
-use super::offset_index::OffsetPosition;
-use super::producer_files::read_snapshot;
-use super::segment::Segment;
-use super::time_index::TimestampOffset;
 use super::walk::{DamagedRange, PAGE, SegmentWalk, WalkedBatch};
-use super::{Log, LogError, Ticket};
+use super::{Damage, DamageKind, Trust};
+use crate::log::epochs::Epochs;
+use crate::log::file_names::{FileKind, segment_file};
+use crate::log::files::Folder;
+use crate::log::offset_index::OffsetPosition;
+use crate::log::producer_files::read_snapshot;
+use crate::log::segment::Segment;
+use crate::log::time_index::TimestampOffset;
+use crate::log::{Log, LogError, Ticket};
 use crate::records::batch::MAGIC_V2;
 use crate::sys::disk::is_exhaustion;
 use crate::sys::page_cache::OnMiss;
@@ -98,7 +98,11 @@ struct Reading {
 }
 
 impl SegmentCheck {
-    pub(super) fn new(folder: &Arc<Folder>, segment: Segment, around: Surroundings) -> Self {
+    pub(in crate::log) fn new(
+        folder: &Arc<Folder>,
+        segment: Segment,
+        around: Surroundings,
+    ) -> Self {
         let (folder, findings) = (Arc::clone(folder), Findings::default());
         Self {
             folder,
@@ -257,7 +261,7 @@ impl Reading {
 }
 
 /// `None` if a file is missing, too short, or has invalid contents.
-pub(super) fn unless_damaged<T>(read: io::Result<T>) -> io::Result<Option<T>> {
+pub(in crate::log) fn unless_damaged<T>(read: io::Result<T>) -> io::Result<Option<T>> {
     use io::ErrorKind::{InvalidData, NotFound, UnexpectedEof};
     match read {
         Err(error) if matches!(error.kind(), InvalidData | NotFound | UnexpectedEof) => Ok(None),

@@ -5,18 +5,18 @@
 use std::io;
 use std::ops::Range;
 
-use super::damage::{Damage, DamageKind};
-use super::file_names::{FileKind, Phase};
-use super::files::Folder;
-use super::loading::segment_files;
 use super::walk::DamagedRange;
-use super::{Log, LogError};
+use super::{Damage, DamageKind};
+use crate::log::file_names::{FileKind, Phase};
+use crate::log::files::Folder;
+use crate::log::loading::segment_files;
+use crate::log::{Log, LogError};
 use crate::sys::disk::{read_small_file, replace_file};
 use crate::sys::removal::Order;
 use crate::types::Offset;
 
 /// The name of the file, which Kafka ignores.
-pub(super) const GAP_CHECKPOINT: &str = "gap-checkpoint";
+pub(in crate::log) const GAP_CHECKPOINT: &str = "gap-checkpoint";
 const SIZE_LIMIT: usize = 16 << 20;
 
 /// The ranges; see the module.
@@ -25,7 +25,7 @@ pub struct KnownGaps(Box<[Range<Offset>]>);
 
 impl KnownGaps {
     /// Lines that cannot be understood are left out, so that their gaps are examined again.
-    pub(super) fn read(folder: &Folder) -> io::Result<Self> {
+    pub(in crate::log) fn read(folder: &Folder) -> io::Result<Self> {
         let path = folder.path.join(GAP_CHECKPOINT);
         let bytes = read_small_file(&**folder.files.disk(), &path, SIZE_LIMIT)?.unwrap_or_default();
         let range = |line: &str| {
@@ -36,18 +36,18 @@ impl KnownGaps {
     }
 
     /// True if one of them covers `gap`.
-    pub(super) fn explain(&self, gap: &Range<Offset>) -> bool {
+    pub(in crate::log) fn explain(&self, gap: &Range<Offset>) -> bool {
         self.0.iter().any(|known| known.start <= gap.start && gap.end <= known.end)
     }
 
     /// The offset before which any gap is known, given that it is so before `cleaned_to`.
-    pub(super) fn cleaned_to(&self, cleaned_to: Offset) -> Offset {
+    pub(in crate::log) fn cleaned_to(&self, cleaned_to: Offset) -> Offset {
         let from_start = self.0.iter().filter(|known| known.start <= Offset::ZERO);
         from_start.map(|known| known.end).fold(cleaned_to, Offset::max)
     }
 
     /// Adds a range durably.
-    pub(super) fn add(&mut self, folder: &Folder, gap: Range<Offset>) -> io::Result<()> {
+    pub(in crate::log) fn add(&mut self, folder: &Folder, gap: Range<Offset>) -> io::Result<()> {
         if self.explain(&gap) {
             return Ok(());
         }
@@ -56,7 +56,7 @@ impl KnownGaps {
     }
 
     /// Keeps only the ranges for which `is_needed` holds.
-    pub(super) fn retain(
+    pub(in crate::log) fn retain(
         &mut self,
         folder: &Folder,
         is_needed: impl Fn(&Range<Offset>) -> bool,
@@ -96,7 +96,7 @@ impl Log {
 
     /// Notes a gap where only the indexes of the segment at `base` are left. In a compacted log nothing
     /// else shows it, so they stay until it is filled or accepted.
-    pub(super) fn note_missing_segment(&mut self, base: Offset) -> io::Result<()> {
+    pub(in crate::log) fn note_missing_segment(&mut self, base: Offset) -> io::Result<()> {
         let before =
             self.segments_from(base).next().filter(|(it, _)| it.base() != self.active.base());
         let before = before.filter(|(it, _)| {
@@ -120,7 +120,11 @@ impl Log {
 
     /// Removes the indexes of missing segments with these base offsets. If the segments there are
     /// `all_new`, they have none of their own yet.
-    pub(super) fn remove_orphans(&self, bases: Range<Offset>, all_new: bool) -> io::Result<()> {
+    pub(in crate::log) fn remove_orphans(
+        &self,
+        bases: Range<Offset>,
+        all_new: bool,
+    ) -> io::Result<()> {
         let disk = self.folder.files.disk();
         for file in segment_files(&disk.list(&self.folder.path)?).into_keys() {
             let is_index = !matches!(file.kind, FileKind::Log | FileKind::ProducerSnapshot);

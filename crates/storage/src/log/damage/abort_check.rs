@@ -6,7 +6,7 @@
 
 use std::collections::VecDeque;
 
-use super::AbortedTransaction;
+use crate::log::AbortedTransaction;
 use crate::records::append_plan::BatchFacts;
 use crate::types::{Offset, ProducerId, SortedMap};
 

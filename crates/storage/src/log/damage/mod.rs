@@ -13,15 +13,23 @@
 //! place. A read never passes over damage, and nothing is deleted or hidden on the word of an index
 //! or a gap that was not checked.
 
+mod abort_check;
+pub mod check;
+pub(super) mod epoch_scan;
+pub(super) mod gaps;
+pub mod offline;
+pub mod repair;
+pub mod walk;
+
 use std::fmt;
 use std::io;
 use std::ops::Range;
 
-use super::check::unless_damaged;
-use super::file_names::{FileKind, segment_file};
-use super::segment::Segment;
-use super::walk::DamagedRange;
-use super::{Log, LogError, LogSlice};
+use self::check::unless_damaged;
+use self::walk::DamagedRange;
+use crate::log::file_names::{FileKind, segment_file};
+use crate::log::segment::Segment;
+use crate::log::{Log, LogError, LogSlice};
 use crate::records::batch::MAGIC_V2;
 use crate::sys::page_cache::OnMiss;
 use crate::types::Offset;

@@ -10,15 +10,15 @@ use std::io;
 use std::ops::Range;
 use std::sync::Arc;
 
-use super::damage::{Damage, DamageKind, Trust};
 use super::epoch_scan::note_epochs;
-use super::epochs::Epochs;
-use super::files::Folder;
-use super::producer_files::ProducerFiles;
-use super::recovery::{Rebuild, replay_segment};
-use super::segment::Segment;
 use super::walk::{DamagedRange, PAGE};
-use super::{Log, LogError, Ticket};
+use super::{Damage, DamageKind, Trust};
+use crate::log::epochs::Epochs;
+use crate::log::files::Folder;
+use crate::log::producer_files::ProducerFiles;
+use crate::log::recovery::{Rebuild, replay_segment};
+use crate::log::segment::Segment;
+use crate::log::{Log, LogError, Ticket};
 use crate::records::batch::{BatchView, LOG_OVERHEAD, MAGIC_V2};
 use crate::sys::disk::{read_small_file, replace_file};
 use crate::sys::page_cache::OnMiss;
@@ -26,27 +26,27 @@ use crate::sys::removal::{Finding, Order};
 use crate::types::{LeaderEpoch, Offset, Timestamp};
 
 /// The name of the marker's file, which Kafka ignores.
-pub(super) const REPAIR_MARKER: &str = "repair-checkpoint";
+pub(in crate::log) const REPAIR_MARKER: &str = "repair-checkpoint";
 
 /// Recovery has kept a log with holes. Its file has the two offsets, on a line each.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct RepairMarker {
+pub(in crate::log) struct RepairMarker {
     /// The first segment with a hole. Each start checks the log from there on.
-    pub(super) from: Offset,
+    pub(in crate::log) from: Offset,
     /// Holes from this offset on are torn, however far the log has been synced since.
-    pub(super) torn_from: Offset,
+    pub(in crate::log) torn_from: Offset,
     /// The log has transactions, so the holes can decide which records are committed.
-    pub(super) has_transactions: bool,
+    pub(in crate::log) has_transactions: bool,
 }
 
 impl RepairMarker {
     /// For holes that are not torn.
-    pub(super) fn of_holes_from(from: Offset) -> Self {
+    pub(in crate::log) fn of_holes_from(from: Offset) -> Self {
         Self { from, torn_from: Offset(i64::MAX), has_transactions: false }
     }
 
     /// One that cannot be understood has the whole log checked.
-    pub(super) fn read(folder: &Folder) -> io::Result<Self> {
+    pub(in crate::log) fn read(folder: &Folder) -> io::Result<Self> {
         let path = folder.path.join(REPAIR_MARKER);
         let bytes = read_small_file(&**folder.files.disk(), &path, PAGE)?.unwrap_or_default();
         let text = String::from_utf8_lossy(&bytes);
@@ -56,7 +56,7 @@ impl RepairMarker {
         Ok(Self { from, torn_from, has_transactions: false })
     }
 
-    pub(super) fn write(&self, folder: &Folder) -> io::Result<()> {
+    pub(in crate::log) fn write(&self, folder: &Folder) -> io::Result<()> {
         let text = format!("{}\n{}\n", self.from, self.torn_from);
         replace_file(&**folder.files.disk(), &folder.path.join(REPAIR_MARKER), text.as_bytes())
     }
@@ -405,7 +405,7 @@ impl Log {
     }
 
     /// Reports the holes that recovery has kept, and writes or removes the marker.
-    pub(super) fn note_recovered_damage(
+    pub(in crate::log) fn note_recovered_damage(
         &mut self,
         marker: Option<RepairMarker>,
         has_transactions: bool,
@@ -437,7 +437,7 @@ impl Log {
     }
 
     /// Derives again what was derived from a log with holes, once the last one is gone.
-    pub(super) fn settle_damage(&mut self) -> io::Result<()> {
+    pub(in crate::log) fn settle_damage(&mut self) -> io::Result<()> {
         let has_holes = self.damage().any(Damage::is_unreadable);
         self.marks.set_damaged(self.damage().next().is_some());
         let Some(marker) = self.incomplete.as_deref().copied() else { return Ok(()) };
@@ -474,7 +474,11 @@ impl Log {
     }
 
     /// Rebuilds the indexes of the segments from `first` to `last`. This reads them under the lock.
-    pub(super) fn rebuild_indexes(&mut self, first: Offset, last: Offset) -> io::Result<()> {
+    pub(in crate::log) fn rebuild_indexes(
+        &mut self,
+        first: Offset,
+        last: Offset,
+    ) -> io::Result<()> {
         // A crash must not leave an index that is half written.
         let is_marked = self.incomplete.is_some();
         self.mark_incomplete(first)?;
