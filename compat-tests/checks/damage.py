@@ -2,6 +2,7 @@
 
 import contextlib
 import re
+import shutil
 import struct
 import subprocess
 import tempfile
@@ -35,9 +36,13 @@ def tool(node: Broker, name: str, *arguments: str) -> str:
     return str(software.sh([node.binary, name, "--bootstrap-server", node.address, *arguments], timeout=60))
 
 
-def verify(node: Broker, *flags: str) -> tuple[int, str]:
-    ended = subprocess.run([node.binary, "storage", "verify", "--config", node.properties, *flags], capture_output=True, text=True, timeout=60, check=False)
+def storage(node: Broker, command: str, *flags: str) -> tuple[int, str]:
+    ended = subprocess.run([node.binary, "storage", command, "--config", node.properties, *flags], capture_output=True, text=True, timeout=60, check=False)
     return ended.returncode, ended.stdout + ended.stderr
+
+
+def verify(node: Broker, *flags: str) -> tuple[int, str]:
+    return storage(node, "verify", *flags)
 
 
 @contextlib.contextmanager
@@ -108,6 +113,23 @@ def the_last_batch_of_all_replicas_has_a_future_epoch(binary: str) -> None:
             expect_records(cluster, 12)
 
 
+def adjacent_batches_of_all_replicas_have_the_same_future_epoch(binary: str) -> None:
+    for crashes in (True, False):
+        with with_records(binary, 10, "ottla.log.verify.interval.ms=200", "min.insync.replicas=2") as cluster:
+            sound = contents(cluster.nodes[0])
+            if crashes:
+                kill(*cluster.nodes)
+            else:
+                cluster.stop()
+            for node in cluster.nodes:
+                for batch in (4, 5, 8, 9):
+                    flip(segments(node)[0], len(sound) // 10 * batch + EPOCH_POSITION)
+            restart(cluster)
+            until("all files are as before", lambda sound=sound: all(contents(node) == sound for node in cluster.nodes), 20, 0.05)
+            produce(cluster, range(10, 12))
+            expect_records(cluster, 12)
+
+
 def a_coordinator_meets_a_damaged_offset(binary: str) -> None:
     offset = 0x2B
     with with_records(binary, RECORDS, "offsets.topic.num.partitions=1") as cluster:
@@ -168,6 +190,33 @@ def the_only_copy_is_damaged(binary: str) -> None:
         expect("record-002", next(segment.parent.glob("*.damaged")).read_bytes().decode(errors="replace").replace("/", "."))
 
 
+def a_stray_log_is_put_back(binary: str) -> None:
+    with tempfile.TemporaryDirectory(prefix="ottla-damage-") as directory, Cluster(directory, binary, 1) as cluster:
+        node = cluster.start().nodes[0]
+        metadata, older = node.data / "__cluster_metadata-0", Path(directory, "older")
+        node.stop()
+        shutil.copytree(metadata, older)
+        for records in (range(10), range(0)):
+            node.start()
+            cluster.ask(wire.create_assigned_topic(TOPIC, 1, [1]))
+            wait_for_replicas(cluster, 1)
+            if records:
+                produce(cluster, records)
+            node.stop()
+            if records:
+                shutil.rmtree(metadata)
+                older.rename(metadata)
+        stray = storage(node, "set-aside")[1].split()[-1]
+        expect(r"^1 .*is not a path", "{} {}".format(*storage(node, "set-aside", "--discard", str(node.data / f"{TOPIC}-0"))))
+        expect(r"^0 Restored", "{} {}".format(*storage(node, "set-aside", "--restore", stray)))
+        node.start()
+        expect(r"^1 .*stop the node first", "{} {}".format(*storage(node, "set-aside", "--restore", stray)))
+        expect(r"^0 Discarded", "{} {}".format(*storage(node, "set-aside", "--discard", stray)))
+        expect(r"^0 Nothing", "{} {}".format(*storage(node, "set-aside")))
+        read = tool(node, "console-consumer", "--topic", TOPIC, "--partition", "0", "--offset", "earliest", "--max-messages", "10", "--timeout-ms", "10000")
+        expect(r"(?s)record-000.*record-009", read)
+
+
 def options(parser: ArgumentParser) -> None:
     parser.add_argument("--binary", help="this program instead of building one")
 
@@ -178,5 +227,6 @@ def prepare(_arguments: Namespace) -> None:
 
 def run(arguments: Namespace) -> tuple[int, ...]:
     return tuple(run_steps([each_replica_is_damaged_in_another_place, all_replicas_crash_with_damage_that_was_not_synced, a_coordinator_meets_a_damaged_offset,
-                            an_index_of_aborted_transactions_is_damaged, the_last_batch_of_all_replicas_has_a_future_epoch, the_only_copy_is_damaged],
+                            an_index_of_aborted_transactions_is_damaged, the_last_batch_of_all_replicas_has_a_future_epoch,
+                            adjacent_batches_of_all_replicas_have_the_same_future_epoch, the_only_copy_is_damaged, a_stray_log_is_put_back],
                            arguments.binary or software.ottla()))

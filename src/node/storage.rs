@@ -107,11 +107,16 @@ pub fn load(store: &LogStore, config: &Config, image: &ClusterImage) -> Result<(
         let known = image.partition(&name.topic, name.partition);
         has_marks && known.is_some_and(|known| known.replicas.len() > 1)
     };
+    let epoch_of = |name: &TopicPartition| {
+        let topic = image.topic(&name.topic)?;
+        Some((topic.id, topic.partition(name.partition)?.leader_epoch))
+    };
     let report = store.load_replicas(&Known {
         config_of: &config_of,
         topic_of: &topic_of,
         directory_of: &directory_of,
         has_replicas: &has_replicas,
+        epoch_of: &epoch_of,
     })?;
     for (name, reason) in &report.unusable {
         warn!("Cannot use the log of {name}: {reason}");

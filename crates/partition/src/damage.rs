@@ -7,7 +7,7 @@ use super::role::{PartitionState, Role};
 use super::{Partition, PartitionError};
 use crate::log::damage::Trust;
 use crate::log::damage::check::check_segment;
-use crate::log::{LogError, ReadError};
+use crate::log::{LogError, ReadError, Ticket};
 use crate::log_manager::LogHolder;
 use crate::records::batch::batches;
 use crate::sys::page_cache::{CacheMiss, OnMiss};
@@ -55,15 +55,14 @@ impl Partition {
 
     /// True if [`Self::check_suspect`] or a repair has work here.
     pub fn needs_repair(&self) -> bool {
-        let state = self.state.lock();
-        state.suspect != Offset::NONE || state.log.marks().is_damaged()
+        self.state.lock().log.needs_repair()
     }
 
     /// Looks for damage where a follower has asked for the same records again and again. It cannot
     /// say that they were damaged. Waits for the disk.
     pub fn check_suspect(&self) -> Result<(), LogError> {
         let mut state = self.state.lock();
-        let from = std::mem::replace(&mut state.suspect, Offset::NONE);
+        let Some(from) = state.log.take_suspect() else { return Ok(()) };
         let (end, epochs) = (state.log.log_end_offset(), state.log.epochs().clone());
         let read = state.log.read(from, end, SUSPECT_BYTES, true);
         drop(state);
@@ -90,8 +89,9 @@ impl Partition {
     }
 
     /// Ends the log at a hole that a crash has left and that no replica can fill.
-    pub fn cut_at_torn(&self) -> Result<(), LogError> {
-        self.state.lock().cut_at_torn()
+    pub fn cut_at_torn(&self, ticket: &Ticket) -> Result<(), LogError> {
+        let mut state = self.state.lock();
+        if state.log.honours(ticket) { state.cut_at_torn() } else { Ok(()) }
     }
 }
 
@@ -115,8 +115,7 @@ impl PartitionState {
             other => return Ok(other.map(drop)),
         };
         if self.log.damage().all(|known| *known != damage) {
-            self.suspect = damage.offsets.start;
-            self.log.health().request_repair();
+            self.log.suspect(damage.offsets.start);
         }
         Err(PartitionError::UnderRepair(self.log.error_for(&damage)))
     }
@@ -126,8 +125,7 @@ impl PartitionState {
         if let Role::Leader(replicas) = &mut self.role
             && replicas.sends_again(follower, from)
         {
-            self.suspect = from;
-            self.log.health().request_repair();
+            self.log.suspect(from);
         }
     }
 }

@@ -51,13 +51,9 @@ impl Partition {
             let high_watermark = state.high_watermark;
             state.truncate(high_watermark, Order::Uncommitted)?;
         }
-        // No checksum covers the epoch of the last batch, and no leader knows one from the future.
-        if let Some(last) = state.log.epochs().latest().filter(|last| last.epoch > epoch)
-            && let end = state.log.log_end_offset()
-            && state.log.read(last.start_offset, end, 1, true).is_ok_and(|it| it.end_offset == end)
-            && state.confirm_epochs(&[last.start_offset], OnMiss::Wait).is_ok()
-        {
-            state.truncate(last.start_offset, Order::LeaderDiverges)?;
+        // No leader knows an epoch from the future. This has it examined, while the fetches fail.
+        if let Some(last) = state.log.epochs().latest().filter(|last| last.epoch > epoch) {
+            drop(state.confirm_epochs(&[last.start_offset], OnMiss::Wait));
         }
         Ok(state.position())
     }
@@ -212,8 +208,7 @@ impl PartitionState {
             // Nothing has changed, and the follower tries again after the repair.
             Err(error @ LogError::Corrupt { .. }) if self.log.check_online().is_ok() => {
                 if error.is_new_damage() {
-                    self.suspect = to;
-                    self.log.health().request_repair();
+                    self.log.suspect(to);
                 }
                 return Err(PartitionError::UnderRepair(error));
             }

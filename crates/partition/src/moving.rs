@@ -9,7 +9,7 @@ use super::move_plan::{Copied, Source, Step, change, next_step, restart_at};
 use super::role::{PartitionState, Role};
 use super::{Partition, PartitionError};
 use crate::log::damage::Trust;
-use crate::log::{AppendError, Log, LogSlice};
+use crate::log::{AppendError, Log, LogSlice, Ticket};
 use crate::log_manager::{FutureLog, LogStore};
 use crate::sys::removal::Order;
 use crate::types::{DirectoryId, LeaderEpoch, Offset, TopicId};
@@ -34,6 +34,7 @@ pub struct Finish {
 
 /// The records that are copied next.
 struct Piece {
+    ticket: Ticket,
     slice: LogSlice,
     from: Offset,
     log_start: Offset,
@@ -81,7 +82,8 @@ impl PartitionState {
         let slice = self.log.read(from, log_end, max_bytes.min(limit), true)?;
         let high_watermark = self.high_watermark;
         let leader_epoch = self.log.epochs().latest().map_or(self.leader_epoch, |e| e.epoch);
-        Ok(Some(Piece { slice, from, log_start, log_end, high_watermark, leader_epoch }))
+        let ticket = self.log.ticket([]);
+        Ok(Some(Piece { ticket, slice, from, log_start, log_end, high_watermark, leader_epoch }))
     }
 
     fn next_step(&self, copy: &Log) -> Step {
@@ -177,8 +179,16 @@ impl Partition {
             self.check(base, Trust::Unchecked)?;
             return Ok(Progress { bytes: 0, caught_up: false });
         }
-        let bytes = piece.slice.read().map_err(|error| self.unreadable(error))?;
-        let added = piece.add_to(&mut future.lock(), bytes);
+        let bytes = piece.slice.read();
+        let state = self.state.lock();
+        if !state.log.honours(&piece.ticket) {
+            return Ok(Progress { bytes: 0, caught_up: false });
+        }
+        let bytes = bytes.map_err(|error| state.log.health().explain(state.log.dir(), error))?;
+        let mut copy = future.lock();
+        drop(state);
+        let added = piece.add_to(&mut copy, bytes);
+        drop(copy);
         if let Err(PartitionError::Append(AppendError::Invalid(_))) = added {
             self.check_around(piece.from)?;
             if self.state.lock().log.is_under_repair() {
@@ -186,11 +196,6 @@ impl Partition {
             }
         }
         added
-    }
-
-    fn unreadable(&self, error: std::io::Error) -> PartitionError {
-        let state = self.state.lock();
-        state.log.health().explain(state.log.dir(), error).into()
     }
 
     /// Replaces the log by its copy, if at most `max_bytes` are missing and the copy is synced as

@@ -51,8 +51,6 @@ pub(super) struct PartitionState {
     pub(super) high_watermark: Offset,
     /// It has reached the high watermark of a leader at some time since the start.
     pub(super) has_caught_up: bool,
-    /// Where a follower may have met damage; -1 for nowhere.
-    pub(super) suspect: Offset,
     pub(super) tier: Option<Box<Tier>>,
     pub(super) marks: ByteMarks,
     pub(super) watchers: Watchers,
@@ -87,7 +85,6 @@ impl PartitionState {
             unclean_epoch: LeaderEpoch::NONE,
             high_watermark,
             has_caught_up: false,
-            suspect: Offset::NONE,
             tier: None,
             marks: ByteMarks::default(),
             watchers: Watchers::default(),
@@ -244,6 +241,7 @@ impl Partition {
         if leadership.partition_epoch < state.partition_epoch || matches!(state.role, Role::Gone) {
             return Ok(());
         }
+        state.log.set_leader_epoch(leadership.leader_epoch);
         let leads = leadership.leader == Some(self.local);
         let new_epoch = leadership.leader_epoch > state.leader_epoch;
         let is_newer = leadership.partition_epoch > state.partition_epoch;

@@ -2,7 +2,7 @@
 //!
 //! A damaged replica is assigned to the directory `LOST` first, so that a sound one leads;
 //! `node/lost_replicas/` removes the mark when the repair is over. Any replica can be the source,
-//! whatever its role, since each may be damaged in another place.
+//! whatever its role, since each may be damaged in another place. `log/damage/mod.rs` has the stages.
 
 mod scrub;
 mod sources;
@@ -14,27 +14,31 @@ use std::time::Duration;
 use tokio::sync::{Notify, oneshot};
 use tracing::{error, warn};
 
-use self::sources::{Search, Sources};
+use self::sources::Sources;
 use super::directories::assign;
 use crate::broker::BrokerParts;
 use crate::cluster::directory;
 use crate::cluster::records::level;
 use crate::controller::DirectoryAssignment;
-use crate::log::damage::repair::Rewrite;
+use crate::log::damage::rewrite::Rewrite;
+use crate::log::damage::search::Found;
 use crate::log::damage::{Damage, DamageKind};
-use crate::log::{Log, LogError};
+use crate::log::{Log, LogError, Ticket};
 use crate::log_manager::LogHolder;
 use crate::partition::Partition;
 use crate::sys::clock::within;
+use crate::sys::removal::Order;
 use crate::sys::tasks::DiskTask;
 use crate::sys::thread::Priority;
-use crate::types::{BrokerId, Offset};
+use crate::types::{BrokerId, Offset, SortedMap};
 
 /// The first pause before a repair is tried again. It doubles up to the longest.
 const FIRST_PAUSE: Duration = Duration::from_millis(20);
 const LONGEST_PAUSE: Duration = Duration::from_secs(1);
 /// Interval between searches for batches that no replica had. One may have been restored.
 const SEARCH_INTERVAL: Duration = Duration::from_secs(30);
+/// A replica whose repair has written in vain is left alone for a second for each so many bytes.
+const WASTED_BYTES_PER_SECOND: u64 = 8 << 20;
 /// A repair that takes less is not worth a warning.
 const FIRST_WARNING: Duration = Duration::from_secs(5);
 /// A repair does not wait longer for the controller.
@@ -80,6 +84,7 @@ async fn repair_all(parts: &BrokerParts) {
     parts.log_store.directories().iter().for_each(|it| it.health().report_repairs(&wanted));
     let (mut damaged, mut is_new, mut pause) = (Vec::new(), true, FIRST_PAUSE);
     let mut next_warning = parts.clock.monotonic() + FIRST_WARNING;
+    let mut resting = SortedMap::new();
     loop {
         if is_new {
             if damaged.is_empty() {
@@ -98,13 +103,14 @@ async fn repair_all(parts: &BrokerParts) {
             Box::pin(step_aside(parts, &damaged)).await;
         }
         let (mut sources, mut is_pending) = (Sources::new(parts), false);
+        resting.retain(|_, until| *until > parts.clock.monotonic());
         for partition in &damaged {
-            if let Err(error) = Box::pin(repair(partition, &mut sources)).await {
-                warn!("Cannot repair {} now: {error}", partition.name());
+            if !resting.contains_key(partition.name()) {
+                let rest = Box::pin(attempt(partition, &mut sources)).await;
+                resting.insert(partition.name().clone(), parts.clock.monotonic() + rest);
             }
-            let is_open = |log: &mut Log| {
-                log.check_online().is_ok() && log.damage().any(|it| !it.has_no_copy)
-            };
+            let is_open =
+                |log: &mut Log| log.check_online().is_ok() && log.damage().any(Damage::is_pending);
             is_pending |= with_log(partition, is_open) == Some(true);
         }
         drop(sources);
@@ -112,8 +118,8 @@ async fn repair_all(parts: &BrokerParts) {
         if let Some(first) = damaged.first().filter(|_| is_pending && now >= next_warning) {
             next_warning = now + SEARCH_INTERVAL;
             warn!(
-                "The repair of {} waits until its other replicas run and have the records. If all run, \
-                 see \"Without a sound copy\" in docs/storage.md",
+                "The repair of {} waits for other replicas that have the records, or for space. See \
+                 \"Damaged files\" in docs/storage.md",
                 first.name()
             );
         }
@@ -144,124 +150,159 @@ async fn step_aside(parts: &BrokerParts, damaged: &[Arc<Partition>]) {
     }
 }
 
-#[derive(Debug, thiserror::Error)]
-enum RepairError {
-    #[error(transparent)]
-    Log(#[from] LogError),
-    #[error(transparent)]
-    Io(#[from] io::Error),
+/// Asks the other replicas once for all that is damaged in a log. Returns the time to wait at least
+/// before the next attempt.
+async fn attempt(partition: &Partition, sources: &mut Sources<'_>) -> Duration {
+    let Some(others) = sources.others(partition) else { return Duration::ZERO };
+    let mut repair = Repair { partition, others, sources, wasted: 0 };
+    let done = repair.run().await;
+    let rest = Duration::from_secs(repair.wasted / WASTED_BYTES_PER_SECOND);
+    let Err(error) = done else { return rest };
+    warn!("Cannot repair {} now: {error}", partition.name());
+    rest.max(SEARCH_INTERVAL)
 }
 
-/// Asks the other replicas once for all that is damaged in a log.
-async fn repair(partition: &Partition, sources: &mut Sources<'_>) -> Result<(), RepairError> {
-    let Some(others) = sources.others(partition) else { return Ok(()) };
-    let mut next = Offset(i64::MIN);
-    while let Some(mut rewrite) =
-        with_log(partition, |log| log.begin_rewrite(next)).transpose()?.flatten()
-    {
+struct Repair<'a, 's> {
+    partition: &'a Partition,
+    others: Vec<BrokerId>,
+    sources: &'a mut Sources<'s>,
+    /// Number of bytes in rewrites that have replaced nothing.
+    wasted: u64,
+}
+
+impl Repair<'_, '_> {
+    /// Calls `act` with the log; the default if the replica is gone.
+    fn with_log<T: Default>(
+        &self,
+        act: impl FnOnce(&mut Log) -> Result<T, LogError>,
+    ) -> io::Result<T> {
+        with_log(self.partition, act).unwrap_or_else(|| Ok(T::default())).map_err(io::Error::other)
+    }
+
+    async fn run(&mut self) -> io::Result<()> {
+        let is_dispute = |damage: &&Damage| damage.kind == DamageKind::Epoch;
+        let disputes: Vec<_> =
+            self.with_log(|log| Ok(log.damage().filter(is_dispute).cloned().collect()))?;
+        for dispute in disputes {
+            let (copies, has_all) = self
+                .sources
+                .headers((self.partition, &self.others), dispute.offsets.end + -1)
+                .await;
+            self.with_log(|log| log.settle_epochs(&dispute, &copies, has_all))?;
+        }
+        let mut next = Offset(i64::MIN);
+        while let Some(mut rewrite) = self.with_log(|log| log.begin_rewrite(next))? {
+            next = rewrite.damage.first().map_or(next, |damage| damage.base) + 1;
+            let refuted = rewrite.refuted();
+            // An error on a file that was replaced meanwhile means nothing.
+            if !self.with_log(|log| Ok(log.honours(&rewrite.ticket)))? {
+                continue;
+            }
+            let refuted = refuted?;
+            if self.with_log(|log| log.confirm(&mut rewrite, &refuted))? {
+                let done = self.repair_segment(&mut rewrite).await;
+                self.wasted += rewrite.cost;
+                done?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn repair_segment(&mut self, rewrite: &mut Rewrite) -> io::Result<()> {
         let (mut missing, mut different) = (Vec::new(), Vec::new());
         for damage in rewrite.damage.clone() {
-            next = damage.base + 1;
-            match sources.fetch((partition, &others), &damage, &mut rewrite).await? {
-                Search::Complete => rewrite.commit_patch(&damage)?,
-                Search::Partly => rewrite.commit_prefix(&damage),
-                search => {
-                    rewrite.undo_patch()?;
-                    missing.extend((search == Search::Nowhere).then(|| damage.clone()));
-                    different.extend((search == Search::Different).then_some(damage));
-                }
+            match self.sources.fetch((self.partition, &self.others), &damage, rewrite).await? {
+                Found::Nowhere => missing.push(damage),
+                Found::Different => different.push(damage),
+                Found::All | Found::Partly | Found::Unanswered => {}
             }
         }
         if !(rewrite.replaced.is_empty() && rewrite.shortened.is_empty()) {
-            let repaired = rewrite.replaced.clone();
-            replace(partition, &mut rewrite, &repaired)?;
-            continue;
+            return self.replace(rewrite, &rewrite.replaced.clone());
         }
-        if !different.is_empty() && copy_whole(partition, sources, &others, &different).await? {
+        rewrite.abandon();
+        if !different.is_empty() && self.copy_whole(&rewrite.ticket, &different).await? {
             return Ok(());
         }
         // A gap is not accepted while another replica has records in it.
         missing.extend(different.into_iter().filter(|damage| damage.kind != DamageKind::Gap));
-        let is_current = with_log(partition, |log| log.awaits(&rewrite)) == Some(true);
-        if let Some(damage) = missing.iter().find(|it| is_current && !it.has_no_copy) {
-            give_up(partition, damage, sources.has_leader(partition))?;
+        let Some(damage) = missing.iter().find(|it| it.is_pending()) else { return Ok(()) };
+        if damage.kind == DamageKind::Torn && !self.partition.has_matched_leader() {
+            // A leader may yet have the log truncated before the hole.
+            let ends = !self.sources.has_leader(self.partition);
+            return if ends {
+                self.partition.cut_at_torn(&rewrite.ticket).map_err(io::Error::other)
+            } else {
+                Ok(())
+            };
         }
+        self.with_log(
+            |log| if log.honours(&rewrite.ticket) { give_up(log, damage) } else { Ok(()) },
+        )
     }
-    Ok(())
-}
 
-/// Replaces all closed segments of a compacted log by those of one other replica; false if none has
-/// them all.
-async fn copy_whole(
-    partition: &Partition,
-    sources: &mut Sources<'_>,
-    others: &[BrokerId],
-    damage: &[Damage],
-) -> Result<bool, RepairError> {
-    for source in others.chunks(1) {
-        let Some(mut rewrite) = with_log(partition, |log| log.begin_whole_rewrite()).flatten()
-        else {
-            break;
-        };
-        let Some(all) = rewrite.damage.first().cloned() else { break };
-        if sources.fetch((partition, source), &all, &mut rewrite).await? == Search::Complete {
-            rewrite.commit_patch(&all)?;
-            return replace(partition, &mut rewrite, damage).map(|()| true);
-        }
-    }
-    Ok(false)
-}
-
-fn replace(
-    partition: &Partition,
-    rewrite: &mut Rewrite,
-    repaired: &[Damage],
-) -> Result<(), RepairError> {
-    rewrite.finish()?;
-    let replace = |log: &mut Log| {
-        if log.awaits(rewrite) {
-            let unreported =
-                repaired.iter().filter(|it| it.kind == DamageKind::Gap && !log.is_loss(it));
-            unreported.for_each(|damage| log.health().note_damage(log.dir(), damage));
-            log.finish_rewrite(rewrite)?;
-            for damage in repaired {
-                warn!("Repaired {} from other replicas: {damage}", log.dir().display());
+    /// Replaces all closed segments of a compacted log by those of one other replica; false if none has
+    /// them all. `ticket` is for the segment with the damage.
+    async fn copy_whole(&mut self, ticket: &Ticket, damage: &[Damage]) -> io::Result<bool> {
+        for source in self.others.clone() {
+            let begin =
+                |log: &mut Log| Ok(log.begin_whole_rewrite().filter(|_| log.honours(ticket)));
+            let Some(mut rewrite) = self.with_log(begin)? else { break };
+            let Some(all) = rewrite.damage.first().cloned() else { break };
+            let found = self.sources.fetch((self.partition, &[source]), &all, &mut rewrite).await;
+            let done = found.and_then(|found| match found {
+                Found::All => self.replace(&mut rewrite, damage).map(|()| true),
+                _ => Ok(false),
+            });
+            self.wasted += rewrite.cost;
+            if done? {
+                return Ok(true);
             }
         }
-        Ok(())
-    };
-    with_log(partition, replace).unwrap_or(Ok(()))
+        Ok(false)
+    }
+
+    fn replace(&self, rewrite: &mut Rewrite, repaired: &[Damage]) -> io::Result<()> {
+        rewrite.finish()?;
+        let store = &self.sources.parts.log_store;
+        self.with_log(|log| {
+            // A move must not continue its copy with segments that are compacted differently.
+            if let Some(future) =
+                store.future_of(self.partition.name()).filter(|_| rewrite.is_whole)
+            {
+                future
+                    .lock()
+                    .truncate_fully_and_start_at(log.log_start_offset(), Order::Derived)?;
+            }
+            if log.finish_rewrite(rewrite)? {
+                rewrite.cost = 0;
+                for damage in repaired {
+                    if !log.is_loss(damage) {
+                        log.health().note_damage(log.dir(), damage);
+                    }
+                    warn!("Repaired {} from other replicas: {damage}", log.dir().display());
+                }
+            }
+            Ok(())
+        })
+    }
 }
 
-/// Decides about damage for which no replica has the batches.
-fn give_up(partition: &Partition, damage: &Damage, has_leader: bool) -> Result<(), LogError> {
-    let current = partition.offsets().leader_epoch;
-    if with_log(partition, |log| log.restore_epochs(damage, current)).transpose()? == Some(true) {
-        return Ok(());
-    }
-    if damage.kind == DamageKind::Torn && !partition.has_matched_leader() {
-        // A leader may yet have the log truncated before the hole.
-        return if has_leader { Ok(()) } else { partition.cut_at_torn() };
-    }
-    let give_up = |log: &mut Log| {
-        let (dir, after) = (log.dir().display(), damage.offsets.end);
-        match damage.kind {
-            DamageKind::Gap if log.is_loss(damage) => {
-                error!("No replica has what is missing in {dir}, so consumers skip it: {damage}");
-            }
-            DamageKind::Gap => {
-                warn!(
-                    "No replica has what is missing in {dir}, so it counts as compacted: {damage}"
-                );
-            }
-            DamageKind::Epoch => {}
-            DamageKind::Corrupt | DamageKind::Torn => error!(
-                "No replica has a sound copy of what is damaged in {dir}: {damage}. The files stay, \
-                 and consumers and new replicas stop there. Restore the file, let consumers go on at \
-                 offset {after}, or stop the node and run `ottla storage verify --discard-damaged`"
-            ),
+/// Applies that no replica has the batches for a hole.
+fn give_up(log: &mut Log, damage: &Damage) -> Result<(), LogError> {
+    let (dir, after) = (log.dir().display(), damage.offsets.end);
+    match damage.kind {
+        DamageKind::Gap if log.is_loss(damage) => {
+            error!("No replica has what is missing in {dir}, so consumers skip it: {damage}");
         }
-        log.give_up(damage)
-    };
-    with_log(partition, give_up).unwrap_or(Ok(()))
+        DamageKind::Gap => {
+            warn!("No replica has what is missing in {dir}, so it counts as compacted: {damage}");
+        }
+        _ => error!(
+            "No replica has a sound copy of what is damaged in {dir}: {damage}. The files stay, and \
+             consumers and new replicas stop there. Restore the file, let consumers go on at offset \
+             {after}, or stop the node and run `ottla storage verify --discard-damaged`"
+        ),
+    }
+    log.give_up(damage)
 }

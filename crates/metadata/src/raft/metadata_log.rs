@@ -384,6 +384,7 @@ fn log_options(options: &MetadataLogOptions) -> LogOptions {
         config: Arc::new(config),
         kind: LogKind::Metadata,
         topic_id: Some(METADATA_TOPIC_ID),
+        leader_epoch: None,
         clean: false,
         recovery_point: Some(Offset::ZERO),
         log_start: Offset::ZERO,

@@ -25,6 +25,7 @@ pub(crate) fn replica(id: i32, config: LogConfig) -> Arc<Partition> {
         config: Arc::new(config),
         kind: LogKind::Partition,
         topic_id: Some(TopicId::from_u128(7)),
+        leader_epoch: None,
         clean: false,
         recovery_point: Some(Offset::ZERO),
         log_start: Offset::ZERO,

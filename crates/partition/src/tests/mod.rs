@@ -41,6 +41,7 @@ fn partition_on(disk: &MemoryDisk, config: LogConfig) -> Arc<Partition> {
         config: Arc::new(config),
         kind: LogKind::Partition,
         topic_id: Some(topic_id),
+        leader_epoch: None,
         clean: false,
         recovery_point: Some(Offset::ZERO),
         log_start: Offset::ZERO,

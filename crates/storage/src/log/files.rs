@@ -90,13 +90,29 @@ pub struct Folder {
     /// Counts operations that change names in it.
     changes: AtomicU64,
     generations: AtomicU64,
+    /// Shared with each job that writes `.cleaned` files in it. Two would use the same names.
+    writers: Arc<()>,
 }
 
 impl Folder {
     /// The directory at `path`, whose names may not be durable.
     pub fn new(files: &Arc<OpenFiles>, path: PathBuf) -> Arc<Self> {
-        let generations = AtomicU64::new(0);
-        Arc::new(Self { files: files.clone(), path, changes: AtomicU64::new(1), generations })
+        Arc::new(Self {
+            files: files.clone(),
+            path,
+            changes: AtomicU64::new(1),
+            generations: AtomicU64::new(0),
+            writers: Arc::default(),
+        })
+    }
+
+    /// For a job that writes `.cleaned` files, until it has removed or renamed them.
+    pub fn add_writer(&self) -> Arc<()> {
+        Arc::clone(&self.writers)
+    }
+
+    pub fn has_writer(&self) -> bool {
+        Arc::strong_count(&self.writers) > 1
     }
 
     /// A number that no other segment in it has had.

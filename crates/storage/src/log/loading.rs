@@ -9,7 +9,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use super::damage::gaps::{GAP_CHECKPOINT, KnownGaps};
-use super::damage::repair::{REPAIR_MARKER, RepairMarker};
+use super::damage::rebuild::{REPAIR_MARKER, RepairMarker};
 use super::file_names::{
     FileKind, LEADER_EPOCH_CHECKPOINT, PARTITION_METADATA, Phase, SegmentFile,
 };
@@ -38,8 +38,10 @@ pub(super) struct Loader {
     pub(super) marker: Option<RepairMarker>,
     /// A segment with a hole has transactions.
     pub(super) has_transactions: bool,
-    /// The base offset of the batch that was checked last.
-    pub(super) last_batch: Offset,
+    /// See [`Log::set_leader_epoch`].
+    pub(super) leader_epoch: LeaderEpoch,
+    /// The segments with a batch for which the file had another epoch.
+    pub(super) disputed: Vec<Offset>,
     /// See [`Log::confirmed_epoch`].
     pub(super) unconfirmed_epoch: LeaderEpoch,
     pub(super) gaps: KnownGaps,
@@ -107,23 +109,10 @@ impl Loader {
             }
             other => other?,
         };
-        let mut report = RecoveryReport::default();
-        let loaded = if lists(entries, LEADER_EPOCH_CHECKPOINT) {
-            let end = options.recovery_point.filter(|end| options.clean && *end > Offset::ZERO);
-            EpochFile::load(&folder).and_then(|file| file.within(end))
-        } else if segments.values().any(|segment| segment.size() > 0) {
-            Err(io::Error::new(io::ErrorKind::InvalidData, "leader-epoch-checkpoint is missing"))
-        } else {
-            Ok(EpochFile::new(&folder))
-        };
-        let epochs = match loaded {
-            Err(error) if is_damage(&error) => {
-                tracing::warn!(dir = %folder.path.display(), %error, "rebuilding the leader epochs");
-                report.epochs_rebuilt = true;
-                EpochFile::empty(&folder)
-            }
-            other => other?,
-        };
+        let has_records = segments.values().any(|segment| segment.size() > 0);
+        let epochs = load_epochs(&folder, entries, &options, has_records)?;
+        let report = RecoveryReport { epochs_rebuilt: epochs.is_none(), ..Default::default() };
+        let epochs = epochs.unwrap_or_else(|| EpochFile::empty(&folder));
         let reached = snapshots.iter().max().copied().filter(|_| options.clean);
         let tracked = options.kind == LogKind::Partition;
         let expiration_ms = (!has_replicas).then_some(options.producer_expiration_ms);
@@ -132,6 +121,8 @@ impl Loader {
             lists(entries, REPAIR_MARKER).then(|| RepairMarker::read(&folder)).transpose()?;
         let gaps = lists(entries, GAP_CHECKPOINT).then(|| KnownGaps::read(&folder)).transpose()?;
         let gaps = gaps.unwrap_or_default();
+        let leader_epoch = options.leader_epoch.filter(|it| topic_id.is_none_or(|id| id == it.0));
+        let leader_epoch = leader_epoch.map_or(LeaderEpoch(i32::MAX), |(_, epoch)| epoch);
         let mut loader = Self {
             folder,
             options,
@@ -142,7 +133,8 @@ impl Loader {
             has_replicas,
             marker,
             has_transactions: false,
-            last_batch: Offset::NONE,
+            leader_epoch,
+            disputed: Vec::new(),
             unconfirmed_epoch: LeaderEpoch::NONE,
             gaps,
         };
@@ -162,7 +154,9 @@ impl Loader {
             log_end = loader.recover()?;
         }
         loader.report.lacks_end = reached > Some(log_end);
+        let disputed = std::mem::take(&mut loader.disputed);
         let (mut log, report) = loader.into_log(log_end, topic_id)?;
+        disputed.into_iter().try_for_each(|base| log.examine_epochs(base))?;
         missing.into_iter().try_for_each(|base| log.note_missing_segment(base))?;
         Ok((log, report))
     }
@@ -221,6 +215,8 @@ impl Loader {
             retired: false,
             incomplete: None,
             gaps: self.gaps,
+            suspect: Offset::NONE,
+            leader_epoch: self.leader_epoch,
             unconfirmed_epoch: self.unconfirmed_epoch,
             following: None,
             tiered: Default::default(),
@@ -237,6 +233,30 @@ impl Loader {
             sync_segments(&mut log)?;
         }
         Ok((log, self.report))
+    }
+}
+
+/// `None` if the file is damaged or missing.
+fn load_epochs(
+    folder: &Arc<Folder>,
+    entries: &[Entry],
+    options: &LogOptions,
+    has_records: bool,
+) -> io::Result<Option<EpochFile>> {
+    let loaded = if lists(entries, LEADER_EPOCH_CHECKPOINT) {
+        let end = options.recovery_point.filter(|end| options.clean && *end > Offset::ZERO);
+        EpochFile::load(folder).and_then(|file| file.within(end))
+    } else if has_records {
+        Err(io::Error::new(io::ErrorKind::InvalidData, "leader-epoch-checkpoint is missing"))
+    } else {
+        Ok(EpochFile::new(folder))
+    };
+    match loaded {
+        Err(error) if is_damage(&error) => {
+            tracing::warn!(dir = %folder.path.display(), %error, "rebuilding the leader epochs");
+            Ok(None)
+        }
+        other => other.map(Some),
     }
 }
 

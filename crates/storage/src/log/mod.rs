@@ -131,6 +131,8 @@ pub struct LogOptions {
     pub kind: LogKind,
     /// The topic that it must belong to. Written to `partition.metadata` if that does not exist.
     pub topic_id: Option<TopicId>,
+    /// The leader epoch of its partition according to the metadata, if it belongs to this topic.
+    pub leader_epoch: Option<(TopicId, LeaderEpoch)>,
     /// It was closed cleanly, so nothing must be checked.
     pub clean: bool,
     /// Up to where the log was synced, according to the checkpoint. `None` if the checkpoint does
@@ -202,8 +204,12 @@ pub struct Log {
     /// All files are as a clean shutdown requires.
     settled: bool,
     retired: bool,
-    incomplete: Option<Box<damage::repair::RepairMarker>>,
+    incomplete: Option<Box<damage::rebuild::RepairMarker>>,
     gaps: damage::gaps::KnownGaps,
+    /// See [`Self::suspect`]; else -1.
+    suspect: Offset,
+    /// The leader epoch of its partition, which no batch can exceed; the highest if it is unknown.
+    leader_epoch: LeaderEpoch,
     /// An epoch that only the header of the last batch has, which no checksum covers; else -1.
     unconfirmed_epoch: LeaderEpoch,
     /// `None` unless its replica follows.
@@ -250,6 +256,16 @@ impl Log {
         self.check_online()?;
         self.epochs.note(epoch, start);
         Ok(())
+    }
+
+    /// Notes the leader epoch of its partition.
+    pub fn set_leader_epoch(&mut self, epoch: LeaderEpoch) {
+        self.leader_epoch = epoch;
+    }
+
+    /// That epoch with the topic's id, as [`LogOptions`] take them.
+    pub fn leader_epoch(&self) -> Option<(TopicId, LeaderEpoch)> {
+        self.topic_id.map(|topic_id| (topic_id, self.leader_epoch))
     }
 
     /// Producer state: last sequence numbers and open transactions.

@@ -9,8 +9,8 @@
 use std::io::{self, IoSlice};
 use std::ops::{ControlFlow, Range};
 
-use super::damage::epoch_scan::note_epochs;
-use super::damage::walk::{DamagedRange, SegmentWalk, WalkedBatch};
+use super::damage::epochs::EpochVote;
+use super::damage::walk::{SegmentWalk, WalkedBatch};
 use super::damage::{Damage, DamageKind, Trust};
 use super::epochs::Epochs;
 use super::file_names::Phase;
@@ -18,14 +18,13 @@ use super::loading::Loader;
 use super::producer_files::ProducerFiles;
 use super::scan::{BatchAt, walk_sound};
 use super::segment::{Appended, IndexRules, Segment};
-use super::side_files::EpochFile;
 use super::{LogKind, LogOptions};
 use crate::records::append_plan::BatchFacts;
 use crate::records::batch::{BatchHeader, BatchView, MAGIC_V2};
 use crate::sys::disk::DiskFile;
 use crate::sys::page_cache::OnMiss;
 use crate::sys::removal::{Finding, Order};
-use crate::types::{LeaderEpoch, Offset};
+use crate::types::Offset;
 
 /// What had to be done to open a log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -61,7 +60,9 @@ impl Loader {
         if !self.report.epochs_rebuilt {
             return Ok(());
         }
-        note_epochs(&mut self.segments.values(), &Epochs::default(), &mut self.epochs)?;
+        let mut vote = EpochVote::new(&Epochs::default(), Offset(i64::MIN), self.leader_epoch);
+        self.segments.values().try_for_each(|segment| vote.see_segment(segment))?;
+        self.epochs.replace(&vote.result());
         self.epochs.write()
     }
 
@@ -82,11 +83,11 @@ impl Loader {
         let torn_from =
             if clean { Offset(i64::MAX) } else { self.options.recovery_point.unwrap_or(last) };
         let torn_from = self.marker.map_or(torn_from, |marker| marker.torn_from.min(torn_from));
-        // The file with the epochs can be older or newer than the batches that follow.
-        let epochs_before = self.epochs.clone();
-        // No batch here has those of remote records.
+        // The file with the epochs can be older or newer than the unsynced batches. No batch here has
+        // those of remote records.
         let first = self.segments.keys().next().filter(|_| self.options.config.tiering.is_some());
-        self.epochs.truncate_from_end(first.map_or(unsynced, |first| unsynced.max(*first)));
+        let from = first.map_or(unsynced, |first| unsynced.max(*first));
+        let mut vote = EpochVote::new(self.epochs.get(), from, self.leader_epoch);
         let marked = self.marker.map(|marker| self.segments.range(..=marker.from).next_back());
         let marked = marked.map(|found| found.map_or(Offset::ZERO, |(base, _)| *base));
         let mut doubtful = marked.map_or(unsynced, |from| from.min(unsynced));
@@ -113,7 +114,7 @@ impl Loader {
                 self.report.segments_checked += 1;
                 break;
             }
-            match self.check_segment(base, torn_from, epochs_before.get())? {
+            match self.check_segment(base, torn_from, &mut vote)? {
                 Checked::Kept => {}
                 Checked::Incomplete => {
                     self.delete_after(base)?;
@@ -127,19 +128,16 @@ impl Loader {
                 }
             }
         }
-        let log_end = self.drop_if_before(log_start)?;
-        self.finish_producers(log_end)?;
+        let epochs = vote.result();
         // The file gets an epoch before its first batch is written.
-        if let Some(last) =
-            self.epochs.get().latest().filter(|it| it.start_offset == self.last_batch)
-            && epochs_before.get().entries().iter().all(|known| known.epoch != last.epoch)
+        if let Some(last) = epochs.latest().filter(|it| it.start_offset == vote.last_batch)
+            && self.epochs.get().entries().iter().all(|known| known.epoch != last.epoch)
         {
             self.unconfirmed_epoch = last.epoch;
         }
-        if self.epochs.get() == epochs_before.get() {
-            // Nothing to write.
-            self.epochs = epochs_before;
-        }
+        self.epochs.replace(&epochs);
+        let log_end = self.drop_if_before(log_start)?;
+        self.finish_producers(log_end)?;
         self.epochs.write()?;
         Ok(log_end)
     }
@@ -151,12 +149,12 @@ impl Loader {
         last.is_some_and(|(last, segment)| *last == base && segment.is_blank())
     }
 
-    /// Reads all batches of a segment and rebuilds its indexes. `known` are the epochs in their file.
+    /// Reads all batches of a segment and rebuilds its indexes.
     fn check_segment(
         &mut self,
         base: Offset,
         torn_from: Offset,
-        known: &Epochs,
+        vote: &mut EpochVote,
     ) -> io::Result<Checked> {
         let now = self.options.clock.wall();
         let log_start = self.options.log_start;
@@ -175,33 +173,32 @@ impl Loader {
         }
         let mut walk = segment.walk(following)?;
         walk.unsynced_from = torn_from;
-        walk.known_epochs = known.clone();
-        walk.keeps_strays = !self.has_replicas;
         if self.has_replicas && following.is_none() && self.marker.is_none() {
             // A copy of a compacted log can end after a gap.
             let LogOptions { recovery_point, high_watermark, cleaned_to, .. } = self.options;
             let reached = [recovery_point, cleaned_to].into_iter().flatten();
             walk.confirmed_end = self.gaps.cleaned_to(reached.fold(high_watermark, Ord::max));
         }
-        let (mut next, before) = (base, &mut self.last_batch);
+        let (mut next, mut is_disputed) = (base, false);
         let has_transactions = rebuild.run(segment, &mut walk, &mut self.producers, |header| {
-            note_epoch(&mut self.epochs, known, header, *before, next);
-            (*before, next) = (header.base_offset, header.next_offset());
+            is_disputed |= vote.see(header);
+            next = header.next_offset();
         })?;
+        let is_partition = self.options.kind == LogKind::Partition;
+        self.disputed.extend((is_disputed && is_partition).then_some(base));
         let mut holes = walk.damaged().to_vec();
-        let is_cut = |hole: &DamagedRange| {
+        let is_cut = |hole: &Damage| {
             hole.offsets.start >= stops_from || following.is_none() && hole.bytes.end == size
         };
         let cut = holes.iter().position(is_cut).and_then(|at| holes.drain(at..).next());
         if let Some(cut) = &cut {
             let is_torn_end = cut.bytes.end == size && cut.offsets.start >= torn_from;
-            let is_kept = !is_torn_end && self.options.kind == LogKind::Partition;
+            let is_kept = !is_torn_end && is_partition;
             if is_kept {
                 segment.copy_aside(cut.bytes.start..size, Finding::Damage)?;
-                let what = Damage::new(DamageKind::Corrupt, base, cut.clone());
                 self.options
                     .health
-                    .note_damage(&self.folder.path, format_args!("{what}. The log ends there"));
+                    .note_damage(&self.folder.path, format_args!("{cut}. The log ends there"));
             }
             let why = if is_kept { Order::SetAside } else { Order::InterruptedWrite };
             segment.cut(cut.bytes.start, why)?;
@@ -229,7 +226,7 @@ impl Loader {
     fn note_holes(
         &mut self,
         base: Offset,
-        mut holes: Vec<DamagedRange>,
+        mut holes: Vec<Damage>,
         gap: Option<Range<Offset>>,
         torn_from: Offset,
     ) -> Checked {
@@ -244,23 +241,19 @@ impl Loader {
             if offsets.start < torn_from {
                 self.report.has_hole = true;
             } else if self.has_replicas {
-                holes.push(DamagedRange { bytes: segment.size()..segment.size(), offsets });
+                holes.push(Damage::gap(segment, offsets));
             } else {
                 checked = Checked::Incomplete;
             }
         }
+        for hole in holes.iter_mut().filter(|hole| hole.offsets.start >= torn_from) {
+            hole.kind = DamageKind::Torn;
+        }
         // Producer state and epochs were derived without these records, so they wait for the repair.
         let gap = unexplained.filter(|gap| holes.iter().all(|hole| hole.offsets != *gap));
-        let gap =
-            gap.map(|offsets| DamagedRange { bytes: segment.size()..segment.size(), offsets });
-        self.report.has_hole |= !holes.is_empty() || gap.is_some();
-        let damage = holes.into_iter().map(|hole| {
-            let is_torn = hole.offsets.start >= torn_from;
-            Damage::new(if is_torn { DamageKind::Torn } else { DamageKind::Corrupt }, base, hole)
-        });
-        segment.add_damage(
-            damage.chain(gap.map(|it| Damage::new(DamageKind::Gap, base, it))).collect(),
-        );
+        holes.extend(gap.map(|gap| Damage::gap(segment, gap)));
+        self.report.has_hole |= !holes.is_empty();
+        segment.add_damage(holes);
         segment.set_trust(trust);
         checked
     }
@@ -269,12 +262,8 @@ impl Loader {
     fn is_unexplained(&self, base: Offset, gap: &Range<Offset>) -> bool {
         let LogOptions { config, log_start, cleaned_to, .. } = &self.options;
         let cleaned_to = self.gaps.cleaned_to(cleaned_to.unwrap_or(Offset::ZERO));
-        self.has_replicas
-            && !config.cleanup_policy.compact
-            && gap.start >= cleaned_to
-            && gap.end > *log_start
-            && gap.end - base <= i64::from(i32::MAX)
-            && !self.gaps.explain(gap)
+        let unexplained = self.gaps.unexplained(base, gap.clone(), *log_start, cleaned_to);
+        self.has_replicas && !config.cleanup_policy.compact && unexplained.as_ref() == Some(gap)
     }
 
     /// True if a power failure has taken the unsynced end of the segment at `base`, which ends at
@@ -429,40 +418,6 @@ fn replay_batches(segment: &Segment, producers: &mut ProducerFiles, end: Offset)
         if goes_on { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
     })?;
     replayed
-}
-
-/// Adds the epoch of a batch, and those of `known` that begin in a hole before it. The previous batch
-/// has the offsets from `before` to below `next`.
-fn note_epoch(
-    epochs: &mut EpochFile,
-    known: &Epochs,
-    header: &BatchHeader,
-    before: Offset,
-    next: Offset,
-) {
-    let (epoch, first) = (header.leader_epoch, header.base_offset);
-    if header.magic != MAGIC_V2 {
-        return;
-    }
-    // The walk cannot see that the epoch of the last batch in a segment is too high.
-    if let Some(last) = epochs.get().latest().filter(|it| it.start_offset == before)
-        && last.epoch > epoch
-        && known.epoch_for_offset(before) != Some(last.epoch)
-    {
-        epochs.truncate_from_end(before);
-        let between = epochs.get().latest().map_or(LeaderEpoch(0), |it| it.epoch)..=epoch;
-        if let Some(stored) = known.epoch_for_offset(before).filter(|it| between.contains(it)) {
-            epochs.note(stored, before);
-        }
-    }
-    let skipped = if first > next { known.entries() } else { &[] };
-    let skipped =
-        skipped.iter().filter(|it| (next..first).contains(&it.start_offset) && it.epoch <= epoch);
-    for (epoch, start) in skipped.map(|it| (it.epoch, it.start_offset)).chain([(epoch, first)]) {
-        if epochs.get().latest().is_none_or(|latest| epoch > latest.epoch) {
-            epochs.note(epoch, start);
-        }
-    }
 }
 
 /// Why the last segment must be checked after a clean shutdown at `closed_at`, if it must.

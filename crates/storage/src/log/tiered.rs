@@ -14,7 +14,7 @@ use std::io;
 use std::sync::Arc;
 
 use super::damage::check::{SegmentCheck, unless_damaged};
-use super::damage::epoch_scan::note_epochs;
+use super::damage::epochs::EpochVote;
 use super::epochs::Epochs;
 use super::file_names::{FileKind, segment_file};
 use super::files::Folder;
@@ -22,7 +22,6 @@ use super::flush::Flush;
 use super::producer_files::{read_snapshot, write_spare_snapshot};
 use super::recovery::replay_segment;
 use super::segment::Segment;
-use super::side_files::EpochFile;
 use super::snapshot::{self, SnapshotEntry};
 use super::{Log, LogError};
 use crate::records::batch::MAGIC_V2;
@@ -121,26 +120,21 @@ impl Log {
         self.check_online()?;
         let known = self.epochs().clone();
         let end = known.earliest().map_or(self.log_end, |first| first.start_offset);
-        let (mut found, mut segments) = (EpochFile::new(&self.folder), Vec::new());
-        for segment in self.segments().take_while(|segment| segment.base() < end) {
-            let first = unless_damaged(segment.find(segment.base(), OnMiss::Wait));
+        let limit = known.earliest().map_or(self.leader_epoch, |first| first.epoch);
+        let mut vote = EpochVote::new(&Epochs::default(), Offset(i64::MIN), limit);
+        let seen = self.segments().take_while(|it| it.base() < end).try_for_each(|segment| {
+            let first = unless_damaged(segment.find(segment.base(), OnMiss::Wait))?.flatten();
             // Messages of the old formats have none, and would be scanned again in each round.
-            if first
-                .map_err(|error| self.explain(error))?
-                .flatten()
-                .is_some_and(|it| it.header.magic == MAGIC_V2)
-            {
-                segments.push(segment);
-            }
+            let has_epochs = first.is_some_and(|it| it.header.magic == MAGIC_V2);
+            if has_epochs { vote.see_segment(segment) } else { Ok(()) }
+        });
+        seen.map_err(|error| self.explain(error))?;
+        let mut found = vote.result();
+        found.truncate_from_end(end);
+        for entry in known.entries() {
+            found.assign(entry.epoch, entry.start_offset);
         }
-        note_epochs(&mut segments.into_iter(), &known, &mut found)
-            .map_err(|error| self.explain(error))?;
-        // No checksum covers the epoch of a batch. One that is too high would displace all before it.
-        let is_wrong = |epoch| known.earliest().is_some_and(|first| epoch > first.epoch);
-        let wrong = found.get().entries().iter().find(|entry| is_wrong(entry.epoch));
-        found.truncate_from_end(wrong.map_or(end, |entry| entry.start_offset.min(end)));
-        known.entries().iter().for_each(|entry| found.note(entry.epoch, entry.start_offset));
-        self.set_remote_epochs(found.get())?;
+        self.set_remote_epochs(&found)?;
         Ok(*self.epochs() != known)
     }
 

@@ -221,7 +221,7 @@ impl Log {
         });
         let by_age = policy.delete && policy.retention_ms >= 0;
         // The missing records can be younger than the others, and followers adopt the log start.
-        let pending = self.damage().find(|damage| damage.is_unreadable() && !damage.has_no_copy);
+        let pending = self.damage().find(|damage| damage.is_unreadable() && damage.is_pending());
         let high_watermark = pending.map_or(high_watermark, |it| high_watermark.min(it.base));
         let position =
             LogPosition { log_start: self.log_start, log_end: self.log_end, high_watermark };

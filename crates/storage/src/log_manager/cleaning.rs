@@ -39,7 +39,7 @@ impl LogStore {
         self.with_log(&name, |log| {
             let is_durable = log.is_durable(candidate.first_uncleanable);
             let is_ready = is_durable
-                && !log.marks().is_damaged()
+                && log.may_clean(&candidate)
                 && log.expect_gaps_before(candidate.first_uncleanable).is_ok();
             job = is_ready.then(|| log.begin_cleaning(candidate));
         });

@@ -15,7 +15,7 @@ use crate::log::file_names::{
 use crate::log::{Log, LogConfig, LogError, LogOptions, RecoveryReport};
 use crate::sys::hash::HashSet;
 use crate::sys::tasks::spawn_scoped;
-use crate::types::{DirectoryId, Offset, Timestamp, TopicId, TopicPartition};
+use crate::types::{DirectoryId, LeaderEpoch, Offset, Timestamp, TopicId, TopicPartition};
 
 /// Returns the settings of a topic's logs.
 pub type ConfigOf<'c> = dyn Fn(&str) -> Arc<LogConfig> + Sync + 'c;
@@ -61,6 +61,8 @@ pub struct Known<'k> {
     pub directory_of: &'k DirectoryOf<'k>,
     /// True if a log can be repaired from other replicas before it leads.
     pub has_replicas: &'k (dyn Fn(&TopicPartition) -> bool + Sync),
+    /// The topic id and the leader epoch of a partition.
+    pub epoch_of: &'k (dyn Fn(&TopicPartition) -> Option<(TopicId, LeaderEpoch)> + Sync),
 }
 
 /// The checkpoints of a directory.
@@ -101,7 +103,13 @@ impl LogStore {
         topic_of: &TopicOf<'_>,
         directory_of: &DirectoryOf<'_>,
     ) -> Result<LoadReport, StoreError> {
-        self.load_replicas(&Known { config_of, topic_of, directory_of, has_replicas: &|_| false })
+        self.load_replicas(&Known {
+            config_of,
+            topic_of,
+            directory_of,
+            has_replicas: &|_| false,
+            epoch_of: &|_| None,
+        })
     }
 
     /// Opens all logs. Those without a topic according to `topic_of` are stray and are renamed. If
@@ -195,7 +203,7 @@ impl LogStore {
         known: &Known<'_>,
         report: &Mutex<LoadReport>,
     ) {
-        let Known { config_of, topic_of, has_replicas, .. } = *known;
+        let Known { topic_of, has_replicas, .. } = *known;
         let next = AtomicUsize::new(0);
         let current = &found.current;
         let work = || {
@@ -203,7 +211,7 @@ impl LogStore {
                 if !directory.health().is_online() {
                     return;
                 }
-                let options = self.options_for(directory, checkpoints, name, config_of);
+                let options = self.options_for(directory, checkpoints, name, known);
                 let path = directory.path().join(name.to_string());
                 let opened = Log::open_replica(&path, options, has_replicas(name));
                 if opened.as_ref().is_ok_and(|(log, it)| checkpoints.show_loss(name, log, it)) {
@@ -219,7 +227,7 @@ impl LogStore {
             work();
         });
         for (name, path) in &found.futures {
-            let options = self.options_for(directory, checkpoints, name, config_of);
+            let options = self.options_for(directory, checkpoints, name, known);
             self.load_future(directory, name, &directory.path().join(path), options, topic_of);
         }
         if checkpoints.names().any(|name| self.directory_of(name) != Some(directory.id())) {
@@ -232,10 +240,11 @@ impl LogStore {
         directory: &Arc<LogDirectory>,
         checkpoints: &Checkpoints,
         name: &TopicPartition,
-        config_of: &ConfigOf<'_>,
+        known: &Known<'_>,
     ) -> LogOptions {
         let offset = |offsets: &Offsets| offsets.get(name).copied().unwrap_or(Offset::ZERO);
         LogOptions {
+            leader_epoch: (known.epoch_of)(name),
             clean: checkpoints.clean,
             // A log with several segments and no entry was moved here, or was unusable. If it
             // counted as never synced, a gap of compaction would cost all segments after it.
@@ -243,7 +252,7 @@ impl LogStore {
             log_start: offset(&checkpoints.log_starts),
             high_watermark: offset(&checkpoints.high_watermarks),
             cleaned_to: checkpoints.cleaned.get(name).copied(),
-            ..self.log_options(directory, config_of(&name.topic))
+            ..self.log_options(directory, (known.config_of)(&name.topic))
         }
     }
 

@@ -443,6 +443,7 @@ impl LogStore {
             config,
             kind: LogKind::Partition,
             topic_id: None,
+            leader_epoch: None,
             clean: false,
             recovery_point: Some(Offset::ZERO),
             log_start: Offset::ZERO,

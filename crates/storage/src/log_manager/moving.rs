@@ -198,6 +198,7 @@ impl LogStore {
         named.map_err(|error| directory.health().explain(&path, error))?;
         let options = LogOptions {
             topic_id: source.topic_id(),
+            leader_epoch: source.leader_epoch(),
             clean: true,
             recovery_point: Some(copy.log_end_offset()),
             log_start: copy.log_start_offset(),

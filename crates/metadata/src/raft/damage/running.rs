@@ -172,12 +172,9 @@ fn is_sequence(bytes: &[u8], from: Offset) -> bool {
 
 /// True if the batches have the epochs that the log remembers.
 fn has_epochs_of(log: &Log, bytes: &[u8]) -> bool {
-    let entries = log.epochs().entries();
     batches(bytes).flatten().all(|batch| {
         let header = batch.header();
-        let later = entries.partition_point(|entry| entry.start_offset <= header.last_offset());
-        let entry = later.checked_sub(1).and_then(|at| entries.get(at));
-        entry.is_some_and(|entry| entry.epoch == header.leader_epoch)
+        log.epochs().epoch_for_offset(header.last_offset()) == Some(header.leader_epoch)
     })
 }
 

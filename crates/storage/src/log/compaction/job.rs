@@ -2,19 +2,21 @@
 //! are short.
 
 use std::io;
+use std::ops::Range;
+use std::path::Path;
 use std::sync::Arc;
 
 use super::filter::LastOfProducer;
 use super::plan::{Candidate, LogOffsets, first_too_young, is_overdue};
 use crate::log::damage::Trust;
-use crate::log::file_names::Phase;
+use crate::log::file_names::{FileKind, Phase, segment_file};
 use crate::log::files::Folder;
 use crate::log::segment::Segment;
 use crate::log::truncation::DeletedSegment;
 use crate::log::{Log, LogConfig, LogError, Ticket};
 use crate::sys::hash::HashMap;
 use crate::sys::page_cache::OnMiss;
-use crate::sys::removal::Order;
+use crate::sys::removal::{Finding, Order};
 use crate::types::{Offset, ProducerId, Timestamp};
 
 /// The state of a log when its compaction begins.
@@ -26,6 +28,7 @@ pub struct CleaningJob {
     pub(super) config: Arc<LogConfig>,
     /// For no segment, because the job replaces them one group after another.
     ticket: Ticket,
+    _writer: Arc<()>,
     /// What to compact.
     pub(super) candidate: Candidate,
     /// The segments before the first uncleanable offset, with file handles of their own.
@@ -98,6 +101,18 @@ impl Log {
         unstable.map_or(high_watermark, |unstable| unstable.min(high_watermark))
     }
 
+    /// True if `candidate` still describes the log, and no repair is at work on it.
+    pub fn may_clean(&self, candidate: &Candidate) -> bool {
+        let end = candidate.first_uncleanable;
+        let is_same = |now: Candidate| {
+            now.first_dirty == candidate.first_dirty && now.first_uncleanable >= end
+        };
+        !self.marks.is_damaged()
+            && !self.folder.has_writer()
+            && self.segment(end).is_some()
+            && self.cleaning_candidate().ok().flatten().is_some_and(is_same)
+    }
+
     /// Takes the job for `candidate`.
     pub fn begin_cleaning(&self, candidate: Candidate) -> CleaningJob {
         let now = self.clock.wall();
@@ -112,6 +127,7 @@ impl Log {
             folder: self.folder.clone(),
             config: self.config.clone(),
             ticket: self.ticket([]),
+            _writer: self.folder.add_writer(),
             candidate,
             segments: self.closed.range(..until).map(|(_, segment)| view(segment)).collect(),
             later: later.filter(|segment| !segment.aborted().is_empty()).map(view).collect(),
@@ -140,39 +156,40 @@ impl Log {
             return Ok(false);
         }
         compacted.iter_mut().for_each(|segment| segment.set_trust(Trust::Sparse));
-        let replaced = self.swap(compacted, originals);
+        let bases = originals.first().zip(originals.last()).map(|it| it.0.base()..it.1.base() + 1);
+        let replaced = self.swap(compacted, bases.unwrap_or_default(), None);
         self.publish_marks();
         replaced.map(|()| true).map_err(|error| self.explain(error))
     }
 
-    /// Loading relies on the order of the renames: see `loading.rs`.
+    /// Replaces the closed segments with these base offsets. Their batches are deleted, or moved to the
+    /// folder `aside`. Loading relies on the order of the renames: see `loading.rs`.
     pub(in crate::log) fn swap(
         &mut self,
         mut compacted: Vec<Segment>,
-        originals: &[Segment],
+        originals: Range<Offset>,
+        aside: Option<&Path>,
     ) -> io::Result<()> {
         for segment in compacted.iter_mut().rev() {
             segment.rename(Phase::Swap)?;
         }
-        for original in originals {
-            if let Some(segment) = self.closed.get_mut(&original.base()) {
-                segment.mark_deleted(Order::Replaced)?;
-            }
+        let mut bases = Vec::new();
+        for (base, segment) in self.closed.range_mut(originals) {
+            let path = aside.map(|dir| dir.join(segment_file(*base, FileKind::Log)));
+            path.map_or(Ok(()), |path| segment.set_aside(Some(path), Finding::Damage))?;
+            segment.mark_deleted(aside.map_or(Order::Replaced, |_| Order::SetAside))?;
+            bases.push(*base);
         }
+        aside.map_or(Ok(()), |dir| self.folder.files.disk().sync_dir(dir))?;
         for segment in &mut compacted {
             segment.rename(Phase::Live)?;
         }
         let due = self.deletion_time();
-        for original in originals {
-            let old = self.closed.remove(&original.base());
-            self.deleted.extend(old.map(|segment| DeletedSegment { segment: *segment, due }));
+        for old in bases.iter().filter_map(|base| self.closed.remove(base)) {
+            self.deleted.push(DeletedSegment { segment: *old, due });
         }
         self.closed.extend(compacted.into_iter().map(|segment| (segment.base(), segment.into())));
-        for original in originals {
-            if !self.closed.contains_key(&original.base()) {
-                self.producers.forget_snapshot(original.base())?;
-            }
-        }
-        Ok(())
+        bases.retain(|base| !self.closed.contains_key(base));
+        bases.into_iter().try_for_each(|base| self.producers.forget_snapshot(base))
     }
 }

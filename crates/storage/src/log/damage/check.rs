@@ -8,8 +8,9 @@ use std::io;
 use std::sync::Arc;
 
 use super::abort_check::AbortCheck;
+use super::epochs::{dispute, is_disputed};
 use super::gaps::KnownGaps;
-use super::walk::{DamagedRange, PAGE, SegmentWalk, WalkedBatch};
+use super::walk::{PAGE, SegmentWalk, WalkedBatch};
 use super::{Damage, DamageKind, Trust};
 use crate::log::epochs::Epochs;
 use crate::log::file_names::{FileKind, segment_file};
@@ -19,10 +20,9 @@ use crate::log::producer_files::read_snapshot;
 use crate::log::segment::Segment;
 use crate::log::time_index::TimestampOffset;
 use crate::log::{Log, LogError, Ticket};
-use crate::records::batch::MAGIC_V2;
 use crate::sys::disk::is_exhaustion;
 use crate::sys::page_cache::OnMiss;
-use crate::types::{LeaderEpoch, Offset, ProducerId, SortedMap, Timestamp};
+use crate::types::{Offset, ProducerId, SortedMap, Timestamp};
 
 /// Calls its argument with a log, while holding the log's lock.
 pub type WithLog<'w> = dyn Fn(&mut dyn FnMut(&mut Log)) + 'w;
@@ -45,21 +45,21 @@ pub struct Surroundings {
 #[derive(Clone, Debug, Default)]
 pub struct Findings {
     pub damage: Vec<Damage>,
+    /// The first batch with another leader epoch than the log has for it.
+    pub dispute: Option<Damage>,
     /// The indexes that contradict the batches. Not determined where batches are damaged.
     pub wrong_indexes: Vec<FileKind>,
     /// The offset after the last sound batch.
     pub end: Offset,
     /// Records are missing within the segment, as after compaction.
     is_sparse: bool,
-    /// Several batches agree on other epochs than the log has, so its file is wrong.
-    has_wrong_epochs: bool,
     largest: Option<TimestampOffset>,
 }
 
 impl Findings {
     /// True if nothing is wrong.
     pub fn is_empty(&self) -> bool {
-        self.damage.is_empty() && self.wrong_indexes.is_empty()
+        self.damage.is_empty() && self.dispute.is_none() && self.wrong_indexes.is_empty()
     }
 }
 
@@ -90,11 +90,6 @@ struct Reading {
     indexed: Timestamp,
     largest: TimestampOffset,
     next: Offset,
-    epoch: LeaderEpoch,
-    /// The first batch with another epoch than the log has for it.
-    other_epoch: Option<DamagedRange>,
-    has_more_other_epochs: bool,
-    has_ordered_epochs: bool,
 }
 
 impl SegmentCheck {
@@ -138,7 +133,10 @@ impl SegmentCheck {
             let header = &batch.facts.header;
             let offsets = i64::from(header.record_count);
             self.findings.is_sparse |= header.next_offset() - reading.next != offsets;
-            reading.see(&batch, &self.around.epochs);
+            if self.findings.dispute.is_none() && is_disputed(&self.around.epochs, header) {
+                self.findings.dispute = Some(dispute(self.base(), batch.position, header));
+            }
+            reading.see(&batch);
             read += header.total_len as u64;
         }
         self.reading = Some(reading);
@@ -155,7 +153,6 @@ impl SegmentCheck {
         let (segment, base) = (&self.segment, self.base());
         let mut walk = SegmentWalk::new(segment.file()?, segment.size(), base, self.around.end);
         walk.bypasses_cache = self.bypasses_cache;
-        walk.known_epochs = self.around.epochs.clone();
         let start = self.open_transactions()?.map(|open| (base, open));
         let aborts = unless_damaged(segment.aborted().entries())?;
         Ok(Box::new(Reading {
@@ -166,10 +163,6 @@ impl SegmentCheck {
             indexed: Timestamp::NONE,
             largest: TimestampOffset { timestamp: Timestamp::NONE, offset: base },
             next: base,
-            epoch: LeaderEpoch::NONE,
-            other_epoch: None,
-            has_more_other_epochs: false,
-            has_ordered_epochs: true,
         }))
     }
 
@@ -187,35 +180,23 @@ impl SegmentCheck {
     }
 
     fn conclude(&mut self, reading: &Reading) {
-        let (base, size, findings) = (self.base(), self.segment.size(), &mut self.findings);
+        let (base, findings) = (self.base(), &mut self.findings);
         (findings.largest, findings.end) = (Some(reading.largest), reading.next);
-        let corrupt = reading.walk.damaged().iter().cloned();
-        findings.damage.extend(corrupt.map(|range| Damage::new(DamageKind::Corrupt, base, range)));
+        findings.damage = reading.walk.damaged().to_vec();
         let is_whole = findings.damage.is_empty();
         let reached = findings.damage.last().map_or(base, |damage| damage.offsets.end);
         let reached = reached.max(reading.next);
         let Surroundings { end, is_active, log_start, cleaned_to, .. } = self.around;
         if let Some(end) = end.filter(|end| reached < *end) {
-            let missing = reached.max(cleaned_to)..end;
+            let missing = self.around.gaps.unexplained(base, reached..end, log_start, cleaned_to);
             // The gaps of a copy of a compacted log are within its segments, too.
-            let is_explained = findings.is_sparse && is_whole
-                || end <= log_start.max(cleaned_to)
-                || self.around.gaps.explain(&missing);
-            if is_active || is_explained || end - base > i64::from(i32::MAX) {
-                findings.is_sparse = true;
-            } else {
-                let range = DamagedRange { bytes: size..size, offsets: missing };
-                findings.damage.push(Damage::new(DamageKind::Gap, base, range));
+            match missing.filter(|_| !(is_active || findings.is_sparse && is_whole)) {
+                Some(missing) => findings.damage.push(Damage::gap(&self.segment, missing)),
+                None => findings.is_sparse = true,
             }
         }
         if !is_whole {
             return;
-        }
-        // The walk cannot judge the epoch of the last batch.
-        let is_suspect = |it: &DamagedRange| reading.has_ordered_epochs || it.bytes.end == size;
-        if let Some(range) = reading.other_epoch.clone().filter(is_suspect) {
-            findings.damage.insert(0, Damage::new(DamageKind::Epoch, base, range));
-            findings.has_wrong_epochs = reading.has_more_other_epochs;
         }
         let has_largest = is_active || reading.indexed == reading.largest.timestamp;
         let right = [
@@ -231,7 +212,7 @@ impl SegmentCheck {
 }
 
 impl Reading {
-    fn see(&mut self, batch: &WalkedBatch, epochs: &Epochs) {
+    fn see(&mut self, batch: &WalkedBatch) {
         let header = &batch.facts.header;
         let (first, last) = (header.base_offset, header.last_offset());
         if header.max_timestamp > self.largest.timestamp {
@@ -249,14 +230,7 @@ impl Reading {
             self.times.take_if(|_| entry.timestamp != largest);
         }
         self.aborts.iter_mut().for_each(|aborts| aborts.see(&batch.facts));
-        self.has_ordered_epochs &=
-            header.magic == MAGIC_V2 && header.leader_epoch >= self.epoch.max(LeaderEpoch(0));
-        if epochs.epoch_for_offset(first).is_some_and(|epoch| epoch != header.leader_epoch) {
-            let bytes = batch.position..batch.position + header.total_len as u64;
-            self.has_more_other_epochs = self.other_epoch.is_some();
-            self.other_epoch.get_or_insert(DamagedRange { bytes, offsets: first..last + 1 });
-        }
-        (self.next, self.epoch) = (last + 1, header.leader_epoch);
+        self.next = last + 1;
     }
 }
 
@@ -309,13 +283,6 @@ impl Log {
         if !self.is_current(check) {
             return Ok(());
         }
-        // Another check may have corrected the epochs meanwhile.
-        let epochs = (&check.around.epochs, self.epochs());
-        findings.damage.retain(|it| {
-            let at = it.offsets.start;
-            it.kind != DamageKind::Epoch
-                || epochs.0.epoch_for_offset(at) == epochs.1.epoch_for_offset(at)
-        });
         let Some(segment) = self.segment_mut(base) else { return Ok(()) };
         let is_sparse = segment.trust() == Trust::Sparse;
         findings.damage.retain(|damage| damage.kind != DamageKind::Gap || !is_sparse);
@@ -330,11 +297,9 @@ impl Log {
         } else {
             Trust::Dense
         });
-        for damage in segment.add_damage(findings.damage) {
-            self.report(&damage);
-            if damage.kind == DamageKind::Epoch && findings.has_wrong_epochs {
-                self.give_up(&damage)?;
-            }
+        self.add_damage(base, findings.damage);
+        if findings.dispute.is_some() {
+            self.examine_epochs(base).map_err(|error| self.explain(error))?;
         }
         if findings.wrong_indexes.is_empty() {
             return Ok(());

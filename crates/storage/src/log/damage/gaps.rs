@@ -5,8 +5,7 @@
 use std::io;
 use std::ops::Range;
 
-use super::walk::DamagedRange;
-use super::{Damage, DamageKind};
+use super::Damage;
 use crate::log::file_names::{FileKind, Phase};
 use crate::log::files::Folder;
 use crate::log::loading::segment_files;
@@ -35,8 +34,23 @@ impl KnownGaps {
         Ok(Self(String::from_utf8_lossy(&bytes).lines().filter_map(range).collect()))
     }
 
-    /// True if one of them covers `gap`.
-    pub(in crate::log) fn explain(&self, gap: &Range<Offset>) -> bool {
+    /// The offsets of a gap after the segment at `base` that may be damage. They are none before the
+    /// log start, where the log is compacted, or if no segment at `base` could have reached its end.
+    pub(in crate::log) fn unexplained(
+        &self,
+        base: Offset,
+        gap: Range<Offset>,
+        log_start: Offset,
+        cleaned_to: Offset,
+    ) -> Option<Range<Offset>> {
+        let gap = gap.start.max(cleaned_to)..gap.end;
+        let is_explained = gap.end <= log_start.max(cleaned_to)
+            || gap.end - base > i64::from(i32::MAX)
+            || self.explain(&gap);
+        (!is_explained).then_some(gap)
+    }
+
+    fn explain(&self, gap: &Range<Offset>) -> bool {
         self.0.iter().any(|known| known.start <= gap.start && gap.end <= known.end)
     }
 
@@ -108,13 +122,11 @@ impl Log {
         if segment.holes().any(|hole| hole.offsets.contains(&base)) {
             return Ok(());
         }
-        let range = DamagedRange { bytes: segment.size()..segment.size(), offsets: base..end };
-        let gap = Damage::new(DamageKind::Gap, segment.base(), range);
-        self.report(&gap);
+        let gap = Damage::gap(segment, base..end);
         if !self.is_loss(&gap) {
             tracing::error!("Damage in {}: {gap}", self.folder.path.display());
         }
-        self.segment_mut(gap.base).map(|segment| segment.add_damage(vec![gap]));
+        self.add_damage(gap.base, vec![gap]);
         Ok(())
     }
 

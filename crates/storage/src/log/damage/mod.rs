@@ -1,37 +1,41 @@
-//! What a log knows about damage in its files.
+//! Damage in the files of a log: how it is found, confirmed and replaced.
 //!
 //! ```text
-//!   unchecked ── check.rs ──▶ sound
-//!                    │
-//!                    ▼          another replica has the batches
-//!                 damaged ───────────── repair.rs ─────────────▶ sound
-//!                    │ none has them
-//!                    ▼
-//!   the files stay as they are, and reads of these offsets fail
+//!              check.rs             rewrite.rs            search.rs             rewrite.rs
+//!   sound ──── finds it ──▶ suspect ─ finds it ─▶ confirmed ─────▶ fetching ────▶ replaced, and
+//!     ▲                        │      again          ▲                │           sound again
+//!     └─── reads as sound ─────┘                     └─ no response, ─┤
+//!                                                       or no space   ▼ no replica has it
+//!                                                                  no copy: the files stay
 //! ```
-//! The sound batches around damage stay readable, since each replica may be damaged in another
-//! place. A read never passes over damage, and nothing is deleted or hidden on the word of an index
-//! or a gap that was not checked.
+//!
+//! **Finding.** `walk.rs` judges the bytes of a segment, for the start, the background check,
+//! `ottla storage verify` and the metadata log. `check.rs` adds gaps (`gaps.rs`), leader epochs
+//! (`epochs.rs`) and indexes, which are simply rebuilt (`rebuild.rs`). From then on reads of the
+//! damaged offsets fail. The batches around them stay readable, since each replica may be damaged in
+//! another place. Nothing is deleted or hidden on the word of an index or a gap that was not checked.
+//!
+//! **Repairing.** `node/repair/` drives a `Rewrite`, which holds a ticket for its segments. It reads
+//! them again before it fetches anything, takes only batches that are provably the lost ones, and sets
+//! aside what it replaces. So a wrong finding costs no data.
 
 mod abort_check;
 pub mod check;
-pub(super) mod epoch_scan;
+pub(super) mod epochs;
 pub(super) mod gaps;
 pub mod offline;
-pub mod repair;
+pub(super) mod rebuild;
+pub mod rewrite;
+pub mod search;
 pub mod walk;
 
 use std::fmt;
 use std::io;
 use std::ops::Range;
 
-use self::check::unless_damaged;
-use self::walk::DamagedRange;
 use crate::log::file_names::{FileKind, segment_file};
 use crate::log::segment::Segment;
 use crate::log::{Log, LogError, LogSlice};
-use crate::records::batch::MAGIC_V2;
-use crate::sys::page_cache::OnMiss;
 use crate::types::Offset;
 
 /// What is wrong with a range of offsets.
@@ -48,6 +52,14 @@ pub enum DamageKind {
     Epoch,
 }
 
+/// How far the repair of some damage has come; see the module.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Stage {
+    Suspect,
+    Confirmed,
+    NoCopy,
+}
+
 /// Damage in a segment.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Damage {
@@ -56,14 +68,29 @@ pub struct Damage {
     pub base: Offset,
     /// Empty, at the end of the file, for a gap.
     pub bytes: Range<u64>,
+    /// From the end of the batch before it to the next batch or segment; empty if there is neither.
     pub offsets: Range<Offset>,
-    /// All replicas were asked, and none has the batches.
-    pub has_no_copy: bool,
+    pub stage: Stage,
 }
 
 impl Damage {
-    pub(super) fn new(kind: DamageKind, base: Offset, range: DamagedRange) -> Self {
-        Self { kind, base, bytes: range.bytes, offsets: range.offsets, has_no_copy: false }
+    pub(super) fn new(
+        kind: DamageKind,
+        base: Offset,
+        bytes: Range<u64>,
+        offsets: Range<Offset>,
+    ) -> Self {
+        Self { kind, base, bytes, offsets, stage: Stage::Suspect }
+    }
+
+    /// Offsets that are missing after a segment.
+    pub(super) fn gap(segment: &Segment, offsets: Range<Offset>) -> Self {
+        Self::new(DamageKind::Gap, segment.base(), segment.size()..segment.size(), offsets)
+    }
+
+    /// True unless all replicas were asked, and none has the batches.
+    pub fn is_pending(&self) -> bool {
+        self.stage != Stage::NoCopy
     }
 
     /// True if reads must not pass over it.
@@ -111,7 +138,7 @@ pub struct Unreadable(Damage);
 impl LogError {
     /// True if a read has met damage that another replica may still mend.
     pub fn is_under_repair(&self) -> bool {
-        self.damage().is_some_and(|damage| !damage.has_no_copy)
+        self.damage().is_some_and(Damage::is_pending)
     }
 
     /// True if a read has met damage that the log does not know yet.
@@ -138,7 +165,7 @@ impl Log {
 
     /// True if there is damage for which other replicas have not all been asked.
     pub fn is_under_repair(&self) -> bool {
-        self.marks.is_damaged() && self.damage().any(|it| it.is_unreadable() && !it.has_no_copy)
+        self.marks.is_damaged() && self.damage().any(|it| it.is_unreadable() && it.is_pending())
     }
 
     /// The first hole that a crash has left. The end of the log is not settled while there is one.
@@ -164,38 +191,20 @@ impl Log {
         passed.take_while(|it| it.base().max(from) < until).find(is_due).map(Segment::base)
     }
 
-    /// Compares the leader epochs with the batches at these offsets, before a replica is truncated on
-    /// their word: no checksum covers either. The result is known damage, or a reason for a check.
-    pub fn contradicted_epoch(
-        &self,
-        offsets: &[Offset],
-        on_miss: OnMiss,
-    ) -> io::Result<Option<Damage>> {
-        let local = self.local_start_offset()..self.log_end;
-        // The entry for a remote offset can be that of the first local batch, too.
-        let offsets = offsets.iter().filter(|it| **it >= self.log_start);
-        for offset in offsets.map(|it| local.start.max(*it)).filter(|it| local.contains(it)) {
-            let Some((segment, _)) = self.segments_from(offset).next() else { continue };
-            let is_open =
-                |it: &&Damage| it.kind == DamageKind::Epoch && it.offsets.end > self.log_start;
-            if let Some(known) = segment.damage().iter().find(is_open) {
-                return Ok(Some(known.clone()));
-            }
-            if segment.trust() != Trust::Unchecked {
-                continue;
-            }
-            let Some(at) = unless_damaged(segment.find(offset, on_miss))?.flatten() else {
-                continue;
-            };
-            let first = at.header.base_offset.max(self.log_start);
-            let known = self.epochs().epoch_for_offset(first);
-            if at.header.magic == MAGIC_V2 && known.is_some_and(|it| it != at.header.leader_epoch) {
-                let bytes = at.position..at.position + at.header.total_len as u64;
-                let range = DamagedRange { bytes, offsets: first..at.header.next_offset() };
-                return Ok(Some(Damage::new(DamageKind::Epoch, segment.base(), range)));
-            }
-        }
-        Ok(None)
+    /// Asks for a look at the batches from `offset` on, which a reader or a follower cannot use.
+    pub fn suspect(&mut self, offset: Offset) {
+        self.suspect = offset;
+        self.health.request_repair();
+    }
+
+    /// The last such offset, once.
+    pub fn take_suspect(&mut self) -> Option<Offset> {
+        Some(std::mem::replace(&mut self.suspect, Offset::NONE)).filter(|it| *it != Offset::NONE)
+    }
+
+    /// True if there is a suspicion or damage.
+    pub fn needs_repair(&self) -> bool {
+        self.suspect != Offset::NONE || self.marks.is_damaged()
     }
 
     /// The error for a request that must wait for the repair of `damage`.
@@ -210,8 +219,13 @@ impl Log {
             && (damage.kind != DamageKind::Gap || !self.config.cleanup_policy.compact)
     }
 
-    /// Logs and counts what was found, and wakes whoever repairs it.
-    pub(super) fn report(&self, damage: &Damage) {
+    /// Notes what was found in the segment at `base`. What is new is logged and counted.
+    fn add_damage(&mut self, base: Offset, found: Vec<Damage>) {
+        let new = self.segment_mut(base).map(|segment| segment.add_damage(found));
+        new.iter().flatten().for_each(|damage| self.report(damage));
+    }
+
+    fn report(&self, damage: &Damage) {
         if damage.offsets.end <= self.log_start {
             return;
         }

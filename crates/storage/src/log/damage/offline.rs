@@ -6,14 +6,13 @@ use std::sync::Arc;
 
 use super::check::{Findings, SegmentCheck, Surroundings};
 use super::gaps::KnownGaps;
-use super::repair::RepairMarker;
-use super::walk::DamagedRange;
+use super::rebuild::RepairMarker;
 use super::{Damage, DamageKind};
 use crate::log::LogKind;
 use crate::log::file_names::{FileKind, Phase, segment_file};
 use crate::log::files::{Folder, OpenFiles};
 use crate::log::loading::{group_files, missing_segments, segment_files};
-use crate::log::segment::Segment;
+use crate::log::segment::{Segment, SegmentFiles};
 use crate::log::side_files::EpochFile;
 use crate::sys::removal::{Finding, Order};
 use crate::types::{Offset, Timestamp};
@@ -59,7 +58,6 @@ pub fn check_folder(
     let missing = missing_segments(&entries, LogKind::Partition);
     for (at, (base, (_, lens))) in found.iter().enumerate() {
         let end = found.get(at + 1).map(|(next, _)| *next);
-        let is_unsynced = !known.is_clean && end.is_none_or(|end| known.synced <= end);
         let around = Surroundings {
             end,
             is_active: end.is_none(),
@@ -74,39 +72,31 @@ pub fn check_folder(
         };
         let open = || Segment::open(&folder, *base, lens, Timestamp::NONE);
         let mut findings = SegmentCheck::new(&folder, open(), around).run()?.clone();
-        // Recovery rebuilds these indexes and epochs, and removes an interrupted write.
-        if is_unsynced || lens.time_index.is_none() {
-            findings.wrong_indexes.clear();
-            findings.damage.retain(|it| it.kind != DamageKind::Epoch);
-        }
-        let is_torn_end = |it: &Damage| {
-            let is_unsynced = !known.is_clean && known.synced <= it.offsets.start;
-            is_unsynced && end.is_none() && it.bytes.end == lens.log
-        };
-        findings.damage.retain(|it| {
-            !is_torn_end(it) && it.offsets.end.max(it.offsets.start + 1) > known.log_start
-        });
-        let is_short = end.is_none() && findings.end < known.synced && findings.damage.is_empty();
-        if is_short {
-            let (file, synced) = (segment_file(*base, FileKind::Log), known.synced + -1);
-            report
-                .findings
-                .push(format!("{file}: offsets {} to {synced} are missing after it", findings.end));
+        leave_to_recovery(&mut findings, lens, end, known);
+        if end.is_none() && findings.end < known.synced && findings.damage.is_empty() {
+            report.findings.push(Damage::gap(&open(), findings.end..known.synced).to_string());
         }
         let is_after = |it: &&Offset| base < *it && Some(**it) < end && end > Some(known.log_start);
         let missing: Vec<_> = missing.iter().filter(is_after).copied().collect();
-        add_missing(&mut findings, *base, lens.log, missing.first().copied().zip(end));
+        // Compaction explains other gaps, but leaves no indexes.
+        if let Some((first, end)) = missing.first().zip(end).filter(|it| findings.end <= *it.0)
+            && findings.damage.iter().all(|it| it.kind != DamageKind::Gap)
+        {
+            findings.damage.push(Damage::gap(&open(), *first..end));
+        }
         let is_first = !is_marked && !findings.is_empty();
         is_marked |= is_first;
         report.bytes += lens.log;
-        report.findings.extend(findings.damage.iter().map(Damage::to_string));
+        report
+            .findings
+            .extend(findings.dispute.iter().chain(&findings.damage).map(Damage::to_string));
         let indexes = findings.wrong_indexes.iter().map(|kind| segment_file(*base, *kind));
         report.findings.extend(indexes.map(|name| format!("{name} does not match its segment")));
         if discards && is_first {
             RepairMarker::of_holes_from(*base).write(&folder)?;
         }
         for last in findings.damage.iter().filter(|it| discards && it.bytes.end == lens.log) {
-            if last.is_unreadable() && end.is_some() {
+            if end.is_some() {
                 gaps.add(&folder, last.offsets.clone())?;
             }
         }
@@ -123,15 +113,25 @@ pub fn check_folder(
     Ok(report)
 }
 
-/// Adds the offsets of a segment of which only indexes are left after the one at `base`. Compaction
-/// explains other gaps, but leaves no indexes.
-fn add_missing(findings: &mut Findings, base: Offset, size: u64, gap: Option<(Offset, Offset)>) {
-    if let Some((first, end)) = gap.filter(|(first, _)| findings.end <= *first)
-        && findings.damage.iter().all(|it| it.kind != DamageKind::Gap)
-    {
-        let range = DamagedRange { bytes: size..size, offsets: first..end };
-        findings.damage.push(Damage::new(DamageKind::Gap, base, range));
+/// Drops what the next start mends anyway: it rebuilds indexes and epochs, and removes an interrupted write.
+fn leave_to_recovery(
+    findings: &mut Findings,
+    lens: &SegmentFiles,
+    end: Option<Offset>,
+    known: Checkpointed,
+) {
+    let is_unsynced = !known.is_clean && end.is_none_or(|end| known.synced <= end);
+    if is_unsynced || lens.time_index.is_none() {
+        findings.wrong_indexes.clear();
+        findings.dispute = None;
     }
+    let is_torn_end = |it: &Damage| {
+        let is_unsynced = !known.is_clean && known.synced <= it.offsets.start;
+        is_unsynced && end.is_none() && it.bytes.end == lens.log
+    };
+    findings.damage.retain(|it| {
+        !is_torn_end(it) && it.offsets.end.max(it.offsets.start + 1) > known.log_start
+    });
 }
 
 /// Replaces a segment by one without its damaged bytes.

@@ -1,13 +1,13 @@
 //! Reads all batches of a segment, checks them, and goes on after damage. It changes nothing.
 //!
-//! The checksum of a batch covers neither its base offset, nor its length, nor its leader epoch. So
-//! a batch counts as sound only when the next one does not contradict it.
+//! The checksum of a batch covers neither its base offset nor its length. So a batch counts as sound
+//! only when the next one does not contradict it. Leader epochs are left to `epochs.rs`.
 
 use std::io;
 use std::ops::Range;
 use std::sync::Arc;
 
-use crate::log::epochs::Epochs;
+use super::{Damage, DamageKind};
 use crate::log::scan::Checksum;
 use crate::records::append_plan::BatchFacts;
 use crate::records::batch::{
@@ -15,21 +15,12 @@ use crate::records::batch::{
 };
 use crate::sys::disk::DiskFile;
 use crate::sys::page_cache;
-use crate::types::{LeaderEpoch, Offset};
+use crate::types::Offset;
 
 /// Number of bytes per read.
 pub const PAGE: usize = 1 << 20;
 /// The bytes of a batch that have its length.
 const LENGTH: Range<usize> = 8..LOG_OVERHEAD;
-
-/// Bytes of a segment that are not sound batches.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct DamagedRange {
-    /// Their positions. They end with the file if no sound batch follows.
-    pub bytes: Range<u64>,
-    /// From the end of the batch before them to the next batch or segment; empty if there is neither.
-    pub offsets: Range<Offset>,
-}
 
 /// A sound batch.
 #[derive(Clone, Debug)]
@@ -39,7 +30,7 @@ pub struct WalkedBatch {
 }
 
 impl WalkedBatch {
-    pub(in crate::log) fn end(&self) -> u64 {
+    fn end(&self) -> u64 {
         self.position + self.facts.header.total_len as u64
     }
 }
@@ -52,11 +43,6 @@ pub struct SegmentWalk {
     pub unsynced_from: Offset,
     /// A last batch after a gap counts as damaged if it ends later, because nothing confirms its offset.
     pub confirmed_end: Offset,
-    /// The epochs of the log. Of two batches whose epochs are out of order, they clear the first.
-    pub known_epochs: Epochs,
-    /// A batch with a stray epoch counts as sound, and is returned with the likeliest one. For a log
-    /// that would otherwise end there.
-    pub keeps_strays: bool,
     /// It reads from the disk itself, and leaves the page cache as it is.
     pub bypasses_cache: bool,
     file: Arc<dyn DiskFile>,
@@ -64,14 +50,13 @@ pub struct SegmentWalk {
     base: Offset,
     following: Option<Offset>,
     position: u64,
-    /// The end and the epoch of the last sound batch.
+    /// The end of the last sound batch.
     reached: Offset,
-    epoch: LeaderEpoch,
     /// Sound unless the next batch contradicts it.
     held: Option<WalkedBatch>,
     /// The start of damage that no sound batch has followed yet.
     broken_at: Option<u64>,
-    damaged: Vec<DamagedRange>,
+    damaged: Vec<Damage>,
     page: Vec<u8>,
     page_start: u64,
 }
@@ -87,8 +72,6 @@ impl SegmentWalk {
         Self {
             unsynced_from: Offset(i64::MAX),
             confirmed_end: Offset(i64::MAX),
-            known_epochs: Epochs::default(),
-            keeps_strays: false,
             bypasses_cache: false,
             file,
             size,
@@ -96,7 +79,6 @@ impl SegmentWalk {
             following,
             position: 0,
             reached: base,
-            epoch: LeaderEpoch::NONE,
             held: None,
             broken_at: None,
             damaged: Vec::new(),
@@ -106,7 +88,7 @@ impl SegmentWalk {
     }
 
     /// The damage before the batch that was returned last; after the end, all of it.
-    pub fn damaged(&self) -> &[DamagedRange] {
+    pub fn damaged(&self) -> &[Damage] {
         &self.damaged
     }
 
@@ -153,8 +135,6 @@ impl SegmentWalk {
                 self.reject_held();
             } else if is_overlapping {
                 fits = false;
-            } else if self.is_stray_epoch(&held, &header) {
-                self.settle_stray(header.leader_epoch);
             }
         }
         let sound = self.accept_held();
@@ -164,27 +144,6 @@ impl SegmentWalk {
             self.broken_at.get_or_insert(batch.position);
         }
         sound
-    }
-
-    /// True if the epochs before and after a batch are in order, and its own is not between them.
-    /// Other disorder is tolerated, because old versions of Kafka could write it.
-    fn is_stray_epoch(&self, batch: &BatchHeader, next: &BatchHeader) -> bool {
-        let between = self.epoch..=next.leader_epoch;
-        batch.magic == MAGIC_V2
-            && next.leader_epoch > LeaderEpoch::NONE
-            && !between.is_empty()
-            && !between.contains(&batch.leader_epoch)
-            && self.known_epochs.epoch_for_offset(batch.base_offset) != Some(batch.leader_epoch)
-    }
-
-    /// Decides about the held batch, whose epoch is stray. `next` is that of the batch after it.
-    fn settle_stray(&mut self, next: LeaderEpoch) {
-        let Some(held) = self.held.as_mut().filter(|_| self.keeps_strays) else {
-            return self.reject_held();
-        };
-        let header = &mut held.facts.header;
-        let known = self.known_epochs.epoch_for_offset(header.base_offset);
-        header.leader_epoch = known.unwrap_or(next).max(self.epoch).min(next);
     }
 
     fn has_gap(&self) -> bool {
@@ -203,7 +162,7 @@ impl SegmentWalk {
         let held = self.held.take()?;
         let header = &held.facts.header;
         self.end_damage(held.position, header.base_offset);
-        (self.reached, self.epoch) = (header.next_offset(), header.leader_epoch);
+        self.reached = header.next_offset();
         Some(held)
     }
 
@@ -216,7 +175,12 @@ impl SegmentWalk {
     fn end_damage(&mut self, position: u64, offset: Offset) {
         if let Some(start) = self.broken_at.take() {
             let offsets = self.reached..offset;
-            self.damaged.push(DamagedRange { bytes: start..position, offsets });
+            self.damaged.push(Damage::new(
+                DamageKind::Corrupt,
+                self.base,
+                start..position,
+                offsets,
+            ));
         }
     }
 
@@ -261,7 +225,7 @@ impl SegmentWalk {
     }
 
     /// The batch at `position`, if it is complete and has the right checksum.
-    pub(in crate::log) fn batch_at(&mut self, position: u64) -> io::Result<Option<WalkedBatch>> {
+    fn batch_at(&mut self, position: u64) -> io::Result<Option<WalkedBatch>> {
         let Ok(header) = BatchHeader::parse(self.bytes_at(position, HEADER_LEN)?) else {
             return Ok(None);
         };

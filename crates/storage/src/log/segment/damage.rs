@@ -80,26 +80,10 @@ impl Segment {
         new
     }
 
-    /// See [`crate::log::Log::give_up`].
-    pub fn give_up(&mut self, damage: &Damage) {
-        let mut known = std::mem::take(&mut self.damage).into_vec();
-        known.retain_mut(|it| {
-            if it != damage {
-                return true;
-            }
-            if it.kind == DamageKind::Gap {
-                self.trust = Trust::Sparse;
-            }
-            let stays = matches!(it.kind, DamageKind::Corrupt | DamageKind::Torn);
-            (it.kind, it.has_no_copy) = (DamageKind::Corrupt, true);
-            stays
-        });
-        self.damage = known.into();
-    }
-
-    /// Forgets damage that was mended in place.
-    pub fn forget(&mut self, damage: &Damage) {
-        self.damage = self.damage.iter().filter(|it| *it != damage).cloned().collect();
+    /// Replaces known damage by its next stage, or forgets it.
+    pub fn update_damage(&mut self, damage: &Damage, next: Option<&Damage>) {
+        let all = self.damage.iter().filter_map(|it| if it == damage { next } else { Some(it) });
+        self.damage = all.cloned().collect();
     }
 
     /// Forgets what a truncation to `offset` removes, and returns where its first hole begins.

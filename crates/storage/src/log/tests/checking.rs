@@ -4,7 +4,6 @@ use std::cell::RefCell;
 
 use super::transactions::{Producer, end, produce};
 use super::*;
-use crate::log::damage::DamageKind;
 use crate::log::damage::check::check_segment;
 use crate::log::damage::offline::{Checkpointed, check_folder};
 use crate::sys::memory_disk::Fault;
@@ -67,11 +66,10 @@ fn repair(log: &mut Log, sound: &[u8]) -> Result<(), Box<dyn std::error::Error>>
                     rewrite.patch(&damage, &batch)?;
                 }
             }
-            rewrite.commit_patch(&damage)?;
+            rewrite.commit_patch(&damage, true)?;
         }
         rewrite.finish()?;
-        assert!(log.awaits(&rewrite));
-        log.finish_rewrite(&mut rewrite)?;
+        assert!(log.finish_rewrite(&mut rewrite)?);
     }
     Ok(())
 }
@@ -134,6 +132,8 @@ fn a_bit_in_a_segment_costs_only_its_batch_until_the_repair() {
     let expected = derived(&bench.open_clean().0, &sound);
     let (path, bytes) = &segments[1];
     let places = (0..bytes.len()).filter(|at| *at < 150 || at % 7 == 0);
+    let places =
+        places.filter(|at| epoch_positions(bytes).iter().all(|it| !(*it..it + 4).contains(at)));
     for (at, is_crash) in places.flat_map(|at| [(at, false), (at, true)]) {
         let what = format!("byte {at}, crash: {is_crash}");
         bench.disk.tamper(path, |bytes| bytes[at] ^= 1 << (at % 8));
@@ -149,12 +149,12 @@ fn a_bit_in_a_segment_costs_only_its_batch_until_the_repair() {
         );
         for header in headers(&sound) {
             let read = log.read(header.base_offset, log.log_end_offset(), 1 << 20, true);
-            if damage.offsets.contains(&header.base_offset) && damage.kind != DamageKind::Epoch {
+            if damage.offsets.contains(&header.base_offset) {
                 assert!(
                     matches!(read, Err(ReadError::Log(error)) if error.is_under_repair()),
                     "{what}"
                 );
-            } else if damage.kind != DamageKind::Epoch {
+            } else {
                 let bytes = read.unwrap().read().unwrap();
                 assert_eq!(headers(&bytes)[0], header, "{what}");
                 assert!(batches(&bytes).all(|batch| batch.unwrap().check_crc().is_ok()), "{what}");
@@ -173,30 +173,37 @@ fn a_bit_in_a_segment_costs_only_its_batch_until_the_repair() {
     }
 }
 
-#[test]
-fn a_wrong_epoch_costs_no_record_where_no_replica_has_a_copy() {
+fn epoch_positions(segment: &[u8]) -> Vec<usize> {
+    let lengths = headers(segment).into_iter().map(|header| header.total_len);
+    lengths.scan(12, |at, len| Some(std::mem::replace(at, *at + len))).collect()
+}
+
+/// Gives so many adjacent batches another epoch, wherever they fit. No replica has a copy.
+fn expect_epochs_restored(count: usize, wrong: fn(usize) -> i32) {
     let sound = all_batches(&written(1));
     let expected = derived(&written(1).open_clean().0, &sound);
-    let cases = [(true, false), (false, false), (false, true)];
-    for (number, (path, bytes)) in files(&written(1), ".log").iter().enumerate() {
-        // The epoch of the last batch in a segment is no reason to reject it.
-        let lengths = headers(bytes).into_iter().map(|header| header.total_len);
-        let ends = lengths.scan(0, |end, len| Some(std::mem::replace(end, *end + len)));
-        let mut starts: Vec<_> = ends.collect();
-        starts.pop();
-        for (start, (clean, has_replicas)) in starts.iter().flat_map(|at| cases.map(|it| (at, it)))
-        {
-            let (bench, what) = (written(1), format!("{number} {start} {clean} {has_replicas}"));
-            bench.disk.flip(path, start + 15, 64);
-            let options = match clean {
-                true => LogOptions { clean, ..bench.options() },
-                false => LogOptions { recovery_point: Some(Offset::ZERO), ..bench.options() },
-            };
+    let segments = files(&written(1), ".log");
+    let places = segments
+        .iter()
+        .flat_map(|(path, bytes)| epoch_positions(bytes).into_iter().map(move |at| (path, at)));
+    for adjacent in places.collect::<Vec<_>>().windows(count) {
+        for (clean, has_replicas) in [(true, false), (false, false), (false, true)] {
+            let (bench, what) = (written(1), format!("{adjacent:?} {clean} {has_replicas}"));
+            for (number, (path, at)) in adjacent.iter().enumerate() {
+                let epoch = wrong(number).to_be_bytes();
+                bench.disk.tamper(path, |bytes| bytes[*at..at + 4].copy_from_slice(&epoch));
+            }
+            let mut options = LogOptions { clean, ..bench.options() };
+            options.leader_epoch = options.topic_id.map(|id| (id, LeaderEpoch(5)));
+            options.recovery_point =
+                options.recovery_point.map(|it| if clean { it } else { Offset::ZERO });
             let mut log =
                 checked(Log::open_replica(&bench.dir(), options, has_replicas).unwrap().0);
-            let damage = log.damage().next().cloned().expect(&what);
-            assert!(log.restore_epochs(&damage, LeaderEpoch::NONE).unwrap(), "{what}");
-            assert_eq!(all_batches(&bench), sound, "{what}");
+            assert!(log.health().damage_found() > 0 && !log.is_under_repair(), "{what}");
+            for dispute in log.damage().cloned().collect::<Vec<_>>() {
+                log.settle_epochs(&dispute, &[], true).unwrap();
+            }
+            assert!(all_batches(&bench) == sound, "{what}");
             let log = checked(log);
             assert!(!log.marks().is_damaged(), "{what}");
             assert_eq!(derived(&log, &sound), expected, "{what}");
@@ -205,32 +212,30 @@ fn a_wrong_epoch_costs_no_record_where_no_replica_has_a_copy() {
 }
 
 #[test]
-fn neighbours_with_wrong_epochs_are_restored_together() {
-    let bench = written(1);
-    let (sound, (path, bytes)) = (all_batches(&bench), &files(&bench, ".log")[1]);
-    bench.disk.flip(path, 15, 64);
-    bench.disk.flip(path, headers(bytes)[0].total_len + 15, 32);
-    let mut log = checked(bench.open_clean().0);
-    let damage = log.damage().next().cloned().unwrap();
-    assert!(log.restore_epochs(&damage, LeaderEpoch::NONE).unwrap() && !log.marks().is_damaged());
-    assert_eq!(all_batches(&bench), sound);
+fn an_impossible_epoch_costs_no_record_where_no_replica_has_a_copy() {
+    expect_epochs_restored(1, |_| 64);
+    expect_epochs_restored(1, |_| -8);
 }
 
 #[test]
-fn the_checkpoint_overrules_the_last_batch_only_if_its_epoch_has_not_begun() {
+fn no_epoch_above_the_partitions_is_adopted_from_adjacent_batches() {
+    expect_epochs_restored(2, |_| 64);
+    expect_epochs_restored(3, |number| 6 + number as i32);
+}
+
+#[test]
+fn a_batch_at_the_border_of_two_epochs_waits_for_the_other_replicas() {
     let bench = written(1);
     let sound = all_batches(&bench);
     let (path, bytes) = files(&bench, ".log").into_iter().rfind(|it| !it.1.is_empty()).unwrap();
     let last = headers(&bytes).pop().unwrap();
-    bench.disk.flip(&path, bytes.len() - last.total_len + 15, 64);
-    let mut log = checked(bench.open_clean().0);
-    let damage = log.damage().next().cloned().unwrap();
-    for current in [LeaderEpoch::NONE, LeaderEpoch(last.leader_epoch.0 + 64)] {
-        assert!(!log.restore_epochs(&damage, current).unwrap(), "{current}");
-    }
-    assert!(log.restore_epochs(&damage, last.leader_epoch).unwrap());
-    assert_eq!(all_batches(&bench), sound);
-    assert!(!checked(log).marks().is_damaged());
+    bench.disk.flip(&path, bytes.len() - last.total_len + 15, 1);
+    let (mut log, damaged) = (checked(bench.open_clean().0), all_batches(&bench));
+    let dispute = log.damage().next().cloned().unwrap();
+    log.settle_epochs(&dispute, &[], false).unwrap();
+    assert!(all_batches(&bench) == damaged && log.marks().is_damaged());
+    log.settle_epochs(&dispute, &[last], false).unwrap();
+    assert!(all_batches(&bench) == sound && !checked(log).marks().is_damaged());
 }
 
 #[test]
@@ -239,10 +244,34 @@ fn a_batch_with_a_wrong_checksum_keeps_its_epoch() {
     let path = &files(&bench, ".log")[1].0;
     bench.disk.flip(path, 15, 64);
     bench.disk.flip(path, 62, 1);
-    let (mut log, damaged) = (checked(bench.open_clean().0), all_batches(&bench));
-    let damage = log.damage().next().cloned().unwrap();
-    assert!(!log.restore_epochs(&damage, LeaderEpoch::NONE).unwrap() && log.is_under_repair());
+    let damaged = all_batches(&bench);
+    assert!(checked(bench.open_clean().0).is_under_repair());
     assert_eq!(all_batches(&bench), damaged);
+}
+
+#[test]
+fn damage_that_a_second_reading_does_not_find_replaces_nothing() {
+    let bench = written(1);
+    let (sound, path) = (all_batches(&bench), &files(&bench, ".log")[1].0);
+    bench.disk.flip(path, 70, 1);
+    let mut log = checked(bench.open_clean().0);
+    let mut rewrite = log.begin_rewrite(Offset::ZERO).unwrap().unwrap();
+    assert_eq!(rewrite.refuted().unwrap(), []);
+    bench.disk.flip(path, 70, 1);
+    let refuted = rewrite.refuted().unwrap();
+    assert!(!log.confirm(&mut rewrite, &refuted).unwrap() && !log.marks().is_damaged());
+    assert!(all_batches(&bench) == sound && files(&bench, ".damaged").is_empty());
+}
+
+#[test]
+fn a_repair_keeps_the_bytes_that_it_replaces() {
+    let bench = written(1);
+    let (sound, path) = (all_batches(&bench), &files(&bench, ".log")[1].0);
+    bench.disk.flip(path, 70, 1);
+    let damaged = bench.disk.bytes(path);
+    repair(&mut checked(bench.open_clean().0), &sound).unwrap();
+    let [(_, kept)] = &files(&bench, ".damaged")[..] else { panic!("{:?}", bench.names()) };
+    assert!(kept.len() > 70 && damaged.starts_with(kept));
 }
 
 #[test]
@@ -421,9 +450,16 @@ fn a_lowered_epoch_is_not_blamed_on_the_batch_before_it() {
             let second = bytes.len() / batches;
             bytes[second + 15] ^= 2;
         });
-        let found: Vec<_> =
-            checked(log).damage().map(|it| (it.offsets.start.0, it.offsets.end.0)).collect();
-        assert_eq!(found, [(1, 2)]);
+        let mut log = checked(log);
+        for dispute in log.damage().cloned().collect::<Vec<_>>() {
+            assert_eq!(dispute.offsets, Offset(1)..Offset(2));
+            log.settle_epochs(&dispute, &[], true).unwrap();
+        }
+        let epochs = headers(&all_batches(&bench)).into_iter().map(|it| it.leader_epoch.0);
+        assert_eq!(
+            (epochs.collect::<Vec<_>>(), log.health().damage_found()),
+            (vec![2; batches], 1)
+        );
     }
 }
 

@@ -5,6 +5,7 @@ use std::time::Duration;
 use super::*;
 use crate::log::CleanupPolicy;
 use crate::log::compaction::cleaner::{CleanerLimits, CleaningError, CleaningReport, Pace, clean};
+use crate::log::damage::search::{self, Search};
 use crate::log::producers::ProducerContext;
 use crate::records::batch_builder::BatchOptions;
 use crate::records::compression::{Codec, Compression, stored_records};
@@ -664,5 +665,78 @@ fn a_repair_and_a_search_that_compaction_overtakes_do_not_count() {
     let found = log.offset_for(OffsetSpec::Timestamp(START), OnMiss::Wait);
     let Ok(OffsetFor::Search(search)) = found else { panic!("{found:?}") };
     overwrite_all_keys(&bench, &mut log);
-    assert!(!log.awaits(&rewrite) && log.was_truncated_since(&search));
+    assert!(!log.honours(&rewrite.ticket) && log.was_truncated_since(&search));
+}
+
+/// Fills the first hole of `log` from the closed segments of `source`.
+fn search_in(log: &mut Log, source: &Log) -> search::Found {
+    let mut check = log.begin_check(Offset::ZERO).unwrap();
+    check.run().unwrap();
+    log.finish_check(&check).unwrap();
+    let mut rewrite = log.begin_rewrite(Offset::ZERO).unwrap().unwrap();
+    let damage = rewrite.damage[0].clone();
+    let mut search = Search::new(&mut rewrite, &damage).unwrap();
+    while search.is_open() {
+        let slice = source.read(search.next, source.log_end_offset(), 1000, true).unwrap();
+        search.take(&search.usable(&slice.read().unwrap(), false)).unwrap();
+    }
+    search.finish(None).unwrap()
+}
+
+#[test]
+fn batches_of_a_compacted_log_are_not_taken_because_their_length_fits() {
+    let replica = |last: &str| {
+        let bench = bench();
+        let (mut log, _) = bench.open();
+        for key in ["a", "b", "c", last] {
+            put(&mut log, &[(key, Some("one size"))]);
+        }
+        roll(&mut log);
+        compact(&bench, &mut log);
+        (bench, log)
+    };
+    // One has kept offset 0 and the other offset 1, so the hole before offset 2 has the same size.
+    let (_other, other) = replica("b");
+    let (_same, same) = replica("a");
+    for (source, expected) in [(&other, search::Found::Different), (&same, search::Found::All)] {
+        let (bench, mut log) = replica("a");
+        bench.disk.flip(&bench.path("00000000000000000000.log"), 70, 1);
+        assert_eq!(search_in(&mut log, source), expected);
+    }
+}
+
+#[test]
+fn segments_that_a_repair_replaces_as_a_whole_are_set_aside() {
+    let bench = bench();
+    let (mut log, _) = bench.open();
+    overwrite_all_keys(&bench, &mut log);
+    let name = "00000000000000000000.log";
+    let before = bench.disk.bytes(&bench.path(name));
+    let mut rewrite = log.begin_whole_rewrite().unwrap();
+    let all = rewrite.damage[0].clone();
+    rewrite.patch(&all, &batches(&before).next().unwrap().unwrap()).unwrap();
+    rewrite.commit_patch(&all, true).unwrap();
+    rewrite.finish().unwrap();
+    assert!(log.finish_rewrite(&mut rewrite).unwrap() && contents(&log).len() == 1);
+    let [stray] = &crate::log_manager::set_aside::list(&bench.disk, "/logs".as_ref()).unwrap()[..]
+    else {
+        panic!()
+    };
+    assert_eq!(bench.disk.bytes(&stray.path.join(name)), before);
+}
+
+#[test]
+fn a_repair_and_a_compaction_never_write_the_same_files() {
+    let bench = bench();
+    let (mut log, _) = bench.open();
+    overwrite_all_keys(&bench, &mut log);
+    let candidate = log.cleaning_candidate().unwrap().unwrap();
+    let job = log.begin_cleaning(candidate);
+    bench.disk.flip(&bench.path("00000000000000000000.log"), 70, 1);
+    let mut check = log.begin_check(Offset::ZERO).unwrap();
+    check.run().unwrap();
+    log.finish_check(&check).unwrap();
+    assert!(log.begin_rewrite(Offset::ZERO).unwrap().is_none());
+    drop(job);
+    assert!(log.begin_rewrite(Offset::ZERO).unwrap().is_some());
 }

@@ -25,6 +25,7 @@ use crate::sys::hash::HashMap;
 use crate::sys::memory_disk::MemoryDisk;
 use crate::sys::page_cache::OnMiss;
 use crate::sys::random::Random;
+use crate::sys::removal::Order;
 use crate::testing::fuzz::{damage, fuzz, pick, times};
 use crate::types::{ProducerEpoch, ProducerId, Sort as _, TopicPartition};
 
@@ -210,6 +211,7 @@ fn options(disk: &MemoryDisk, clean: bool) -> LogOptions {
         config: Arc::new(config),
         kind: LogKind::Partition,
         topic_id: None,
+        leader_epoch: None,
         clean,
         recovery_point: Some(Offset::ZERO),
         log_start: Offset::ZERO,

@@ -104,6 +104,7 @@ impl Bench {
             config: Arc::new(self.config.clone()),
             kind: self.kind,
             topic_id: Some(TopicId::from_u128(1000)),
+            leader_epoch: None,
             clean: false,
             recovery_point: Some(Offset(self.checkpoint.recovery_point.load(Ordering::SeqCst))),
             log_start: Offset::ZERO,

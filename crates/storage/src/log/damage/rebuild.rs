@@ -1,0 +1,179 @@
+//! Derives indexes and producer state from the batches of an open log.
+//!
+//! What was derived from a log with holes is incomplete. The file `RepairMarker` says so until it is
+//! derived again.
+
+use std::io;
+use std::ops::Range;
+
+use super::Damage;
+use super::walk::PAGE;
+use crate::log::Log;
+use crate::log::files::Folder;
+use crate::log::producer_files::ProducerFiles;
+use crate::log::recovery::{Rebuild, replay_segment};
+use crate::sys::disk::{read_small_file, replace_file};
+use crate::sys::removal::Order;
+use crate::types::Offset;
+
+/// The name of the marker's file, which Kafka ignores.
+pub(in crate::log) const REPAIR_MARKER: &str = "repair-checkpoint";
+
+/// Recovery has kept a log with holes. Its file has the two offsets, on a line each.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::log) struct RepairMarker {
+    /// The first segment with a hole. Each start checks the log from there on.
+    pub(in crate::log) from: Offset,
+    /// Holes from this offset on are torn, however far the log has been synced since.
+    pub(in crate::log) torn_from: Offset,
+    /// The log has transactions, so the holes can decide which records are committed.
+    pub(in crate::log) has_transactions: bool,
+}
+
+impl RepairMarker {
+    /// For holes that are not torn.
+    pub(in crate::log) fn of_holes_from(from: Offset) -> Self {
+        Self { from, torn_from: Offset(i64::MAX), has_transactions: false }
+    }
+
+    /// One that cannot be understood has the whole log checked.
+    pub(in crate::log) fn read(folder: &Folder) -> io::Result<Self> {
+        let path = folder.path.join(REPAIR_MARKER);
+        let bytes = read_small_file(&**folder.files.disk(), &path, PAGE)?.unwrap_or_default();
+        let text = String::from_utf8_lossy(&bytes);
+        let mut offsets = text.lines().map(|line| line.parse().ok().map(Offset));
+        let from = offsets.next().flatten().unwrap_or(Offset::ZERO);
+        let torn_from = offsets.next().flatten().unwrap_or(Offset(i64::MAX));
+        Ok(Self { from, torn_from, has_transactions: false })
+    }
+
+    pub(in crate::log) fn write(&self, folder: &Folder) -> io::Result<()> {
+        let text = format!("{}\n{}\n", self.from, self.torn_from);
+        replace_file(&**folder.files.disk(), &folder.path.join(REPAIR_MARKER), text.as_bytes())
+    }
+}
+
+impl Log {
+    /// Reports the holes that recovery has kept, and writes or removes the marker.
+    pub(in crate::log) fn note_recovered_damage(
+        &mut self,
+        marker: Option<RepairMarker>,
+        has_transactions: bool,
+    ) -> io::Result<()> {
+        self.damage().for_each(|damage| self.report(damage));
+        self.incomplete = marker.map(Box::new);
+        let Some(from) = self.damage().next().map(|damage| damage.base) else {
+            return self.settle_damage();
+        };
+        self.mark_incomplete(from)?;
+        self.incomplete.iter_mut().for_each(|marker| marker.has_transactions = has_transactions);
+        Ok(())
+    }
+
+    /// Writes the marker for the present holes, of which one is in the segment at `base`.
+    fn mark_incomplete(&mut self, base: Offset) -> io::Result<()> {
+        let known = self.incomplete.as_deref();
+        let marker = RepairMarker {
+            from: known.map_or(base, |known| known.from.min(base)),
+            torn_from: self.torn_from(),
+            has_transactions: known.is_some_and(|known| known.has_transactions),
+        };
+        self.incomplete = Some(Box::new(marker));
+        marker.write(&self.folder)
+    }
+
+    fn torn_from(&self) -> Offset {
+        self.first_torn().map_or(Offset(i64::MAX), |torn| torn.offsets.start)
+    }
+
+    /// Derives again what was derived from a log with holes, once the last one is gone.
+    pub(in crate::log) fn settle_damage(&mut self) -> io::Result<()> {
+        let has_holes = self.damage().any(Damage::is_unreadable);
+        self.marks.set_damaged(self.damage().next().is_some());
+        let Some(marker) = self.incomplete.as_deref().copied() else { return Ok(()) };
+        if has_holes {
+            let is_current = marker.torn_from == self.torn_from();
+            return if is_current { Ok(()) } else { self.mark_incomplete(marker.from) };
+        }
+        self.incomplete = None;
+        let from = self.base_for(marker.from);
+        self.producers.forget_snapshots_after(from)?;
+        self.producers = self.rebuild_indexes_of(from..Offset(i64::MAX))?;
+        self.producers.move_end(self.log_end);
+        self.producers.get_mut().on_high_watermark(self.marks.high_watermark());
+        self.rebuild_epochs()?;
+        if self.damage().any(Damage::is_unreadable) {
+            return self.mark_incomplete(from);
+        }
+        self.remove_repair_marker()
+    }
+
+    /// First syncs what was rebuilt below the recovery point, which no flush would do.
+    fn remove_repair_marker(&mut self) -> io::Result<()> {
+        let mut files = Vec::new();
+        self.producers.files_to_sync(&mut files)?;
+        self.epochs.file_to_sync(&mut files)?;
+        files.iter().try_for_each(|file| file.sync())?;
+        self.sync_names()?;
+        let removed = self
+            .folder
+            .files
+            .disk()
+            .delete_file(&self.folder.path.join(REPAIR_MARKER), Order::Derived);
+        self.folder.changed(removed)
+    }
+
+    /// Rebuilds the indexes of the segments from `first` to `last`. This reads them under the lock.
+    pub(in crate::log) fn rebuild_indexes(
+        &mut self,
+        first: Offset,
+        last: Offset,
+    ) -> io::Result<()> {
+        // A crash must not leave an index that is half written.
+        let is_marked = self.incomplete.is_some();
+        self.mark_incomplete(first)?;
+        let scratch = self.rebuild_indexes_of(first..last + 1)?;
+        self.producers.adopt_snapshots(scratch);
+        let is_corrupt = |damage: &Damage| damage.is_unreadable() && !damage.bytes.is_empty();
+        if is_marked || self.damage().any(|it| (first..=last).contains(&it.base) && is_corrupt(it))
+        {
+            return Ok(());
+        }
+        self.incomplete = None;
+        self.remove_repair_marker()
+    }
+
+    /// Returns the producer state after these segments.
+    fn rebuild_indexes_of(&mut self, bases: Range<Offset>) -> io::Result<ProducerFiles> {
+        self.rewinds += 1;
+        self.settled = false;
+        let (now, rules) = (self.clock.wall(), self.index_rules());
+        let mut producers = self.producers.scratch();
+        producers.load_before(self.first_base(), self.log_start, bases.start, now)?;
+        for (segment, _) in self.segments_from(producers.end()) {
+            if segment.base() < bases.start {
+                replay_segment(segment, &mut producers, bases.start)?;
+            }
+        }
+        let ends = self.segments_from(bases.start).map(|(segment, end)| (segment.base(), end));
+        for (base, end) in ends.filter(|(base, _)| bases.contains(base)).collect::<Vec<_>>() {
+            let is_active = base == self.active.base();
+            let Some(segment) = self.segment_mut(base) else { continue };
+            let (mut walk, size) = (segment.walk(Some(end))?, segment.size());
+            producers.move_end(base);
+            let rebuild = Rebuild { rules, stops_from: Offset(i64::MAX) };
+            let has_transactions = rebuild.run(segment, &mut walk, &mut producers, |_| ())?;
+            segment.finish_rebuild(size)?;
+            segment.seal_durably()?;
+            self.add_damage(base, walk.damaged().to_vec());
+            if let Some(marker) = self.incomplete.as_mut().filter(|_| !walk.damaged().is_empty()) {
+                marker.has_transactions |= has_transactions;
+            }
+            if !is_active {
+                producers.move_end(end);
+                producers.finish_segment(now)?;
+            }
+        }
+        Ok(producers)
+    }
+}

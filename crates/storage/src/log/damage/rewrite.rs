@@ -1,0 +1,394 @@
+//! Replaces damage in a log by batches of other replicas.
+//!
+//! A [`Rewrite`] copies a segment without the log's lock and takes fetched batches in place of the
+//! damaged bytes. It replaces the segment as a compaction does, so the own copy stays until then.
+//! Afterwards the damaged bytes are in a `.damaged` file, and whole segments in a `-stray` folder.
+
+use std::io;
+use std::ops::Range;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use super::walk::PAGE;
+use super::{Damage, DamageKind, Stage, Trust};
+use crate::log::epochs::Epochs;
+use crate::log::file_names::{DirectoryState, PartitionDirectory};
+use crate::log::files::Folder;
+use crate::log::segment::Segment;
+use crate::log::side_files::write_topic_id;
+use crate::log::{Log, LogError, Ticket};
+use crate::records::batch::BatchView;
+use crate::sys::removal::{Finding, Order};
+use crate::types::{Offset, Timestamp};
+
+/// A rewrite may take one of so many parts of the free space on its disk.
+const SHARE_OF_SPACE: u64 = 2;
+/// The same for one whose originals stay, until an operator discards them.
+const LASTING_SHARE_OF_SPACE: u64 = 4;
+
+/// A copy of segments in which damage is replaced.
+#[derive(Debug)]
+pub struct Rewrite {
+    pub ticket: Ticket,
+    /// What is fetched, in order.
+    pub damage: Vec<Damage>,
+    /// The damage that was replaced.
+    pub replaced: Vec<Damage>,
+    /// The damage whose first batches were found. Its bytes stay behind them.
+    pub shortened: Vec<Damage>,
+    /// Number of bytes that it has written, also in vain.
+    pub cost: u64,
+    /// It replaces all closed segments, and copies nothing from them.
+    pub is_whole: bool,
+    /// The last of the segments that it replaces.
+    pub(super) original: Segment,
+    /// The log when it began.
+    pub(super) epochs: Epochs,
+    pub(super) log_start: Offset,
+    /// `None` if no replica has compacted the log.
+    pub(super) compacted_before: Option<Offset>,
+    /// The holes that follow its last one without a batch in between.
+    pub(super) next_holes: Range<Offset>,
+    folder: Arc<Folder>,
+    _writer: Arc<()>,
+    earlier: Vec<Segment>,
+    /// The base offset of the next segment.
+    end: Offset,
+    now: Timestamp,
+    /// Fetched batches that would exceed it begin another segment.
+    segment_bytes: u64,
+    /// The position in the original up to which it is copied or replaced.
+    copied: u64,
+    written: Vec<Segment>,
+    /// The number of segments and the size of the last one before the present patch.
+    before_patch: (usize, u64),
+    /// The end of the last fetched batch.
+    patched_to: Offset,
+    /// The cost at which it looks at the free space again.
+    reserved: u64,
+}
+
+impl Rewrite {
+    /// Reads the segment again, from memory and from the disk, and returns the suspect damage that is
+    /// in neither.
+    pub fn refuted(&self) -> io::Result<Vec<Damage>> {
+        let mut unseen = self.damage.clone();
+        unseen.retain(|damage| damage.stage == Stage::Suspect);
+        for bypasses_cache in [false, true] {
+            if unseen.is_empty() {
+                break;
+            }
+            let (mut walk, mut reached) =
+                (self.original.walk(Some(self.end))?, self.original.base());
+            walk.bypasses_cache = bypasses_cache;
+            while let Some(batch) = walk.next()? {
+                reached = batch.facts.header.next_offset();
+            }
+            unseen.retain(|Damage { bytes, offsets, .. }| match bytes.is_empty() {
+                true => reached >= offsets.end,
+                false => walk
+                    .damaged()
+                    .iter()
+                    .all(|it| it.bytes.end <= bytes.start || bytes.end <= it.bytes.start),
+            });
+        }
+        Ok(unseen)
+    }
+
+    /// Takes the next fetched batch for `damage`.
+    pub fn patch(&mut self, damage: &Damage, batch: &BatchView<'_>) -> io::Result<()> {
+        self.copy_until(damage.bytes.start)?;
+        let (header, last) = (batch.header(), self.written.last());
+        let size = last.map_or(0, Segment::size);
+        let is_full = size > 0 && size + header.total_len as u64 > self.segment_bytes;
+        let is_far = last.is_some_and(|last| !last.fits(header.last_offset()));
+        if damage.bytes.end == self.original.size() && (is_full || is_far) {
+            // As in a roll, the new segment begins where the last one ends.
+            let end = self.patched_to.max(damage.offsets.start).min(header.base_offset);
+            let base = if is_far { header.base_offset } else { end };
+            self.written.push(Segment::create_cleaned(&self.folder, base, self.now)?);
+        }
+        self.patched_to = header.next_offset();
+        self.write(batch.bytes())
+    }
+
+    /// The batches since the last patch replace `damage`, or are its first ones.
+    pub fn commit_patch(&mut self, damage: &Damage, is_complete: bool) -> io::Result<()> {
+        if is_complete {
+            self.copy_until(damage.bytes.start)?;
+            self.copied = damage.bytes.end;
+        }
+        (if is_complete { &mut self.replaced } else { &mut self.shortened }).push(damage.clone());
+        self.note_end();
+        Ok(())
+    }
+
+    /// The batches since the last patch are dropped, and the damaged bytes stay.
+    pub(super) fn undo_patch(&mut self) -> io::Result<()> {
+        let (count, size) = self.before_patch;
+        self.patched_to = Offset::ZERO;
+        self.written.drain(count..).try_for_each(|mut segment| segment.remove(Order::Derived))?;
+        self.written.last_mut().map_or(Ok(()), |last| last.cut(size, Order::Derived))
+    }
+
+    /// Copies the rest, keeps the damaged bytes, and makes the new files durable.
+    pub fn finish(&mut self) -> io::Result<()> {
+        self.copy_until(self.original.size())?;
+        for Damage { bytes, .. } in self.replaced.clone() {
+            self.reserve(bytes.end - bytes.start)?;
+            self.original.copy_aside(bytes, Finding::Damage)?;
+        }
+        let modified = self.original.file()?.modified()?;
+        self.written.iter().try_for_each(|segment| {
+            segment.file()?.set_modified(modified)?;
+            segment.sync_batches()
+        })
+    }
+
+    /// Removes its files, whose names another rewrite may need. The next start does that at the latest.
+    pub fn abandon(&mut self) {
+        self.written.drain(..).for_each(|mut segment| drop(segment.remove(Order::Derived)));
+    }
+
+    fn base(&self) -> Offset {
+        self.earlier.first().unwrap_or(&self.original).base()
+    }
+
+    fn copy_until(&mut self, end: u64) -> io::Result<()> {
+        if self.written.is_empty() {
+            self.written.push(Segment::create_cleaned(&self.folder, self.base(), self.now)?);
+            self.note_end();
+        }
+        while self.copied < end {
+            let len = usize::try_from(end - self.copied).unwrap_or(PAGE).min(PAGE);
+            self.write(&self.original.file()?.read_to_end_at(self.copied, len)?)?;
+            self.copied += len as u64;
+            self.note_end();
+        }
+        Ok(())
+    }
+
+    fn write(&mut self, bytes: &[u8]) -> io::Result<()> {
+        self.reserve(bytes.len() as u64)?;
+        self.written.last_mut().map_or(Ok(()), |last| last.append_unindexed(bytes))
+    }
+
+    /// Fails before it would exceed its share of the free space, which others use up, too.
+    fn reserve(&mut self, bytes: u64) -> io::Result<()> {
+        if self.cost + bytes > self.reserved {
+            let taken: u64 = self.written.iter().map(Segment::size).sum();
+            let free = taken + self.folder.files.disk().space(&self.folder.path)?.1;
+            let size = (taken + bytes)
+                .max(self.earlier.iter().chain([&self.original]).map(Segment::size).sum());
+            let parts = if self.is_whole { LASTING_SHARE_OF_SPACE } else { SHARE_OF_SPACE };
+            if size > free / parts {
+                let needed = size.saturating_mul(parts);
+                let reason = format!("it needs {needed} free bytes, and the disk has {free}");
+                return Err(io::Error::new(io::ErrorKind::StorageFull, reason));
+            }
+            self.reserved = self.cost + (free / parts - taken).min(PAGE as u64);
+        }
+        self.cost += bytes;
+        Ok(())
+    }
+
+    fn note_end(&mut self) {
+        self.before_patch = (self.written.len(), self.written.last().map_or(0, Segment::size));
+    }
+}
+
+impl Drop for Rewrite {
+    fn drop(&mut self) {
+        self.abandon();
+    }
+}
+
+impl Log {
+    /// Begins to rewrite the first segment at or after `base` with a hole; `None` if there is none, or
+    /// while a compaction runs, which ends at its next swap.
+    pub fn begin_rewrite(&mut self, base: Offset) -> Result<Option<Rewrite>, LogError> {
+        self.check_online()?;
+        let holes: Vec<_> = self.damage().filter(|it| it.is_unreadable()).cloned().collect();
+        let Some(base) = holes.iter().map(|hole| hole.base).find(|it| *it >= base) else {
+            // The log start may have passed the last hole.
+            self.settle_damage().map_err(|error| self.broken(error))?;
+            return Ok(None);
+        };
+        if self.folder.has_writer() {
+            return Ok(None);
+        }
+        if base == self.active.base() {
+            self.roll_to(self.log_end).map_err(|error| self.explain(error))?;
+        }
+        Ok(self
+            .rewrite_of(base..base + 1, holes.into_iter().filter(|it| it.base == base).collect()))
+    }
+
+    /// Begins to replace all closed segments. Its one damage stands for all their offsets.
+    pub fn begin_whole_rewrite(&self) -> Option<Rewrite> {
+        let offsets = self.first_base()..self.active.base();
+        let gap = Damage::gap(self.closed.values().next_back()?, offsets.clone());
+        let all = Damage { kind: DamageKind::Corrupt, stage: Stage::Confirmed, ..gap };
+        let mut rewrite = self.rewrite_of(offsets, vec![all])?;
+        (rewrite.is_whole, rewrite.copied) = (true, rewrite.original.size());
+        Some(rewrite)
+    }
+
+    fn rewrite_of(&self, bases: Range<Offset>, damage: Vec<Damage>) -> Option<Rewrite> {
+        let now = self.clock.wall();
+        let views = self.closed.range(bases).map(|(_, segment)| segment.view(&self.folder, now));
+        let mut earlier: Vec<_> = views.collect();
+        let (ticket, original) = (self.ticket(&earlier), earlier.pop()?);
+        let end = damage.last()?.offsets.end;
+        let extend =
+            |end, hole: &Damage| if hole.offsets.start == end { hole.offsets.end } else { end };
+        Some(Rewrite {
+            ticket,
+            damage,
+            replaced: Vec::new(),
+            shortened: Vec::new(),
+            cost: 0,
+            is_whole: false,
+            end: self.segments_from(original.base()).next()?.1,
+            original,
+            epochs: self.epochs().clone(),
+            log_start: self.log_start,
+            compacted_before: self.may_be_compacted().then(|| self.compacted_before()),
+            next_holes: end..self.segments().flat_map(Segment::holes).fold(end, extend),
+            folder: Arc::clone(&self.folder),
+            _writer: self.folder.add_writer(),
+            earlier,
+            now,
+            segment_bytes: self.config.segment_bytes.min(i32::MAX as u64),
+            copied: 0,
+            written: Vec::new(),
+            before_patch: (0, 0),
+            patched_to: Offset::ZERO,
+            reserved: 0,
+        })
+    }
+
+    /// Applies the result of [`Rewrite::refuted`]; true if the rewrite can go on.
+    pub fn confirm(&mut self, rewrite: &mut Rewrite, refuted: &[Damage]) -> Result<bool, LogError> {
+        let (base, is_current) = (rewrite.base(), self.honours(&rewrite.ticket));
+        let Some(segment) = self.segment_mut(base).filter(|_| is_current) else { return Ok(false) };
+        for damage in rewrite.damage.iter_mut().filter(|it| it.stage == Stage::Suspect) {
+            let confirmed = Damage { stage: Stage::Confirmed, ..damage.clone() };
+            segment.update_damage(damage, Some(&confirmed).filter(|_| !refuted.contains(damage)));
+            *damage = confirmed;
+        }
+        let Some(first) = refuted.first() else { return Ok(true) };
+        tracing::warn!(
+            "{} reads as sound now, and is left as it is: {first}",
+            self.dir().display()
+        );
+        let rebuilt = self.rebuild_indexes(base, base).and_then(|()| self.settle_damage());
+        rebuilt.map(|()| false).map_err(|error| self.broken(error))
+    }
+
+    /// Replaces segments by their finished rewrite; false if they have changed since it began.
+    pub fn finish_rewrite(&mut self, rewrite: &mut Rewrite) -> Result<bool, LogError> {
+        if !self.honours(&rewrite.ticket) {
+            return Ok(false);
+        }
+        let replaced = self.replace_by(rewrite);
+        self.publish_marks();
+        replaced.map(|()| true).map_err(|error| self.broken(error))
+    }
+
+    /// Creates a folder beside the log that `ottla storage set-aside` can put back.
+    fn stray_folder(&self) -> io::Result<PathBuf> {
+        let name = self.dir().file_name().and_then(|it| PartitionDirectory::parse(it.to_str()?));
+        let unique = format!("{:016x}{:016x}", self.clock.wall().0, self.folder.next_generation());
+        let mut name = name.ok_or(io::ErrorKind::InvalidInput)?;
+        name.state = DirectoryState::Stray(unique);
+        let folder = Folder::new(&self.folder.files, self.dir().with_file_name(name.name()));
+        folder.files.disk().create_dir_all(&folder.path)?;
+        self.topic_id.map_or(Ok(()), |topic_id| write_topic_id(&folder, topic_id))?;
+        folder.path.parent().map_or(Ok(()), |dir| folder.files.disk().sync_dir(dir))?;
+        Ok(folder.path.clone())
+    }
+
+    fn replace_by(&mut self, rewrite: &mut Rewrite) -> io::Result<()> {
+        let (first, end) = (rewrite.base(), rewrite.end);
+        let last = rewrite.written.last().map_or(first, Segment::base);
+        let mut left = self.segment(first).map_or_else(Vec::new, |it| it.damage().to_vec());
+        left.retain(|it| {
+            !(rewrite.is_whole || rewrite.replaced.contains(it) || rewrite.shortened.contains(it))
+        });
+        let has_dispute = left.extract_if(.., |it| !it.is_unreadable()).count() > 0;
+        let aside = rewrite.is_whole.then(|| self.stray_folder()).transpose()?;
+        if rewrite.is_whole {
+            // The source may have compacted less than this replica, or more.
+            self.gaps.add(&self.folder, Offset::ZERO..end)?;
+            self.marks.cut_at(self.log_start);
+            self.rewound.iter().try_for_each(|checkpoints| checkpoints.recovery_point_rewound())?;
+        }
+        self.swap(std::mem::take(&mut rewrite.written), first..end, aside.as_deref())?;
+        let open_gap = left.iter().find(|it| it.bytes.is_empty()).map(|gap| gap.offsets.start);
+        self.remove_orphans(first..open_gap.unwrap_or(end), true)?;
+        self.sync_names()?;
+        if let Some(segment) = self.segment_mut(first) {
+            // The rebuild finds the new positions of the others.
+            let gaps = left.iter_mut().filter(|it| it.bytes.is_empty());
+            gaps.for_each(|gap| gap.bytes = segment.size()..segment.size());
+            segment.add_damage(left);
+        }
+        self.rebuild_indexes(first, last)?;
+        if let Some(segment) = self.closed.get_mut(&last)
+            && segment.holes().all(|hole| hole.offsets.end < end)
+        {
+            let reached = segment.read_next_offset()?;
+            if rewrite.shortened.iter().any(|it| it.bytes.is_empty()) {
+                segment.add_damage(vec![Damage::gap(segment, reached..end)]);
+            } else if reached < end && rewrite.replaced.iter().any(|it| it.offsets.end >= end) {
+                // The other replicas have this gap, too.
+                self.gaps.add(&self.folder, reached..end)?;
+            } else if reached < end {
+                // Nobody was asked for these offsets: the next segment may be missing.
+                segment.set_trust(Trust::Unchecked);
+            }
+        }
+        if rewrite.is_whole {
+            self.rebuild_epochs()?;
+        }
+        self.marks.set_uncleanable(false);
+        self.settle_damage()?;
+        if has_dispute { self.examine_epochs(first) } else { Ok(()) }
+    }
+
+    /// Applies that no replica has the batches for a hole. A gap is accepted, and a torn hole becomes
+    /// lasting damage.
+    pub fn give_up(&mut self, damage: &Damage) -> Result<(), LogError> {
+        let Some(segment) = self.segment_mut(damage.base) else { return Ok(()) };
+        let lasting = Damage { kind: DamageKind::Corrupt, stage: Stage::NoCopy, ..damage.clone() };
+        segment.update_damage(damage, Some(&lasting).filter(|_| damage.kind != DamageKind::Gap));
+        if damage.kind == DamageKind::Gap {
+            segment.set_trust(Trust::Sparse);
+            let noted = self.gaps.add(&self.folder, damage.offsets.clone());
+            let noted = noted.and_then(|()| self.remove_orphans(damage.offsets.clone(), false));
+            noted.map_err(|error| self.broken(error))?;
+        } else if damage.kind == DamageKind::Torn {
+            // Otherwise the next recovery would take it for torn again, and end the log there.
+            self.flush(self.log_end)?;
+            let noted = self.rewound.iter().try_for_each(|it| it.recovery_point_rewound());
+            noted.map_err(|error| self.explain(error))?;
+        }
+        self.settle_damage().map_err(|error| self.broken(error))
+    }
+
+    /// Ends the log at its first torn hole, as recovery does without other replicas. What follows is
+    /// set aside. False if there is no such hole.
+    pub fn cut_at_torn(&mut self) -> Result<bool, LogError> {
+        let Some(torn) = self.first_torn().cloned() else { return Ok(false) };
+        tracing::warn!(dir = %self.folder.path.display(), "No replica has what a crash has taken, so the log ends there: {torn}");
+        // From the end, so that a crash leaves no other hole.
+        let rest: Vec<_> = self.segments_from(torn.base).map(|(segment, _)| segment).collect();
+        let kept = rest.iter().rev().try_for_each(|segment| match segment.base() == torn.base {
+            true => segment.copy_aside(torn.bytes.start..segment.size(), Finding::AfterHole),
+            false => segment.set_aside(None, Finding::AfterHole),
+        });
+        kept.map_err(|error| self.broken(error))?;
+        self.truncate_to(torn.offsets.start, Order::SetAside)
+    }
+}
