@@ -16,6 +16,7 @@ mod large_requests;
 pub mod markers;
 pub mod metadata_answers;
 mod other_brokers;
+pub mod other_replicas;
 mod own_produce;
 mod producer_ids;
 mod quotas;

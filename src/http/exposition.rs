@@ -168,6 +168,11 @@ fn broker(families: &mut Families<'_>, figures: &Figures) -> fmt::Result {
         "Replicas here with damage that is not repaired.",
         figures.partitions.iter().filter(|partition| partition.is_damaged).count(),
     )?;
+    families.single(
+        "ottla_log_tombstones_held_back",
+        "Tombstones and transaction markers that compaction keeps because a replica may lack them.",
+        figures.partitions.iter().map(|partition| partition.held_back).sum(),
+    )?;
     let waiting = [("Produce", figures.waiting_produces), ("Fetch", figures.waiting_fetches)];
     families.gauge(
         "kafka_server_delayedoperationpurgatory_purgatorysize",

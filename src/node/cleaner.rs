@@ -8,13 +8,15 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 use tracing::info;
 
+use crate::broker::BrokerParts;
+use crate::broker::other_replicas::OtherReplicas;
+use crate::config::keys;
 use crate::config::topic::cleaner_limits;
-use crate::config::{RuntimeConfig, keys};
 use crate::log::compaction::cleaner::Pace;
-use crate::log_manager::LogStore;
-use crate::sys::clock::{Clock, within};
+use crate::sys::clock::{Clock, sleep};
 use crate::sys::tasks::DiskTask;
 use crate::sys::thread::Priority;
+use crate::types::TopicPartition;
 
 /// Period over which a rate of bytes is measured, as in Kafka.
 const RATE_PERIOD: Duration = Duration::from_millis(300);
@@ -31,31 +33,20 @@ pub struct LogCleaner {
 
 impl LogCleaner {
     /// Starts the thread; `None` when `log.cleaner.enable` is false.
-    pub fn start(
-        settings: RuntimeConfig,
-        store: Arc<LogStore>,
-        clock: Arc<dyn Clock>,
-    ) -> io::Result<Option<Self>> {
-        if !settings.current().get(keys::LOG_CLEANER_ENABLE) {
+    pub fn start(parts: Arc<BrokerParts>) -> io::Result<Option<Self>> {
+        if !parts.config.current().get(keys::LOG_CLEANER_ENABLE) {
             return Ok(None);
         }
         info!("Starting the log cleaner");
-        let (stop, mut stopped) = oneshot::channel();
+        let (stop, stopped) = oneshot::channel();
         let (stop_cleaning, cleaning_stopped) = mpsc::channel();
         let name = "kafka-log-cleaner-thread-0";
         let task = DiskTask::start(name, Priority::Background, async move {
-            let mut throttle = Throttle::new(clock, cleaning_stopped);
-            loop {
-                let config = settings.current();
-                throttle.per_second = config.get(keys::LOG_CLEANER_IO_MAX_BYTES_PER_SECOND);
-                if store.clean_dirtiest(&cleaner_limits(&config), &mut throttle) {
-                    continue;
-                }
-                let backoff = config.millis(keys::LOG_CLEANER_BACKOFF_MS);
-                let backoff = backoff.max(Duration::from_millis(1));
-                if within(backoff, &mut stopped).await.is_some() {
-                    return;
-                }
+            let throttle = Throttle::new(parts.clock.clone(), cleaning_stopped);
+            tokio::select! {
+                biased;
+                _ = stopped => {}
+                () = clean_all(&parts, throttle) => {}
             }
         })?;
         Ok(Some(Self { stop, stop_cleaning, task }))
@@ -66,6 +57,52 @@ impl LogCleaner {
         drop((self.stop, self.stop_cleaning));
         let _ = self.task.join();
     }
+}
+
+async fn clean_all(parts: &BrokerParts, mut throttle: Throttle) {
+    let mut holding_back = Vec::new();
+    loop {
+        let mut others = OtherReplicas::new(parts);
+        // In a box, so that an idle broker has no memory for this large future.
+        while let Some(name) = Box::pin(next_log(parts, &mut others, &mut holding_back)).await {
+            let config = parts.config.current();
+            throttle.per_second = config.get(keys::LOG_CLEANER_IO_MAX_BYTES_PER_SECOND);
+            if !parts.log_store.clean(name, &cleaner_limits(&config), &mut throttle) {
+                break;
+            }
+        }
+        drop(others);
+        let backoff = parts.config.current().millis(keys::LOG_CLEANER_BACKOFF_MS);
+        sleep(backoff.max(Duration::from_millis(1))).await;
+        if holding_back.is_empty() {
+            holding_back = parts.log_store.holding_back();
+        }
+    }
+}
+
+/// The dirtiest log, or else one of `holding_back` whose other replicas have caught up: it may get no
+/// more records that would make it dirty. The replicas of that log have just been asked.
+async fn next_log(
+    parts: &BrokerParts,
+    others: &mut OtherReplicas<'_>,
+    holding_back: &mut Vec<TopicPartition>,
+) -> Option<TopicPartition> {
+    let partition = |name: &TopicPartition| parts.partitions.get(&name.topic, name.partition).ok();
+    if let Some((name, _)) = parts.log_store.dirtiest() {
+        if let Some(partition) = partition(&name) {
+            others.confirm(&partition).await;
+        }
+        holding_back.retain(|other| *other != name);
+        return Some(name);
+    }
+    while let Some(name) = holding_back.pop() {
+        if let Some(partition) = partition(&name)
+            && others.confirm(&partition).await
+        {
+            return Some(name);
+        }
+    }
+    None
 }
 
 /// Enforces `log.cleaner.io.max.bytes.per.second`, and notices when the cleaner stops.

@@ -222,9 +222,7 @@ impl Core {
         jobs.extend(reload_of_stores(parts));
         let background =
             Background::start(jobs, platform.clock.clone()).map_err(StartError::Thread)?;
-        let cleaner =
-            LogCleaner::start(parts.config.clone(), store.clone(), platform.clock.clone())
-                .map_err(StartError::Thread)?;
+        let cleaner = LogCleaner::start(parts.clone()).map_err(StartError::Thread)?;
         let repairs = Repairs::start(parts.clone()).map_err(StartError::Thread)?;
         let tiering = TieringTask::start(parts).map_err(StartError::Thread)?;
         Ok((lifecycle, background, cleaner, Some(repairs), tiering))

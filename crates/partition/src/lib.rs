@@ -57,6 +57,7 @@ mod moving;
 mod read;
 mod remote;
 pub mod replicas;
+mod replicated_end;
 pub mod replication;
 mod role;
 mod shared_read;
@@ -87,6 +88,7 @@ pub use self::read::{
 };
 pub use self::remote::TieredView;
 use self::replicas::Replicas;
+pub use self::replicated_end::ReplicaQuery;
 pub use self::role::Leadership;
 use self::role::{PartitionState, Role, min_in_sync};
 pub use self::shared_read::BatchList;
@@ -127,6 +129,8 @@ pub struct PartitionFigures {
     pub is_online: bool,
     /// True if its log has damage that is not repaired.
     pub is_damaged: bool,
+    /// Tombstones and markers that its last compaction has kept for other replicas.
+    pub held_back: usize,
     /// True if this broker leads it.
     pub is_leader: bool,
     /// The end of what consumers can read. `None` on a follower, and on a new leader whose high
@@ -261,6 +265,7 @@ impl Partition {
             segments: state.log.segments().count(),
             is_online: state.log.check_online().is_ok(),
             is_damaged: state.log.marks().is_damaged(),
+            held_back: state.log.marks().held_back(),
             is_leader: leader.is_some(),
             committed_end: leader
                 .filter(|replicas| replicas.epoch_start() <= state.high_watermark)
@@ -298,6 +303,7 @@ impl LogHolder for Partition {
         let before = state.log.log_start_offset();
         let follows = matches!(state.role, Role::Follower);
         state.log.set_following(follows);
+        state.log.marks().set_replicated_end(state.replicated_end.offset);
         act(&mut state.log);
         if state.log.log_start_offset() != before {
             state.log_start_moved();

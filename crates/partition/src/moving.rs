@@ -162,6 +162,17 @@ impl Partition {
         Ok(created?)
     }
 
+    /// Empties a copy from before the start if the log may have been compacted beyond it, as happens
+    /// while the copy's directory is offline. It would keep records whose tombstones are gone.
+    pub(super) fn restart_outdated_copy(&self, future: &FutureLog) -> Result<(), PartitionError> {
+        let state = self.state.lock();
+        let mut copy = future.lock();
+        if copy.marks().high_watermark() < state.log.compacted_before() {
+            copy.truncate_fully_and_start_at(state.log.log_start_offset(), Order::Derived)?;
+        }
+        Ok(())
+    }
+
     /// Copies up to `max_bytes`, or one batch. The lock is held only to find them.
     pub fn copy_some(
         &self,

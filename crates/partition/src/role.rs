@@ -16,6 +16,7 @@ use super::byte_marks::ByteMarks;
 use super::isr::{IsrAnswer, IsrChange};
 use super::remote::Tier;
 use super::replicas::{ActiveBrokers, Assignment, Replicas};
+use super::replicated_end::ReplicatedEnd;
 use super::waiters::{Growth, OffsetWaiters, Watchers};
 use super::{Partition, PartitionError};
 use crate::log::{Log, LogError};
@@ -51,6 +52,7 @@ pub(super) struct PartitionState {
     pub(super) high_watermark: Offset,
     /// It has reached the high watermark of a leader at some time since the start.
     pub(super) has_caught_up: bool,
+    pub(super) replicated_end: ReplicatedEnd,
     pub(super) tier: Option<Box<Tier>>,
     pub(super) marks: ByteMarks,
     pub(super) watchers: Watchers,
@@ -85,6 +87,7 @@ impl PartitionState {
             unclean_epoch: LeaderEpoch::NONE,
             high_watermark,
             has_caught_up: false,
+            replicated_end: ReplicatedEnd::default(),
             tier: None,
             marks: ByteMarks::default(),
             watchers: Watchers::default(),

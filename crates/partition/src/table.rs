@@ -191,6 +191,9 @@ impl PartitionTable {
             for partition in partitions.filter_map(Hosted::online) {
                 let name = partition.name();
                 if let Some(registration) = image.partition(&name.topic, name.partition) {
+                    if delta.brokers.iter().any(|(id, _)| registration.replicas.contains(id)) {
+                        partition.reset_replicated_end(registration.replicas.len());
+                    }
                     partition.set_active_brokers(&with_online_replica(
                         &active,
                         image,
@@ -258,6 +261,12 @@ impl PartitionTable {
         active: &ActiveBrokers,
         config: impl Fn() -> Arc<LogConfig>,
     ) -> Result<Arc<Partition>, LogError> {
+        let after = &change.after;
+        let has_same_logs = existing.is_some()
+            && change.before.as_ref().is_some_and(|before| {
+                (before.leader_epoch, &before.replicas, &before.directories)
+                    == (after.leader_epoch, &after.replicas, &after.directories)
+            });
         let partition = match existing {
             Some(partition) => partition,
             None => {
@@ -271,6 +280,9 @@ impl PartitionTable {
                 partition
             }
         };
+        if !has_same_logs {
+            partition.reset_replicated_end(after.replicas.len());
+        }
         let leadership = leadership(&change.after, active, self.surroundings.max_lag);
         partition.lead_or_follow(&leadership)?;
         Ok(partition)

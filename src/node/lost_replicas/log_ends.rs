@@ -1,10 +1,9 @@
 //! Asks the replicas of partitions without a leader where their logs end.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use crate::broker::BrokerParts;
-use crate::cluster::ClusterImage;
+pub use crate::broker::other_replicas::{DEBUGGING_REPLICA, REQUEST_TIMEOUT, client};
 use crate::network::client::{CallError, NodeClient};
 use crate::protocol::messages::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
 use crate::protocol::messages::fetch_response::FetchResponse;
@@ -15,8 +14,6 @@ use crate::protocol::messages::list_offsets_response::ListOffsetsResponse;
 use crate::records::batch::batches;
 use crate::types::{BrokerId, LeaderEpoch, Offset, SortedMap, TopicPartition};
 
-/// The replica id with which followers can be read, too.
-pub const DEBUGGING_REPLICA: i32 = -2;
 /// The timestamp that stands for the end of a log.
 const LATEST: i64 = -1;
 /// The last version of Fetch with topic names.
@@ -25,7 +22,6 @@ pub const FETCH_VERSION: i16 = 12;
 const FETCH_BYTES: i32 = 4 << 20;
 /// Maximum number of partitions in one request.
 const AT_ONCE: usize = 2_000;
-pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Clone, Copy, Debug)]
 pub struct LogEnd {
@@ -39,18 +35,6 @@ pub struct LogEnd {
 pub type Question = (TopicPartition, LeaderEpoch);
 
 pub type LogEnds = SortedMap<TopicPartition, LogEnd>;
-
-/// A client of a broker's listener for other brokers. It connects with its first request.
-pub fn client(parts: &BrokerParts, image: &ClusterImage, broker: BrokerId) -> Option<NodeClient> {
-    let endpoint = parts.other_brokers.endpoint(image, broker)?;
-    Some(NodeClient::new(
-        Arc::clone(parts.other_brokers.transport()),
-        format!("broker-{}-recovery", parts.node_id),
-        endpoint.host.to_string(),
-        endpoint.port,
-        REQUEST_TIMEOUT,
-    ))
-}
 
 /// The ends of one broker's logs, without those for which it has no answer now.
 pub async fn ask(mut client: NodeClient, questions: Vec<Question>) -> LogEnds {

@@ -218,7 +218,14 @@ impl Moves {
         let Some(future) = self.store.future_of(name) else { return };
         let Ok(partition) = table.get(&name.topic, name.partition) else { return };
         if !self.queue.lock().knows(name, &future) {
-            self.begin(partition, future);
+            self.continue_copy(partition, future);
+        }
+    }
+
+    fn continue_copy(self: &Arc<Self>, partition: Arc<Partition>, future: Arc<FutureLog>) {
+        match partition.restart_outdated_copy(&future) {
+            Ok(()) => self.begin(partition, future),
+            Err(error) => tracing::error!("Cannot move {}: {error}", partition.name()),
         }
     }
 

@@ -126,6 +126,24 @@ fn a_moved_compacted_log_keeps_its_start_offset() {
 }
 
 #[test]
+fn a_copy_starts_over_if_the_log_was_compacted_without_it() {
+    // Compaction has removed a value at 0, and its tombstone at 1.
+    let bench = Bench::new(|log| {
+        put(log, 2, 100);
+        log.marks().set_cleaned_to(Offset(3));
+    });
+    let future = bench.partition.change_directory(&bench.store, bench.second()).unwrap().unwrap();
+    put(&mut future.lock(), 0, 100);
+    bench.moves.continue_copy(bench.partition.clone(), future);
+    let threads = std::mem::take(&mut bench.moves.queue.lock().threads);
+    threads.into_iter().for_each(|thread| thread.join().unwrap());
+    assert_eq!(bench.store.directory_of(bench.partition.name()), Some(bench.second()));
+    bench.partition.with_log(&mut |log| {
+        assert_eq!(log.read(Offset(0), Offset(3), 1, true).unwrap().first_offset, Offset(2));
+    });
+}
+
+#[test]
 fn a_move_that_cannot_finish_is_marked_as_failed() {
     let bench = Bench::new(|log| (0..3).for_each(|offset| put(log, offset, 5000)));
     let small = LogConfig { segment_bytes: 1000, ..LogConfig::default() };

@@ -1,7 +1,7 @@
 //! Offsets and sizes of a log that can be read without its lock, for checkpoints, descriptions, and
 //! to see whether a periodic job has work.
 
-use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use super::pending_jobs::PendingJobs;
@@ -24,6 +24,8 @@ pub struct LogMarks {
     new: AtomicBool,
     /// -1 if the log was never compacted.
     cleaned_to: AtomicI64,
+    replicated_end: AtomicI64,
+    held_back: AtomicUsize,
     compacted: AtomicBool,
     tiered: AtomicBool,
     uncleanable: AtomicBool,
@@ -46,6 +48,8 @@ impl Default for LogMarks {
             flush_ms: AtomicI64::new(i64::MAX),
             new: AtomicBool::new(false),
             cleaned_to: AtomicI64::new(-1),
+            replicated_end: AtomicI64::new(i64::MAX),
+            held_back: AtomicUsize::new(0),
             compacted: AtomicBool::new(false),
             tiered: AtomicBool::new(false),
             uncleanable: AtomicBool::new(false),
@@ -133,13 +137,35 @@ impl LogMarks {
         self.cleaned_to.fetch_min(offset.0, Ordering::AcqRel);
     }
 
-    /// False if there is nothing to compact, because of the cleanup policy or because the log
-    /// cannot be read.
-    pub fn may_need_cleaning(&self) -> bool {
+    /// No other replica lacks a record before it, so tombstones and markers there can expire. The
+    /// owner of a log that has other replicas sets it, before each periodic job.
+    pub fn replicated_end(&self) -> Offset {
+        Offset(self.replicated_end.load(Ordering::Acquire))
+    }
+
+    pub fn set_replicated_end(&self, offset: Offset) {
+        self.replicated_end.store(offset.0, Ordering::Release);
+    }
+
+    /// The tombstones and markers that the last compaction has kept for other replicas.
+    pub fn held_back(&self) -> usize {
+        if self.can_be_cleaned() { self.held_back.load(Ordering::Acquire) } else { 0 }
+    }
+
+    pub fn set_held_back(&self, count: usize) {
+        self.held_back.store(count, Ordering::Release);
+    }
+
+    /// False because of the cleanup policy, or because the log cannot be read.
+    pub fn can_be_cleaned(&self) -> bool {
         self.compacted.load(Ordering::Acquire)
             && !self.uncleanable.load(Ordering::Acquire)
             && !self.is_damaged()
-            && self.cleaned_to().is_none_or(|offset| offset < self.active_base())
+    }
+
+    /// False if there is nothing to compact.
+    pub fn may_need_cleaning(&self) -> bool {
+        self.can_be_cleaned() && self.cleaned_to().is_none_or(|offset| offset < self.active_base())
     }
 
     pub(super) fn set_compacted(&self, compacted: bool) {

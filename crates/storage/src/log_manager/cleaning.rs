@@ -14,12 +14,31 @@ use crate::sys::removal::Order;
 use crate::types::TopicPartition;
 
 impl LogStore {
-    /// Compacts the log with the largest dirty part; false if none is dirty enough. This can take
-    /// long. A log's lock is held only to select segments and to swap them.
+    /// Compacts the log with the largest dirty part; false if none is dirty enough.
     pub fn clean_dirtiest(&self, limits: &CleanerLimits, pace: &mut dyn Pace) -> bool {
+        self.dirtiest().is_some_and(|(name, _)| self.clean(name, limits, pace))
+    }
+
+    /// Compacts a log, however little is dirty; false if that was not possible now. This can take
+    /// long. The log's lock is held only to select segments and to swap them.
+    pub fn clean(&self, name: TopicPartition, limits: &CleanerLimits, pace: &mut dyn Pace) -> bool {
         let _alone = self.maintenance.lock();
-        let Some((name, candidate)) = self.dirtiest() else { return false };
-        self.clean_log(name, candidate, limits, pace)
+        let mut candidate = None;
+        self.with_log(&name, |log| {
+            if log.marks().can_be_cleaned() && self.future_of(&name).is_none() {
+                candidate = log.cleaning_candidate().ok().flatten();
+                if candidate.is_none() {
+                    // Retention or a truncation has removed them.
+                    log.marks().set_held_back(0);
+                }
+            }
+        });
+        candidate.is_some_and(|candidate| self.clean_log(name, candidate, limits, pace))
+    }
+
+    /// The logs whose last compaction has kept tombstones or markers for other replicas.
+    pub fn holding_back(&self) -> Vec<TopicPartition> {
+        self.names_where(|marks| marks.held_back() > 0)
     }
 
     /// Compacts one log, while `maintenance` is held; false if that was not possible now.
@@ -83,7 +102,8 @@ impl LogStore {
         }
     }
 
-    fn dirtiest(&self) -> Option<(TopicPartition, Candidate)> {
+    /// The log with the largest dirty part; `None` if none is dirty enough.
+    pub fn dirtiest(&self) -> Option<(TopicPartition, Candidate)> {
         let mut dirtiest: Option<(TopicPartition, Candidate)> = None;
         self.for_each(LogMarks::may_need_cleaning, |name, log| {
             if self.future_of(name).is_some() {
@@ -113,6 +133,7 @@ impl LogStore {
             is_there = job.is_of(log);
             if is_there {
                 log.marks().set_cleaned_to(report.end);
+                log.marks().set_held_back(report.records.held_back);
             }
         });
         if is_there && let Some(directory) = self.directory(name) {
@@ -136,6 +157,9 @@ impl LogStore {
             report.mapped_bytes,
             report.utilization * 100.0
         );
+        if let count @ 1.. = report.records.held_back {
+            tracing::info!("Kept {count} tombstones and markers of {name} that a replica may lack");
+        }
         if report.records.keyless > 0 {
             tracing::warn!(
                 "Found {} records without key while compacting {name}",

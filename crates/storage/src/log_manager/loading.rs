@@ -214,6 +214,10 @@ impl LogStore {
                 let options = self.options_for(directory, checkpoints, name, known);
                 let path = directory.path().join(name.to_string());
                 let opened = Log::open_replica(&path, options, has_replicas(name));
+                if let Some((log, _)) = opened.as_ref().ok().filter(|_| has_replicas(name)) {
+                    // The cleaner also finds a log that no partition takes.
+                    log.marks().set_replicated_end(Offset::ZERO);
+                }
                 if opened.as_ref().is_ok_and(|(log, it)| checkpoints.show_loss(name, log, it)) {
                     self.incomplete.lock().insert(name.clone());
                 }

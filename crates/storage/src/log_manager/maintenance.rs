@@ -288,7 +288,7 @@ impl LogStore {
         names
     }
 
-    fn names_where(&self, wanted: impl Fn(&LogMarks) -> bool) -> Vec<TopicPartition> {
+    pub(super) fn names_where(&self, wanted: impl Fn(&LogMarks) -> bool) -> Vec<TopicPartition> {
         let hosted = self.hosted.lock();
         let wanted = hosted
             .iter()

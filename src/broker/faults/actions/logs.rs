@@ -9,6 +9,7 @@ use serde::Serialize;
 use super::topics::{find_topic, is_internal};
 use super::{FaultError, PEER_TIMEOUT, RETRY_DELAY, catch_up, in_time};
 use crate::broker::BrokerParts;
+use crate::broker::other_replicas::OtherReplicas;
 use crate::cluster::{ClusterImage, ConfigResource};
 use crate::config::topic::{cleaner_limits, log_config};
 use crate::log_manager::LogStore;
@@ -96,6 +97,13 @@ async fn maintain(
     });
     replicas.order_by(|a, b| a.name().cmp(b.name()));
     within(PEER_TIMEOUT, committed(&replicas)).await;
+    let confirm = async {
+        let mut others = OtherReplicas::new(parts);
+        for replica in replicas.iter().filter(|it| it.log_config().cleanup_policy.compact) {
+            others.confirm(replica).await;
+        }
+    };
+    within(PEER_TIMEOUT, confirm).await;
     let names: Vec<_> = replicas.iter().map(|replica| replica.name().clone()).collect();
     let store = Arc::clone(&parts.log_store);
     let done = blocking(move || {

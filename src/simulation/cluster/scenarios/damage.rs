@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use super::replicas::TOPIC;
 use super::*;
+use crate::broker::other_replicas::OtherReplicas;
 use crate::controller::AlterReassignments;
 use crate::log::compaction::cleaner::CleanerLimits;
 use crate::log::{CleanupPolicy, LogConfig, ProducerContext};
@@ -451,6 +452,8 @@ fn replicas_that_have_compacted_differently_are_not_mixed() {
         let limits = CleanerLimits { map_bytes: 1 << 20, load_factor: 0.9, buffer_bytes: 1000 };
         for _ in 0..2 {
             world.run(Duration::from_secs(1));
+            let (parts, leader) = (world.parts(1), replicas[0].clone());
+            assert!(world.on(1, async move { OtherReplicas::new(&parts).confirm(&leader).await }));
             world.parts(1).log_store.compact_now(replicas[0].name(), &limits).unwrap();
         }
         let live = [(b'a', true), (b'b', true), (b'c', true)];

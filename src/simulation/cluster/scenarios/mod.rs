@@ -7,6 +7,7 @@ mod lost_replicas;
 mod proxies;
 mod replicas;
 mod throttles;
+mod tombstones;
 mod waits;
 
 use super::host::{NODES, QUANTUM};

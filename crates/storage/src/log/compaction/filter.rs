@@ -4,6 +4,10 @@
 //! kept until the delete horizon of its batch, which the batch gets in its first compaction, in
 //! place of its base timestamp (KIP-534). Of the last batch of each producer, at least the header
 //! is kept, because it contains the producer's sequence number.
+//!
+//! A replica that misses a tombstone or a transaction marker keeps the records that it ends, for
+//! good. So a batch that another replica may lack gets no horizon, and one that it has does not count.
+//! The horizon waits too, so that a replica that has just got the batch has the time to sync it.
 #![cfg_attr(not(test), deny(clippy::indexing_slicing))]
 
 use std::borrow::Cow;
@@ -49,6 +53,8 @@ pub struct FilterCounts {
     pub kept: u64,
     /// Records without a key, which a compacted topic should not have.
     pub keyless: u64,
+    /// Tombstones and markers that would have expired, or begun to, if all replicas had them.
+    pub held_back: usize,
 }
 
 /// Filters the batches of a log, which must be passed in order from the first one on.
@@ -66,6 +72,8 @@ pub struct Filter<'m> {
     pub now: Timestamp,
     /// Tombstones and markers whose horizon is before it are removed.
     pub expiry_time: Timestamp,
+    /// See [`crate::log::LogMarks::replicated_end`].
+    pub replicated_end: Offset,
     /// `delete.retention.ms`
     pub delete_retention_ms: i64,
     /// The numbers so far.
@@ -91,7 +99,7 @@ impl Filter<'_> {
         }
         if header.attributes.is_control() {
             let marker = self.transactions.on_control(header, kind_of(batch));
-            let due = header.delete_horizon().is_some_and(|horizon| horizon <= self.expiry_time);
+            let due = self.has_expired(header);
             let fate = self.filter(batch, marker.is_last_trace && due, marker.is_last_trace)?;
             return Ok((fate, marker.aborts));
         }
@@ -115,20 +123,25 @@ impl Filter<'_> {
         let plain = stored_records(batch)?;
         // One bit for each record, because a small batch can decompress to very many.
         let mut stays = Vec::new();
-        let (mut kept, mut tombstones) = (0, false);
+        let (mut kept, mut tombstones) = (0, 0);
         for record in Records::new(header, &plain) {
             let record = record.map_err(|error| error.to_string())?;
             let retained = header.attributes.is_control() || self.retains(header, &record);
             stays.push(retained);
             kept += usize::from(retained);
-            tombstones |= retained && record.value.is_none();
+            tombstones += usize::from(retained && record.value.is_none());
         }
         self.counts.read += stays.len() as u64;
         self.counts.kept += kept as u64;
         if kept == 0 {
             return Ok(self.without_records(header));
         }
-        let sets_horizon = (tombstones || last_trace) && header.delete_horizon().is_none();
+        let removable = tombstones + usize::from(last_trace);
+        let is_replicated = self.is_replicated(header);
+        if !is_replicated && header.delete_horizon().is_none_or(|it| it <= self.expiry_time) {
+            self.counts.held_back += removable;
+        }
+        let sets_horizon = removable > 0 && is_replicated && header.delete_horizon().is_none();
         if kept == stays.len() && !sets_horizon {
             return Ok(Fate::Whole);
         }
@@ -148,9 +161,17 @@ impl Filter<'_> {
             return false;
         };
         let is_last = record.offset >= self.map.get(key);
-        let keeps_tombstones =
-            header.delete_horizon().is_none_or(|horizon| self.expiry_time < horizon);
-        is_last && (record.value.is_some() || keeps_tombstones)
+        is_last && (record.value.is_some() || !self.has_expired(header))
+    }
+
+    fn is_replicated(&self, header: &BatchHeader) -> bool {
+        header.last_offset() < self.replicated_end
+    }
+
+    /// True if the tombstones or the marker of a batch may be removed.
+    fn has_expired(&self, header: &BatchHeader) -> bool {
+        self.is_replicated(header)
+            && header.delete_horizon().is_some_and(|horizon| horizon <= self.expiry_time)
     }
 
     /// A batch without records: removed, unless its header is needed.
@@ -262,6 +283,7 @@ mod tests {
             high_watermark: Offset(9),
             now: Timestamp(1),
             expiry_time: Timestamp(9),
+            replicated_end: Offset(9),
             delete_retention_ms: 1,
             counts: FilterCounts::default(),
         };

@@ -43,6 +43,8 @@ pub struct CleaningJob {
     pub(super) now: Timestamp,
     /// See [`Log::expiry_time`].
     pub(super) expiry_time: Timestamp,
+    /// See [`LogMarks::replicated_end`].
+    pub(super) replicated_end: Offset,
 }
 
 impl CleaningJob {
@@ -135,6 +137,7 @@ impl Log {
             high_watermark: self.marks.high_watermark(),
             now,
             expiry_time: self.expiry_time(),
+            replicated_end: self.marks.replicated_end().min(until),
         }
     }
 
@@ -149,7 +152,8 @@ impl Log {
     ) -> Result<bool, LogError> {
         let unchanged = self.honours(&job.ticket.for_segments(originals))
             && self.config.cleanup_policy.compact
-            && !self.marks.is_damaged();
+            && !self.marks.is_damaged()
+            && job.replicated_end <= self.marks.replicated_end();
         if !unchanged {
             // Files that remain after an error are removed at the next start.
             compacted.iter_mut().for_each(|segment| drop(segment.remove(Order::Derived)));

@@ -456,6 +456,32 @@ fn a_small_map_needs_several_passes() {
 }
 
 #[test]
+fn a_tombstone_expires_only_while_all_replicas_have_it() {
+    let bench = bench();
+    let (mut log, _) = bench.open();
+    put(&mut log, &[("a", None)]);
+    put(&mut log, &[("b", None)]);
+    roll(&mut log);
+    let mut compact_later = |replicated_end| {
+        bench.clock.advance(Duration::from_secs(2));
+        log.marks().set_replicated_end(Offset(replicated_end));
+        (compact(&bench, &mut log).records.held_back, contents(&log).len())
+    };
+    assert_eq!(compact_later(1), (1, 2), "the first one gets its horizon");
+    assert_eq!(compact_later(0), (2, 2), "a new replica lacks it");
+    assert_eq!(compact_later(2), (0, 1), "the time of the second one begins only now");
+
+    bench.clock.advance(Duration::from_secs(2));
+    let job = log.begin_cleaning(log.cleaning_candidate().unwrap().unwrap());
+    let done = clean(&job, &LIMITS, &*bench.clock, &mut Steps(u64::MAX), &mut |new, old| {
+        log.marks().set_replicated_end(Offset::ZERO);
+        log.replace_segments(&job, new, old)
+    });
+    assert!(matches!(done, Err(CleaningError::GivenUp)), "{done:?}");
+    assert_eq!(contents(&log).len(), 1);
+}
+
+#[test]
 fn a_truncation_during_compaction_cancels_it() {
     let bench = bench();
     let (mut log, _) = bench.open();

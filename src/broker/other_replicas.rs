@@ -1,0 +1,108 @@
+//! Asks the other replicas of a partition, whatever their role, with requests that Kafka serves too.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::BrokerParts;
+use crate::cluster::ClusterImage;
+use crate::network::client::NodeClient;
+use crate::partition::{Partition, Position};
+use crate::protocol::messages::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
+use crate::protocol::messages::fetch_response::FetchResponse;
+use crate::types::{BrokerId, LeaderEpoch, SortedMap, TopicId};
+
+/// The replica id with which followers can be read, too.
+pub const DEBUGGING_REPLICA: i32 = -2;
+pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+/// The first version of Fetch with topic ids. By name, a deleted topic could be taken for its successor.
+const FETCH_BY_ID: i16 = 13;
+/// A broker that has not responded is left alone for so long.
+const RETRY_INTERVAL: Duration = Duration::from_secs(30);
+
+/// A client of a broker's listener for other brokers. It connects with its first request.
+pub fn client(parts: &BrokerParts, image: &ClusterImage, broker: BrokerId) -> Option<NodeClient> {
+    let endpoint = parts.other_brokers.endpoint(image, broker)?;
+    Some(NodeClient::new(
+        Arc::clone(parts.other_brokers.transport()),
+        format!("broker-{}-recovery", parts.node_id),
+        endpoint.host.to_string(),
+        endpoint.port,
+        REQUEST_TIMEOUT,
+    ))
+}
+
+/// The other brokers, for one round of compactions.
+pub struct OtherReplicas<'a> {
+    parts: &'a BrokerParts,
+    /// By id and epoch. `None` after a failure, so that a silent broker costs only one timeout.
+    clients: SortedMap<(BrokerId, i64), Option<NodeClient>>,
+    renew_at: Duration,
+}
+
+impl<'a> OtherReplicas<'a> {
+    /// Connects when a broker is first asked.
+    pub fn new(parts: &'a BrokerParts) -> Self {
+        let renew_at = parts.clock.monotonic() + RETRY_INTERVAL;
+        Self { parts, clients: SortedMap::new(), renew_at }
+    }
+
+    /// Finds out whether all assigned replicas have the committed records of this one, and tells the
+    /// partition. Its next compaction expires tombstones and markers only then.
+    pub async fn confirm(&mut self, partition: &Partition) -> bool {
+        let Some(query) = partition.query_replicas() else { return true };
+        if self.parts.clock.monotonic() >= self.renew_at {
+            *self = Self::new(self.parts);
+        }
+        let all_have_them = self.all_reach(partition, &query.position).await == Some(true);
+        partition.replicas_responded(&query, all_have_them)
+    }
+
+    async fn all_reach(&mut self, partition: &Partition, position: &Position) -> Option<bool> {
+        let (node, controller) = (self.parts.node_id, &self.parts.controller);
+        // Outdated metadata can lack a replica.
+        let raft = controller.raft()?;
+        if raft.status().live_leader.is_none() || raft.log_end() < raft.leaders_high_watermark() {
+            return None;
+        }
+        drop(raft);
+        let image = controller.image();
+        let (topic_id, number) = (partition.topic_id_if_usable()?, partition.name().partition);
+        let state = image.topic_by_id(topic_id)?.partition(number)?;
+        for &id in state.replicas.iter().filter(|id| **id != node) {
+            // A replica that counts as lost can have holes before its end.
+            let broker = image.broker(id).filter(|it| !it.fenced && !state.is_lost(id))?;
+            let connect = || client(self.parts, &image, id);
+            let known = self.clients.entry((id, broker.epoch)).or_insert_with(connect);
+            let request = fetch(topic_id, number, position);
+            let response = known.as_mut()?.call(Some(FETCH_BY_ID), &request).await;
+            if !reaches(&response.inspect_err(|_| *known = None).ok()?, position)? {
+                return Some(false);
+            }
+        }
+        Some(true)
+    }
+}
+
+/// A fetch that does not wait, and returns at most one batch.
+fn fetch(topic_id: TopicId, partition: i32, position: &Position) -> FetchRequest {
+    let partitions = vec![FetchPartition {
+        partition,
+        current_leader_epoch: position.current_leader_epoch.0,
+        fetch_offset: position.fetch_offset.0,
+        last_fetched_epoch: position.last_fetched_epoch.0,
+        ..Default::default()
+    }];
+    let topics = vec![FetchTopic { topic_id, partitions, ..Default::default() }];
+    FetchRequest { replica_id: DEBUGGING_REPLICA, topics, max_bytes: 0, ..Default::default() }
+}
+
+/// True if a replica has the same records before `position`. The length of its log does not show
+/// that, but the epoch of the last one does (KIP-101), or else its high watermark.
+fn reaches(response: &FetchResponse, position: &Position) -> Option<bool> {
+    let data = response.responses.first()?.partitions.first()?;
+    let is_same = match position.last_fetched_epoch {
+        LeaderEpoch::NONE => data.high_watermark >= position.fetch_offset.0,
+        _ => data.diverging_epoch.end_offset < 0,
+    };
+    Some(data.error_code == 0 && is_same)
+}
