@@ -123,6 +123,15 @@ impl MetadataTopic {
         self.partitions.lock().get(&self.index_of(id))?.replayed.lock().tables.get(&id).cloned()
     }
 
+    #[cfg(test)]
+    pub(super) fn tables(&self) -> Vec<Arc<SegmentTable>> {
+        let mut tables = Vec::new();
+        for partition in self.partitions.lock().values() {
+            tables.extend(partition.replayed.lock().tables.values().cloned());
+        }
+        tables
+    }
+
     /// The partitions that have segments, as far as their metadata can be read.
     pub(super) async fn all_partitions(
         &self,

@@ -188,6 +188,12 @@ impl Tiering {
         self.workers.lock().values().cloned().collect()
     }
 
+    /// The segments of all partitions, as last read.
+    #[cfg(test)]
+    pub fn tables(&self) -> Vec<Arc<crate::tiering::table::SegmentTable>> {
+        self.metadata.tables()
+    }
+
     /// The size of a partition's remote segments, as last read, and why its worker here has failed.
     pub fn describe(&self, id: PartitionId) -> (Option<u64>, Option<String>) {
         let table = self.metadata.last_read(id);

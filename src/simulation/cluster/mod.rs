@@ -239,6 +239,7 @@ impl World {
         if let Some((before, after)) = &change {
             let delta = ClusterDelta::between(before, after);
             self.note_changes(&delta);
+            self.note_orders(before, after);
             self.history.check_change(before, after, &delta);
         }
         for process in processes {
@@ -249,6 +250,7 @@ impl World {
                 self.history.check_replicas(&process.parts, newest, model);
             }
         }
+        self.check_deleted_objects();
         self.correct_clock();
         let violations = std::mem::take(&mut self.around.model.lock().violations);
         assert!(violations.is_empty(), "{violations:#?}");

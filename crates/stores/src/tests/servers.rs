@@ -93,6 +93,19 @@ async fn an_error_has_its_code_and_nothing_else_of_the_response() {
 }
 
 #[tokio::test]
+async fn a_store_need_not_list_uploads() {
+    for (status, is_lasting) in [
+        ("400 Bad Request", true),
+        ("501 Not Implemented", true),
+        ("429 Too Many Requests", false),
+        ("503 Service Unavailable", false),
+    ] {
+        let store = serve(S3, &[(status, "")]).await.store;
+        assert_eq!(store.abort_uploads("a").await.is_ok(), is_lasting, "{status}");
+    }
+}
+
+#[tokio::test]
 async fn an_upload_can_fail_after_its_last_status() {
     let failed = ("200 OK", "<Error><Code>InvalidPart</Code><Message>ECHO</Message></Error>");
     let store = serve(S3, &[BEGUN, OK, OK, failed]).await.store;

@@ -14,7 +14,7 @@ use crate::limiter::Limits;
 use crate::objects::manifest;
 use crate::read::{DownloadSettings, Downloader, RemoteError, RemoteLog, RemoteRead};
 use crate::records::batch_builder::{BatchBuilder, BatchOptions};
-use crate::sys::clock::{TimerClock, within};
+use crate::sys::clock::{TimerClock, sleep, within};
 use crate::sys::disk::DiskFile;
 use crate::sys::object_store::{ObjectStore, StoreCall};
 use crate::sys::random::Random;
@@ -93,8 +93,12 @@ impl Objects {
 
     /// So many partitions with such a segment, on one broker.
     fn logs(&self, count: u128) -> Vec<RemoteLog> {
+        self.logs_with_buffer(count, BUFFER)
+    }
+
+    fn logs_with_buffer(&self, count: u128, buffer: usize) -> Vec<RemoteLog> {
         let limits = Box::new(|| Limits { calls: 10, bytes_per_second: i64::MAX });
-        let settings = DownloadSettings { buffer_bytes: BUFFER as u32, max_pending: 100, limits };
+        let settings = DownloadSettings { buffer_bytes: buffer as u32, max_pending: 100, limits };
         let downloader = Downloader::new(
             Arc::new(self.clone()),
             TimerClock::starting_at(Timestamp(0)),
@@ -104,8 +108,9 @@ impl Objects {
         tokio::spawn(async move { running.run().await });
         let log = outline(self.segment.end.0, self.segment.end.0, &[(0, 0)]);
         let logs = (0..count).map(|id| {
-            let table =
-                finished(&[RemoteSegment { id: Uuid::from_u128(id), ..self.segment.clone() }]);
+            let partition = PartitionId { partition: id as i32, ..self.segment.partition };
+            let id = Uuid::from_u128(id);
+            let table = finished(&[RemoteSegment { id, partition, ..self.segment.clone() }]);
             RemoteLog {
                 history: History::of(&table, &log),
                 downloader: Arc::clone(&downloader),
@@ -173,6 +178,33 @@ async fn more_readers_than_memory_download_little_twice() {
     let lengths = readers.collect::<tokio::task::JoinSet<_>>().join_all().await;
     assert_eq!(lengths, [objects.log.len(); 12]);
     assert!(objects.downloaded.load(Ordering::Relaxed) < 13 * objects.log.len());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_slow_reader_of_many_partitions_downloads_little_twice() {
+    const FETCH_BYTES: usize = 64 << 10;
+    for partitions in [8, 39, 300] {
+        let objects = Objects::new(&[16_000; 400], 1);
+        let (logs, end) = (objects.logs_with_buffer(partitions, 32 << 20), objects.segment.end);
+        let mut positions = vec![Offset::ZERO; logs.len()];
+        let mut served = 0;
+        for _ in 0..if partitions < 100 { 100 } else { 10 } {
+            for (log, next) in logs.iter().zip(&mut positions) {
+                if let Ok(RemoteRead::Batches { slice, .. }) =
+                    log.read((*next, end), end, (FETCH_BYTES, true))
+                {
+                    let bytes = slice.read().unwrap();
+                    assert!(objects.log[objects.positions[next.0 as usize]..].starts_with(&bytes));
+                    served += bytes.len();
+                    *next = slice.end_offset;
+                }
+            }
+            sleep(Duration::from_secs(2)).await;
+        }
+        let downloaded = objects.downloaded.load(Ordering::Relaxed);
+        assert!(positions.iter().all(|next| next.0 > 0), "{positions:?}");
+        assert!(downloaded < served * 3 / 2, "{partitions}: {downloaded} bytes for {served}");
+    }
 }
 
 #[tokio::test(start_paused = true)]

@@ -2,22 +2,30 @@
 //!
 //! Topics become tiered while clients run, and keep little or nothing on disk. An operator pauses
 //! copying, deletes records, and switches tiering off and on. In the end each replica must serve all
-//! records. Then the topics are deleted, with more faults, and the store must become empty.
+//! records. Then the topics are deleted, with more faults, and the store must become empty. Every
+//! third seed goes on with older metadata (`older_metadata.rs`). Nothing is ever deleted without an order
+//! (`orders.rs`).
+//!
+//! Each call of the store and each step on the disk takes a drawn time. For a while that can be seconds,
+//! in which any other job overtakes a copy or an expiry.
 //!
 //! `SEEDS=2000 cargo test --release --lib a_tiered_cluster_keeps` runs that many seeds.
 
+mod older_metadata;
+mod orders;
+mod scenarios;
 mod store;
 
 use std::time::Duration;
 
 use self::store::Condition;
 pub use self::store::MemoryStore;
-use super::brokers::delete;
 use super::deployment::Deployment;
 use super::planted::{Planted, expect_found};
 use super::settings::Range::Between;
 use super::settings::{Range, SWITCH, draw_from};
-use super::{RECOVERY, World};
+use super::{DISK, RECOVERY, World};
+use crate::cluster::ConfigResource;
 use crate::log_manager::LogHolder as _;
 use crate::protocol::messages::delete_records_request::{
     DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic,
@@ -35,6 +43,7 @@ use crate::testing::fuzz::{each_seed, pick};
 use crate::types::Offset;
 
 const TIERED: [Kind; 3] = [Kind::Kept, Kind::Expiring, Kind::Recreated];
+const SWITCH_OFF: &str = "remote.storage.enable=false remote.log.delete.on.disable=true";
 
 const ALWAYS: &[(&str, Range)] = &[
     ("offsets.topic.num.partitions", Between(1, 1)),
@@ -54,26 +63,29 @@ const SOMETIMES: &[(&str, Range)] = &[
     ("remote.log.reader.threads", Between(2, 5)),
 ];
 
-/// Changes settings of a topic, which are separated by spaces. Tries until that is acknowledged.
-async fn alter(kind: Kind, settings: String, connection: Connection, around: Surroundings) {
+/// Changes settings, which are separated by spaces. Returns the error code.
+async fn try_alter(of: &ConfigResource, settings: &str, connection: &Connection) -> Option<i16> {
     let configs = settings.split(' ').filter_map(|it| it.split_once('=')).map(|(name, value)| {
         AlterableConfig { name: name.into(), value: Some(value.into()), ..Default::default() }
     });
     let resource = AlterConfigsResource {
-        resource_type: 2,
-        resource_name: kind.topic().into(),
+        resource_type: of.kind.code(),
+        resource_name: (&of.name).into(),
         configs: configs.collect(),
         ..Default::default()
     };
     let request =
         IncrementalAlterConfigsRequest { resources: vec![resource], ..Default::default() };
-    loop {
-        let response: Option<IncrementalAlterConfigsResponse> = connection.call(1, &request).await;
-        if response.is_some_and(|it| it.responses[0].error_code == 0) {
-            return around.note(&connection, format!("{kind:?} has {settings}"));
-        }
+    let response: IncrementalAlterConfigsResponse = connection.call(1, &request).await?;
+    Some(response.responses[0].error_code)
+}
+
+/// Changes settings of a topic. Tries until that is acknowledged.
+async fn alter(kind: Kind, settings: String, connection: Connection, around: Surroundings) {
+    while try_alter(&ConfigResource::topic(kind.topic()), &settings, &connection).await != Some(0) {
         around.rest(1000).await;
     }
+    around.note(&connection, format!("{kind:?} has {settings}"));
 }
 
 async fn delete_some_records(connection: Connection, around: Surroundings) {
@@ -99,8 +111,7 @@ impl World {
         deployment.settings.insert("ottla.remote.storage.url".into(), "file:///unused".into());
         deployment.quantum = deployment.quantum.max(3 * super::host::QUANTUM);
         let mut world = Self::deploy(seed, deployment);
-        world.store = Some(MemoryStore::new(random, planted));
-        world.hosts.iter_mut().for_each(|host| host.store.clone_from(&world.store));
+        world.add_store(random, planted);
         world.start_nodes();
         let mut settings = world.draw_tiering();
         if planted == Planted::ExpiresEarly {
@@ -119,6 +130,11 @@ impl World {
         world
     }
 
+    fn add_store(&mut self, random: Random, planted: Planted) {
+        self.store = Some(MemoryStore::new(random, planted));
+        self.hosts.iter_mut().for_each(|host| host.store.clone_from(&self.store));
+    }
+
     fn alter_topic(&self, kind: Kind, settings: String) -> impl Future<Output = ()> + use<> {
         alter(kind, settings, self.connection(), self.around.clone())
     }
@@ -130,12 +146,13 @@ impl World {
 
     /// Sometimes a fault of the store, or a change by the operator, if the cluster has tiering.
     pub(super) fn disturb_tiering(&mut self) {
-        use Condition::{Down, Full, Slow, Uncertain, Wrong};
+        use Condition::{Down, Full, KeepsParts, Slow, Uncertain, Wrong};
         let Some(store) = &self.store else { return };
         let kind = *pick(&self.random, &TIERED);
         match self.random.below(60) {
             0..12 => {
-                let condition = *pick(&self.random, &[Slow, Down, Full, Uncertain, Wrong]);
+                let condition =
+                    *pick(&self.random, &[Slow, Down, Full, Uncertain, Wrong, KeepsParts]);
                 let until = self.now + self.up_to(15_000);
                 self.note(format!("the store is {condition:?} until {until:?}"));
                 store.set_condition(condition, until);
@@ -152,8 +169,13 @@ impl World {
                 (0..PARTITIONS).for_each(|it| {
                     self.around.model.lock().deleting((Kind::Expiring, it), i64::MAX)
                 });
-                let off = "remote.storage.enable=false remote.log.delete.on.disable=true";
-                self.spawn(self.alter_topic(Kind::Expiring, off.to_owned()));
+                self.spawn(self.alter_topic(Kind::Expiring, SWITCH_OFF.to_owned()));
+            }
+            25..28 => {
+                self.note("disks are slow");
+                self.set_disk_speed(Duration::from_millis(*pick(&self.random, &[100, 1000])));
+                self.run(self.up_to(5000));
+                self.set_disk_speed(DISK);
             }
             _ => {}
         }
@@ -194,13 +216,8 @@ impl World {
         self.run(self.up_to(5000));
         self.applications.stop(&self.around);
         for kind in TIERED {
-            let (connection, brokers) = (self.connection(), self.brokers.clone());
             self.disturb_tiering();
-            self.finish("a topic is deleted", async move {
-                while brokers.image().topic(kind.topic()).is_some() {
-                    delete(&connection, kind.topic()).await;
-                }
-            });
+            self.delete_topic(kind);
         }
         for _ in 0..self.random.below(4) {
             self.run(self.up_to(500));
@@ -209,7 +226,7 @@ impl World {
         self.applications.stop(&self.around);
         self.wait_until(Self::check_health);
         let (store, end) = (self.store.clone().unwrap(), self.now + 2 * RECOVERY);
-        while let Some(key) = store.any_key() {
+        while let Some(key) = store.keys().first() {
             assert!(self.now < end, "{key} stays in the store");
             self.run_idle(Duration::from_secs(1));
         }
@@ -222,6 +239,9 @@ fn live(seed: u64, planted: Planted) -> World {
     world.live_with_topics();
     world.expect_tiering_to_catch_up();
     world.delete_tiered_topics();
+    if seed % 3 == 1 {
+        world.live_with_older_metadata();
+    }
     world
 }
 

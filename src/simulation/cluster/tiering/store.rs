@@ -9,6 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use parking_lot::Mutex;
 
+use super::orders::Orders;
 use crate::simulation::cluster::planted::Planted;
 use crate::sys::clock::sleep;
 use crate::sys::disk::DiskFile;
@@ -28,6 +29,8 @@ pub enum Condition {
     Uncertain,
     /// Downloaded records have a flipped bit, or are cut off.
     Wrong,
+    /// The parts of interrupted uploads cannot be removed.
+    KeepsParts,
 }
 
 #[derive(Debug, Default)]
@@ -41,18 +44,21 @@ pub struct Contents {
     condition: Condition,
     until: Duration,
     pub downloads: usize,
+    /// The keys of objects that were deleted since the last step.
+    pub deleted: Vec<String>,
 }
 
 #[derive(Debug)]
 pub struct MemoryStore {
     pub contents: Mutex<Contents>,
+    pub orders: Mutex<Orders>,
     random: Random,
     planted: Planted,
 }
 
 impl MemoryStore {
     pub fn new(random: Random, planted: Planted) -> Arc<Self> {
-        Arc::new(Self { contents: Mutex::default(), random, planted })
+        Arc::new(Self { contents: Mutex::default(), orders: Mutex::default(), random, planted })
     }
 
     pub fn set_condition(&self, condition: Condition, until: Duration) {
@@ -67,11 +73,11 @@ impl MemoryStore {
         contents.objects.extend(arrived.map(|(_, key, bytes)| (key, bytes)));
     }
 
-    /// Of an object, or of an upload that is interrupted or on its way.
-    pub fn any_key(&self) -> Option<String> {
+    /// Of the objects, and of uploads that are interrupted or on their way.
+    pub fn keys(&self) -> Vec<String> {
         let contents = self.contents.lock();
         let late = contents.late.iter().map(|late| &late.1);
-        contents.objects.keys().chain(&contents.parts).chain(late).next().cloned()
+        contents.objects.keys().chain(&contents.parts).chain(late).cloned().collect()
     }
 
     /// Waits as long as a call takes, and returns the condition that it meets.
@@ -162,10 +168,17 @@ impl ObjectStore for MemoryStore {
     }
 
     fn delete<'a>(&'a self, key: &'a str) -> StoreCall<'a, ()> {
-        Box::pin(self.change(move |contents| drop(contents.objects.remove(key))))
+        Box::pin(self.change(move |contents| {
+            contents.deleted.extend(contents.objects.remove_entry(key).map(|it| it.0));
+        }))
     }
 
     fn abort_uploads<'a>(&'a self, key: &'a str) -> StoreCall<'a, ()> {
-        Box::pin(self.change(move |contents| contents.parts.retain(|it| it != key)))
+        Box::pin(async move {
+            if self.begin().await? == Condition::KeepsParts {
+                return Err(io::ErrorKind::InvalidInput.into());
+            }
+            self.change(move |contents| contents.parts.retain(|it| it != key)).await
+        })
     }
 }
