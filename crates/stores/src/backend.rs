@@ -254,8 +254,10 @@ async fn abort_listed(
     let (status, text) = (response.status(), String::from_utf8_lossy(response.body()));
     // Some stores say so when there are no uploads.
     if !status.is_success() && status != StatusCode::NOT_FOUND {
-        let is_lasting = text == "AccessDenied"
-            || [StatusCode::NOT_IMPLEMENTED, StatusCode::METHOD_NOT_ALLOWED].contains(&status);
+        // Stores that lack the request refuse it in many ways. Only these ask for another attempt.
+        let is_passing = [StatusCode::REQUEST_TIMEOUT, StatusCode::TOO_MANY_REQUESTS];
+        let is_lasting = status.is_client_error() && !is_passing.contains(&status)
+            || status == StatusCode::NOT_IMPLEMENTED;
         let kind = if is_lasting { io::ErrorKind::Unsupported } else { io::ErrorKind::Other };
         return Err(io::Error::new(kind, format!("ListMultipartUploads: {status} {text}")));
     }

@@ -156,7 +156,8 @@ impl Worker {
             let key = Object::Log.key(&segment);
             if stage != Stage::Announced {
                 for object in Object::ALL {
-                    store.objects.abort_uploads(&object.key(&segment)).await?;
+                    // Parts that stay only cost space, and go when the segment is deleted.
+                    drop(store.objects.abort_uploads(&object.key(&segment)).await);
                 }
             }
             store.objects.put_file(&key, Arc::clone(&upload.file), upload.size).await?;
