@@ -12,6 +12,10 @@ use crate::types::Offset;
 pub const CHUNK_BYTES: u64 = 3 << 19;
 /// Maximum size of a chunk with more than one batch.
 pub const MAX_CHUNK_BYTES: u64 = 2 * CHUNK_BYTES;
+/// Minimum size of a download, unless the next boundary comes first.
+pub const MIN_CHUNK_BYTES: u64 = 32 << 10;
+/// Number of boundaries that smaller chunks may add.
+const SPARE_BOUNDARIES: usize = 64;
 
 /// The start of a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -49,14 +53,20 @@ impl Boundaries {
         Self { known, size: segment.size }
     }
 
-    /// The chunk in which the search for `offset` begins, and the later ones that are known.
-    pub fn chunks_from(&self, offset: Offset) -> impl Iterator<Item = (Boundary, Range<u64>)> {
+    /// The chunk in which the search for `offset` begins, and the later ones that are known. Each is
+    /// cut at `max_bytes`.
+    pub fn chunks_from(
+        &self,
+        offset: Offset,
+        max_bytes: u64,
+    ) -> impl Iterator<Item = (Boundary, Range<u64>)> {
         let first = self.known.partition_point(|it| it.from <= offset).saturating_sub(1);
         let starts = &self.known[first..];
         let ends = starts.iter().skip(1).map(|next| next.position).chain([self.size]);
-        let chunks = starts.iter().zip(ends).map(|(start, end)| {
-            (*start, start.position..end.min(start.position + MAX_CHUNK_BYTES))
-        });
+        let chunks = starts
+            .iter()
+            .zip(ends)
+            .map(move |(start, end)| (*start, start.position..end.min(start.position + max_bytes)));
         chunks.filter(|(_, bytes)| !bytes.is_empty())
     }
 
@@ -65,6 +75,14 @@ impl Boundaries {
         let is_before = |it: &Boundary| it.position <= start && it.from < end.from;
         self.known.retain(|it| is_before(it) || it.position > end.position && it.from > end.from);
         self.known.insert(self.known.partition_point(is_before), end);
+        if self.known.len() > self.max_len() {
+            let mut next = 0;
+            self.known.retain(|it| {
+                let is_kept = it.position >= next || (start..=end.position).contains(&it.position);
+                next = if is_kept { it.position + CHUNK_BYTES } else { next };
+                is_kept
+            });
+        }
     }
 
     /// Drops an entry of the index at which no valid batch begins.
@@ -74,6 +92,10 @@ impl Boundaries {
 
     /// The memory that they can come to use.
     pub fn memory(&self) -> usize {
-        (self.size / CHUNK_BYTES + 2) as usize * 2 * size_of::<Boundary>()
+        self.max_len() * size_of::<Boundary>()
+    }
+
+    fn max_len(&self) -> usize {
+        (self.size / CHUNK_BYTES + 2) as usize * 2 + SPARE_BOUNDARIES
     }
 }

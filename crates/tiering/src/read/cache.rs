@@ -15,7 +15,7 @@ use super::chunk::Chunk;
 use super::{Download, RemoteError};
 use crate::log::AbortedTransaction;
 use crate::objects::Index;
-use crate::record::RemoteSegment;
+use crate::record::{PartitionId, RemoteSegment};
 use crate::stats::TopicStats;
 use crate::sys::watch;
 use crate::types::{Offset, SortedMap, Timestamp};
@@ -29,6 +29,8 @@ const UNUSED_GRACE: Duration = Duration::from_secs(5);
 const USED_GRACE: Duration = Duration::from_millis(500);
 /// A response whose client has not read for one to two times this must give its memory to others.
 const STALL_INTERVAL: Duration = Duration::from_secs(10);
+/// A partition counts as being read for this time, in which reading ahead leaves its chunks alone.
+pub const READER_TIMEOUT: Duration = Duration::from_secs(30);
 /// After this time without use, an entry goes although there is room.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long a failure is returned instead of another attempt. It doubles with each further one.
@@ -119,9 +121,22 @@ pub struct Cache {
     /// Chunks that have left the cache, and that responses may still have.
     lent: Vec<Weak<Chunk>>,
     next_revocation: Duration,
+    /// When each partition was last read.
+    readers: SortedMap<PartitionId, Duration>,
+    next_reader_count: Duration,
 }
 
 impl Cache {
+    /// Notes a read, and returns the number of partitions that are being read.
+    pub fn count_readers(&mut self, partition: PartitionId, now: Duration) -> usize {
+        self.readers.insert(partition, now);
+        if now >= self.next_reader_count {
+            self.next_reader_count = now + USED_GRACE;
+            self.readers.retain(|_, last| now < *last + READER_TIMEOUT);
+        }
+        self.readers.len()
+    }
+
     /// A miss is queued while fewer than `max_loading` downloads are.
     pub fn get(
         &mut self,

@@ -12,13 +12,13 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 use tokio::task::JoinSet;
 
-use super::boundaries::{Boundaries, Boundary, MAX_CHUNK_BYTES};
-use super::cache::{Cache, Item, Part, Request};
+use super::boundaries::{Boundaries, Boundary, CHUNK_BYTES, MAX_CHUNK_BYTES, MIN_CHUNK_BYTES};
+use super::cache::{Cache, Item, Part, READER_TIMEOUT, Request};
 use super::chunk::Chunk;
 use super::{Download, RemoteError, verify};
 use crate::limiter::{Limiter, Limits};
 use crate::objects::{Index, MAX_MANIFEST_BYTES, Object, index_range};
-use crate::record::RemoteSegment;
+use crate::record::{PartitionId, RemoteSegment};
 use crate::records::batch::{BatchHeader, HEADER_LEN};
 use crate::sys::clock::{Clock, within};
 use crate::sys::object_store::ObjectStore;
@@ -101,13 +101,24 @@ impl Downloader {
         found
     }
 
+    /// The size of the chunks for a reader that takes `max_bytes` at a time.
+    ///
+    /// What does not stay in memory until its reader returns is downloaded again. So the partitions that
+    /// are being read share half of the memory, and one gets more only if it takes half of that at once.
+    pub(super) fn chunk_bytes(&self, partition: PartitionId, max_bytes: usize) -> u64 {
+        let readers = self.cache.lock().count_readers(partition, self.clock.monotonic());
+        let share = u64::from(self.settings.buffer_bytes) / 2 / readers as u64;
+        let bytes = share.max((max_bytes as u64).saturating_mul(2)).max(MIN_CHUNK_BYTES);
+        if bytes < CHUNK_BYTES { bytes } else { MAX_CHUNK_BYTES }
+    }
+
     /// True while half of the memory is free for what readers need now.
     pub(super) fn may_read_ahead(&self) -> bool {
         let mut cache = self.cache.lock();
         let wanted =
             self.settings.buffer_bytes as usize / 2 + cache.queue.len() * MAX_CHUNK_BYTES as usize;
         if self.memory.available_permits() < wanted {
-            cache.evict_chunks(self.clock.monotonic());
+            cache.evict_chunks(self.clock.monotonic().saturating_sub(READER_TIMEOUT));
         }
         self.memory.available_permits() >= wanted
     }

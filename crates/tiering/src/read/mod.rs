@@ -18,7 +18,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 
-use self::boundaries::{Boundaries, Boundary};
+use self::boundaries::{Boundaries, Boundary, MAX_CHUNK_BYTES};
 use self::cache::{Item, Key, Part, Request};
 use self::chunk::Chunk;
 pub use self::downloader::{DownloadSettings, Downloader};
@@ -143,11 +143,14 @@ impl RemoteLog {
     ) -> Result<RemoteRead, RemoteError> {
         while from < local_start {
             let extent = self.extent_at(from)?;
-            let chunk = self.chunk_at(&extent.segment, from);
+            let size = self.downloader.chunk_bytes(extent.segment.partition, limits.0);
+            let chunk = self.chunk_at(&extent.segment, from, size);
             // Not earlier: the lookup may need that chunk to learn where the next one begins.
             let is_sequential = self.release_before(from);
-            if is_sequential || chunk.is_ok() {
-                self.read_ahead(from, local_start, if is_sequential { CHUNKS_AHEAD } else { 1 });
+            // After a small chunk, only the start of the next one is known.
+            let is_fast = is_sequential && size == MAX_CHUNK_BYTES;
+            if is_fast || chunk.is_ok() {
+                self.read_ahead(from, local_start, if is_fast { CHUNKS_AHEAD } else { 1 }, size);
             }
             let end = extent.offsets.end;
             let has_batch = |chunk: &Arc<Chunk>| {
@@ -262,10 +265,11 @@ impl RemoteLog {
         &self,
         segment: &Arc<RemoteSegment>,
         offset: Offset,
+        size: u64,
     ) -> Result<Option<Arc<Chunk>>, RemoteError> {
         let boundaries = self.boundaries(segment, false)?;
         loop {
-            let first = boundaries.lock().chunks_from(offset).next();
+            let first = boundaries.lock().chunks_from(offset, size).next();
             let Some((start, bytes)) = first else { return Ok(None) };
             let part = Part::Chunk { start, bytes, boundaries: Arc::clone(&boundaries) };
             let Item::Chunk(chunk) = self.get(segment, part, false)? else {
@@ -288,7 +292,7 @@ impl RemoteLog {
         self.downloader.cache.lock().release_ending_at(extent.segment.id, offset)
     }
 
-    fn read_ahead(&self, from: Offset, local_start: Offset, count: usize) {
+    fn read_ahead(&self, from: Offset, local_start: Offset, count: usize, size: u64) {
         // The first one is that of the reader.
         let mut left = count + 1;
         for Extent { offsets, segment } in self.history.extents_from(from) {
@@ -301,7 +305,7 @@ impl RemoteLog {
                 continue;
             };
             let chunks: Vec<_> =
-                boundaries.lock().chunks_from(from.max(offsets.start)).take(left).collect();
+                boundaries.lock().chunks_from(from.max(offsets.start), size).take(left).collect();
             for (start, bytes) in chunks {
                 if start.from > local_start.min(offsets.end) || !self.downloader.may_read_ahead() {
                     return;
