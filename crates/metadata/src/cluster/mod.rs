@@ -32,6 +32,9 @@ use crate::types::{BrokerId, LeaderEpoch, Offset, SortedMap, Timestamp, TopicId}
 /// The feature for the format of the metadata log.
 pub const METADATA_VERSION: &str = "metadata.version";
 
+/// The setting that makes a topic tiered.
+pub const TIERED: &str = "remote.storage.enable";
+
 /// Settings of one resource, by key.
 pub type Settings = Arc<BTreeMap<Arc<str>, Arc<str>>>;
 
@@ -188,6 +191,12 @@ impl ClusterImage {
     /// Settings of a resource; `None` if it has none.
     pub fn settings(&self, resource: &ConfigResource) -> Option<&Settings> {
         self.configs.get(resource)
+    }
+
+    /// True if a topic itself has this setting, with the value `true`.
+    pub fn is_switched_on(&self, topic: &str, key: &str) -> bool {
+        let value = self.settings(&ConfigResource::topic(topic)).and_then(|it| it.get(key));
+        value.is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
     }
 
     /// Finalized level of a feature; 0 if it is disabled.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::ConfigRules;
-use crate::cluster::{ConfigResource, ResourceType};
+use crate::cluster::{ConfigResource, ResourceType, TIERED};
 pub use crate::config::rules::SettingRules;
 use crate::config::{Config, Definition, FromValue, Scope, Type, Value, group, table, topic};
 use crate::protocol::{ApiError, ErrorCode};
@@ -12,7 +12,6 @@ use crate::types::SortedSet;
 
 type Settings = BTreeMap<Arc<str>, Arc<str>>;
 
-const TIERED: &str = "remote.storage.enable";
 const TAGS: &str = "streams.rack.aware.assignment.tags";
 
 /// The scope of a resource's keys.

@@ -8,7 +8,9 @@ use super::command::{Answer, CreateTopic, CreatedTopic, DeletedTopic, NewPartiti
 use super::machine::{ControllerMachine, Written, check_count, check_size};
 use super::placement::{UsableBroker, place};
 use crate::cluster::records::MetadataRecord;
-use crate::cluster::{ConfigResource, PartitionRegistration, Topic, directory};
+use crate::cluster::{
+    ConfigResource, PartitionRegistration, TIERED, Topic, directory, is_internal_topic,
+};
 use crate::protocol::messages::{
     remove_topic_record::RemoveTopicRecord, topic_record::TopicRecord,
 };
@@ -20,6 +22,9 @@ const PARTITIONS_PER_REQUEST: i64 = 10_000;
 
 /// Maximum number of characters in a topic's name.
 const MAX_NAME_LENGTH: usize = 249;
+
+/// The topic that says which objects hold the remote records of all others.
+const REMOTE_LOG_METADATA: &str = "__remote_log_metadata";
 
 const ALL_FENCED: &str = "All brokers are currently fenced or in controlled shutdown.";
 
@@ -325,6 +330,7 @@ impl ControllerMachine {
                     let text = "Duplicate topic name.";
                     return Err(ApiError::new(ErrorCode::InvalidRequest, text));
                 }
+                self.check_not_needed(topic)?;
                 let record = RemoveTopicRecord { topic_id: topic.id, ..Default::default() };
                 records.push(record.into());
                 Ok(DeletedTopic { name: Arc::clone(&topic.name), id: topic.id })
@@ -332,6 +338,25 @@ impl ControllerMachine {
         }
         check_size(&records)?;
         Ok(Written::atomic(records, Answer::DeletedTopics(results)))
+    }
+
+    fn check_not_needed(&self, topic: &Topic) -> Result<(), ApiError> {
+        if *topic.name != *REMOTE_LOG_METADATA {
+            return Ok(());
+        }
+        let mut others = self
+            .image
+            .topics
+            .keys()
+            .filter(|name| **name != topic.name && !is_internal_topic(name));
+        let Some(tiered) = others.find(|name| self.image.is_switched_on(name, TIERED)) else {
+            return Ok(());
+        };
+        let text = format!(
+            "{REMOTE_LOG_METADATA} cannot be deleted while a topic is tiered, such as {tiered}: its \
+             remote records could not be found any more."
+        );
+        Err(ApiError::new(ErrorCode::InvalidRequest, text))
     }
 
     fn find_topic(&self, topic: &TopicRef) -> Result<&Arc<Topic>, ApiError> {
