@@ -77,6 +77,9 @@ pub fn log_config(config: &Config, image: &ClusterImage, name: &str) -> LogConfi
     let overrides = image.settings(&ConfigResource::topic(name)).cloned().unwrap_or_default();
     let mut log = topic::log_config(&overrides, config);
     log.tiering.take_if(|_| is_internal_topic(name) || name == METADATA_TOPIC);
+    // No controller knows a broker's static defaults. The store would return a key that compaction has
+    // deleted, and the list of objects has no keys.
+    log.cleanup_policy.compact &= log.tiering.is_none() && name != METADATA_TOPIC;
     if name == METADATA_TOPIC {
         // Synced segments are deleted on the word of these records, so a power failure must not take them.
         log.flush_messages = 1;

@@ -148,8 +148,7 @@ impl Reader<'_> {
         let local_retention_bytes =
             get_or("local.retention.bytes", -2, self.get("retention.bytes", -1));
         TieringConfig {
-            // A changed default of the broker can make a tiered topic compacted.
-            copies: !self.get("remote.log.copy.disable", false) && !self.cleanup_policy().compact,
+            copies: !self.get("remote.log.copy.disable", false),
             local_retention_ms,
             local_retention_bytes,
             copy_lag_ms: get_or("remote.copy.lag.ms", -1, local_retention_ms),

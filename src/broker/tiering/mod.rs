@@ -28,12 +28,16 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, Semaphore};
 use tokio::task::JoinSet;
+use tracing::warn;
 
 use self::metadata_topic::MetadataTopic;
 use self::shared_call::SharedCall;
 use self::worker::Worker;
 use super::BrokerParts;
+use crate::cluster::ConfigResource;
+use crate::config::rules::SettingRules;
 use crate::config::{RuntimeConfig, keys};
+use crate::controller::ConfigRules as _;
 use crate::partition::PartitionError;
 use crate::sys::clock::{Clock, sleep, within};
 use crate::sys::object_store::ObjectStore;
@@ -277,6 +281,7 @@ impl Tiering {
             name: name.clone(),
             figures: Mutex::default(),
             stats: stats.unwrap_or_else(|| {
+                warn_of_conflict(parts, &name.topic);
                 Arc::new(TopicStats { total: Some(Arc::clone(&self.stats)), ..Default::default() })
             }),
             wake: Arc::default(),
@@ -285,5 +290,16 @@ impl Tiering {
         drop(workers);
         while tasks.try_join_next().is_some() {}
         tasks.spawn(Worker::new(Arc::clone(parts), Arc::clone(self), id, shared).run());
+    }
+}
+
+/// A broker's static defaults can break a rule that the controller has checked with its own.
+fn warn_of_conflict(parts: &BrokerParts, topic: &str) {
+    let resource = ConfigResource::topic(topic);
+    let settings = parts.image.borrow().settings(&resource).cloned().unwrap_or_default();
+    if let Err(error) = SettingRules::new(parts.config.clone()).validate(&resource, &settings) {
+        warn!(
+            "The settings of {topic} conflict with this broker's defaults. While it is tiered, it is not compacted: {error}"
+        );
     }
 }

@@ -7,12 +7,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use ottla_config::advertised;
+use ottla_config::rules::SettingRules;
 
 use super::{dynamic_addresses, dynamic_sasl};
 use crate::broker::BrokerParts;
 use crate::cluster::{ConfigResource, ResourceType, Settings};
 use crate::config::{Config, ConfigError, Scope, Type, UpdateMode, Value, lists, table};
-use crate::controller::SettingChange;
+use crate::controller::{ConfigRules as _, SettingChange};
 use crate::protocol::{ApiError, ErrorCode};
 use crate::sys::hash::HashSet;
 use crate::types::BrokerId;
@@ -128,6 +129,9 @@ pub fn check_dynamic(
         true => ConfigResource::all_brokers(),
         false => ConfigResource::broker(broker.node_id),
     };
+    // The controller does the same, but with the static settings of its own node.
+    let all = broker.controller.image().configs.clone();
+    SettingRules::new(broker.config.clone()).validate_effective(&resource, settings, &all)?;
     dynamic_addresses::check(settings, broker).or_else(refuse)?;
     dynamic_sasl::check(settings, &resource, broker)?;
     let Some(tls) = broker.tls.get() else { return Ok(()) };

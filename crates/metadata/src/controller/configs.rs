@@ -10,7 +10,7 @@ use super::command::{AlterSettings, Answer, ReplaceSettings, SettingChange};
 use super::machine::{ControllerMachine, MIN_INSYNC_REPLICAS, Written, check_size, config_record};
 use super::topics::invalid_name;
 use crate::cluster::records::{MetadataRecord, level};
-use crate::cluster::{ConfigResource, ResourceType};
+use crate::cluster::{ConfigResource, ResourceType, Settings, SharedMap};
 use crate::config::lists;
 use crate::protocol::messages::clear_elr_record::ClearElrRecord;
 use crate::protocol::{ApiError, ErrorCode};
@@ -50,6 +50,16 @@ pub trait ConfigRules: Debug + Send + Sync + 'static {
         _kind: ResourceType,
         _before: &Map,
         _after: &Map,
+    ) -> Result<(), ApiError> {
+        Ok(())
+    }
+
+    /// Checks a resource's new settings together with `all` others: topics inherit those of brokers.
+    fn validate_effective(
+        &self,
+        _resource: &ConfigResource,
+        _settings: &Map,
+        _all: &SharedMap<ConfigResource, Settings>,
     ) -> Result<(), ApiError> {
         Ok(())
     }
@@ -142,8 +152,10 @@ impl ControllerMachine {
     ) -> Result<Written, ApiError> {
         let mut records = Vec::new();
         let mut results = Vec::with_capacity(each.len());
+        // Two changes of one request can conflict, too.
+        let mut all = self.image.configs.clone();
         for (resource, values) in each {
-            let written = values.and_then(|values| self.setting_records(resource, &values));
+            let written = values.and_then(|it| self.setting_records(resource, &it, &mut all));
             results.push(written.map(|written| records.extend(written)));
         }
         self.clear_elr_where_needed(&mut records);
@@ -161,6 +173,7 @@ impl ControllerMachine {
         &self,
         resource: &ConfigResource,
         values: &[NewValue],
+        all: &mut SharedMap<ConfigResource, Settings>,
     ) -> Result<Vec<MetadataRecord>, ApiError> {
         let before = self.current(resource);
         let mut after = before.clone();
@@ -181,8 +194,9 @@ impl ControllerMachine {
             }
             records.push(config_record(resource, key, value.as_deref()));
         }
-        self.check_settings(resource, &after, &before)?;
+        self.check_settings(resource, &after, &before, all)?;
         self.check_exists(resource)?;
+        all.insert(resource.clone(), Arc::new(after));
         Ok(records)
     }
 
@@ -192,6 +206,7 @@ impl ControllerMachine {
         resource: &ConfigResource,
         settings: &Map,
         before: &Map,
+        all: &SharedMap<ConfigResource, Settings>,
     ) -> Result<(), ApiError> {
         check_resource_name(resource)?;
         if let Some(key) = settings.iter().find(|(_, value)| value.len() > MAX_VALUE_LENGTH) {
@@ -201,7 +216,8 @@ impl ControllerMachine {
             }
         }
         self.rules.validate(resource, settings)?;
-        self.rules.validate_change(resource.kind, before, settings)
+        self.rules.validate_change(resource.kind, before, settings)?;
+        self.rules.validate_effective(resource, settings, all)
     }
 
     fn check_special(

@@ -4,13 +4,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::ConfigRules;
-use crate::cluster::{ConfigResource, ResourceType, TIERED};
+use crate::cluster::{ConfigResource, ResourceType, SharedMap, TIERED};
 pub use crate::config::rules::SettingRules;
 use crate::config::{Config, Definition, FromValue, Scope, Type, Value, group, table, topic};
 use crate::protocol::{ApiError, ErrorCode};
 use crate::types::SortedSet;
 
 type Settings = BTreeMap<Arc<str>, Arc<str>>;
+type AllSettings = SharedMap<ConfigResource, Arc<Settings>>;
 
 const TAGS: &str = "streams.rack.aware.assignment.tags";
 
@@ -76,6 +77,64 @@ impl ConfigRules for SettingRules {
         }
         Ok(())
     }
+
+    fn validate_effective(
+        &self,
+        resource: &ConfigResource,
+        settings: &Settings,
+        all: &AllSettings,
+    ) -> Result<(), ApiError> {
+        let node = self.config.current();
+        match resource.kind {
+            ResourceType::Topic => {
+                let mut brokers = brokers_with_defaults(all);
+                brokers.try_for_each(|it| check_topic(&on_broker(&node, it, all), settings))
+            }
+            ResourceType::Broker => check_defaults(&node, resource, settings, all),
+            _ => Ok(()),
+        }
+    }
+}
+
+/// The brokers that set a default on which a rule for topics can depend. One can stand for all.
+fn brokers_with_defaults(all: &AllSettings) -> impl Iterator<Item = &ConfigResource> {
+    let from_brokers = all.range_from(&ConfigResource::all_brokers());
+    let brokers = from_brokers.take_while(|(it, _)| it.kind == ResourceType::Broker);
+    brokers.filter(|(_, it)| it.keys().any(|key| key.starts_with("log."))).map(|(it, _)| it)
+}
+
+/// The configuration of a broker, if it has the static settings of this node.
+fn on_broker(node: &Config, broker: &ConfigResource, all: &AllSettings) -> Config {
+    let of = |resource| all.get(resource).cloned().unwrap_or_default();
+    let cluster = ConfigResource::all_brokers();
+    node.with_dynamic(&of(&cluster), true).with_dynamic(&of(broker), false)
+}
+
+/// Refuses defaults with which a topic would break a rule. One that does so already blocks no change.
+fn check_defaults(
+    node: &Config,
+    changed: &ConfigResource,
+    settings: &Settings,
+    before: &AllSettings,
+) -> Result<(), ApiError> {
+    let mut after = before.clone();
+    after.insert(changed.clone(), Arc::new(settings.clone()));
+    for broker in brokers_with_defaults(&after).filter(|it| *it != changed).chain([changed]) {
+        let [old, new] = [before, &after].map(|all| on_broker(node, broker, all));
+        let is_unchanged = |key| topic::broker_value(key, &old) == topic::broker_value(key, &new);
+        if table().of(Scope::Topic).all(is_unchanged) {
+            continue;
+        }
+        for (topic, settings) in before.iter().filter(|(it, _)| it.kind == ResourceType::Topic) {
+            if let Err(error) = check_topic(&new, settings)
+                && check_topic(&old, settings).is_ok()
+            {
+                let (name, reason) = (&topic.name, error.message.unwrap_or_default());
+                return config(format!("Topic {name} cannot inherit these settings: {reason}"));
+            }
+        }
+    }
+    Ok(())
 }
 
 fn request(message: impl Into<String>) -> Result<(), ApiError> {

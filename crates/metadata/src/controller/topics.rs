@@ -123,7 +123,7 @@ impl ControllerMachine {
         let settings: BTreeMap<_, _> = given.collect();
         if !settings.is_empty() {
             let resource = ConfigResource::topic(topic.name.as_str());
-            self.check_settings(&resource, &settings, &BTreeMap::new())?;
+            self.check_settings(&resource, &settings, &BTreeMap::new(), &self.image.configs)?;
         }
         Ok(settings)
     }
