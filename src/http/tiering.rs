@@ -58,6 +58,15 @@ pub fn encode(families: &mut Families<'_>, tiering: &Tiering) -> fmt::Result {
         tiering.downloader.pending(),
     )?;
     // A deleted topic and a new one can have the same name.
+    let mut kept = SortedMap::<_, f64>::new();
+    for (name, totals) in tiering.set_aside.lock().values() {
+        *kept.entry(name.clone()).or_default() += totals.bytes as f64;
+    }
+    families.gauge(
+        "ottla_tiering_set_aside_bytes",
+        "Size of remote segments that belong to no log, and for whose deletion no order is known.",
+        kept.iter().map(|(name, bytes)| (partition_labels(&name.topic, name.partition), *bytes)),
+    )?;
     let failing = partitions.iter().filter(|it| it.figures.lock().error.is_some());
     let failing: SortedMap<_, _> = failing.map(|it| (it.name.clone(), 1.0)).collect();
     families.gauge(

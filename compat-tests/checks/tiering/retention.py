@@ -1,6 +1,7 @@
 """Steps on one node: what is copied, kept and deleted."""
 
 import functools
+import shutil
 import struct
 import time
 
@@ -198,6 +199,30 @@ def switching_off_and_on_again(cluster: TieredCluster) -> None:
 
 
 @on_cluster()
+def older_metadata_delete_no_object(cluster: TieredCluster) -> None:
+    node, first = cluster.nodes[0], tiered(cluster)
+    later = Topic(cluster, "remote.storage.enable=false", name="later")
+    metadata, copy = node.data / "__cluster_metadata-0", node.directory / "older"
+    node.stop()
+    shutil.copytree(metadata, copy)
+    node.start()
+    later.alter("remote.storage.enable=true")
+    new = Topic(cluster, name="new")
+    for topic in (later, new):
+        topic.write(220)
+        topic.await_offset(EARLIEST_LOCAL, 200)
+    node.stop()
+    shutil.rmtree(metadata)
+    copy.rename(metadata)
+    node.start()
+    until("both topics are set aside", lambda: cluster.page("/metrics").count("ottla_tiering_set_aside_bytes{") == 2, 20)
+    later.alter("remote.storage.enable=true")
+    let_rounds_pass()
+    for topic in (first, later, new):
+        topic.await_objects([0, 50, 100, 150])
+
+
+@on_cluster()
 def the_metadata_topic_is_never_tiered(cluster: TieredCluster) -> None:
     topic = tiered(cluster)
     cluster.alter(2, "__remote_log_metadata", "remote.storage.enable=true", "local.retention.ms=1", "segment.ms=1")
@@ -230,5 +255,5 @@ def a_small_read_buffer_serves_many_partitions_and_a_larger_batch(cluster: Tiere
 
 STEPS = [retention_by_size, retention_by_time_rolls_an_idle_partition, copy_lag_holds_segments_back, list_offsets_searches_both_tiers,
          an_open_transaction_is_not_copied_and_an_aborted_one_not_read, delete_records_deletes_whole_objects, a_deleted_topic_leaves_no_object,
-         copy_disable_keeps_remote_records_readable, switching_off_and_on_again, the_metadata_topic_is_never_tiered,
+         copy_disable_keeps_remote_records_readable, switching_off_and_on_again, older_metadata_delete_no_object, the_metadata_topic_is_never_tiered,
          a_small_read_buffer_serves_many_partitions_and_a_larger_batch]

@@ -107,6 +107,8 @@ pub struct Partition {
     clock: Arc<dyn Clock>,
     /// The log's settings, readable without the lock.
     config: ArcSwap<LogConfig>,
+    /// The log start with which it was opened. Unless the log was tiered then, it is the local start.
+    pub loaded_start: Offset,
     state: Mutex<PartitionState>,
     traffic: TrafficCounter,
     this: Weak<Self>,
@@ -222,6 +224,7 @@ impl Partition {
         log: Log,
     ) -> Arc<Self> {
         let config = ArcSwap::new(Arc::clone(log.config()));
+        let loaded_start = log.log_start_offset();
         let state = Mutex::new(PartitionState::new(log));
         let traffic = TrafficCounter::default();
         let checking = Mutex::default();
@@ -230,6 +233,7 @@ impl Partition {
             local,
             clock,
             config,
+            loaded_start,
             state,
             traffic,
             this: this.clone(),

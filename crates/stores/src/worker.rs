@@ -12,6 +12,7 @@ use tokio::task::JoinSet;
 use crate::store::Store;
 use crate::sys::disk::DiskFile;
 use crate::sys::object_store::{ObjectStore, StoreCall};
+use crate::sys::removal::Order;
 use crate::sys::thread::{self, Priority};
 
 /// For files and DNS. They inherit the priority, and end when idle.
@@ -86,7 +87,7 @@ impl ObjectStore for Worker {
         self.run(key, |store, key| Box::pin(async move { store.get(&key, range).await }))
     }
 
-    fn delete<'a>(&'a self, key: &'a str) -> StoreCall<'a, ()> {
+    fn delete<'a>(&'a self, key: &'a str, _: Order) -> StoreCall<'a, ()> {
         self.run(key, |store, key| Box::pin(async move { store.delete(&key).await }))
     }
 

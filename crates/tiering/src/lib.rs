@@ -11,6 +11,9 @@
 //! The first and the third record are committed before the store is touched, so an interrupted upload
 //! or deletion is always found again. Only a finished copy is read, or lets a local segment go.
 //!
+//! A deletion starts only with an order. Segments whose topic the cluster's metadata merely lack, or do
+//! not show as tiered, are set aside: they stay listed until the operator decides.
+//!
 //! Replicas roll at different offsets, so segments of different leaders overlap. After an unclean
 //! election they can even hold different records. A replica's leader epochs tell which parts are its
 //! own (`history.rs`). From that, `plan.rs` decides what is copied and what is deleted.

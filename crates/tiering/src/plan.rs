@@ -5,6 +5,7 @@ use std::sync::Arc;
 use crate::history::{History, LogOutline, shared_end};
 use crate::log::{LogConfig, TieringConfig};
 use crate::record::{RemoteSegment, SegmentState};
+use crate::sys::removal::Order;
 use crate::table::SegmentTable;
 use crate::types::{Offset, Timestamp};
 
@@ -44,10 +45,10 @@ pub fn is_copy_due(config: &TieringConfig, uncopied: &[LocalSegment], age_ms: i6
 pub struct Expiry {
     pub log_start: Offset,
     /// Their deletion has not started yet.
-    pub segments: Vec<Arc<RemoteSegment>>,
+    pub segments: Vec<(Arc<RemoteSegment>, Order)>,
 }
 
-/// Applies retention, DeleteRecords and a switch to local storage, and finds abandoned copies.
+/// Applies retention and DeleteRecords to a tiered log, and finds abandoned copies.
 pub fn expiry(
     table: &SegmentTable,
     log: &LogOutline,
@@ -60,16 +61,11 @@ pub fn expiry(
         let age = now.0.saturating_sub(segment.largest_timestamp.0);
         config.cleanup_policy.delete && (0..age).contains(&config.retention_ms)
     };
-    let mut log_start = log.log_start;
-    if config.tiering.is_some() {
-        log_start = history.deleted_end;
-        let limit = u64::try_from(config.retention_bytes).ok();
-        let limit = limit.filter(|_| config.cleanup_policy.delete);
-        log_start = start_after_retention(&history, log_start, log, local, limit, &is_old);
-    }
-    let deletes_all = config.tiering.is_none() && config.remote_delete_on_disable;
-    let live = table.entries().filter(|entry| entry.state < SegmentState::DeletionStarted);
-    let due = live.filter(|entry| {
+    let limit = u64::try_from(config.retention_bytes).ok();
+    let limit = limit.filter(|_| config.cleanup_policy.delete);
+    let log_start =
+        start_after_retention(&history, history.deleted_end, log, local, limit, &is_old);
+    let due = table.live().filter(|entry| !entry.is_set_aside(log.log_start)).filter_map(|entry| {
         let segment = &entry.segment;
         let shared = shared_end(segment, &log.epochs, log.log_end);
         let is_of_other_history = shared.is_none_or(|end| end <= log_start);
@@ -78,12 +74,17 @@ pub fn expiry(
         let is_replaced = entry.state == SegmentState::CopyStarted
             && history.holes.is_empty()
             && Some(shared.unwrap_or(segment.end)) <= history.tiered_end;
-        deletes_all
-            || segment.end <= log_start
-            || is_replaced
-            || is_of_other_history && history.holes.is_empty() && is_old(segment)
+        let order = match () {
+            () if segment.end <= log_start => Order::LogStart,
+            () if is_replaced => Order::Replaced,
+            () if is_of_other_history && history.holes.is_empty() && is_old(segment) => {
+                Order::Retention
+            }
+            () => return None,
+        };
+        Some((Arc::clone(segment), order))
     });
-    Expiry { log_start, segments: due.map(|entry| Arc::clone(&entry.segment)).collect() }
+    Expiry { log_start, segments: due.collect() }
 }
 
 fn start_after_retention(

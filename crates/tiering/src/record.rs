@@ -15,6 +15,7 @@ use crate::protocol::messages::{
     remote_log_segment_metadata_update_record as updated,
 };
 use crate::protocol::{EncodeError, Message as _, Reader, Writer};
+use crate::sys::removal::{Finding, Order};
 use crate::types::{BrokerId, LeaderEpoch, Offset, Sort as _, Timestamp, TopicId, uuid_text};
 
 /// The name of the topic.
@@ -25,6 +26,9 @@ const ADDED: u8 = 0;
 const UPDATED: u8 = 1;
 /// Kafka defines these types, and writes none of them to the topic.
 const UNUSED_TYPES: Range<u8> = 2..4;
+/// The author of a record that sets segments aside. It repeats "copy finished" for the last of them,
+/// which has no effect in Kafka.
+const SETS_ASIDE: BrokerId = BrokerId(-1);
 
 /// A tiered partition, which is not that of an earlier topic with its name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -50,6 +54,17 @@ pub enum SegmentState {
     CopyFinished = 1,
     DeletionStarted = 2,
     DeletionFinished = 3,
+}
+
+/// What a record does to a segment.
+#[derive(Clone, Copy, Debug)]
+pub enum Change {
+    StartCopy,
+    FinishCopy,
+    /// Also to all others that its partition has at that time.
+    SetAside(Finding),
+    StartDeletion(Order),
+    FinishDeletion,
 }
 
 /// A copy of a segment.
@@ -82,8 +97,23 @@ impl fmt::Display for RemoteSegment {
 }
 
 impl RemoteSegment {
-    /// The value of the record by which `broker` gives it a state.
-    pub fn encode(
+    /// The value of the record by which `broker` changes it.
+    pub fn record(
+        &self,
+        change: Change,
+        broker: BrokerId,
+        now: Timestamp,
+    ) -> Result<Bytes, EncodeError> {
+        match change {
+            Change::StartCopy => self.encode(SegmentState::CopyStarted, broker, now),
+            Change::FinishCopy => self.encode(SegmentState::CopyFinished, broker, now),
+            Change::SetAside(_) => self.encode(SegmentState::CopyFinished, SETS_ASIDE, now),
+            Change::StartDeletion(_) => self.encode(SegmentState::DeletionStarted, broker, now),
+            Change::FinishDeletion => self.encode(SegmentState::DeletionFinished, broker, now),
+        }
+    }
+
+    pub(crate) fn encode(
         &self,
         state: SegmentState,
         broker: BrokerId,
@@ -169,6 +199,7 @@ impl RemoteSegment {
 pub enum Event {
     Added(RemoteSegment),
     Updated { partition: PartitionId, id: Uuid, state: SegmentState },
+    SetAside { partition: PartitionId, id: Uuid },
 }
 
 /// A record that a broker may have written. It could delete a segment, so it cannot be skipped.
@@ -200,13 +231,17 @@ impl Event {
         let state = states.find(|state| *state as i8 == record.remote_log_segment_state)?;
         let name = &record.remote_log_segment_id.topic_id_partition;
         let partition = PartitionId { topic_id: name.id, partition: name.partition };
-        Some(Self::Updated { partition, id: record.remote_log_segment_id.id, state })
+        let id = record.remote_log_segment_id.id;
+        Some(match state {
+            CopyFinished if record.broker_id == SETS_ASIDE.0 => Self::SetAside { partition, id },
+            _ => Self::Updated { partition, id, state },
+        })
     }
 
     pub fn partition(&self) -> PartitionId {
         match self {
             Self::Added(segment) => segment.partition,
-            Self::Updated { partition, .. } => *partition,
+            Self::Updated { partition, .. } | Self::SetAside { partition, .. } => *partition,
         }
     }
 }

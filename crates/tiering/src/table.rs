@@ -16,6 +16,16 @@ pub struct TableEntry {
     pub was_complete: bool,
     /// Its copy was started twice, so an upload that had failed can still arrive.
     pub was_repeated: bool,
+    /// Its topic has been seen without tiering, and without an order for that.
+    pub is_marked: bool,
+}
+
+impl TableEntry {
+    /// True if only the operator can give it up. A log that is not tiered begins at its first local
+    /// segment, and stays there when it is tiered again. Such a log start is no order.
+    pub fn is_set_aside(&self, log_start: Offset) -> bool {
+        self.is_marked && self.segment.end <= log_start
+    }
 }
 
 #[derive(Clone, Debug, Default)]
@@ -43,10 +53,15 @@ impl SegmentTable {
                     state,
                     was_complete: false,
                     was_repeated: false,
+                    is_marked: false,
                 };
                 self.entries.insert(key, entry);
             }
             Event::Updated { id, state, .. } => self.update(id, state),
+            Event::SetAside { id, .. } if self.live().any(|entry| entry.segment.id == id) => {
+                self.entries.values_mut().for_each(|entry| entry.is_marked = true);
+            }
+            Event::SetAside { .. } => {}
         }
     }
 
@@ -79,6 +94,11 @@ impl SegmentTable {
         self.entries.values()
     }
 
+    /// The segments whose deletion has not started.
+    pub fn live(&self) -> impl Iterator<Item = &TableEntry> {
+        self.entries().filter(|entry| entry.state < SegmentState::DeletionStarted)
+    }
+
     /// The segments that can be read, by their first offset.
     pub fn finished(&self) -> impl Iterator<Item = &Arc<RemoteSegment>> {
         let finished = self.entries().filter(|it| it.state == SegmentState::CopyFinished);
@@ -88,6 +108,11 @@ impl SegmentTable {
     /// `None` before its first record, and after its last.
     pub fn state_of(&self, segment: &RemoteSegment) -> Option<SegmentState> {
         self.entries.get(&(segment.start, segment.id)).map(|entry| entry.state)
+    }
+
+    /// True if the deletion of a segment has started, and not finished.
+    pub fn has_deletions(&self) -> bool {
+        self.entries().any(|entry| entry.state == SegmentState::DeletionStarted)
     }
 
     pub fn is_empty(&self) -> bool {

@@ -22,7 +22,7 @@ use crate::sys::page_cache::run_blocking;
 use crate::tiering::limiter::Limits;
 use crate::tiering::objects::{Index, IndexChecksums, Object, manifest};
 use crate::tiering::plan::{self, LocalSegment};
-use crate::tiering::record::{RemoteSegment, SegmentState};
+use crate::tiering::record::{Change, RemoteSegment, SegmentState};
 use crate::tiering::table::SegmentTable;
 
 /// Interval between checks whether an upload is still wanted.
@@ -85,9 +85,10 @@ impl Worker {
             Some(SegmentState::CopyStarted) if is_wanted => {}
             None if is_wanted && attempt.stage == Stage::Announced => {}
             // Another broker has deleted it, perhaps before the upload was over.
-            Some(SegmentState::DeletionStarted) | None => {
+            Some(SegmentState::DeletionStarted) => {
                 self.abandoned.extend(self.attempt.take().map(|attempt| attempt.segment));
             }
+            // That a finished copy is not listed is no order: the metadata topic can have lost it.
             _ => self.give_up_attempt(),
         }
     }
@@ -103,7 +104,7 @@ impl Worker {
         uncopied: &[LocalSegment],
     ) -> Result<Next, TierError> {
         if let Some(attempt) = self.attempt.as_ref().filter(|it| it.stage == Stage::Finishing) {
-            self.write(from_ref(&attempt.segment), SegmentState::CopyFinished).await?;
+            self.write(from_ref(&attempt.segment), Change::FinishCopy).await?;
             return Ok(Next::Now);
         }
         let config = replica.view.config.tiering.filter(|config| config.copies);
@@ -144,7 +145,7 @@ impl Worker {
             run_blocking(move || Ok((Indexes::read(&upload)?, upload))).await?;
         let (segment, stage) = self.begin_attempt(replica, &upload, &indexes)?;
         if stage != Stage::Repeating {
-            self.write(from_ref(&segment), SegmentState::CopyStarted).await?;
+            self.write(from_ref(&segment), Change::StartCopy).await?;
             self.set_stage(if stage == Stage::Announced {
                 Stage::Uploading
             } else {
@@ -174,7 +175,7 @@ impl Worker {
             return is_right.and(Err(TierError::Outdated));
         }
         self.set_stage(Stage::Finishing);
-        self.write(from_ref(&segment), SegmentState::CopyFinished).await?;
+        self.write(from_ref(&segment), Change::FinishCopy).await?;
         info!(
             "Copied offsets {} to {} of {} to remote storage",
             segment.start,

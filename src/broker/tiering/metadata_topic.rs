@@ -23,9 +23,9 @@ use crate::records::batch_builder::{BatchBuilder, BatchOptions};
 use crate::records::compression::stored_records;
 use crate::records::record::Records;
 use crate::sys::clock::within;
-use crate::tiering::record::{Event, METADATA_TOPIC, PartitionId, RemoteSegment, SegmentState};
+use crate::tiering::record::{Change, Event, METADATA_TOPIC, PartitionId, RemoteSegment};
 use crate::tiering::table::SegmentTable;
-use crate::types::{LeaderEpoch, Offset, SortedMap, TopicId, TopicPartition};
+use crate::types::{LeaderEpoch, Offset, SortedMap, TopicId};
 
 /// Kafka's defaults for the topic.
 const PARTITIONS: i64 = 50;
@@ -132,30 +132,32 @@ impl MetadataTopic {
         tables
     }
 
-    /// The partitions that have segments, as far as their metadata can be read.
+    /// The partitions that have segments, as far as their metadata can be read, and whether that is all.
     pub(super) async fn all_partitions(
         &self,
         parts: &BrokerParts,
-    ) -> Vec<(PartitionId, TopicPartition)> {
-        let mut found = Vec::new();
+    ) -> (Vec<(PartitionId, Arc<SegmentTable>)>, bool) {
+        let (mut found, mut are_all) = (Vec::new(), true);
         for index in 0..self.topic_id(parts).map_or(0, |_| self.count) {
-            let Ok(partition) = self.catch_up(parts, index).await else { continue };
+            let Ok(partition) = self.catch_up(parts, index).await else {
+                are_all = false;
+                continue;
+            };
             let image = Arc::clone(&parts.image.borrow());
             partition.replayed.lock().tables.retain(|id, table| {
-                let topic = table.entries().next().map(|entry| Arc::clone(&entry.segment.topic));
-                found.extend(topic.map(|topic| (*id, TopicPartition::new(topic, id.partition))));
+                found.extend((!table.is_empty()).then(|| (*id, Arc::clone(table))));
                 !table.is_empty() || image.topic_by_id(id.topic_id).is_some()
             });
         }
-        found
+        (found, are_all)
     }
 
-    /// Commits a new state for segments of one partition. After an error it may still be committed.
+    /// Commits a change of segments of one partition. After an error it may still be committed.
     pub(super) async fn write(
         &self,
         parts: &BrokerParts,
         segments: &[Arc<RemoteSegment>],
-        state: SegmentState,
+        change: Change,
     ) -> Result<(), TierError> {
         let (mut rest, mut count) = (segments, BATCH_RECORDS);
         while !rest.is_empty() {
@@ -163,7 +165,7 @@ impl MetadataTopic {
             let (mut batch, now) = (BatchBuilder::new(BatchOptions::default()), parts.clock.wall());
             for segment in segments {
                 let value =
-                    segment.encode(state, parts.node_id, now).map_err(std::io::Error::other)?;
+                    segment.record(change, parts.node_id, now).map_err(std::io::Error::other)?;
                 batch.append(now, None, Some(&value));
             }
             let partition = self.index_of(segments[0].partition);

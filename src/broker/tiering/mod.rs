@@ -8,13 +8,14 @@
 //!                                                               └▶ follower that is behind: restore.rs
 //! ```
 //!
-//! A worker outlives its replica while objects are left to delete. For a deleted topic, the leader of
-//! its metadata partition starts one, too, so a crash leaves no objects behind. All of it runs on one
-//! thread, and no request waits for it unless it reads remote records.
+//! A worker outlives its replica while objects are left to delete. `leftovers.rs` starts one for segments
+//! that have no tiered replica, or sets them aside. All of it runs on one thread, and no request waits for
+//! it unless it reads remote records.
 
 mod copy;
 mod expiry;
 mod leader_calls;
+mod leftovers;
 pub mod metadata_topic;
 mod restore;
 mod shared_call;
@@ -35,9 +36,8 @@ use self::shared_call::SharedCall;
 use self::worker::Worker;
 use super::BrokerParts;
 use crate::cluster::ConfigResource;
-use crate::config::rules::SettingRules;
 use crate::config::{RuntimeConfig, keys};
-use crate::controller::ConfigRules as _;
+use crate::controller::{ConfigRules as _, SettingRules};
 use crate::partition::PartitionError;
 use crate::sys::clock::{Clock, sleep, within};
 use crate::sys::object_store::ObjectStore;
@@ -49,8 +49,6 @@ use crate::types::{SortedMap, TopicPartition};
 
 /// Minimum time between two searches for new tiered replicas.
 const SCAN_PAUSE: Duration = Duration::from_millis(20);
-/// Minimum time between two reads of all metadata partitions.
-const MIN_SWEEP_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Maximum number of replicas that are synced at a time.
 const DISK_THREADS: usize = 4;
@@ -152,9 +150,11 @@ pub struct Tiering {
     probes: Semaphore,
     copies: Limiter,
     deletions: Limiter,
-    /// See `Worker::confirm_image`.
+    /// See [`Self::confirm_image`].
     confirmation: SharedCall,
     workers: Mutex<SortedMap<PartitionId, Arc<TieredPartition>>>,
+    /// The remote segments that are set aside.
+    pub set_aside: Mutex<SortedMap<PartitionId, (TopicPartition, SegmentTotals)>>,
 }
 
 impl Tiering {
@@ -184,6 +184,7 @@ impl Tiering {
             deletions: Limiter::default(),
             confirmation: SharedCall::default(),
             workers: Mutex::default(),
+            set_aside: Mutex::default(),
         })
     }
 
@@ -236,30 +237,6 @@ impl Tiering {
                 images.changed(),
             )
             .await;
-        }
-    }
-
-    /// Starts workers for the segments of topics that are deleted, or no longer tiered.
-    async fn find_leftovers(self: &Arc<Self>, parts: &Arc<BrokerParts>) -> Infallible {
-        let mut tasks = JoinSet::new();
-        loop {
-            sleep(
-                parts
-                    .config
-                    .current()
-                    .millis(keys::REMOTE_LOG_MANAGER_TASK_INTERVAL_MS)
-                    .max(MIN_SWEEP_INTERVAL),
-            )
-            .await;
-            for (id, name) in self.metadata.all_partitions(parts).await {
-                let replica = parts.partitions.get_by_id(id.topic_id, id.partition);
-                let is_deleted = parts.image.borrow().topic_by_id(id.topic_id).is_none();
-                if replica.is_ok_and(|it| it.is_leader())
-                    || is_deleted && self.metadata.is_led_here(parts, id)
-                {
-                    self.ensure_worker(parts, id, &name, &mut tasks);
-                }
-            }
         }
     }
 

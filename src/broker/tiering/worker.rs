@@ -8,17 +8,19 @@ use tracing::{debug, info, warn};
 use uuid::Uuid;
 
 use super::copy::Attempt;
+use super::leftovers::Standing;
 use super::{TierError, TierFigures, TieredPartition, Tiering};
 use crate::broker::BrokerParts;
 use crate::config::keys;
 use crate::partition::{Partition, PartitionError, TieredView};
 use crate::sys::clock::{sleep, within};
 use crate::sys::page_cache::run_blocking;
+use crate::sys::removal::Order;
 use crate::tiering::history::{History, recover_epochs};
 use crate::tiering::objects::Object;
 use crate::tiering::plan::{self, LocalSegment};
 use crate::tiering::read::RemoteLog;
-use crate::tiering::record::{METADATA_TOPIC, PartitionId, RemoteSegment, SegmentState};
+use crate::tiering::record::{Change, METADATA_TOPIC, PartitionId, RemoteSegment, SegmentState};
 use crate::tiering::table::SegmentTable;
 use crate::types::SortedMap;
 
@@ -66,7 +68,7 @@ pub(super) struct Worker {
     /// Copies that it has given up, whose objects may exist.
     pub abandoned: Vec<Arc<RemoteSegment>>,
     /// Segments whose record "deletion started" it has sent without an acknowledgement.
-    pub condemned: Vec<Arc<RemoteSegment>>,
+    pub condemned: Vec<(Arc<RemoteSegment>, Order)>,
     /// When it has first deleted the objects of incomplete copies.
     pub first_deleted: SortedMap<Uuid, Duration>,
     was_leader: bool,
@@ -186,8 +188,8 @@ impl Worker {
         let table = self.table().await?;
         self.review_attempt(replica.as_ref(), &table);
         let result = match &replica {
-            Some(replica) => self.serve_replica(replica, &table).await,
-            None => self.serve_former_replica(&table).await,
+            Some(it) if it.view.config.tiering.is_some() => self.serve_replica(it, &table).await,
+            other => self.serve_leftovers(other.as_ref(), &table).await,
         };
         let cleaned = self.delete_abandoned(&table).await;
         result.and_then(|next| if next == Next::Now { Ok(next) } else { cleaned.map(|()| next) })
@@ -200,22 +202,30 @@ impl Worker {
     pub(super) async fn write(
         &self,
         segments: &[Arc<RemoteSegment>],
-        state: SegmentState,
+        change: Change,
     ) -> Result<(), TierError> {
-        Box::pin(self.tiering.metadata.write(&self.parts, segments, state)).await
+        Box::pin(self.tiering.metadata.write(&self.parts, segments, change)).await
     }
 
-    async fn serve_former_replica(&mut self, table: &SegmentTable) -> Result<Next, TierError> {
+    /// For a partition that has no tiered replica here.
+    async fn serve_leftovers(
+        &mut self,
+        replica: Option<&Replica>,
+        table: &SegmentTable,
+    ) -> Result<Next, TierError> {
         self.published = None;
-        let is_in_charge =
-            self.was_leader || self.tiering.metadata.is_led_here(&self.parts, self.id);
-        // The replica ends a moment before the broker's own image shows why.
-        let is_listed = self.parts.controller.image().topic_by_id(self.id.topic_id).is_some();
-        if table.is_empty() || is_listed || !is_in_charge {
+        if self.delete_all(table).await? {
+            return Ok(Next::Now);
+        }
+        let is_in_charge = match Standing::of(&self.parts, self.id).is_listed {
+            true => replica.is_some_and(|it| it.view.is_leader),
+            false => self.was_leader || self.tiering.metadata.is_led_here(&self.parts, self.id),
+        };
+        if !is_in_charge || !table.has_deletions() {
             return Ok(Next::Never);
         }
         self.set_figures(table, true, &[]);
-        self.delete_topic(table).await
+        self.finish_deletions(table).await
     }
 
     async fn serve_replica(
@@ -225,12 +235,8 @@ impl Worker {
     ) -> Result<Next, TierError> {
         let view = &*replica.view;
         self.was_leader = view.is_leader;
-        if view.config.tiering.is_none() {
-            if !view.is_leader || table.is_empty() {
-                return Ok(Next::Never);
-            }
-            self.set_figures(table, true, &[]);
-            return self.expire(replica, table).await;
+        if self.tiering.mark(&self.parts, self.id, table).await? {
+            return Ok(Next::Now);
         }
         if self.correct_epochs(replica, table).await? {
             return Err(TierError::Outdated);

@@ -7,13 +7,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use ottla_config::advertised;
-use ottla_config::rules::SettingRules;
 
 use super::{dynamic_addresses, dynamic_sasl};
 use crate::broker::BrokerParts;
 use crate::cluster::{ConfigResource, ResourceType, Settings};
 use crate::config::{Config, ConfigError, Scope, Type, UpdateMode, Value, lists, table};
-use crate::controller::{ConfigRules as _, SettingChange};
+use crate::controller::{ConfigRules as _, SettingChange, SettingRules};
 use crate::protocol::{ApiError, ErrorCode};
 use crate::sys::hash::HashSet;
 use crate::types::BrokerId;

@@ -8,6 +8,7 @@ mod broker;
 mod delta;
 pub mod features;
 pub mod map;
+mod orders;
 pub mod records;
 mod replay;
 mod security;
@@ -22,6 +23,7 @@ pub use self::broker::{
 };
 pub use self::delta::{ChangedPartition, ClusterDelta};
 pub use self::map::{Change, SharedMap};
+pub use self::orders::{SeenOrders, TopicOrders};
 pub use self::replay::{METADATA_VERSIONS, ReplayError};
 pub use self::security::{QuotaEntity, Security};
 pub use self::snapshot::feature_level;
@@ -67,6 +69,8 @@ pub struct ClusterImage {
     pub next_producer_id: i64,
     /// Quotas, access control, credentials and tokens.
     pub security: Security,
+    /// Records whose effect alone does not show that they were written.
+    pub orders: SeenOrders,
     /// The image from before the open metadata transaction (KIP-868).
     before_transaction: Option<Arc<Self>>,
 }
@@ -149,6 +153,7 @@ impl ClusterImage {
             configs: SharedMap::default(),
             next_producer_id: -1,
             security: Security::default(),
+            orders: SeenOrders::default(),
             before_transaction: None,
         }
     }

@@ -10,7 +10,7 @@ use super::records::MetadataRecord;
 use super::{
     BrokerRegistration, ClusterImage, ConfigResource, ControllerRegistration, Endpoint,
     LeaderRecoveryState, METADATA_VERSION, PartitionRegistration, ResourceType, SecurityProtocol,
-    Topic, VersionRange, directory,
+    TIERED, Topic, VersionRange, directory,
 };
 use crate::protocol::Str;
 use crate::protocol::messages::{
@@ -93,8 +93,12 @@ impl ClusterImage {
             }
             R::Partition(record) => self.partition_record(record)?,
             R::PartitionChange(record) => self.change_partition(record)?,
-            R::RemoveTopic(record) => self.remove_topic(record.topic_id)?,
+            R::RemoveTopic(record) => {
+                self.remove_topic(record.topic_id)?;
+                self.orders.note(record.topic_id, |it| it.deleted = Some(offset));
+            }
             R::ClearElr(record) => self.clear_elr(&record.topic_name)?,
+            R::Config(record) if record.name == *TIERED => self.switch_tiering(offset, record)?,
             R::Config(record) => self.config(record)?,
             R::FeatureLevel(record) => self.feature_level_record(record)?,
             R::ProducerIds(record) => self.next_producer_id = record.next_producer_id,
@@ -173,6 +177,19 @@ impl ClusterImage {
             features.remove(record.name.as_str());
         } else {
             features.insert(Arc::from(&record.name), level);
+        }
+        Ok(())
+    }
+
+    fn switch_tiering(&mut self, offset: Offset, record: &ConfigRecord) -> Result<(), ReplayError> {
+        let was_on = self.is_switched_on(&record.resource_name, TIERED);
+        self.config(record)?;
+        let is_on = self.is_switched_on(&record.resource_name, TIERED);
+        let topic = self.topic(&record.resource_name).filter(|_| is_on != was_on);
+        match topic.map(|topic| topic.id) {
+            Some(id) if is_on => self.orders.note(id, |it| it.tiering_on = Some(offset)),
+            Some(id) => self.orders.note(id, |it| it.tiering_off = Some(offset)),
+            None => {}
         }
         Ok(())
     }

@@ -7,27 +7,38 @@ use super::directory::read_offsets;
 use super::duplicates::{size_of_records, topic_id_in};
 use crate::log::checkpoint_text::{encode_offsets, encode_partition_metadata};
 use crate::log::file_names::{
-    CLEANER_CHECKPOINT, DirectoryState, FileKind, LOCK, PARTITION_METADATA, PartitionDirectory,
-    RECOVERY_POINT_CHECKPOINT, SegmentFile,
+    CLEANER_CHECKPOINT, DirectoryState, FileKind, LOCK, LOG_START_CHECKPOINT, PARTITION_METADATA,
+    PartitionDirectory, RECOVERY_POINT_CHECKPOINT, SegmentFile,
 };
-use crate::sys::disk::{Disk, replace_file};
+use crate::sys::disk::{Disk, read_small_file, replace_file};
 use crate::sys::random::Random;
 use crate::sys::removal::{DAMAGED_SUFFIX, Finding, Order, copy, set_aside};
-use crate::types::{Sort as _, TopicPartition};
+use crate::types::{Sort as _, SortedSet, TopicId, TopicPartition, uuid_text};
 
-/// A `-stray` folder or a `.damaged` file.
+/// The extension of a broker's note about the remote segments that it has set aside for a partition. The
+/// text is `TOPIC PARTITION BYTES`. Kafka ignores such files.
+const REMOTE: &str = "remote";
+/// That of a note whose segments the operator has given up. Only a broker can delete them.
+const REMOTE_DISCARDED: &str = "remote-discarded";
+const MAX_NOTE_BYTES: usize = 512;
+
+/// A `-stray` folder, a `.damaged` file, or the note about remote segments.
 #[derive(Debug)]
 pub struct SetAside {
     pub path: PathBuf,
     pub bytes: u64,
-    /// `None` for a file.
+    /// `None` for a `.damaged` file.
     partition: Option<TopicPartition>,
 }
 
 /// What is set aside in a log directory, by path. Its node may be running.
 pub fn list(disk: &dyn Disk, dir: &Path) -> io::Result<Vec<SetAside>> {
     let mut found = Vec::new();
-    for folder in disk.list(dir)?.iter().filter(|entry| entry.is_dir) {
+    for folder in disk.list(dir)? {
+        if !folder.is_dir {
+            found.extend(read_note(disk, dir.join(&folder.name))?);
+            continue;
+        }
         let Some(name) = PartitionDirectory::parse(&folder.name) else { continue };
         let path = dir.join(&folder.name);
         let files = match disk.list(&path) {
@@ -47,10 +58,73 @@ pub fn list(disk: &dyn Disk, dir: &Path) -> io::Result<Vec<SetAside>> {
     Ok(found)
 }
 
+fn read_note(disk: &dyn Disk, path: PathBuf) -> io::Result<Option<SetAside>> {
+    if path.extension().is_none_or(|it| it != REMOTE) {
+        return Ok(None);
+    }
+    let text = read_small_file(disk, &path, MAX_NOTE_BYTES)?.unwrap_or_default();
+    let parse = |text: &str| {
+        let mut words = text.split_whitespace();
+        let name = TopicPartition::new(words.next()?, words.next()?.parse().ok()?);
+        Some(SetAside { path, bytes: words.next()?.parse().ok()?, partition: Some(name) })
+    };
+    Ok(parse(&String::from_utf8_lossy(&text)))
+}
+
+/// The remote segments of a partition that are set aside.
+#[derive(Debug)]
+pub struct RemoteNote {
+    pub name: TopicPartition,
+    pub topic_id: TopicId,
+    pub bytes: u64,
+}
+
+impl RemoteNote {
+    /// Writes the note into a log directory, unless the operator has discarded it. True if so.
+    pub fn write(&self, disk: &dyn Disk, dir: &Path) -> io::Result<bool> {
+        let path = dir.join(format!("{}.{REMOTE}", self.stem()));
+        if disk.exists(&path.with_extension(REMOTE_DISCARDED)) {
+            return Ok(true);
+        }
+        let text = format!("{} {} {}\n", self.name.topic, self.name.partition, self.bytes);
+        if read_small_file(disk, &path, MAX_NOTE_BYTES)?.is_none_or(|it| it != text.as_bytes()) {
+            replace_file(disk, &path, text.as_bytes())?;
+        }
+        Ok(false)
+    }
+
+    /// Removes all notes but these, so that an order does not wait for other segments.
+    pub fn remove_others(notes: &[Self], disk: &dyn Disk, dir: &Path) -> io::Result<()> {
+        let stems: SortedSet<_> = notes.iter().map(Self::stem).collect();
+        for file in disk.list(dir)?.iter().filter(|entry| !entry.is_dir) {
+            if let Some((stem, REMOTE | REMOTE_DISCARDED)) = file.name.rsplit_once('.')
+                && !stems.contains(stem)
+            {
+                disk.delete_file(&dir.join(&file.name), Order::Derived)?;
+                disk.sync_dir(dir)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// A topic's whole name would not fit.
+    fn stem(&self) -> String {
+        format!("{:.180}-{}.{}", self.name.topic, self.name.partition, uuid_text(self.topic_id))
+    }
+}
+
 impl SetAside {
+    /// True for the note about remote segments.
+    pub fn is_remote(&self) -> bool {
+        self.path.extension().is_some_and(|it| it == REMOTE)
+    }
+
     /// Deletes it. Its node may be running.
     pub fn discard(&self, disk: &dyn Disk) -> io::Result<()> {
         match self.partition {
+            Some(_) if self.is_remote() => {
+                disk.rename(&self.path, &self.path.with_extension(REMOTE_DISCARDED))
+            }
             Some(_) => disk.delete_dir(&self.path, Order::Operator),
             None => disk.delete_file(&self.path, Order::Operator),
         }
@@ -80,6 +154,14 @@ impl SetAside {
             |state| dir.join(PartitionDirectory { partition: partition.clone(), state }.name());
         let current = named(DirectoryState::Current);
         let topic_id = topic_id_in(disk, &current);
+        if self.is_remote() {
+            let name = self.path.to_string_lossy();
+            if topic_id.is_none_or(|id| !name.ends_with(&format!("{}.{REMOTE}", uuid_text(id)))) {
+                return Err(io::Error::other("this node has no log of that topic"));
+            }
+            // A tiered log then begins with its first remote segment.
+            return forget_checkpoint(disk, dir, LOG_START_CHECKPOINT, partition).map(|()| current);
+        }
         let has_records = disk.exists(&current) && size_of_records(disk, &current)?.is_some();
         if has_records && topic_id != topic_id_in(disk, &self.path) {
             return Err(io::Error::other(format!(
@@ -101,15 +183,7 @@ impl SetAside {
         }
         // They describe the present log. Its high watermark stays, and shows if the copy is shorter.
         for name in [RECOVERY_POINT_CHECKPOINT, CLEANER_CHECKPOINT] {
-            if let Some(mut offsets) = read_offsets(disk, dir, name)?
-                && offsets.remove(partition).is_some()
-            {
-                replace_file(
-                    disk,
-                    &dir.join(name),
-                    encode_offsets(offsets.iter().map(|(name, offset)| (name, *offset))).as_bytes(),
-                )?;
-            }
+            forget_checkpoint(disk, dir, name, partition)?;
         }
         if has_records {
             set_aside(disk, &current, &named(DirectoryState::Stray(unique)), Finding::Duplicate)?;
@@ -131,4 +205,18 @@ impl SetAside {
         }
         disk.sync_dir(to)
     }
+}
+
+fn forget_checkpoint(
+    disk: &dyn Disk,
+    dir: &Path,
+    file: &str,
+    partition: &TopicPartition,
+) -> io::Result<()> {
+    let mut offsets = read_offsets(disk, dir, file)?.unwrap_or_default();
+    if offsets.remove(partition).is_none() {
+        return Ok(());
+    }
+    let text = encode_offsets(offsets.iter().map(|(name, offset)| (name, *offset)));
+    replace_file(disk, &dir.join(file), text.as_bytes())
 }

@@ -8,6 +8,7 @@ use super::parse;
 use crate::sys::disk::{DiskFile, Open};
 use crate::sys::object_store::ObjectStore;
 use crate::sys::real_disk::RealDisk;
+use crate::sys::removal::Order;
 
 const ODD_PREFIX: &str = "a+b%20&é#?*~/c-";
 
@@ -32,12 +33,12 @@ async fn check(store: &dyn ObjectStore) {
         }
     }
     assert_ne!(store.get(key, 20 << 20..21 << 20).await.unwrap_err().kind(), ErrorKind::NotFound);
-    store.delete(key).await.unwrap();
+    store.delete(key, Order::Retention).await.unwrap();
     let too_long = store.put_file(key, file, bytes.len() as u64 + 1).await;
     assert_eq!(too_long.unwrap_err().kind(), ErrorKind::UnexpectedEof);
     assert_eq!(store.get(key, 0..1).await.unwrap_err().kind(), ErrorKind::NotFound);
     store.abort_uploads(key).await.unwrap();
-    store.delete(key).await.unwrap();
+    store.delete(key, Order::Retention).await.unwrap();
 }
 
 #[tokio::test]
@@ -69,8 +70,10 @@ async fn a_server_keeps_the_contract() {
         check(&*open(&url, prefix)).await;
     }
     let missing = open(&format!("{url}-missing"), "");
-    for error in [missing.delete("a").await.unwrap_err(), missing.get("a", 0..1).await.unwrap_err()]
-    {
+    for error in [
+        missing.delete("a", Order::Retention).await.unwrap_err(),
+        missing.get("a", 0..1).await.unwrap_err(),
+    ] {
         println!("{error}");
         assert_ne!(error.kind(), ErrorKind::NotFound);
     }

@@ -10,6 +10,7 @@ use super::StoreSettings;
 use crate::sys::disk::Open;
 use crate::sys::random::Random;
 use crate::sys::real_disk::RealDisk;
+use crate::sys::removal::Order;
 
 /// The plugin's settings are separated by spaces.
 fn parse(url: &str, plugin: &str) -> Result<StoreSettings, String> {
@@ -90,11 +91,14 @@ async fn a_directory_keeps_objects_and_notices_when_it_is_gone() {
     std::fs::write(root.join("p-t/a.log#1"), "interrupted").unwrap();
     for _ in 0..2 {
         store.abort_uploads("t/a.log").await.unwrap();
-        store.delete("t/a.log").await.unwrap();
+        store.delete("t/a.log", Order::Retention).await.unwrap();
     }
     assert_eq!(store.get("t/a.log", 0..1).await.unwrap_err().kind(), ErrorKind::NotFound);
     std::fs::remove_dir(root).unwrap();
-    assert!(store.delete("t/a.log").await.is_err() && store.put("b", "".into()).await.is_err());
+    assert!(
+        store.delete("t/a.log", Order::Retention).await.is_err()
+            && store.put("b", "".into()).await.is_err()
+    );
 }
 
 #[test]
@@ -129,7 +133,10 @@ async fn an_interrupted_upload_leaves_no_folder_and_other_files_stay() {
     }
     store.abort_uploads("t/0/a").await.unwrap();
     store.abort_uploads("t/a").await.unwrap();
-    assert!(store.delete("t").await.is_err() && store.delete("../t").await.is_err());
+    assert!(
+        store.delete("t", Order::Retention).await.is_err()
+            && store.delete("../t", Order::Retention).await.is_err()
+    );
     assert!(!dir.path().join("t/0").exists() && dir.path().join("t/a#saved").exists());
 }
 
@@ -144,7 +151,7 @@ async fn deletions_take_no_folder_from_an_upload() {
             for _ in 0..10 {
                 store.put(key, key.into()).await.unwrap();
                 assert_eq!(store.get(key, 0..9).await.unwrap(), key);
-                store.delete(key).await.unwrap();
+                store.delete(key, Order::Retention).await.unwrap();
             }
         });
     }

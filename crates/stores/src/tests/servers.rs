@@ -9,6 +9,7 @@ use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 use super::contract::file_of;
 use super::parse;
 use crate::sys::object_store::ObjectStore;
+use crate::sys::removal::Order;
 
 /// A URL and the plugin's keys, in which `@` stands for the server.
 type Client<'a> = (&'a str, &'a str);
@@ -82,7 +83,7 @@ async fn an_error_has_its_code_and_nothing_else_of_the_response() {
         for result in [
             store.get("a", 0..1).await.map(drop),
             store.put("a", "a".into()).await,
-            store.delete("a").await,
+            store.delete("a", Order::Retention).await,
         ] {
             let error = format!("{result:?} {store:?}");
             assert!(error.contains("AccessDenied"), "{error}");
@@ -126,7 +127,7 @@ async fn only_a_missing_object_counts_as_deleted() {
         (AZURE, "ContainerNotFound", false),
     ] {
         let served = serve(client, &[("404 Not Found", &format!("<Code>{code}</Code>"))]).await;
-        assert_eq!(served.store.delete("a").await.is_ok(), is_deleted, "{code}");
+        assert_eq!(served.store.delete("a", Order::Retention).await.is_ok(), is_deleted, "{code}");
     }
 }
 
@@ -193,7 +194,7 @@ async fn uploads_have_checksums_the_configured_identity_and_one_connection() {
 #[tokio::test]
 async fn variables_complement_a_url() {
     let mut served = serve(("s3://b/p", "storage.s3.path.style.access.enabled=false"), &[OK]).await;
-    served.store.delete("a").await.unwrap();
+    served.store.delete("a", Order::Retention).await.unwrap();
     let head = served.requests.recv().await.unwrap();
     assert!(head.starts_with("DELETE /b/p/a ") && head.contains("Credential=AMBIENT"), "{head}");
 }

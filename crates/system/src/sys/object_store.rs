@@ -11,6 +11,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::disk::DiskFile;
+use super::removal::Order;
 
 /// A call of a store. It ends in a limited time, and the text of its error has no credentials.
 pub type StoreCall<'a, T> = Pin<Box<dyn Future<Output = io::Result<T>> + Send + 'a>>;
@@ -31,7 +32,7 @@ pub trait ObjectStore: Send + Sync + Debug + 'static {
     fn get<'a>(&'a self, key: &'a str, range: Range<u64>) -> StoreCall<'a, Bytes>;
 
     /// Deletes an object, if it exists.
-    fn delete<'a>(&'a self, key: &'a str) -> StoreCall<'a, ()>;
+    fn delete<'a>(&'a self, key: &'a str, why: Order) -> StoreCall<'a, ()>;
 
     /// Removes what interrupted uploads to this key have left, also those of other processes.
     fn abort_uploads<'a>(&'a self, key: &'a str) -> StoreCall<'a, ()>;

@@ -22,6 +22,8 @@ pub enum Order {
     TopicDeleted,
     /// Such a record assigns the replica to other brokers.
     ReplicaMoved,
+    /// Such a record switches the topic's tiering off, and consents to the deletion of remote records.
+    TieringOff,
     /// The records are past the topic's retention, or past local retention and have a remote copy.
     Retention,
     /// The records are before a log start that a request, retention or the leader has set.
@@ -36,7 +38,8 @@ pub enum Order {
     InterruptedWrite,
     /// The operator has named the data.
     Operator,
-    /// An earlier order has given the file its name, such as `*.deleted`.
+    /// An earlier order has given the file its name, such as `*.deleted`, or has started the deletion of
+    /// the remote segment.
     Earlier,
     /// The records were set aside first.
     SetAside,

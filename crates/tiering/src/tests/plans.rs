@@ -4,7 +4,9 @@ use super::*;
 use crate::history::{History, recover_epochs};
 use crate::log::{LogConfig, TieringConfig};
 use crate::plan::{self, LocalSegment};
+use crate::record::Change;
 use crate::record::SegmentState::{CopyFinished, CopyStarted, DeletionFinished, DeletionStarted};
+use crate::sys::removal::Finding;
 
 const TIERING: TieringConfig = TieringConfig {
     copies: true,
@@ -27,7 +29,7 @@ fn local(log: &LogOutline) -> Vec<LocalSegment> {
 /// The new log start, and the ends of the deleted segments, at time 1000.
 fn expired(table: &SegmentTable, log: &LogOutline, config: &LogConfig) -> (i64, Vec<i64>) {
     let due = plan::expiry(table, log, &local(log), config, Timestamp(1000));
-    (due.log_start.0, due.segments.iter().map(|segment| segment.end.0).collect())
+    (due.log_start.0, due.segments.iter().map(|(segment, _)| segment.end.0).collect())
 }
 
 fn three() -> [RemoteSegment; 3] {
@@ -139,12 +141,18 @@ fn an_interrupted_copy_stays_until_it_is_replaced() {
 }
 
 #[test]
-fn switching_off_deletes_all_only_if_that_is_allowed() {
+fn the_log_start_deletes_no_segment_that_is_set_aside() {
+    let [first, second, third] = three();
+    let mut table = finished(&[first, second.clone()]);
+    let mark = second.record(Change::SetAside(Finding::NotInMetadata), BrokerId(1), Timestamp(0));
+    table.apply(Event::decode(&mark.unwrap()).unwrap().unwrap());
+    update(&mut table, &third, CopyStarted);
+    update(&mut table, &third, CopyFinished);
     let log = LogOutline { log_start: Offset(200), ..outline(200, 400, &[(2, 200)]) };
-    let mut off = LogConfig { tiering: None, ..config(-1, -1) };
-    assert_eq!(expired(&finished(&three()), &log, &off), (200, vec![100, 200]));
-    off.remote_delete_on_disable = true;
-    assert_eq!(expired(&finished(&three()), &log, &off), (200, vec![100, 200, 300]));
+    assert_eq!(expired(&table, &log, &config(-1, -1)), (200, vec![]));
+    assert_eq!(expired(&table, &log, &config(0, -1)), (300, vec![300]));
+    // They are a part of the log again.
+    assert_eq!(expired(&table, &outline(200, 400, EPOCHS), &config(-1, 300)), (100, vec![100]));
 }
 
 #[test]

@@ -18,6 +18,7 @@ use crate::sys::clock::{TimerClock, sleep, within};
 use crate::sys::disk::DiskFile;
 use crate::sys::object_store::{ObjectStore, StoreCall};
 use crate::sys::random::Random;
+use crate::sys::removal::Order;
 
 const BUFFER: usize = 8 << 20;
 
@@ -59,7 +60,7 @@ impl ObjectStore for Objects {
         refuse()
     }
 
-    fn delete<'a>(&'a self, _: &'a str) -> StoreCall<'a, ()> {
+    fn delete<'a>(&'a self, _: &'a str, _: Order) -> StoreCall<'a, ()> {
         refuse()
     }
 
@@ -182,16 +183,17 @@ async fn more_readers_than_memory_download_little_twice() {
 
 #[tokio::test(start_paused = true)]
 async fn a_slow_reader_of_many_partitions_downloads_little_twice() {
-    const FETCH_BYTES: usize = 64 << 10;
-    for partitions in [8, 39, 300] {
-        let objects = Objects::new(&[16_000; 400], 1);
-        let (logs, end) = (objects.logs_with_buffer(partitions, 32 << 20), objects.segment.end);
+    for (partitions, buffer, fetch_bytes, rounds) in
+        [(8, 32 << 20, 64 << 10, 60), (39, 32 << 20, 64 << 10, 60), (2, 128 << 10, 16 << 10, 400)]
+    {
+        let objects = Objects::new(&[16_000; 200], 1);
+        let (logs, end) = (objects.logs_with_buffer(partitions, buffer), objects.segment.end);
         let mut positions = vec![Offset::ZERO; logs.len()];
         let mut served = 0;
-        for _ in 0..if partitions < 100 { 100 } else { 10 } {
+        for _ in 0..rounds {
             for (log, next) in logs.iter().zip(&mut positions) {
                 if let Ok(RemoteRead::Batches { slice, .. }) =
-                    log.read((*next, end), end, (FETCH_BYTES, true))
+                    log.read((*next, end), end, (fetch_bytes, true))
                 {
                     let bytes = slice.read().unwrap();
                     assert!(objects.log[objects.positions[next.0 as usize]..].starts_with(&bytes));
@@ -202,7 +204,7 @@ async fn a_slow_reader_of_many_partitions_downloads_little_twice() {
             sleep(Duration::from_secs(2)).await;
         }
         let downloaded = objects.downloaded.load(Ordering::Relaxed);
-        assert!(positions.iter().all(|next| next.0 > 0), "{positions:?}");
+        assert!(positions.iter().all(|next| *next == end), "{positions:?}");
         assert!(downloaded < served * 3 / 2, "{partitions}: {downloaded} bytes for {served}");
     }
 }

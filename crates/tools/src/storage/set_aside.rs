@@ -17,10 +17,10 @@ pub struct Arguments {
     /// Properties file of the node.
     #[arg(short, long)]
     pub config: Option<PathBuf>,
-    /// Make a copy of this folder its partition's log again. The node must be stopped.
+    /// Make a copy of this folder its partition's log again, or put remote segments back. The node must be stopped.
     #[arg(long, value_name = "PATH", conflicts_with = "discard")]
     restore: Option<PathBuf>,
-    /// Delete these folders or files for good.
+    /// Delete these folders, files or remote segments for good.
     #[arg(long, value_name = "PATH", num_args = 1..)]
     discard: Vec<PathBuf>,
 }
@@ -37,8 +37,18 @@ pub fn run(
         all.extend(list(disk, dir).map_err(|error| cannot("read", dir, &error))?);
     }
     if let Some(path) = &arguments.restore {
-        let restored = find(&all, path)?.restore(disk, &dirs, &Random::from_system());
+        let found = find(&all, path)?;
+        let restored = found.restore(disk, &dirs, &Random::from_system());
         let restored = restored.map_err(|error| cannot("restore", path, &error))?;
+        if found.is_remote() {
+            let rest =
+                "if its topic is tiered. Do the same for its other replicas before you start one";
+            return Ok(writeln!(
+                out,
+                "{} begins with its remote records, {rest}.",
+                restored.display()
+            )?);
+        }
         return Ok(writeln!(
             out,
             "Restored {}. {} stays until you discard it.",
@@ -49,7 +59,8 @@ pub fn run(
     let named: Result<Vec<_>, _> = arguments.discard.iter().map(|path| find(&all, path)).collect();
     for it in named? {
         it.discard(disk).map_err(|error| cannot("discard", &it.path, &error))?;
-        writeln!(out, "Discarded {}", it.path.display())?;
+        let rest = if it.is_remote() { ". The running broker deletes the objects." } else { "" };
+        writeln!(out, "Discarded {}{rest}", it.path.display())?;
     }
     if !arguments.discard.is_empty() {
         return Ok(());

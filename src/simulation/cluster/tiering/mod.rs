@@ -27,6 +27,7 @@ use super::settings::{Range, SWITCH, draw_from};
 use super::{DISK, RECOVERY, World};
 use crate::cluster::ConfigResource;
 use crate::log_manager::LogHolder as _;
+use crate::log_manager::set_aside::{self, SetAside};
 use crate::protocol::messages::delete_records_request::{
     DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic,
 };
@@ -40,7 +41,7 @@ use crate::simulation::connection::{Connection, Subject};
 use crate::simulation::model::Kind;
 use crate::sys::random::Random;
 use crate::testing::fuzz::{each_seed, pick};
-use crate::types::Offset;
+use crate::types::{Offset, uuid_text};
 
 const TIERED: [Kind; 3] = [Kind::Kept, Kind::Expiring, Kind::Recreated];
 const SWITCH_OFF: &str = "remote.storage.enable=false remote.log.delete.on.disable=true";
@@ -210,6 +211,34 @@ impl World {
         });
     }
 
+    /// All brokers can end before one has passed the order on, and then start from a snapshot.
+    fn discard_what_has_lost_its_order(&self) {
+        let brokers = || self.deployment.brokers().filter_map(|id| Some((id, self.process(id)?)));
+        for (id, process) in brokers() {
+            let mut kept = process.parts.tiering.as_ref().unwrap().set_aside.lock().clone();
+            kept.retain(|partition, _| {
+                let mut images = brokers().map(|(_, it)| it.parts.controller.image());
+                images.all(|image| image.orders.of(partition.topic_id).deleted.is_none())
+            });
+            for partition in kept.keys() {
+                let is_its = |it: &&SetAside| {
+                    it.path.to_string_lossy().contains(&uuid_text(partition.topic_id))
+                };
+                self.remote_notes(id)
+                    .iter()
+                    .filter(is_its)
+                    .for_each(|it| it.discard(self.disk(id)).unwrap());
+            }
+        }
+    }
+
+    /// What `ottla storage set-aside` lists of remote segments.
+    fn remote_notes(&self, id: i32) -> Vec<SetAside> {
+        let dirs = self.deployment.node(id).log_dirs.iter();
+        let all = dirs.flat_map(|dir| set_aside::list(self.disk(id), dir.as_ref()).unwrap());
+        all.filter(SetAside::is_remote).collect()
+    }
+
     fn delete_tiered_topics(&mut self) {
         // Uploads are under way.
         self.spawn_producers();
@@ -228,6 +257,7 @@ impl World {
         let (store, end) = (self.store.clone().unwrap(), self.now + 2 * RECOVERY);
         while let Some(key) = store.keys().first() {
             assert!(self.now < end, "{key} stays in the store");
+            self.discard_what_has_lost_its_order();
             self.run_idle(Duration::from_secs(1));
         }
         self.expect_no_failure();

@@ -1,5 +1,6 @@
 //! Single events in a tiered cluster that is otherwise undisturbed.
 
+use std::ops::Range;
 use std::time::Duration;
 
 use super::super::brokers::delete;
@@ -54,6 +55,19 @@ impl World {
         self.store.as_ref().unwrap().keys()
     }
 
+    fn expect_offsets(&mut self, offsets: Range<i64>) {
+        let connection = self.connection();
+        self.finish("all records are read", async move {
+            for offset in offsets {
+                let has_record = async || {
+                    let fetched = connection.fetch((Kept, 0), offset, false).await;
+                    fetched.is_some_and(|it| it.records.into_iter().any(|it| it.0 == offset))
+                };
+                while !has_record().await {}
+            }
+        });
+    }
+
     fn restart(&mut self, id: i32) {
         self.kill(id);
         self.wait_until(Self::check_health);
@@ -70,6 +84,27 @@ fn older_metadata_delete_no_objects_of_a_topic_that_they_lack() {
     world.restore_metadata(copies);
     world.let_rounds_pass();
     assert_eq!(world.keys(), keys);
+    let notes = world.remote_notes(1);
+    assert!(notes.len() == 1 && notes[0].bytes > 0, "{notes:?}");
+    notes[0].discard(world.disk(1)).unwrap();
+    world.let_rounds_pass();
+    assert!(world.keys().is_empty() && world.remote_notes(1).is_empty());
+}
+
+#[test]
+fn remote_records_that_are_set_aside_can_be_put_back() {
+    let mut world = World::with_store(1, &[]);
+    world.create_topic(Kept);
+    let copies = world.copy_metadata();
+    world.offload(Kept);
+    world.restore_metadata(copies);
+    world.set_topic(Kept, SWITCH_ON);
+    world.let_rounds_pass();
+    world.kill(1);
+    world.remote_notes(1)[0].restore(world.disk(1), &["/data".into()], &world.random).unwrap();
+    world.restart(1);
+    world.expect_offsets(0..5);
+    assert!(world.remote_notes(1).is_empty());
 }
 
 #[test]
@@ -92,6 +127,7 @@ fn older_metadata_delete_no_objects_of_a_topic_that_was_tiered_later() {
         world.let_rounds_pass();
         world.restart(1);
         assert!(keys.iter().all(|key| world.keys().contains(key)));
+        assert_eq!(world.remote_notes(1).len(), 1);
         world.set_topic(Kept, SWITCH_OFF);
         world.let_rounds_pass();
         assert_eq!(world.keys(), [""; 0]);
@@ -153,16 +189,7 @@ fn a_tiered_log_is_not_compacted_by_a_default() {
     world.restart(1);
     world.fill(Kept);
     world.let_rounds_pass();
-    let connection = world.connection();
-    world.finish("all records are read", async move {
-        for offset in 0..10 {
-            let has_record = async || {
-                let fetched = connection.fetch((Kept, 0), offset, false).await;
-                fetched.is_some_and(|it| it.records.into_iter().any(|it| it.0 == offset))
-            };
-            while !has_record().await {}
-        }
-    });
+    world.expect_offsets(0..10);
 }
 
 #[test]

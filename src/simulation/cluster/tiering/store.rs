@@ -15,6 +15,7 @@ use crate::sys::clock::sleep;
 use crate::sys::disk::DiskFile;
 use crate::sys::object_store::{ObjectStore, StoreCall};
 use crate::sys::random::Random;
+use crate::sys::removal::Order;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Condition {
@@ -167,7 +168,7 @@ impl ObjectStore for MemoryStore {
         })
     }
 
-    fn delete<'a>(&'a self, key: &'a str) -> StoreCall<'a, ()> {
+    fn delete<'a>(&'a self, key: &'a str, _: Order) -> StoreCall<'a, ()> {
         Box::pin(self.change(move |contents| {
             contents.deleted.extend(contents.objects.remove_entry(key).map(|it| it.0));
         }))
