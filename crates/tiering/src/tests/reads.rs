@@ -184,7 +184,7 @@ async fn more_readers_than_memory_download_little_twice() {
 #[tokio::test(start_paused = true)]
 async fn a_slow_reader_of_many_partitions_downloads_little_twice() {
     for (partitions, buffer, fetch_bytes, rounds) in
-        [(8, 32 << 20, 64 << 10, 60), (39, 32 << 20, 64 << 10, 60), (2, 128 << 10, 16 << 10, 400)]
+        [(8, 32 << 20, 64 << 10, 70), (39, 32 << 20, 64 << 10, 70), (2, 128 << 10, 16 << 10, 400)]
     {
         let objects = Objects::new(&[16_000; 200], 1);
         let (logs, end) = (objects.logs_with_buffer(partitions, buffer), objects.segment.end);

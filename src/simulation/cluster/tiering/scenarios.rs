@@ -23,6 +23,7 @@ impl World {
     fn with_store(nodes: i32, settings: &[(&str, &str)]) -> Self {
         let quick = [
             ("ottla.remote.storage.url", "file:///unused"),
+            ("log.flush.start.offset.checkpoint.interval.ms", "500"),
             ("log.retention.check.interval.ms", "500"),
             ("remote.log.manager.task.interval.ms", "1000"),
             ("rlmm.config.remote.log.metadata.topic.num.partitions", "1"),
