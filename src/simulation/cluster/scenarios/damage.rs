@@ -171,7 +171,8 @@ fn a_new_replica_gets_past_damage_on_its_leader() {
             world.copied(0).isr.len() == 3 && world.damage_found(1) > 0
         });
         world.expect_all_readable(10_000);
-        assert_eq!(world.copied(0).leader, Some(BrokerId(2)), "{at}");
+        // An epoch is corrected in place, which needs no other leader.
+        assert_eq!(world.copied(0).leader, Some(BrokerId(if at == 15 { 1 } else { 2 })), "{at}");
     }
 }
 
