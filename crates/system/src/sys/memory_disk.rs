@@ -78,6 +78,15 @@ impl Fault {
     }
 }
 
+/// The space that some files share, or all.
+#[derive(Clone, Copy, Debug)]
+pub struct Capacity {
+    /// A write that would exceed them fills them, and fails.
+    pub bytes: u64,
+    /// Whether a file needs this space. It is asked when the file gets its name.
+    pub counts: fn(&Path) -> bool,
+}
+
 #[derive(Debug, Default)]
 struct Volume {
     /// Directory contents by path, as the process sees them.
@@ -85,6 +94,9 @@ struct Volume {
     operations: u64,
     syncs: u64,
     fault: Option<Fault>,
+    capacity: Option<Capacity>,
+    refusals: u64,
+    overflows: u64,
     clock: i64,
     /// Data is evicted after each read.
     forgetful: bool,
@@ -119,6 +131,8 @@ struct Contents {
     unchanged: usize,
     modified: i64,
     read_only: bool,
+    /// See [`Capacity::counts`].
+    is_counted: bool,
     /// Pages that are not in memory.
     cold: SortedSet<usize>,
 }
@@ -142,6 +156,27 @@ impl MemoryDisk {
     /// Sets a failure.
     pub fn break_with(&self, fault: Fault) {
         self.volume.lock().fault = Some(fault);
+    }
+
+    /// Limits the space from now on; `None` ends that.
+    pub fn set_capacity(&self, capacity: Option<Capacity>) {
+        let mut volume = self.volume.lock();
+        volume.capacity = capacity;
+        for (at, directory) in &volume.directories {
+            for (name, contents) in &directory.files {
+                contents.lock().is_counted = volume.counts(&at.join(name));
+            }
+        }
+    }
+
+    /// Number of writes that have exceeded the [`Capacity`].
+    pub fn overflows(&self) -> u64 {
+        self.volume.lock().overflows
+    }
+
+    /// Number of changes that a [`Fault`] has failed.
+    pub fn refusals(&self) -> u64 {
+        self.volume.lock().refusals
     }
 
     /// Number of syncs of files and directories.
@@ -357,12 +392,28 @@ impl Volume {
         self.clock += 1;
         if let Some(fault) = self.fault.as_mut().filter(|fault| path.starts_with(&fault.under)) {
             if fault.after == 0 {
+                self.refusals += 1;
                 return Err((fault.kind.into(), fault.tears));
             }
             fault.after -= 1;
         }
         self.operations += 1;
         Ok(())
+    }
+
+    fn counts(&self, path: &Path) -> bool {
+        self.capacity.is_some_and(|capacity| (capacity.counts)(path))
+    }
+
+    /// The bytes of all files, and those that are left of the capacity.
+    fn used_and_free(&self) -> Option<(u64, u64)> {
+        let (mut used, mut free) = (0, self.capacity?.bytes);
+        for contents in self.directories.values().flat_map(|it| it.files.values()) {
+            let contents = contents.lock();
+            used += contents.now.len() as u64;
+            free = free.saturating_sub(contents.now.len() as u64 * u64::from(contents.is_counted));
+        }
+        Some((used, free))
     }
 
     fn mutate_name(&mut self, path: &Path) -> io::Result<()> {
@@ -449,8 +500,9 @@ impl Disk for MemoryDisk {
             (Err(_), Open::Create | Open::CreateNew) => {
                 volume.mutate_name(&path)?;
                 let (parent, name) = split(&path)?;
-                let modified = volume.clock;
-                let contents = Arc::new(Mutex::new(Contents { modified, ..Contents::default() }));
+                let (modified, is_counted) = (volume.clock, volume.counts(&path));
+                let contents = Contents { modified, is_counted, ..Contents::default() };
+                let contents = Arc::new(Mutex::new(contents));
                 volume.directory(&parent)?.change([(name, Some(contents.clone()))]);
                 contents
             }
@@ -509,6 +561,7 @@ impl Disk for MemoryDisk {
         if !volume.directories.contains_key(&new_parent) {
             return Err(io::ErrorKind::NotFound.into());
         }
+        contents.lock().is_counted = volume.counts(&to);
         let (removed, added) = ((old, None), (new, Some(contents)));
         if old_parent == new_parent {
             volume.directory(&old_parent)?.change([removed, added]);
@@ -549,7 +602,8 @@ impl Disk for MemoryDisk {
     }
 
     fn space(&self, _: &Path) -> io::Result<(u64, u64)> {
-        Ok((1 << 40, 1 << 39))
+        let space = self.volume.lock().used_and_free();
+        Ok(space.map_or((1 << 40, 1 << 39), |(used, free)| (used + free, free)))
     }
 
     fn lock(&self, path: &Path) -> io::Result<Box<dyn DiskLock>> {
@@ -612,6 +666,15 @@ impl MemoryFile {
         volume.mutate(&self.path)?;
         Ok(volume.clock)
     }
+
+    /// The length up to which the file can grow, if that is less than `wanted`.
+    fn limit(&self, wanted: u64) -> Option<u64> {
+        let len = Some(self.contents.lock()).filter(|it| it.is_counted)?.now.len() as u64;
+        let mut volume = self.volume.lock();
+        let limit = Some(len + volume.used_and_free()?.1).filter(|limit| *limit < wanted)?;
+        volume.overflows += 1;
+        Some(limit)
+    }
 }
 
 impl DiskFile for MemoryFile {
@@ -654,7 +717,10 @@ impl DiskFile for MemoryFile {
         let failed = match self.mutate() {
             Ok(now) => {
                 self.contents.lock().modified = now;
-                None
+                self.limit(position + bytes.len() as u64).map(|limit| {
+                    bytes.truncate(limit.saturating_sub(position) as usize);
+                    io::ErrorKind::StorageFull.into()
+                })
             }
             Err((error, tears)) => {
                 bytes.truncate(if tears { bytes.len() / 2 } else { 0 });
@@ -724,6 +790,20 @@ impl DiskFile for MemoryFile {
 mod tests {
     use super::*;
     use crate::sys::disk::{read_small_file, replace_file};
+
+    #[test]
+    fn a_write_fills_the_capacity_and_a_removal_frees_it() {
+        let (disk, path) = (disk_with_dir(), Path::new("/d/a"));
+        let file = disk.open(path, Open::Create).unwrap();
+        file.write_at(&[1; 6], 0).unwrap();
+        disk.set_capacity(Some(Capacity { bytes: 10, counts: |_| true }));
+        assert_eq!(disk.space(path).unwrap(), (10, 4));
+        assert_eq!(file.write_at(&[2; 5], 6).unwrap_err().kind(), io::ErrorKind::StorageFull);
+        file.write_at(&[3; 10], 0).unwrap();
+        assert_eq!((disk.space(path).unwrap(), disk.overflows()), ((10, 0), 1));
+        disk.remove_file(path).unwrap();
+        assert_eq!(disk.space(path).unwrap(), (10, 10));
+    }
 
     fn disk_with_dir() -> MemoryDisk {
         let disk = MemoryDisk::new();
