@@ -14,7 +14,7 @@ use crate::config::keys;
 use crate::config::topic::cleaner_limits;
 use crate::log::compaction::cleaner::Pace;
 use crate::sys::clock::{Clock, sleep};
-use crate::sys::tasks::DiskTask;
+use crate::sys::tasks::{DiskTask, between_steps};
 use crate::sys::thread::Priority;
 use crate::types::TopicPartition;
 
@@ -128,6 +128,7 @@ impl Throttle {
 
 impl Pace for Throttle {
     fn moved(&mut self, bytes: u64) -> bool {
+        between_steps();
         self.bytes += bytes;
         if self.stopped.try_recv() == Err(mpsc::TryRecvError::Disconnected) {
             return false;

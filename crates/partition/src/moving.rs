@@ -12,6 +12,7 @@ use crate::log::damage::Trust;
 use crate::log::{AppendError, Log, LogSlice, Ticket};
 use crate::log_manager::{FutureLog, LogStore};
 use crate::sys::removal::Order;
+use crate::sys::tasks::between_steps;
 use crate::types::{DirectoryId, LeaderEpoch, Offset, TopicId};
 
 /// The progress of a copy.
@@ -184,6 +185,7 @@ impl Partition {
             state.next_piece(&mut future.lock(), max_bytes)?
         };
         let Some(piece) = piece else { return Ok(Progress { bytes: 0, caught_up: true }) };
+        between_steps();
         // In the copy, a missing segment would look like compaction.
         let gap = self.state.lock().log.unexplained_gap(piece.from, &piece.slice, false);
         if let Some(base) = gap {

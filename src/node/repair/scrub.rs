@@ -11,6 +11,7 @@ use crate::log::Log;
 use crate::log::damage::check::SegmentCheck;
 use crate::partition::Partition;
 use crate::sys::clock::sleep;
+use crate::sys::tasks::next_step;
 use crate::types::{Offset, Sort as _};
 
 /// The first round waits so long, or for the interval if that is shorter. A start has other work.
@@ -78,6 +79,7 @@ struct Pace {
 
 impl Pace {
     async fn spend(&mut self, bytes: u64) {
+        next_step().await;
         self.owed += Duration::from_secs_f64(bytes as f64 / self.per_second);
         if self.owed >= SHORTEST_PAUSE {
             sleep(std::mem::take(&mut self.owed)).await;

@@ -14,7 +14,6 @@ mod tests;
 use std::path::Path;
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::sync::{Arc, Weak};
-use std::thread::JoinHandle;
 use std::time::Duration;
 
 use parking_lot::{Condvar, Mutex};
@@ -23,7 +22,8 @@ use super::table::{Missing, PartitionTable};
 use super::{Partition, PartitionError};
 use crate::log_manager::{FutureLog, LogStore, may_move};
 use crate::sys::clock::Clock;
-use crate::sys::thread::{Priority, spawn};
+use crate::sys::tasks::{DiskTask, between_steps, timeout};
+use crate::sys::thread::Priority;
 use crate::types::pace::MovePace;
 use crate::types::{DirectoryId, SortedMap, TopicId, TopicPartition};
 
@@ -98,7 +98,7 @@ pub struct Moves {
 #[derive(Default)]
 struct Queue {
     moves: SortedMap<TopicPartition, Move>,
-    threads: Vec<JoinHandle<()>>,
+    threads: Vec<DiskTask>,
     at_work: usize,
     stopped: bool,
     /// Copies whose move has failed.
@@ -246,7 +246,7 @@ impl Moves {
         }
         let moves = self.clone();
         let name = format!("ReplicaAlterLogDirsThread-{}", queue.at_work);
-        match spawn(&name, Priority::Background, move || moves.work()) {
+        match DiskTask::start_blocking(&name, Priority::Background, move || moves.work()) {
             Ok(thread) => {
                 queue.at_work += 1;
                 queue.threads.push(thread);
@@ -288,6 +288,7 @@ impl Moves {
 
     /// Waits; false if the moves must stop.
     fn rest(&self, time: Duration) -> bool {
+        let time = timeout(time);
         let mut queue = self.queue.lock();
         if !queue.stopped {
             self.changed.wait_for(&mut queue, time);
@@ -347,7 +348,7 @@ impl Moves {
             if self.is_stopped() {
                 return Ok(false);
             }
-            match told.recv_timeout(CONTROLLER_INTERVAL) {
+            match told.recv_timeout(timeout(CONTROLLER_INTERVAL)) {
                 Ok(()) => break,
                 Err(RecvTimeoutError::Timeout) if !self.copy(partition, future)? => {
                     return Ok(false);
@@ -361,6 +362,7 @@ impl Moves {
         }
         let mut attempts = 0;
         while self.copy(partition, future)? {
+            between_steps();
             attempts += 1;
             let (piece, may_sync) = (self.limits.piece, attempts > SWAP_ATTEMPTS);
             let finish = partition.finish_move(&self.store, future, piece, may_sync)?;
@@ -378,6 +380,7 @@ impl Moves {
         let mut unsynced = 0;
         while self.pause(partition, future) {
             let progress = partition.copy_some(future, self.limits.piece)?;
+            between_steps();
             self.pace.lock().copied(progress.bytes);
             unsynced += progress.bytes;
             if progress.caught_up || unsynced >= SYNC_BYTES {
@@ -421,7 +424,7 @@ impl Moves {
     fn correct_report(&self, partition: &Partition) {
         let actual = self.store.directory_of(partition.name());
         let Some(told) = actual.and_then(|actual| self.report(partition, actual)) else { return };
-        while told.recv_timeout(CONTROLLER_INTERVAL) == Err(RecvTimeoutError::Timeout) {
+        while told.recv_timeout(timeout(CONTROLLER_INTERVAL)) == Err(RecvTimeoutError::Timeout) {
             if self.is_stopped() {
                 return;
             }

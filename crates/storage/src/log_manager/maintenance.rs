@@ -16,7 +16,7 @@ use crate::log::{Log, LogError, LogMarks};
 use crate::sys::disk::is_exhaustion;
 use crate::sys::page_cache::CacheMisses;
 use crate::sys::removal::Order;
-use crate::sys::tasks::spawn_scoped;
+use crate::sys::tasks::{between_steps, spawn_scoped};
 use crate::types::{Offset, Timestamp, TopicPartition};
 
 /// Up to this number, logs are synced one by one on shutdown; otherwise the whole volume is synced.
@@ -308,6 +308,7 @@ impl LogStore {
 
     /// Calls `act` with a log, whoever owns it. Does nothing if the owner is gone or unknown.
     pub(super) fn with_log(&self, name: &TopicPartition, mut act: impl FnMut(&mut Log)) {
+        between_steps();
         let (holder, loaded) = match self.hosted.lock().get(name).map(|hosted| &hosted.owner) {
             Some(Owner::Holder(holder)) => (holder.upgrade(), None),
             Some(Owner::Store(loaded)) => (None, Some(loaded.clone())),
@@ -318,6 +319,7 @@ impl LogStore {
         } else if let Some(loaded) = loaded {
             loaded.lock().iter_mut().for_each(act);
         }
+        between_steps();
     }
 }
 

@@ -4,6 +4,8 @@
 //! All other modules use these, so that a test can replace the clock, random numbers and the disk.
 
 pub mod clock;
+#[cfg(any(test, feature = "testing"))]
+mod coroutine;
 pub mod descriptors;
 pub mod disk;
 pub mod hash;
