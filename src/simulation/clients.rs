@@ -97,27 +97,17 @@ impl Producer {
         (self.id, self.pending) = (None, None);
     }
 
-    fn new_batch(&mut self, random: &Random, now: Timestamp) -> Batch {
-        let place = any_place(random);
+    fn new_batch(&mut self, around: &Surroundings, now: Timestamp) -> Batch {
+        let mut model = around.model.lock();
+        let next = |place| self.next.get(&place).map_or(0, |next| next.1);
+        let (place, records) = model.workload.draw(self.number, next, now, &around.random);
+        model.sending(place, &records);
         let (sequence, number) = self.next.entry(place).or_default();
-        let first = (*sequence, *number);
-        let count = 1 + random.below(3);
-        (*sequence, *number) = (*sequence + count as i32, *number + count);
-        let record = |number| Record {
-            key: format!("k{}", random.below(6)),
-            producer: self.number,
-            number,
-            timestamp: now.0,
-        };
-        let records = (first.1..first.1 + count).map(record).collect();
-        Batch { place, sequence: first.0, records, transactional_id: None }
+        let first = *sequence;
+        *sequence += records.len() as i32;
+        *number += records.len() as u64;
+        Batch { place, sequence: first, records, transactional_id: None }
     }
-}
-
-/// One of all partitions.
-pub fn any_place(random: &Random) -> Place {
-    let kind = Kind::ALL[random.below(Kind::ALL.len() as u64) as usize];
-    (kind, random.below(PARTITIONS as u64) as i32)
 }
 
 impl Batch {
@@ -131,9 +121,12 @@ impl Batch {
             ..BatchOptions::default()
         });
         for record in &self.records {
-            let value = format!("{}:{}", record.producer, record.number);
-            let timestamp = Timestamp(record.timestamp);
-            batch.append(timestamp, Some(record.key.as_bytes()), Some(value.as_bytes()));
+            let width = if self.place.0 == Kind::Compacted { 4 } else { 0 };
+            let text = format!("{}:{:0width$}", record.producer, record.number);
+            let value = Some(text.as_bytes()).filter(|_| !record.is_tombstone);
+            let header = record.is_tombstone.then_some((&b"id"[..], Some(text.as_bytes())));
+            let (timestamp, key) = (Timestamp(record.timestamp), Some(record.key.as_bytes()));
+            batch.append_with_headers(timestamp, key, value, header.into_iter());
         }
         let records = Some(Records::Bytes(batch.build().unwrap()));
         let data = PartitionProduceData { index: self.place.1, records, ..Default::default() };
@@ -170,7 +163,7 @@ pub async fn produce(producer: Arc<Mutex<Producer>>, connection: Connection, aro
             let mut producer = producer.lock();
             let batch = producer.pending.take();
             let now = connection.clock.wall();
-            let batch = batch.unwrap_or_else(|| producer.new_batch(&around.random, now));
+            let batch = batch.unwrap_or_else(|| producer.new_batch(&around, now));
             producer.pending = Some(batch.clone());
             batch
         };

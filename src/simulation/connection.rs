@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 
+use super::excuses::Excuse;
 use super::model::{Kind, Place, Record};
 use crate::broker::BrokerParts;
 use crate::client::fetch::Aborted;
@@ -16,7 +17,7 @@ use crate::handlers;
 use crate::network::{ConnectionInfo, ListenerInfo, Principal, Reply};
 use crate::protocol::apis::{Api, ListenerKind};
 use crate::protocol::messages::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
-use crate::protocol::messages::fetch_response::{FetchResponse, PartitionData};
+use crate::protocol::messages::fetch_response::{AbortedTransaction, FetchResponse, PartitionData};
 use crate::protocol::messages::list_offsets_request::{
     ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic,
 };
@@ -50,8 +51,8 @@ pub trait Route: Send + Sync {
     /// Sends a frame to the broker that is in charge, and returns the answer without its size.
     fn exchange(&self, subject: Subject, frame: Bytes) -> Answering;
 
-    /// Whether files were damaged, so that a broker can send batches that are not sound.
-    fn has_damage(&self) -> bool {
+    /// Whether a segment of a partition was damaged, so that a broker can send batches that are not sound.
+    fn has_damage(&self, _: Place) -> bool {
         false
     }
 }
@@ -215,7 +216,8 @@ impl Connection {
             let kind = Kind::ALL.into_iter().find(|kind| *kind.topic() == *topic.topic)?;
             for data in topic.partitions.into_iter().filter(|data| data.error_code == 0) {
                 let place = (kind, data.partition_index);
-                if self.route.has_damage() && !is_sound(&data) {
+                if self.route.has_damage(place) && !is_sound(&data) {
+                    Excuse::FlipInFetchedBatch.applies();
                     continue;
                 }
                 all.insert(place, Fetched::of(&data, *from.get(&place)?));
@@ -247,39 +249,43 @@ impl Fetched {
     fn of(data: &PartitionData, from: i64) -> Self {
         let bytes = data.records.as_ref().and_then(Records::bytes).cloned();
         let aborted = data.aborted_transactions.as_deref().unwrap_or_default();
-        let mut fetched = Self {
-            last_stable: data.last_stable_offset,
-            log_start: data.log_start_offset,
-            next: from,
-            records: BTreeMap::new(),
-        };
-        fetched.take(&bytes.unwrap_or_default(), &mut Aborted::new(aborted));
-        fetched
+        let mut records = BTreeMap::new();
+        let next = each_visible(&bytes.unwrap_or_default(), aborted, &mut |record| {
+            records.extend((record.offset.0 >= from).then(|| (record.offset.0, parse(record))));
+        });
+        let (last_stable, log_start) = (data.last_stable_offset, data.log_start_offset);
+        Self { last_stable, log_start, next: next.unwrap_or(from), records }
     }
+}
 
-    fn take(&mut self, bytes: &[u8], aborted: &mut Aborted<'_>) {
-        let from = self.next;
-        for batch in batches(bytes) {
-            // The last one may be cut short.
-            let Ok(batch) = batch else { break };
-            batch.check_crc().unwrap();
-            self.next = batch.header().next_offset().0;
-            if aborted.hides(&batch) {
-                continue;
-            }
+/// Passes on the records that a consumer gets of a response. Returns the offset after its last batch.
+pub fn each_visible(
+    bytes: &[u8],
+    aborted: &[AbortedTransaction],
+    take: &mut dyn FnMut(&record::Record<'_>),
+) -> Option<i64> {
+    let (mut aborted, mut next) = (Aborted::new(aborted), None);
+    // The last one may be cut short.
+    for batch in batches(bytes).map_while(Result::ok) {
+        batch.check_crc().unwrap();
+        next = Some(batch.header().next_offset().0);
+        if !aborted.hides(&batch) {
             let plain = stored_records(&batch).unwrap();
-            for record in record::Records::new(batch.header(), &plain).map(Result::unwrap) {
-                let text =
-                    |bytes: Option<&[u8]>| String::from_utf8(bytes.unwrap().to_vec()).unwrap();
-                let (key, value) = (text(record.key), text(record.value));
-                let (producer, number) = value.split_once(':').unwrap();
-                let (producer, number) = (producer.parse().unwrap(), number.parse().unwrap());
-                let timestamp = record.timestamp.0;
-                if record.offset.0 >= from {
-                    let record_of = Record { key, producer, number, timestamp };
-                    self.records.insert(record.offset.0, record_of);
-                }
-            }
+            record::Records::new(batch.header(), &plain).for_each(|it| take(&it.unwrap()));
         }
+    }
+    next
+}
+
+/// A record of one of the simulated producers.
+pub fn parse(record: &record::Record<'_>) -> Record {
+    let id = record.value.or_else(|| record.headers.iter().next()?.1);
+    let (producer, number) = str::from_utf8(id.unwrap()).unwrap().split_once(':').unwrap();
+    Record {
+        key: str::from_utf8(record.key.unwrap()).unwrap().to_owned(),
+        producer: producer.parse().unwrap(),
+        number: number.parse().unwrap(),
+        timestamp: record.timestamp.0,
+        is_tombstone: record.value.is_none(),
     }
 }

@@ -6,6 +6,8 @@
 mod clients;
 mod cluster;
 pub mod connection;
+mod excuses;
 pub mod host;
 mod model;
 mod transactions;
+mod workload;

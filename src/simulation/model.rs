@@ -3,6 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use super::excuses::Excuse;
+use super::workload::Workload;
+
 /// `retention.ms` of topics whose records expire.
 pub const RETENTION_MS: i64 = 20_000;
 
@@ -39,14 +42,15 @@ impl Kind {
 /// A partition of one of the topics.
 pub type Place = (Kind, i32);
 
-/// A record: `producer` and `number` are its value.
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// A record: `producer` and `number` are its value, or a header of a tombstone.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Record {
     pub key: String,
     pub producer: usize,
     /// Counts the records that the producer sends to this partition.
     pub number: u64,
     pub timestamp: i64,
+    pub is_tombstone: bool,
 }
 
 /// Producers from this number on are transactional.
@@ -86,6 +90,8 @@ struct Transaction {
 struct Partition {
     /// Records that were acknowledged, by offset.
     acknowledged: BTreeMap<i64, Record>,
+    /// Records for a compacted partition whose offsets no client knows, by producer and number.
+    unacknowledged: BTreeMap<(usize, u64), Record>,
     /// DeleteRecords was asked for up to here.
     deleted_to: i64,
     /// A replica may lack the state of producers whose records all lie before this offset.
@@ -124,6 +130,7 @@ impl Default for Commits {
 /// All that clients know together.
 #[derive(Debug, Default)]
 pub struct Model {
+    pub workload: Workload,
     partitions: BTreeMap<Place, Partition>,
     commits: BTreeMap<i32, Commits>,
     transactions: BTreeMap<TransactionId, Transaction>,
@@ -169,12 +176,20 @@ impl Model {
 
     // ── records ─────────────────────────────────────────────────────────────
 
+    /// A batch is about to be sent.
+    pub fn sending(&mut self, place: Place, records: &[Record]) {
+        if place.0 == Kind::Compacted {
+            let records = records.iter().map(|it| ((it.producer, it.number), it.clone()));
+            self.partitions.entry(place).or_default().unacknowledged.extend(records);
+        }
+    }
+
     /// A batch was acknowledged with the offset of its first record.
     pub fn acknowledged(&mut self, place: Place, base_offset: i64, records: Vec<Record>) {
         self.progress.batches += 1;
         let plain = records.iter().filter(|record| record.transaction().is_none());
         self.progress.served.extend(plain.map(|record| Client::Producer(record.producer)));
-        if place.0 == Kind::Recreated && self.recreating {
+        if Excuse::BatchOfRecreatedTopic.applies_if(place.0 == Kind::Recreated && self.recreating) {
             return;
         }
         self.stored(place, (base_offset..).zip(records).collect());
@@ -183,8 +198,9 @@ impl Model {
     /// A client was told that these records are at these offsets. They must stay there.
     pub fn stored(&mut self, place: Place, records: BTreeMap<i64, Record>) {
         for (offset, record) in records {
-            let known = &mut self.partitions.entry(place).or_default().acknowledged;
-            let before = known.insert(offset, record.clone());
+            let partition = self.partitions.entry(place).or_default();
+            partition.unacknowledged.remove(&(record.producer, record.number));
+            let before = partition.acknowledged.insert(offset, record.clone());
             let same = before.as_ref().is_none_or(|before| *before == record);
             self.expect(same, || format!("{place:?} has two records at {offset}: {before:?}"));
         }
@@ -206,14 +222,16 @@ impl Model {
 
     /// No replica has the batch at this offset any more, so the log may end there.
     pub fn forget_from(&mut self, place: Place, offset: i64) {
-        self.partitions.entry(place).or_default().acknowledged.split_off(&offset);
+        let lost = self.partitions.entry(place).or_default().acknowledged.split_off(&offset);
+        self.sending(place, &lost.into_values().collect::<Vec<_>>());
     }
 
     /// Whether a leader can have forgotten the last sequence number of a producer, as in Kafka.
     pub fn may_be_forgotten(&self, place: Place, producer: usize) -> bool {
         self.partitions.get(&place).is_some_and(|it| {
             let last = it.acknowledged.iter().rfind(|(_, record)| record.producer == producer);
-            last.is_some_and(|(offset, _)| *offset < it.forgotten_to)
+            let is_gone = last.is_some_and(|(offset, _)| *offset < it.forgotten_to);
+            Excuse::ForgottenProducer.applies_if(is_gone)
         })
     }
 
@@ -253,9 +271,9 @@ impl Model {
                 violations.push(format!("{record:?} at {offset} was not committed, but is read"));
             }
         }
-        let Partition { acknowledged, deleted_to, buried, .. } =
-            self.partitions.entry(place).or_default();
-        let (mut last, mut newest) = (BTreeMap::new(), BTreeMap::new());
+        self.partitions.entry(place).or_default();
+        let Partition { acknowledged, deleted_to, buried, .. } = &self.partitions[&place];
+        let mut last = BTreeMap::new();
         for (offset, record) in &read.records {
             if acknowledged.get(offset).is_some_and(|known| known != record) {
                 violations.push(format!("{record:?} stands at {offset}"));
@@ -266,7 +284,6 @@ impl Model {
             if buried.contains(&(record.producer, record.number)) {
                 violations.push(format!("{record:?} at {offset} is of a deleted topic"));
             }
-            newest.insert(&record.key, *offset);
         }
         for (offset, record) in acknowledged.range(..read.start) {
             let has_expired = place.0 == Kind::Expiring && record.timestamp + RETENTION_MS < now;
@@ -275,20 +292,14 @@ impl Model {
                 violations.push(format!("{record:?} at {offset} is before the log start {start}"));
             }
         }
-        let is_committed = |record: &Record| {
-            let outcome = |id| self.transactions.get(&id).map(|transaction| transaction.outcome);
-            record.transaction().is_none_or(|id| outcome(id) == Some(Outcome::Committed))
-        };
-        let end = read.end.max(read.start);
-        for (offset, record) in acknowledged.range(read.start..end) {
-            let is_wanted =
-                is_committed(record) && (read.committed || record.transaction().is_none());
-            // After a restart, a leader does not know at once that its last records are committed.
-            let mut unseen = acknowledged.range(end..).map(|(_, record)| record);
-            let may_be_gone = place.0 == Kind::Compacted
-                && (newest.get(&record.key).is_some_and(|newest| newest > offset)
-                    || unseen.any(|later| later.key == record.key && is_committed(later)));
-            if is_wanted && !may_be_gone && !read.records.contains_key(offset) {
+        for (offset, record) in acknowledged.range(read.start..read.end.max(read.start)) {
+            let is_wanted = self.outcome(record) == Outcome::Committed
+                && (read.committed || record.transaction().is_none());
+            if is_wanted
+                && !read.records.contains_key(offset)
+                && !self.is_replaced(place, read, *offset, record)
+                && !self.has_expired(record, now)
+            {
                 violations.push(format!("{record:?} at {offset} is lost"));
             }
         }
@@ -296,9 +307,66 @@ impl Model {
         self.violations.extend(about);
     }
 
+    /// Checks that no key has a value whose tombstone is gone. This holds only for committed records that
+    /// were read at one instant: a consumer can get the value, and then be too slow for the tombstone.
+    pub fn check_deletions(&mut self, place: Place, read: &Read) {
+        let Some(partition) = self.partitions.get(&place) else { return };
+        let last: BTreeMap<_, _> = read.records.iter().map(|it| (&it.1.key, it)).collect();
+        for (offset, value) in last.into_values().filter(|(_, it)| !it.is_tombstone) {
+            let mut later = partition.acknowledged.range(*offset..read.end);
+            let tombstone = later.rfind(|(_, it)| {
+                it.key == value.key && it.is_tombstone && self.outcome(it) == Outcome::Committed
+            });
+            if let Some((at, _)) =
+                tombstone.filter(|it| !self.is_replaced(place, read, *it.0, it.1))
+            {
+                let what = format!("{place:?}: {value:?} at {offset} is back, deleted at {at}");
+                self.violations.push(what);
+            }
+        }
+    }
+
+    fn outcome(&self, record: &Record) -> Outcome {
+        let Some(id) = record.transaction() else { return Outcome::Committed };
+        self.transactions.get(&id).map_or(Outcome::Open, |transaction| transaction.outcome)
+    }
+
+    /// Whether compaction may have removed a record for a later one. That one can be missing from the
+    /// read if it is a tombstone, or if the replica does not have it or does not know it as committed.
+    fn is_replaced(&self, place: Place, read: &Read, offset: i64, record: &Record) -> bool {
+        if place.0 != Kind::Compacted {
+            return false;
+        }
+        let Partition { acknowledged, unacknowledged, .. } = &self.partitions[&place];
+        let has = |it: &Record, outcomes: &[Outcome]| {
+            it.key == record.key && outcomes.contains(&self.outcome(it))
+        };
+        let possible = [Outcome::Committed, Outcome::InDoubt];
+        let later = || acknowledged.range(offset + 1..);
+        later().any(|(_, it)| has(it, &[Outcome::Committed]))
+            || read.records.range(offset + 1..).any(|(_, it)| has(it, &possible))
+            || Excuse::ReplacedByTransactionInDoubt.applies_if(
+                later().any(|(at, it)| has(it, &possible) && (it.is_tombstone || *at >= read.end)),
+            )
+            || Excuse::ReplacedByUnacknowledged.applies_if(
+                (unacknowledged.values())
+                    .any(|it| has(it, &possible) && (it.is_tombstone || read.end < i64::MAX)),
+            )
+    }
+
+    /// True for a tombstone that is older than `delete.retention.ms`.
+    fn has_expired(&self, record: &Record, now: i64) -> bool {
+        let Workload::Compacting { delete_retention_ms, .. } = self.workload else { return false };
+        record.is_tombstone && record.timestamp + delete_retention_ms <= now
+    }
+
     /// Records that a consumer has read must stay, like those that were acknowledged.
     pub fn remember(&mut self, place: Place, read: Read) {
-        self.partitions.entry(place).or_default().acknowledged.extend(read.records);
+        let partition = self.partitions.entry(place).or_default();
+        for record in read.records.values() {
+            partition.unacknowledged.remove(&(record.producer, record.number));
+        }
+        partition.acknowledged.extend(read.records);
     }
 
     // ── transactions ────────────────────────────────────────────────────────
@@ -373,6 +441,7 @@ impl Model {
         // Without offsets, that can be after any generation.
         let may_repeat = generation == 1 || !known.2;
         if may_repeat && !(known.1..known.1 + SESSION_TIMEOUT).contains(&asked) {
+            Excuse::RepeatedGeneration.applies_if(known.0 != member);
             *known = new;
         }
         let owner = known.0.clone();

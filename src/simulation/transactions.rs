@@ -6,10 +6,11 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-use super::clients::{Batch, GROUP, PARTITIONS, Surroundings, any_place, fetch_offset};
+use super::clients::{Batch, GROUP, PARTITIONS, Surroundings, fetch_offset};
 use super::connection::{Connection, Subject};
+use super::excuses::Excuse;
 use super::model::{
-    Kind, Model, Outcome, Place, RECORDS_PER_TRANSACTION, Record, TRANSACTIONAL, TransactionId,
+    Kind, Model, Outcome, Place, RECORDS_PER_TRANSACTION, TRANSACTIONAL, TransactionId,
 };
 use crate::protocol::messages::add_offsets_to_txn_request::AddOffsetsToTxnRequest;
 use crate::protocol::messages::add_offsets_to_txn_response::AddOffsetsToTxnResponse;
@@ -114,17 +115,12 @@ impl TransactionalProducer {
         self.is_disturbed = false;
         let mut number = self.count * RECORDS_PER_TRANSACTION;
         for _ in 0..1 + random.below(4) {
-            let place = any_place(random);
+            let mut model = around.model.lock();
+            let (place, records) = model.workload.draw(self.number, |_| number, now, random);
+            model.sending(place, &records);
             self.is_disturbed |= place.0 == Kind::Recreated;
             let sequence = self.next.entry(place).or_default();
-            let count = 1 + random.below(3);
-            let record = |number| Record {
-                key: format!("t{}", random.below(4)),
-                producer: self.number,
-                number,
-                timestamp: now.0,
-            };
-            let records = (number..number + count).map(record).collect();
+            let count = records.len() as u64;
             let transactional_id = Some(format!("transactions-{}", self.number).into());
             let batch = Batch { place, sequence: *sequence, records, transactional_id };
             *sequence += count as i32;
@@ -237,7 +233,10 @@ impl TransactionalProducer {
                 let is_forgotten = error == ErrorCode::OutOfOrderSequenceNumber
                     && matches!(step, Step::Produce(it) if model.may_be_forgotten(it.place, self.number));
                 let is_disturbed = self.is_disturbed && model.has_deleted_topic;
-                if !has_timed_out && !is_forgotten && !is_disturbed {
+                if !is_forgotten
+                    && !Excuse::TransactionTimedOut.applies_if(has_timed_out)
+                    && !Excuse::TransactionOfDeletedTopic.applies_if(is_disturbed)
+                {
                     let what = format!("{transaction:?} fails without reason: {error:?}, {step:?}");
                     model.violations.push(what);
                 }

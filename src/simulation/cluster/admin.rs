@@ -1,9 +1,13 @@
-//! The requests of an operator's tools: voters, throttles, lists of transactions.
+//! The requests of an operator's tools: voters, settings, moves, lists of transactions.
 
 use super::network::CONTROLLER_PORT;
 use crate::protocol::ErrorCode;
 use crate::protocol::messages::add_raft_voter_request::{AddRaftVoterRequest, Listener};
 use crate::protocol::messages::add_raft_voter_response::AddRaftVoterResponse;
+use crate::protocol::messages::alter_replica_log_dirs_request::{
+    AlterReplicaLogDir, AlterReplicaLogDirTopic, AlterReplicaLogDirsRequest,
+};
+use crate::protocol::messages::alter_replica_log_dirs_response::AlterReplicaLogDirsResponse;
 use crate::protocol::messages::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
 };
@@ -72,6 +76,42 @@ pub async fn throttle(broker: i32, connection: Connection, around: Surroundings)
     let response: Option<IncrementalAlterConfigsResponse> = connection.call(1, &request).await;
     let is_done = response.is_some_and(|it| it.responses.iter().all(|it| it.error_code == 0));
     around.note(&connection, format!("{broker} is throttled to {rate} B/s: {is_done}"));
+}
+
+/// Tries until that is acknowledged.
+pub async fn set_topic_config(
+    kind: Kind,
+    (name, value): (&'static str, &'static str),
+    connection: Connection,
+    around: Surroundings,
+) {
+    let setting =
+        AlterableConfig { name: name.into(), value: Some(value.into()), ..Default::default() };
+    let resource = AlterConfigsResource {
+        resource_type: TOPIC_RESOURCE,
+        resource_name: kind.topic().into(),
+        configs: vec![setting],
+        ..Default::default()
+    };
+    let request =
+        IncrementalAlterConfigsRequest { resources: vec![resource], ..Default::default() };
+    let is_done = |it: IncrementalAlterConfigsResponse| it.responses[0].error_code == 0;
+    while !connection.call(1, &request).await.is_some_and(is_done) {
+        around.rest(1000).await;
+    }
+}
+
+/// Asks the connected broker to move its replicas of these partitions to a log directory.
+pub async fn move_logs(logs: Vec<(&'static str, i32)>, dir: String, connection: Connection) {
+    let topics = logs.into_iter().map(|(name, number)| AlterReplicaLogDirTopic {
+        name: name.into(),
+        partitions: vec![number],
+        ..Default::default()
+    });
+    let dir =
+        AlterReplicaLogDir { path: dir.into(), topics: topics.collect(), ..Default::default() };
+    let request = AlterReplicaLogDirsRequest { dirs: vec![dir], ..Default::default() };
+    let _: Option<AlterReplicaLogDirsResponse> = connection.call(2, &request).await;
 }
 
 /// The transactions of the connected broker that have not ended.

@@ -34,6 +34,7 @@ use crate::protocol::messages::produce_response::ProduceResponse;
 use crate::protocol::messages::txn_offset_commit_response::TxnOffsetCommitResponse;
 use crate::simulation::clients::{GROUP, PARTITIONS, Surroundings, committed};
 use crate::simulation::connection::{Answering, Connection, Route, Subject};
+use crate::simulation::excuses::Excuse;
 use crate::simulation::model::{Kind, Place, RETENTION_MS, Read};
 use crate::simulation::transactions::{TransactionalProducer, check_offset};
 use crate::sys::clock::{sleep, within};
@@ -159,8 +160,8 @@ impl Route for Brokers {
         Box::pin(self.clone().exchange_about(partition, frame))
     }
 
-    fn has_damage(&self) -> bool {
-        !self.flips.lock().is_empty()
+    fn has_damage(&self, (kind, partition): Place) -> bool {
+        self.flips.lock().were_in_segment(&format!("{}-{partition}", kind.topic()))
     }
 }
 
@@ -190,28 +191,48 @@ impl Brokers {
             let connecting = self.transport.connect(host, BROKER_PORT);
             connecting.await.ok()?.exchange(frame).await.ok()
         });
-        let answer = answer.await.flatten().filter(|_| !has_misled && !misleads())?;
-        // As with Apache Kafka, a leader that does not know yet that it was replaced refuses batches
-        // by its old sequence numbers. What it acknowledges counts.
-        if key == Api::Produce.key() && leader != Some(BrokerId(node)) {
-            let response: ProduceResponse = decode(1, version, answer.clone());
-            return (response.responses[0].partition_responses[0].error_code == 0)
-                .then_some(answer);
-        }
-        // Likewise, a replaced group coordinator asks a replaced transaction coordinator, which does
-        // not know producers that are newer.
-        if key == Api::TxnOffsetCommit.key() && leader != Some(BrokerId(node)) {
-            let response: TxnOffsetCommitResponse = decode(1, version, answer.clone());
-            let error = response.topics[0].partitions[0].error_code;
-            return (error != ErrorCode::InvalidProducerIdMapping.code()).then_some(answer);
-        }
-        // And a replaced transaction coordinator does not know the newer epochs of a producer.
-        if key == Api::EndTxn.key() && leader != Some(BrokerId(node)) {
-            let response: EndTxnResponse = decode(1, version, answer.clone());
-            return (response.error_code != ErrorCode::ProducerFenced.code()).then_some(answer);
-        }
-        Some(answer)
+        let answer = answer.await.flatten()?;
+        let is_excused = Excuse::MisleadingFlip.applies_if(has_misled || misleads())
+            || leader != Some(BrokerId(node)) && is_refused_by_old_state(key, version, &answer);
+        (!is_excused).then_some(answer)
     }
+}
+
+/// True if a broker that does not know yet that it was replaced has refused a request for a reason that
+/// no longer holds. What it acknowledges counts.
+fn is_refused_by_old_state(key: i16, version: i16, answer: &Bytes) -> bool {
+    use ErrorCode::{
+        InvalidProducerEpoch, InvalidProducerIdMapping, InvalidTxnState, OutOfOrderSequenceNumber,
+        ProducerFenced, TransactionAbortable,
+    };
+    let (excuse, code, errors): (_, _, &[ErrorCode]) = match Api::from_key(key) {
+        Some(Api::Produce) => {
+            let response: ProduceResponse = decode(1, version, answer.clone());
+            let errors = &[
+                OutOfOrderSequenceNumber,
+                InvalidProducerEpoch,
+                InvalidProducerIdMapping,
+                InvalidTxnState,
+                TransactionAbortable,
+            ];
+            (
+                Excuse::ReplacedLeader,
+                response.responses[0].partition_responses[0].error_code,
+                errors,
+            )
+        }
+        Some(Api::TxnOffsetCommit) => {
+            let response: TxnOffsetCommitResponse = decode(1, version, answer.clone());
+            let code = response.topics[0].partitions[0].error_code;
+            (Excuse::ReplacedGroupCoordinator, code, &[InvalidProducerIdMapping])
+        }
+        Some(Api::EndTxn) => {
+            let response: EndTxnResponse = decode(1, version, answer.clone());
+            (Excuse::ReplacedTransactionCoordinator, response.error_code, &[ProducerFenced])
+        }
+        _ => return false,
+    };
+    excuse.applies_if(errors.iter().any(|error| error.code() == code))
 }
 
 /// Creates the topics of these kinds, until all exist.
@@ -308,8 +329,9 @@ async fn delete_existing(
             Some(ErrorCode::None) => return Ok(()),
             // The response to an earlier attempt was lost.
             Some(ErrorCode::UnknownTopicOrPartition) if !exists() => return Ok(()),
-            // Only a controller that was replaced may not know a topic.
-            Some(ErrorCode::UnknownTopicOrPartition) if steps_with_replaced() == before => {
+            Some(ErrorCode::UnknownTopicOrPartition)
+                if !Excuse::ReplacedController.applies_if(steps_with_replaced() > before) =>
+            {
                 return Err(format!("the active controller does not know {name}"));
             }
             _ => around.rest(1000).await,

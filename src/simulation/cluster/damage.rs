@@ -6,6 +6,9 @@
 //! * the oldest segment of a log, whose removal looks like retention;
 //! * a base offset that moves its batch into a gap of compaction, where it contradicts nothing.
 //!
+//! Bits outside of checksums are not flipped where logs move between directories: the checks would lose
+//! track of them.
+//!
 //! No checksum covers the base offset and leader epoch of a batch, or the transaction index. Clients
 //! cannot notice these flips, so what a broker sends of such a log is ignored until it is repaired.
 //!
@@ -121,8 +124,15 @@ impl Flip {
 pub struct Flips(Vec<Flip>);
 
 impl Flips {
-    pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
+    /// Whether a batch of this log was ever damaged, on any node.
+    pub fn were_in_segment(&self, log: &str) -> bool {
+        self.0.iter().any(|it| it.is_in(".log") && folder_name(&it.file) == log)
+    }
+
+    /// Whether the topic id of a node's log was ever damaged.
+    pub fn have_disowned(&self, node: i32, log: &str) -> bool {
+        let mut flips = self.0.iter().filter(|it| it.node == node && it.is_in(PARTITION_METADATA));
+        flips.any(|it| folder_name(&it.file).starts_with(log))
     }
 
     /// Whether a batch with the right checksum has a wrong base offset or leader epoch.
@@ -207,6 +217,9 @@ impl World {
             _ => {}
         }
         self.note_committed();
+        if self.deployment.hazards.busy_jobs && self.random.below(2) == 0 {
+            self.leave_little_room(id);
+        }
         for _ in 0..1 + self.random.below(4) {
             self.damage_file(id, *pick(&self.random, ALL));
         }
@@ -214,6 +227,11 @@ impl World {
             self.disk(id).repair();
             self.start(id);
         }
+    }
+
+    pub(super) fn damage_any_batch(&mut self, id: i32) {
+        self.note_committed();
+        self.damage_file(id, Damage::Batch { internal: false });
     }
 
     /// Does nothing if the node has no such file that may be damaged.
@@ -248,7 +266,14 @@ impl World {
             }
             Damage::NoSegment | Damage::NoRecoveryPoints => return None,
         }
-        self.history.may_have_lost_records(id);
+        self.host(id).alarms.has_damaged_files = true;
+        if !matches!(
+            damage,
+            Damage::MetadataFile(_)
+                | Damage::PartitionFile(".index" | ".timeindex" | ".txnindex" | ".snapshot")
+        ) {
+            self.history.may_have_lost_records(id);
+        }
         self.history.wrong_epochs = self.flips.lock().logs_with_wrong_epochs();
         self.history.forged = self.flips.lock().forged_logs();
         Some(())
@@ -273,6 +298,10 @@ impl World {
         let first = if self.has_only_groups && !internal { HEADER_LEN } else { 0 };
         let at = first + self.random.below((stored.bytes.len() - first) as u64) as usize;
         let is_forgery = at < OFFSET_LEN || (LOG_OVERHEAD..STAMP_LEN).contains(&at);
+        let is_movable = self.deployment.node(id).log_dirs.len() > 1;
+        if is_forgery && is_movable && self.deployment.hazards.busy_jobs {
+            return None;
+        }
         let start = stored.bytes.start;
         let around = start..start + IDENTITY_LEN.max(at + 1);
         self.flip_bit(id, stored.segment, start + at, around, is_forgery);

@@ -47,6 +47,8 @@ pub struct Hazards {
     pub outages: bool,
     /// In the end, power failures take committed records from all nodes.
     pub losses: bool,
+    /// See `jobs.rs`.
+    pub busy_jobs: bool,
 }
 
 impl Hazards {
@@ -143,7 +145,8 @@ impl Deployment {
     /// Of five seeds, one has damage, one outages, and one both. Every fourth has losses.
     pub fn with_hazards(mut self, seed: u64) -> Self {
         let (damage, outages) = (matches!(seed % 5, 0 | 3), matches!(seed % 5, 2 | 3));
-        self.hazards = Hazards { surroundings: true, damage, outages, losses: seed % 4 == 2 };
+        let losses = seed % 4 == 2;
+        self.hazards = Hazards { surroundings: true, damage, outages, losses, busy_jobs: false };
         if self.hazards.destroy_copies() {
             self.settings.insert("ottla.log.verify.interval.ms".into(), "10000".into());
             self.settings.insert("ottla.log.verify.bytes.per.second".into(), "100000000".into());

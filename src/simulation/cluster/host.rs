@@ -14,6 +14,7 @@ use parking_lot::Mutex;
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::task::JoinSet;
 
+use super::alarms::Alarms;
 use super::deployment::CLUSTER_ID;
 use super::network::{
     Answer, BROKER_PORT, CONTROLLER_PORT, Envelope, Message, Network, address, unanswered,
@@ -30,10 +31,12 @@ use crate::node::storage::Platform;
 use crate::node::{StartError, open_storage};
 use crate::protocol::apis::{Api, ListenerKind};
 use crate::simulation::connection::{answer, info, info_of};
+use crate::simulation::excuses::Excuse;
 use crate::simulation::host::{End, START, platform, terminate};
 use crate::sys::clock::{Clock as _, TimerClock, sleep};
 use crate::sys::memory_disk::{Fault, MemoryDisk, Snapshot};
 use crate::sys::random::Random;
+use crate::sys::tasks::simulated::running_task;
 use crate::types::{DirectoryId, Offset, Timestamp};
 use ottla_tools::format_storage;
 
@@ -191,8 +194,9 @@ pub struct Host {
     pub disk: MemoryDisk,
     life: u64,
     has_power: bool,
-    /// The disk has failed since the process started.
-    has_disk_fault: bool,
+    /// The disk's refusals before a fault was set in this process's life.
+    refusals_before_fault: Option<u64>,
+    pub alarms: Alarms,
     /// Why processes have failed whose disk had not.
     pub unexplained_failures: Vec<String>,
     /// The metadata of a process that has ended within a step, before anybody has seen them.
@@ -213,14 +217,14 @@ impl Host {
     pub fn new(id: i32, planted: Planted) -> Self {
         let disk = MemoryDisk::new();
         planted.alter_disk(&disk);
-        let (has_disk_fault, unexplained_failures) = (false, Vec::new());
         Self {
             id,
             disk,
             life: 0,
             has_power: true,
-            has_disk_fault,
-            unexplained_failures,
+            refusals_before_fault: None,
+            alarms: Alarms::default(),
+            unexplained_failures: Vec::new(),
             last_image: None,
             last_offsets: Vec::new(),
             skew: 0,
@@ -240,8 +244,13 @@ impl Host {
 
     /// The disk fails, which is a reason for the process to end.
     pub fn break_disk(&mut self, fault: Fault) {
-        self.has_disk_fault = true;
+        self.refusals_before_fault.get_or_insert(self.disk.refusals());
         self.disk.break_with(fault);
+    }
+
+    /// True if a fault of [`Self::break_disk`] has struck the present process.
+    pub fn has_disk_fault(&self) -> bool {
+        self.refusals_before_fault.is_some_and(|before| self.disk.refusals() > before)
     }
 
     /// Starts a process.
@@ -255,7 +264,8 @@ impl Host {
     ) {
         network.disconnect(self.id, self.life);
         (self.has_power, self.life) = (true, self.life + 1);
-        self.has_disk_fault = false;
+        self.refusals_before_fault = None;
+        self.alarms.start();
         let timeline = Timeline::new(now, ahead);
         timeline.clock.shift(self.skew);
         let platform = Platform {
@@ -297,13 +307,19 @@ impl Host {
         }
         process.forget_closed_connections(network);
         process.timeline.run_until(now);
+        assert_eq!(running_task(), None, "a task of {} has panicked", self.id);
+        let process = self.process.as_ref()?;
         let reason = match &*process.standing.lock() {
             Standing::Stopped => None,
-            Standing::Failed(reason) if !self.has_disk_fault => {
+            Standing::Failed(reason) if !Excuse::DiskFault.applies_if(self.has_disk_fault()) => {
                 self.unexplained_failures.push(reason.clone());
                 Some(reason.clone())
             }
-            Standing::TimedOut(reason) | Standing::Failed(reason) => Some(reason.clone()),
+            Standing::Failed(reason) => Some(reason.clone()),
+            Standing::TimedOut(reason) => {
+                Excuse::RegistrationTimedOut.applies();
+                Some(reason.clone())
+            }
             Standing::Starting
             | Standing::Running(_)
             | Standing::Unregistered

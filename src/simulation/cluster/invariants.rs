@@ -8,10 +8,12 @@ use crate::broker::BrokerParts;
 use crate::cluster::{
     ChangedPartition, ClusterDelta, ClusterImage, ConfigResource, PartitionRegistration,
 };
+use crate::log::Log;
 use crate::log_manager::LogHolder as _;
 use crate::partition::waiters::Isolation;
 use crate::partition::{Limits, Partition, PartitionError, Position, Reader};
 use crate::records::batch::batches;
+use crate::simulation::excuses::Excuse;
 use crate::simulation::model::{Kind, Model};
 use crate::types::{BrokerId, LeaderEpoch, Offset, TopicId};
 
@@ -42,7 +44,10 @@ pub struct History {
 struct Replica {
     /// The metadata offset from which it was assigned without a break.
     assigned_at: Offset,
+    /// It must not discard records before this offset.
     high_watermark: Offset,
+    /// A later high watermark that does not bind it, and why.
+    excused: Option<(Offset, Excuse)>,
     log_end: Offset,
 }
 
@@ -54,7 +59,9 @@ impl History {
     /// A node has lost its power, a disk or a directory.
     pub fn may_have_lost_records(&mut self, id: i32) {
         for (_, replica) in self.replicas.iter_mut().filter(|(key, _)| key.0 == BrokerId(id)) {
-            *replica = Replica { assigned_at: replica.assigned_at, ..Replica::default() };
+            let had = replica.high_watermark.max(replica.excused.map_or(Offset::ZERO, |it| it.0));
+            let excused = Some((had, Excuse::DataDestroyed));
+            *replica = Replica { assigned_at: replica.assigned_at, excused, ..Replica::default() };
         }
     }
 
@@ -100,26 +107,26 @@ impl History {
         assert_eq!(image, *known, "the metadata of {id} differ");
     }
 
-    /// Each replica that can be elected has all committed records, none discards any while it is
-    /// assigned, and offsets are in their order. Tells the model which records a replica never had.
+    /// Each replica that can be elected has all committed records, and none discards any while it is
+    /// assigned. Tells the model which records a replica never had.
     pub fn check_replicas(&mut self, node: &BrokerParts, newest: &ClusterImage, model: &mut Model) {
         let (id, applied) = (node.node_id, node.image.borrow().offset);
         for topic in newest.topics.values() {
             for (number, partition) in (0..).zip(&topic.partitions) {
                 let Ok(replica) = node.partitions.get_by_id(topic.id, number) else { continue };
                 let (name, it) = (replica.name(), replica.offsets());
-                let order = [it.log_start, it.last_stable, it.high_watermark, it.log_end];
-                assert!(order.is_sorted(), "{name} on {id}: {it:?}");
                 // A log with a hole takes its high watermark from a checkpoint, and may yet be cut.
-                let is_excused = replica.needs_repair()
-                    || !self.forged.is_empty() && self.forged.contains(&name.to_string());
+                let is_forged = !self.forged.is_empty() && self.forged.contains(&name.to_string());
+                let excuse = (is_damaged(&replica).then_some(Excuse::KnownDamage))
+                    .or_else(|| is_forged.then_some(Excuse::ForgedHeader));
+                let is_excused = || excuse.map(Excuse::applies).is_some();
                 let committed = self.committed.entry((topic.id, number)).or_default();
-                if !is_excused {
+                if excuse.is_none() {
                     *committed = it.high_watermark.max(*committed);
                 }
                 let is_candidate = candidates(partition).any(|candidate| *candidate == id);
                 assert!(
-                    is_excused || !is_candidate || it.log_end >= *committed,
+                    !is_candidate || it.log_end >= *committed || is_excused(),
                     "{name} on {id} lacks records before {committed}: {it:?} {partition:?}"
                 );
                 let expired = self.expired.entry((topic.id, number)).or_default();
@@ -128,7 +135,9 @@ impl History {
                 let Some(seen) = seen.filter(|seen| seen.assigned_at <= applied) else { continue };
                 // A follower deletes a log that has wholly expired, and can end in the middle of that.
                 assert!(
-                    is_excused || it.log_end.max(*expired) >= seen.high_watermark,
+                    it.log_end >= seen.high_watermark
+                        || Excuse::ExpiredElsewhere.applies_if(*expired >= seen.high_watermark)
+                        || is_excused(),
                     "{name} on {id} had {seen:?}: {it:?}"
                 );
                 if it.log_start > seen.log_end && *topic.name == *Kind::Expiring.topic() {
@@ -139,13 +148,59 @@ impl History {
                     && super::copies::is_compacted(&topic.name)
                     && !replica.has_matched_leader();
                 // A lost replica can have a missing segment that nobody has noticed yet.
-                if !is_excused && !may_end_after_gap && !partition.is_lost(id) {
+                let excuse = excuse
+                    .or_else(|| partition.is_lost(id).then_some(Excuse::LostReplica))
+                    .or_else(|| may_end_after_gap.then_some(Excuse::LastBatchAfterGap));
+                if let Some((had, excuse)) = seen.excused {
+                    excuse.applies_if(it.log_end < had);
+                }
+                seen.excused = excuse.map(|excuse| (it.high_watermark, excuse));
+                if excuse.is_none() {
                     seen.high_watermark = seen.high_watermark.max(it.high_watermark);
                 }
                 seen.log_end = it.log_end;
             }
         }
     }
+}
+
+/// True if the replica knows of damage in its log.
+pub fn is_damaged(replica: &Partition) -> bool {
+    let mut is_damaged = replica.needs_repair();
+    if is_damaged {
+        replica.with_log(&mut |log| is_damaged = log.marks().is_damaged());
+    }
+    is_damaged
+}
+
+/// What holds for a replica and its log whenever nobody has its lock.
+pub fn check_structure(node: BrokerId, replica: &Partition) {
+    let (name, it) = (replica.name(), replica.offsets());
+    let order = [it.log_start, it.last_stable, it.high_watermark, it.log_end];
+    assert!(order.is_sorted(), "{name} on {node}: {it:?}");
+    replica.with_log(&mut |log| {
+        // An operation that fails takes the directory offline, and can leave anything.
+        if let (Ok(()), Err(rule)) = (log.check_online(), check_log(log)) {
+            panic!("{name} on {node}: {rule}: {it:?}, {:?}, {:?}", log.marks(), log.epochs());
+        }
+    });
+}
+
+/// Returns the rule that a log breaks.
+fn check_log(log: &Log) -> Result<(), &'static str> {
+    let require = |holds: bool, rule| if holds { Ok(()) } else { Err(rule) };
+    let (marks, end) = (log.marks(), log.log_end_offset());
+    let bases = log.segments().map(|segment| segment.base());
+    require(bases.is_sorted_by(|a, b| a < b), "segments are in order")?;
+    require(marks.active_base() <= end, "no segment begins after the end")?;
+    require(log.recovery_point() <= end, "only records of the log count as synced")?;
+    let size: u64 = log.segments().map(|segment| segment.size()).sum();
+    let published = (marks.log_start(), marks.log_end(), marks.size());
+    require(published == (log.log_start_offset(), end, size), "the marks are up to date")?;
+    require(marks.is_damaged() || log.damage().next().is_none(), "damage is marked")?;
+    let epochs = log.epochs().entries();
+    let grow = epochs.is_sorted_by(|a, b| a.epoch < b.epoch && a.start_offset <= b.start_offset);
+    require(grow, "leader epochs grow with their offsets")
 }
 
 fn candidates(partition: &PartitionRegistration) -> impl Iterator<Item = &BrokerId> {
@@ -155,12 +210,12 @@ fn candidates(partition: &PartitionRegistration) -> impl Iterator<Item = &Broker
 /// The rules for a change of the committed metadata.
 fn check_change(before: &ClusterImage, after: &ClusterImage, delta: &ClusterDelta, min_isr: usize) {
     assert!(after.next_producer_id >= before.next_producer_id, "producer ids are used twice");
-    let mut has_restarted = false;
+    let mut restarted = Vec::new();
     for (id, new) in &delta.brokers {
         let Some((old, new)) = before.broker(*id).zip(new.as_ref()) else { continue };
         let is_other = old.incarnation_id != new.incarnation_id;
         assert!(new.epoch >= old.epoch && is_other == (new.epoch > old.epoch), "{old:?} {new:?}");
-        has_restarted |= is_other;
+        restarted.extend(is_other.then_some(*id));
     }
     for change in &delta.changed_partitions {
         let ChangedPartition { before: old, after: new, .. } = change;
@@ -183,7 +238,12 @@ fn check_change(before: &ClusterImage, after: &ClusterImage, delta: &ClusterDelt
         let is_enough = candidates(new).count() >= candidates(old).count().min(minimum);
         let has_moved = old.replicas != new.replicas;
         let has_lost = candidates(old).any(|id| new.is_lost(*id));
-        expect(is_enough || has_restarted || has_moved || has_lost, "enough candidates remain");
+        let has_restarted = candidates(old).any(|id| restarted.contains(id));
+        let holds = is_enough
+            || Excuse::CandidateRestarted.applies_if(has_restarted)
+            || Excuse::CandidateReassigned.applies_if(has_moved)
+            || Excuse::CandidateLost.applies_if(has_lost);
+        expect(holds, "enough candidates remain");
     }
 }
 
@@ -249,8 +309,14 @@ fn log(replica: &Partition, has_wrong_epochs: bool, wait: &mut dyn FnMut(String)
             let (name, header) = (replica.name(), batch.header());
             replica.with_log(&mut |log| {
                 let known = log.epochs().epoch_for_offset(header.base_offset);
-                let known = known.or_else(|| has_wrong_epochs.then_some(header.leader_epoch));
-                assert_eq!(known, Some(header.leader_epoch), "{name} at {}", header.base_offset);
+                if !Excuse::FirstEpochsMissing.applies_if(known.is_none() && has_wrong_epochs) {
+                    assert_eq!(
+                        known,
+                        Some(header.leader_epoch),
+                        "{name} at {}",
+                        header.base_offset
+                    );
+                }
             });
             position.fetch_offset = header.next_offset();
         }

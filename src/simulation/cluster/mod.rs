@@ -12,6 +12,10 @@
 //! of any nodes and restore old volumes (`outages.rs`). An acknowledged record must survive as long as
 //! any replica has it intact, which `copies.rs` finds out from the disks.
 //!
+//! Background jobs overtake each other between their steps, and some seeds keep them busy (`jobs.rs`). No
+//! node finds damage that is not there (`alarms.rs`), and each replica has what clients may see
+//! (`contents.rs`). `../excuses.rs` names the deviations that the checks tolerate.
+//!
 //! `groups/` runs consumer, share and streams groups on the same cluster, with the same faults.
 //! `tiering/` adds tiered topics and a failing store.
 //! `single_node.rs` and `replication.rs` are smaller deployments with faults and seeds of their own.
@@ -21,8 +25,10 @@
 //! `SEED=17 TRACE=1` shows what happened.
 
 mod admin;
+mod alarms;
 mod applications;
 mod brokers;
+mod contents;
 mod copies;
 mod damage;
 mod deployment;
@@ -30,6 +36,7 @@ mod faults;
 mod groups;
 mod host;
 mod invariants;
+mod jobs;
 mod network;
 mod operator;
 mod outages;
@@ -54,19 +61,21 @@ use self::copies::Committed;
 use self::damage::Flips;
 use self::deployment::Deployment;
 use self::host::{Host, Process, Timeline};
-use self::invariants::{History, compare_replicas, has_uncommitted_records};
+use self::invariants::{History, check_structure, compare_replicas, has_uncommitted_records};
+use self::jobs::LittleRoom;
 use self::network::{CLIENTS, Message, Network};
 use self::planted::Planted;
 use super::clients::Surroundings;
 use super::connection::Connection;
+use super::excuses::each_seed;
 use super::model::Kind;
 use crate::broker::BrokerParts;
 use crate::cluster::ClusterDelta;
 use crate::config::keys;
 use crate::sys::memory_disk::MemoryDisk;
 use crate::sys::random::Random;
-use crate::sys::tasks::simulated::{SlowDisk, simulate};
-use crate::testing::fuzz::{each_seed, expect_the_same_in_another_process};
+use crate::sys::tasks::simulated::{SlowDisk, delay_jobs, simulate};
+use crate::testing::fuzz::expect_the_same_in_another_process;
 use crate::types::BrokerId;
 
 /// How long nodes and network are disturbed.
@@ -75,6 +84,8 @@ const TROUBLE: Duration = Duration::from_secs(60);
 const RECOVERY: Duration = Duration::from_secs(90);
 /// The longest that a disk takes for a step.
 const DISK: Duration = Duration::from_millis(3);
+/// Interval between checks of all replicas. After each step, they would be most of a seed's work.
+const INSPECTION: Duration = Duration::from_millis(250);
 
 struct World {
     random: Random,
@@ -104,6 +115,8 @@ struct World {
     /// The clients are those of `groups/`.
     has_only_groups: bool,
     store: Option<Arc<tiering::MemoryStore>>,
+    little_room: Option<LittleRoom>,
+    next_inspection: Duration,
 }
 
 impl World {
@@ -112,9 +125,16 @@ impl World {
         Self::deploy(seed, Deployment::small(planted))
     }
 
-    /// A set-up that the seed draws.
+    /// A set-up that the seed draws. Most of those with drawn settings have busy jobs.
     fn of_seed(seed: u64) -> Self {
-        Self::deploy(seed, Deployment::of_seed(seed, &Random::from_seed(!seed)).with_hazards(seed))
+        let random = Random::from_seed(!seed);
+        let mut deployment = Deployment::of_seed(seed, &random).with_hazards(seed);
+        if !seed.is_multiple_of(3) && random.below(6) > 0 {
+            deployment = deployment.with_busy_jobs(&random);
+        }
+        let world = Self::deploy(seed, deployment);
+        delay_jobs(random);
+        world
     }
 
     fn deploy(seed: u64, deployment: Deployment) -> Self {
@@ -150,6 +170,8 @@ impl World {
                 && !deployment.hazards.destroy_copies(),
             has_only_groups: false,
             store: None,
+            little_room: None,
+            next_inspection: Duration::ZERO,
             deployment,
             random,
         };
@@ -241,8 +263,9 @@ impl World {
             self.note_changes(&delta);
             self.note_orders(before, after);
             self.history.check_change(before, after, &delta);
+            self.note_removals(after, &delta);
         }
-        for process in processes {
+        for process in self.hosts.iter().filter_map(|host| host.process.as_ref()) {
             self.brokers.note_applied(process.parts.node_id, &process.parts.image.borrow());
             self.history.check_metadata(&process.parts);
             if let Some((_, newest)) = &change {
@@ -251,9 +274,27 @@ impl World {
             }
         }
         self.check_deleted_objects();
+        if change.is_some() || self.now >= self.next_inspection {
+            self.inspect();
+        }
         self.correct_clock();
+        self.watch_room();
         let violations = std::mem::take(&mut self.around.model.lock().violations);
         assert!(violations.is_empty(), "{violations:#?}");
+    }
+
+    /// Checks the replicas and the alarms of all processes.
+    fn inspect(&mut self) {
+        self.next_inspection = self.now + INSPECTION;
+        for host in &mut self.hosts {
+            let Some(process) = &host.process else { continue };
+            let replicas = process.parts.partitions.online();
+            replicas.iter().for_each(|it| check_structure(process.parts.node_id, it));
+            // Other set-ups damage files by hand.
+            if self.deployment.hazards.surroundings {
+                host.check_alarms(&replicas, !self.history.forged.is_empty());
+            }
+        }
     }
 
     /// Adds changed partitions to the trace.
@@ -332,6 +373,9 @@ impl World {
     }
 
     fn live_with_topics(&mut self) {
+        if self.deployment.hazards.busy_jobs {
+            self.keep_jobs_busy();
+        }
         self.spawn_clients();
         // An operator waits for a healthy cluster. Faults pile up higher without one.
         let has_operator = self.deployment.planted == Planted::Nothing && self.random.below(4) > 0;
@@ -340,6 +384,10 @@ impl World {
             let pause = self.up_to(4000);
             self.run(pause);
             trouble += pause;
+            self.check_compacted_replicas();
+            if self.deployment.hazards.busy_jobs {
+                trouble += self.disturb_jobs();
+            }
             self.disturb_tiering();
             match self.random.below(12) {
                 0 if has_operator => self.operate(),
@@ -430,6 +478,10 @@ impl World {
             assert!(self.now < end, "a replica does not serve its remote records: {reason}");
             self.step();
         });
+        self.compare_contents();
+        if self.deployment.hazards.surroundings {
+            self.check_what_is_set_aside();
+        }
     }
 }
 

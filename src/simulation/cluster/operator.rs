@@ -140,6 +140,7 @@ impl World {
             disk.create_dir_all(from).unwrap();
         }
         self.note(format!("on {id}, {from:?} is moved to {to:?}; it stays: {}", disk.exists(from)));
+        self.host(id).alarms.moved.insert(format!("{}-{partition}", kind.topic()));
     }
 
     // ── addresses and voters ────────────────────────────────────────────────

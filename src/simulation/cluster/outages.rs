@@ -13,6 +13,7 @@ use std::path::Path;
 
 use super::World;
 use super::brokers::places;
+use crate::simulation::excuses::Excuse;
 use crate::simulation::host::End;
 use crate::testing::fuzz::pick;
 use crate::types::Offset;
@@ -62,6 +63,9 @@ impl World {
             let backup = self.host(id).backup.take().unwrap();
             self.disk(id).restore(backup, Path::new(&volume));
             self.history.may_have_lost_records(id);
+            // The copy can have logs that the node has deleted since.
+            let alarms = &mut self.host(id).alarms;
+            alarms.missed.extend(alarms.removed.clone());
             self.voters_are_sound = false;
         }
         if self.random.below(2) == 0 {
@@ -130,6 +134,7 @@ impl World {
     fn excuse(&mut self, first_lost: &BTreeMap<String, Offset>) {
         for (log, &offset) in first_lost {
             self.note(format!("no replica has {log} at {offset} any more"));
+            Excuse::NoCopyLeft.applies();
             self.committed.forget_from(log, offset);
             let (topic, number) = log.rsplit_once('-').unwrap();
             let number = number.parse().unwrap();
@@ -144,6 +149,7 @@ impl World {
         self.note(format!("{id} loses its power"));
         let (network, random) = (self.network.clone(), self.random.clone());
         self.host(id).end(End::PowerLost, &network, Some(&random));
+        self.host(id).alarms.has_lost_power = true;
         self.history.may_have_lost_records(id);
     }
 }

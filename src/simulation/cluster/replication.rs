@@ -23,9 +23,9 @@ use super::settings::{SWITCH, draw_from};
 use crate::protocol::messages::produce_response::ProduceResponse;
 use crate::simulation::clients::{Batch, PARTITIONS, Surroundings};
 use crate::simulation::connection::Connection;
+use crate::simulation::excuses::each_seed;
 use crate::simulation::model::{Kind, Place, Record};
 use crate::sys::random::Random;
-use crate::testing::fuzz::each_seed;
 
 const TROUBLE: Duration = Duration::from_secs(40);
 /// The time in which all replicas are in sync again.
@@ -165,7 +165,7 @@ impl Run {
                     let producer = process.parts.node_id.0 as usize;
                     let timestamp = process.parts.clock.wall().0;
                     let record =
-                        |number| Record { key: String::new(), producer, number, timestamp };
+                        |number| Record { producer, number, timestamp, ..Record::default() };
                     let first = self.next;
                     self.next += 1 + random.below(3);
                     let records = (first..self.next).map(record).collect();

@@ -28,11 +28,12 @@ use crate::protocol::messages::delete_records_request::{
 use crate::protocol::messages::delete_records_response::DeleteRecordsResponse;
 use crate::simulation::clients::{PARTITIONS, Surroundings, committed};
 use crate::simulation::connection::Connection;
+use crate::simulation::excuses::each_seed;
 use crate::simulation::model::{Kind, Progress, Read};
 use crate::simulation::transactions::{TransactionalProducer, check_offset};
 use crate::sys::clock::sleep;
 use crate::sys::memory_disk::Fault;
-use crate::testing::fuzz::{each_seed, expect_the_same_in_another_process};
+use crate::testing::fuzz::expect_the_same_in_another_process;
 
 const NODE: i32 = 1;
 const LIVES: usize = 4;

@@ -27,8 +27,9 @@ use self::settings::{Planted, Rules};
 use super::deployment::Deployment;
 use super::{RECOVERY, World};
 use crate::coordinator::GROUP_TOPIC;
+use crate::simulation::excuses::{Excuse, each_seed};
 use crate::sys::random::Random;
-use crate::testing::fuzz::{each_seed, expect_the_same_in_another_process};
+use crate::testing::fuzz::expect_the_same_in_another_process;
 
 /// How long nodes, network and members are disturbed.
 const TROUBLE: Duration = Duration::from_secs(40);
@@ -117,7 +118,11 @@ impl Run {
                 client.model.lock().check_progress(&world.brokers.image(), since)?;
                 client.overhear();
                 let gets_more_time = world.now >= end && last_deliveries() >= enough;
-                if gets_more_time { Ok(()) } else { check_deliveries() }
+                if Excuse::SlowLastDeliveries.applies_if(gets_more_time) {
+                    Ok(())
+                } else {
+                    check_deliveries()
+                }
             });
         }
         world.note("all groups make progress");

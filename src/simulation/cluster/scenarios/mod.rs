@@ -139,7 +139,7 @@ fn a_second_batch_does_not_overtake_the_first_one_at_a_new_leader() {
     let replicas = world.brokers.image().partition("kept", 0).unwrap().replicas.clone();
     let (old, new) = (replicas[0].0, replicas[1].0);
     let is_stored = |world: &mut World, sequence| {
-        let records = vec![Record { key: String::new(), producer: 0, number: 0, timestamp: 0 }];
+        let records = vec![Record::default()];
         let batch = Batch { place: (Kind::Kept, 0), sequence, records, transactional_id: None };
         let connection = Connection::new(&world.parts(new), 1);
         let call = async move { connection.call(9, &batch.request((7, 0))).await };

@@ -73,7 +73,7 @@ impl World {
         let (connection, place) = (self.connection(), (kind, 0));
         self.finish("records are sent", async move {
             let timestamp = connection.clock.wall().0;
-            let record = Record { key: "k".repeat(400), producer: 0, number: 0, timestamp };
+            let record = Record { key: "k".repeat(400), timestamp, ..Record::default() };
             let batch =
                 Batch { place, sequence: -1, records: vec![record], transactional_id: None };
             for _ in 0..5 {

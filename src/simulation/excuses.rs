@@ -1,0 +1,159 @@
+//! The deviations that the checks tolerate, each with its cause.
+//!
+//! A check first finds that a rule is broken, and only then asks for an excuse. So the counts, which a
+//! run with `SEEDS` prints at its end, are those of real deviations. An excuse that never applies can go,
+//! and one that applies in most seeds hides too much.
+
+use std::cell::RefCell;
+use std::io::Write as _;
+
+use crate::testing::fuzz;
+
+macro_rules! excuses {
+    ($($(#[$cause:meta])+ $name:ident,)+) => {
+        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        pub enum Excuse {
+            $($(#[$cause])+ $name,)+
+        }
+
+        const ALL: &[Excuse] = &[$(Excuse::$name,)+];
+    };
+}
+
+excuses! {
+    // What clients see
+    /// A batch is acknowledged while its topic is deleted or created, so it may be of either.
+    BatchOfRecreatedTopic,
+    /// A sequence number is refused by a leader that never had the producer's last batch, as in Kafka.
+    ForgottenProducer,
+    /// A transaction fails after its timeout.
+    TransactionTimedOut,
+    /// A transaction fails whose topic was deleted.
+    TransactionOfDeletedTopic,
+    /// A generation has another owner, after its group could have expired and begun again.
+    RepeatedGeneration,
+    /// Compaction has removed a record, perhaps for one whose offset no client knows.
+    ReplacedByUnacknowledged,
+    /// The same for one whose transaction is in doubt.
+    ReplacedByTransactionInDoubt,
+    /// A leader that was replaced refuses a batch by its old state, as in Kafka.
+    ReplacedLeader,
+    /// A replaced group coordinator asks a replaced transaction coordinator, which lacks a new producer.
+    ReplacedGroupCoordinator,
+    /// A replaced transaction coordinator fences a producer whose newer epochs it does not know.
+    ReplacedTransactionCoordinator,
+    /// A replaced controller does not know a new topic.
+    ReplacedController,
+    /// A fetch is ignored whose log has a flipped bit that no checksum covers.
+    MisleadingFlip,
+    /// A fetch has a wrong checksum, and a bit is flipped in a segment of that log.
+    FlipInFetchedBatch,
+    /// The first OffsetFetch after a rest fails, because the coordinator has moved.
+    CoordinatorMoved,
+    /// A share group is slow, because each of its last deliveries takes a whole wait of a follower.
+    SlowLastDeliveries,
+
+    // Replicas
+    /// A replica lacks committed records, and knows that it is damaged.
+    KnownDamage,
+    /// A replica lacks committed records of a log with a wrong base offset or epoch in some batch.
+    ForgedHeader,
+    /// A replica has discarded records that have expired on another.
+    ExpiredElsewhere,
+    /// Recovery has cut a last batch after a gap, from a compacted replica that was catching up.
+    LastBatchAfterGap,
+    /// A replica that is marked as lost has discarded records.
+    LostReplica,
+    /// A replica has lost records with its node's power, a volume or a damaged file.
+    DataDestroyed,
+    /// A log lacks its first leader epochs, after they were damaged on some replica.
+    FirstEpochsMissing,
+    /// A log ends at a batch that no disk has after a power failure of all nodes.
+    NoCopyLeft,
+    /// Too few replicas can be elected, because a broker has restarted.
+    CandidateRestarted,
+    /// The same after a reassignment.
+    CandidateReassigned,
+    /// The same because one is lost.
+    CandidateLost,
+
+    // Nodes
+    /// A process or a log directory fails after its disk has refused a change.
+    DiskFault,
+    /// A broker gives up its start, because it has not joined in time.
+    RegistrationTimedOut,
+    /// A node finds damage after one of its files was damaged.
+    AlarmAfterDamage,
+    /// A node finds damage, and some node has had a wrong base offset or epoch, which followers copy.
+    AlarmAfterForgery,
+    /// A node finds damage in the start after a power failure, or before it has repaired that.
+    AlarmAfterPowerFailure,
+    /// A node sets a log aside that was deleted or reassigned while it was away.
+    StrayAfterAbsence,
+    /// A node sets aside one of two folders of a log that was moved between its directories.
+    StrayAfterMove,
+    /// A node sets a log aside whose topic id was not on the disk yet: it was empty, or the power has failed.
+    StrayWithoutTopicId,
+    /// A node sets a log aside after its topic id was damaged.
+    StrayAfterDamage,
+}
+
+/// How often an excuse has applied.
+#[derive(Clone, Copy, Default)]
+struct Count {
+    times: u64,
+    seeds: u64,
+    in_this_seed: bool,
+}
+
+thread_local! {
+    static COUNTS: RefCell<Vec<Count>> = RefCell::new(vec![Count::default(); ALL.len()]);
+}
+
+impl Excuse {
+    /// Counts a deviation.
+    pub fn applies(self) {
+        COUNTS.with_borrow_mut(|counts| {
+            let count = &mut counts[self as usize];
+            count.times += 1;
+            count.seeds += u64::from(!std::mem::replace(&mut count.in_this_seed, true));
+        });
+    }
+
+    /// Returns `has_cause`, and counts the deviation if so.
+    pub fn applies_if(self, has_cause: bool) -> bool {
+        if has_cause {
+            self.applies();
+        }
+        has_cause
+    }
+}
+
+/// As [`fuzz::each_seed`], and prints the counts.
+pub fn each_seed(usual: u64, mut run: impl FnMut(u64)) {
+    let mut report = Report { seeds: 0 };
+    fuzz::each_seed(usual, |seed| {
+        report.seeds += 1;
+        COUNTS.with_borrow_mut(|counts| counts.iter_mut().for_each(|it| it.in_this_seed = false));
+        run(seed);
+    });
+}
+
+/// Prints when it is dropped, which is also after seeds have failed.
+struct Report {
+    seeds: u64,
+}
+
+impl Drop for Report {
+    fn drop(&mut self) {
+        if std::env::var_os("SEEDS").is_none() {
+            return;
+        }
+        let mut text = format!("\n{:32}   times   of {} seeds\n", "excuse", self.seeds);
+        for (excuse, count) in ALL.iter().zip(COUNTS.with_borrow(Clone::clone)) {
+            text += &format!("{:32}{:8}{:8}\n", format!("{excuse:?}"), count.times, count.seeds);
+        }
+        // Unlike `eprintln!`, this is shown for a test that passes.
+        std::io::stderr().write_all(text.as_bytes()).unwrap();
+    }
+}
