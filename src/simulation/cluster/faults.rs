@@ -140,10 +140,11 @@ impl World {
         self.network.restart_proxy(id, port, until);
     }
 
-    /// Ends the faults of the network, of clocks and of the store.
+    /// Ends the faults of the network, of clocks, of space and of the store.
     pub(super) fn heal(&mut self) {
         self.network.heal();
         self.repair_store();
+        self.little_room.iter_mut().for_each(|room| room.until = self.now);
         self.skewed = self.skewed.map(|(id, _)| (id, self.now));
     }
 

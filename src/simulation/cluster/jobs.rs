@@ -43,7 +43,7 @@ const CHECK: &[(&str, Range)] = &[
 #[derive(Debug)]
 pub struct LittleRoom {
     node: i32,
-    until: Duration,
+    pub until: Duration,
     overflows: u64,
     /// A repair has filled it, and has not removed its files before then.
     full_until: Option<Duration>,

@@ -286,6 +286,9 @@ impl World {
     /// Checks the replicas and the alarms of all processes.
     fn inspect(&mut self) {
         self.next_inspection = self.now + INSPECTION;
+        if self.deployment.hazards.surroundings {
+            self.expect_no_failure();
+        }
         for host in &mut self.hosts {
             let Some(process) = &host.process else { continue };
             let replicas = process.parts.partitions.online();
@@ -400,6 +403,8 @@ impl World {
         self.settle();
         self.expect_repairs();
         let minutes = match self.random.below(1000) {
+            // Such a cluster never rests.
+            _ if self.deployment.hazards.busy_jobs => 0,
             0 => 125,
             1..16 => 11,
             _ => 0,
