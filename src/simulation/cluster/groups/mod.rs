@@ -137,12 +137,8 @@ impl Run {
 }
 
 impl World {
-    /// As in Kafka, a replica that is away for longer than `delete.retention.ms` misses tombstones. So that
-    /// time passes only while all replicas are in sync.
+    /// A copy of a volume from before would bring back what tombstones have deleted.
     fn let_tombstones_expire(&mut self) {
-        self.network.heal();
-        self.wait_until(Self::check_health);
-        self.run(Duration::from_secs(1));
         self.discard_backups();
         self.set_clocks_forward(settings::DELETE_RETENTION);
         self.run(Duration::from_secs(3));
