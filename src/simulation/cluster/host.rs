@@ -244,7 +244,7 @@ impl Host {
 
     /// The disk fails, which is a reason for the process to end.
     pub fn break_disk(&mut self, fault: Fault) {
-        self.refusals_before_fault.get_or_insert(self.disk.refusals());
+        self.refusals_before_fault.get_or_insert_with(|| self.disk.refusals());
         self.disk.break_with(fault);
     }
 

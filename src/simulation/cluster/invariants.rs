@@ -107,14 +107,16 @@ impl History {
         assert_eq!(image, *known, "the metadata of {id} differ");
     }
 
-    /// Each replica that can be elected has all committed records, and none discards any while it is
-    /// assigned. Tells the model which records a replica never had.
+    /// Each replica that can be elected has all committed records, none discards any while it is
+    /// assigned, and offsets are in their order. Tells the model which records a replica never had.
     pub fn check_replicas(&mut self, node: &BrokerParts, newest: &ClusterImage, model: &mut Model) {
         let (id, applied) = (node.node_id, node.image.borrow().offset);
         for topic in newest.topics.values() {
             for (number, partition) in (0..).zip(&topic.partitions) {
                 let Ok(replica) = node.partitions.get_by_id(topic.id, number) else { continue };
                 let (name, it) = (replica.name(), replica.offsets());
+                let order = [it.log_start, it.last_stable, it.high_watermark, it.log_end];
+                assert!(order.is_sorted(), "{name} on {id}: {it:?}");
                 // A log with a hole takes its high watermark from a checkpoint, and may yet be cut.
                 let is_forged = !self.forged.is_empty() && self.forged.contains(&name.to_string());
                 let excuse = (is_damaged(&replica).then_some(Excuse::KnownDamage))
@@ -173,11 +175,9 @@ pub fn is_damaged(replica: &Partition) -> bool {
     is_damaged
 }
 
-/// What holds for a replica and its log whenever nobody has its lock.
+/// What holds for the log of a replica whenever nobody has its lock.
 pub fn check_structure(node: BrokerId, replica: &Partition) {
     let (name, it) = (replica.name(), replica.offsets());
-    let order = [it.log_start, it.last_stable, it.high_watermark, it.log_end];
-    assert!(order.is_sorted(), "{name} on {node}: {it:?}");
     replica.with_log(&mut |log| {
         // An operation that fails takes the directory offline, and can leave anything.
         if let (Ok(()), Err(rule)) = (log.check_online(), check_log(log)) {

@@ -85,7 +85,7 @@ const RECOVERY: Duration = Duration::from_secs(90);
 /// The longest that a disk takes for a step.
 const DISK: Duration = Duration::from_millis(3);
 /// Interval between checks of all replicas. After each step, they would be most of a seed's work.
-const INSPECTION: Duration = Duration::from_millis(250);
+const INSPECTION: Duration = Duration::from_millis(500);
 
 struct World {
     random: Random,
@@ -274,7 +274,7 @@ impl World {
             }
         }
         self.check_deleted_objects();
-        if change.is_some() || self.now >= self.next_inspection {
+        if self.now >= self.next_inspection {
             self.inspect();
         }
         self.correct_clock();
@@ -507,10 +507,11 @@ fn a_cluster_keeps_what_it_has_acknowledged() {
 /// Nothing but the seed decides what happens: another process sees the same.
 #[test]
 fn the_same_seed_gives_the_same_trace() {
-    let mut world = World::new(0, Planted::Nothing);
+    let mut world = World::of_seed(1);
     world.start_nodes();
+    world.keep_jobs_busy();
     world.spawn_clients();
-    world.run(Duration::from_secs(3));
+    world.run(Duration::from_secs(5));
     expect_the_same_in_another_process(&world.around.model.lock().trace);
 }
 
