@@ -7,7 +7,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use super::World;
-use super::copies::file_name;
+use super::copies::{file_name, is_compacted};
 use super::host::Host;
 use super::invariants::is_damaged;
 use crate::cluster::{ClusterDelta, ClusterImage};
@@ -143,7 +143,10 @@ impl World {
                     || Excuse::StrayAfterDamage
                         .applies_if(self.flips.lock().have_disowned(*id, &log))
                     || Excuse::StrayWithoutTopicId.applies_if(!has_id && is_new)
-                    || Excuse::StrayAfterMove.applies_if(alarms.moved.contains(&log));
+                    || Excuse::StrayAfterMove.applies_if(alarms.moved.contains(&log))
+                    // A repair that replaces all segments keeps the old ones in such a folder.
+                    || is_compacted(&log)
+                        && alarms.is_excused(alarms.has_ever_lost_power, has_forgeries);
                 assert!(is_excused, "{id} has set {path:?} aside");
             }
         }

@@ -294,7 +294,11 @@ fn a_repair_does_not_wait_for_deleted_remote_records() {
 
 #[test]
 fn planted_early_deletions_are_found() {
-    expect_found(&[(Planted::ExpiresEarly, 3)], &["is before the log start"], live);
+    expect_found(
+        &[(Planted::ExpiresEarly, 3)],
+        &["is before the log start", "without an order"],
+        live,
+    );
     if super::planted::wants_all() {
         let texts = ["all records are read", "are stuck", "without faults"];
         expect_found(&[(Planted::DeletedWithoutCopy, 20)], &texts, live);
