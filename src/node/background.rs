@@ -25,7 +25,7 @@ impl Job {
     }
 }
 
-/// The task that runs the jobs.
+/// A task on a thread of low priority.
 #[derive(Debug)]
 pub struct Background {
     stop: oneshot::Sender<()>,
@@ -38,6 +38,19 @@ impl Background {
         let (stop, stopped) = oneshot::channel();
         let working = work_off(jobs, clock, stopped);
         let task = DiskTask::start("background", Priority::Background, working)?;
+        Ok(Self { stop, task })
+    }
+
+    /// Starts a thread for work that is cancelled at its next `await`.
+    pub fn run(name: &str, work: impl Future<Output = ()> + Send + 'static) -> io::Result<Self> {
+        let (stop, stopped) = oneshot::channel();
+        let task = DiskTask::start(name, Priority::Background, async move {
+            tokio::select! {
+                biased;
+                _ = stopped => {}
+                () = work => {}
+            }
+        })?;
         Ok(Self { stop, task })
     }
 

@@ -5,17 +5,16 @@ use std::sync::Arc;
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
 
-use tokio::sync::oneshot;
 use tracing::info;
 
+use super::background::Background;
 use crate::broker::BrokerParts;
 use crate::broker::other_replicas::OtherReplicas;
 use crate::config::keys;
 use crate::config::topic::cleaner_limits;
 use crate::log::compaction::cleaner::Pace;
 use crate::sys::clock::{Clock, sleep};
-use crate::sys::tasks::{DiskTask, between_steps};
-use crate::sys::thread::Priority;
+use crate::sys::tasks::between_steps;
 use crate::types::TopicPartition;
 
 /// Period over which a rate of bytes is measured, as in Kafka.
@@ -24,11 +23,9 @@ const RATE_PERIOD: Duration = Duration::from_millis(300);
 /// The task that compacts logs.
 #[derive(Debug)]
 pub struct LogCleaner {
-    /// Ends its rest between two logs.
-    stop: oneshot::Sender<()>,
     /// Ends what it does in a log.
     stop_cleaning: mpsc::Sender<()>,
-    task: DiskTask,
+    task: Background,
 }
 
 impl LogCleaner {
@@ -38,24 +35,17 @@ impl LogCleaner {
             return Ok(None);
         }
         info!("Starting the log cleaner");
-        let (stop, stopped) = oneshot::channel();
         let (stop_cleaning, cleaning_stopped) = mpsc::channel();
         let name = "kafka-log-cleaner-thread-0";
-        let task = DiskTask::start(name, Priority::Background, async move {
-            let throttle = Throttle::new(parts.clock.clone(), cleaning_stopped);
-            tokio::select! {
-                biased;
-                _ = stopped => {}
-                () = clean_all(&parts, throttle) => {}
-            }
-        })?;
-        Ok(Some(Self { stop, stop_cleaning, task }))
+        let throttle = Throttle::new(parts.clock.clone(), cleaning_stopped);
+        let task = Background::run(name, async move { clean_all(&parts, throttle).await })?;
+        Ok(Some(Self { stop_cleaning, task }))
     }
 
     /// Stops the thread. A compaction in progress is cancelled.
     pub fn stop(self) {
-        drop((self.stop, self.stop_cleaning));
-        let _ = self.task.join();
+        drop(self.stop_cleaning);
+        self.task.stop();
     }
 }
 

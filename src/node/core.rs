@@ -19,9 +19,7 @@ use super::cleaner::LogCleaner;
 use super::failure::Failure;
 use super::follower::Follower;
 use super::lifecycle::{BrokerState, LifecycleHandle, Registered, Request};
-use super::repair::Repairs;
 use super::storage::{self, Platform};
-use super::tiering::TieringTask;
 use super::zookeeper::GATHERING_TIMEOUT;
 use super::{
     StartError, added_directories, follow, lost_replicas, moves, parts, quorum, register,
@@ -45,7 +43,7 @@ const NO_BROKER_EPOCH: i64 = -1;
 
 /// What a broker runs in the background once it is unfenced.
 type ActiveTasks =
-    (LifecycleHandle, Background, Option<LogCleaner>, Option<Repairs>, Option<TieringTask>);
+    (LifecycleHandle, Background, Option<LogCleaner>, Option<Background>, Option<Background>);
 
 /// A node that follows the metadata log, or leads it.
 #[derive(Debug)]
@@ -223,8 +221,8 @@ impl Core {
         let background =
             Background::start(jobs, platform.clock.clone()).map_err(StartError::Thread)?;
         let cleaner = LogCleaner::start(parts.clone()).map_err(StartError::Thread)?;
-        let repairs = Repairs::start(parts.clone()).map_err(StartError::Thread)?;
-        let tiering = TieringTask::start(parts).map_err(StartError::Thread)?;
+        let repairs = super::repair::start(parts.clone()).map_err(StartError::Thread)?;
+        let tiering = super::tiering::start(parts).map_err(StartError::Thread)?;
         Ok((lifecycle, background, cleaner, Some(repairs), tiering))
     }
 
@@ -303,8 +301,8 @@ pub struct Membership {
     pub follower: Follower,
     background: Option<Background>,
     cleaner: Option<LogCleaner>,
-    repairs: Option<Repairs>,
-    tiering: Option<TieringTask>,
+    repairs: Option<Background>,
+    tiering: Option<Background>,
 }
 
 impl Membership {

@@ -4,15 +4,13 @@ use std::io;
 use std::sync::Arc;
 
 use ottla_stores::StoreSettings;
-use tokio::sync::oneshot;
 use tracing::{info, warn};
 
 use super::StartError;
+use super::background::Background;
 use crate::broker::BrokerParts;
 use crate::broker::tiering::RemoteStore;
 use crate::config::{Config, tiering};
-use crate::sys::tasks::DiskTask;
-use crate::sys::thread::Priority;
 
 /// The store in a broker's settings, if tiering is on. It need not be reachable.
 pub fn open_store(config: &Config) -> Result<Option<RemoteStore>, StartError> {
@@ -31,32 +29,10 @@ pub fn open_store(config: &Config) -> Result<Option<RemoteStore>, StartError> {
     Ok(Some(RemoteStore { objects, chunk_size: settings.chunk_size() }))
 }
 
-/// The thread of tiered storage.
-#[derive(Debug)]
-pub struct TieringTask {
-    stop: oneshot::Sender<()>,
-    task: DiskTask,
-}
-
-impl TieringTask {
-    /// `None` if tiering is off.
-    pub fn start(parts: &Arc<BrokerParts>) -> io::Result<Option<Self>> {
-        let Some(tiering) = parts.tiering.clone() else { return Ok(None) };
-        let (stop, stopped) = oneshot::channel();
-        let parts = Arc::clone(parts);
-        let task = DiskTask::start("tiering", Priority::Background, async move {
-            tokio::select! {
-                biased;
-                _ = stopped => {}
-                never = tiering.run(&parts) => match never {},
-            }
-        })?;
-        Ok(Some(Self { stop, task }))
-    }
-
-    /// Uploads in progress are cancelled. The next leader removes what they leave.
-    pub fn stop(self) {
-        drop(self.stop);
-        let _ = self.task.join();
-    }
+/// Starts the thread of tiered storage; `None` if that is off. Its stop cancels uploads in progress, and
+/// the next leader removes what they leave.
+pub fn start(parts: &Arc<BrokerParts>) -> io::Result<Option<Background>> {
+    let Some(tiering) = parts.tiering.clone() else { return Ok(None) };
+    let parts = Arc::clone(parts);
+    Background::run("tiering", async move { match tiering.run(&parts).await {} }).map(Some)
 }

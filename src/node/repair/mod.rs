@@ -11,10 +11,11 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::sync::{Notify, oneshot};
+use tokio::sync::Notify;
 use tracing::{error, warn};
 
 use self::sources::Sources;
+use super::background::Background;
 use super::directories::assign;
 use crate::broker::BrokerParts;
 use crate::cluster::directory;
@@ -28,8 +29,6 @@ use crate::log_manager::LogHolder;
 use crate::partition::Partition;
 use crate::sys::clock::within;
 use crate::sys::removal::Order;
-use crate::sys::tasks::DiskTask;
-use crate::sys::thread::Priority;
 use crate::types::{BrokerId, Offset, SortedMap};
 
 /// The first pause before a repair is tried again. It doubles up to the longest.
@@ -44,32 +43,11 @@ const FIRST_WARNING: Duration = Duration::from_secs(5);
 /// A repair does not wait longer for the controller.
 const MARK_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The task that checks and repairs logs.
-#[derive(Debug)]
-pub struct Repairs {
-    stop: oneshot::Sender<()>,
-    task: DiskTask,
-}
-
-impl Repairs {
-    /// Starts the thread.
-    pub fn start(parts: Arc<BrokerParts>) -> io::Result<Self> {
-        let (stop, stopped) = oneshot::channel();
-        let task = DiskTask::start("log-repair", Priority::Background, async move {
-            tokio::select! {
-                biased;
-                _ = stopped => {}
-                _ = async { tokio::join!(biased; repair_all(&parts), scrub::run(&parts)) } => {}
-            }
-        })?;
-        Ok(Self { stop, task })
-    }
-
-    /// Stops the thread. A repair in progress is cancelled.
-    pub fn stop(self) {
-        drop(self.stop);
-        let _ = self.task.join();
-    }
+/// Starts the thread that checks and repairs logs. Its stop cancels a repair in progress.
+pub fn start(parts: Arc<BrokerParts>) -> io::Result<Background> {
+    Background::run("log-repair", async move {
+        tokio::join!(biased; repair_all(&parts), scrub::run(&parts));
+    })
 }
 
 /// Calls `act` with the log of a partition.
