@@ -5,11 +5,10 @@ use std::io;
 
 use super::role::{PartitionState, Role};
 use super::{Partition, PartitionError};
-use crate::log::damage::Trust;
-use crate::log::damage::check::check_segment;
+use crate::log::damage::check::{are_sound, check_segment};
+use crate::log::damage::{Damage, DamageKind, Trust};
 use crate::log::{LogError, ReadError, Ticket};
 use crate::log_manager::LogHolder;
-use crate::records::batch::batches;
 use crate::sys::page_cache::{CacheMiss, OnMiss};
 use crate::types::Offset;
 
@@ -39,20 +38,6 @@ impl Partition {
         self.check(base, Trust::Sparse)
     }
 
-    /// Checks the last segment if records there may not be committed and contradict the leader epochs.
-    /// A leader could take them for its own. Waits for the disk.
-    pub(super) fn check_last_epoch(&self) -> Result<(), LogError> {
-        let state = self.state.lock();
-        let last = state.log.log_end_offset() + -1;
-        let found = (last >= state.high_watermark)
-            .then(|| state.log.contradicted_epoch(&[last], OnMiss::Wait));
-        drop(state);
-        match found {
-            Some(Ok(Some(damage))) => self.check(damage.base, Trust::Unchecked),
-            _ => Ok(()),
-        }
-    }
-
     /// True if [`Self::check_suspect`] or a repair has work here.
     pub fn needs_repair(&self) -> bool {
         self.state.lock().log.needs_repair()
@@ -66,20 +51,10 @@ impl Partition {
         let (end, epochs) = (state.log.log_end_offset(), state.log.epochs().clone());
         let read = state.log.read(from, end, SUSPECT_BYTES, true);
         drop(state);
-        let slice = match read {
-            Ok(slice) => slice,
-            Err(ReadError::Log(error)) if error.is_new_damage() => return self.check_around(from),
-            Err(_) => return Ok(()),
+        let is_sound = match read {
+            Ok(slice) => are_sound(&slice.read().unwrap_or_default(), from, &epochs),
+            Err(error) => !matches!(error, ReadError::Log(error) if error.is_new_damage()),
         };
-        let (bytes, mut next) = (slice.read().unwrap_or_default(), from);
-        let is_sound = batches(&bytes).all(|batch| {
-            batch.is_ok_and(|batch| {
-                let header = batch.header();
-                std::mem::replace(&mut next, header.next_offset()) <= header.base_offset
-                    && epochs.epoch_for_offset(header.base_offset) == Some(header.leader_epoch)
-                    && batch.check_crc().is_ok()
-            })
-        });
         if is_sound { Ok(()) } else { self.check_around(from) }
     }
 
@@ -88,10 +63,21 @@ impl Partition {
         self.state.lock().has_caught_up
     }
 
-    /// Ends the log at a hole that a crash has left and that no replica can fill.
-    pub fn cut_at_torn(&self, ticket: &Ticket) -> Result<(), LogError> {
+    /// Applies that no replica can fill a hole. If a crash has left it, the log ends there, unless a
+    /// leader has matched it or may yet have it truncated before the hole.
+    pub fn give_up(
+        &self,
+        ticket: &Ticket,
+        hole: &Damage,
+        has_leader: bool,
+    ) -> Result<(), LogError> {
         let mut state = self.state.lock();
-        if state.log.honours(ticket) { state.cut_at_torn() } else { Ok(()) }
+        match hole.kind == DamageKind::Torn && !state.has_caught_up {
+            _ if !state.log.honours(ticket) => Ok(()),
+            true if has_leader => Ok(()),
+            true => state.cut_at_torn(),
+            false => state.log.give_up(hole),
+        }
     }
 }
 

@@ -44,16 +44,20 @@ impl Partition {
     /// Without leader epochs, which only old record formats lack, nothing shows where the logs
     /// diverge. Then the log is truncated to the high watermark.
     pub fn begin_to_follow(&self, epoch: LeaderEpoch) -> Result<Position, PartitionError> {
-        self.check_last_epoch()?;
         let mut state = self.state.lock();
         state.check_follows(epoch)?;
         if state.log.epochs().is_empty() && state.log.log_end_offset() > state.high_watermark {
             let high_watermark = state.high_watermark;
             state.truncate(high_watermark, Order::Uncommitted)?;
         }
-        // No leader knows an epoch from the future. This has it examined, while the fetches fail.
-        if let Some(last) = state.log.epochs().latest().filter(|last| last.epoch > epoch) {
-            drop(state.confirm_epochs(&[last.start_offset], OnMiss::Wait));
+        // A leader could take uncommitted records with a wrong epoch for its own, and knows no epoch
+        // from the future.
+        let last = Some(state.log.log_end_offset() + -1).filter(|it| *it >= state.high_watermark);
+        let future = state.log.epochs().latest().filter(|latest| latest.epoch > epoch);
+        for offset in last.into_iter().chain(future.map(|entry| entry.start_offset)) {
+            if let Ok(Some(dispute)) = state.log.contradicted_epoch(&[offset], OnMiss::Wait) {
+                state.log.examine_epochs(dispute.base)?;
+            }
         }
         Ok(state.position())
     }

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::Notify;
-use tracing::{error, warn};
+use tracing::warn;
 
 use self::sources::Sources;
 use super::background::Background;
@@ -162,24 +162,17 @@ impl Repair<'_, '_> {
         let disputes: Vec<_> =
             self.with_log(|log| Ok(log.damage().filter(is_dispute).cloned().collect()))?;
         for dispute in disputes {
-            let (copies, has_all) = self
-                .sources
-                .headers((self.partition, &self.others), dispute.offsets.end + -1)
-                .await;
-            self.with_log(|log| log.settle_epochs(&dispute, &copies, has_all))?;
+            let (replicas, last) = ((self.partition, &*self.others), dispute.offsets.end + -1);
+            let (copies, has_all) = self.sources.headers(replicas, last).await;
+            self.with_log(|log| log.settle_epochs(dispute.base, &copies, has_all))?;
         }
         let mut next = Offset(i64::MIN);
         while let Some(mut rewrite) = self.with_log(|log| log.begin_rewrite(next))? {
-            next = rewrite.damage.first().map_or(next, |damage| damage.base) + 1;
-            let refuted = rewrite.refuted();
+            next = rewrite.base() + 1;
+            let done = self.repair_segment(&mut rewrite).await;
+            self.wasted += rewrite.cost;
             // An error on a file that was replaced meanwhile means nothing.
-            if !self.with_log(|log| Ok(log.honours(&rewrite.ticket)))? {
-                continue;
-            }
-            let refuted = refuted?;
-            if self.with_log(|log| log.confirm(&mut rewrite, &refuted))? {
-                let done = self.repair_segment(&mut rewrite).await;
-                self.wasted += rewrite.cost;
+            if self.with_log(|log| Ok(log.honours(&rewrite.ticket)))? {
                 done?;
             }
         }
@@ -187,6 +180,10 @@ impl Repair<'_, '_> {
     }
 
     async fn repair_segment(&mut self, rewrite: &mut Rewrite) -> io::Result<()> {
+        let refuted = rewrite.refuted()?;
+        if !self.with_log(|log| log.confirm(rewrite, &refuted))? {
+            return Ok(());
+        }
         let (mut missing, mut different) = (Vec::new(), Vec::new());
         for damage in rewrite.damage.clone() {
             match self.sources.fetch((self.partition, &self.others), &damage, rewrite).await? {
@@ -205,27 +202,16 @@ impl Repair<'_, '_> {
         // A gap is not accepted while another replica has records in it.
         missing.extend(different.into_iter().filter(|damage| damage.kind != DamageKind::Gap));
         let Some(damage) = missing.iter().find(|it| it.is_pending()) else { return Ok(()) };
-        if damage.kind == DamageKind::Torn && !self.partition.has_matched_leader() {
-            // A leader may yet have the log truncated before the hole.
-            let ends = !self.sources.has_leader(self.partition);
-            return if ends {
-                self.partition.cut_at_torn(&rewrite.ticket).map_err(io::Error::other)
-            } else {
-                Ok(())
-            };
-        }
-        self.with_log(
-            |log| if log.honours(&rewrite.ticket) { give_up(log, damage) } else { Ok(()) },
-        )
+        let has_leader = self.sources.has_leader(self.partition);
+        self.partition.give_up(&rewrite.ticket, damage, has_leader).map_err(io::Error::other)
     }
 
     /// Replaces all closed segments of a compacted log by those of one other replica; false if none has
     /// them all. `ticket` is for the segment with the damage.
     async fn copy_whole(&mut self, ticket: &Ticket, damage: &[Damage]) -> io::Result<bool> {
         for source in self.others.clone() {
-            let begin =
-                |log: &mut Log| Ok(log.begin_whole_rewrite().filter(|_| log.honours(ticket)));
-            let Some(mut rewrite) = self.with_log(begin)? else { break };
+            let rewrite = self.with_log(|log| Ok(log.begin_whole_rewrite(ticket)))?;
+            let Some(mut rewrite) = rewrite else { break };
             let Some(all) = rewrite.damage.first().cloned() else { break };
             let found = self.sources.fetch((self.partition, &[source]), &all, &mut rewrite).await;
             let done = found.and_then(|found| match found {
@@ -245,12 +231,9 @@ impl Repair<'_, '_> {
         let store = &self.sources.parts.log_store;
         self.with_log(|log| {
             // A move must not continue its copy with segments that are compacted differently.
-            if let Some(future) =
-                store.future_of(self.partition.name()).filter(|_| rewrite.is_whole)
-            {
-                future
-                    .lock()
-                    .truncate_fully_and_start_at(log.log_start_offset(), Order::Derived)?;
+            let future = store.future_of(self.partition.name()).filter(|_| rewrite.is_whole);
+            if let Some(mut copy) = future.as_ref().map(|future| future.lock()) {
+                copy.truncate_fully_and_start_at(log.log_start_offset(), Order::Derived)?;
             }
             if log.finish_rewrite(rewrite)? {
                 rewrite.cost = 0;
@@ -264,23 +247,4 @@ impl Repair<'_, '_> {
             Ok(())
         })
     }
-}
-
-/// Applies that no replica has the batches for a hole.
-fn give_up(log: &mut Log, damage: &Damage) -> Result<(), LogError> {
-    let (dir, after) = (log.dir().display(), damage.offsets.end);
-    match damage.kind {
-        DamageKind::Gap if log.is_loss(damage) => {
-            error!("No replica has what is missing in {dir}, so consumers skip it: {damage}");
-        }
-        DamageKind::Gap => {
-            warn!("No replica has what is missing in {dir}, so it counts as compacted: {damage}");
-        }
-        _ => error!(
-            "No replica has a sound copy of what is damaged in {dir}: {damage}. The files stay, and \
-             consumers and new replicas stop there. Restore the file, let consumers go on at offset \
-             {after}, or stop the node and run `ottla storage verify --discard-damaged`"
-        ),
-    }
-    log.give_up(damage)
 }

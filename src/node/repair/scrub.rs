@@ -53,7 +53,7 @@ async fn check_log(partition: &Partition, pace: &mut Pace) {
     while let Some(mut check) = with_log(partition, |log| begin(log, next)).flatten() {
         next = check.base() + 1;
         check.bypasses_cache = true;
-        let failure = read(&mut check, pace).await.err();
+        let failure = pace.run(&mut check).await.err();
         with_log(partition, |log| match failure {
             // Only a failed request takes a log directory offline.
             Some(error) if log.is_current(&check) => log.note_unreadable(check.base(), &error),
@@ -63,14 +63,6 @@ async fn check_log(partition: &Partition, pace: &mut Pace) {
     }
 }
 
-async fn read(check: &mut SegmentCheck, pace: &mut Pace) -> std::io::Result<()> {
-    pace.spend(SEGMENT_BYTES).await;
-    while let Some(bytes) = check.step()? {
-        pace.spend(bytes).await;
-    }
-    Ok(())
-}
-
 /// Enforces `ottla.log.verify.bytes.per.second`.
 struct Pace {
     per_second: f64,
@@ -78,11 +70,16 @@ struct Pace {
 }
 
 impl Pace {
-    async fn spend(&mut self, bytes: u64) {
-        next_step().await;
-        self.owed += Duration::from_secs_f64(bytes as f64 / self.per_second);
-        if self.owed >= SHORTEST_PAUSE {
-            sleep(std::mem::take(&mut self.owed)).await;
+    async fn run(&mut self, check: &mut SegmentCheck) -> std::io::Result<()> {
+        let mut read = Some(SEGMENT_BYTES);
+        while let Some(bytes) = read {
+            next_step().await;
+            self.owed += Duration::from_secs_f64(bytes as f64 / self.per_second);
+            if self.owed >= SHORTEST_PAUSE {
+                sleep(std::mem::take(&mut self.owed)).await;
+            }
+            read = check.step()?;
         }
+        Ok(())
     }
 }

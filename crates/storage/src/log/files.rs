@@ -127,6 +127,14 @@ impl Folder {
         outcome
     }
 
+    /// Deletes a file that can be derived again, if it exists.
+    pub fn delete_derived(&self, name: &str) -> io::Result<()> {
+        match self.changed(self.files.disk().delete_file(&self.path.join(name), Order::Derived)) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+            other => other,
+        }
+    }
+
     /// Number of such operations; never 0.
     pub fn changes(&self) -> u64 {
         self.changes.load(Ordering::Acquire)

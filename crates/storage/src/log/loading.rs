@@ -156,7 +156,10 @@ impl Loader {
         loader.report.lacks_end = reached > Some(log_end);
         let disputed = std::mem::take(&mut loader.disputed);
         let (mut log, report) = loader.into_log(log_end, topic_id)?;
-        disputed.into_iter().try_for_each(|base| log.examine_epochs(base))?;
+        disputed
+            .into_iter()
+            .try_for_each(|base| log.examine_epochs(base))
+            .map_err(io::Error::other)?;
         missing.into_iter().try_for_each(|base| log.note_missing_segment(base))?;
         Ok((log, report))
     }

@@ -10,6 +10,7 @@ use tracing::{error, warn};
 
 use super::Examination;
 use super::segments::{controls, may_follow};
+use crate::log::damage::check::are_sound;
 use crate::log::{Log, LogError, ReadError};
 use crate::raft::metadata_log::{OpenError, newest_snapshot, open_log};
 use crate::raft::node::{LogView as _, Position};
@@ -88,6 +89,7 @@ impl Shared {
             return Ok(None);
         }
         let slice = state.log.read(from, end, max_bytes, true);
+        let epochs = state.log.epochs().clone();
         drop(state);
         let bytes = match slice.map(|slice| slice.read()) {
             Ok(Ok(bytes)) => Some(bytes),
@@ -96,8 +98,7 @@ impl Shared {
             Err(ReadError::Log(LogError::Corrupt { .. })) => None,
             Err(error) => return Err(error.into()),
         };
-        let bytes = bytes.filter(|bytes| is_sequence(bytes, from));
-        Ok(bytes.filter(|bytes| has_epochs_of(&self.state.lock().log, bytes)))
+        Ok(bytes.filter(|bytes| are_sound(bytes, from, &epochs)))
     }
 
     /// True if a suspicion should be settled now.
@@ -154,30 +155,6 @@ impl Shared {
     }
 }
 
-fn is_sound(batch: &BatchView<'_>) -> bool {
-    batch.header().magic == MAGIC_V2 && batch.check_crc().is_ok()
-}
-
-/// True for sound batches without gaps, the first of which has the offset `from`.
-fn is_sequence(bytes: &[u8], from: Offset) -> bool {
-    let mut next = None;
-    let all = batches(bytes).all(|batch| {
-        let Some(batch) = batch.ok().filter(is_sound) else { return false };
-        let offsets = batch.header().base_offset..batch.header().next_offset();
-        next.replace(offsets.end)
-            .map_or_else(|| offsets.contains(&from), |next| next == offsets.start)
-    });
-    all && next.is_some()
-}
-
-/// True if the batches have the epochs that the log remembers.
-fn has_epochs_of(log: &Log, bytes: &[u8]) -> bool {
-    batches(bytes).flatten().all(|batch| {
-        let header = batch.header();
-        log.epochs().epoch_for_offset(header.last_offset()) == Some(header.leader_epoch)
-    })
-}
-
 /// The length of the first batches in a leader's response that are sound and continue the log.
 pub(in crate::raft) fn sound_prefix(log: &Log, bytes: &[u8]) -> usize {
     let mut next = log.log_end_offset();
@@ -185,7 +162,8 @@ pub(in crate::raft) fn sound_prefix(log: &Log, bytes: &[u8]) -> usize {
     let mut len = 0;
     for batch in batches(bytes) {
         let continues = |batch: &BatchView<'_>| {
-            is_sound(batch)
+            batch.header().magic == MAGIC_V2
+                && batch.check_crc().is_ok()
                 && batch.header().base_offset == next
                 && epoch
                     .is_none_or(|it| may_follow(it, batch.header().leader_epoch, &controls(batch)))

@@ -5,7 +5,6 @@
 
 use std::collections::VecDeque;
 use std::io;
-use std::sync::Arc;
 
 use super::abort_check::AbortCheck;
 use super::epochs::{dispute, is_disputed};
@@ -14,12 +13,12 @@ use super::walk::{PAGE, SegmentWalk, WalkedBatch};
 use super::{Damage, DamageKind, Trust};
 use crate::log::epochs::Epochs;
 use crate::log::file_names::{FileKind, segment_file};
-use crate::log::files::Folder;
 use crate::log::offset_index::OffsetPosition;
 use crate::log::producer_files::read_snapshot;
 use crate::log::segment::Segment;
 use crate::log::time_index::TimestampOffset;
 use crate::log::{Log, LogError, Ticket};
+use crate::records::batch::batches;
 use crate::sys::disk::is_exhaustion;
 use crate::sys::page_cache::OnMiss;
 use crate::types::{Offset, ProducerId, SortedMap, Timestamp};
@@ -56,20 +55,12 @@ pub struct Findings {
     largest: Option<TimestampOffset>,
 }
 
-impl Findings {
-    /// True if nothing is wrong.
-    pub fn is_empty(&self) -> bool {
-        self.damage.is_empty() && self.dispute.is_none() && self.wrong_indexes.is_empty()
-    }
-}
-
 /// The check of one segment.
 #[derive(Debug)]
 pub struct SegmentCheck {
-    folder: Arc<Folder>,
     /// With file handles of its own.
-    segment: Segment,
-    around: Surroundings,
+    pub(super) segment: Segment,
+    pub(super) around: Surroundings,
     /// `None` in a stopped node.
     ticket: Option<Ticket>,
     /// It reads from the disk itself, and leaves the page cache as it is.
@@ -93,21 +84,9 @@ struct Reading {
 }
 
 impl SegmentCheck {
-    pub(in crate::log) fn new(
-        folder: &Arc<Folder>,
-        segment: Segment,
-        around: Surroundings,
-    ) -> Self {
-        let (folder, findings) = (Arc::clone(folder), Findings::default());
-        Self {
-            folder,
-            segment,
-            around,
-            ticket: None,
-            bypasses_cache: false,
-            reading: None,
-            findings,
-        }
+    pub(super) fn new(segment: Segment, around: Surroundings) -> Self {
+        let findings = Findings::default();
+        Self { segment, around, ticket: None, bypasses_cache: false, reading: None, findings }
     }
 
     /// The base offset of the segment.
@@ -143,15 +122,16 @@ impl SegmentCheck {
         Ok(Some(read))
     }
 
-    /// Does all steps.
+    /// Does all steps, from the first one on.
     pub fn run(&mut self) -> io::Result<&Findings> {
+        (self.reading, self.findings) = (None, Findings::default());
         while self.step()?.is_some() {}
         Ok(&self.findings)
     }
 
     fn begin(&self) -> io::Result<Box<Reading>> {
         let (segment, base) = (&self.segment, self.base());
-        let mut walk = SegmentWalk::new(segment.file()?, segment.size(), base, self.around.end);
+        let mut walk = segment.walk(self.around.end)?;
         walk.bypasses_cache = self.bypasses_cache;
         let start = self.open_transactions()?.map(|open| (base, open));
         let aborts = unless_damaged(segment.aborted().entries())?;
@@ -172,7 +152,7 @@ impl SegmentCheck {
         if self.base() < self.around.cleaned_to {
             return Ok(None);
         }
-        let entries = unless_damaged(read_snapshot(&self.folder, self.base()))?.flatten();
+        let entries = unless_damaged(read_snapshot(self.segment.folder(), self.base()))?.flatten();
         let entries = entries.or_else(|| (self.base() == Offset::ZERO).then(Vec::new));
         Ok(entries.map(|entries| {
             entries.iter().filter_map(|it| Some((it.producer_id, it.transaction_start?))).collect()
@@ -234,6 +214,19 @@ impl Reading {
     }
 }
 
+/// True if a read from `from` has returned batches without a gap, with right checksums and epochs.
+pub fn are_sound(bytes: &[u8], from: Offset, epochs: &Epochs) -> bool {
+    let mut next = None;
+    let all = batches(bytes).all(|batch| {
+        let Some(batch) = batch.ok().filter(|it| it.check_crc().is_ok()) else { return false };
+        let header = batch.header();
+        let offsets = header.base_offset..header.next_offset();
+        next.replace(offsets.end).map_or_else(|| offsets.contains(&from), |it| it == offsets.start)
+            && epochs.epoch_for_offset(header.last_offset()) == Some(header.leader_epoch)
+    });
+    all && next.is_some()
+}
+
 /// `None` if a file is missing, too short, or has invalid contents.
 pub(in crate::log) fn unless_damaged<T>(read: io::Result<T>) -> io::Result<Option<T>> {
     use io::ErrorKind::{InvalidData, NotFound, UnexpectedEof};
@@ -259,7 +252,7 @@ impl Log {
         let view = segment.stored_view(&self.folder, self.clock.wall());
         Some(SegmentCheck {
             ticket: Some(self.ticket([segment])),
-            ..SegmentCheck::new(&self.folder, view, around)
+            ..SegmentCheck::new(view, around)
         })
     }
 
@@ -299,7 +292,7 @@ impl Log {
         });
         self.add_damage(base, findings.damage);
         if findings.dispute.is_some() {
-            self.examine_epochs(base).map_err(|error| self.explain(error))?;
+            self.examine_epochs(base)?;
         }
         if findings.wrong_indexes.is_empty() {
             return Ok(());

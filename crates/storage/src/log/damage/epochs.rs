@@ -17,6 +17,9 @@ use crate::records::batch::{BatchHeader, LOG_OVERHEAD, MAGIC_V2};
 use crate::sys::page_cache::OnMiss;
 use crate::types::{LeaderEpoch, Offset};
 
+/// Maximum number of batches that are corrected under the lock. The next check finds the others.
+const MAX_CORRECTIONS: usize = 10_000;
+
 /// Batches with the same epoch.
 #[derive(Clone, Copy, Debug)]
 struct Run {
@@ -151,27 +154,14 @@ impl Log {
         Ok(None)
     }
 
-    /// Passes the disputed batches of the segment at `base` to `visit`.
-    fn disputed(
-        &self,
-        base: Offset,
-        visit: &mut dyn FnMut(&BatchAt) -> ControlFlow<()>,
-    ) -> io::Result<()> {
-        let Some(segment) = self.segment(base) else { return Ok(()) };
-        let scanned =
-            segment.scan(0, OnMiss::Wait, |at| match is_disputed(self.epochs(), &at.header) {
-                true => visit(at),
-                false => ControlFlow::Continue(()),
-            });
-        unless_damaged(scanned).map(drop)
-    }
-
-    fn first_two_disputed(&self, base: Offset) -> io::Result<Vec<BatchAt>> {
+    /// The first disputed batches of the segment at `base`, at most `limit`.
+    fn disputed(&self, base: Offset, limit: usize) -> io::Result<Vec<BatchAt>> {
         let mut found = Vec::new();
-        self.disputed(base, &mut |at| {
-            found.push(*at);
-            if found.len() < 2 { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
-        })?;
+        let Some(segment) = self.segment(base) else { return Ok(found) };
+        unless_damaged(segment.scan(0, OnMiss::Wait, |at| {
+            found.extend(is_disputed(self.epochs(), &at.header).then_some(*at));
+            if found.len() < limit { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+        }))?;
         Ok(found)
     }
 
@@ -184,26 +174,26 @@ impl Log {
 
     /// Looks for disputed batches in the segment at `base`. Only a single one at the border of two
     /// epochs is left for [`Self::settle_epochs`], because other replicas must say where that is.
-    pub(in crate::log) fn examine_epochs(&mut self, base: Offset) -> io::Result<()> {
-        let found = self.first_two_disputed(base)?;
+    pub fn examine_epochs(&mut self, base: Offset) -> Result<(), LogError> {
+        let found = self.disputed(base, 2).map_err(|error| self.explain(error))?;
         let Some(BatchAt { position, header }) = found.first() else { return Ok(()) };
         self.add_damage(base, vec![dispute(base, *position, header)]);
         let possible = self.possible_epochs(header);
         let is_certain = !possible.contains(&header.leader_epoch)
             && self.epochs().epoch_for_offset(header.last_offset()) == Some(*possible.end());
-        if is_certain || found.len() > 1 { self.correct_epochs(base) } else { Ok(()) }
+        self.settle_epochs(base, &[], is_certain || found.len() > 1)
     }
 
-    /// Decides about a disputed batch. `copies` are the batches that other replicas have at its offset.
-    /// Unless one of them decides, it waits until `has_all`.
+    /// Decides about the disputed batches of the segment at `base`. `copies` are the batches that other
+    /// replicas have in place of the first one. Unless one of them decides, it waits until `has_all`.
     pub fn settle_epochs(
         &mut self,
-        damage: &Damage,
+        base: Offset,
         copies: &[BatchHeader],
         has_all: bool,
     ) -> Result<(), LogError> {
         self.check_online()?;
-        let found = self.first_two_disputed(damage.base).map_err(|error| self.explain(error))?;
+        let found = self.disputed(base, 1).map_err(|error| self.explain(error))?;
         let witness = found.first().and_then(|BatchAt { position, header: own }| {
             let (known, possible) =
                 (self.epochs().epoch_for_offset(own.last_offset()), self.possible_epochs(own));
@@ -220,24 +210,20 @@ impl Log {
         if witness.is_none() && !has_all && !found.is_empty() {
             return Ok(());
         }
-        let written =
-            witness.map_or(Ok(()), |(at, epoch)| self.write_epoch(damage.base, at, epoch));
-        written.and_then(|()| self.correct_epochs(damage.base)).map_err(|error| self.broken(error))
+        let written = witness.map_or(Ok(()), |(at, epoch)| self.write_epoch(base, at, epoch));
+        written.and_then(|()| self.correct_epochs(base)).map_err(|error| self.broken(error))
     }
 
     /// Derives the epochs anew, and gives them to the batches of the segment at `base` that have lost.
     fn correct_epochs(&mut self, base: Offset) -> io::Result<()> {
         self.rewinds += 1;
         self.rebuild_epochs()?;
-        let (mut written, mut count) = (Ok(()), 0_u64);
-        self.disputed(base, &mut |at| {
-            let epoch = self.epochs().epoch_for_offset(at.header.last_offset());
-            written = epoch.map_or(Ok(()), |epoch| self.write_epoch(base, at.position, epoch));
-            count += 1;
-            if written.is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
-        })?;
-        written?;
-        tracing::warn!(dir = %self.dir().display(), %base, outvoted_batches = count, "corrected leader epochs");
+        let outvoted = self.disputed(base, MAX_CORRECTIONS)?;
+        for BatchAt { position, header } in &outvoted {
+            let epoch = self.epochs().epoch_for_offset(header.last_offset());
+            epoch.map_or(Ok(()), |epoch| self.write_epoch(base, *position, epoch))?;
+        }
+        tracing::warn!(dir = %self.dir().display(), %base, outvoted = outvoted.len(), "corrected leader epochs");
         let Some(segment) = self.segment_mut(base) else { return Ok(()) };
         segment.sync_batches()?;
         for damage in segment.damage().to_vec().iter().filter(|it| !it.is_unreadable()) {

@@ -11,7 +11,6 @@ use crate::log::files::Folder;
 use crate::log::loading::segment_files;
 use crate::log::{Log, LogError};
 use crate::sys::disk::{read_small_file, replace_file};
-use crate::sys::removal::Order;
 use crate::types::Offset;
 
 /// The name of the file, which Kafka ignores.
@@ -86,8 +85,8 @@ impl KnownGaps {
         let text: String = all.iter().map(|gap| format!("{} {}\n", gap.start, gap.end)).collect();
         if !all.is_empty() {
             replace_file(disk, &path, text.as_bytes())?;
-        } else if disk.exists(&path) {
-            disk.delete_file(&path, Order::Derived)?;
+        } else {
+            folder.delete_derived(GAP_CHECKPOINT)?;
         }
         self.0 = all;
         Ok(())
@@ -132,19 +131,13 @@ impl Log {
 
     /// Removes the indexes of missing segments with these base offsets. If the segments there are
     /// `all_new`, they have none of their own yet.
-    pub(in crate::log) fn remove_orphans(
-        &self,
-        bases: Range<Offset>,
-        all_new: bool,
-    ) -> io::Result<()> {
+    pub(super) fn remove_orphans(&self, bases: Range<Offset>, all_new: bool) -> io::Result<()> {
         let disk = self.folder.files.disk();
         for file in segment_files(&disk.list(&self.folder.path)?).into_keys() {
             let is_index = !matches!(file.kind, FileKind::Log | FileKind::ProducerSnapshot);
             let is_orphan = all_new || self.segment(file.offset).is_none();
             if is_index && is_orphan && file.phase == Phase::Live && bases.contains(&file.offset) {
-                self.folder.changed(
-                    disk.delete_file(&self.folder.path.join(file.name()), Order::Derived),
-                )?;
+                self.folder.delete_derived(&file.name())?;
             }
         }
         Ok(())

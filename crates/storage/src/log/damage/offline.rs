@@ -14,7 +14,7 @@ use crate::log::files::{Folder, OpenFiles};
 use crate::log::loading::{group_files, missing_segments, segment_files};
 use crate::log::segment::{Segment, SegmentFiles};
 use crate::log::side_files::EpochFile;
-use crate::sys::removal::{Finding, Order};
+use crate::sys::removal::Finding;
 use crate::types::{Offset, Timestamp};
 
 /// What the checkpoints of its directory say about a log.
@@ -46,7 +46,7 @@ pub fn check_folder(
     discards: bool,
 ) -> io::Result<OfflineReport> {
     let folder = Folder::new(files, dir.to_owned());
-    let (disk, entries) = (files.disk(), files.disk().list(dir)?);
+    let entries = files.disk().list(dir)?;
     let mut listed = segment_files(&entries);
     // The next start completes an interrupted compaction, whose originals may be gone already.
     let is_swapping = listed.keys().any(|file| file.phase == Phase::Swap);
@@ -71,7 +71,7 @@ pub fn check_folder(
             epochs: epochs.clone(),
         };
         let open = || Segment::open(&folder, *base, lens, Timestamp::NONE);
-        let mut findings = SegmentCheck::new(&folder, open(), around).run()?.clone();
+        let mut findings = SegmentCheck::new(open(), around).run()?.clone();
         leave_to_recovery(&mut findings, lens, end, known);
         if end.is_none() && findings.end < known.synced && findings.damage.is_empty() {
             report.findings.push(Damage::gap(&open(), findings.end..known.synced).to_string());
@@ -84,7 +84,8 @@ pub fn check_folder(
         {
             findings.damage.push(Damage::gap(&open(), *first..end));
         }
-        let is_first = !is_marked && !findings.is_empty();
+        let is_sound = findings.damage.is_empty() && findings.wrong_indexes.is_empty();
+        let is_first = !is_marked && !is_sound;
         is_marked |= is_first;
         report.bytes += lens.log;
         report
@@ -100,11 +101,9 @@ pub fn check_folder(
                 gaps.add(&folder, last.offsets.clone())?;
             }
         }
-        let index = |lost: &Offset| dir.join(segment_file(*lost, FileKind::OffsetIndex));
-        missing
-            .iter()
-            .filter(|_| discards)
-            .try_for_each(|it| disk.delete_file(&index(it), Order::Derived))?;
+        for lost in missing.iter().filter(|_| discards) {
+            folder.delete_derived(&segment_file(*lost, FileKind::OffsetIndex))?;
+        }
         findings.damage.retain(|it| it.kind == DamageKind::Corrupt);
         if discards && !findings.damage.is_empty() {
             discard(&folder, &open(), &findings.damage)?;
@@ -140,19 +139,15 @@ fn discard(folder: &Arc<Folder>, original: &Segment, damage: &[Damage]) -> io::R
     let mut position = 0;
     let end = original.size()..original.size();
     for bytes in damage.iter().map(|damage| &damage.bytes).chain([&end]) {
-        original.read_pages(position..bytes.start, |page| copy.append_unindexed(page))?;
+        copy.append_from(original, position..bytes.start)?;
         original.copy_aside(bytes.clone(), Finding::Damage)?;
         position = bytes.end;
     }
     copy.sync_batches()?;
-    let disk = folder.files.disk();
     // Without them, Kafka rebuilds the indexes, too.
     for kind in [FileKind::OffsetIndex, FileKind::TimeIndex] {
-        let index = folder.path.join(segment_file(original.base(), kind));
-        if disk.exists(&index) {
-            disk.delete_file(&index, Order::Derived)?;
-        }
+        folder.delete_derived(&segment_file(original.base(), kind))?;
     }
     copy.rename(Phase::Live)?;
-    disk.sync_dir(&folder.path)
+    folder.files.disk().sync_dir(&folder.path)
 }

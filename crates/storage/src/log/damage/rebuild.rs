@@ -13,7 +13,6 @@ use crate::log::files::Folder;
 use crate::log::producer_files::ProducerFiles;
 use crate::log::recovery::{Rebuild, replay_segment};
 use crate::sys::disk::{read_small_file, replace_file};
-use crate::sys::removal::Order;
 use crate::types::Offset;
 
 /// The name of the marker's file, which Kafka ignores.
@@ -115,20 +114,11 @@ impl Log {
         self.epochs.file_to_sync(&mut files)?;
         files.iter().try_for_each(|file| file.sync())?;
         self.sync_names()?;
-        let removed = self
-            .folder
-            .files
-            .disk()
-            .delete_file(&self.folder.path.join(REPAIR_MARKER), Order::Derived);
-        self.folder.changed(removed)
+        self.folder.delete_derived(REPAIR_MARKER)
     }
 
     /// Rebuilds the indexes of the segments from `first` to `last`. This reads them under the lock.
-    pub(in crate::log) fn rebuild_indexes(
-        &mut self,
-        first: Offset,
-        last: Offset,
-    ) -> io::Result<()> {
+    pub(super) fn rebuild_indexes(&mut self, first: Offset, last: Offset) -> io::Result<()> {
         // A crash must not leave an index that is half written.
         let is_marked = self.incomplete.is_some();
         self.mark_incomplete(first)?;

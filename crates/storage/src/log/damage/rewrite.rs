@@ -9,9 +9,11 @@ use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use tracing::{error, warn};
+
+use super::check::SegmentCheck;
 use super::walk::PAGE;
 use super::{Damage, DamageKind, Stage, Trust};
-use crate::log::epochs::Epochs;
 use crate::log::file_names::{DirectoryState, PartitionDirectory};
 use crate::log::files::Folder;
 use crate::log::segment::Segment;
@@ -40,20 +42,16 @@ pub struct Rewrite {
     pub cost: u64,
     /// It replaces all closed segments, and copies nothing from them.
     pub is_whole: bool,
-    /// The last of the segments that it replaces.
-    pub(super) original: Segment,
-    /// The log when it began.
-    pub(super) epochs: Epochs,
-    pub(super) log_start: Offset,
-    /// `None` if no replica has compacted the log.
-    pub(super) compacted_before: Option<Offset>,
+    /// Of the last of the segments that it replaces.
+    pub(super) check: SegmentCheck,
+    pub(super) is_compacted: bool,
     /// The holes that follow its last one without a batch in between.
     pub(super) next_holes: Range<Offset>,
     folder: Arc<Folder>,
     _writer: Arc<()>,
-    earlier: Vec<Segment>,
-    /// The base offset of the next segment.
-    end: Offset,
+    /// The offsets and the size of all of them.
+    offsets: Range<Offset>,
+    size: u64,
     now: Timestamp,
     /// Fetched batches that would exceed it begin another segment.
     segment_bytes: u64,
@@ -71,26 +69,20 @@ pub struct Rewrite {
 impl Rewrite {
     /// Reads the segment again, from memory and from the disk, and returns the suspect damage that is
     /// in neither.
-    pub fn refuted(&self) -> io::Result<Vec<Damage>> {
+    pub fn refuted(&mut self) -> io::Result<Vec<Damage>> {
         let mut unseen = self.damage.clone();
         unseen.retain(|damage| damage.stage == Stage::Suspect);
         for bypasses_cache in [false, true] {
-            if unseen.is_empty() {
-                break;
+            if !unseen.is_empty() {
+                self.check.bypasses_cache = bypasses_cache;
+                let found = self.check.run()?;
+                unseen.retain(|Damage { bytes, offsets, .. }| {
+                    let overlaps =
+                        |it: &Damage| it.bytes.start < bytes.end && bytes.start < it.bytes.end;
+                    !found.damage.iter().any(overlaps)
+                        && (!bytes.is_empty() || found.end >= offsets.end)
+                });
             }
-            let (mut walk, mut reached) =
-                (self.original.walk(Some(self.end))?, self.original.base());
-            walk.bypasses_cache = bypasses_cache;
-            while let Some(batch) = walk.next()? {
-                reached = batch.facts.header.next_offset();
-            }
-            unseen.retain(|Damage { bytes, offsets, .. }| match bytes.is_empty() {
-                true => reached >= offsets.end,
-                false => walk
-                    .damaged()
-                    .iter()
-                    .all(|it| it.bytes.end <= bytes.start || bytes.end <= it.bytes.start),
-            });
         }
         Ok(unseen)
     }
@@ -102,14 +94,15 @@ impl Rewrite {
         let size = last.map_or(0, Segment::size);
         let is_full = size > 0 && size + header.total_len as u64 > self.segment_bytes;
         let is_far = last.is_some_and(|last| !last.fits(header.last_offset()));
-        if damage.bytes.end == self.original.size() && (is_full || is_far) {
+        if damage.bytes.end == self.check.segment.size() && (is_full || is_far) {
             // As in a roll, the new segment begins where the last one ends.
             let end = self.patched_to.max(damage.offsets.start).min(header.base_offset);
             let base = if is_far { header.base_offset } else { end };
             self.written.push(Segment::create_cleaned(&self.folder, base, self.now)?);
         }
         self.patched_to = header.next_offset();
-        self.write(batch.bytes())
+        self.reserve(header.total_len as u64)?;
+        self.written.last_mut().map_or(Ok(()), |last| last.append_unindexed(batch.bytes()))
     }
 
     /// The batches since the last patch replace `damage`, or are its first ones.
@@ -133,12 +126,12 @@ impl Rewrite {
 
     /// Copies the rest, keeps the damaged bytes, and makes the new files durable.
     pub fn finish(&mut self) -> io::Result<()> {
-        self.copy_until(self.original.size())?;
+        self.copy_until(self.check.segment.size())?;
         for Damage { bytes, .. } in self.replaced.clone() {
             self.reserve(bytes.end - bytes.start)?;
-            self.original.copy_aside(bytes, Finding::Damage)?;
+            self.check.segment.copy_aside(bytes, Finding::Damage)?;
         }
-        let modified = self.original.file()?.modified()?;
+        let modified = self.check.segment.file()?.modified()?;
         self.written.iter().try_for_each(|segment| {
             segment.file()?.set_modified(modified)?;
             segment.sync_batches()
@@ -150,8 +143,8 @@ impl Rewrite {
         self.written.drain(..).for_each(|mut segment| drop(segment.remove(Order::Derived)));
     }
 
-    fn base(&self) -> Offset {
-        self.earlier.first().unwrap_or(&self.original).base()
+    pub fn base(&self) -> Offset {
+        self.offsets.start
     }
 
     fn copy_until(&mut self, end: u64) -> io::Result<()> {
@@ -159,18 +152,13 @@ impl Rewrite {
             self.written.push(Segment::create_cleaned(&self.folder, self.base(), self.now)?);
             self.note_end();
         }
-        while self.copied < end {
-            let len = usize::try_from(end - self.copied).unwrap_or(PAGE).min(PAGE);
-            self.write(&self.original.file()?.read_to_end_at(self.copied, len)?)?;
-            self.copied += len as u64;
+        self.reserve(end.saturating_sub(self.copied))?;
+        if let Some(last) = self.written.last_mut().filter(|_| self.copied < end) {
+            last.append_from(&self.check.segment, self.copied..end)?;
+            self.copied = end;
             self.note_end();
         }
         Ok(())
-    }
-
-    fn write(&mut self, bytes: &[u8]) -> io::Result<()> {
-        self.reserve(bytes.len() as u64)?;
-        self.written.last_mut().map_or(Ok(()), |last| last.append_unindexed(bytes))
     }
 
     /// Fails before it would exceed its share of the free space, which others use up, too.
@@ -178,15 +166,14 @@ impl Rewrite {
         if self.cost + bytes > self.reserved {
             let taken: u64 = self.written.iter().map(Segment::size).sum();
             let free = taken + self.folder.files.disk().space(&self.folder.path)?.1;
-            let size = (taken + bytes)
-                .max(self.earlier.iter().chain([&self.original]).map(Segment::size).sum());
+            let size = self.size.max(taken + bytes);
             let parts = if self.is_whole { LASTING_SHARE_OF_SPACE } else { SHARE_OF_SPACE };
             if size > free / parts {
                 let needed = size.saturating_mul(parts);
                 let reason = format!("it needs {needed} free bytes, and the disk has {free}");
                 return Err(io::Error::new(io::ErrorKind::StorageFull, reason));
             }
-            self.reserved = self.cost + (free / parts - taken).min(PAGE as u64);
+            self.reserved = self.cost + (free / parts - taken).min(bytes + PAGE as u64);
         }
         self.cost += bytes;
         Ok(())
@@ -224,41 +211,38 @@ impl Log {
             .rewrite_of(base..base + 1, holes.into_iter().filter(|it| it.base == base).collect()))
     }
 
-    /// Begins to replace all closed segments. Its one damage stands for all their offsets.
-    pub fn begin_whole_rewrite(&self) -> Option<Rewrite> {
-        let offsets = self.first_base()..self.active.base();
+    /// Begins to replace all closed segments. Its one damage stands for all their offsets. `confirmed`
+    /// is the ticket for the damage that calls for it.
+    pub fn begin_whole_rewrite(&self, confirmed: &Ticket) -> Option<Rewrite> {
+        let offsets = self.honours(confirmed).then(|| self.first_base()..self.active.base())?;
         let gap = Damage::gap(self.closed.values().next_back()?, offsets.clone());
         let all = Damage { kind: DamageKind::Corrupt, stage: Stage::Confirmed, ..gap };
         let mut rewrite = self.rewrite_of(offsets, vec![all])?;
-        (rewrite.is_whole, rewrite.copied) = (true, rewrite.original.size());
+        (rewrite.is_whole, rewrite.copied) = (true, rewrite.check.segment.size());
         Some(rewrite)
     }
 
     fn rewrite_of(&self, bases: Range<Offset>, damage: Vec<Damage>) -> Option<Rewrite> {
-        let now = self.clock.wall();
-        let views = self.closed.range(bases).map(|(_, segment)| segment.view(&self.folder, now));
-        let mut earlier: Vec<_> = views.collect();
-        let (ticket, original) = (self.ticket(&earlier), earlier.pop()?);
+        let originals = || self.closed.range(bases.clone()).map(|(_, segment)| &**segment);
+        let check = self.begin_check(originals().next_back()?.base())?;
         let end = damage.last()?.offsets.end;
         let extend =
             |end, hole: &Damage| if hole.offsets.start == end { hole.offsets.end } else { end };
         Some(Rewrite {
-            ticket,
+            ticket: self.ticket(originals()),
             damage,
             replaced: Vec::new(),
             shortened: Vec::new(),
             cost: 0,
             is_whole: false,
-            end: self.segments_from(original.base()).next()?.1,
-            original,
-            epochs: self.epochs().clone(),
-            log_start: self.log_start,
-            compacted_before: self.may_be_compacted().then(|| self.compacted_before()),
+            offsets: bases.start..check.around.end?,
+            size: originals().map(Segment::size).sum(),
+            check,
+            is_compacted: self.may_be_compacted(),
             next_holes: end..self.segments().flat_map(Segment::holes).fold(end, extend),
             folder: Arc::clone(&self.folder),
             _writer: self.folder.add_writer(),
-            earlier,
-            now,
+            now: self.clock.wall(),
             segment_bytes: self.config.segment_bytes.min(i32::MAX as u64),
             copied: 0,
             written: Vec::new(),
@@ -278,10 +262,7 @@ impl Log {
             *damage = confirmed;
         }
         let Some(first) = refuted.first() else { return Ok(true) };
-        tracing::warn!(
-            "{} reads as sound now, and is left as it is: {first}",
-            self.dir().display()
-        );
+        warn!("{} reads as sound now, and is left as it is: {first}", self.dir().display());
         let rebuilt = self.rebuild_indexes(base, base).and_then(|()| self.settle_damage());
         rebuilt.map(|()| false).map_err(|error| self.broken(error))
     }
@@ -310,7 +291,7 @@ impl Log {
     }
 
     fn replace_by(&mut self, rewrite: &mut Rewrite) -> io::Result<()> {
-        let (first, end) = (rewrite.base(), rewrite.end);
+        let Range { start: first, end } = rewrite.offsets;
         let last = rewrite.written.last().map_or(first, Segment::base);
         let mut left = self.segment(first).map_or_else(Vec::new, |it| it.damage().to_vec());
         left.retain(|it| {
@@ -354,12 +335,28 @@ impl Log {
         }
         self.marks.set_uncleanable(false);
         self.settle_damage()?;
-        if has_dispute { self.examine_epochs(first) } else { Ok(()) }
+        if has_dispute { self.examine_epochs(first).map_err(io::Error::other) } else { Ok(()) }
     }
 
     /// Applies that no replica has the batches for a hole. A gap is accepted, and a torn hole becomes
     /// lasting damage.
     pub fn give_up(&mut self, damage: &Damage) -> Result<(), LogError> {
+        let (dir, after) = (self.dir().display(), damage.offsets.end);
+        match damage.kind {
+            DamageKind::Gap if self.is_loss(damage) => {
+                error!("No replica has what is missing in {dir}, so consumers skip it: {damage}");
+            }
+            DamageKind::Gap => {
+                warn!(
+                    "No replica has what is missing in {dir}, so it counts as compacted: {damage}"
+                );
+            }
+            _ => error!(
+                "No replica has a sound copy of what is damaged in {dir}: {damage}. The files stay, \
+                 and consumers and new replicas stop there. Restore the file, let consumers go on at \
+                 offset {after}, or stop the node and run `ottla storage verify --discard-damaged`"
+            ),
+        }
         let Some(segment) = self.segment_mut(damage.base) else { return Ok(()) };
         let lasting = Damage { kind: DamageKind::Corrupt, stage: Stage::NoCopy, ..damage.clone() };
         segment.update_damage(damage, Some(&lasting).filter(|_| damage.kind != DamageKind::Gap));
@@ -381,7 +378,7 @@ impl Log {
     /// set aside. False if there is no such hole.
     pub fn cut_at_torn(&mut self) -> Result<bool, LogError> {
         let Some(torn) = self.first_torn().cloned() else { return Ok(false) };
-        tracing::warn!(dir = %self.folder.path.display(), "No replica has what a crash has taken, so the log ends there: {torn}");
+        warn!(dir = %self.folder.path.display(), "No replica has what a crash has taken, so the log ends there: {torn}");
         // From the end, so that a crash leaves no other hole.
         let rest: Vec<_> = self.segments_from(torn.base).map(|(segment, _)| segment).collect();
         let kept = rest.iter().rev().try_for_each(|segment| match segment.base() == torn.base {

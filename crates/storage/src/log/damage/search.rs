@@ -50,10 +50,11 @@ impl<'a> Search<'a> {
     pub fn new(rewrite: &'a mut Rewrite, damage: &'a Damage) -> io::Result<Self> {
         let len = (damage.bytes.end - damage.bytes.start).min(MAX_COMPARED_BYTES);
         let len = usize::try_from(len).unwrap_or(0);
-        let damaged = rewrite.original.file()?.read_to_end_at(damage.bytes.start, len)?;
+        let damaged = rewrite.check.segment.file()?.read_to_end_at(damage.bytes.start, len)?;
         let (end, holes) = (damage.offsets.end, &rewrite.next_holes);
         let anchor = if end == holes.start { holes.end } else { end };
-        let (next, identified) = (damage.offsets.start.max(rewrite.log_start), Vec::new());
+        let (next, identified) =
+            (damage.offsets.start.max(rewrite.check.around.log_start), Vec::new());
         Ok(Self { rewrite, damage, next, anchor, damaged, identified, bytes: 0, has_gaps: false })
     }
 
@@ -63,7 +64,7 @@ impl<'a> Search<'a> {
 
     /// True if batches after a gap can be taken before all replicas have responded.
     pub fn expects_gaps(&self) -> bool {
-        self.is_compacted() && self.damage.kind != DamageKind::Gap
+        self.rewrite.is_compacted && self.damage.kind != DamageKind::Gap
     }
 
     /// True if it replaces whole segments, whose history all replicas share.
@@ -73,7 +74,7 @@ impl<'a> Search<'a> {
 
     /// The leader epoch that the log has for an offset.
     pub fn epoch_at(&self, offset: Offset) -> Option<LeaderEpoch> {
-        self.rewrite.epochs.epoch_for_offset(offset)
+        self.rewrite.check.around.epochs.epoch_for_offset(offset)
     }
 
     /// Batches with the same offset and epoch are the same (KIP-101).
@@ -94,7 +95,7 @@ impl<'a> Search<'a> {
             let is_in_order = match len {
                 // The log can start within its first batch.
                 0 => first >= offsets.start && header.last_offset() >= next,
-                _ => first == next || first > next && self.is_compacted(),
+                _ => first == next || first > next && self.rewrite.is_compacted,
             };
             let fits = header.next_offset() <= offsets.end || first >= offsets.end;
             let has_epoch = self.has_epoch_of(header)
@@ -118,7 +119,9 @@ impl<'a> Search<'a> {
             }
             self.has_gaps |=
                 header.magic == MAGIC_V2 && header.record_count <= header.last_offset_delta;
-            if self.is_compacted() && was_batch(&self.damaged[self.identified.len()..], &batch) {
+            if self.rewrite.is_compacted
+                && was_batch(&self.damaged[self.identified.len()..], &batch)
+            {
                 self.identified.extend_from_slice(batch.bytes());
             }
             self.rewrite.patch(self.damage, &batch)?;
@@ -148,23 +151,19 @@ impl<'a> Search<'a> {
 
     fn judge(&self, failure: Option<Found>) -> Found {
         let Damage { kind, bytes, offsets, .. } = self.damage;
-        let is_prefix = self.bytes > 0 && !self.has_gaps && !self.is_compacted();
+        let is_prefix = self.bytes > 0 && !self.has_gaps && !self.rewrite.is_compacted;
         // What a crash has taken was not compacted here.
         let was_whole = self.bytes == bytes.end - bytes.start
             || *kind == DamageKind::Torn
-            || *kind == DamageKind::Gap && self.rewrite.compacted_before <= Some(offsets.start);
+            || *kind == DamageKind::Gap && self.rewrite.check.around.cleaned_to <= offsets.start;
         let is_same = self.is_identified() || was_whole && !self.has_gaps;
         match failure {
             Some(Found::Nowhere) if is_prefix && *kind != DamageKind::Torn => Found::Partly,
             Some(failure) => failure,
             None if self.bytes == 0 && *kind == DamageKind::Gap => Found::Nowhere,
-            None if is_same || !self.is_compacted() || self.rewrite.is_whole => Found::All,
+            None if is_same || !self.rewrite.is_compacted || self.rewrite.is_whole => Found::All,
             None => Found::Different,
         }
-    }
-
-    fn is_compacted(&self) -> bool {
-        self.rewrite.compacted_before.is_some()
     }
 
     fn is_identified(&self) -> bool {

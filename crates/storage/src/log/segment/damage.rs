@@ -132,16 +132,11 @@ impl Segment {
         Ok(())
     }
 
-    /// Passes bytes of the file to `visit` in pieces, as far as the file has them.
-    pub fn read_pages(
-        &self,
-        bytes: Range<u64>,
-        mut visit: impl FnMut(&[u8]) -> io::Result<()>,
-    ) -> io::Result<()> {
-        let file = self.file()?;
+    /// Adds bytes of another segment in the same way, as far as its file has them.
+    pub fn append_from(&mut self, other: &Self, bytes: Range<u64>) -> io::Result<()> {
         bytes.clone().step_by(PAGE).try_for_each(|position| {
             let left = usize::try_from(bytes.end - position).unwrap_or(PAGE);
-            visit(&file.read_to_end_at(position, left.min(PAGE))?)
+            self.append_unindexed(&other.file()?.read_to_end_at(position, left.min(PAGE))?)
         })
     }
 

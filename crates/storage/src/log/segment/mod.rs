@@ -229,6 +229,10 @@ impl Segment {
         self.base
     }
 
+    pub(super) fn folder(&self) -> &Folder {
+        self.log.folder()
+    }
+
     pub(super) fn generation(&self) -> u64 {
         self.generation
     }

@@ -201,7 +201,7 @@ fn expect_epochs_restored(count: usize, wrong: fn(usize) -> i32) {
                 checked(Log::open_replica(&bench.dir(), options, has_replicas).unwrap().0);
             assert!(log.health().damage_found() > 0 && !log.is_under_repair(), "{what}");
             for dispute in log.damage().cloned().collect::<Vec<_>>() {
-                log.settle_epochs(&dispute, &[], true).unwrap();
+                log.settle_epochs(dispute.base, &[], true).unwrap();
             }
             assert!(all_batches(&bench) == sound, "{what}");
             let log = checked(log);
@@ -232,9 +232,9 @@ fn a_batch_at_the_border_of_two_epochs_waits_for_the_other_replicas() {
     bench.disk.flip(&path, bytes.len() - last.total_len + 15, 1);
     let (mut log, damaged) = (checked(bench.open_clean().0), all_batches(&bench));
     let dispute = log.damage().next().cloned().unwrap();
-    log.settle_epochs(&dispute, &[], false).unwrap();
+    log.settle_epochs(dispute.base, &[], false).unwrap();
     assert!(all_batches(&bench) == damaged && log.marks().is_damaged());
-    log.settle_epochs(&dispute, &[last], false).unwrap();
+    log.settle_epochs(dispute.base, &[last], false).unwrap();
     assert!(all_batches(&bench) == sound && !checked(log).marks().is_damaged());
 }
 
@@ -453,7 +453,7 @@ fn a_lowered_epoch_is_not_blamed_on_the_batch_before_it() {
         let mut log = checked(log);
         for dispute in log.damage().cloned().collect::<Vec<_>>() {
             assert_eq!(dispute.offsets, Offset(1)..Offset(2));
-            log.settle_epochs(&dispute, &[], true).unwrap();
+            log.settle_epochs(dispute.base, &[], true).unwrap();
         }
         let epochs = headers(&all_batches(&bench)).into_iter().map(|it| it.leader_epoch.0);
         assert_eq!(

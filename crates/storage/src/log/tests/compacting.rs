@@ -12,7 +12,7 @@ use crate::records::compression::{Codec, Compression, stored_records};
 use crate::records::control::EndTransactionMarker;
 use crate::records::record::Records;
 use crate::sys::disk::Disk as _;
-use crate::sys::memory_disk::Fault;
+use crate::sys::memory_disk::{Capacity, Fault};
 use crate::sys::page_cache::OnMiss;
 use crate::sys::random::Random;
 use crate::types::SortedMap;
@@ -687,7 +687,7 @@ fn a_repair_and_a_search_that_compaction_overtakes_do_not_count() {
     let bench = bench();
     let (mut log, _) = bench.open();
     overwrite_all_keys(&bench, &mut log);
-    let rewrite = log.begin_whole_rewrite().unwrap();
+    let rewrite = log.begin_whole_rewrite(&log.ticket([])).unwrap();
     let found = log.offset_for(OffsetSpec::Timestamp(START), OnMiss::Wait);
     let Ok(OffsetFor::Search(search)) = found else { panic!("{found:?}") };
     overwrite_all_keys(&bench, &mut log);
@@ -738,17 +738,15 @@ fn segments_that_a_repair_replaces_as_a_whole_are_set_aside() {
     overwrite_all_keys(&bench, &mut log);
     let name = "00000000000000000000.log";
     let before = bench.disk.bytes(&bench.path(name));
-    let mut rewrite = log.begin_whole_rewrite().unwrap();
+    let mut rewrite = log.begin_whole_rewrite(&log.ticket([])).unwrap();
     let all = rewrite.damage[0].clone();
     rewrite.patch(&all, &batches(&before).next().unwrap().unwrap()).unwrap();
     rewrite.commit_patch(&all, true).unwrap();
     rewrite.finish().unwrap();
     assert!(log.finish_rewrite(&mut rewrite).unwrap() && contents(&log).len() == 1);
-    let [stray] = &crate::log_manager::set_aside::list(&bench.disk, "/logs".as_ref()).unwrap()[..]
-    else {
-        panic!()
-    };
-    assert_eq!(bench.disk.bytes(&stray.path.join(name)), before);
+    let folders = bench.disk.list("/logs".as_ref()).unwrap();
+    let stray = folders.iter().find(|it| it.name.ends_with("-stray")).unwrap();
+    assert_eq!(bench.disk.bytes(&Path::new("/logs").join(&stray.name).join(name)), before);
 }
 
 #[test]
@@ -765,4 +763,21 @@ fn a_repair_and_a_compaction_never_write_the_same_files() {
     assert!(log.begin_rewrite(Offset::ZERO).unwrap().is_none());
     drop(job);
     assert!(log.begin_rewrite(Offset::ZERO).unwrap().is_some());
+}
+
+#[test]
+fn a_repair_leaves_most_of_the_free_space() {
+    let bench = bench();
+    let (mut log, _) = bench.open();
+    overwrite_all_keys(&bench, &mut log);
+    let sound = bench.disk.bytes(&bench.path("00000000000000000000.log"));
+    let size = sound.len() as u64;
+    for (free, fits) in [(4 * size - 1, false), (4 * size, true)] {
+        let counts = |path: &Path| path.extension().is_some_and(|it| it == "cleaned");
+        bench.disk.set_capacity(Some(Capacity { bytes: free, counts }));
+        let mut rewrite = log.begin_whole_rewrite(&log.ticket([])).unwrap();
+        let all = rewrite.damage[0].clone();
+        let copied = batches(&sound).try_for_each(|batch| rewrite.patch(&all, &batch.unwrap()));
+        assert_eq!((copied.is_ok(), rewrite.cost), (fits, if fits { size } else { 0 }));
+    }
 }

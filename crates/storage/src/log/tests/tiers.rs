@@ -200,7 +200,7 @@ fn one_wrong_epoch_in_a_batch_costs_none_of_the_remote_records() {
                 log.damage().find(|it| it.kind == DamageKind::Epoch).cloned()
             };
             if let Some(damage) = check(&mut log) {
-                log.settle_epochs(&damage, &[], true).unwrap();
+                log.settle_epochs(damage.base, &[], true).unwrap();
             }
             let case = format!("{is_clean} {wrong} {offset}");
             assert_eq!(check(&mut log), None, "{case}");
