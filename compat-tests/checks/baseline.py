@@ -17,7 +17,7 @@ from rig.broker import Broker, free_ports
 from rig.steps import run_steps, until
 
 BASELINE = software.HERE / "baseline"
-LAST_RELEASE = "6d301f9"
+LAST_RELEASE = "614b012"
 DATA = BASELINE / f"data-{LAST_RELEASE}.tar.xz"
 # Nothing expires, and the files stay small.
 SETTINGS = ["log.retention.ms=-1", f"offsets.retention.minutes={2**31 - 1}", "offsets.topic.num.partitions=2", "transaction.state.log.num.partitions=2",
