@@ -206,14 +206,16 @@ impl Repair<'_, '_> {
         self.partition.give_up(&rewrite.ticket, damage, has_leader).map_err(io::Error::other)
     }
 
-    /// Replaces all closed segments of a compacted log by those of one other replica; false if none has
-    /// them all. `ticket` is for the segment with the damage.
+    /// Replaces all closed segments of a compacted log by those of one other replica; false if all have
+    /// responded, and none has them all. `ticket` is for the segment with the damage.
     async fn copy_whole(&mut self, ticket: &Ticket, damage: &[Damage]) -> io::Result<bool> {
+        let mut must_wait = false;
         for source in self.others.clone() {
             let rewrite = self.with_log(|log| Ok(log.begin_whole_rewrite(ticket)))?;
-            let Some(mut rewrite) = rewrite else { break };
+            let Some(mut rewrite) = rewrite else { return Ok(true) };
             let Some(all) = rewrite.damage.first().cloned() else { break };
             let found = self.sources.fetch((self.partition, &[source]), &all, &mut rewrite).await;
+            must_wait |= matches!(found, Ok(Found::Unanswered));
             let done = found.and_then(|found| match found {
                 Found::All => self.replace(&mut rewrite, damage).map(|()| true),
                 _ => Ok(false),
@@ -223,7 +225,7 @@ impl Repair<'_, '_> {
                 return Ok(true);
             }
         }
-        Ok(false)
+        Ok(must_wait)
     }
 
     fn replace(&self, rewrite: &mut Rewrite, repaired: &[Damage]) -> io::Result<()> {

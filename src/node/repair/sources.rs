@@ -15,9 +15,9 @@ use crate::node::lost_replicas::log_ends::{DEBUGGING_REPLICA, FETCH_VERSION, cli
 use crate::partition::Partition;
 use crate::protocol::ErrorCode;
 use crate::protocol::messages::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
-use crate::protocol::messages::fetch_response::FetchResponse;
+use crate::protocol::messages::fetch_response::{FetchResponse, PartitionData};
 use crate::records::batch::{BatchHeader, batches};
-use crate::types::{BrokerId, Offset, Sort as _, SortedMap, TopicPartition};
+use crate::types::{BrokerId, LeaderEpoch, Offset, Sort as _, SortedMap, TopicPartition};
 
 /// Maximum size of a response, unless its first batch is larger.
 const FETCH_BYTES: i32 = 1 << 20;
@@ -96,7 +96,7 @@ impl<'a> Sources<'a> {
     ) -> Result<Bytes, Found> {
         let (mut nearest, mut is_answered) = (None::<(Offset, Bytes)>, true);
         for broker in others {
-            let Some(records) = self.usable(*broker, partition, search).await else {
+            let Some(records) = self.usable(*broker, partition.name(), search).await else {
                 is_answered = false;
                 continue;
             };
@@ -121,25 +121,33 @@ impl<'a> Sources<'a> {
     async fn usable(
         &mut self,
         broker: BrokerId,
-        partition: &Partition,
+        name: &TopicPartition,
         search: &Search<'_>,
     ) -> Option<Bytes> {
-        let name = partition.name();
         let records = self.read(broker, name, search.next, FETCH_BYTES).await?;
         let (known, all) = (search.usable(&records, false), search.usable(&records, true));
-        if known.len() == all.len() || search.is_committed(partition.offsets().high_watermark) {
+        if known.len() == all.len() {
             return Some(all);
         }
-        // A crash can also have taken the start of an epoch from the file. Two logs with the same
-        // batch after the hole have the same ones in it.
+        // Compaction or a crash can have taken an epoch from this log. Two logs with the same batch
+        // after the hole, or with the same epoch at its end, have the same ones in it.
         let end = search.anchor;
+        if let Some(epoch) = search.last_epoch_of_whole() {
+            let data = self.call(broker, name, (end, epoch), 1).await?;
+            return Some(if data.error_code == 0 && data.diverging_epoch.end_offset < 0 {
+                all
+            } else {
+                known
+            });
+        }
         let after = first_header(&self.read(broker, name, end, 1).await?);
         let mut is_same = after.is_some_and(|it| it.base_offset == end && search.has_epoch_of(&it));
         if !is_same {
             // So has one that reaches that batch's epoch. One that just ends there would lead instead.
             let last = first_header(&self.read(broker, name, end + -1, 1).await?);
             is_same = last.filter(|last| last.next_offset() == end).is_some_and(|last| {
-                after.is_none() || search.epoch_at(end) == Some(last.leader_epoch)
+                after.is_none() && search.is_torn()
+                    || search.epoch_at(end) == Some(last.leader_epoch)
             });
         }
         Some(if is_same { all } else { known })
@@ -153,11 +161,24 @@ impl<'a> Sources<'a> {
         from: Offset,
         max_bytes: i32,
     ) -> Option<Bytes> {
+        let data = self.call(broker, name, (from, LeaderEpoch::NONE), max_bytes).await?;
+        Some(data.records.and_then(|records| records.bytes().cloned()).unwrap_or_default())
+    }
+
+    /// A fetch at an offset, after a batch of an epoch.
+    async fn call(
+        &mut self,
+        broker: BrokerId,
+        name: &TopicPartition,
+        (from, epoch): (Offset, LeaderEpoch),
+        max_bytes: i32,
+    ) -> Option<PartitionData> {
         let connect = || client(self.parts, &self.image, broker);
         let known = self.clients.entry(broker).or_insert_with(connect);
         let partitions = vec![FetchPartition {
             partition: name.partition,
             fetch_offset: from.0,
+            last_fetched_epoch: epoch.0,
             partition_max_bytes: max_bytes,
             ..Default::default()
         }];
@@ -168,9 +189,7 @@ impl<'a> Sources<'a> {
         let response: FetchResponse = response.inspect_err(|_| *known = None).ok()?;
         let data = response.responses.into_iter().next()?.partitions.into_iter().next()?;
         let lacks = [ErrorCode::OffsetOutOfRange, ErrorCode::CorruptMessage].map(ErrorCode::code);
-        let records = data.records.and_then(|records| records.bytes().cloned());
-        (data.error_code == 0 || lacks.contains(&data.error_code))
-            .then(|| records.unwrap_or_default())
+        (data.error_code == 0 || lacks.contains(&data.error_code)).then_some(data)
     }
 }
 

@@ -269,6 +269,58 @@ fn wrong_leader_epochs_hide_no_divergence_even_with_a_replica_down() {
     }
 }
 
+/// Node 2 has led, and has five records that were never committed. Nobody leads to truncate them.
+#[test]
+fn a_whole_copy_takes_nothing_from_a_replica_that_has_diverged() {
+    let mut world = filled(&[2, 1, 3]);
+    world.set_copied(&[("min.cleanable.dirty.ratio", "1"), ("cleanup.policy", "compact")]);
+    world.stop_and_wait(2);
+    world.expect_within(15_000, |world| world.copied(0).leader == Some(BrokerId(1)));
+    for key in [b"a", b"b", b"c"] {
+        let mut builder = BatchBuilder::new(BatchOptions::default());
+        builder.append(world.clients.clock.wall(), Some(key), Some(b"acknowledged"));
+        let leader = world.parts(1).partitions.get(TOPIC, 0).unwrap();
+        let (origin, records) =
+            (ProducerContext::of(AppendOrigin::Client), builder.build().unwrap());
+        world.on(1, async move {
+            let appended = leader.append_in(LeaderEpoch::NONE, &records, &origin, Acks::All);
+            leader.committed(appended.unwrap().required).await.unwrap();
+        });
+    }
+    let replica = world.parts(1).partitions.get(TOPIC, 0).unwrap();
+    replica.with_log(&mut |log| log.roll_to(log.log_end_offset()).unwrap());
+    drop(replica);
+    world.run(Duration::from_secs(6));
+    [1, 3].into_iter().for_each(|id| world.kill(id));
+    world.history = History::new(2);
+    world.disk(2).tamper(&file(51, ".log"), |bytes| {
+        for offset in RECORDS..RECORDS + 5 {
+            let batch = [&offset.to_be_bytes(), &bytes[8..78]].concat();
+            bytes.extend(batch);
+        }
+    });
+    // No batch of another replica fits in their place.
+    world.disk(1).tamper(&file(0, ".log"), |bytes| drop(bytes.splice(78..156, [1; 100])));
+    for id in [1, 2] {
+        world
+            .disk(id)
+            .shared()
+            .remove_file("/data/recovery-point-offset-checkpoint".as_ref())
+            .unwrap();
+        world.history.may_have_lost_records(id);
+        world.start(id);
+    }
+    world.run(Duration::from_secs(10));
+    world.start(3);
+    world.expect_within(45_000, |world| ALL.iter().all(|id| world.readable(*id) == RECORDS + 3));
+    for id in ALL {
+        let files = world.disk(id).files(format!("/data/{TOPIC}-0").as_ref());
+        let segments = files.iter().filter(|it| it.extension().is_some_and(|it| it == "log"));
+        let bytes: Vec<_> = segments.flat_map(|it| world.disk(id).bytes(it)).collect();
+        assert_eq!(bytes.windows(12).filter(|it| it == b"acknowledged").count(), 3, "{id}");
+    }
+}
+
 /// Recovery derives the epochs from the batches, so neither has the right one any more.
 #[test]
 fn a_wrong_epoch_in_both_the_batch_and_the_checkpoint_is_repaired() {

@@ -37,9 +37,13 @@ impl World {
             ("delete.retention.ms", "1000"),
             ("min.cleanable.dirty.ratio", "0"),
         ];
-        let changes = settings.map(|(key, to)| (key.to_owned(), SettingChange::Set(to.to_owned())));
+        self.set_copied(&settings);
+    }
+
+    pub(super) fn set_copied(&mut self, settings: &[(&str, &str)]) {
+        let changes = settings.iter().map(|&(key, to)| (key.into(), SettingChange::Set(to.into())));
         let change =
-            AlterSettings { resource: ConfigResource::topic(TOPIC), changes: changes.into() };
+            AlterSettings { resource: ConfigResource::topic(TOPIC), changes: changes.collect() };
         let command = IncrementalAlterConfigs { resources: vec![change], validate_only: false };
         let (active, controller) = (self.controller(), self.parts(self.controller()));
         self.on(active, async move { controller.controller.submit(command).await }).unwrap();

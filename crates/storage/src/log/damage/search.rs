@@ -67,9 +67,13 @@ impl<'a> Search<'a> {
         self.rewrite.is_compacted && self.damage.kind != DamageKind::Gap
     }
 
-    /// True if it replaces whole segments, whose history all replicas share.
-    pub fn is_committed(&self, high_watermark: Offset) -> bool {
-        self.rewrite.is_whole && self.damage.offsets.end <= high_watermark
+    pub fn is_torn(&self) -> bool {
+        self.damage.kind == DamageKind::Torn
+    }
+
+    /// If it replaces whole segments: the epoch of their last offset.
+    pub fn last_epoch_of_whole(&self) -> Option<LeaderEpoch> {
+        self.epoch_at(self.anchor + -1).filter(|_| self.rewrite.is_whole)
     }
 
     /// The leader epoch that the log has for an offset.
