@@ -10,6 +10,7 @@ use tokio::task::JoinHandle;
 
 use super::role::{PartitionState, min_in_sync};
 use super::{Partition, PartitionError};
+use crate::log::LogError;
 use crate::log::{AppendInfo, ProducerContext, VerificationGuard};
 use crate::records::append_plan::{AppendPlan, ValidateError};
 use crate::records::validate::{AppendRules, ProducedBatch, validate};
@@ -81,6 +82,14 @@ impl PartitionState {
     fn check_may_append(&self, epoch: LeaderEpoch, acks: Acks) -> Result<(), PartitionError> {
         self.check_epoch(epoch)?;
         let replicas = self.leader()?;
+        // Two leaders could write other records with the same epoch.
+        if self.epoch_ahead.is_some() && replicas.assigned() > 1 {
+            let source = std::io::Error::other("the cluster's metadata are older than the log");
+            return Err(PartitionError::UnderRepair(LogError::Storage {
+                path: self.log.dir().into(),
+                source,
+            }));
+        }
         let in_sync = replicas.in_sync();
         let min_in_sync = replicas.effective_min_in_sync(min_in_sync(&self.log));
         if acks == Acks::All && in_sync < min_in_sync {
@@ -141,7 +150,8 @@ impl Partition {
         let mut state = self.state.lock();
         state.check_may_append(epoch, acks)?;
         let epoch = state.leader_epoch;
-        let info = state.log.append_plan(plan, epoch, context)?;
+        let of_batches = state.epoch_ahead.unwrap_or(epoch);
+        let info = state.log.append_plan(plan, of_batches, context)?;
         let required = LeaderOffset { epoch, offset: info.last_offset + 1 };
         if !info.duplicate {
             let records = info.last_offset.0 - info.first_offset.0 + 1;

@@ -52,6 +52,10 @@ pub(super) struct PartitionState {
     pub(super) high_watermark: Offset,
     /// It has reached the high watermark of a leader at some time since the start.
     pub(super) has_caught_up: bool,
+    /// [`Log::epoch_ahead`] when it last began to lead. A lower epoch would displace that one.
+    pub(super) epoch_ahead: Option<LeaderEpoch>,
+    /// Its log cannot be compacted before a repair for which the disk is too full, so it must not grow.
+    pub(super) waits_for_space: bool,
     pub(super) replicated_end: ReplicatedEnd,
     pub(super) tier: Option<Box<Tier>>,
     pub(super) marks: ByteMarks,
@@ -87,6 +91,8 @@ impl PartitionState {
             unclean_epoch: LeaderEpoch::NONE,
             high_watermark,
             has_caught_up: false,
+            epoch_ahead: None,
+            waits_for_space: false,
             replicated_end: ReplicatedEnd::default(),
             tier: None,
             marks: ByteMarks::default(),
@@ -353,9 +359,18 @@ impl PartitionState {
         // It was elected without a comparison of the logs.
         self.cut_at_torn()?;
         let end = self.log.log_end_offset();
-        // Written even if no record follows, because a later leader must find the start of this
-        // epoch (KIP-101).
-        self.log.assign_epoch(leadership.leader_epoch, end)?;
+        self.epoch_ahead = self.log.epoch_ahead();
+        match self.epoch_ahead {
+            Some(ahead) => tracing::error!(
+                "{} has records of leader epoch {ahead}, but the cluster's metadata say {}: they are older \
+                 than the log. See \"Older metadata\" in docs/storage.md",
+                self.log.dir().display(),
+                leadership.leader_epoch
+            ),
+            // Written even if no record follows, because a later leader must find the start of this
+            // epoch (KIP-101).
+            None => self.log.assign_epoch(leadership.leader_epoch, end)?,
+        }
         let high = self.high_watermark;
         let replicas =
             Replicas::new(local, &leadership.assignment, end, high, leadership.max_lag, now);

@@ -333,3 +333,40 @@ fn a_follower_notes_a_gap_before_the_last_committed_batch_of_a_compacted_log() {
         assert_eq!(replicas[1].state.lock().log.compacted_before(), Offset(noted));
     }
 }
+
+#[test]
+fn a_leader_with_older_metadata_than_its_log_keeps_its_epochs() {
+    for count in [1, 2] {
+        let replica = replica(1, LogConfig::default());
+        let (mut builder, mut epochs) = (BatchBuilder::new(BatchOptions::default()), Vec::new());
+        builder.append(Timestamp(1_000), None, None);
+        let batch = builder.build().unwrap();
+        let rules = crate::records::validate::AppendRules::from(&LogConfig::default());
+        let mut state = replica.state.lock();
+        state
+            .log
+            .append_as_leader(batch.clone(), LeaderEpoch(6), AppendOrigin::Client, &rules)
+            .unwrap();
+        drop(state);
+        let brokers: Vec<_> = (1..=count).map(BrokerId).collect();
+        for (epoch, can_write) in [(2, count == 1), (7, true)] {
+            let active = ActiveBrokers::new(brokers.iter().map(|id| (*id, 100)).collect());
+            let assignment = Assignment { replicas: brokers.clone(), isr: brokers.clone(), active };
+            let leadership = Leadership {
+                leader: Some(BrokerId(1)),
+                leader_epoch: LeaderEpoch(epoch),
+                partition_epoch: epoch,
+                assignment,
+                max_lag: Duration::from_secs(30),
+                is_unclean: false,
+            };
+            replica.lead_or_follow(&leadership).unwrap();
+            let context = ProducerContext::of(AppendOrigin::Client);
+            let appended = replica.append_in(LeaderEpoch::NONE, &batch, &context, Acks::Leader);
+            assert_eq!(appended.is_ok(), can_write);
+            epochs =
+                replica.state.lock().log.epochs().entries().iter().map(|it| it.epoch.0).collect();
+        }
+        assert_eq!(epochs, [6, 7]);
+    }
+}

@@ -2,18 +2,24 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use super::directory::read_offsets;
 use super::duplicates::{size_of_records, topic_id_in};
 use crate::log::checkpoint_text::{encode_offsets, encode_partition_metadata};
+use crate::log::damage::gaps::GAP_CHECKPOINT;
+use crate::log::damage::walk::SegmentWalk;
+use crate::log::epochs::Epochs;
 use crate::log::file_names::{
-    CLEANER_CHECKPOINT, DirectoryState, FileKind, LOCK, LOG_START_CHECKPOINT, PARTITION_METADATA,
-    PartitionDirectory, RECOVERY_POINT_CHECKPOINT, SegmentFile,
+    CLEANER_CHECKPOINT, DirectoryState, FileKind, LEADER_EPOCH_CHECKPOINT, LOCK,
+    LOG_START_CHECKPOINT, PARTITION_METADATA, PartitionDirectory, RECOVERY_POINT_CHECKPOINT,
+    SegmentFile,
 };
-use crate::sys::disk::{Disk, read_small_file, replace_file};
+use crate::records::batch::{LOG_OVERHEAD, MAGIC_V2};
+use crate::sys::disk::{Disk, Open, read_small_file, replace_file};
 use crate::sys::random::Random;
 use crate::sys::removal::{DAMAGED_SUFFIX, Finding, Order, copy, set_aside};
-use crate::types::{Sort as _, SortedSet, TopicId, TopicPartition, uuid_text};
+use crate::types::{LeaderEpoch, Offset, Sort as _, SortedSet, TopicId, TopicPartition, uuid_text};
 
 /// The extension of a broker's note about the remote segments that it has set aside for a partition. The
 /// text is `TOPIC PARTITION BYTES`. Kafka ignores such files.
@@ -163,7 +169,8 @@ impl SetAside {
             return forget_checkpoint(disk, dir, LOG_START_CHECKPOINT, partition).map(|()| current);
         }
         let has_records = disk.exists(&current) && size_of_records(disk, &current)?.is_some();
-        if has_records && topic_id != topic_id_in(disk, &self.path) {
+        let is_same_topic = topic_id == topic_id_in(disk, &self.path);
+        if has_records && !is_same_topic {
             return Err(io::Error::other(format!(
                 "{} has records of another topic with this name. Create the topic anew, and restore \
                  the folder before anything is written to it",
@@ -173,7 +180,7 @@ impl SetAside {
         // The next start removes a copy that is interrupted.
         let unique = random.uuid().simple().to_string();
         let unfinished = named(DirectoryState::Deleted(unique.clone()));
-        if let Err(error) = self.copy_to(disk, &unfinished) {
+        if let Err(error) = self.copy_to(disk, &unfinished, topic_id.is_some() && !is_same_topic) {
             let _ = disk.delete_dir(&unfinished, Order::Derived);
             return Err(error);
         }
@@ -194,14 +201,35 @@ impl SetAside {
         disk.sync_dir(dir).map(|()| current)
     }
 
-    /// Without indexes, so that the next start checks each segment.
-    fn copy_to(&self, disk: &dyn Disk, to: &Path) -> io::Result<()> {
+    /// Without indexes, so that the next start checks each segment. A new topic begins with epoch 0.
+    fn copy_to(&self, disk: &dyn Disk, to: &Path, is_new_topic: bool) -> io::Result<()> {
         disk.create_dir_all(to)?;
+        let mut last_base = Offset::ZERO;
         for file in disk.list(&self.path)?.iter().filter(|entry| !entry.is_dir) {
-            let kind = SegmentFile::parse(&file.name).map(|it| it.kind);
-            if matches!(kind, None | Some(FileKind::Log | FileKind::ProducerSnapshot)) {
-                copy(disk, &self.path.join(&file.name), 0..file.len, &to.join(&file.name))?;
+            let (name, path) = (SegmentFile::parse(&file.name), to.join(&file.name));
+            if matches!(
+                name.map(|it| it.kind),
+                None | Some(FileKind::Log | FileKind::ProducerSnapshot)
+            ) {
+                copy(disk, &self.path.join(&file.name), 0..file.len, &path)?;
             }
+            let Some(SegmentFile { offset, kind: FileKind::Log, .. }) = name else { continue };
+            last_base = last_base.max(offset);
+            let segment = disk.open(&path, Open::Write)?;
+            let mut walk = SegmentWalk::new(Arc::clone(&segment), file.len, offset, None);
+            while is_new_topic && let Some(batch) = walk.next()? {
+                if batch.facts.header.magic == MAGIC_V2 {
+                    segment.write_at(&0_i32.to_be_bytes(), batch.position + LOG_OVERHEAD as u64)?;
+                }
+            }
+            segment.sync()?;
+        }
+        if is_new_topic {
+            // No replica can fill its gaps.
+            replace_file(disk, &to.join(GAP_CHECKPOINT), format!("0 {last_base}\n").as_bytes())?;
+            let mut epochs = Epochs::default();
+            epochs.assign(LeaderEpoch(0), Offset::ZERO);
+            replace_file(disk, &to.join(LEADER_EPOCH_CHECKPOINT), epochs.encode().as_bytes())?;
         }
         disk.sync_dir(to)
     }

@@ -154,6 +154,15 @@ impl Log {
         Ok(None)
     }
 
+    /// The epoch of the last batch, if it is above the partition's and the file agrees. That is no
+    /// damage: the cluster's metadata are older than the log.
+    pub fn epoch_ahead(&self) -> Option<LeaderEpoch> {
+        let latest = self.epochs().latest().filter(|it| it.epoch > self.leader_epoch)?.epoch;
+        let last = self.log_end + -1;
+        let batch = self.segments_from(last).next()?.0.find(last, OnMiss::Wait).ok()??;
+        (batch.header.leader_epoch == latest).then_some(latest)
+    }
+
     /// The first disputed batches of the segment at `base`, at most `limit`.
     fn disputed(&self, base: Offset, limit: usize) -> io::Result<Vec<BatchAt>> {
         let mut found = Vec::new();

@@ -14,7 +14,7 @@ use crate::sys::disk::{read_small_file, replace_file};
 use crate::types::Offset;
 
 /// The name of the file, which Kafka ignores.
-pub(in crate::log) const GAP_CHECKPOINT: &str = "gap-checkpoint";
+pub(crate) const GAP_CHECKPOINT: &str = "gap-checkpoint";
 const SIZE_LIMIT: usize = 16 << 20;
 
 /// The ranges; see the module.

@@ -22,7 +22,7 @@
 mod abort_check;
 pub mod check;
 pub(super) mod epochs;
-pub(super) mod gaps;
+pub(crate) mod gaps;
 pub mod offline;
 pub(super) mod rebuild;
 pub mod rewrite;

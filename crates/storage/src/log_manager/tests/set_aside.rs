@@ -19,7 +19,8 @@ fn with_stray(new_records: i64) -> (Site, SetAside) {
     {
         let (store, _) = site.loaded();
         let held = take(&store, 0);
-        fill(&mut held.0.lock(), 30);
+        fill(&mut held.0.lock(), 29);
+        append_in(&mut held.0.lock(), batch(&["value 29"]), LeaderEpoch(6)).unwrap();
         store.close_clean(7);
     }
     let (store, held) = load_new_topic(&site);
@@ -40,7 +41,10 @@ fn a_stray_log_becomes_that_of_a_new_topic_and_stays_until_it_is_discarded() {
     assert_eq!(restore(&site, &stray).unwrap(), Path::new("/a/t-0"));
     assert_eq!(list(&site.disk, "/a".as_ref()).unwrap().len(), 1);
     stray.discard(&site.disk).unwrap();
-    assert_eq!(read_all(&load_new_topic(&site).1.0.lock()), values(0..30));
+    let (_store, held) = load_new_topic(&site);
+    let log = held.0.lock();
+    assert_eq!((read_all(&log), log.confirmed_epoch()), (values(0..30), LeaderEpoch(0)));
+    assert_eq!(log.health().damage_found(), 0);
     assert!(list(&site.disk, "/a".as_ref()).unwrap().is_empty());
 }
 
