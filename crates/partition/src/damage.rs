@@ -58,6 +58,12 @@ impl Partition {
         if is_sound { Ok(()) } else { self.check_around(from) }
     }
 
+    /// While this is set, a compacted replica with damage stores no more records.
+    pub fn set_waits_for_space(&self, waits: bool) {
+        let mut state = self.state.lock();
+        state.waits_for_space = waits && state.log.config().cleanup_policy.compact;
+    }
+
     /// True once this replica has matched a leader's log. A hole in it is then no reason to end it.
     pub fn has_matched_leader(&self) -> bool {
         self.state.lock().has_caught_up

@@ -99,6 +99,11 @@ impl Partition {
             }
             return Ok(state.position());
         }
+        if state.waits_for_space
+            && let Some(damage) = state.log.damage().next()
+        {
+            return Err(PartitionError::UnderRepair(state.log.error_for(damage)));
+        }
         let stable = state.last_stable();
         if !fetched.records.is_empty() {
             state.note_last_gap(fetched)?;

@@ -81,12 +81,17 @@ async fn repair_all(parts: &BrokerParts) {
             Box::pin(step_aside(parts, &damaged)).await;
         }
         let (mut sources, mut is_pending) = (Sources::new(parts), false);
-        resting.retain(|_, until| *until > parts.clock.monotonic());
+        resting.retain(|_, (until, _)| *until > parts.clock.monotonic());
         for partition in &damaged {
             if !resting.contains_key(partition.name()) {
-                let rest = Box::pin(attempt(partition, &mut sources)).await;
-                resting.insert(partition.name().clone(), parts.clock.monotonic() + rest);
+                let (rest, lacks_space) = Box::pin(attempt(partition, &mut sources)).await;
+                let until = parts.clock.monotonic() + rest;
+                resting.insert(partition.name().clone(), (until, lacks_space));
             }
+            let lacks_space = resting.get(partition.name()).is_some_and(|it| it.1);
+            let is_lost =
+                sources.registration(partition).is_some_and(|it| it.is_lost(parts.node_id));
+            partition.set_waits_for_space(lacks_space && is_lost);
             let is_open =
                 |log: &mut Log| log.check_online().is_ok() && log.damage().any(Damage::is_pending);
             is_pending |= with_log(partition, is_open) == Some(true);
@@ -129,15 +134,15 @@ async fn step_aside(parts: &BrokerParts, damaged: &[Arc<Partition>]) {
 }
 
 /// Asks the other replicas once for all that is damaged in a log. Returns the time to wait at least
-/// before the next attempt.
-async fn attempt(partition: &Partition, sources: &mut Sources<'_>) -> Duration {
-    let Some(others) = sources.others(partition) else { return Duration::ZERO };
+/// before the next attempt, and whether the disk was too full.
+async fn attempt(partition: &Partition, sources: &mut Sources<'_>) -> (Duration, bool) {
+    let Some(others) = sources.others(partition) else { return (Duration::ZERO, false) };
     let mut repair = Repair { partition, others, sources, wasted: 0 };
     let done = repair.run().await;
     let rest = Duration::from_secs(repair.wasted / WASTED_BYTES_PER_SECOND);
-    let Err(error) = done else { return rest };
+    let Err(error) = done else { return (rest, false) };
     warn!("Cannot repair {} now: {error}", partition.name());
-    rest.max(SEARCH_INTERVAL)
+    (rest.max(SEARCH_INTERVAL), error.kind() == io::ErrorKind::StorageFull)
 }
 
 struct Repair<'a, 's> {
@@ -202,7 +207,8 @@ impl Repair<'_, '_> {
         // A gap is not accepted while another replica has records in it.
         missing.extend(different.into_iter().filter(|damage| damage.kind != DamageKind::Gap));
         let Some(damage) = missing.iter().find(|it| it.is_pending()) else { return Ok(()) };
-        let has_leader = self.sources.has_leader(self.partition);
+        let state = self.sources.registration(self.partition);
+        let has_leader = state.is_none_or(|state| state.leader.is_some());
         self.partition.give_up(&rewrite.ticket, damage, has_leader).map_err(io::Error::other)
     }
 

@@ -36,14 +36,9 @@ impl<'a> Sources<'a> {
         Self { parts, image: parts.controller.image(), clients: SortedMap::new() }
     }
 
-    fn registration(&self, partition: &Partition) -> Option<&PartitionRegistration> {
+    pub fn registration(&self, partition: &Partition) -> Option<&PartitionRegistration> {
         let topic = self.image.topic_by_id(partition.topic_id_if_usable()?)?;
         topic.partition(partition.name().partition)
-    }
-
-    /// False if the partition has no leader.
-    pub fn has_leader(&self, partition: &Partition) -> bool {
-        self.registration(partition).is_none_or(|state| state.leader.is_some())
     }
 
     /// The other replicas on registered brokers, the best first.

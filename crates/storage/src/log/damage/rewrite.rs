@@ -25,8 +25,6 @@ use crate::types::{Offset, Timestamp};
 
 /// A rewrite may take one of so many parts of the free space on its disk.
 const SHARE_OF_SPACE: u64 = 2;
-/// The same for one whose originals stay, until an operator discards them.
-const LASTING_SHARE_OF_SPACE: u64 = 4;
 
 /// A copy of segments in which damage is replaced.
 #[derive(Debug)]
@@ -167,13 +165,12 @@ impl Rewrite {
             let taken: u64 = self.written.iter().map(Segment::size).sum();
             let free = taken + self.folder.files.disk().space(&self.folder.path)?.1;
             let size = self.size.max(taken + bytes);
-            let parts = if self.is_whole { LASTING_SHARE_OF_SPACE } else { SHARE_OF_SPACE };
-            if size > free / parts {
-                let needed = size.saturating_mul(parts);
+            if size > free / SHARE_OF_SPACE {
+                let needed = size.saturating_mul(SHARE_OF_SPACE);
                 let reason = format!("it needs {needed} free bytes, and the disk has {free}");
                 return Err(io::Error::new(io::ErrorKind::StorageFull, reason));
             }
-            self.reserved = self.cost + (free / parts - taken).min(bytes + PAGE as u64);
+            self.reserved = self.cost + (free / SHARE_OF_SPACE - taken).min(bytes + PAGE as u64);
         }
         self.cost += bytes;
         Ok(())

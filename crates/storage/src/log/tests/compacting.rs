@@ -766,13 +766,13 @@ fn a_repair_and_a_compaction_never_write_the_same_files() {
 }
 
 #[test]
-fn a_repair_leaves_most_of_the_free_space() {
+fn a_repair_leaves_half_of_the_free_space() {
     let bench = bench();
     let (mut log, _) = bench.open();
     overwrite_all_keys(&bench, &mut log);
     let sound = bench.disk.bytes(&bench.path("00000000000000000000.log"));
     let size = sound.len() as u64;
-    for (free, fits) in [(4 * size - 1, false), (4 * size, true)] {
+    for (free, fits) in [(2 * size - 1, false), (2 * size, true)] {
         let counts = |path: &Path| path.extension().is_some_and(|it| it == "cleaned");
         bench.disk.set_capacity(Some(Capacity { bytes: free, counts }));
         let mut rewrite = log.begin_whole_rewrite(&log.ticket([])).unwrap();
