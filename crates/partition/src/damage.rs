@@ -51,11 +51,15 @@ impl Partition {
         let (end, epochs) = (state.log.log_end_offset(), state.log.epochs().clone());
         let read = state.log.read(from, end, SUSPECT_BYTES, true);
         drop(state);
-        let is_sound = match read {
-            Ok(slice) => are_sound(&slice.read().unwrap_or_default(), from, &epochs),
-            Err(error) => !matches!(error, ReadError::Log(error) if error.is_new_damage()),
-        };
-        if is_sound { Ok(()) } else { self.check_around(from) }
+        match read {
+            Ok(slice) if are_sound(&slice.read().unwrap_or_default(), from, &epochs) => Ok(()),
+            // After a gap, the batches are in a later segment.
+            Ok(slice) => {
+                self.check_around(slice.first_offset).and_then(|()| self.check_around(from))
+            }
+            Err(ReadError::Log(error)) if error.is_new_damage() => self.check_around(from),
+            Err(_) => Ok(()),
+        }
     }
 
     /// While this is set, a compacted replica with damage stores no more records.
