@@ -81,7 +81,7 @@ impl Standing {
     /// True if a leader could take the log start as an order for segments that are set aside.
     fn needs_mark(&self, table: &SegmentTable) -> bool {
         let mut unmarked = table.live().filter(|it| it.was_complete && !it.is_marked);
-        self.is_listed && unmarked.any(|it| it.segment.end <= self.unexplained_end)
+        unmarked.any(|it| it.segment.end <= self.unexplained_end)
     }
 }
 
