@@ -53,12 +53,14 @@ fn find(
     Ok((current, future))
 }
 
-/// The current directories of the replicas of these partitions.
+/// The current directories of the replicas of these partitions, on the brokers that are up.
 pub fn current(
     client: &mut Client,
     replicas: &SortedMap<TopicPartition, Vec<i32>>,
 ) -> Result<Directories, ClientError> {
-    Ok(find(client, replicas.values().flatten().copied().collect())?.0)
+    let live = replicas.values().flatten().filter(|id| client.brokers().contains_key(id));
+    let live = live.copied().collect();
+    Ok(find(client, live)?.0)
 }
 
 fn brokers(wanted: &Directories) -> SortedSet<i32> {
