@@ -239,10 +239,12 @@ fn check_change(before: &ClusterImage, after: &ClusterImage, delta: &ClusterDelt
         let has_moved = old.replicas != new.replicas;
         let has_lost = candidates(old).any(|id| new.is_lost(*id));
         let has_restarted = candidates(old).any(|id| restarted.contains(id));
+        let gone = candidates(old).filter(|id| new.is_lost(**id) || restarted.contains(id)).count();
+        let explains = candidates(new).count() + gone >= candidates(old).count().min(minimum);
         let holds = is_enough
-            || Excuse::CandidateRestarted.applies_if(has_restarted)
+            || Excuse::CandidateRestarted.applies_if(has_restarted && explains)
             || Excuse::CandidateReassigned.applies_if(has_moved)
-            || Excuse::CandidateLost.applies_if(has_lost);
+            || Excuse::CandidateLost.applies_if(has_lost && explains);
         expect(holds, "enough candidates remain");
     }
 }
