@@ -97,7 +97,7 @@ def all_replicas_crash_with_damage_that_was_not_synced(binary: str) -> None:
         expect_records(cluster, RECORDS)
 
 
-def the_last_batch_of_all_replicas_has_a_future_epoch(binary: str) -> None:
+def expect_epochs_restored(binary: str, *damaged: int) -> None:
     for crashes in (True, False):
         with with_records(binary, 10, "ottla.log.verify.interval.ms=200", "min.insync.replicas=2") as cluster:
             sound = contents(cluster.nodes[0])
@@ -106,28 +106,20 @@ def the_last_batch_of_all_replicas_has_a_future_epoch(binary: str) -> None:
             else:
                 cluster.stop()
             for node in cluster.nodes:
-                flip(segments(node)[0], len(sound) // 10 * 9 + EPOCH_POSITION)
-            restart(cluster)
-            until("all files are as before", lambda sound=sound: all(contents(node) == sound for node in cluster.nodes), 20, 0.05)
-            produce(cluster, range(10, 12))
-            expect_records(cluster, 12)
-
-
-def adjacent_batches_of_all_replicas_have_the_same_future_epoch(binary: str) -> None:
-    for crashes in (True, False):
-        with with_records(binary, 10, "ottla.log.verify.interval.ms=200", "min.insync.replicas=2") as cluster:
-            sound = contents(cluster.nodes[0])
-            if crashes:
-                kill(*cluster.nodes)
-            else:
-                cluster.stop()
-            for node in cluster.nodes:
-                for batch in (4, 5, 8, 9):
+                for batch in damaged:
                     flip(segments(node)[0], len(sound) // 10 * batch + EPOCH_POSITION)
             restart(cluster)
             until("all files are as before", lambda sound=sound: all(contents(node) == sound for node in cluster.nodes), 20, 0.05)
             produce(cluster, range(10, 12))
             expect_records(cluster, 12)
+
+
+def the_last_batch_of_all_replicas_has_a_future_epoch(binary: str) -> None:
+    expect_epochs_restored(binary, 9)
+
+
+def adjacent_batches_of_all_replicas_have_the_same_future_epoch(binary: str) -> None:
+    expect_epochs_restored(binary, 4, 5, 8, 9)
 
 
 def a_coordinator_meets_a_damaged_offset(binary: str) -> None:

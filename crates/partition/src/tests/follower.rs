@@ -15,6 +15,7 @@ use crate::log::files::OpenFiles;
 use crate::log::{CleanupPolicy, DirectoryHealth, LogKind, LogOptions, ProducerContext};
 use crate::records::append_plan::AppendOrigin;
 use crate::records::batch_builder::{BatchBuilder, BatchOptions};
+use crate::records::validate::AppendRules;
 use crate::sys::clock::ManualClock;
 use crate::sys::memory_disk::MemoryDisk;
 use crate::types::{LeaderEpoch, Offset, Timestamp, TopicId};
@@ -341,7 +342,7 @@ fn a_leader_with_older_metadata_than_its_log_keeps_its_epochs() {
         let (mut builder, mut epochs) = (BatchBuilder::new(BatchOptions::default()), Vec::new());
         builder.append(Timestamp(1_000), None, None);
         let batch = builder.build().unwrap();
-        let rules = crate::records::validate::AppendRules::from(&LogConfig::default());
+        let rules = AppendRules::from(&LogConfig::default());
         let mut state = replica.state.lock();
         state
             .log
