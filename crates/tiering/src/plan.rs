@@ -75,6 +75,8 @@ pub fn expiry(
             && history.holes.is_empty()
             && Some(shared.unwrap_or(segment.end)) <= history.tiered_end;
         let order = match () {
+            // They belong to an earlier log, to which the orders for this one do not apply.
+            () if entry.is_marked && shared.is_none() => return None,
             () if segment.end <= log_start => Order::LogStart,
             () if is_replaced => Order::Replaced,
             () if is_of_other_history && history.holes.is_empty() && is_old(segment) => {

@@ -151,6 +151,12 @@ fn the_log_start_deletes_no_segment_that_is_set_aside() {
     let log = LogOutline { log_start: Offset(200), ..outline(200, 400, &[(2, 200)]) };
     assert_eq!(expired(&table, &log, &config(-1, -1)), (200, vec![]));
     assert_eq!(expired(&table, &log, &config(0, -1)), (300, vec![300]));
+    // Nor does a new log that passes them.
+    let mut beside = table.clone();
+    let of_new_log = segment(&[(4, 0)], 250);
+    [CopyStarted, CopyFinished].into_iter().for_each(|it| update(&mut beside, &of_new_log, it));
+    let (start, ends) = expired(&beside, &outline(250, 400, &[(4, 0)]), &config(-1, 1));
+    assert_eq!((start, ends), (250, vec![250]));
     // They are a part of the log again.
     assert_eq!(expired(&table, &outline(200, 400, EPOCHS), &config(-1, 300)), (100, vec![100]));
 }
