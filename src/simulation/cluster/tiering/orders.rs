@@ -52,6 +52,12 @@ impl World {
         }
     }
 
+    /// The operator gives up all objects that the store has now.
+    pub(super) fn note_discard(&self) {
+        let store = self.store.as_ref().unwrap();
+        store.orders.lock().ended.extend(store.keys());
+    }
+
     /// Judges the objects that were deleted in the last step.
     pub(in super::super) fn check_deleted_objects(&self) {
         let Some(store) = &self.store else { return };

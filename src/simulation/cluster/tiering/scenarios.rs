@@ -87,6 +87,7 @@ fn older_metadata_delete_no_objects_of_a_topic_that_they_lack() {
     assert_eq!(world.keys(), keys);
     let notes = world.remote_notes(1);
     assert!(notes.len() == 1 && notes[0].bytes > 0, "{notes:?}");
+    world.note_discard();
     notes[0].discard(world.disk(1)).unwrap();
     world.let_rounds_pass();
     assert!(world.keys().is_empty() && world.remote_notes(1).is_empty());
