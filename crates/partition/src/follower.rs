@@ -99,7 +99,9 @@ impl Partition {
             }
             return Ok(state.position());
         }
+        // A response without records must count, because a fetch session does not repeat it.
         if state.waits_for_space
+            && !fetched.records.is_empty()
             && let Some(damage) = state.log.damage().next()
         {
             return Err(PartitionError::UnderRepair(state.log.error_for(damage)));

@@ -504,6 +504,12 @@ fn a_cluster_keeps_what_it_has_acknowledged() {
     each_seed(4, |seed| World::of_seed(seed).live());
 }
 
+/// A replica of an idle partition waits for space, and misses no high watermark meanwhile.
+#[test]
+fn a_replica_that_has_waited_for_space_returns_to_the_isr() {
+    World::of_seed(143).live();
+}
+
 /// Nothing but the seed decides what happens: another process sees the same.
 #[test]
 fn the_same_seed_gives_the_same_trace() {
