@@ -671,7 +671,7 @@ OUT = [
     (r"(?m)^\s*Suppressed: .*", ""),
     (r"\b\d{13}\b", "TIME"),
     # Ottla's own command of `storage`.
-    (r"'verify',(?='version-mapping')", ""),
+    (r"'verify','set-aside',(?='version-mapping')", ""),
     (r"(?m)^.*(The consumer rebalance protocol \(KIP-848\)|console-consumer-\d+).*\n?", ""),
 ]
 EXIT = re.compile(r"\Aexit \d+")
