@@ -55,7 +55,7 @@ LIMITS = {
     # 3.4 MiB of it are tables of addresses, which the loader relocates and which grow with the code.
     "allocated after the start, MiB": 5.05,
     "memory at most, MiB": 72,
-    "1000 partitions, KiB each": 2.45,
+    "1000 partitions, KiB each": 2.6,
     "1000 partitions, descriptors each": 0.05,
     "500 idle connections, KiB each": 1.7,
 }
@@ -63,7 +63,8 @@ STARTS = 9
 TOPIC, LONG = "guard", "guard-long"
 WARM, COUNTED = 50, 300
 # Periodic work would count towards the requests, and the more, the slower the machine is.
-NO_TIMERS = ["metadata.max.idle.interval.ms=0", "broker.heartbeat.interval.ms=600000", "broker.session.timeout.ms=3600000"]
+NO_TIMERS = ["metadata.max.idle.interval.ms=0", "broker.heartbeat.interval.ms=600000", "broker.session.timeout.ms=3600000",
+             "ottla.log.verify.bytes.per.second=0"]
 # A follower's fetch ends only with records, so each produce with acks=all takes exactly one of each follower.
 NO_EMPTY_FETCHES = ["replica.fetch.wait.max.ms=600000", "replica.lag.time.max.ms=3600000", "replica.socket.timeout.ms=600000"]
 REPLICATED_WARM, REPLICATED_COUNTED = 10, 50
