@@ -556,7 +556,8 @@ fn moves(
     let limits = MoveLimits {
         threads: threads.unwrap_or_else(|| store.directories().len()),
         piece: usize::try_from(config.get(keys::REPLICA_FETCH_MAX_BYTES)).unwrap_or(1).max(1),
-        backoff: config.millis(keys::REPLICA_FETCH_BACKOFF_MS),
+        // Without a pause, a move that waits for a repair would spin.
+        backoff: config.millis(keys::REPLICA_FETCH_BACKOFF_MS).max(Duration::from_millis(1)),
     };
     let node = BrokerId(config.node().id);
     let tell = directories::reporter(controller.clone(), node, control.clone());
