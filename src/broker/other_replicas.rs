@@ -8,8 +8,8 @@ use crate::cluster::ClusterImage;
 use crate::network::client::NodeClient;
 use crate::partition::{Partition, Position};
 use crate::protocol::messages::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
-use crate::protocol::messages::fetch_response::FetchResponse;
-use crate::types::{BrokerId, LeaderEpoch, SortedMap, TopicId};
+use crate::protocol::messages::fetch_response::{FetchResponse, PartitionData};
+use crate::types::{BrokerId, LeaderEpoch, SortedMap};
 
 /// The replica id with which followers can be read, too.
 pub const DEBUGGING_REPLICA: i32 = -2;
@@ -31,7 +31,7 @@ pub fn client(parts: &BrokerParts, image: &ClusterImage, broker: BrokerId) -> Op
     ))
 }
 
-/// The other brokers, for one round of compactions.
+/// The other brokers, for one round of compactions or repairs.
 pub struct OtherReplicas<'a> {
     parts: &'a BrokerParts,
     /// By id and epoch. `None` after a failure, so that a silent broker costs only one timeout.
@@ -70,39 +70,50 @@ impl<'a> OtherReplicas<'a> {
         let state = image.topic_by_id(topic_id)?.partition(number)?;
         for &id in state.replicas.iter().filter(|id| **id != node) {
             // A replica that counts as lost can have holes before its end.
-            let broker = image.broker(id).filter(|it| !it.fenced && !state.is_lost(id))?;
-            let connect = || client(self.parts, &image, id);
-            let known = self.clients.entry((id, broker.epoch)).or_insert_with(connect);
-            let request = fetch(topic_id, number, position);
-            let response = known.as_mut()?.call(Some(FETCH_BY_ID), &request).await;
-            if !reaches(&response.inspect_err(|_| *known = None).ok()?, position)? {
+            image.broker(id).filter(|it| !it.fenced && !state.is_lost(id))?;
+            if !reaches(&self.fetch(&image, id, partition, position, 0).await?, position) {
                 return Some(false);
             }
         }
         Some(true)
     }
-}
 
-/// A fetch that does not wait, and returns at most one batch.
-fn fetch(topic_id: TopicId, partition: i32, position: &Position) -> FetchRequest {
-    let partitions = vec![FetchPartition {
-        partition,
-        current_leader_epoch: position.current_leader_epoch.0,
-        fetch_offset: position.fetch_offset.0,
-        last_fetched_epoch: position.last_fetched_epoch.0,
-        ..Default::default()
-    }];
-    let topics = vec![FetchTopic { topic_id, partitions, ..Default::default() }];
-    FetchRequest { replica_id: DEBUGGING_REPLICA, topics, max_bytes: 0, ..Default::default() }
+    /// A fetch that does not wait, and returns at least one batch if there is any.
+    pub async fn fetch(
+        &mut self,
+        image: &ClusterImage,
+        broker: BrokerId,
+        partition: &Partition,
+        position: &Position,
+        max_bytes: i32,
+    ) -> Option<PartitionData> {
+        let partitions = vec![FetchPartition {
+            partition: partition.name().partition,
+            current_leader_epoch: position.current_leader_epoch.0,
+            fetch_offset: position.fetch_offset.0,
+            last_fetched_epoch: position.last_fetched_epoch.0,
+            partition_max_bytes: max_bytes,
+            ..Default::default()
+        }];
+        let topic_id = partition.topic_id_if_usable()?;
+        let topics = vec![FetchTopic { topic_id, partitions, ..Default::default() }];
+        let request =
+            FetchRequest { replica_id: DEBUGGING_REPLICA, topics, max_bytes, ..Default::default() };
+        let connect = || client(self.parts, image, broker);
+        let known =
+            self.clients.entry((broker, image.broker(broker)?.epoch)).or_insert_with(connect);
+        let response = known.as_mut()?.call(Some(FETCH_BY_ID), &request).await;
+        let response: FetchResponse = response.inspect_err(|_| *known = None).ok()?;
+        response.responses.into_iter().next()?.partitions.into_iter().next()
+    }
 }
 
 /// True if a replica has the same records before `position`. The length of its log does not show
 /// that, but the epoch of the last one does (KIP-101), or else its high watermark.
-fn reaches(response: &FetchResponse, position: &Position) -> Option<bool> {
-    let data = response.responses.first()?.partitions.first()?;
+fn reaches(data: &PartitionData, position: &Position) -> bool {
     let is_same = match position.last_fetched_epoch {
         LeaderEpoch::NONE => data.high_watermark >= position.fetch_offset.0,
         _ => data.diverging_epoch.end_offset < 0,
     };
-    Some(data.error_code == 0 && is_same)
+    data.error_code == 0 && is_same
 }

@@ -10,7 +10,7 @@ use crate::log::damage::{Damage, DamageKind, Trust};
 use crate::log::{LogError, ReadError, Ticket};
 use crate::log_manager::LogHolder;
 use crate::sys::page_cache::{CacheMiss, OnMiss};
-use crate::types::Offset;
+use crate::types::{BrokerId, Offset};
 
 /// Number of bytes that are examined where a follower is stuck. It asks for as many by default.
 const SUSPECT_BYTES: usize = 1 << 20;
@@ -117,7 +117,7 @@ impl PartitionState {
     }
 
     /// Notes that a follower gets the records at `from`.
-    pub(super) fn sent_to(&mut self, follower: crate::types::BrokerId, from: Offset) {
+    pub(super) fn sent_to(&mut self, follower: BrokerId, from: Offset) {
         if let Role::Leader(replicas) = &mut self.role
             && replicas.sends_again(follower, from)
         {

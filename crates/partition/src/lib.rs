@@ -301,16 +301,24 @@ impl Partition {
     }
 }
 
-impl LogHolder for Partition {
-    fn with_log(&self, act: &mut dyn FnMut(&mut Log)) {
+impl Partition {
+    /// Calls `act` with the log, while holding the lock.
+    pub fn in_log<T>(&self, act: impl FnOnce(&mut Log) -> T) -> T {
         let mut state = self.state.lock();
         let before = state.log.log_start_offset();
         let follows = matches!(state.role, Role::Follower);
         state.log.set_following(follows);
         state.log.marks().set_replicated_end(state.replicated_end.offset);
-        act(&mut state.log);
+        let result = act(&mut state.log);
         if state.log.log_start_offset() != before {
             state.log_start_moved();
         }
+        result
+    }
+}
+
+impl LogHolder for Partition {
+    fn with_log(&self, act: &mut dyn FnMut(&mut Log)) {
+        self.in_log(act);
     }
 }

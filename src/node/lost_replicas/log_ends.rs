@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use crate::broker::BrokerParts;
-pub use crate::broker::other_replicas::{DEBUGGING_REPLICA, REQUEST_TIMEOUT, client};
+use crate::broker::other_replicas::DEBUGGING_REPLICA;
+pub use crate::broker::other_replicas::{REQUEST_TIMEOUT, client};
 use crate::network::client::{CallError, NodeClient};
 use crate::protocol::messages::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
 use crate::protocol::messages::fetch_response::FetchResponse;
@@ -17,7 +18,7 @@ use crate::types::{BrokerId, LeaderEpoch, Offset, SortedMap, TopicPartition};
 /// The timestamp that stands for the end of a log.
 const LATEST: i64 = -1;
 /// The last version of Fetch with topic names.
-pub const FETCH_VERSION: i16 = 12;
+const FETCH_VERSION: i16 = 12;
 /// Maximum size of a response with last batches, unless the first one is larger.
 const FETCH_BYTES: i32 = 4 << 20;
 /// Maximum number of partitions in one request.

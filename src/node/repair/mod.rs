@@ -14,10 +14,11 @@ use std::time::Duration;
 use tokio::sync::Notify;
 use tracing::warn;
 
-use self::sources::Sources;
+use self::sources::{Sources, ranked, registration};
 use super::background::Background;
 use super::directories::assign;
 use crate::broker::BrokerParts;
+use crate::broker::other_replicas::OtherReplicas;
 use crate::cluster::directory;
 use crate::cluster::records::level;
 use crate::controller::DirectoryAssignment;
@@ -25,11 +26,10 @@ use crate::log::damage::rewrite::Rewrite;
 use crate::log::damage::search::Found;
 use crate::log::damage::{Damage, DamageKind};
 use crate::log::{Log, LogError, Ticket};
-use crate::log_manager::LogHolder;
 use crate::partition::Partition;
 use crate::sys::clock::within;
 use crate::sys::removal::Order;
-use crate::types::{BrokerId, Offset, SortedMap};
+use crate::types::{Offset, SortedMap};
 
 /// The first pause before a repair is tried again. It doubles up to the longest.
 const FIRST_PAUSE: Duration = Duration::from_millis(20);
@@ -48,13 +48,6 @@ pub fn start(parts: Arc<BrokerParts>) -> io::Result<Background> {
     Background::run("log-repair", async move {
         tokio::join!(biased; repair_all(&parts), scrub::run(&parts));
     })
-}
-
-/// Calls `act` with the log of a partition.
-fn with_log<T>(partition: &Partition, act: impl FnOnce(&mut Log) -> T) -> Option<T> {
-    let (mut act, mut result) = (Some(act), None);
-    partition.with_log(&mut |log| result = act.take().map(|act| act(log)));
-    result
 }
 
 async fn repair_all(parts: &BrokerParts) {
@@ -80,23 +73,25 @@ async fn repair_all(parts: &BrokerParts) {
         if !damaged.is_empty() {
             Box::pin(step_aside(parts, &damaged)).await;
         }
-        let (mut sources, mut is_pending) = (Sources::new(parts), false);
+        let (mut others, image) = (OtherReplicas::new(parts), parts.controller.image());
+        let mut is_pending = false;
         resting.retain(|_, (until, _)| *until > parts.clock.monotonic());
         for partition in &damaged {
-            if !resting.contains_key(partition.name()) {
-                let (rest, lacks_space) = Box::pin(attempt(partition, &mut sources)).await;
+            let state = registration(&image, partition);
+            if let Some(state) = state.filter(|_| !resting.contains_key(partition.name())) {
+                let brokers = ranked(&image, state, parts.node_id);
+                let sources = Sources { partition, brokers, image: &image, others: &mut others };
+                let (rest, lacks_space) = Box::pin(attempt(parts, sources)).await;
                 let until = parts.clock.monotonic() + rest;
                 resting.insert(partition.name().clone(), (until, lacks_space));
             }
             let lacks_space = resting.get(partition.name()).is_some_and(|it| it.1);
-            let is_lost =
-                sources.registration(partition).is_some_and(|it| it.is_lost(parts.node_id));
+            let is_lost = state.is_some_and(|it| it.is_lost(parts.node_id));
             partition.set_waits_for_space(lacks_space && is_lost);
-            let is_open =
-                |log: &mut Log| log.check_online().is_ok() && log.damage().any(Damage::is_pending);
-            is_pending |= with_log(partition, is_open) == Some(true);
+            is_pending |= partition
+                .in_log(|log| log.check_online().is_ok() && log.damage().any(Damage::is_pending));
         }
-        drop(sources);
+        drop((others, image));
         let now = parts.clock.monotonic();
         if let Some(first) = damaged.first().filter(|_| is_pending && now >= next_warning) {
             next_warning = now + SEARCH_INTERVAL;
@@ -119,9 +114,8 @@ async fn step_aside(parts: &BrokerParts, damaged: &[Arc<Partition>]) {
     let marks = damaged.iter().filter_map(|partition| {
         let is_sure =
             |log: &mut Log| log.is_under_repair() && log.damage().any(|it| log.is_loss(it));
-        with_log(partition, is_sure).filter(|is_sure| *is_sure)?;
+        let state = registration(&image, partition).filter(|_| partition.in_log(is_sure))?;
         let (topic_id, number) = (partition.topic_id_if_usable()?, partition.name().partition);
-        let state = image.topic_by_id(topic_id)?.partition(number)?;
         // A follower stays if producers need it.
         let is_needed = state.leader != Some(node) && state.isr.len() <= partition.min_in_sync();
         let has_other = !is_needed && state.isr.iter().any(|id| *id != node && !state.is_lost(*id));
@@ -135,31 +129,25 @@ async fn step_aside(parts: &BrokerParts, damaged: &[Arc<Partition>]) {
 
 /// Asks the other replicas once for all that is damaged in a log. Returns the time to wait at least
 /// before the next attempt, and whether the disk was too full.
-async fn attempt(partition: &Partition, sources: &mut Sources<'_>) -> (Duration, bool) {
-    let Some(others) = sources.others(partition) else { return (Duration::ZERO, false) };
-    let mut repair = Repair { partition, others, sources, wasted: 0 };
+async fn attempt(parts: &BrokerParts, sources: Sources<'_, '_>) -> (Duration, bool) {
+    let mut repair = Repair { parts, sources, wasted: 0 };
     let done = repair.run().await;
     let rest = Duration::from_secs(repair.wasted / WASTED_BYTES_PER_SECOND);
     let Err(error) = done else { return (rest, false) };
-    warn!("Cannot repair {} now: {error}", partition.name());
+    warn!("Cannot repair {} now: {error}", repair.sources.partition.name());
     (rest.max(SEARCH_INTERVAL), error.kind() == io::ErrorKind::StorageFull)
 }
 
 struct Repair<'a, 's> {
-    partition: &'a Partition,
-    others: Vec<BrokerId>,
-    sources: &'a mut Sources<'s>,
+    parts: &'a BrokerParts,
+    sources: Sources<'a, 's>,
     /// Number of bytes in rewrites that have replaced nothing.
     wasted: u64,
 }
 
 impl Repair<'_, '_> {
-    /// Calls `act` with the log; the default if the replica is gone.
-    fn with_log<T: Default>(
-        &self,
-        act: impl FnOnce(&mut Log) -> Result<T, LogError>,
-    ) -> io::Result<T> {
-        with_log(self.partition, act).unwrap_or_else(|| Ok(T::default())).map_err(io::Error::other)
+    fn with_log<T>(&self, act: impl FnOnce(&mut Log) -> Result<T, LogError>) -> io::Result<T> {
+        self.sources.partition.in_log(act).map_err(io::Error::other)
     }
 
     async fn run(&mut self) -> io::Result<()> {
@@ -167,8 +155,7 @@ impl Repair<'_, '_> {
         let disputes: Vec<_> =
             self.with_log(|log| Ok(log.damage().filter(is_dispute).cloned().collect()))?;
         for dispute in disputes {
-            let (replicas, last) = ((self.partition, &*self.others), dispute.offsets.end + -1);
-            let (copies, has_all) = self.sources.headers(replicas, last).await;
+            let (copies, has_all) = self.sources.headers(dispute.offsets.end + -1).await;
             self.with_log(|log| log.settle_epochs(dispute.base, &copies, has_all))?;
         }
         let mut next = Offset(i64::MIN);
@@ -191,7 +178,7 @@ impl Repair<'_, '_> {
         }
         let (mut missing, mut different) = (Vec::new(), Vec::new());
         for damage in rewrite.damage.clone() {
-            match self.sources.fetch((self.partition, &self.others), &damage, rewrite).await? {
+            match self.sources.fetch(&damage, rewrite).await? {
                 Found::Nowhere => missing.push(damage),
                 Found::Different => different.push(damage),
                 Found::All | Found::Partly | Found::Unanswered => {}
@@ -207,20 +194,22 @@ impl Repair<'_, '_> {
         // A gap is not accepted while another replica has records in it.
         missing.extend(different.into_iter().filter(|damage| damage.kind != DamageKind::Gap));
         let Some(damage) = missing.iter().find(|it| it.is_pending()) else { return Ok(()) };
-        let state = self.sources.registration(self.partition);
-        let has_leader = state.is_none_or(|state| state.leader.is_some());
-        self.partition.give_up(&rewrite.ticket, damage, has_leader).map_err(io::Error::other)
+        let Sources { partition, image, .. } = self.sources;
+        let has_leader = registration(image, partition).is_none_or(|state| state.leader.is_some());
+        partition.give_up(&rewrite.ticket, damage, has_leader).map_err(io::Error::other)
     }
 
     /// Replaces all closed segments of a compacted log by those of one other replica; false if all have
     /// responded, and none has them all. `ticket` is for the segment with the damage.
     async fn copy_whole(&mut self, ticket: &Ticket, damage: &[Damage]) -> io::Result<bool> {
         let mut must_wait = false;
-        for source in self.others.clone() {
+        for source in self.sources.brokers.clone() {
             let rewrite = self.with_log(|log| Ok(log.begin_whole_rewrite(ticket)))?;
             let Some(mut rewrite) = rewrite else { return Ok(true) };
             let Some(all) = rewrite.damage.first().cloned() else { break };
-            let found = self.sources.fetch((self.partition, &[source]), &all, &mut rewrite).await;
+            let mut one =
+                Sources { brokers: vec![source], others: self.sources.others, ..self.sources };
+            let found = one.fetch(&all, &mut rewrite).await;
             must_wait |= matches!(found, Ok(Found::Unanswered));
             let done = found.and_then(|found| match found {
                 Found::All => self.replace(&mut rewrite, damage).map(|()| true),
@@ -236,10 +225,10 @@ impl Repair<'_, '_> {
 
     fn replace(&self, rewrite: &mut Rewrite, repaired: &[Damage]) -> io::Result<()> {
         rewrite.finish()?;
-        let store = &self.sources.parts.log_store;
+        let (store, name) = (&self.parts.log_store, self.sources.partition.name());
         self.with_log(|log| {
             // A move must not continue its copy with segments that are compacted differently.
-            let future = store.future_of(self.partition.name()).filter(|_| rewrite.is_whole);
+            let future = store.future_of(name).filter(|_| rewrite.is_whole);
             if let Some(mut copy) = future.as_ref().map(|future| future.lock()) {
                 copy.truncate_fully_and_start_at(log.log_start_offset(), Order::Derived)?;
             }

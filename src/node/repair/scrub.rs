@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use tracing::warn;
 
-use super::with_log;
 use crate::broker::BrokerParts;
 use crate::config::keys;
 use crate::log::Log;
@@ -50,14 +49,13 @@ pub async fn run(parts: &BrokerParts) {
 async fn check_log(partition: &Partition, pace: &mut Pace) {
     let mut next = Offset(i64::MIN);
     let begin = |log: &mut Log, base| log.begin_check(base).filter(|_| log.marks().size() > 0);
-    while let Some(mut check) = with_log(partition, |log| begin(log, next)).flatten() {
+    while let Some(mut check) = partition.in_log(|log| begin(log, next)) {
         next = check.base() + 1;
         check.bypasses_cache = true;
         let failure = pace.run(&mut check).await.err();
-        with_log(partition, |log| match failure {
+        partition.in_log(|log| match failure {
             // Only a failed request takes a log directory offline.
-            Some(error) if log.is_current(&check) => log.note_unreadable(check.base(), &error),
-            Some(_) => {}
+            Some(error) => log.note_unreadable(&check, &error),
             None => log.finish_check(&check).unwrap_or_else(|error| warn!("{error}")),
         });
     }

@@ -2,14 +2,14 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use crate::sys::disk::is_exhaustion;
-use crate::types::{Offset, TopicId};
+use crate::types::{Offset, SortedMap, TopicId};
 
 /// Why an operation on a log fails.
 #[derive(Debug, thiserror::Error)]
@@ -80,7 +80,8 @@ pub enum ReadError {
 pub struct DirectoryHealth {
     offline: AtomicBool,
     failure: Mutex<Failure>,
-    damage_found: AtomicU64,
+    /// How often damage was found in each log.
+    damage_found: Mutex<SortedMap<PathBuf, u64>>,
     repairs: OnceLock<Arc<Notify>>,
 }
 
@@ -145,12 +146,17 @@ impl DirectoryHealth {
     /// Logs and counts damage in the log at `path`. It does not take the directory offline.
     pub fn note_damage(&self, path: &Path, what: impl std::fmt::Display) {
         tracing::error!("Damage in {}: {what}", path.display());
-        self.damage_found.fetch_add(1, Ordering::Relaxed);
+        *self.damage_found.lock().entry(path.to_owned()).or_default() += 1;
     }
 
     /// How often damage was found since the start.
     pub fn damage_found(&self) -> u64 {
-        self.damage_found.load(Ordering::Relaxed)
+        self.damage_found.lock().values().sum()
+    }
+
+    /// The same by the path of the log, or of the directory for its own files.
+    pub fn damage_by_path(&self) -> SortedMap<PathBuf, u64> {
+        self.damage_found.lock().clone()
     }
 
     /// From now on `wanted` is notified when a log needs a repair or a check.

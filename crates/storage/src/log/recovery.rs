@@ -9,14 +9,15 @@
 use std::io::{self, IoSlice};
 use std::ops::{ControlFlow, Range};
 
+use super::damage::check::unless_damaged;
 use super::damage::epochs::EpochVote;
-use super::damage::walk::{SegmentWalk, WalkedBatch};
+use super::damage::walk::{PAGE, SegmentWalk, WalkedBatch};
 use super::damage::{Damage, DamageKind, Trust};
 use super::epochs::Epochs;
 use super::file_names::Phase;
 use super::loading::Loader;
 use super::producer_files::ProducerFiles;
-use super::scan::{BatchAt, walk_sound};
+use super::scan::{BatchAt, walk_whole};
 use super::segment::{Appended, IndexRules, Segment};
 use super::{LogKind, LogOptions};
 use crate::records::append_plan::BatchFacts;
@@ -289,16 +290,14 @@ impl Loader {
         let Some(mut segment) = self.segments.remove(&base) else { return Ok(()) };
         let (now, rules) = (self.options.clock.wall(), self.index_rules());
         let mut parts = Vec::<Segment>::new();
-        walk_sound(&*segment.file()?, 0, segment.size(), |batch| {
-            let header = &batch.header;
+        walk_whole::<io::Error>(&*segment.file()?, 0, segment.size(), PAGE, |batch| {
+            let header = batch.header();
             if parts.last().is_none_or(|part| !part.fits(header.last_offset())) {
                 let base = if parts.is_empty() { base } else { header.base_offset };
                 parts.push(Segment::create_cleaned(&self.folder, base, now)?);
             }
-            let mut bytes = vec![0; header.total_len];
-            segment.file()?.read_exact_at(&mut bytes, batch.position)?;
             let Some(part) = parts.last_mut() else { return Ok(false) };
-            part.append(&mut [IoSlice::new(&bytes)], [Appended::from(header)], &rules)?;
+            part.append(&mut [IoSlice::new(batch.bytes())], [Appended::from(header)], &rules)?;
             Ok(true)
         })?;
         tracing::warn!(dir = %self.folder.path.display(), %base, parts = parts.len(), "split a segment whose offset range is too large");
@@ -486,13 +485,13 @@ fn overflows(
     let Some(following) = following.filter(|next| *next - base > i64::from(i32::MAX)) else {
         return Ok(false);
     };
-    let (mut next, mut far) = (base, false);
-    let end = walk_sound(file, 0, size, |batch| {
-        let (first, last) = (batch.header.base_offset, batch.header.last_offset());
+    let (mut next, mut far, mut in_order) = (base, false, true);
+    let walked = walk_whole(file, 0, size, PAGE, |batch| {
+        let (first, last) = (batch.header().base_offset, batch.header().last_offset());
         far |= last - base > i64::from(i32::MAX);
-        let in_order = next <= first && first <= last && last < following;
-        next = batch.header.next_offset();
+        in_order = next <= first && first <= last && last < following;
+        next = batch.header().next_offset();
         Ok(in_order)
-    })?;
-    Ok(far && end == size)
+    });
+    Ok(unless_damaged(walked)?.is_some() && in_order && far)
 }

@@ -5,7 +5,7 @@ use std::io;
 use std::sync::Arc;
 
 use crate::records::batch::{
-    BatchError, BatchHeader, BatchView, HEADER_LEN, LOG_OVERHEAD, MAGIC_END, MAGIC_V2,
+    BatchError, BatchHeader, BatchView, HEADER_LEN, LOG_OVERHEAD, MAGIC_V2,
 };
 use crate::records::crc::Crc32c;
 use crate::sys::disk::DiskFile;
@@ -13,8 +13,6 @@ use crate::sys::page_cache::OnMiss;
 
 /// Number of bytes per read for headers only.
 const HEADERS_PAGE: usize = 4096;
-/// Number of bytes per read for whole batches.
-const WHOLE_PAGE: usize = 1 << 20;
 /// Start of the range that the checksum of a batch covers.
 const CRC_START_V2: u64 = 21;
 const CRC_START_OLD: u64 = LOG_OVERHEAD as u64 + 4;
@@ -96,45 +94,6 @@ impl<'f> HeaderScan<'f> {
     }
 }
 
-/// Passes the batches from `start` to `end` to `visit`, as long as structure and checksum are valid
-/// and `visit` accepts them. Returns the end of the last one.
-///
-/// It stops at the first other bytes, where a torn batch begins. I/O errors are returned.
-pub fn walk_sound(
-    file: &dyn DiskFile,
-    start: u64,
-    end: u64,
-    mut visit: impl FnMut(&BatchAt) -> io::Result<bool>,
-) -> io::Result<u64> {
-    let mut page = vec![0; WHOLE_PAGE.min(usize::try_from(end.saturating_sub(start)).unwrap_or(0))];
-    let (mut page_start, mut page_len) = (start, 0);
-    let mut position = start;
-    while position < end {
-        let mut inside = usize::try_from(position - page_start).unwrap_or(usize::MAX);
-        // A batch that the buffer contains only in part is read again from its start.
-        if !holds_batch(page.get(inside..page_len).unwrap_or_default()) {
-            page_len = file.read_at(&mut page, position)?;
-            (page_start, inside) = (position, 0);
-        }
-        let front = page.get(inside..page_len).unwrap_or_default();
-        let Ok(header) = BatchHeader::parse(front) else { break };
-        let at = BatchAt { position, header };
-        if at.end() > end {
-            break;
-        }
-        let bytes = front.get(..header.total_len);
-        let sound = match bytes {
-            Some(bytes) => is_sound(&header, bytes),
-            None => is_sound_in_pieces(file, &at)?,
-        };
-        if !sound || !visit(&at)? {
-            break;
-        }
-        position = at.end();
-    }
-    Ok(position)
-}
-
 /// Passes the batches from `start` to `end` with all their bytes to `visit`, until it returns
 /// false. Reads `page_len` bytes at a time, or more for a larger batch.
 ///
@@ -185,31 +144,6 @@ pub fn walk_whole<E: From<io::Error>>(
         }
     }
     Ok(())
-}
-
-fn holds_batch(bytes: &[u8]) -> bool {
-    bytes.len() >= MAGIC_END
-        && BatchHeader::parse(bytes).is_ok_and(|header| bytes.len() >= header.total_len)
-}
-
-fn is_sound(header: &BatchHeader, bytes: &[u8]) -> bool {
-    let mut crc = Checksum::of(header.magic);
-    crc.update(bytes.get(crc.covered_from() as usize..).unwrap_or_default());
-    crc.finish() == header.crc
-}
-
-fn is_sound_in_pieces(file: &dyn DiskFile, at: &BatchAt) -> io::Result<bool> {
-    let mut crc = Checksum::of(at.header.magic);
-    let mut position = at.position + crc.covered_from();
-    let mut page = vec![0; WHOLE_PAGE];
-    while position < at.end() {
-        let wanted = usize::try_from(at.end() - position).unwrap_or(usize::MAX).min(WHOLE_PAGE);
-        let piece = page.get_mut(..wanted).unwrap_or_default();
-        file.read_exact_at(piece, position)?;
-        crc.update(piece);
-        position += wanted as u64;
-    }
-    Ok(crc.finish() == at.header.crc)
 }
 
 #[expect(clippy::large_enum_variant, reason = "there is one, on the stack")]

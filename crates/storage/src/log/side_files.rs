@@ -21,7 +21,8 @@ fn invalid(error: impl std::fmt::Display) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, error.to_string())
 }
 
-fn read_text(folder: &Folder, name: &str) -> io::Result<Option<String>> {
+/// `None` if the file is missing, and `InvalidData` if it is no text.
+pub(super) fn read_text(folder: &Folder, name: &str) -> io::Result<Option<String>> {
     let path = folder.path.join(name);
     let Some(bytes) = read_small_file(&**folder.files.disk(), &path, SIZE_LIMIT)? else {
         return Ok(None);

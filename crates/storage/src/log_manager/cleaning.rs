@@ -15,6 +15,7 @@ use crate::types::TopicPartition;
 
 impl LogStore {
     /// Compacts the log with the largest dirty part; false if none is dirty enough.
+    #[cfg(test)]
     pub fn clean_dirtiest(&self, limits: &CleanerLimits, pace: &mut dyn Pace) -> bool {
         self.dirtiest().is_some_and(|(name, _)| self.clean(name, limits, pace))
     }

@@ -5,7 +5,6 @@ use std::io;
 use std::sync::Arc;
 
 use crate::log::OffsetSpec;
-use crate::log_manager::LogHolder as _;
 use crate::partition::{LookupError, OffsetQuestion, Partition};
 use crate::sys::page_cache::run_blocking;
 use crate::types::{Offset, Timestamp};
@@ -41,16 +40,12 @@ pub async fn offsets_before(
 /// The first offsets of all segments, or of those up to the last that was not modified after
 /// `before`. Waits for the disk, and releases the partition's lock after each file.
 fn segment_starts(partition: &Partition, before: Option<Timestamp>) -> io::Result<Vec<Offset>> {
-    let (mut bases, mut log_start) = (Vec::new(), Offset::ZERO);
-    partition.with_log(&mut |log| {
-        bases.extend(log.segments().map(|segment| segment.base()));
-        log_start = log.log_start_offset();
+    let (mut bases, log_start) = partition.in_log(|log| {
+        (log.segments().map(|segment| segment.base()).collect::<Vec<_>>(), log.log_start_offset())
     });
     while let (Some(before), Some(&base)) = (before, bases.last()) {
-        let mut file = None;
-        partition.with_log(&mut |log| {
-            file = log.segments().find(|it| it.base() == base).map(|segment| segment.file());
-        });
+        let file =
+            partition.in_log(|log| log.segments().find(|it| it.base() == base).map(|it| it.file()));
         if let Some(file) = file
             && file?.modified()? <= before.0
         {

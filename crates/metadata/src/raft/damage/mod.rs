@@ -59,7 +59,7 @@ pub fn verify(disk: &dyn Disk, directory: &Path) -> io::Result<Vec<String>> {
 }
 
 /// The state of the files.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Examination {
     dir: PathBuf,
     /// A line for each damage.
@@ -101,16 +101,7 @@ impl Examination {
     /// Reads all files of the folder. The caller may know that the log was synced up to `synced`.
     pub(super) fn of(disk: &dyn Disk, dir: &Path, synced: Offset) -> io::Result<Self> {
         let entries = disk.list(dir)?;
-        let mut this = Self {
-            dir: dir.to_owned(),
-            findings: Vec::new(),
-            snapshots: Snapshots::new(),
-            voters: None,
-            files: Vec::new(),
-            damaged_snapshots: Vec::new(),
-            new_start: None,
-            loss: None,
-        };
+        let mut this = Self { dir: dir.to_owned(), ..Self::default() };
         this.check_snapshots(disk, &entries)?;
         let synced = synced.max(SyncMark::find(&entries).offset());
         let mut survey = Survey::of(disk, dir, &entries, this.snapshot_end(), synced)?;

@@ -1,6 +1,7 @@
 //! Damage that a running node meets: it checks all that it serves, replays or fetches. A bad read is
 //! a suspicion, which the driver settles by examining the files as a start does.
 
+use std::fmt::Display;
 use std::io;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -10,14 +11,14 @@ use tracing::{error, warn};
 
 use super::Examination;
 use super::segments::{controls, may_follow};
-use crate::log::damage::check::are_sound;
+use crate::log::damage::check::{self, are_sound};
 use crate::log::{Log, LogError, ReadError};
 use crate::raft::metadata_log::{OpenError, newest_snapshot, open_log};
 use crate::raft::node::{LogView as _, Position};
 use crate::raft::replica::{Raft, Shared, State};
 use crate::raft::sync_mark::SyncMark;
 use crate::raft::{SnapshotError, SnapshotId};
-use crate::records::batch::{BatchView, MAGIC_V2, batches};
+use crate::records::batch::MAGIC_V2;
 use crate::types::Offset;
 
 /// Minimum time between examinations, which read all files.
@@ -44,8 +45,13 @@ impl Raft {
 
 impl Shared {
     /// Lets the driver examine the files.
-    pub(in crate::raft) fn suspect(&self, problem: &dyn std::fmt::Display) {
-        self.state.lock().suspicion.pending = Some(problem.to_string());
+    pub(in crate::raft) fn suspect(&self, problem: &dyn Display) {
+        self.raise(&mut self.state.lock(), problem, false);
+    }
+
+    fn raise(&self, state: &mut State, problem: &dyn Display, stops_replay: bool) {
+        state.suspicion.pending = Some(problem.to_string());
+        state.suspicion.stops_replay |= stops_replay;
         self.work.notify_one();
     }
 
@@ -54,9 +60,7 @@ impl Shared {
         let mut state = self.state.lock();
         // Otherwise the damage is known, and was cut off.
         if offset < state.log.log_end_offset() {
-            state.suspicion.pending = Some(format!("offset {offset} cannot be replayed"));
-            state.suspicion.stops_replay = true;
-            self.work.notify_one();
+            self.raise(&mut state, &format_args!("offset {offset} cannot be replayed"), true);
         }
     }
 
@@ -70,9 +74,7 @@ impl Shared {
         if matches!(error, SnapshotError::Disk { .. }) {
             return false;
         }
-        state.suspicion.pending = Some(error.to_string());
-        state.suspicion.stops_replay = true;
-        self.work.notify_one();
+        self.raise(&mut state, error, true);
         true
     }
 
@@ -159,19 +161,10 @@ impl Shared {
 pub(in crate::raft) fn sound_prefix(log: &Log, bytes: &[u8]) -> usize {
     let mut next = log.log_end_offset();
     let mut epoch = log.epochs().latest().map(|entry| entry.epoch);
-    let mut len = 0;
-    for batch in batches(bytes) {
-        let continues = |batch: &BatchView<'_>| {
-            batch.header().magic == MAGIC_V2
-                && batch.check_crc().is_ok()
-                && batch.header().base_offset == next
-                && epoch
-                    .is_none_or(|it| may_follow(it, batch.header().leader_epoch, &controls(batch)))
-        };
-        let Some(batch) = batch.ok().filter(continues) else { break };
-        next = batch.header().next_offset();
-        epoch = Some(batch.header().leader_epoch);
-        len += batch.bytes().len();
-    }
-    len
+    check::sound_prefix(bytes, |batch| {
+        let (header, own) = (batch.header(), batch.header().leader_epoch);
+        header.magic == MAGIC_V2
+            && header.base_offset == std::mem::replace(&mut next, header.next_offset())
+            && epoch.replace(own).is_none_or(|before| may_follow(before, own, &controls(batch)))
+    })
 }

@@ -62,7 +62,7 @@ struct Previous {
 }
 
 /// What all segments contain.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Survey {
     pub(super) gaps: Vec<Gap>,
     /// The offset after the last sound batch.
@@ -93,18 +93,9 @@ impl Survey {
     ) -> io::Result<Self> {
         let bases = live_files(entries, FileKind::Log);
         let epochs = read_text(disk, &dir.join(LEADER_EPOCH_CHECKPOINT))?;
-        let mut this = Self {
-            gaps: Vec::new(),
-            end: bases.first().map_or(snapshot_end, |first| snapshot_end.min(*first)),
-            after_snapshot: None,
-            voters: None,
-            last_leader: None,
-            has_metadata: false,
-            previous: None,
-            epochs: epochs.and_then(|text| Epochs::decode(&text).ok()).unwrap_or_default(),
-            snapshot_end,
-            synced,
-        };
+        let epochs = epochs.and_then(|text| Epochs::decode(&text).ok()).unwrap_or_default();
+        let end = bases.first().map_or(snapshot_end, |first| snapshot_end.min(*first));
+        let mut this = Self { end, epochs, snapshot_end, synced, ..Self::default() };
         let mut before = None;
         for segment in bases {
             if segment != this.end {

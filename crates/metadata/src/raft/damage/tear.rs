@@ -7,6 +7,7 @@
 use std::io;
 use std::ops::Range;
 
+use crate::log::damage::walk::LENGTH;
 use crate::raft::MAX_BATCH_BYTES;
 use crate::records::batch::{BatchView, HEADER_LEN, LOG_OVERHEAD};
 use crate::sys::disk::DiskFile;
@@ -17,9 +18,6 @@ const SECTOR: usize = 512;
 
 /// No more of an unsound range is read.
 const MAX_READ_BYTES: usize = 8 * MAX_BATCH_BYTES;
-
-/// Where a batch has its length.
-const LENGTH: Range<usize> = 8..LOG_OVERHEAD;
 
 /// True if a crash can have left the bytes of `unsound` in place of a batch with the base offset
 /// `expected`. A sound batch or the end of the file follows them.

@@ -18,9 +18,8 @@ use crate::log::producer_files::read_snapshot;
 use crate::log::segment::Segment;
 use crate::log::time_index::TimestampOffset;
 use crate::log::{Log, LogError, Ticket};
-use crate::records::batch::batches;
+use crate::records::batch::{BatchHeader, BatchView, batches};
 use crate::sys::disk::is_exhaustion;
-use crate::sys::page_cache::OnMiss;
 use crate::types::{Offset, ProducerId, SortedMap, Timestamp};
 
 /// Calls its argument with a log, while holding the log's lock.
@@ -99,10 +98,7 @@ impl SegmentCheck {
         if self.findings.largest.is_some() {
             return Ok(None);
         }
-        let mut reading = match self.reading.take() {
-            Some(reading) => reading,
-            None => self.begin()?,
-        };
+        let mut reading = self.reading.take().map_or_else(|| self.begin(), Ok)?;
         let mut read = 0;
         while read < PAGE as u64 {
             let Some(batch) = reading.walk.next()? else {
@@ -214,17 +210,23 @@ impl Reading {
     }
 }
 
-/// True if a read from `from` has returned batches without a gap, with right checksums and epochs.
-pub fn are_sound(bytes: &[u8], from: Offset, epochs: &Epochs) -> bool {
+/// The length of the first batches that have right checksums and leave no gap, if `fits` accepts them.
+pub fn sound_prefix(bytes: &[u8], mut fits: impl FnMut(&BatchView<'_>) -> bool) -> usize {
     let mut next = None;
-    let all = batches(bytes).all(|batch| {
-        let Some(batch) = batch.ok().filter(|it| it.check_crc().is_ok()) else { return false };
-        let header = batch.header();
-        let offsets = header.base_offset..header.next_offset();
-        next.replace(offsets.end).map_or_else(|| offsets.contains(&from), |it| it == offsets.start)
-            && epochs.epoch_for_offset(header.last_offset()) == Some(header.leader_epoch)
+    let sound = batches(bytes).map_while(Result::ok).take_while(|batch| {
+        let expected = next.replace(batch.header().next_offset());
+        let follows = expected.is_none_or(|it| it == batch.header().base_offset);
+        follows && batch.check_crc().is_ok() && fits(batch)
     });
-    all && next.is_some()
+    sound.map(|batch| batch.bytes().len()).sum()
+}
+
+/// True if a read from `from` has returned only such batches, with right epochs.
+pub fn are_sound(bytes: &[u8], from: Offset, epochs: &Epochs) -> bool {
+    let has_epoch =
+        |it: &BatchHeader| epochs.epoch_for_offset(it.last_offset()) == Some(it.leader_epoch);
+    BatchHeader::parse(bytes).is_ok_and(|it| (it.base_offset..it.next_offset()).contains(&from))
+        && sound_prefix(bytes, |batch| has_epoch(batch.header())) == bytes.len()
 }
 
 /// `None` if a file is missing, too short, or has invalid contents.
@@ -261,10 +263,10 @@ impl Log {
         check.ticket.as_ref().is_some_and(|ticket| self.honours(ticket))
     }
 
-    /// Logs that the check of the segment at `base` has failed.
-    pub fn note_unreadable(&self, base: Offset, error: &io::Error) {
-        if !is_exhaustion(error) {
-            let file = segment_file(base, FileKind::Log);
+    /// Logs that a check has failed, unless the segment has changed.
+    pub fn note_unreadable(&self, check: &SegmentCheck, error: &io::Error) {
+        if self.is_current(check) && !is_exhaustion(error) {
+            let file = segment_file(check.base(), FileKind::Log);
             self.health
                 .note_damage(&self.folder.path, format_args!("{file} cannot be read: {error}"));
         }
@@ -273,23 +275,12 @@ impl Log {
     /// Applies a complete check, unless the segment has changed.
     pub fn finish_check(&mut self, check: &SegmentCheck) -> Result<(), LogError> {
         let (base, mut findings) = (check.base(), check.findings.clone());
-        if !self.is_current(check) {
-            return Ok(());
-        }
-        let Some(segment) = self.segment_mut(base) else { return Ok(()) };
+        let is_current = self.is_current(check);
+        let Some(segment) = self.segment_mut(base).filter(|_| is_current) else { return Ok(()) };
         let is_sparse = segment.trust() == Trust::Sparse;
         findings.damage.retain(|damage| damage.kind != DamageKind::Gap || !is_sparse);
-        let known = unless_damaged(segment.largest(OnMiss::Wait)).ok().flatten();
-        if let Some(largest) = findings.largest
-            && known.is_none_or(|known| known.timestamp < largest.timestamp)
-        {
-            segment.set_largest(largest);
-        }
-        segment.set_trust(if is_sparse || findings.is_sparse {
-            Trust::Sparse
-        } else {
-            Trust::Dense
-        });
+        let trust = if is_sparse || findings.is_sparse { Trust::Sparse } else { Trust::Dense };
+        segment.checked(trust, findings.largest);
         self.add_damage(base, findings.damage);
         if findings.dispute.is_some() {
             self.examine_epochs(base)?;
@@ -317,14 +308,10 @@ pub fn check_segment(
         check = log.segment(base).filter(|it| is_due(it)).and_then(|_| log.begin_check(base))
     });
     let Some(mut check) = check else { return Ok(()) };
-    let mut failure = check.run().err();
-    let mut outcome = Ok(());
-    with_log(&mut |log| {
-        outcome = match failure.take() {
-            Some(error) if log.is_current(&check) => Err(log.explain(error)),
-            Some(_) => Ok(()),
-            None => log.finish_check(&check),
-        };
+    let (mut failure, mut outcome) = (check.run().err(), Ok(()));
+    with_log(&mut |log| match failure.take() {
+        Some(error) if log.is_current(&check) => outcome = Err(log.explain(error)),
+        _ => outcome = log.finish_check(&check),
     });
     outcome
 }

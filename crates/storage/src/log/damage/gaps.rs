@@ -6,16 +6,17 @@ use std::io;
 use std::ops::Range;
 
 use super::Damage;
+use super::check::unless_damaged;
 use crate::log::file_names::{FileKind, Phase};
 use crate::log::files::Folder;
 use crate::log::loading::segment_files;
+use crate::log::side_files::read_text;
 use crate::log::{Log, LogError};
-use crate::sys::disk::{read_small_file, replace_file};
+use crate::sys::disk::replace_file;
 use crate::types::Offset;
 
 /// The name of the file, which Kafka ignores.
 pub(crate) const GAP_CHECKPOINT: &str = "gap-checkpoint";
-const SIZE_LIMIT: usize = 16 << 20;
 
 /// The ranges; see the module.
 #[derive(Clone, Debug, Default)]
@@ -24,13 +25,12 @@ pub struct KnownGaps(Box<[Range<Offset>]>);
 impl KnownGaps {
     /// Lines that cannot be understood are left out, so that their gaps are examined again.
     pub(in crate::log) fn read(folder: &Folder) -> io::Result<Self> {
-        let path = folder.path.join(GAP_CHECKPOINT);
-        let bytes = read_small_file(&**folder.files.disk(), &path, SIZE_LIMIT)?.unwrap_or_default();
+        let text = unless_damaged(read_text(folder, GAP_CHECKPOINT))?.flatten().unwrap_or_default();
         let range = |line: &str| {
             let (start, end) = line.split_once(' ')?;
             Some(Offset(start.parse().ok()?)..Offset(end.parse().ok()?))
         };
-        Ok(Self(String::from_utf8_lossy(&bytes).lines().filter_map(range).collect()))
+        Ok(Self(text.lines().filter_map(range).collect()))
     }
 
     /// The offsets of a gap after the segment at `base` that may be damage. They are none before the

@@ -7,12 +7,13 @@ use std::io;
 use std::ops::Range;
 
 use super::Damage;
-use super::walk::PAGE;
+use super::check::unless_damaged;
 use crate::log::Log;
 use crate::log::files::Folder;
 use crate::log::producer_files::ProducerFiles;
 use crate::log::recovery::{Rebuild, replay_segment};
-use crate::sys::disk::{read_small_file, replace_file};
+use crate::log::side_files::read_text;
+use crate::sys::disk::replace_file;
 use crate::types::Offset;
 
 /// The name of the marker's file, which Kafka ignores.
@@ -37,9 +38,7 @@ impl RepairMarker {
 
     /// One that cannot be understood has the whole log checked.
     pub(in crate::log) fn read(folder: &Folder) -> io::Result<Self> {
-        let path = folder.path.join(REPAIR_MARKER);
-        let bytes = read_small_file(&**folder.files.disk(), &path, PAGE)?.unwrap_or_default();
-        let text = String::from_utf8_lossy(&bytes);
+        let text = unless_damaged(read_text(folder, REPAIR_MARKER))?.flatten().unwrap_or_default();
         let mut offsets = text.lines().map(|line| line.parse().ok().map(Offset));
         let from = offsets.next().flatten().unwrap_or(Offset::ZERO);
         let torn_from = offsets.next().flatten().unwrap_or(Offset(i64::MAX));

@@ -34,7 +34,7 @@ pub enum Found {
 /// The search for the batches of one hole, which go into a rewrite.
 pub struct Search<'a> {
     rewrite: &'a mut Rewrite,
-    damage: &'a Damage,
+    pub damage: &'a Damage,
     /// The first offset that is still missing.
     pub next: Offset,
     /// The offset of the first sound batch after the hole.
@@ -65,10 +65,6 @@ impl<'a> Search<'a> {
     /// True if batches after a gap can be taken before all replicas have responded.
     pub fn expects_gaps(&self) -> bool {
         self.rewrite.is_compacted && self.damage.kind != DamageKind::Gap
-    }
-
-    pub fn is_torn(&self) -> bool {
-        self.damage.kind == DamageKind::Torn
     }
 
     /// If it replaces whole segments: the epoch of their last offset.

@@ -20,7 +20,7 @@ use crate::types::Offset;
 /// Number of bytes per read.
 pub const PAGE: usize = 1 << 20;
 /// The bytes of a batch that have its length.
-const LENGTH: Range<usize> = 8..LOG_OVERHEAD;
+pub const LENGTH: Range<usize> = 8..LOG_OVERHEAD;
 
 /// A sound batch.
 #[derive(Clone, Debug)]

@@ -13,6 +13,7 @@ use crate::log::files::Folder;
 use crate::log::offset_index::OffsetPosition;
 use crate::log::producer_files::read_snapshot;
 use crate::log::time_index::TimestampOffset;
+use crate::sys::page_cache::OnMiss;
 use crate::sys::removal::{Finding, copy_aside, damaged_name, set_aside};
 use crate::types::{Offset, Sort as _, Timestamp};
 
@@ -94,9 +95,13 @@ impl Segment {
         first
     }
 
-    /// Sets the largest timestamp, which a check has read from the batches.
-    pub fn set_largest(&mut self, largest: TimestampOffset) {
-        self.largest = OnceLock::from(largest);
+    /// Applies a check, which has read the largest timestamp from the batches.
+    pub fn checked(&mut self, trust: Trust, largest: Option<TimestampOffset>) {
+        self.trust = trust;
+        let known = self.largest(OnMiss::Wait).ok().map(|known| known.timestamp);
+        if let Some(largest) = largest.filter(|it| known < Some(it.timestamp)) {
+            self.largest = OnceLock::from(largest);
+        }
     }
 
     /// A walk over its batches, whose offsets are below `following`.
