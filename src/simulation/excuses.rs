@@ -50,6 +50,26 @@ excuses! {
     FlipInFetchedBatch,
     /// The first OffsetFetch after a rest fails, because the coordinator has moved.
     CoordinatorMoved,
+
+    // Consumer, share and streams groups
+    /// A response is not judged, because its coordinator was replaced and answers by its old state, as in Kafka.
+    ResponseOfReplacedCoordinator,
+    /// The same for a share record whose leader was replaced.
+    DeliveryOfReplacedLeader,
+    /// A classic member's lease is not renewed by a coordinator that still loads and accepts any heartbeat.
+    HeartbeatWhileLoading,
+    /// Two members believe that they own a partition, and one may have been removed.
+    LeaseExpired,
+    /// Two members hold a share record, from different leaders. Locks are not stored.
+    LockOfEarlierLeader,
+    /// A record returns after a late acceptance of its last delivery, which Kafka does not store either.
+    AcceptedAfterLastDelivery,
+    /// A streams member joins again after a lost response, whose tasks Kafka does not repeat either.
+    TasksNotRepeated,
+    /// A static classic member joins again, because its predecessor had to revoke partitions.
+    RevocationOfPredecessor,
+    /// A static member is refused: its predecessor has not left, or a replaced coordinator still knows it.
+    InstanceStillKnown,
     /// A share group is slow, because each of its last deliveries takes a whole wait of a follower.
     SlowLastDeliveries,
 
@@ -82,9 +102,11 @@ excuses! {
     DiskFault,
     /// A broker gives up its start, because it has not joined in time.
     RegistrationTimedOut,
-    /// A node finds damage after one of its files was damaged.
+    /// A node finds damage in a log after one of that replica's files was damaged.
     AlarmAfterDamage,
-    /// A node finds damage, and some node has had a wrong base offset or epoch, which followers copy.
+    /// The same after a checkpoint of that log's directory was damaged.
+    AlarmAfterCheckpointDamage,
+    /// The same after any replica of the log has had a wrong base offset or epoch, which followers copy.
     AlarmAfterForgery,
     /// A node finds damage in the start after a power failure, or before it has repaired that.
     AlarmAfterPowerFailure,

@@ -3,7 +3,7 @@
 //! The faults note each cause here. Whatever else a node concludes about its files is wrong.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::World;
@@ -12,7 +12,9 @@ use super::host::Host;
 use super::invariants::is_damaged;
 use crate::cluster::{ClusterDelta, ClusterImage};
 use crate::log::checkpoint_text::decode_partition_metadata;
-use crate::log::file_names::{DirectoryState, PARTITION_METADATA, PartitionDirectory};
+use crate::log::file_names::{
+    DirectoryState, METADATA_LOG, PARTITION_METADATA, PartitionDirectory,
+};
 use crate::partition::Partition;
 use crate::simulation::excuses::Excuse;
 use crate::types::{BrokerId, Offset};
@@ -23,7 +25,10 @@ pub struct Alarms {
     /// Since the last time that a process had loaded its logs and knew of no damage.
     pub has_lost_power: bool,
     has_ever_lost_power: bool,
-    pub has_damaged_files: bool,
+    /// The folders of logs in which a file was damaged or removed, by name, since logs move.
+    damaged_logs: BTreeSet<String>,
+    /// The log directories with such a checkpoint.
+    damaged_directories: BTreeSet<PathBuf>,
     /// Logs that were moved between its directories.
     pub moved: BTreeSet<String>,
     /// Logs that the metadata have taken from it.
@@ -32,49 +37,85 @@ pub struct Alarms {
     removing: BTreeMap<String, Offset>,
     /// Those that no process has deleted.
     pub missed: BTreeSet<String>,
-    /// The damage that its process has counted, and the directories that it has given up.
-    seen: (u64, usize),
-    was_repairing: bool,
+    /// The damage that its process has counted, by folder.
+    counted: BTreeMap<PathBuf, u64>,
+    /// The folders that it repairs.
+    repairing: BTreeSet<PathBuf>,
+    failed_directories: usize,
 }
 
 impl Alarms {
     /// A process starts.
     pub fn start(&mut self) {
         self.missed.extend(std::mem::take(&mut self.removing).into_keys());
-        (self.seen, self.was_repairing) = Default::default();
+        (self.counted, self.repairing, self.failed_directories) = Default::default();
         self.has_ever_lost_power |= self.has_lost_power;
     }
 
-    fn is_excused(&self, has_lost_power: bool, has_forgeries: bool) -> bool {
-        Excuse::AlarmAfterDamage.applies_if(self.has_damaged_files)
-            || Excuse::AlarmAfterPowerFailure.applies_if(has_lost_power)
-            || Excuse::AlarmAfterForgery.applies_if(has_forgeries)
+    /// A file in a log or a log directory was damaged or removed.
+    pub fn damaged(&mut self, file: &Path) {
+        let folder = file.parent().unwrap();
+        match log_name(folder) {
+            Some(log) => self.damaged_logs.insert(log),
+            None => self.damaged_directories.insert(folder.to_owned()),
+        };
     }
+
+    /// The excuse for damage in the folder of a log, or in a log directory, without a power failure.
+    pub fn cause(&self, folder: &Path, forged: &BTreeSet<String>) -> Option<Excuse> {
+        let log = log_name(folder).unwrap_or_default();
+        let causes = [
+            (Excuse::AlarmAfterDamage, self.damaged_logs.contains(&log)),
+            (Excuse::AlarmAfterForgery, forged.contains(&log)),
+            (
+                Excuse::AlarmAfterCheckpointDamage,
+                log != METADATA_LOG
+                    && self.damaged_directories.iter().any(|it| folder.starts_with(it)),
+            ),
+        ];
+        causes.into_iter().find_map(|(excuse, has_cause)| has_cause.then_some(excuse))
+    }
+
+    fn is_excused(&self, folder: &Path, has_lost_power: bool, forged: &BTreeSet<String>) -> bool {
+        let cause = self.cause(folder, forged).inspect(|excuse| excuse.applies());
+        cause.is_some() || Excuse::AlarmAfterPowerFailure.applies_if(has_lost_power)
+    }
+}
+
+/// The name of the log in a folder, also if that is set aside.
+fn log_name(folder: &Path) -> Option<String> {
+    Some(PartitionDirectory::parse(file_name(folder))?.partition.to_string())
 }
 
 impl Host {
     /// Checks what the process has found since the last call.
-    pub(super) fn check_alarms(&mut self, replicas: &[Arc<Partition>], has_forgeries: bool) {
+    pub(super) fn check_alarms(&mut self, replicas: &[Arc<Partition>], forged: &BTreeSet<String>) {
         let (id, has_disk_fault) = (self.id, self.has_disk_fault());
         let (Some(process), alarms) = (&self.process, &mut self.alarms) else { return };
         let directories = process.parts.log_store.directories().iter().map(|it| it.health());
-        let found = directories.clone().map(|it| it.damage_found()).sum();
-        let failures: Vec<_> = directories.filter_map(|it| it.first_failure()).collect();
-        let before = std::mem::replace(&mut alarms.seen, (found, failures.len()));
+        let failures: Vec<_> = directories.clone().filter_map(|it| it.first_failure()).collect();
+        let before = std::mem::replace(&mut alarms.failed_directories, failures.len());
         assert!(
-            failures.len() == before.1 || Excuse::DiskFault.applies_if(has_disk_fault),
+            failures.len() == before || Excuse::DiskFault.applies_if(has_disk_fault),
             "{id} has given up a directory: {failures:?}"
         );
-        let repaired = replicas.iter().find(|it| is_damaged(it)).map(|it| it.name().to_string());
-        let was_repairing = std::mem::replace(&mut alarms.was_repairing, repaired.is_some());
-        if found > before.0 || repaired.is_some() && !was_repairing {
+        let mut counted: BTreeMap<_, _> = directories.flat_map(|it| it.damage_by_path()).collect();
+        counted.insert(METADATA_LOG.into(), process.parts.controller.damage_found());
+        let damaged = replicas.iter().filter(|it| is_damaged(it));
+        let repairing: BTreeSet<_> =
+            damaged.map(|it| it.in_log(|log| log.dir().to_owned())).collect();
+        let grown = counted
+            .iter()
+            .filter(|(at, count)| **count > alarms.counted.get(*at).map_or(0, |it| *it));
+        for folder in grown.map(|it| it.0).chain(repairing.difference(&alarms.repairing)) {
             assert!(
-                alarms.is_excused(alarms.has_lost_power, has_forgeries),
-                "{id} raises a false alarm: it has counted damage {found} times, and repairs {repaired:?}"
+                alarms.is_excused(folder, alarms.has_lost_power, forged),
+                "{id} raises a false alarm in {folder:?}: it has counted {counted:?}, and repairs {repairing:?}"
             );
         }
+        (alarms.counted, alarms.repairing) = (counted, repairing);
         if process.is_running() && failures.is_empty() {
-            alarms.has_lost_power &= repaired.is_some();
+            alarms.has_lost_power &= !alarms.repairing.is_empty();
             let applied = process.parts.image.borrow().offset;
             alarms.removing.retain(|_, offset| *offset > applied);
         }
@@ -114,11 +155,12 @@ impl World {
 
     /// Each file and folder that is set aside has its cause.
     pub(super) fn check_what_is_set_aside(&self) {
-        let has_forgeries = !self.history.forged.is_empty();
+        let forged = &self.history.forged;
         for Host { id, disk, alarms, .. } in &self.hosts {
             let files = disk.files(Path::new("/"));
             for file in files.iter().filter(|it| file_name(it).ends_with(".damaged")) {
-                let is_excused = alarms.is_excused(alarms.has_ever_lost_power, has_forgeries);
+                let is_excused =
+                    alarms.is_excused(file.parent().unwrap(), alarms.has_ever_lost_power, forged);
                 assert!(is_excused, "{id} has set {file:?} aside");
             }
             for path in files.iter().filter_map(|it| it.parent()).collect::<BTreeSet<_>>() {
@@ -146,7 +188,7 @@ impl World {
                     || Excuse::StrayAfterMove.applies_if(alarms.moved.contains(&log))
                     // A repair that replaces all segments keeps the old ones in such a folder.
                     || is_compacted(&log)
-                        && alarms.is_excused(alarms.has_ever_lost_power, has_forgeries);
+                        && alarms.is_excused(path, alarms.has_ever_lost_power, forged);
                 assert!(is_excused, "{id} has set {path:?} aside");
             }
         }

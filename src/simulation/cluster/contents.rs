@@ -8,7 +8,6 @@ use std::sync::Arc;
 
 use super::brokers::places;
 use super::{RECOVERY, World};
-use crate::log_manager::LogHolder as _;
 use crate::partition::waiters::Isolation;
 use crate::partition::{Limits, Partition, PartitionError, Position, Reader};
 use crate::protocol::messages::fetch_response::AbortedTransaction;
@@ -65,7 +64,8 @@ impl World {
             for (id, replica) in self.replicas_of(place.0.topic(), place.1) {
                 // A read would find damage, which is the job of the node.
                 let host = &self.hosts[id as usize - 1];
-                if !host.alarms.has_damaged_files && self.history.forged.is_empty() {
+                let folder = replica.in_log(|log| log.dir().to_owned());
+                if host.alarms.cause(&folder, &self.history.forged).is_none() {
                     let _ = self.check_replica(place, (id, &replica), false);
                 }
             }
@@ -133,9 +133,8 @@ impl World {
 
 /// The offset of each key's value; `None` unless the log is only compacted.
 fn values(replica: &Partition) -> Option<BTreeMap<Vec<u8>, Offset>> {
-    let mut policy = None;
-    replica.with_log(&mut |log| policy = Some(log.config().cleanup_policy));
-    policy.filter(|it| it.compact && !it.delete)?;
+    Some(replica.in_log(|log| log.config().cleanup_policy))
+        .filter(|it| it.compact && !it.delete)?;
     let mut values = BTreeMap::new();
     let read = read_committed(replica, &mut replica.offsets().log_start.0, &mut |record| {
         let key = record.key.unwrap().to_vec();

@@ -266,7 +266,6 @@ impl World {
             }
             Damage::NoSegment | Damage::NoRecoveryPoints => return None,
         }
-        self.host(id).alarms.has_damaged_files = true;
         if !matches!(
             damage,
             Damage::MetadataFile(_)
@@ -290,7 +289,7 @@ impl World {
         (!all.is_empty()).then(|| all.swap_remove(at))
     }
 
-    fn damage_batch(&self, id: i32, internal: bool) -> Option<()> {
+    fn damage_batch(&mut self, id: i32, internal: bool) -> Option<()> {
         let (mut copies, last) = (self.copies(id), self.last_copies(id));
         copies.retain(|batch, _| batch.0.starts_with("__") == internal && !last.contains(batch));
         let stored = self.any_of(copies.into_values().collect())?;
@@ -308,7 +307,7 @@ impl World {
         Some(())
     }
 
-    fn flip_any_bit(&self, id: i32, mut files: Vec<PathBuf>) -> Option<()> {
+    fn flip_any_bit(&mut self, id: i32, mut files: Vec<PathBuf>) -> Option<()> {
         let len = |file: &Path| self.disk(id).bytes(file).len();
         files.retain(|file| len(file) > 0);
         let file = self.any_of(files)?;
@@ -318,7 +317,7 @@ impl World {
     }
 
     fn flip_bit(
-        &self,
+        &mut self,
         node: i32,
         file: PathBuf,
         at: usize,
@@ -335,11 +334,12 @@ impl World {
             return flip.disk.flip(file, at, bit);
         }
         self.note(format!("on {node}, {bit:#04x} of byte {position}+{byte} in {file:?} flips"));
+        self.host(node).alarms.damaged(file);
         self.flips.lock().0.push(flip);
     }
 
     /// Removes a segment, with or without its indexes.
-    fn remove_any_segment(&self, id: i32) -> Option<()> {
+    fn remove_any_segment(&mut self, id: i32) -> Option<()> {
         let (files, copies, last) = (self.log_files(id), self.copies(id), self.last_copies(id));
         let needed: BTreeSet<_> = last.iter().map(|batch| &copies[batch].segment).collect();
         let segments: Vec<_> = files.iter().filter(|it| file_name(it).ends_with(".log")).collect();
@@ -355,10 +355,11 @@ impl World {
         Some(())
     }
 
-    fn remove_files(&self, id: i32, files: Vec<PathBuf>) {
+    fn remove_files(&mut self, id: i32, files: Vec<PathBuf>) {
         for file in files {
             self.note(format!("on {id}, {file:?} is removed"));
             self.disk(id).lose(&file);
+            self.host(id).alarms.damaged(&file);
         }
     }
 }

@@ -50,9 +50,19 @@ pub struct LittleRoom {
 }
 
 impl Deployment {
+    /// In five of six seeds that do not keep the shipped settings.
+    pub fn often_with_busy_jobs(self, seed: u64, random: &Random) -> Self {
+        let is_busy = !seed.is_multiple_of(3) && random.below(6) > 0;
+        if is_busy { self.with_busy_jobs(random) } else { self }
+    }
+
     pub fn with_busy_jobs(mut self, random: &Random) -> Self {
         self.hazards.busy_jobs = true;
         self.settings.extend(draw_from(SETTINGS, &[], random));
+        self.with_busy_check(random)
+    }
+
+    pub fn with_busy_check(mut self, random: &Random) -> Self {
         if !self.hazards.damage {
             self.settings.extend(draw_from(CHECK, &[], random));
         }

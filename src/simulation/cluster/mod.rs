@@ -128,10 +128,8 @@ impl World {
     /// A set-up that the seed draws. Most of those with drawn settings have busy jobs.
     fn of_seed(seed: u64) -> Self {
         let random = Random::from_seed(!seed);
-        let mut deployment = Deployment::of_seed(seed, &random).with_hazards(seed);
-        if !seed.is_multiple_of(3) && random.below(6) > 0 {
-            deployment = deployment.with_busy_jobs(&random);
-        }
+        let deployment = Deployment::of_seed(seed, &random).with_hazards(seed);
+        let deployment = deployment.often_with_busy_jobs(seed, &random);
         let world = Self::deploy(seed, deployment);
         delay_jobs(random);
         world
@@ -295,7 +293,7 @@ impl World {
             replicas.iter().for_each(|it| check_structure(process.parts.node_id, it));
             // Other set-ups damage files by hand.
             if self.deployment.hazards.surroundings {
-                host.check_alarms(&replicas, !self.history.forged.is_empty());
+                host.check_alarms(&replicas, &self.history.forged);
             }
         }
     }

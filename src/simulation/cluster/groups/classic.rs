@@ -23,6 +23,7 @@ use crate::protocol::messages::offset_fetch_response::OffsetFetchResponse;
 use crate::protocol::messages::sync_group_request::{SyncGroupRequest, SyncGroupRequestAssignment};
 use crate::protocol::messages::sync_group_response::SyncGroupResponse;
 use crate::protocol::{ErrorCode, Message, Reader, Str, Writer};
+use crate::simulation::excuses::Excuse;
 use crate::types::LeaderEpoch;
 
 const PROTOCOL_TYPE: &str = "consumer";
@@ -49,7 +50,10 @@ impl Member {
             };
             let is_loaded =
                 loaded_in.is_some() && loaded_in == self.client.coordinator_term(self.group);
-            if self.succeeds("Heartbeat", response.error_code) && !is_stale && is_loaded {
+            if self.succeeds("Heartbeat", response.error_code)
+                && !is_stale
+                && !Excuse::HeartbeatWhileLoading.applies_if(!is_loaded)
+            {
                 self.renew_lease(asked_at);
                 self.publish();
             }
@@ -68,6 +72,7 @@ impl Member {
         // As in Kafka, a static member replaces its predecessor without a rebalance. If that one had to
         // revoke and join again, no real client knows it, and the partitions wait for the next rebalance.
         if is_new && self.client.model.lock().static_revocations.contains(&self.epoch) {
+            Excuse::RevocationOfPredecessor.applies();
             self.joined_with = None;
         }
     }

@@ -19,6 +19,7 @@ use crate::simulation::cluster::brokers::Brokers;
 use crate::simulation::cluster::host::NODES;
 use crate::simulation::cluster::network::Network;
 use crate::simulation::connection::Connection;
+use crate::simulation::excuses::Excuse;
 use crate::types::{BrokerId, LeaderEpoch, TopicId};
 
 #[derive(Clone)]
@@ -132,7 +133,8 @@ impl Client {
         let term = || self.brokers.image().partition(shard.0, shard.1).map(|it| it.leader_epoch);
         let (node, before) = (self.route(shard), term());
         let response = self.call(node, version, request).await?;
-        let is_stale = self.leader(shard) != Some(node) || term() != before;
+        let is_replaced = self.leader(shard) != Some(node) || term() != before;
+        let is_stale = Excuse::ResponseOfReplacedCoordinator.applies_if(is_replaced);
         (!self.misbehaves(25)).then_some(Answered { response, is_stale })
     }
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::model::{Check, Partition};
+use crate::simulation::excuses::Excuse;
 use crate::types::{BrokerId, LeaderEpoch};
 
 /// A partition and an offset.
@@ -26,6 +27,8 @@ struct Record {
     /// How often it was accepted or rejected, unless that was refused.
     acceptances: u32,
     confirmed_at: Option<Duration>,
+    /// Only its last delivery was accepted.
+    is_accepted_late: bool,
     lock: Option<Lock>,
 }
 
@@ -65,13 +68,15 @@ impl Deliveries {
         now: Duration,
     ) -> Check {
         let record = self.records.entry(place).or_default();
-        if let Some(at) = record.confirmed_at.filter(|at| *at <= asked_at) {
+        if let Some(at) = record.confirmed_at.filter(|at| *at <= asked_at)
+            && !Excuse::AcceptedAfterLastDelivery.applies_if(record.is_accepted_late)
+        {
             return Err(format!("{place:?} is delivered after its acceptance at {at:?}"));
         }
         if now < lock.end
             && let Some(other) = record.lock.replace(lock)
             && now < other.end
-            && other.leader_epoch == lock.leader_epoch
+            && !Excuse::LockOfEarlierLeader.applies_if(other.leader_epoch != lock.leader_epoch)
         {
             self.taken
                 .insert(other.session, format!("{place:?} is held twice: {other:?}, {lock:?}"));
@@ -110,8 +115,9 @@ impl Deliveries {
     /// even if that is not stored yet.
     pub fn accepted(&mut self, place: Place, now: Duration, limit: i16) {
         let record = self.records.entry(place).or_default();
-        if record.delivery_count < limit {
-            record.confirmed_at.get_or_insert(now);
+        if record.confirmed_at.is_none() {
+            record.confirmed_at = Some(now);
+            record.is_accepted_late = record.delivery_count >= limit;
         }
     }
 

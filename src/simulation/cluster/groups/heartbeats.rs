@@ -21,6 +21,7 @@ use crate::protocol::messages::streams_group_heartbeat_response::{
     self, StreamsGroupHeartbeatResponse,
 };
 use crate::protocol::{ErrorCode, Str};
+use crate::simulation::excuses::Excuse;
 use crate::types::TopicId;
 
 /// What the responses of all kinds have.
@@ -44,8 +45,8 @@ impl Member {
         if heard.error != ErrorCode::None {
             return self.heartbeat_failed(heard.error);
         }
-        // Kafka does not repeat the tasks of a response that was lost.
         if self.protocol == Protocol::Streams && self.sends_all && heard.assignment.is_none() {
+            Excuse::TasksNotRepeated.applies();
             self.note("may have missed its tasks");
             return self.rejoin();
         }
@@ -88,10 +89,10 @@ impl Member {
             {
                 self.is_refused = true;
             }
-            // Its predecessor has not left, or a replaced coordinator still knows that one.
             ErrorCode::UnreleasedInstanceId | ErrorCode::FencedInstanceId
                 if self.instance.is_some() =>
             {
+                Excuse::InstanceStillKnown.applies();
                 self.rejoin();
             }
             _ => self.expect_retriable("a heartbeat", error),

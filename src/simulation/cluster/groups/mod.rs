@@ -29,6 +29,7 @@ use super::{RECOVERY, World};
 use crate::coordinator::GROUP_TOPIC;
 use crate::simulation::excuses::{Excuse, each_seed};
 use crate::sys::random::Random;
+use crate::sys::tasks::simulated::delay_jobs;
 use crate::testing::fuzz::expect_the_same_in_another_process;
 
 /// How long nodes, network and members are disturbed.
@@ -46,8 +47,14 @@ struct Run {
 
 impl Run {
     fn of_seed(seed: u64) -> Self {
-        let deployment = settings::draw(&Random::from_seed(!seed)).with_hazards(seed);
-        Self::start(seed, deployment, Planted::Nothing, &Group::ALL)
+        let random = Random::from_seed(!seed);
+        let mut deployment = settings::draw(&random).with_hazards(seed);
+        if random.below(2) == 0 {
+            deployment = deployment.with_busy_check(&random);
+        }
+        let run = Self::start(seed, deployment, Planted::Nothing, &Group::ALL);
+        delay_jobs(random);
+        run
     }
 
     fn start(seed: u64, deployment: Deployment, planted: Planted, groups: &[Group]) -> Self {

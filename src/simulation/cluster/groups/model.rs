@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use super::MEMBERS_PER_GROUP;
 use crate::cluster::ClusterImage;
+use crate::simulation::excuses::Excuse;
 
 /// A partition of a topic. Each subtopology has the name of its source, so it is also a task.
 pub type Partition = (&'static str, i32);
@@ -72,11 +73,10 @@ impl Model {
     pub fn believe(&mut self, group: Group, slot: usize, belief: &Belief, now: Duration) -> Check {
         let members = self.members.entry(group).or_default();
         members.insert(slot, belief.clone());
-        if group == Group::Share || belief.lease_end <= now {
-            return Ok(());
-        }
-        for (other, it) in members.iter().filter(|(at, it)| **at != slot && now < it.lease_end) {
-            if let Some(partition) = it.owned.intersection(&belief.owned).next() {
+        for (other, it) in members.iter().filter(|(at, _)| **at != slot && group != Group::Share) {
+            if let Some(partition) = it.owned.intersection(&belief.owned).next()
+                && !Excuse::LeaseExpired.applies_if(belief.lease_end.min(it.lease_end) <= now)
+            {
                 return Err(format!("{partition:?} has two owners in {group:?}: {slot}, {other}"));
             }
         }

@@ -25,6 +25,7 @@ use crate::protocol::messages::share_fetch_response::{PartitionData, ShareFetchR
 use crate::protocol::{ErrorCode, Message, Records};
 use crate::records::batch::batches;
 use crate::simulation::cluster::brokers::PATIENCE;
+use crate::simulation::excuses::Excuse;
 use crate::sys::clock::within;
 use crate::testing::client::{decode, encode};
 use crate::testing::fuzz::pick;
@@ -324,7 +325,6 @@ impl Member {
             let headers = batches(&bytes).map_while(Result::ok);
             let sent: Vec<_> =
                 headers.map(|it| it.header().base_offset.0..it.header().next_offset().0).collect();
-            // As in Kafka, a leader that was replaced delivers by its old state.
             let term = terms.get(&partition).copied().flatten();
             let term = term.filter(|term| client.term(node, partition) == Some(*term));
             for (offset, _) in acquired(data) {
@@ -333,7 +333,10 @@ impl Member {
                     client.check(Err(format!("{place:?} is acquired, but only {sent:?} are sent")));
                 }
                 session.held.insert(place);
-                let Some(leader_epoch) = term else { continue };
+                let Some(leader_epoch) = term else {
+                    Excuse::DeliveryOfReplacedLeader.applies();
+                    continue;
+                };
                 let end = asked_at + client.rules.lock_duration;
                 let lock = Lock { session: session.key, leader_epoch, end };
                 let check = client.deliveries.lock().delivered(place, lock, asked_at, client.now());

@@ -26,7 +26,6 @@ use super::settings::Range::Between;
 use super::settings::{Range, SWITCH, draw_from};
 use super::{DISK, RECOVERY, World};
 use crate::cluster::ConfigResource;
-use crate::log_manager::LogHolder as _;
 use crate::log_manager::set_aside::{self, SetAside};
 use crate::protocol::messages::delete_records_request::{
     DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic,
@@ -38,9 +37,11 @@ use crate::protocol::messages::incremental_alter_configs_request::{
 use crate::protocol::messages::incremental_alter_configs_response::IncrementalAlterConfigsResponse;
 use crate::simulation::clients::{PARTITIONS, Surroundings};
 use crate::simulation::connection::{Connection, Subject};
+use crate::simulation::excuses::each_seed;
 use crate::simulation::model::Kind;
 use crate::sys::random::Random;
-use crate::testing::fuzz::{each_seed, pick};
+use crate::sys::tasks::simulated::delay_jobs;
+use crate::testing::fuzz::pick;
 use crate::types::{Offset, uuid_text};
 
 const TIERED: [Kind; 3] = [Kind::Kept, Kind::Expiring, Kind::Recreated];
@@ -107,11 +108,13 @@ async fn delete_some_records(connection: Connection, around: Surroundings) {
 impl World {
     fn tiered(seed: u64, planted: Planted) -> Self {
         let random = Random::from_seed(!seed);
-        let mut deployment = Deployment::of_seed(seed, &random).with_hazards(seed);
+        let deployment = Deployment::of_seed(seed, &random).with_hazards(seed);
+        let mut deployment = deployment.often_with_busy_jobs(seed, &random);
         deployment.settings.extend(draw_from(ALWAYS, SOMETIMES, &random));
         deployment.settings.insert("ottla.remote.storage.url".into(), "file:///unused".into());
         deployment.quantum = deployment.quantum.max(3 * super::host::QUANTUM);
         let mut world = Self::deploy(seed, deployment);
+        delay_jobs(Random::from_seed(random.next_u64()));
         world.add_store(random, planted);
         world.start_nodes();
         let mut settings = world.draw_tiering();
@@ -190,9 +193,7 @@ impl World {
     pub(super) fn local_start(&self, id: i32, log: &str) -> Option<Offset> {
         let (topic, number) = log.rsplit_once('-').filter(|_| self.store.is_some())?;
         let replica = self.process(id)?.parts.partitions.get(topic, number.parse().ok()?).ok()?;
-        let mut start = None;
-        replica.with_log(&mut |log| start = Some(log.local_start_offset()));
-        start
+        Some(replica.in_log(|log| log.local_start_offset()))
     }
 
     /// Runs without faults until no worker fails or lags.
