@@ -1,9 +1,11 @@
 """Sends large requests from hundreds of clients that do not read the responses: memory stays limited, others are served.
 
 Each connection has sent several requests with large responses. A client that begins to read late must get every byte. After the clients have
-left, the allocator may keep their memory for others, but their descriptors must be closed."""
+left, the allocator may keep their memory for others, but their descriptors must be closed. A frozen consumer keeps no file open."""
 
+import contextlib
 import shutil
+import socket
 import struct
 import tempfile
 import time
@@ -19,6 +21,8 @@ OPENED = 16
 # The longest time that the normal client may wait for an acknowledgement or for records.
 PATIENCE = 3.0
 RECEIVE_BUFFER = 4096
+# The limit of open files where a consumer is frozen.
+DESCRIPTORS = 256
 # {name: a request, and how many copies each reader sends}.
 ATTACKS = {
     # Much data of few partitions.
@@ -121,6 +125,43 @@ def attack(broker, name, request, under_way, readers):
     return wrong
 
 
+def open_files(broker) -> list[str]:
+    """What the broker's descriptors refer to."""
+    targets = []
+    for link in Path(f"/proc/{broker.process.pid}/fd").iterdir():
+        with contextlib.suppress(FileNotFoundError):
+            targets.append(str(link.readlink()))
+    return targets
+
+
+def frozen(directory: Path, binary: str) -> list[str]:
+    """A consumer stops in the middle of a response with more partitions than the broker has descriptors."""
+    wrong, partitions = [], DESCRIPTORS * 3 // 2
+    request = wire.fetch("many", dict.fromkeys(range(partitions), 0))
+    limited = ("prlimit", f"--nofile={DESCRIPTORS}")
+    with Broker(directory, False, binary, settings=["log.segment.delete.delay.ms=100"], prefix=limited) as broker:
+        broker.format().start()
+        fill(broker.address, "many", partitions, 1, 32 << 10)
+        wire.create_topic(broker.address, "good")
+        late, never = (wire.Connection(broker.address, receive_buffer=RECEIVE_BUFFER, timeout=30) for _ in range(2))
+        for connection in (late, never):
+            connection.send(request)
+            connection.socket.recv(1, socket.MSG_PEEK)
+        if (held := sum("/many-" in target for target in open_files(broker))) > DESCRIPTORS // 2:
+            return [f"logs hold {held} of {DESCRIPTORS} descriptors"]
+        probe(broker.address, "good")
+        if (batches := late.read().count(b"z" * (16 << 10))) != partitions:
+            wrong.append(f"a reader that went on got the records of {batches} partitions, of {partitions}")
+        wire.Connection(broker.address, timeout=30).call(wire.delete_topic("many"))
+        deadline = time.monotonic() + 30
+        while (held := sum("/many-" in target for target in open_files(broker))) and time.monotonic() < deadline:
+            time.sleep(0.1)
+        if held:
+            wrong.append(f"{held} files of a deleted topic stay open")
+        probe(broker.address, "good")
+    return wrong
+
+
 def options(parser):
     parser.add_argument("attacks", nargs="*", choices=[*ATTACKS, []], help="by default all")
     parser.add_argument("--readers", type=int, default=200)
@@ -148,5 +189,11 @@ def run(arguments):
         if not arguments.kafka and broker.stop() != 0:
             print("FAIL the broker did not stop cleanly")
             failed += 1
+    cases = len(arguments.attacks or ATTACKS)
+    if not arguments.kafka:
+        (directory / "frozen").mkdir()
+        wrong = frozen(directory / "frozen", binary)
+        print(*(f"FAIL frozen: {each}" for each in wrong), sep="\n", end="\n" if wrong else "", flush=True)
+        cases, failed = cases + 1, failed + bool(wrong)
     shutil.rmtree(directory)
-    return len(arguments.attacks or ATTACKS) - failed, failed
+    return cases - failed, failed

@@ -3,7 +3,6 @@
 //! Other responses refer to log files. A converted one is in memory until its client has read it.
 
 use std::io;
-use std::os::fd::BorrowedFd;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -91,9 +90,5 @@ impl RegionFile for MessageSets {
 
     fn load(&self, _position: u64, _len: usize) -> io::Result<()> {
         Ok(())
-    }
-
-    fn descriptor(&self) -> Option<BorrowedFd<'_>> {
-        None
     }
 }

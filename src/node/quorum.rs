@@ -211,7 +211,7 @@ fn log_options(config: &Config, store: &LogStore, platform: &Platform) -> Metada
     MetadataLogOptions {
         directory: store.metadata_directory().path().to_owned(),
         node_id: BrokerId(node.id),
-        files: store.files().clone(),
+        files: store.metadata_files(),
         clock: platform.clock.clone(),
         segment_bytes: unsigned(config.get(keys::METADATA_LOG_SEGMENT_BYTES).into()),
         segment_ms: config.get(keys::METADATA_LOG_SEGMENT_MS),

@@ -4,7 +4,7 @@
 
 use std::collections::VecDeque;
 use std::io::{self, IoSlice};
-use std::os::fd::AsFd as _;
+use std::os::fd::{AsFd as _, BorrowedFd};
 use std::time::Duration;
 
 use bytes::{Buf as _, Bytes, BytesMut};
@@ -165,17 +165,18 @@ impl Outgoing {
         let Some(Chunk::Region(region)) = self.chunks.front() else {
             return self.send_bytes(socket);
         };
-        let file = region.file.descriptor().ok_or(io::ErrorKind::Unsupported)?;
         // A slightly larger rest is sent at once.
         let len = if self.warm > 2 * STRIDE { STRIDE } else { self.warm };
-        let send = || os::send_file(socket.as_fd(), file, region.position, len);
-        socket.try_io(Interest::WRITABLE, send)
+        let send = |file: BorrowedFd<'_>| os::send_file(socket.as_fd(), file, region.position, len);
+        let sent = || region.file.with_descriptor(&send).ok_or(io::ErrorKind::Unsupported)?;
+        socket.try_io(Interest::WRITABLE, sent)
     }
 
     /// The first chunk, if it is a range that cannot be sent from the page cache.
     fn range_to_copy(&self) -> Option<&Region> {
         let Some(Chunk::Region(region)) = self.chunks.front() else { return None };
-        (!os::can_send_file() || region.file.descriptor().is_none()).then_some(region)
+        (!os::can_send_file() || region.file.with_descriptor(&|_| Ok(0)).is_none())
+            .then_some(region)
     }
 
     /// Replaces the first bytes to send by their copy.

@@ -133,8 +133,11 @@ impl RegionFile for Stored {
     fn load(&self, position: u64, len: usize) -> std::io::Result<()> {
         page_cache::load(&*self.0, position, len)
     }
-    fn descriptor(&self) -> Option<BorrowedFd<'_>> {
-        self.0.descriptor()
+    fn with_descriptor(
+        &self,
+        send: &dyn Fn(BorrowedFd<'_>) -> std::io::Result<usize>,
+    ) -> Option<std::io::Result<usize>> {
+        self.0.descriptor().map(send)
     }
 }
 
@@ -252,9 +255,6 @@ impl RegionFile for Stretches {
     }
     fn load(&self, _: u64, _: usize) -> std::io::Result<()> {
         Ok(())
-    }
-    fn descriptor(&self) -> Option<BorrowedFd<'_>> {
-        None
     }
 }
 

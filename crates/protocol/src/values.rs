@@ -154,8 +154,14 @@ pub trait RegionFile: Send + Sync + fmt::Debug {
     fn is_in_memory(&self, position: u64, len: usize) -> bool;
     /// Loads the range into memory. Waits for the disk.
     fn load(&self, position: u64, len: usize) -> io::Result<()>;
-    /// The descriptor for sendfile; `None` for a file in memory.
-    fn descriptor(&self) -> Option<BorrowedFd<'_>>;
+    /// Calls `send` with the descriptor for sendfile, which may be open only meanwhile. `None` for a
+    /// file in memory.
+    fn with_descriptor(
+        &self,
+        _send: &dyn Fn(BorrowedFd<'_>) -> io::Result<usize>,
+    ) -> Option<io::Result<usize>> {
+        None
+    }
 }
 
 /// A range of a file that is sent from the page cache.

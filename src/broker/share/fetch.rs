@@ -253,8 +253,11 @@ fn deliver(
                 slice.len += batch.len;
             }
             _ => {
-                let file = Arc::clone(&list.slice.file);
-                records.push(FileSlice { file, position: batch.position, len: batch.len });
+                records.push(FileSlice {
+                    position: batch.position,
+                    len: batch.len,
+                    ..list.slice.clone()
+                });
             }
         }
     }

@@ -184,7 +184,7 @@ impl Tiering {
 /// Returns for each note whether the operator has discarded it.
 fn write_notes(logs: &LogStore, notes: &[RemoteNote], are_all: bool) -> io::Result<Vec<bool>> {
     let Some(dir) = logs.online().next() else { return Ok(Vec::new()) };
-    let disk = &**logs.files().disk();
+    let disk = &**logs.disk();
     if are_all {
         RemoteNote::remove_others(notes, disk, dir.path())?;
     }

@@ -8,6 +8,7 @@ use crate::broker::fetch_sessions::session::{PartitionKey, PartitionStatus, Topi
 use crate::handlers::RequestContext;
 use crate::handlers::leader_hint::{leader_of, nodes};
 use crate::log::FileSlice;
+use crate::log::files::Lease;
 use crate::partition::waiters::Isolation;
 use crate::partition::{LogOffsetSnapshot, Readable};
 use crate::protocol::messages::fetch_response::{
@@ -15,7 +16,6 @@ use crate::protocol::messages::fetch_response::{
     NodeEndpoint, PartitionData,
 };
 use crate::protocol::{ErrorCode, Records, Region, RegionFile, Str};
-use crate::sys::disk::DiskFile;
 use crate::sys::page_cache;
 use crate::types::BrokerId;
 
@@ -191,33 +191,37 @@ fn explain(
     leaders.push(hint.leader);
 }
 
-/// A log file, as codec and network layer use it.
+/// A log file, as codec and network layer use it. A response can wait for its client for long, so it
+/// keeps no file open. If a segment is deleted meanwhile, the connection ends, as in Kafka.
 #[derive(Debug)]
-struct LogFile(Arc<dyn DiskFile>);
+struct LogFile(Lease);
 
 impl RegionFile for LogFile {
     fn read_at(&self, into: &mut [u8], position: u64) -> io::Result<usize> {
-        self.0.read_at(into, position)
+        self.0.open()?.read_at(into, position)
     }
 
     fn try_read_at(&self, into: &mut [u8], position: u64) -> io::Result<usize> {
-        self.0.try_read_at(into, position)
+        self.0.open()?.try_read_at(into, position)
     }
 
     fn is_in_memory(&self, position: u64, len: usize) -> bool {
-        page_cache::is_in_memory(&*self.0, position, len)
+        self.0.open().is_ok_and(|file| page_cache::is_in_memory(&*file, position, len))
     }
 
     fn load(&self, position: u64, len: usize) -> io::Result<()> {
-        page_cache::load(&*self.0, position, len)
+        page_cache::load(&*self.0.open()?, position, len)
     }
 
-    fn descriptor(&self) -> Option<BorrowedFd<'_>> {
-        self.0.descriptor()
+    fn with_descriptor(
+        &self,
+        send: &dyn Fn(BorrowedFd<'_>) -> io::Result<usize>,
+    ) -> Option<io::Result<usize>> {
+        self.0.open().and_then(|file| file.descriptor().map(send).transpose()).transpose()
     }
 }
 
 /// A range of a log file, for a response.
 pub fn region(slice: FileSlice) -> Region {
-    Region { file: Arc::new(LogFile(slice.file)), position: slice.position, len: slice.len }
+    Region { position: slice.position, len: slice.len, file: Arc::new(LogFile(slice.into_lease())) }
 }

@@ -224,8 +224,8 @@ fn recovers(context: &RequestContext<'_>, request: &FetchRequest) -> bool {
     let image = context.image();
     request.session_epoch == FINAL_EPOCH
         && request.topics.iter().all(|topic| {
-            let mut named =
-                topic.partitions.iter().map(|it| image.partition(&topic.topic, it.partition));
+            let known = image.topic_by_id(topic.topic_id).or_else(|| image.topic(&topic.topic));
+            let mut named = topic.partitions.iter().map(|it| known?.partition(it.partition));
             named.all(|partition| partition.is_some_and(|partition| partition.leader.is_none()))
         })
 }

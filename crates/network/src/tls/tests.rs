@@ -1,6 +1,5 @@
 //! Streams with TLS over real sockets, against rustls's own client.
 
-use std::os::fd::BorrowedFd;
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
@@ -91,9 +90,6 @@ impl RegionFile for HalfCached {
     }
     fn load(&self, _: u64, _: usize) -> io::Result<()> {
         Ok(())
-    }
-    fn descriptor(&self) -> Option<BorrowedFd<'_>> {
-        None
     }
 }
 

@@ -15,7 +15,7 @@ use crate::types::{Offset, SortedMap, TopicId};
 #[derive(Debug, thiserror::Error)]
 pub enum LogError {
     /// Reading or writing failed, and the log directory is offline from now on; unless only
-    /// descriptors or memory were exhausted and nothing was left incomplete.
+    /// descriptors or memory were exhausted and nothing was left incomplete, or deleted files stay.
     #[error("{path}: {source}")]
     Storage {
         /// The log's directory.

@@ -2,14 +2,15 @@
 //!
 //! A broker with a hundred thousand partitions cannot have a descriptor for each file of each
 //! segment. A [`FileSlot`] has the name, and [`OpenFiles`] keeps recently opened files open. A file
-//! that it drops is closed when it is no longer read, and opened again on demand.
+//! that it drops is closed when it is no longer read, and opened again on demand. What waits for a
+//! client holds a [`Lease`] and no descriptor.
 
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 
 use super::file_names::{FileKind, Phase, SegmentFile};
 use crate::sys::disk::{Disk, DiskFile, Open, is_exhaustion};
@@ -43,7 +44,7 @@ impl OpenFiles {
     }
 
     /// Opens a file. If descriptors are exhausted, it closes some of the files that are kept open.
-    fn open(&self, path: &Path, how: Open) -> io::Result<Arc<dyn DiskFile>> {
+    pub(super) fn open(&self, path: &Path, how: Open) -> io::Result<Arc<dyn DiskFile>> {
         match self.disk.open(path, how) {
             Err(error) if is_exhaustion(&error) && self.drop_oldest() => self.disk.open(path, how),
             other => other,
@@ -148,21 +149,53 @@ pub struct FileSlot {
     folder: Arc<Folder>,
     base: Offset,
     kind: FileKind,
+    state: Mutex<SlotState>,
+}
+
+#[derive(Debug)]
+struct SlotState {
     phase: Phase,
+    /// It was removed, or its log is no longer used. Another file can have its name.
+    is_given_up: bool,
     /// The file when it was last opened, and its number in [`OpenFiles`].
-    open: Mutex<Option<(u64, Weak<dyn DiskFile>)>>,
+    open: Option<(u64, Weak<dyn DiskFile>)>,
+}
+
+/// The right to read a file later, for as long as its log has it.
+#[derive(Debug)]
+pub enum Lease {
+    Segment(Weak<FileSlot>),
+    /// It has no descriptor, and limits its memory itself.
+    InMemory(Arc<dyn DiskFile>),
+}
+
+impl Lease {
+    /// `NotFound` if the file is gone.
+    pub fn open(&self) -> io::Result<Arc<dyn DiskFile>> {
+        let gone = || io::Error::new(io::ErrorKind::NotFound, "the segment was deleted meanwhile");
+        let slot = match self {
+            Self::Segment(slot) => slot.upgrade().ok_or_else(gone)?,
+            Self::InMemory(file) => return Ok(Arc::clone(file)),
+        };
+        let state = slot.state.lock();
+        // Successive segments with one base offset get the same name when they are deleted.
+        if state.phase == Phase::Live && !state.is_given_up {
+            return slot.open_locked(state, Open::Write);
+        }
+        state.open.as_ref().and_then(|(_, file)| file.upgrade()).ok_or_else(gone)
+    }
 }
 
 impl FileSlot {
     /// The file of the segment at `base`, which need not exist yet.
     pub fn new(folder: &Arc<Folder>, base: Offset, kind: FileKind) -> Self {
-        let phase = Phase::Live;
-        Self { folder: folder.clone(), base, kind, phase, open: Mutex::new(None) }
+        let state = SlotState { phase: Phase::Live, is_given_up: false, open: None };
+        Self { folder: folder.clone(), base, kind, state: Mutex::new(state) }
     }
 
     /// Sets the state that determines the file's name.
-    pub fn set_phase(&mut self, phase: Phase) {
-        self.phase = phase;
+    pub fn set_phase(&self, phase: Phase) {
+        self.state.lock().phase = phase;
     }
 
     /// Its directory.
@@ -172,7 +205,7 @@ impl FileSlot {
 
     /// Its path.
     pub fn path(&self) -> PathBuf {
-        self.path_in(self.phase)
+        self.path_in(self.state.lock().phase)
     }
 
     fn path_in(&self, phase: Phase) -> PathBuf {
@@ -186,12 +219,12 @@ impl FileSlot {
 
     /// The open file; `NotFound` if it does not exist.
     pub fn existing(&self) -> io::Result<Arc<dyn DiskFile>> {
-        self.get(Open::Write)
+        self.open_locked(self.state.lock(), Open::Write)
     }
 
     /// The open file, which is created if needed.
     pub fn created(&self) -> io::Result<Arc<dyn DiskFile>> {
-        self.get(Open::Create)
+        self.open_locked(self.state.lock(), Open::Create)
     }
 
     /// Creates the file, which must not exist, and does not keep it open.
@@ -199,12 +232,15 @@ impl FileSlot {
         self.folder.changed(self.folder.files.open(&self.path(), Open::CreateNew)).map(drop)
     }
 
-    fn get(&self, how: Open) -> io::Result<Arc<dyn DiskFile>> {
-        let mut open = self.open.lock();
-        if let Some(file) = open.as_ref().and_then(|(_, file)| file.upgrade()) {
+    fn open_locked(
+        &self,
+        mut state: MutexGuard<'_, SlotState>,
+        how: Open,
+    ) -> io::Result<Arc<dyn DiskFile>> {
+        if let Some(file) = state.open.as_ref().and_then(|(_, file)| file.upgrade()) {
             return Ok(file);
         }
-        let path = self.path();
+        let path = self.path_in(state.phase);
         let opened = self.folder.files.open(&path, how);
         let file = match if how == Open::Create { self.folder.changed(opened) } else { opened } {
             // A file on a read-only volume can still be read.
@@ -214,28 +250,37 @@ impl FileSlot {
             other => other?,
         };
         let (number, oldest) = self.folder.files.keep(file.clone());
-        *open = Some((number, Arc::downgrade(&file)));
-        drop(open);
+        state.open = Some((number, Arc::downgrade(&file)));
+        drop(state);
         drop(oldest);
         Ok(file)
     }
 
     /// Renames the file if it exists.
-    pub fn rename(&mut self, phase: Phase) -> io::Result<()> {
-        let renamed = self.disk().rename(&self.path(), &self.path_in(phase));
+    pub fn rename(&self, phase: Phase) -> io::Result<()> {
+        let mut state = self.state.lock();
+        let renamed = self.disk().rename(&self.path_in(state.phase), &self.path_in(phase));
         match self.folder.changed(renamed) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-            _ => self.phase = phase,
+            _ => state.phase = phase,
         }
         Ok(())
     }
 
-    /// Removes the file if it exists.
-    pub fn remove(&self, why: Order) -> io::Result<()> {
-        let open = self.open.lock().take();
+    /// Closes the file as soon as nobody reads it, and ends its leases.
+    pub fn give_up(&self) {
+        let mut state = self.state.lock();
+        state.is_given_up = true;
+        let open = state.open.take();
+        drop(state);
         if let Some((number, _)) = open {
             self.folder.files.forget(number);
         }
+    }
+
+    /// Removes the file if it exists.
+    pub fn remove(&self, why: Order) -> io::Result<()> {
+        self.give_up();
         match self.folder.changed(self.disk().delete_file(&self.path(), why)) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
             _ => Ok(()),
@@ -245,9 +290,7 @@ impl FileSlot {
 
 impl Drop for FileSlot {
     fn drop(&mut self) {
-        if let Some((number, _)) = *self.open.get_mut() {
-            self.folder.files.forget(number);
-        }
+        self.give_up();
     }
 }
 
@@ -280,6 +323,36 @@ mod tests {
         let second = Arc::downgrade(&again.existing().unwrap());
         again.remove(Order::Operator).unwrap();
         assert!(second.upgrade().is_none());
+    }
+
+    #[test]
+    fn a_lease_holds_no_descriptor_and_never_opens_another_file() {
+        let disk = MemoryDisk::new();
+        let folder = testing::folder(&disk);
+        let written = |base, text: &str| {
+            let slot = Arc::new(FileSlot::new(&folder, Offset(base), FileKind::Log));
+            slot.created().unwrap().write_at(text.as_bytes(), 0).unwrap();
+            slot
+        };
+        let read = |lease: &Lease| lease.open().map(|it| it.read_to_end_at(0, 9).unwrap()).ok();
+        let close_all = || while folder.files.drop_oldest() {};
+        let first = written(1, "first");
+        let lease = Lease::Segment(Arc::downgrade(&first));
+        let file = Arc::downgrade(&lease.open().unwrap());
+        close_all();
+        assert!(file.upgrade().is_none());
+        assert_eq!(read(&lease).unwrap(), b"first");
+        first.rename(Phase::Deleted).unwrap();
+        assert_eq!(read(&lease).unwrap(), b"first", "it is still open");
+
+        let second = written(1, "second");
+        second.rename(Phase::Deleted).unwrap();
+        close_all();
+        assert_eq!(read(&lease), None);
+
+        let third = written(1, "third");
+        third.give_up();
+        assert_eq!(read(&Lease::Segment(Arc::downgrade(&third))), None);
     }
 
     #[test]

@@ -329,7 +329,12 @@ fn remove(
 ) -> io::Result<()> {
     for file in files.keys().filter(|file| unwanted(file)).copied().collect::<Vec<_>>() {
         tracing::debug!(dir = %folder.path.display(), name = file.name(), "removing a file that an interrupted operation left");
-        folder.files.disk().delete_file(&folder.path.join(file.name()), why)?;
+        match folder.files.disk().delete_file(&folder.path.join(file.name()), why) {
+            Err(error) if file.phase == Phase::Deleted => {
+                tracing::warn!(dir = %folder.path.display(), name = file.name(), %error, "cannot remove a deleted file; the next start tries again");
+            }
+            other => other?,
+        }
         files.remove(&file);
     }
     Ok(())

@@ -70,6 +70,7 @@ mod producer_files;
 pub mod producers;
 mod read;
 mod recovery;
+pub mod reserve;
 pub mod retention;
 mod scan;
 pub mod segment;
@@ -108,6 +109,7 @@ pub use self::time_search::{
     OffsetFor, OffsetSpec, TimeSearch, TimestampAndOffset, first_record_from,
 };
 use self::truncation::DeletedSegment;
+pub(crate) use self::truncation::REMOVAL_RETRY_MS;
 pub use self::txn_index::AbortedTransaction;
 use crate::sys::clock::Clock;
 use crate::types::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, SortedMap, Timestamp, TopicId};
@@ -352,6 +354,10 @@ impl Log {
     /// fail from now on, and no file is opened again.
     pub fn retire(&mut self) {
         self.retired = true;
+        // The sessions of clients can keep the log itself for long.
+        let closed = self.closed.values_mut().map(|segment| &mut **segment);
+        let deleted = self.deleted.iter_mut().map(|deleted| &mut deleted.segment);
+        closed.chain(deleted).chain([&mut self.active]).for_each(Segment::give_up_files);
     }
 
     fn first_base(&self) -> Offset {

@@ -1,12 +1,13 @@
 //! Finds batches by offset.
 
 use std::io;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
 
 use super::damage::{Trust, unreadable};
 use super::error::ReadError;
+use super::files::{FileSlot, Lease};
 use super::segment::Segment;
 use super::txn_index::AbortedTransaction;
 use super::{Log, LogError};
@@ -19,6 +20,8 @@ use crate::types::Offset;
 pub struct FileSlice {
     /// The file. It stays readable while this exists, even if it is deleted.
     pub file: Arc<dyn DiskFile>,
+    /// Where the file can be opened again; `None` for bytes in memory.
+    pub slot: Option<Weak<FileSlot>>,
     /// Start of the range.
     pub position: u64,
     /// Length of the range.
@@ -31,6 +34,11 @@ impl FileSlice {
         let mut bytes = vec![0; self.len];
         self.file.read_exact_at(&mut bytes, self.position)?;
         Ok(bytes.into())
+    }
+
+    /// For a reader whose pace a client decides.
+    pub fn into_lease(self) -> Lease {
+        self.slot.map_or_else(|| Lease::InMemory(self.file), Lease::Segment)
     }
 }
 
@@ -174,7 +182,7 @@ impl Log {
                 break;
             }
             let len = usize::try_from(end - first.position).unwrap_or(usize::MAX);
-            let region = FileSlice { file: segment.file()?, position: first.position, len };
+            let region = segment.slice(first.position, len)?;
             let first_offset = first.base_offset;
             return Ok(LogSlice { regions: vec![region], first_offset, end_offset, skips_to });
         }

@@ -13,6 +13,9 @@ use crate::sys::page_cache::{CacheMiss, OnMiss};
 use crate::sys::removal::Order;
 use crate::types::{Offset, Timestamp};
 
+/// Time until the removal of deleted files is tried again.
+pub const REMOVAL_RETRY_MS: i64 = 60_000;
+
 /// A deleted segment whose files will be removed later, because readers may still use them.
 #[derive(Debug)]
 pub(super) struct DeletedSegment {
@@ -293,7 +296,8 @@ impl Log {
         Timestamp(self.clock.wall().0.saturating_add(self.config.file_delete_delay_ms))
     }
 
-    /// Removes the files of segments that were deleted more than `file.delete.delay.ms` ago.
+    /// Removes the files of segments that were deleted more than `file.delete.delay.ms` ago. Those
+    /// that cannot be removed are tried again later, and cost only space.
     pub fn remove_deleted(&mut self) -> Result<(), LogError> {
         let now = self.clock.wall();
         if self.retired || self.deleted.iter().all(|deleted| deleted.due > now) {
@@ -303,18 +307,16 @@ impl Log {
             .into_iter()
             .partition::<Vec<_>, _>(|deleted| deleted.due <= now);
         self.deleted = waiting;
-        let mut due = due.into_iter();
         let mut removed = Ok(());
-        while let Some(mut deleted) = due.next() {
-            removed = deleted.segment.remove(Order::Earlier);
-            if removed.is_err() {
-                self.deleted.push(deleted);
-                self.deleted.extend(due);
-                break;
+        for DeletedSegment { mut segment, .. } in due {
+            if let Err(source) = segment.remove(Order::Earlier) {
+                self.deleted
+                    .push(DeletedSegment { segment, due: Timestamp(now.0 + REMOVAL_RETRY_MS) });
+                removed = Err(LogError::Storage { path: self.folder.path.clone(), source });
             }
         }
         self.publish_marks();
-        removed.map_err(|error| self.explain(error))
+        removed
     }
 
     /// Restores the producer state at `end`.

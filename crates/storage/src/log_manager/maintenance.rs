@@ -12,7 +12,7 @@ use super::{LogStore, Owner};
 use crate::log::damage::check::check_segment;
 use crate::log::flush::Flush;
 use crate::log::pending_jobs::PeriodicJob;
-use crate::log::{Log, LogError, LogMarks};
+use crate::log::{Log, LogError, LogMarks, REMOVAL_RETRY_MS};
 use crate::sys::disk::is_exhaustion;
 use crate::sys::page_cache::CacheMisses;
 use crate::sys::removal::Order;
@@ -140,7 +140,7 @@ impl LogStore {
         for name in self.changed_names(PeriodicJob::Removals, LogMarks::has_removals) {
             self.with_log(&name, |log| {
                 if let Err(error) = log.remove_deleted() {
-                    tracing::error!(partition = %name, %error, "cannot remove old segments");
+                    tracing::warn!(partition = %name, %error, "cannot remove old segments yet");
                 }
             });
         }
@@ -157,18 +157,15 @@ impl LogStore {
             *deleted = waiting;
             due
         };
-        for deleted in due {
-            let removed = deleted.directory.attempt(|| {
-                match self.options.disk.delete_dir(&deleted.path, Order::Earlier) {
-                    Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-                    other => other,
+        for mut deleted in due.into_iter().filter(|it| it.directory.health().is_online()) {
+            match self.options.disk.delete_dir(&deleted.path, Order::Earlier) {
+                // That says nothing about the disk: FUSE and NFS keep a name for each open file.
+                Err(error) if error.kind() != io::ErrorKind::NotFound => {
+                    tracing::warn!(dir = %deleted.path.display(), %error, "cannot remove a deleted log yet");
+                    deleted.due = Timestamp(self.options.clock.wall().0 + REMOVAL_RETRY_MS);
+                    self.deleted.lock().push(deleted);
                 }
-            });
-            match removed {
-                Ok(()) => tracing::info!(dir = %deleted.path.display(), "removed deleted log"),
-                Err(error) => {
-                    tracing::error!(dir = %deleted.path.display(), %error, "cannot remove a deleted log");
-                }
+                _ => tracing::info!(dir = %deleted.path.display(), "removed deleted log"),
             }
         }
     }

@@ -38,8 +38,10 @@ use self::directory::LogDirectory;
 pub use self::loading::Known;
 use self::meta_properties::{MetaProperties, MetaPropertiesError};
 pub use self::moving::{FutureLog, may_move};
+use crate::log::file_names::META_PROPERTIES;
 use crate::log::file_names::{DirectoryState, LOCK, METADATA_LOG, PartitionDirectory};
 use crate::log::files::OpenFiles;
+use crate::log::reserve;
 use crate::log::{Log, LogConfig, LogError, LogKind, LogMarks, LogOptions};
 use crate::sys::clock::Clock;
 use crate::sys::disk::Disk;
@@ -278,9 +280,15 @@ impl LogStore {
         &self.metadata_directory
     }
 
-    /// The disk and its open files, for the metadata log.
-    pub fn files(&self) -> &Arc<OpenFiles> {
-        &self.files
+    /// The disk of all directories.
+    pub fn disk(&self) -> &Arc<dyn Disk> {
+        &self.options.disk
+    }
+
+    /// Open files for the metadata log. A node ends if it cannot write that log, so partitions and
+    /// clients must not take its descriptors.
+    pub fn metadata_files(&self) -> Arc<OpenFiles> {
+        reserve::files(&self.files, self.metadata_directory.path().join(META_PROPERTIES))
     }
 
     /// The directories that have not failed.

@@ -75,7 +75,12 @@ impl Chunk {
             .zip(self.bytes().ok().and_then(|it| BatchHeader::parse(&it[start..]).ok()))
         {
             let len = last.position as usize - start;
-            slice.regions.push(FileSlice { file: self.clone(), position: start as u64, len });
+            slice.regions.push(FileSlice {
+                file: self.clone(),
+                slot: None,
+                position: start as u64,
+                len,
+            });
             slice.first_offset = first.base_offset;
             slice.end_offset = last.next_offset;
         }

@@ -9,6 +9,7 @@ use std::io::{self, IoSlice};
 use std::ops::ControlFlow;
 use std::sync::{Arc, OnceLock};
 
+use super::FileSlice;
 use super::compaction::plan::SegmentSizes;
 use super::damage::{Damage, Trust};
 use super::file_names::{FileKind, Phase};
@@ -106,7 +107,8 @@ pub struct Segment {
     base: Offset,
     /// Tells it from earlier and later segments with its name. Its views have the same.
     generation: u64,
-    log: FileSlot,
+    /// Shared for leases.
+    log: Arc<FileSlot>,
     size: u64,
     offsets: OffsetIndex,
     times: TimeIndex,
@@ -138,7 +140,7 @@ impl Segment {
         Self {
             base,
             generation: folder.next_generation(),
-            log: FileSlot::new(folder, base, FileKind::Log),
+            log: Arc::new(FileSlot::new(folder, base, FileKind::Log)),
             size: files.log,
             offsets: OffsetIndex::new(folder, base, index_len),
             times: TimeIndex::new(folder, base, time_len),
@@ -196,8 +198,8 @@ impl Segment {
     }
 
     /// All its files, the log file first.
-    fn slots(&mut self) -> [&mut FileSlot; 4] {
-        [&mut self.log, self.offsets.slot(), self.times.slot(), self.aborted.slot()]
+    fn slots(&mut self) -> [&FileSlot; 4] {
+        [&self.log, self.offsets.slot(), self.times.slot(), self.aborted.slot()]
     }
 
     /// The same segment with file handles of its own, to be read without the log's lock. It must
@@ -251,6 +253,16 @@ impl Segment {
     /// The `.log` file, which is opened if needed.
     pub fn file(&self) -> io::Result<Arc<dyn DiskFile>> {
         self.log.existing()
+    }
+
+    /// A range of that file.
+    pub(super) fn slice(&self, position: u64, len: usize) -> io::Result<FileSlice> {
+        Ok(FileSlice { file: self.file()?, slot: Some(Arc::downgrade(&self.log)), position, len })
+    }
+
+    /// Closes its files, whose names are no longer its own.
+    pub(super) fn give_up_files(&mut self) {
+        self.slots().into_iter().for_each(FileSlot::give_up);
     }
 
     /// The index of aborted transactions.
