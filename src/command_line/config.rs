@@ -4,6 +4,7 @@ use std::io::Write;
 
 use clap::{ArgGroup, Args};
 use ottla_config::explanation;
+use ottla_config::flags::Flags;
 
 use super::{CommandError, Settings};
 use crate::config::{Scope, UpdateMode, Value, ignored, table};
@@ -57,7 +58,7 @@ fn explain(name: &str, out: &mut dyn Write) -> Result<u8, CommandError> {
 }
 
 fn print_all(settings: Settings, out: &mut dyn Write) -> Result<u8, CommandError> {
-    let config = settings.load()?;
+    let config = Flags { web_ui: true, ..settings.flags() }.load(&settings.sources())?;
     for key in table().of(Scope::Broker) {
         let Some((_, value)) = config.lookup(key.name) else { continue };
         let origin = config.origin(key.name);
@@ -82,6 +83,9 @@ fn print_all(settings: Settings, out: &mut dyn Write) -> Result<u8, CommandError
         let assignment = format!("{key}={}", config.shown(key, text));
         writeln!(out, "{assignment:<60} # {origin}{note}")?;
     }
+    for line in config.warnings().iter().flat_map(|warning| warning.lines()) {
+        writeln!(out, "# Warning: {line}")?;
+    }
     Ok(0)
 }
 
@@ -101,7 +105,9 @@ mod tests {
     #[test]
     fn keys_that_are_not_set_are_listed() {
         let out = print(&[]);
-        for start in ["ottla.http.listener=null ", "ottla.http.view.enable=true ", "broker.rack="] {
+        for start in
+            ["ottla.http.listener=127.0.0.1:9404 ", "ottla.http.view.enable=true ", "broker.rack="]
+        {
             assert!(out.lines().any(|line| line.starts_with(start)), "{start}");
         }
     }

@@ -1,7 +1,6 @@
 //! `ottla` without a command: a single node, for people or for a test library.
 
 use std::io::Write;
-use std::path::{Path, PathBuf};
 
 use clap::Args;
 use ottla_config::flags::Flags;
@@ -33,7 +32,6 @@ pub fn run(
     err: &mut dyn Write,
 ) -> Result<Action, CommandError> {
     let Arguments { settings, temporary, fixture } = arguments;
-    settings.data_dir.as_deref().map_or(Ok(()), check_data_dir)?;
     let directory = temporary.then(local::temporary_directory).transpose()?;
     let ignored = fixture.ignored_variables(&settings.overrides, err);
     let mut sources = settings.sources();
@@ -56,23 +54,6 @@ pub fn run(
         // The caller's RUST_LOG must not hide the reason.
         Err(reason) => Err(CommandError::Refused(reason)),
     }
-}
-
-/// Refuses a directory with the folders of others. The broker would take `photos-2024` for a stray
-/// partition, and rename it.
-fn check_data_dir(directory: &Path) -> Result<(), CommandError> {
-    // The second is left by a first start that was killed.
-    const HARMLESS: [&str; 2] = ["lost+found", "__cluster_metadata-0"];
-    let mut paths = directory.read_dir().into_iter().flatten().flatten().map(|it| it.path());
-    let is_foreign = |path: PathBuf| path.is_dir() && !HARMLESS.iter().any(|it| path.ends_with(it));
-    if directory.join("meta.properties").exists() || !paths.any(is_foreign) {
-        return Ok(());
-    }
-    let reason = match directory.join("node-1.properties").exists() {
-        true => "has the data of a local cluster. Start it with `ottla cluster`",
-        false => "has folders, and no meta.properties of a broker. Name a new or empty directory",
-    };
-    Err(CommandError::Refused(format!("--data-dir: {} {reason}.", directory.display())))
 }
 
 fn print_addresses(broker: &Broker, out: &mut dyn Write) -> std::io::Result<()> {

@@ -50,6 +50,7 @@ fn bind_one(
     let mut all = config.node().listeners.iter().chain(&config.node().controller_listeners);
     let shares_port = all.any(|other| other != endpoint && other.port == endpoint.port);
     let settings = SocketSettings {
+        is_optional: false,
         ipv4_only: shares_port && endpoint.port != 0,
         backlog: config.get(keys::SOCKET_LISTEN_BACKLOG_SIZE),
         send_buffer: given_size(config, keys::SOCKET_SEND_BUFFER_BYTES),
@@ -73,7 +74,7 @@ pub fn serve_http(config: &Config, descriptors: usize) -> Result<Option<Http>, S
     let Some((host, port)) = config.exporter_address() else { return Ok(http) };
     match &mut http {
         Some(http) if http.address().port() == port => {}
-        Some(http) => match listen_for_http(host, port) {
+        Some(http) => match listen_for_http(host, port, true) {
             Ok(listener) => http.serve_as_exporter(listener).map_err(StartError::Thread)?,
             // Several nodes on one computer can inherit the same KAFKA_OPTS.
             Err(error) => warn!("The JMX exporter's port has no metrics: {error}"),
@@ -83,9 +84,9 @@ pub fn serve_http(config: &Config, descriptors: usize) -> Result<Option<Http>, S
     Ok(http)
 }
 
-fn listen_for_http(host: &str, port: u16) -> Result<Listener, BindError> {
+fn listen_for_http(host: &str, port: u16, is_optional: bool) -> Result<Listener, BindError> {
     let info = ListenerInfo { name: "HTTP".to_owned(), kind: ListenerKind::Broker };
-    let settings = SocketSettings { backlog: 128, ..SocketSettings::default() };
+    let settings = SocketSettings { backlog: 128, is_optional, ..SocketSettings::default() };
     let listener = Listener::bind(info, host, port, settings)?;
     listener.listen().map(|()| listener)
 }
@@ -96,12 +97,13 @@ fn serve_http_listener(config: &Config, descriptors: usize) -> Result<Option<Htt
     let (host, port) = parse_address(&address).ok_or_else(|| {
         StartError::Bind(format!("ottla.http.listener is {address}, which is not HOST:PORT"))
     })?;
-    let listen = |port| listen_for_http(host, port);
     let can_move = config.is_implied(key.name);
+    let is_optional = can_move || config.origin(key.name) == Some(images::ORIGIN);
+    let listen = |port| listen_for_http(host, port, is_optional);
     let listener = match listen(port).or_else(|error| if can_move { listen(0) } else { Err(error) })
     {
         // Containers on the host's network share the port, and their users have not asked for it.
-        Err(error) if can_move || config.origin(key.name) == Some(images::ORIGIN) => {
+        Err(error) if is_optional => {
             warn!("{error}. For probes and metrics, set ottla.http.listener to a free port");
             return Ok(None);
         }

@@ -577,9 +577,11 @@ fn serve(listeners: Vec<Listener>, shared: &Arc<Shared>) -> Result<Vec<Serving>,
     let serve = |listener: Listener| {
         let name = listener.info().name.clone();
         info!("Awaiting socket connections on {name} at {}", listener.local_address());
-        listener.serve(shared.clone())
+        // Two processes can bind one port. The second to listen fails.
+        listener.listen()?;
+        listener.serve(shared.clone()).map_err(StartError::Thread)
     };
-    listeners.into_iter().map(serve).collect::<Result<_, _>>().map_err(StartError::Thread)
+    listeners.into_iter().map(serve).collect()
 }
 
 fn follow(

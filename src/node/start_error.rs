@@ -56,7 +56,9 @@ pub enum StartError {
         reason: ApiError,
     },
     /// A thread or runtime cannot be started.
-    #[error("cannot start a thread: {0}")]
+    #[error(
+        "cannot start a thread or its runtime: {0}. Check the limits of processes (`ulimit -u`, a container's pids) and of open files"
+    )]
     Thread(#[source] io::Error),
 }
 

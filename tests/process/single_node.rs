@@ -109,6 +109,29 @@ fn two_flags_start_a_broker_that_says_where_it_is() {
 }
 
 #[test]
+fn a_start_waits_for_the_port_and_the_lock_of_a_process_that_is_ending() {
+    let (data, other) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port().to_string();
+    let start = |directory: &Path| {
+        let mut command = ottla(&["--port", &port, "--stop-with-stdin", "--override=tell=me"]);
+        command.arg("--data-dir").arg(directory).env_remove("RUST_LOG").spawn().unwrap()
+    };
+    let mut running = start(data.path());
+    read_until(&mut running, "Web UI at");
+    for directory in [data.path(), other.path()] {
+        let mut next = start(directory);
+        // The warning comes before it takes anything.
+        read_until(&mut next, "tell");
+        std::thread::sleep(std::time::Duration::from_millis(200));
+        running.kill().unwrap();
+        running.wait().unwrap();
+        read_until(&mut next, "Web UI at");
+        running = next;
+    }
+    assert!(running.wait().unwrap().success());
+}
+
+#[test]
 fn a_cluster_ends_if_a_port_is_taken_or_one_node_does_not_start() {
     let data = tempfile::tempdir().unwrap();
     let directory = data.path().to_str().unwrap();
@@ -136,9 +159,10 @@ fn a_directory_of_something_else_is_refused_unchanged() {
         let data = tempfile::tempdir().unwrap();
         std::fs::create_dir(data.path().join("photos-2024")).unwrap();
         std::fs::write(data.path().join(file), "").unwrap();
-        let (code, _, errors) =
-            ended(ottla(command).args(["--port=0", "--data-dir"]).arg(data.path()));
-        assert!(code == Some(1) && errors.contains(reason), "{errors}");
+        let mut command = ottla(command);
+        command.args(["--port=0", "--data-dir"]).arg(data.path()).env_remove("RUST_LOG");
+        let (code, out, errors) = ended(&mut command);
+        assert!(code == Some(1) && (out + &errors).contains(reason), "{errors}");
         assert_eq!(data.path().read_dir().unwrap().count(), 2);
     }
 }

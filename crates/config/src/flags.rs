@@ -3,7 +3,7 @@
 
 use std::path::Path;
 
-use super::sources::{Given, GivenSettings, OVERRIDE};
+use super::sources::{Gathered, Given, GivenSettings, OVERRIDE};
 use super::without_file::{self, ADVERTISED, LISTENERS, entries};
 use super::{Config, ConfigError, Sources, java_options, keys};
 
@@ -28,8 +28,14 @@ impl Flags<'_> {
         Config::load_with(sources, self, Path::new("/"))
     }
 
-    pub(crate) fn apply(self, settings: &mut GivenSettings) -> Result<(), ConfigError> {
+    pub(crate) fn apply(self, gathered: &mut Gathered) -> Result<(), ConfigError> {
+        let Gathered { settings, warnings, .. } = gathered;
         if let Some(port) = self.port {
+            if settings.contains_key(LISTENERS) {
+                warnings.push(format!(
+                    "--port has no effect: {LISTENERS} ({OVERRIDE}) takes precedence"
+                ));
+            }
             set_port(settings, port)?;
         }
         let registry = keys::OTTLA_SCHEMA_REGISTRY_LISTENER.name;
@@ -45,7 +51,11 @@ impl Flags<'_> {
             }
             (Some(directory), _) => ("--data-dir", directory),
             (None, Some(directory)) if !is_overridden => ("--temporary", directory),
-            (None, _) => return Ok(()),
+            (None, Some(_)) => {
+                warnings.push(format!("--temporary has no effect: the data is in {log_dirs} ({OVERRIDE}), and stays there"));
+                return Ok(());
+            }
+            (None, None) => return Ok(()),
         };
         // The data would be elsewhere: `log.dirs` is a list, and its entries are trimmed.
         let Some(text) = directory.to_str().filter(|text| entries(text).eq([*text])) else {
@@ -57,6 +67,16 @@ impl Flags<'_> {
         let metadata = keys::METADATA_LOG_DIR.name;
         if let Some(other) = settings.get(metadata).filter(|it| it.origin != OVERRIDE) {
             return Err(conflict(flag, metadata, &other.origin));
+        }
+        if settings.contains_key(metadata) && self.data_dir.is_none() {
+            warnings.push(format!("{flag} does not remove {metadata} ({OVERRIDE})"));
+        }
+        for (key, other) in [log_dirs, keys::LOG_DIR.name].map(|key| (key, settings.get(key))) {
+            warnings.extend(
+                other.map(|it| {
+                    format!("{key} ({}) has no effect: {flag} takes precedence", it.origin)
+                }),
+            );
         }
         settings.insert(log_dirs.to_owned(), Given { text: text.into(), origin: flag.into() });
         Ok(())
@@ -149,6 +169,26 @@ mod tests {
         }
         assert!(load(at("a"), &[], &[("log.dirs", "b")]).is_err());
         assert!(load(at("a"), &[("KAFKA_METADATA_LOG_DIR", "b")], &[]).is_err());
+    }
+
+    #[test]
+    fn what_has_no_effect_is_named() {
+        let flags = Flags { port: Some(0), temporary_dir: Some("/t".as_ref()), ..Flags::default() };
+        let cases: [(Pairs<'_>, Pairs<'_>, &str); 7] = [
+            (&[], &[("listeners", "PLAINTEXT://:7")], "--port has no effect"),
+            (&[], &[("log.dirs", "/d")], "--temporary has no effect"),
+            (&[], &[("log.dir", "/d")], "log.dir (--override) has no effect"),
+            (&[], &[("metadata.log.dir", "/d")], "does not remove"),
+            (&[("KAFKA_LOG_DIRS", "/d")], &[], "KAFKA_LOG_DIRS) has no effect"),
+            (&[("OTTLA_CREATE_TOPICS", "t")], &[], "is KAFKA_OTTLA_CREATE_TOPICS"),
+            (&[("OTTLA_NUM_PARTITIONS", "3")], &[], "is KAFKA_NUM_PARTITIONS"),
+        ];
+        for (env, overrides, expected) in cases {
+            let config = load(flags, env, overrides).unwrap();
+            assert!(config.warnings().iter().any(|it| it.contains(expected)), "{expected}");
+        }
+        let of_others = [("OTTLA_BINARY", "ottla"), ("OTTLA_PORT", "tcp://10.0.0.1:9092")];
+        assert_eq!(load(flags, &of_others, &[]).unwrap().warnings(), [""; 0]);
     }
 
     #[test]

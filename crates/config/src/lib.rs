@@ -177,7 +177,7 @@ impl Config {
     fn load_with(sources: &Sources, flags: Flags<'_>, root: &Path) -> Result<Self, ConfigError> {
         let (variables, has_file) = (Variables(&sources.env), sources.file.is_some());
         let mut gathered = sources::gather(sources)?;
-        flags.apply(&mut gathered.settings)?;
+        flags.apply(&mut gathered)?;
         let unresolved = sources::resolve(&mut gathered.settings, &sources.env)?;
         let mut container = None;
         if variables.is_in_image() {

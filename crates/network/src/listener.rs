@@ -25,6 +25,7 @@ use super::tls::TlsAcceptor;
 use super::{ConnectionInfo, Dispatcher, ListenerInfo, Principal, stopped};
 use crate::sys::clock::within;
 use crate::sys::os;
+use crate::sys::predecessor::once_free;
 
 /// Pause after the first failed attempt to accept while descriptors or memory are exhausted.
 const FIRST_PAUSE: Duration = Duration::from_millis(50);
@@ -43,6 +44,8 @@ pub struct SocketSettings {
     pub receive_buffer: Option<usize>,
     /// `0.0.0.0` does not include IPv6, because another listener has the same port there.
     pub ipv4_only: bool,
+    /// The node can do without it, and does not wait for a port that is in use.
+    pub is_optional: bool,
 }
 
 /// A listener's address cannot be bound.
@@ -97,7 +100,8 @@ impl Listener {
             let (name, host) = (info.name.clone(), host.to_owned());
             BindError { name, host, port, reason }
         };
-        let socket = bind_first(host, port, &settings).map_err(failed)?;
+        let bind = || bind_first(host, port, &settings);
+        let socket = if settings.is_optional { bind() } else { once_free(bind) }.map_err(failed)?;
         let mut address = socket.local_addr().map_err(failed)?;
         if host == ANY_IPV4 {
             // Callers connect to this address, also where loopback has no IPv6.

@@ -275,7 +275,10 @@ fn emit_write(out: &mut String, field: &Field, scope: Scope) {
     let name = ident(&field.name);
     let here = scope.versions.and(field.versions);
     let flexible = if field.never_flexible { "false" } else { "flexible" };
-    let plain = format!("self.{name}.write(w, version, {flexible})?;");
+    let plain = match field.name.ends_with("ErrorMessage") {
+        true => format!("write_error_message(self.{name}.as_ref(), w, {flexible})?;"),
+        false => format!("self.{name}.write(w, version, {flexible})?;"),
+    };
     let strict = format!(
         "self.{name}.as_ref().ok_or(EncodeError::Null {{ field: \"{}\" }})?.write(w, version, {flexible})?;",
         field.name

@@ -197,6 +197,18 @@ impl Field for Str {
     }
 }
 
+/// Messages quote what clients have sent. One that is too long is cut, so that the error arrives.
+pub(crate) fn write_error_message(
+    text: Option<&Str>,
+    w: &mut Writer,
+    flexible: bool,
+) -> Result<(), EncodeError> {
+    let text = text.map(|text| &text.as_bytes()[..text.floor_char_boundary(i16::MAX as usize)]);
+    w.put_length(text.map(<[u8]>::len), flexible, false)?;
+    w.put(text.unwrap_or_default());
+    Ok(())
+}
+
 impl Nullable for Str {
     fn read_nullable(
         r: &mut Reader,

@@ -10,6 +10,7 @@ use crate::command_line::CommandError;
 use crate::config::listeners::parse_address;
 use crate::config::{Key, keys};
 use crate::node::local::{ReservedPorts, replication_settings};
+use crate::sys::predecessor::once_free;
 use crate::sys::random::Random;
 
 /// Distance between the port for clients and that for controllers.
@@ -186,9 +187,10 @@ fn bind_control(arguments: &Arguments) -> Result<Option<TcpListener>, CommandErr
         );
     }
     let port = arguments.control_port.unwrap_or(0);
-    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port)).map_err(|error| {
-        CommandError::Refused(format!("cannot listen on 127.0.0.1:{port}: {error}"))
-    })?;
+    let listener =
+        once_free(|| TcpListener::bind((Ipv4Addr::LOCALHOST, port))).map_err(|error| {
+            CommandError::Refused(format!("cannot listen on 127.0.0.1:{port}: {error}"))
+        })?;
     listener.set_nonblocking(true)?;
     Ok(Some(listener))
 }
@@ -201,11 +203,13 @@ fn check_ports(nodes: &[Addresses]) -> Result<(), CommandError> {
             .any(|it| TcpListener::bind(it).is_err_and(|e| e.kind() == io::ErrorKind::AddrInUse))
     };
     let addresses = nodes.iter().flat_map(|node| [&*node.address, &*node.controller]);
-    match &addresses.filter(is_taken).collect::<Vec<_>>()[..] {
+    let check = || match &addresses.clone().filter(is_taken).collect::<Vec<_>>()[..] {
         [] => Ok(()),
-        taken => Err(CommandError::Refused(format!(
-            "Already in use: {}. Stop the program there, or choose other ports with --port.",
-            taken.join(", ")
-        ))),
-    }
+        taken => Err(io::Error::new(io::ErrorKind::AddrInUse, taken.join(", "))),
+    };
+    once_free(check).map_err(|taken| {
+        CommandError::Refused(format!(
+            "Already in use: {taken}. Stop the program there, or choose other ports with --port."
+        ))
+    })
 }

@@ -67,6 +67,14 @@ fn refusal(user: &str, error: ErrorCode, text: &str) -> DescribeUserScramCredent
 mod tests {
     use super::*;
     use crate::protocol::messages::user_scram_credential_record::UserScramCredentialRecord;
+    use crate::protocol::{Message as _, Writer};
+
+    #[test]
+    fn the_refusal_of_the_longest_name_can_be_sent() {
+        let results = vec![result(&Security::default(), &"é".repeat(16_380).into())];
+        let response = DescribeUserScramCredentialsResponse { results, ..Default::default() };
+        assert!(response.encode(&mut Writer::new(), 0).is_ok());
+    }
 
     #[test]
     fn a_user_has_a_credential_for_each_mechanism() {

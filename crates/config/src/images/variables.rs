@@ -105,6 +105,20 @@ impl<'e> Variables<'e> {
         for name in CLUSTER_IDS.into_iter().filter(unused) {
             warnings.push(format!("environment {name} has no effect with a properties file"));
         }
+        for (name, _) in self.0 {
+            let Some(rest) = name.strip_prefix("OTTLA_") else { continue };
+            let is_key = |meant: &String| {
+                key_of_variable(meant)
+                    .is_some_and(|key| crate::table().get(crate::Scope::Broker, &key).is_some())
+            };
+            if let Some(meant) =
+                [name, rest].map(|it| format!("KAFKA_{it}")).into_iter().find(is_key)
+            {
+                warnings.push(format!(
+                    "environment {name} has no effect: the setting's variable is {meant}"
+                ));
+            }
+        }
         let mut all: Vec<_> = self.0.iter().filter(|it| it.0.starts_with("KAFKA_")).collect();
         if self.is_in_image() {
             all.order_by_key(|(name, _)| !name.starts_with("KAFKA_CFG_"));

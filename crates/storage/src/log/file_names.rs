@@ -203,9 +203,14 @@ impl PartitionDirectory {
 
 fn parse_replica(name: &str) -> Option<TopicPartition> {
     let (topic, partition) = name.rsplit_once('-')?;
-    let digits = !partition.is_empty() && partition.bytes().all(|b| b.is_ascii_digit());
-    let partition = partition.parse().ok()?;
-    (!topic.is_empty() && digits).then(|| TopicPartition::new(topic, partition))
+    Some(TopicPartition::new(topic, parse_number(partition, 1)?)).filter(|_| !topic.is_empty())
+}
+
+/// A number as names have it, padded with zeros to `width`. Files are found again by what their names
+/// mean, so no other spelling may mean the same.
+fn parse_number<T: std::str::FromStr>(digits: &str, width: usize) -> Option<T> {
+    let is_padded = digits.len() == width || digits.len() > width && !digits.starts_with('0');
+    digits.parse().ok().filter(|_| is_padded && digits.bytes().all(|byte| byte.is_ascii_digit()))
 }
 
 /// The state of a snapshot of the metadata log.
@@ -262,8 +267,7 @@ impl MetadataSnapshot {
             SnapshotPhase::Partial => rest.split_once('-').map_or(rest, |(epoch, _)| epoch),
             _ => rest,
         };
-        let digits = epoch.len() >= EPOCH_DIGITS && epoch.bytes().all(|b| b.is_ascii_digit());
-        let epoch = LeaderEpoch(epoch.parse().ok().filter(|_| digits)?);
+        let epoch = LeaderEpoch(parse_number(epoch, EPOCH_DIGITS)?);
         Some(Self { end_offset: parse_offset(end)?, epoch, phase })
     }
 }
@@ -273,10 +277,7 @@ fn offset_digits(offset: Offset) -> String {
 }
 
 fn parse_offset(digits: &str) -> Option<Offset> {
-    let digits = Some(digits).filter(|text| {
-        text.len() >= OFFSET_DIGITS && text.bytes().all(|byte| byte.is_ascii_digit())
-    })?;
-    digits.parse().ok().map(Offset)
+    parse_number(digits, OFFSET_DIGITS).map(Offset)
 }
 
 #[cfg(test)]
@@ -305,6 +306,7 @@ mod tests {
             ".log",
             "leader-epoch-checkpoint",
             "0.log",
+            "000000000000000000000.log",
             "00000000000000000000.logs",
             "00000000000000000000.log.bak",
             "-0000000000000000001.log",
@@ -332,8 +334,19 @@ mod tests {
             assert_eq!(PartitionDirectory::parse(&name), Some(directory.clone()), "{name}");
             assert_eq!(directory.name(), name);
         }
-        for name in ["", "t", "-0", "t-", "t-x", "t-+1", "t-99999999999", "t-0.-delete", "t-delete"]
-        {
+        for name in [
+            "",
+            "t",
+            "-0",
+            "t-",
+            "t-x",
+            "t-+1",
+            "t-00",
+            "t-01",
+            "t-99999999999",
+            "t-0.-delete",
+            "t-delete",
+        ] {
             assert_eq!(PartitionDirectory::parse(name), None, "{name}");
         }
     }

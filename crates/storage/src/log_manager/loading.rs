@@ -171,6 +171,14 @@ impl LogStore {
                 continue;
             }
             match PartitionDirectory::parse(&entry.name) {
+                // Kafka starts with such a name.
+                None if entry
+                    .name
+                    .rsplit_once("-0")
+                    .is_some_and(|it| it.1.parse::<u32>().is_ok()) =>
+                {
+                    tracing::warn!(dir = %directory.path().display(), name = entry.name, "ignoring a directory whose number has leading zeros; if it is a log, rename it");
+                }
                 None => {
                     // Some file systems create this directory.
                     if entry.name == "lost+found" {

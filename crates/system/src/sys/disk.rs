@@ -57,7 +57,7 @@ pub trait Disk: Send + Sync + Debug + 'static {
     /// Total and usable bytes of the path's volume.
     fn space(&self, path: &Path) -> io::Result<(u64, u64)>;
     /// Takes an exclusive lock on a file, which is created if needed. It ends when the returned
-    /// guard is dropped or the process ends. `WouldBlock` if another process has the lock.
+    /// guard is dropped or the process ends. `WouldBlock` if another process keeps the lock.
     fn lock(&self, path: &Path) -> io::Result<Box<dyn DiskLock>>;
 
     /// Removes a file, as an operator can.

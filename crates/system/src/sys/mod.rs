@@ -14,6 +14,7 @@ pub mod memory_disk;
 pub mod object_store;
 pub mod os;
 pub mod page_cache;
+pub mod predecessor;
 pub mod process;
 pub mod random;
 pub mod real_disk;

@@ -16,6 +16,7 @@ use rustix::io::Errno;
 
 use super::disk::{Disk, DiskFile, DiskLock, Entry, Open};
 use super::os;
+use super::predecessor::once_free;
 use super::recent_pages::{self, FileKey};
 use super::removal::Order;
 
@@ -112,11 +113,12 @@ impl Disk for RealDisk {
         }
         let mut options = OpenOptions::new();
         let file = options.read(true).write(true).create(true).truncate(false).open(path)?;
-        match rustix::fs::fcntl_lock(file.as_fd(), FlockOperation::NonBlockingLockExclusive) {
-            Ok(()) => {}
-            Err(Errno::ACCESS | Errno::AGAIN) => return Err(io::ErrorKind::WouldBlock.into()),
-            Err(error) => return Err(error.into()),
-        }
+        let lock =
+            || rustix::fs::fcntl_lock(file.as_fd(), FlockOperation::NonBlockingLockExclusive);
+        once_free(|| match lock() {
+            Err(Errno::ACCESS | Errno::AGAIN) => Err(io::ErrorKind::WouldBlock.into()),
+            locked => Ok(locked?),
+        })?;
         let metadata = file.metadata()?;
         let inode = (metadata.dev(), metadata.ino());
         held.insert(inode);

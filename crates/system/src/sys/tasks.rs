@@ -26,17 +26,19 @@ pub fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) ->
     tokio::task::spawn_blocking(work)
 }
 
-/// Does work on another thread of a scope. A simulation does it at once, so that the order of its
-/// steps is the same in each run.
+/// Does work on another thread of a scope, or at once if none can be started. A simulation does it at
+/// once, so that the order of its steps is the same in each run.
 pub fn spawn_scoped<'scope>(
     scope: &'scope thread::Scope<'scope, '_>,
-    work: impl FnOnce() + Send + 'scope,
+    work: impl FnOnce() + Copy + Send + 'scope,
 ) {
     #[cfg(any(test, feature = "testing"))]
     if simulated::disk().is_some() {
         return work();
     }
-    scope.spawn(work);
+    if thread::Builder::new().spawn_scoped(scope, work).is_err() {
+        work();
+    }
 }
 
 /// Marks a point between two steps of a background job, at which it holds no lock that another task
@@ -88,7 +90,9 @@ impl DiskTask {
             return Ok(Self(Place::Simulated(disk.start(name, priority, Box::pin(task)))));
         }
         let runtime = Builder::new_current_thread().enable_all().build()?;
-        let thread = spawn(name, priority, move || runtime.block_on(task))?;
+        let thread = super::thread::spawn_with(runtime, name, priority, move |runtime| {
+            runtime.block_on(task)
+        })?;
         Ok(Self(Place::Thread(thread)))
     }
 

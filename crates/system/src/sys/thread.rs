@@ -4,7 +4,7 @@ use std::io;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use tokio::runtime::{Builder, Handle};
+use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::sync::oneshot;
 
 use super::os;
@@ -30,6 +30,22 @@ pub fn spawn(
         }
         work();
     })
+}
+
+/// Starts a thread that owns `runtime`. If that fails, the runtime ends without waiting, which a
+/// caller within another runtime must not do.
+pub(super) fn spawn_with(
+    runtime: Runtime,
+    name: &str,
+    priority: Priority,
+    work: impl FnOnce(Runtime) + Send + 'static,
+) -> io::Result<JoinHandle<()>> {
+    let (sender, receiver) = std::sync::mpsc::sync_channel(1);
+    let thread = spawn(name, priority, move || receiver.recv().map_or((), work));
+    if let Err(unsent) = sender.send(runtime) {
+        unsent.0.shutdown_background();
+    }
+    thread
 }
 
 /// Runs `work` on a thread with a stack of that size, and waits for it. A panic becomes an error.
@@ -114,7 +130,7 @@ impl Worker {
         let runtime = builder.enable_all().max_blocking_threads(BLOCKING).build()?;
         let handle = runtime.handle().clone();
         let (stop, stopped) = oneshot::channel();
-        let thread = spawn(name, Priority::Normal, move || {
+        let thread = spawn_with(runtime, name, Priority::Normal, move |runtime| {
             let _ = runtime.block_on(stopped);
             runtime.shutdown_timeout(SHUTDOWN_TIMEOUT);
         })?;
