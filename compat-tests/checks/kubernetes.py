@@ -176,8 +176,13 @@ def wrong_values_are_refused(release: Release) -> None:
 def other_values_reach_the_api_server(release: Release) -> None:
     term = {"matchExpressions": [{"key": "zone", "operator": "Exists"}]}
     placement = {"nodeSelector": {"disk": "ssd"}, "tolerations": [{"key": "kafka", "operator": "Exists"}], "imagePullSecrets": [{"name": "pull"}],
-                 "affinity": {"nodeAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": {"nodeSelectorTerms": [term]}}}}
-    manifests = release.render(**placement, podLabels={"team": "a"}, podAnnotations={"note": "b"}, metrics={"scrape": False},
+                 "affinity": {"nodeAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": {"nodeSelectorTerms": [term]}}},
+                 "priorityClassName": "high",
+                 "topologySpreadConstraints": [{"maxSkew": 1, "topologyKey": "zone", "whenUnsatisfiable": "DoNotSchedule"}]}
+    volume, mount = {"name": "more", "emptyDir": {}}, {"name": "more", "mountPath": "/more"}
+    manifests = release.render(**placement, enabled=True, extraVolumes=[volume], extraVolumeMounts=[mount], service={"type": "NodePort"},
+                               serviceAccount={"create": True}, config={"ottla.schema.registry.listener": ":8081"},
+                               podLabels={"team": "a"}, podAnnotations={"note": "b"}, metrics={"scrape": False},
                                persistence={"storageClass": "fast"}, fullnameOverride="a" * 52)
     objects = json.loads(release.api.kubectl("apply", "--dry-run=server", "--validate=strict", "-o", "json", "-f", manifests))["items"]
     (spec,) = (each["spec"] for each in objects if each["kind"] == "StatefulSet")
@@ -185,6 +190,11 @@ def other_values_reach_the_api_server(release: Release) -> None:
     same("the annotations", {"note": "b"}, spec["template"]["metadata"]["annotations"])
     same("the label", "a", spec["template"]["metadata"]["labels"]["team"])
     same("the class", "fast", spec["volumeClaimTemplates"][0]["spec"]["storageClassName"])
+    pod = spec["template"]["spec"]
+    same("the volume", (volume, mount), (pod["volumes"][-1], pod["containers"][0]["volumeMounts"][-1]))
+    same("the account", [pod["serviceAccountName"]], [each["metadata"]["name"] for each in objects if each["kind"] == "ServiceAccount"])
+    (service,) = (each["spec"] for each in objects if each.get("spec", {}).get("type") == "NodePort")
+    same("the ports", [9092, 9404, 8081], [each["port"] for each in service["ports"]])
 
 
 def one_node_installs(release: Release) -> None:

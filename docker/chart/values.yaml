@@ -1,5 +1,8 @@
 # The manual is docs/kubernetes.md.
 
+# For the `condition` of a parent chart. This chart ignores it.
+enabled: true
+
 # 1 for a single node; 3 or more for a cluster, whose first three pods are also its controllers. Neither can become the other.
 replicas: 3
 
@@ -14,6 +17,20 @@ imagePullSecrets: []
 config: {}
 # Variables of the container, in the format of Kubernetes.
 extraEnv: []
+# Volumes of the pods, and their mounts in the container, in the same format.
+extraVolumes: []
+extraVolumeMounts: []
+
+# The service for a client's first connection, the web UI and the schema registry.
+service:
+  type: ClusterIP
+  annotations: {}
+
+serviceAccount:
+  # Creates one with the release's name, unless `name` has another.
+  create: false
+  name: ""
+  annotations: {}
 
 # The volume of each pod. Kubernetes refuses to change these in an upgrade.
 persistence:
@@ -62,6 +79,8 @@ nodeSelector: {}
 tolerations: []
 # If empty, the pods prefer different machines.
 affinity: {}
+topologySpreadConstraints: []
+priorityClassName: ""
 
 # The name of all objects. By default RELEASE-ottla, or RELEASE if that contains "ottla".
 fullnameOverride: ""

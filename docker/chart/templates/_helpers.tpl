@@ -19,6 +19,16 @@ labels:
   app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{- end }}
 
+{{/* Empty for the namespace's default. */}}
+{{- define "ottla.serviceAccount" -}}
+{{ (.Values.serviceAccount).name | default ((.Values.serviceAccount).create | default false | ternary (include "ottla.name" .) "") }}
+{{- end }}
+
+{{/* Empty without a schema registry. */}}
+{{- define "ottla.registryPort" -}}
+{{ get (.Values.config | default dict) "ottla.schema.registry.listener" | toString | regexFind "[0-9]+$" }}
+{{- end }}
+
 {{- define "ottla.controllers" -}}
 {{ min .Values.replicas 3 }}
 {{- end }}

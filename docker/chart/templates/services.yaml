@@ -3,7 +3,11 @@ kind: Service
 metadata:
   name: {{ include "ottla.name" . | quote }}
   {{- include "ottla.metadata" . | nindent 2 }}
+  {{- with (.Values.service).annotations }}
+  annotations: {{ toJson . }}
+  {{- end }}
 spec:
+  type: {{ (.Values.service).type | default "ClusterIP" }}
   # One partition without a leader makes all its brokers unready, though they serve all others.
   publishNotReadyAddresses: true
   selector:
@@ -11,6 +15,9 @@ spec:
   ports:
     - {name: kafka, port: 9092, targetPort: kafka}
     - {name: http, port: 9404, targetPort: http}
+    {{- with include "ottla.registryPort" . }}
+    - {name: registry, port: {{ . }}, targetPort: registry}
+    {{- end }}
 ---
 apiVersion: v1
 kind: Service

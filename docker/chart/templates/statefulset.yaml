@@ -33,9 +33,12 @@ spec:
       # A service named kafka would set KAFKA_PORT, which is a setting.
       enableServiceLinks: false
       automountServiceAccountToken: false
+      {{- with include "ottla.serviceAccount" . }}
+      serviceAccountName: {{ quote . }}
+      {{- end }}
       terminationGracePeriodSeconds: {{ int .Values.terminationGracePeriodSeconds }}
       securityContext: {{ toJson .Values.podSecurityContext }}
-      {{- range $key, $value := pick .Values "imagePullSecrets" "nodeSelector" "tolerations" "affinity" }}
+      {{- range $key, $value := pick .Values "imagePullSecrets" "nodeSelector" "tolerations" "affinity" "topologySpreadConstraints" "priorityClassName" }}
       {{- with $value }}
       {{ $key }}: {{ toJson . }}
       {{- end }}
@@ -90,6 +93,9 @@ spec:
             - {name: internal, containerPort: 9094}
             - {name: http, containerPort: 9404}
             - {name: empty, containerPort: 9405}
+            {{- with include "ottla.registryPort" . }}
+            - {name: registry, containerPort: {{ . }}}
+            {{- end }}
           # A pod with an empty volume waits for the other controllers before it starts the node.
           startupProbe:
             httpGet: {path: /health, port: http}
@@ -123,6 +129,9 @@ spec:
             {{- if .Values.sasl.existingSecret }}
             - {name: users, mountPath: /etc/ottla/users, readOnly: true}
             {{- end }}
+            {{- range .Values.extraVolumeMounts }}
+            - {{ toJson . }}
+            {{- end }}
       volumes:
         # In memory, because the settings contain passwords.
         - name: run
@@ -134,6 +143,9 @@ spec:
         {{- with .Values.sasl.existingSecret }}
         - name: users
           secret: {secretName: {{ quote . }}}
+        {{- end }}
+        {{- range .Values.extraVolumes }}
+        - {{ toJson . }}
         {{- end }}
   volumeClaimTemplates:
     - apiVersion: v1
