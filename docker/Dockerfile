@@ -27,4 +27,4 @@ ENV KAFKA_HOME=/opt/kafka \
 # Does not depend on the listeners, which a start script may set.
 HEALTHCHECK --interval=2s --timeout=10s --start-period=10s --retries=3 CMD ["/usr/libexec/ottla/ready"]
 ENTRYPOINT []
-CMD ["/etc/kafka/docker/run"]
+CMD ["/usr/libexec/ottla/run"]

@@ -214,6 +214,13 @@ def apaches_steps_are_sourced_one_by_one() -> None:
             same("partitions", "a:0:0\na:1:0\n", job(f"kafka-get-offsets --bootstrap-server {INSIDE}"))
 
 
+def a_folder_at_etc_kafka_hides_no_start_command() -> None:
+    with volume("/etc/kafka:nocopy") as mount:
+        for command in (), ("/etc/confluent/docker/run",), ("/run.sh",):
+            with broker(mount, command=command):
+                succeed("! ls /etc/kafka/docker")
+
+
 def copies_of_confluents_steps_find_their_helpers() -> None:
     script = f"""
         (
@@ -365,7 +372,8 @@ def failures_on_demand_need_their_variable():
 
 STEPS = [no_settings_serve_the_host_and_other_containers, an_empty_host_is_the_name_of_the_container, apache, confluent, bitnami, wurstmeister,
          debezium, strimzi, data_of_earlier_images_is_found, a_volume_of_another_user_is_explained,
-         apaches_steps_are_sourced_one_by_one, copies_of_confluents_steps_find_their_helpers, edits_of_confluents_format_command_add_users,
+         apaches_steps_are_sourced_one_by_one, a_folder_at_etc_kafka_hides_no_start_command,
+         copies_of_confluents_steps_find_their_helpers, edits_of_confluents_format_command_add_users,
          formatting_needs_no_voters, variables_take_precedence_over_a_replaced_file, licences_are_included,
          metrics_are_on_the_port_of_the_jmx_exporter, the_log_and_the_process_look_like_kafkas, topics_have_options_of_kafka_topics,
          confluents_schema_registry, a_schema_registry_with_logins, failures_on_demand_need_their_variable]

@@ -9,7 +9,7 @@ fi
 server=(--bootstrap-server "${KAFKA_BROKER:-kafka:9092}")
 options=()
 case $command in
-    start) exec /etc/kafka/docker/run ;;
+    start) exec /usr/libexec/ottla/run ;;
     list-topics) exec kafka-topics "${server[@]}" --list ;;
     create-topic)
         while getopts p:r:c: option; do

@@ -1,3 +1,3 @@
 #!/bin/sh
 # Runs its arguments, as the entry point of Bitnami's image does. The start script does the setup.
-exec "${@:-/etc/kafka/docker/run}"
+exec "${@:-/usr/libexec/ottla/run}"

@@ -1,3 +1,3 @@
 #!/bin/sh
 # Starts the broker, under the names that Bitnami's and wurstmeister's images have for that.
-exec /etc/kafka/docker/run "$@"
+exec /usr/libexec/ottla/run "$@"
