@@ -190,6 +190,51 @@ def folders_alone(directory: Path, name: str, zookeeper: str) -> None:
             stack.check_old_files()
 
 
+def zookeeper_answers_after_the_import(directory: Path) -> None:
+    """Users, ACLs and settings follow."""
+    with Copy(directory, "3.9-killed") as stack:
+        (node,) = stack.nodes
+        stack.start_ottla()
+        stack.start_zookeeper()
+        until("the import is completed", lambda: "now has its settings" in node.output())
+        stack.check_contents()
+
+
+def one_image_is_not_changed(directory: Path) -> None:
+    """A broker of Kafka starts after Ottla has founded the cluster, and gets no controller."""
+    with Copy(directory, "3.9-three-stale") as stack:
+        stack.start_zookeeper()
+        ottla, _, kafka = stack.nodes
+        ottla.ottla()
+        until("Ottla starts", lambda: STARTED.decode() in ottla.output())
+        kafka.kafka()
+        until("Ottla warns", lambda: "Change their image" in ottla.output(), 120)
+        until("Kafka starts", lambda: "started (kafka.server.KafkaServer)" in kafka.output(), 120)
+        same("topics of Kafka", [], contents.metadata(kafka.address)["Topics"])
+        ottla.stop()
+        until("Kafka takes over", lambda: contents.metadata(kafka.address)["Topics"])
+        ottla.ottla()
+        same("exit code", 1, ottla.process.wait(60))
+        expect("second cluster", ottla.output())
+
+
+def zookeeper_lacks_a_topic(directory: Path) -> None:
+    with Copy(directory, "3.9-stopped") as stack:
+        (node,) = stack.nodes
+        shutil.copytree(node.log_dirs[0] / "plain-0", node.log_dirs[0] / "newer-0")
+        stack.start_zookeeper()
+        check_refusal(node, "newer-0, so its data is older")
+
+
+def a_chain_of_brokers_is_named(directory: Path) -> None:
+    with zookeeper_cluster.EmptyStack(directory) as stack:
+        stack.start_zookeeper()
+        stack.check_one_cluster()
+        stack.kill_brokers()
+        stack.nodes[0].ottla()
+        until("the first broker explains its wait", lambda: "service_healthy" in stack.nodes[0].output())
+
+
 def wait_for_retention(node: Node, topic: str) -> None:
     """Until a record in a new topic is deleted."""
     wire.create_topic(node.address, topic)
@@ -366,6 +411,7 @@ STEPS = [
     (stale_replicas_start_first,), (old_volume_is_lost,), (three_with_data_before_zookeeper,),
     (kills, "2.8-unusual", "rename"), (kills, "2.8-unusual", "sync"), (kills, "2.4-killed", "mkdir"), (kills, "3.9-three-stale", "sync"),
     (folders_alone, "2.8-unusual", "down"), (folders_alone, "2.4-killed", "frozen"), (folders_alone, "3.9-stopped", "empty"),
+    (zookeeper_answers_after_the_import,), (one_image_is_not_changed,), (zookeeper_lacks_a_topic,), (a_chain_of_brokers_is_named,),
     (too_little_space,), (unreadable, "plain-1", "forbidden"), (unreadable, f"plain-0/{0:020}.log", "forbidden"),
     (unreadable, "meta.properties", "garbled"), (unreadable_znodes,), (torn_write,), (kafka_still_runs,), (second_import,), (wrong_password,),
     *((tools, name) for name in ("empty", "2.8-unusual", "3.9-three-stale")),

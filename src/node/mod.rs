@@ -305,7 +305,9 @@ impl Bound {
         let of_clients = shared();
         let early =
             serve(position.map(|it| clients.remove(it)).into_iter().collect(), &of_clients)?;
-        let membership = core.join(&clients, &endpoints, admissions, platform).await?;
+        let membership = zookeeper
+            .explain(Box::pin(core.join(&clients, &endpoints, admissions, platform)))
+            .await?;
         zookeeper.gather(core).await;
         started.send_replace(true);
         match serve(clients, &of_clients) {

@@ -92,7 +92,8 @@ pub fn call_of_controller(config: &Config) -> Pending<'static, ()> {
     Box::pin(async move {
         let own = own.ok_or(io::ErrorKind::NotFound)?;
         let info = ListenerInfo { name: own.listener, kind: ListenerKind::Broker };
-        let settings = SocketSettings { backlog: 50, ..SocketSettings::default() };
+        let settings =
+            SocketSettings { backlog: 50, is_optional: true, ..SocketSettings::default() };
         let bound = Listener::bind(info, &own.host.unwrap_or_default(), own.port, settings);
         let bound = bound.and_then(|it| it.listen().map(|()| it)).map_err(io::Error::other)?;
         let listener = TcpListener::from_std(bound.into_socket())?;

@@ -1,18 +1,38 @@
 //! Connects a node to what `ottla-zookeeper` does before and beside it.
 
+use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_zookeeper::{Environment, Presence};
+use ottla_zookeeper::{Environment, Node, Presence};
+use tracing::warn;
 
 use super::core::Core;
 use super::storage::Platform;
 use super::{StartError, permissions, shared_listener};
+use crate::cluster::ClusterImage;
 use crate::config::Config;
 use crate::config::listeners::Endpoint;
+use crate::controller::{Amend, Controller};
+use crate::network::client::Pending;
 use crate::sys::clock::within;
 
 /// How long a new cluster waits for brokers that have started together with this one.
 pub const GATHERING_TIMEOUT: Duration = Duration::from_secs(8);
+
+/// Brokers that start together have a majority sooner.
+const ADVICE_DELAY: Duration = Duration::from_secs(5);
+
+struct Running(Controller);
+
+impl Node for Running {
+    fn image(&self) -> Arc<ClusterImage> {
+        self.0.image()
+    }
+
+    fn amend(&self, amendment: Amend) -> Pending<'_, bool> {
+        Box::pin(async { Ok(self.0.submit(amendment).await.is_ok()) })
+    }
+}
 
 /// Does nothing for a node that never had a ZooKeeper.
 #[derive(Debug)]
@@ -44,12 +64,30 @@ impl ZooKeeper {
     /// Lets other brokers find the node.
     pub fn start(&mut self, core: &Core) {
         let Some(presence) = &mut self.0 else { return };
-        let images = core.parts.controller.watch();
         let failure = core.failure.clone();
         presence.start(
-            Box::new(move || images.borrow().metadata_version() > 0),
+            Box::new(Running(core.parts.controller.clone())),
             Box::new(move |reason| failure.report(reason)),
         );
+    }
+
+    /// Waits until the broker has joined its cluster, and says what may keep it from that.
+    pub async fn explain<T>(
+        &self,
+        join: impl Future<Output = Result<T, StartError>>,
+    ) -> Result<T, StartError> {
+        let advice = || self.0.as_ref()?.advice();
+        let mut join = std::pin::pin!(join);
+        if let Some(joined) = within(ADVICE_DELAY, &mut join).await {
+            return joined;
+        }
+        advice().inspect(|advice| warn!("{advice}"));
+        match (join.await, advice()) {
+            (Err(StartError::Unregistered(reason)), Some(advice)) => {
+                Err(StartError::Unregistered(format!("{reason}. {advice}")))
+            }
+            (joined, _) => joined,
+        }
     }
 
     /// Waits for the brokers that have started with this one, which the first topics need.

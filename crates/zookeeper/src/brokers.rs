@@ -7,6 +7,7 @@ use crate::config::listeners::{Endpoint, SecurityProtocol};
 use crate::types::Timestamp;
 
 const PATH: &str = "/brokers/ids";
+const CONTROLLER: &str = "/controller";
 /// The field that tells Ottla's registrations from Kafka's.
 const MARK: &str = "ottla";
 
@@ -56,6 +57,19 @@ pub(crate) fn registration(endpoints: &[Endpoint], rack: Option<&str>, now: Time
         MARK: true,
     });
     fields.to_string()
+}
+
+/// Takes the place of Kafka's controller until the session ends, so that none of Kafka's brokers can
+/// lead a partition. Returns the id of Kafka's broker if one has that place.
+pub(crate) async fn hold_controller(session: &mut Session, id: i32) -> Result<Option<i32>, Error> {
+    let Some(node) = session.get(CONTROLLER).await? else {
+        let fields = json!({"version": 1, "brokerid": id, "timestamp": "0", MARK: true});
+        session.create(CONTROLLER, fields.to_string().as_bytes(), Mode::Ephemeral).await?;
+        return Ok(None);
+    };
+    let fields: Value = serde_json::from_slice(&node.data).unwrap_or_default();
+    let holder = fields["brokerid"].as_i64().and_then(|id| i32::try_from(id).ok());
+    Ok(holder.filter(|_| fields[MARK] != true))
 }
 
 /// Registers a broker until the session ends. False while the node of a killed Kafka has not expired.

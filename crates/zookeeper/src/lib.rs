@@ -38,7 +38,7 @@ use ottla_storage::{log, log_manager};
 use ottla_system::{properties, sys};
 use ottla_types as types;
 
-pub use self::presence::Presence;
+pub use self::presence::{Node, Presence};
 pub use self::start::prepare;
 
 /// Host and port.

@@ -182,10 +182,15 @@ impl<'a> Meeting<'a> {
         let origin = self.read_origin(session, at).await?;
         let delay =
             if before.members.len() < needed { LONG_FOUNDING_DELAY } else { FOUNDING_DELAY };
-        let may_found = self.old.is_some() || waited >= delay;
+        // Kafka takes seconds to register, so brokers that ZooKeeper's data name may be starting.
+        let is_absent = |old: &i32| *old != id && before.members.iter().all(|it| it.id != *old);
+        let may_found = match old_ids.len() > 1 && old_ids.iter().any(is_absent) {
+            true => waited >= LONG_FOUNDING_DELAY,
+            false => self.old.is_some() || waited >= delay,
+        };
         // The volumes of a lost cluster may turn up again, so its successor gets another id.
         let old_id = origin.as_ref().filter(|_| before.cluster.is_none() || self.old.is_some());
-        let imported = origin.as_ref().map(|(id, epoch)| format!("{id}/{epoch}"));
+        let imported = origin.as_ref().map(metadata::run_of);
         let proposal = self.cluster(old_id.map(|(id, _)| &**id), imported);
         let mut apply = |roster: &mut Roster| {
             roster.apply(&self.member(id_in(roster, self.id)), may_found.then_some(&proposal));

@@ -1,7 +1,8 @@
 //! Keeps a running node in ZooKeeper, as long as there is one. The node does not depend on it.
+//!
+//! It also keeps Kafka from becoming a second cluster there, and completes a provisional import.
 
 use std::net::IpAddr;
-use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -11,8 +12,11 @@ use tokio::task::JoinHandle;
 use tracing::{debug, warn};
 
 use crate::client::{Ensemble, Error, Session};
+use crate::cluster::ClusterImage;
 use crate::config::Config;
 use crate::config::listeners::Endpoint;
+use crate::controller::Amend;
+use crate::metadata::Completion;
 use crate::network::client::{Channel, Pending, Transport};
 use crate::roster::{self, Roster, Standing};
 use crate::sys::clock::{self, within};
@@ -40,8 +44,7 @@ pub struct Presence {
 
 struct Shared {
     env: Environment,
-    node_id: i32,
-    log_dirs: Vec<PathBuf>,
+    config: Config,
     ensemble: Option<Ensemble>,
     /// `None` for a node that was formatted in another way.
     standing: Mutex<Option<Standing>>,
@@ -56,6 +59,18 @@ struct Visit {
     is_registered: bool,
     /// How often children of the nodes that Kafka's old tools write to have changed.
     changes: Option<i32>,
+    /// Kafka's brokers that were last seen.
+    strangers: Vec<i32>,
+    /// ZooKeeper's metadata were read for a provisional import, or need not be.
+    is_imported: bool,
+}
+
+/// The running node.
+pub trait Node: Send + Sync {
+    /// Its committed metadata.
+    fn image(&self) -> Arc<ClusterImage>;
+    /// False unless it has committed them, for which it must be the active controller.
+    fn amend(&self, amendment: Amend) -> Pending<'_, bool>;
 }
 
 impl Presence {
@@ -67,8 +82,7 @@ impl Presence {
     ) -> Self {
         let shared = Shared {
             env: env.clone(),
-            node_id: config.node().id,
-            log_dirs: config.node().log_dirs.clone(),
+            config: config.clone(),
             ensemble,
             standing: Mutex::new(standing),
             registration: OnceLock::new(),
@@ -82,7 +96,10 @@ impl Presence {
         let Some(ensemble) = &self.shared.ensemble else { return Ok(()) };
         let attempt = async {
             let mut session = ensemble.connect(&*self.shared.env.transport).await.ok()?;
-            let rival = self.shared.attend(&mut session, true, false).await.ok()?;
+            let mut rival = self.shared.keep_kafka_out(&mut session, &mut Vec::new()).await.ok()?;
+            if rival.is_none() {
+                rival = self.shared.attend(&mut session, true, false).await.ok()?;
+            }
             let _ = self.shared.warn_of_later_run(&mut session).await;
             session.close().await;
             rival
@@ -103,17 +120,26 @@ impl Presence {
     }
 
     /// Starts the task. It calls `fail` if the node turns out to be a second cluster.
-    pub fn start(
-        &mut self,
-        has_quorum: Box<dyn Fn() -> bool + Send + Sync>,
-        fail: Box<dyn FnOnce(String) + Send>,
-    ) {
+    pub fn start(&mut self, node: Box<dyn Node>, fail: Box<dyn FnOnce(String) + Send>) {
         let shared = Arc::clone(&self.shared);
         self.task = Some(tokio::spawn(async move {
-            if let Some(reason) = shared.run(&*has_quorum).await {
+            if let Some(reason) = shared.run(&*node).await {
                 fail(reason);
             }
         }));
+    }
+
+    /// What to tell the operator of a node that waits long for its cluster; `None` for a single broker.
+    pub fn advice(&self) -> Option<String> {
+        let others: Vec<_> =
+            self.shared.standing.lock().as_ref()?.others.iter().map(|it| it.id).collect();
+        (!others.is_empty()).then(|| {
+            format!(
+                "This broker starts only with a majority of its cluster, which also has the brokers \
+                 {others:?}. If they wait until this one is healthy (`depends_on` with `condition: \
+                 service_healthy`), remove that chain, or make it `service_started`"
+            )
+        })
     }
 
     /// Lets tools find the broker.
@@ -140,13 +166,13 @@ impl Drop for Presence {
 
 impl Shared {
     /// Returns why the node must stop, if it must.
-    async fn run(&self, has_quorum: &(dyn Fn() -> bool + Send + Sync)) -> Option<String> {
+    async fn run(&self, node: &dyn Node) -> Option<String> {
         let ensemble = self.ensemble.as_ref()?;
         let mut visit = None;
         let mut is_starting = true;
         let mut rival = None;
         for round in 0.. {
-            match self.poll(ensemble, &mut visit, is_starting, has_quorum()).await {
+            match self.poll(ensemble, &mut visit, is_starting, node).await {
                 Ok(found) => {
                     rival = found;
                     is_starting = false;
@@ -172,20 +198,37 @@ impl Shared {
         ensemble: &Ensemble,
         visit: &mut Option<Visit>,
         is_starting: bool,
-        admits: bool,
+        node: &dyn Node,
     ) -> Result<Option<String>, Error> {
-        let Visit { session, is_registered, changes } = match visit {
+        let Visit { session, is_registered, changes, strangers, is_imported } = match visit {
             Some(visit) => visit,
             None => {
                 let session = ensemble.connect(&*self.env.transport).await?;
-                visit.insert(Visit { session, is_registered: false, changes: None })
+                let is_imported =
+                    volume::provisional(&*self.env.disk, &self.config.node().log_dirs).is_none();
+                let strangers = Vec::new();
+                visit.insert(Visit {
+                    session,
+                    is_registered: false,
+                    changes: None,
+                    strangers,
+                    is_imported,
+                })
             }
         };
-        if let Some(rival) = self.attend(session, is_starting, admits).await? {
+        if let Some(rival) = self.keep_kafka_out(session, strangers).await? {
             return Ok(Some(rival));
         }
+        let has_quorum = node.image().metadata_version() > 0;
+        if let Some(rival) = self.attend(session, is_starting, has_quorum).await? {
+            return Ok(Some(rival));
+        }
+        if !*is_imported && has_quorum {
+            *is_imported = self.complete_import(session, node).await?;
+        }
         if let Some(registration) = self.registration.get().filter(|_| !*is_registered) {
-            *is_registered = brokers::register(session, self.node_id, registration).await?;
+            *is_registered =
+                brokers::register(session, self.config.node().id, registration).await?;
         }
         let mut count = 0_i32;
         for path in metadata::WRITTEN_BY_TOOLS {
@@ -201,10 +244,77 @@ impl Shared {
         Ok(None)
     }
 
+    /// Returns why the node must stop, if one of Kafka's brokers has become the controller all the same.
+    async fn keep_kafka_out(
+        &self,
+        session: &mut Session,
+        known: &mut Vec<i32>,
+    ) -> Result<Option<String>, Error> {
+        let Some(own) = self.standing.lock().clone() else { return Ok(None) };
+        // The session of a killed broker lasts for some seconds: of the one whose data this node has
+        // locked, or of another before the import.
+        let has_old_data = self.config.node().log_dirs.iter().any(|dir| volume::is_copy(dir));
+        let is_replaced = |id: i32| has_old_data && id == own.me.id;
+        if let Some(id) =
+            brokers::hold_controller(session, own.me.id).await?.filter(|id| !is_replaced(*id))
+        {
+            let origin = metadata::origin(&session.read_trees(&metadata::ORIGIN).await?);
+            let is_new = origin.as_ref().map(metadata::run_of) != own.cluster.imported;
+            return Ok(is_new.then(|| {
+                format!(
+                    "Kafka's broker {id} is the controller in this ZooKeeper, and would be a second \
+                     cluster. Stop all of Kafka's brokers; they cannot be replaced one by one"
+                )
+            }));
+        }
+        let all = brokers::list(session).await?.into_iter();
+        let ids: Vec<_> =
+            all.filter(|it| !it.is_ottla && !is_replaced(it.id)).map(|it| it.id).collect();
+        if ids.iter().any(|id| !known.contains(id)) {
+            warn!(
+                "Kafka's brokers {ids:?} are registered in ZooKeeper. They serve nothing while this \
+                 broker runs, and take over with their old data when it stops. Change their image"
+            );
+        }
+        *known = ids;
+        Ok(None)
+    }
+
+    /// Adds what an import from the folders lacks. False if that must be tried again.
+    async fn complete_import(&self, session: &mut Session, node: &dyn Node) -> Result<bool, Error> {
+        let Some(own) = self.standing.lock().clone() else { return Ok(true) };
+        let origin = metadata::origin(&session.read_trees(&metadata::ORIGIN).await?);
+        if origin.is_none_or(|(id, _)| id != own.cluster.id) {
+            return Ok(true);
+        }
+        let tree = session.read_trees(&metadata::ROOTS).await?;
+        let completion = match metadata::from_zookeeper(&tree, None, &own, &self.config) {
+            Ok(import) => Arc::new(Completion(import)),
+            Err(reason) => {
+                warn!("ZooKeeper has answered, but the import stays incomplete: {reason}");
+                return Ok(true);
+            }
+        };
+        let changed = completion.changed_topics(&node.image());
+        if !node.amend(Amend(completion.clone())).await.unwrap_or(false) {
+            return Ok(false);
+        }
+        completion.0.warnings.iter().for_each(|warning| warn!("{warning}"));
+        warn!(
+            "ZooKeeper has answered, so the import now has its settings, ACLs, quotas and users. What \
+             was changed meanwhile stays, such as the settings of the topics {changed:?}"
+        );
+        let (disk, dirs) = (Arc::clone(&self.env.disk), self.config.node().log_dirs.clone());
+        if let Ok(Err(error)) = blocking(move || volume::end_provisional(&*disk, &dirs)).await {
+            warn!("{error}");
+        }
+        Ok(true)
+    }
+
     async fn warn_of_later_run(&self, session: &mut Session) -> Result<(), Error> {
         let imported = self.standing.lock().as_ref().and_then(|it| it.cluster.imported.clone());
         let origin = metadata::origin(&session.read_trees(&metadata::ORIGIN).await?);
-        if imported.zip(origin).is_some_and(|(then, (id, epoch))| then != format!("{id}/{epoch}")) {
+        if imported.zip(origin).is_some_and(|(then, now)| then != metadata::run_of(&now)) {
             warn!(
                 "Kafka has run after the import. Its changes to topics, users and ACLs are not used"
             );
@@ -239,7 +349,7 @@ impl Shared {
         if new != own {
             *self.standing.lock() = Some(new.clone());
             let disk = Arc::clone(&self.env.disk);
-            let dirs = self.log_dirs.clone();
+            let dirs = self.config.node().log_dirs.clone();
             if let Ok(Err(error)) = blocking(move || volume::store(&*disk, &dirs, &new)).await {
                 warn!("{error}");
             }

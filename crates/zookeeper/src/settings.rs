@@ -9,7 +9,7 @@ use crate::config::{Config, keys};
 
 /// The wait for a ZooKeeper that does not seem to exist.
 const SHORT_WAIT: Duration = Duration::from_secs(4);
-/// The waits for one that seems to be starting.
+/// The waits for one that seems to be starting. Kafka waits 18 s.
 const MEDIUM_WAIT: Duration = Duration::from_secs(20);
 const LONG_WAIT: Duration = Duration::from_secs(60);
 
@@ -62,9 +62,8 @@ pub fn longest_wait(config: &Config, at: &Ensemble, error: &Error, has_data: boo
     let given = config.other(CONNECTION_TIMEOUT).and_then(|text| text.parse().ok());
     let is_first = config.node().id <= 1;
     let usual = match error {
-        Error::UnknownHost => SHORT_WAIT,
-        _ if has_data && at.is_on_loopback() => SHORT_WAIT,
         _ if has_data => MEDIUM_WAIT,
+        Error::UnknownHost => SHORT_WAIT,
         _ if !at.is_on_loopback() => LONG_WAIT,
         _ if !is_first => MEDIUM_WAIT,
         // Scripts that start ZooKeeper in the broker's container find none in this image.

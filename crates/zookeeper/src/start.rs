@@ -132,6 +132,9 @@ fn settle(
         records.extend(import.records);
     }
     format(config, env, &dirs, standing, records)?;
+    if let Some(first) = dirs.first().filter(|_| tree.is_none() && old.is_some()) {
+        volume::mark_provisional(&*env.disk, first)?;
+    }
     if let Some(staging) = staging {
         staging.commit(&import.topic_ids)?;
         info!(

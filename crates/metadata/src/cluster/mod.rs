@@ -25,7 +25,7 @@ pub use self::delta::{ChangedPartition, ClusterDelta};
 pub use self::map::{Change, SharedMap};
 pub use self::orders::{SeenOrders, TopicOrders};
 pub use self::replay::{METADATA_VERSIONS, ReplayError};
-pub use self::security::{QuotaEntity, Security};
+pub use self::security::{QuotaEntity, Security, quota_entity};
 pub use self::snapshot::feature_level;
 pub use self::topic::{LeaderRecoveryState, PartitionRegistration, Topic, is_internal_topic};
 pub use crate::types::directory;

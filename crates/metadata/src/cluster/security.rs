@@ -19,6 +19,14 @@ use crate::types::SortedMap;
 /// The entity of a quota: names by type of entity, `None` for the default.
 pub type QuotaEntity = SortedMap<Arc<str>, Option<Arc<str>>>;
 
+/// The entity that a record names.
+pub fn quota_entity(record: &ClientQuotaRecord) -> QuotaEntity {
+    let parts = record.entity.iter();
+    parts
+        .map(|it| ((&it.entity_type).into(), it.entity_name.as_ref().map(Arc::<str>::from)))
+        .collect()
+}
+
 /// The metadata about security and quotas.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Security {
@@ -50,10 +58,7 @@ impl Security {
 
     /// Applies a quota.
     pub(super) fn replay_quota(&mut self, record: &ClientQuotaRecord) {
-        let entity = record.entity.iter().map(|part| {
-            ((&part.entity_type).into(), part.entity_name.as_ref().map(Arc::<str>::from))
-        });
-        let key = (entity.collect(), Arc::from(&record.key));
+        let key = (quota_entity(record), Arc::from(&record.key));
         if record.remove {
             self.client_quotas.remove(&key);
         } else {

@@ -11,7 +11,10 @@ use uuid::Uuid;
 use super::credentials::AlterCredential;
 use super::machine::ControllerMachine;
 use super::tokens::TokenChange;
-use crate::cluster::{ConfigResource, Endpoint, LeaderRecoveryState, QuotaEntity, VersionRange};
+use crate::cluster::records::MetadataRecord;
+use crate::cluster::{
+    ClusterImage, ConfigResource, Endpoint, LeaderRecoveryState, QuotaEntity, VersionRange,
+};
 use crate::config::topics_at_start::TopicAtStart;
 use crate::protocol::messages::delegation_token_record::DelegationTokenRecord;
 use crate::protocol::{ApiError, Str};
@@ -32,6 +35,7 @@ commands! {
     AlterConfigs => Each(Results<()>),
     AlterQuotas => Each(Results<()>),
     UpdateFeatures => Done(()),
+    Amend => Done(()),
 
     AlterCredentials => Each(Results<()>),
     ChangeToken => Token(Arc<DelegationTokenRecord>),
@@ -55,6 +59,21 @@ commands! {
 pub struct CreateTopics {
     pub topics: Vec<CreateTopic>,
     pub validate_only: bool,
+}
+
+/// Writes records that this node has derived itself, as an import does.
+#[derive(Clone)]
+pub struct Amend(pub Arc<dyn Amendment>);
+
+/// Decides on the controller's own image, so that no other change comes in between.
+pub trait Amendment: Send + Sync {
+    fn records(&self, image: &ClusterImage) -> Vec<MetadataRecord>;
+}
+
+impl std::fmt::Debug for Amend {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("Amend")
+    }
 }
 
 /// Deletes topics.

@@ -284,6 +284,7 @@ impl ControllerMachine {
                 self.image.kraft_version = it.kraft_version;
                 self.update_features(&it.updates, it.validate_only)
             }
+            Command::Amend(it) => Ok(Written::atomic(it.0.records(&self.image), Answer::Done(()))),
             Command::AlterCredentials(it) => self.alter_credentials(&it.0),
             Command::ChangeToken(it) => self.change_token(now, it.requester, it.change),
             Command::CreateAcls(it) => self.create_acls(it.0),

@@ -14,7 +14,7 @@ use crate::security::sasl::ScramHash;
 use crate::users;
 
 /// Stands in for the principals of ACLs that were lost.
-const PLACEHOLDER: &str = "User:unknown-zookeeper-acls";
+pub const PLACEHOLDER: &str = "User:unknown-zookeeper-acls";
 
 const QUOTAS: [&str; 5] = [
     "producer_byte_rate",

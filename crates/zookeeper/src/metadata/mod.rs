@@ -7,6 +7,7 @@
 //! A node that cannot be parsed fails the import, since it may deny access or keep records.
 
 mod access;
+mod completion;
 mod settings;
 mod topics;
 
@@ -14,6 +15,7 @@ use md5::{Digest as _, Md5};
 use serde_json::Value;
 use uuid::Uuid;
 
+pub use self::completion::Completion;
 pub use self::topics::broker_ids;
 use crate::client::Tree;
 use crate::cluster::records::MetadataRecord;
@@ -80,6 +82,11 @@ pub fn origin(tree: &Tree) -> Option<(String, String)> {
     Some((id, String::from_utf8_lossy(tree.get(epoch)?).into_owned()))
 }
 
+/// Names one run of the old cluster.
+pub fn run_of((id, epoch): &(String, String)) -> String {
+    format!("{id}/{epoch}")
+}
+
 /// All brokers get the same topic ids from this.
 pub fn from_zookeeper(
     tree: &Tree,
@@ -89,6 +96,7 @@ pub fn from_zookeeper(
 ) -> Result<Import, String> {
     let mut import = Import::default();
     let topics = topics::read(tree, old, standing, config)?;
+    old.map_or(Ok(()), |old| topics::check_all_known(tree, old))?;
     topics::add(&mut import, &topics);
     for topic in &topics {
         settings::add_topic(&mut import, tree, &topic.name)?;
@@ -119,8 +127,8 @@ pub fn from_folders(old: &OldData, standing: &Standing, config: &Config) -> Impo
     import.warnings.push(
         "ZooKeeper's metadata are missing, so the topics are imported from the folders alone. Nothing \
          in them is deleted or compacted until you set their cleanup.policy, retention.ms and \
-         retention.bytes. Other settings, ACLs, quotas and SCRAM users are not imported. To import \
-         again with ZooKeeper, stop the broker and remove __ottla-* from its log directories"
+         retention.bytes. Other settings, ACLs, quotas and SCRAM users are added when the ZooKeeper of \
+         zookeeper.connect answers with this cluster's id, now or after a restart"
             .to_owned(),
     );
     if !config.get(keys::AUTHORIZER_CLASS_NAME).is_empty() {

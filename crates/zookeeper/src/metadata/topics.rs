@@ -52,9 +52,9 @@ pub fn read(
         for (number, partition) in (0..).zip(&mut topic.partitions) {
             let log = old.and_then(|old| old.logs.get(&TopicPartition::new(name, number)));
             let epoch = LeaderEpoch(log.map_or(0, |log| log.leader_epoch));
-            let is_replica = partition.replicas.contains(&BrokerId(standing.me.id))
-                && log.and_then(|log| log.topic_id).is_none_or(|id| id == topic.id.id);
-            if is_replica && partition.replicas.len() > 1 && epoch > partition.leader_epoch {
+            let is_of_topic = log.and_then(|log| log.topic_id).is_none_or(|id| id == topic.id.id);
+            let is_only_replica = partition.replicas == [BrokerId(standing.me.id)];
+            if is_of_topic && !is_only_replica && epoch > partition.leader_epoch {
                 return Err(format!(
                     "ZooKeeper's data is older than the log of {name}-{number}, so it could elect a \
                      replica that lacks records. Give ZooKeeper its latest volume, and import again \
@@ -67,6 +67,31 @@ pub fn read(
         Ok(topic)
     };
     children(tree, TOPICS).filter(stays).map(topic).collect()
+}
+
+/// Kafka removes a topic from ZooKeeper only after all replicas have deleted it. So records of a topic
+/// or partition that ZooKeeper lacks are newer than ZooKeeper's data.
+pub fn check_all_known(tree: &Tree, old: &OldData) -> Result<(), String> {
+    let mut topic = None::<Topic>;
+    for (name, log) in old.logs.iter().filter(|(_, log)| log.has_records()) {
+        if topic.as_ref().is_none_or(|it| *it.name != *name.topic) {
+            topic = read_topic(tree, &name.topic, "").ok();
+        }
+        let is_known = topic.as_ref().is_some_and(|Topic { id, partitions, .. }| {
+            usize::try_from(name.partition).is_ok_and(|number| number < partitions.len())
+                && log.topic_id.is_none_or(|own| own == id.id || !id.is_from_zookeeper)
+        });
+        if !is_known && !tree.contains_key(&format!("{DELETED_TOPICS}/{}", name.topic)) {
+            return Err(format!(
+                "ZooKeeper does not know the log {}, so its data is older than this broker's. Give \
+                 ZooKeeper its latest volume. Or, if that topic is no longer needed, move its folders \
+                 away. A single broker can also import its folders without zookeeper.connect. {}",
+                log.path.display(),
+                crate::START_AFRESH
+            ));
+        }
+    }
+    Ok(())
 }
 
 fn read_topic(tree: &Tree, name: &str, cluster_id: &str) -> Result<Topic, String> {

@@ -16,13 +16,16 @@ fn broker(zookeeper: &ZooKeeper, random: &Random, number: usize, replicas: &str)
 
 impl Host {
     /// The task ends with the reason for which the node would.
-    fn run(&self) -> JoinHandle<String> {
+    pub(super) fn run(&self) -> JoinHandle<String> {
         let host = self.clone();
         tokio::spawn(async move {
             let (failed, failure) = tokio::sync::oneshot::channel();
             match host.start().await {
                 Ok((config, mut presence)) => {
-                    presence.start(Box::new(|| true), Box::new(|reason| drop(failed.send(reason))));
+                    presence.start(
+                        Box::new(host.metadata.clone()),
+                        Box::new(|reason| drop(failed.send(reason))),
+                    );
                     presence.announce(&config.node().advertised_listeners, None);
                     failure.await.unwrap()
                 }
@@ -31,7 +34,7 @@ impl Host {
         })
     }
 
-    fn standing(&self) -> Option<Standing> {
+    pub(super) fn standing(&self) -> Option<Standing> {
         volume::load(&self.disk, &self.config.node().log_dirs).unwrap()
     }
 }
@@ -41,7 +44,7 @@ fn clusters(hosts: &[Host]) -> usize {
     founders.collect::<SortedSet<_>>().len()
 }
 
-async fn settle() {
+pub(super) async fn settle() {
     sleep(Duration::from_secs(10)).await;
 }
 

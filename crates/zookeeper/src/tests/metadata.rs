@@ -3,13 +3,12 @@
 use super::*;
 use crate::client::wire::Reader;
 use crate::client::{Ensemble, Tree};
-use crate::cluster::{ClusterImage, ConfigResource};
-use crate::controller::bootstrap::{self, Levels};
+use crate::cluster::ConfigResource;
 use crate::metadata::{Import, from_folders, from_zookeeper};
 use crate::roster::Standing;
 use crate::security::Principal;
 use crate::security::acl::{Action, CLUSTER_NAME, Operation, Policy, ResourceType};
-use crate::types::{BrokerId, Offset};
+use crate::types::BrokerId;
 use crate::volume::{self, OldData};
 
 const NODES: &str = r#"/brokers/topics/a {"topic_id":"aXitNv55Qve14n3xiDPHgQ","partitions":{"0":[1,2,3]},"adding_replicas":{"0":[3]}}
@@ -37,20 +36,17 @@ async fn founder(settings: &[(&str, &str)]) -> (Host, Standing) {
 }
 
 fn image(import: &Import) -> ClusterImage {
-    let mut image = ClusterImage::empty("old");
-    let levels = bootstrap::records(&bootstrap::levels(&Levels::new(), true).unwrap());
-    for record in levels.iter().chain(&import.records) {
-        image.replay(Offset::ZERO, record).unwrap();
-    }
-    image
+    let metadata = Metadata::new();
+    metadata.write(&import.records);
+    ClusterImage::clone(&metadata.image())
 }
 
-fn settings(image: &ClusterImage, topic: &str) -> Vec<String> {
+pub(super) fn settings(image: &ClusterImage, topic: &str) -> Vec<String> {
     let all = image.settings(&ConfigResource::topic(topic)).unwrap().iter();
     all.map(|(key, value)| format!("{key}={value}")).collect()
 }
 
-fn is_open(image: &ClusterImage, kind: ResourceType, name: &str) -> bool {
+pub(super) fn is_open(image: &ClusterImage, kind: ResourceType, name: &str) -> bool {
     let policy = Policy { super_users: Vec::new(), allows_everyone: true };
     let principal = &Principal::user("a");
     let action = Action {
@@ -63,7 +59,8 @@ fn is_open(image: &ClusterImage, kind: ResourceType, name: &str) -> bool {
     policy.decide(&image.security.acl_index, &action).is_allowed()
 }
 
-const KEEP_ALL: [&str; 3] = ["cleanup.policy=delete", "retention.bytes=-1", "retention.ms=-1"];
+pub(super) const KEEP_ALL: [&str; 3] =
+    ["cleanup.policy=delete", "retention.bytes=-1", "retention.ms=-1"];
 
 #[tokio::test(start_paused = true)]
 async fn each_kind_of_node_is_imported() {

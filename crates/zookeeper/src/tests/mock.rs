@@ -39,6 +39,10 @@ impl ZooKeeper {
         nodes.insert(path.to_owned(), (data.into(), 0, 0));
     }
 
+    pub fn get(&self, path: &str) -> Option<String> {
+        self.0.lock().nodes.get(path).map(|node| String::from_utf8_lossy(&node.0).into_owned())
+    }
+
     /// Removes the nodes whose paths begin so.
     pub fn remove(&self, prefix: &str) {
         self.0.lock().nodes.retain(|path, _| !path.starts_with(prefix));

@@ -1,6 +1,7 @@
 //! Starts on a disk and a ZooKeeper in memory, with a paused clock.
 
 mod import;
+mod late;
 mod meeting;
 mod metadata;
 
@@ -9,14 +10,21 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
+
+use crate::cluster::ClusterImage;
+use crate::cluster::records::MetadataRecord;
 use crate::config::Config;
+use crate::controller::Amend;
+use crate::controller::bootstrap::{self, Levels};
 use crate::mock::ZooKeeper;
+use crate::network::client::Pending;
 use crate::sys::clock::{TimerClock, within};
 use crate::sys::disk::{Disk as _, replace_file};
 use crate::sys::memory_disk::MemoryDisk;
 use crate::sys::random::Random;
-use crate::types::Timestamp;
-use crate::{Environment, Presence, prepare};
+use crate::types::{Offset, Timestamp};
+use crate::{Environment, Node, Presence, prepare};
 
 const SEGMENT: &str = "00000000000000000000.log";
 
@@ -25,6 +33,34 @@ struct Host {
     disk: MemoryDisk,
     env: Environment,
     config: Config,
+    metadata: Metadata,
+}
+
+/// Stands in for the controller.
+#[derive(Clone)]
+struct Metadata(Arc<Mutex<ClusterImage>>);
+
+impl Metadata {
+    fn new() -> Self {
+        let this = Self(Arc::new(Mutex::new(ClusterImage::empty("old"))));
+        this.write(&bootstrap::records(&bootstrap::levels(&Levels::new(), true).unwrap()));
+        this
+    }
+
+    fn write(&self, records: &[MetadataRecord]) {
+        records.iter().for_each(|record| self.0.lock().replay(Offset::ZERO, record).unwrap());
+    }
+}
+
+impl Node for Metadata {
+    fn image(&self) -> Arc<ClusterImage> {
+        Arc::new(self.0.lock().clone())
+    }
+
+    fn amend(&self, amendment: Amend) -> Pending<'_, bool> {
+        self.write(&amendment.0.records(&self.image()));
+        Box::pin(async { Ok(true) })
+    }
 }
 
 impl Host {
@@ -37,7 +73,8 @@ impl Host {
             transport: Arc::new(zookeeper.clone()),
         };
         let usual = [("zookeeper.connect", "zookeeper"), ("log.dirs", "/a,/b")];
-        Self { disk, env, config: Config::from_overrides(&[&usual, settings].concat()).unwrap() }
+        let config = Config::from_overrides(&[&usual, settings].concat()).unwrap();
+        Self { disk, env, config, metadata: Metadata::new() }
     }
 
     /// Broker 7 of [`old_zookeeper`], with a partition in each directory.

@@ -25,11 +25,14 @@ use crate::log::file_names::{
 };
 use crate::roster::Standing;
 use crate::sys::disk::{Disk, DiskLock, read_small_file, replace_file};
+use crate::sys::removal::Order;
 use crate::types::SortedMap;
 use crate::{properties, settings};
 
 /// Limits the text files that are read whole.
 const MAX_TEXT_BYTES: usize = 64 << 20;
+
+const PROVISIONAL: &str = "ottla-awaits-zookeeper";
 
 /// Of several directories, the last of these counts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -68,6 +71,11 @@ fn import_folder(disk: &dyn Disk, dir: &Path) -> PathBuf {
 
 fn imported_dir(disk: &dyn Disk, dir: &Path) -> PathBuf {
     import_folder(disk, dir).join(IMPORTED_DATA)
+}
+
+/// True for a log directory that an import has made.
+pub fn is_copy(dir: &Path) -> bool {
+    dir.parent().and_then(|it| it.file_name()?.to_str()).is_some_and(is_import_folder)
 }
 
 fn has_partitions(disk: &dyn Disk, dir: &Path) -> bool {
@@ -140,6 +148,23 @@ pub fn load(disk: &dyn Disk, dirs: &[PathBuf]) -> Result<Option<Standing>, Strin
     let text = read_text(disk, &path).map_err(|error| cannot("read", &path, &error))?;
     let standing = serde_json::from_slice(text.unwrap_or_default().as_bytes());
     standing.map(Some).map_err(|error| cannot("read", &path, &error.into()))
+}
+
+/// Notes that the metadata in this directory lack what only ZooKeeper knows.
+pub fn mark_provisional(disk: &dyn Disk, dir: &Path) -> Result<(), String> {
+    write(disk, &dir.join(PROVISIONAL), b"")
+}
+
+/// The file with that note, if there is one.
+pub fn provisional(disk: &dyn Disk, dirs: &[PathBuf]) -> Option<PathBuf> {
+    dirs.iter().map(|dir| dir.join(PROVISIONAL)).find(|path| disk.exists(path))
+}
+
+pub fn end_provisional(disk: &dyn Disk, dirs: &[PathBuf]) -> Result<(), String> {
+    let Some(path) = provisional(disk, dirs) else { return Ok(()) };
+    let removed = disk.delete_file(&path, Order::Derived);
+    let synced = removed.and_then(|()| path.parent().map_or(Ok(()), |dir| disk.sync_dir(dir)));
+    synced.map_err(|error| cannot("remove", &path, &error))
 }
 
 /// Each directory gets the standing, so that it outlasts the loss of one. Only the first must work.

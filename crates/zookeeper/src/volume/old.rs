@@ -40,6 +40,12 @@ pub struct OldLog {
     pub leader_epoch: i32,
 }
 
+impl OldLog {
+    pub fn has_records(&self) -> bool {
+        end(&self.files).1 > 0
+    }
+}
+
 impl OldData {
     pub fn read(disk: &dyn Disk, config: &Config) -> Result<Self, String> {
         let dirs = &config.node().log_dirs;

@@ -1,0 +1,123 @@
+//! A ZooKeeper or a broker of Kafka that comes late, and a ZooKeeper with older data.
+
+use super::meeting::settle;
+use super::metadata::{KEEP_ALL, is_open, settings};
+use super::*;
+use crate::metadata::from_folders;
+use crate::protocol::messages::config_record::ConfigRecord;
+use crate::protocol::messages::user_scram_credential_record::UserScramCredentialRecord;
+use crate::security::acl::ResourceType;
+use crate::sys::clock::sleep;
+use crate::volume::{self, OldData};
+
+impl Host {
+    fn has_founded(&self) -> bool {
+        self.disk.exists("/a/__ottla-0/data".as_ref())
+    }
+}
+
+/// The old cluster also has broker 8.
+fn of_two_brokers() -> (ZooKeeper, Host) {
+    let zookeeper = old_zookeeper();
+    zookeeper.put("/brokers/topics/orders", r#"{"partitions":{"0":[7,8],"1":[8,7]}}"#);
+    let host = Host::with_old_data(&zookeeper, &[]);
+    (zookeeper, host)
+}
+
+#[tokio::test(start_paused = true)]
+async fn no_cluster_is_founded_while_a_broker_of_kafka_may_be_starting() {
+    let (zookeeper, host) = of_two_brokers();
+    let _task = host.run();
+    settle().await;
+    zookeeper.put("/brokers/ids/8", "{}");
+    sleep(Duration::from_secs(60)).await;
+    assert!(!host.has_founded());
+    zookeeper.remove("/brokers/ids/8");
+    settle().await;
+    assert!(host.has_founded());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_later_broker_of_kafka_gets_no_controller_or_ottla_stops() {
+    let (zookeeper, host) = of_two_brokers();
+    let task = host.run();
+    sleep(Duration::from_secs(20)).await;
+    zookeeper.put("/brokers/ids/8", "{}");
+    settle().await;
+    assert!(zookeeper.get("/controller").unwrap().contains("ottla") && !task.is_finished());
+
+    // As when Ottla's session has expired.
+    zookeeper.put("/controller", r#"{"version":1,"brokerid":8}"#);
+    zookeeper.put("/controller_epoch", "4");
+    assert!(task.await.unwrap().contains("second cluster"));
+    assert!(host.error().await.contains("second cluster"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn logs_that_zookeeper_does_not_know_stop_the_import() {
+    for folder in ["newer-0", "orders-2"] {
+        let host = Host::with_old_data(&old_zookeeper(), &[]);
+        host.write(&format!("/a/{folder}/{SEGMENT}"), "records");
+        let error = host.error().await;
+        assert!(error.contains(folder) && error.contains("is older") && !host.has_founded());
+        host.write(&format!("/a/{folder}/{SEGMENT}"), "");
+        host.start().await.unwrap();
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_broker_with_data_waits_for_a_local_zookeeper_as_long_as_kafka() {
+    let zookeeper = old_zookeeper();
+    zookeeper.set_down(true);
+    let host = Host::with_old_data(&zookeeper, &[("zookeeper.connect", "localhost")]);
+    let _task = host.run();
+    sleep(Duration::from_secs(18)).await;
+    assert!(!host.has_founded());
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_import_without_zookeeper_is_completed_once_and_overrules_nobody() {
+    let zookeeper = old_zookeeper();
+    for topic in ["changed", "orders"] {
+        zookeeper.put(&format!("/config/topics/{topic}"), r#"{"config":{"retention.ms":"7"}}"#);
+    }
+    zookeeper.put("/brokers/topics/changed", r#"{"partitions":{"0":[7]}}"#);
+    let user = r#"{"config":{"SCRAM-SHA-256":"salt=YQ==,stored_key=Yg==,server_key=Yw==,iterations=4096"}}"#;
+    ["ann", "bob"].iter().for_each(|name| zookeeper.put(&format!("/config/users/{name}"), user));
+    let denial = r#"{"acls":[{"principal":"User:a","permissionType":"Deny","operation":"Write","host":"*"}]}"#;
+    zookeeper.put("/kafka-acl/Topic/orders", denial);
+    zookeeper.set_down(true);
+    let authorizer = ("authorizer.class.name", "kafka.security.authorizer.AclAuthorizer");
+    let host = Host::with_old_data(&zookeeper, &[authorizer]);
+    host.write(&format!("/a/changed-0/{SEGMENT}"), "records");
+    let (config, _) = host.start().await.unwrap();
+    let standing = volume::load(&host.disk, &config.node().log_dirs).unwrap().unwrap();
+    let old = OldData::read(&host.disk, &host.config).unwrap();
+    host.metadata.write(&from_folders(&old, &standing, &config).records);
+    let setting = |topic: &str, name: &str, value: &str| {
+        let (resource_name, name, value) = (topic.into(), name.into(), Some(value.into()));
+        ConfigRecord { resource_type: 2, resource_name, name, value, ..Default::default() }.into()
+    };
+    let bob = UserScramCredentialRecord { name: "bob".into(), mechanism: 2, ..Default::default() };
+    host.metadata.write(&[setting("changed", "retention.ms", "9"), bob.into()]);
+
+    let task = host.run();
+    zookeeper.set_down(false);
+    settle().await;
+    let image = host.metadata.image();
+    assert_eq!(settings(&image, "orders"), ["retention.ms=7"]);
+    assert_eq!(settings(&image, "changed"), [KEEP_ALL[0], KEEP_ALL[1], "retention.ms=9"]);
+    let users: Vec<_> = image.security.scram.keys().map(|it| (it.0, &*it.1)).collect();
+    assert_eq!(users, [(1, "ann"), (2, "bob")]);
+    assert_eq!(
+        ["orders", "changed"].map(|it| is_open(&image, ResourceType::Topic, it)),
+        [false, true]
+    );
+
+    task.abort();
+    zookeeper.put("/config/users/eve", user);
+    settle().await;
+    let _task = host.run();
+    settle().await;
+    assert_eq!(host.metadata.image().security.scram.len(), 2);
+}
