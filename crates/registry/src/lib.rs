@@ -42,6 +42,8 @@ use self::tasks::{Results, Task};
 
 /// How long a request waits for the topic: longer than the cluster needs to replace a silent leader.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
+/// How long a look-up waits for the topic if it can respond without it.
+const CONFIRM_TIMEOUT: Duration = Duration::from_secs(2);
 /// Parsers and comparisons recurse, up to their limits.
 const TASK_STACK_BYTES: usize = 8 << 20;
 
@@ -121,12 +123,25 @@ impl Registry {
                     return Err(error);
                 }
                 // Another node may have acknowledged what this one has not read yet.
+                _ if self.has_likely_response(request, rights, &results) => {
+                    let _ = self.store.catch_up(deadline.min(self.store.now() + CONFIRM_TIMEOUT));
+                    is_current = true;
+                }
                 _ => {
                     self.store.catch_up(deadline)?;
                     is_current = true;
                 }
             }
         }
+    }
+
+    /// True if only the first schema of a new context could change the response to a look-up. A
+    /// registry without contexts then goes on serving its schemas while the brokers are away.
+    fn has_likely_response(&self, request: &Request, rights: &dyn Rights, done: &Results) -> bool {
+        let has_contexts = !self.store.replica().state.contexts.is_empty();
+        !has_contexts
+            && request.only_reads()
+            && !matches!(self.decide(request, rights, done, true).0, Err(Stop::Refused(_)))
     }
 
     /// Also returns the end of the log on which the decision rests.

@@ -25,6 +25,11 @@ pub fn is_context(scope: &str) -> bool {
     split(scope).1.is_empty()
 }
 
+/// True for a subject of the default context.
+pub fn is_unqualified(subject: &str) -> bool {
+    context_of(subject) == DEFAULT_CONTEXT && !is_context(subject)
+}
+
 pub fn join(context: &str, name: &str) -> String {
     if context == DEFAULT_CONTEXT { name.to_owned() } else { format!(":{context}:{name}") }
 }

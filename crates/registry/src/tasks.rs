@@ -150,11 +150,15 @@ pub enum Task {
     Compare(Comparison),
     /// Sets the fingerprints of stored schemas. One whose references are missing has no source.
     Fingerprint(Vec<(Arc<Content>, Option<Source>)>),
+    /// The task of a look-up that has searched so many subjects in vain.
+    After(usize, Box<Self>),
 }
 
 /// The last task of each kind that a request has needed, with its result.
 #[derive(Debug, Default)]
 pub struct Results {
+    /// A look-up goes on after these subjects, since the next one's results replace theirs.
+    pub searched: usize,
     pub printed: Option<(Source, bool, Result<Printed, SchemaError>)>,
     pub formatted: Option<(Source, Result<String, SchemaError>)>,
     pub compared: Option<(Comparison, Result<Vec<String>, SchemaError>)>,
@@ -178,6 +182,10 @@ impl Results {
             Task::Compare(comparison) => {
                 let reasons = comparison.run(is_late);
                 self.compared = Some((comparison, reasons));
+            }
+            Task::After(searched, task) => {
+                self.searched = searched;
+                self.run(*task, is_late);
             }
             Task::Fingerprint(all) => {
                 for (content, source) in all {

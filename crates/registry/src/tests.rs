@@ -34,6 +34,7 @@ struct Node {
     log: Vec<Record>,
     hidden: Option<&'static str>,
     is_late: bool,
+    is_behind: bool,
 }
 
 impl Node {
@@ -67,7 +68,7 @@ impl Node {
                 request: &request,
                 rights: &Except(self.hidden.unwrap_or("\0")),
                 results: &results,
-                is_current: true,
+                is_current: !self.is_behind,
             };
             match call.decide() {
                 Ok(decision) => return decision,
@@ -330,4 +331,58 @@ fn names_of_references_and_the_time_of_a_comparison_are_limited() {
     assert_eq!([4097, 4096].map(|len| node.register("b", &referring(len))), [42201, 2]);
     node.is_late = true;
     assert_eq!(node.register("b", &referring(1)), 42201);
+}
+
+#[test]
+fn an_id_is_that_of_the_named_subject_in_any_context() {
+    let mut node = Node::default();
+    for (subject, name) in [("users", "int"), (":.eu:orders", "long"), (":.us:other", "bytes")] {
+        assert_eq!(node.register(subject, &avro(name)), 1);
+    }
+    for (subject, name) in
+        [("orders", "long"), ("users", "int"), ("none", "int"), (":.us:orders", "bytes")]
+    {
+        assert_eq!(node.call(&format!("GET /schemas/ids/1/schema?subject={subject}")), name);
+    }
+    assert_eq!(node.call("GET /schemas/ids/1/subjects?subject=orders"), json!([":.eu:orders"]));
+    node.call("DELETE /subjects/:.eu:orders");
+    assert_eq!(node.call("GET /schemas/ids/1?subject=orders")["subject"], ":.eu:orders");
+    node.hidden = Some(":.eu:");
+    assert_eq!(node.call("GET /schemas/ids/1?subject=orders"), 40301);
+}
+
+#[test]
+fn a_node_that_may_be_behind_gives_no_schema_of_another_subject() {
+    let mut node = Node::default();
+    node.register("users", &avro("int"));
+    node.is_behind = true;
+    assert_eq!(node.call("GET /schemas/ids/1/schema?subject=orders"), 40403);
+    assert_eq!(node.call("GET /schemas/ids/1/schema?subject=users"), "int");
+    assert_eq!(node.call("GET /schemas/ids/1/schema"), "int");
+    node.register(":.eu:orders", &avro("long"));
+    assert_eq!(node.call("GET /subjects/orders/versions/1"), 40401);
+}
+
+#[test]
+fn versions_and_look_ups_go_on_in_other_contexts() {
+    let mut node = Node::default();
+    node.register("whole", &avro("int"));
+    for (context, number) in [("a", 2), ("b", 3), ("c", 4)] {
+        let part = json!({ "type": "fixed", "name": "R1", "size": number }).to_string();
+        node.register(&format!(":.{context}:part"), &json!({ "schema": part }));
+        node.register(&format!(":.{context}:whole"), &link(number, Some("part")));
+    }
+    assert_eq!(node.call("GET /subjects/whole/versions/1")["subject"], "whole");
+    assert_eq!(node.call("GET /subjects/part/versions/latest")["subject"], ":.a:part");
+    assert_eq!(node.call("GET /subjects/part/versions/1/referencedby"), json!([2]));
+    assert_eq!(node.send("POST /subjects/whole", &avro("long")), 40403);
+    node.call("DELETE /subjects/whole");
+    assert_eq!(node.send("POST /subjects/whole", &link(4, Some("part")))["subject"], ":.c:whole");
+    for line in ["GET /subjects/:.d:part/versions/1", "DELETE /subjects/part/versions/1"] {
+        assert_eq!(node.call(line), 40401, "{line}");
+    }
+    node.hidden = Some(":.c:");
+    assert_eq!(node.send("POST /subjects/whole", &link(4, Some("part"))), 40401);
+    node.hidden = Some(":.a:");
+    assert_eq!(node.call("GET /subjects/part/versions/1")["subject"], ":.b:part");
 }

@@ -163,6 +163,16 @@ impl<'a> Call<'a> {
         }
     }
 
+    /// The subjects with the same name in other contexts, where a search for a name of the default
+    /// context goes on. None while an unread record could still end the search before.
+    fn namesakes(&self, subject: &str) -> impl Iterator<Item = &'a str> {
+        let state = self.state;
+        let goes_on = self.is_current && subject::is_unqualified(subject);
+        state.contexts.iter().take_while(move |_| goes_on).filter_map(move |context| {
+            Some(&**state.subjects.get_key_value(&*subject::join(context, subject))?.0)
+        })
+    }
+
     fn require(&self, right: Right<'_>) -> Result<(), Error> {
         self.rights.check(right).map_err(|reason| Code::Forbidden.because(reason))
     }

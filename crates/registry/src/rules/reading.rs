@@ -12,7 +12,7 @@ use crate::content::{Content, Metadata, Reference};
 use crate::error::{Code, Error};
 use crate::request::Response;
 use crate::state::Version;
-use crate::subject::{DEFAULT_CONTEXT, context_of, has_prefix, qualify, split};
+use crate::subject::{DEFAULT_CONTEXT, context_of, has_prefix, is_unqualified, qualify};
 use crate::tasks::Task;
 
 /// Maximum size of the schemas in one response.
@@ -148,12 +148,18 @@ impl<'a> Call<'a> {
     }
 
     pub(super) fn read_version(&self, subject: &str, version: &str, rest: &[&str]) -> Decided {
+        let find = |with_deleted| {
+            self.version(subject, version, with_deleted).or_else(|error| {
+                let mut others = self.namesakes(subject).filter(|it| self.may_read(it));
+                others.find_map(|it| self.version(it, version, with_deleted).ok()).ok_or(error)
+            })
+        };
         let with_deleted = self.request.flag("deleted");
         match rest {
-            [] => respond(&self.describe(self.version(subject, version, with_deleted)?)?),
-            ["schema"] => self.bare_text(self.version(subject, version, with_deleted)?),
+            [] => respond(&self.describe(find(with_deleted)?)?),
+            ["schema"] => self.bare_text(find(with_deleted)?),
             ["referencedby"] => {
-                let referrers = self.state.referrers(self.version(subject, version, true)?);
+                let referrers = self.state.referrers(find(true)?);
                 let listed = referrers.filter(|it| !it.is_deleted && self.may_read(&it.subject));
                 respond(
                     &self.request.page(SortedSet::from_iter(listed.map(|it| it.id)).into_iter())?,
@@ -177,10 +183,15 @@ impl<'a> Call<'a> {
     pub(super) fn read_id(&self, text: &str, rest: &[&str]) -> Decided {
         let Ok(id) = text.parse() else { return no_route() };
         let subject = self.subject(self.request.parameter("subject").unwrap_or_default());
-        let context = self.context_of_id(id, &subject);
+        let in_subject = |name: &str| self.state.versions(name).iter().rfind(|it| it.id == id);
+        // A deserializer names its subject without a context, and each context has an id 1.
+        let named = in_subject(&subject).or_else(|| self.namesakes(&subject).find_map(in_subject));
+        if named.is_none() && is_unqualified(&subject) && !self.is_current {
+            return Err(no_schema().into());
+        }
+        let context = context_of(named.map_or(&subject, |it| &it.subject));
         let uses = || self.state.with_id(id).filter(|it| it.context() == context);
-        let own = self.state.versions(&subject).iter().rfind(|it| it.id == id);
-        let version = match own.filter(|_| self.may_read(&subject)) {
+        let version = match named.filter(|it| self.may_read(&it.subject)) {
             Some(version) => version,
             None => self.choose(text, &mut uses())?,
         };
@@ -201,17 +212,6 @@ impl<'a> Call<'a> {
             }
             _ => no_route(),
         }
-    }
-
-    /// A deserializer names its subject without a context. If the default context is known to lack the
-    /// id, that of another context's subject of this name is meant.
-    fn context_of_id<'s>(&'s self, id: i32, subject: &'s str) -> &'s str {
-        let context = context_of(subject);
-        if !self.is_current || self.state.with_id(id).any(|it| it.context() == context) {
-            return context;
-        }
-        let other = self.state.with_id(id).find(|it| split(&it.subject).1 == subject);
-        other.map_or(context, Version::context)
     }
 
     pub(super) fn read_guid(&self, text: &str, rest: &[&str]) -> Decided {

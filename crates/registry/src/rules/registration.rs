@@ -21,6 +21,7 @@ use crate::tasks::{Comparison, Level, MAX_COMPARED_BYTES, Source, Task};
 const FINGERPRINTS_AT_ONCE: usize = 16;
 
 /// The body of such a request.
+#[derive(Clone)]
 struct Submission {
     format: Format,
     /// `None` if it is missing or blank.
@@ -81,15 +82,39 @@ impl<'a> Call<'a> {
     pub(super) fn look_up(&self, subject: &str) -> Decided {
         let submission = Submission::parse(&self.request.fields()?)?;
         let with_deleted = self.request.flag("deleted");
-        let versions = self.existing(subject, with_deleted)?.iter().rev();
-        let versions: Vec<_> = versions.filter(|it| with_deleted || !it.is_deleted).collect();
-        submission.text.as_ref().ok_or_else(no_schema)?;
-        let sent = self.content(subject, submission, true)?;
-        if let Some(found) = self.find(subject, &sent, &versions)? {
-            return respond(&found);
+        let others = self.namesakes(subject).filter(|it| self.may_read(it));
+        let all = [subject].into_iter().chain(others);
+        for (index, name) in all.enumerate().skip(self.results.searched) {
+            match self.look_up_in(name, submission.clone(), with_deleted) {
+                Ok(Some(found)) => return respond(&found),
+                Ok(None) => {}
+                Err(Stop::Needs(task)) => return Err(Stop::Needs(Task::After(index, task).into())),
+                // The references need not exist in another context.
+                Err(Stop::Refused(_)) if index > 0 => {}
+                Err(refusal) => return Err(refusal),
+            }
         }
-        self.validate(subject, &self.candidate(subject, &sent)?, false)?;
+        self.existing(subject, with_deleted)?;
         Err(no_schema().into())
+    }
+
+    fn look_up_in(
+        &self,
+        subject: &str,
+        submission: Submission,
+        with_deleted: bool,
+    ) -> Result<Option<Description<'_>>, Stop> {
+        let versions = self.state.versions(subject).iter().rev();
+        let versions: Vec<_> = versions.filter(|it| with_deleted || !it.is_deleted).collect();
+        if versions.is_empty() || submission.text.is_none() {
+            return Ok(None);
+        }
+        let sent = self.content(subject, submission, true)?;
+        let found = self.find(subject, &sent, &versions)?;
+        if found.is_none() {
+            self.validate(subject, &self.candidate(subject, &sent)?, false)?;
+        }
+        Ok(found)
     }
 
     pub(super) fn check_compatibility(&self, subject: &str, version: Option<&str>) -> Decided {
