@@ -108,7 +108,7 @@ impl Registry {
             match decision {
                 Err(Stop::Needs(task)) => {
                     turn = None;
-                    results = run_task(*task, results)?;
+                    results = run_task(*task, results, &|| self.store.now() > deadline)?;
                 }
                 Ok(Decision { records, response }) if !records.is_empty() => match &mut turn {
                     None => turn = Some(self.store.take_turn(deadline)?),
@@ -165,15 +165,15 @@ impl Drop for Registry {
     }
 }
 
-fn run_task(task: Task, mut results: Results) -> Result<Results, Error> {
+fn run_task(
+    task: Task,
+    mut results: Results,
+    is_late: &(dyn Fn() -> bool + Sync),
+) -> Result<Results, Error> {
     // Only a comparison can take much longer than its input is large.
-    let is_slow = matches!(task, Task::Compare(_));
+    let is_slow = matches!(task, Task::Compare(..));
     let priority = if is_slow { Priority::Background } else { Priority::Normal };
-    let clock = ottla_system::sys::clock::SystemClock::shared();
-    let deadline = clock.monotonic() + REQUEST_TIMEOUT;
-    run_with_stack("registry-task", priority, TASK_STACK_BYTES, || {
-        results.run(task, &|| clock.monotonic() > deadline)
-    })
-    .map_err(|error| Code::Internal.because(format!("Cannot process the schema: {error}")))?;
+    run_with_stack("registry-task", priority, TASK_STACK_BYTES, || results.run(task, is_late))
+        .map_err(|error| Code::Internal.because(format!("Cannot process the schema: {error}")))?;
     Ok(results)
 }

@@ -4,12 +4,11 @@ use std::sync::Arc;
 
 use md5::{Digest as _, Md5};
 use ottla_schemas::{Budget, Format, Reference, Schema, SchemaError};
+use ottla_types::SortedMap;
 use uuid::Uuid;
 
 use crate::content::Content;
-
-/// Maximum size of the earlier versions that one request compares, with what they refer to.
-pub const MAX_COMPARED_BYTES: usize = 64 << 20;
+use crate::error::{Code, Error};
 
 /// A compatibility level.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -94,50 +93,70 @@ pub struct Printed {
     pub validation: Result<(), SchemaError>,
 }
 
+/// A version's number and GUID.
+type VersionKey = (i32, Uuid);
+/// The reasons against each version that was compared.
+type Verdicts = SortedMap<VersionKey, Result<Vec<String>, Error>>;
+
+/// What each earlier version is compared with.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Comparison {
     pub level: Level,
     pub new: Source,
-    /// With their version numbers, the newest first.
-    pub earlier: Vec<(i32, Source)>,
 }
 
 impl Comparison {
-    /// The reasons against the first version that is not compatible.
-    fn run(&self, is_late: &dyn Fn() -> bool) -> Result<Vec<String>, SchemaError> {
-        if self.earlier.iter().map(|(_, old)| old.size()).sum::<usize>() > MAX_COMPARED_BYTES {
-            let limit = MAX_COMPARED_BYTES >> 20;
-            return Err(SchemaError::Limit(format!("the versions to compare exceed {limit} MiB")));
-        }
-        let new = self.new.parse()?;
-        let mut budget = Budget::default();
-        for (number, old) in &self.earlier {
-            // Each version has a budget of its own to load.
-            if is_late() {
-                return Err(SchemaError::Limit("the versions take too long to compare".to_owned()));
-            }
-            let old = match old.parse() {
-                Ok(old) => old,
-                Err(error) => return Ok(vec![format!("Version {number} is invalid: {error}")]),
+    /// Ends with the first version that is not compatible.
+    fn run(
+        &self,
+        earlier: &[(VersionKey, Source)],
+        is_late: &dyn Fn() -> bool,
+        all: &mut Verdicts,
+    ) {
+        let new = self.new.parse();
+        for (key @ (number, _), old) in earlier {
+            let verdict = match is_late() {
+                true => Err(Code::Timeout.because(format!(
+                    "The registry has compared {} earlier versions, and has no time left for the \
+                     others. Try again, delete old versions, or use a level that is not transitive",
+                    all.len()
+                ))),
+                false => self.reasons(&new, *number, old).map_err(|error| {
+                    Code::InvalidSchema
+                        .because(format!("The comparison with version {number} failed: {error}"))
+                }),
             };
-            let mut reasons = Vec::new();
-            if self.level.includes("BACKWARD") {
-                let found = new.incompatibilities(&old, &mut budget)?.into_iter();
-                reasons.extend(
-                    found.map(|it| format!("The new schema cannot read version {number}: {it}")),
-                );
-            }
-            if self.level.includes("FORWARD") {
-                let found = old.incompatibilities(&new, &mut budget)?.into_iter();
-                reasons.extend(
-                    found.map(|it| format!("Version {number} cannot read the new schema: {it}")),
-                );
-            }
-            if !reasons.is_empty() {
-                return Ok(reasons);
+            let is_compatible = verdict.as_ref().is_ok_and(Vec::is_empty);
+            all.insert(*key, verdict);
+            if !is_compatible {
+                return;
             }
         }
-        Ok(Vec::new())
+    }
+
+    /// Each pair has a budget of its own: a shared one would end every history at some length.
+    fn reasons(
+        &self,
+        new: &Result<Schema, SchemaError>,
+        number: i32,
+        old: &Source,
+    ) -> Result<Vec<String>, SchemaError> {
+        let new = new.as_ref().map_err(Clone::clone)?;
+        let old = match old.parse() {
+            Ok(old) => old,
+            Err(error) => return Ok(vec![format!("Version {number} is invalid: {error}")]),
+        };
+        let mut reasons = Vec::new();
+        for (direction, reader, writer, problem) in [
+            ("BACKWARD", new, &old, format!("The new schema cannot read version {number}")),
+            ("FORWARD", &old, new, format!("Version {number} cannot read the new schema")),
+        ] {
+            if self.level.includes(direction) {
+                let found = reader.incompatibilities(writer, &mut Budget::default())?;
+                reasons.extend(found.iter().map(|it| format!("{problem}: {it}")));
+            }
+        }
+        Ok(reasons)
     }
 }
 
@@ -147,7 +166,8 @@ pub enum Task {
     Print(Source, bool),
     /// Prints a stored schema for the parameter `format`.
     Format(Source, String),
-    Compare(Comparison),
+    /// With the next earlier versions, the newest first.
+    Compare(Comparison, Vec<(VersionKey, Source)>),
     /// Sets the fingerprints of stored schemas. One whose references are missing has no source.
     Fingerprint(Vec<(Arc<Content>, Option<Source>)>),
     /// The task of a look-up that has searched so many subjects in vain.
@@ -161,7 +181,7 @@ pub struct Results {
     pub searched: usize,
     pub printed: Option<(Source, bool, Result<Printed, SchemaError>)>,
     pub formatted: Option<(Source, Result<String, SchemaError>)>,
-    pub compared: Option<(Comparison, Result<Vec<String>, SchemaError>)>,
+    pub compared: Option<(Comparison, Verdicts)>,
 }
 
 impl Results {
@@ -179,9 +199,11 @@ impl Results {
                 let text = source.parse().map(|schema| schema.formatted(&format));
                 self.formatted = Some((source, text));
             }
-            Task::Compare(comparison) => {
-                let reasons = comparison.run(is_late);
-                self.compared = Some((comparison, reasons));
+            Task::Compare(comparison, earlier) => {
+                let known = self.compared.take().filter(|(done, _)| *done == comparison);
+                let mut verdicts = known.map(|(_, verdicts)| verdicts).unwrap_or_default();
+                comparison.run(&earlier, is_late, &mut verdicts);
+                self.compared = Some((comparison, verdicts));
             }
             Task::After(searched, task) => {
                 self.searched = searched;

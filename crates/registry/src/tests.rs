@@ -330,7 +330,9 @@ fn names_of_references_and_the_time_of_a_comparison_are_limited() {
     };
     assert_eq!([4097, 4096].map(|len| node.register("b", &referring(len))), [42201, 2]);
     node.is_late = true;
-    assert_eq!(node.register("b", &referring(1)), 42201);
+    assert_eq!(node.register("b", &referring(1)), 50002);
+    let check = "POST /compatibility/subjects/b/versions?verbose=true";
+    assert_eq!(node.send(check, &referring(1)), 50002);
 }
 
 #[test]
@@ -385,4 +387,45 @@ fn versions_and_look_ups_go_on_in_other_contexts() {
     assert_eq!(node.send("POST /subjects/whole", &link(4, Some("part"))), 40401);
     node.hidden = Some(":.a:");
     assert_eq!(node.call("GET /subjects/part/versions/1")["subject"], ":.b:part");
+}
+
+/// The record of a version as another registry has stored it, with the id `number`.
+fn stored(subject: &str, number: usize, mut value: Value) -> Record {
+    let key = json!({ "keytype": "SCHEMA", "subject": subject, "version": number });
+    value["id"] = number.into();
+    Record::decode(key.to_string().as_bytes(), Some(value.to_string().as_bytes())).unwrap()
+}
+
+#[test]
+fn a_long_history_exhausts_no_budget() {
+    let table = |version: usize, first: &str| {
+        let column = |at| json!({ "name": format!("c{at}"), "type": ["null", if at == 0 { first } else { "long" }] });
+        let fields = Vec::from_iter((0..1000).map(column));
+        let schema =
+            json!({ "type": "record", "name": "T", "doc": version.to_string(), "fields": fields });
+        json!({ "schema": schema.to_string() })
+    };
+    let mut node = Node::of((2..100).map(|number| stored("t", number, table(number, "long"))));
+    node.append(stored("t", 1, table(1, "string")));
+    node.send("PUT /config", &json!({ "compatibility": "FULL_TRANSITIVE" }));
+    let check = "POST /compatibility/subjects/t/versions?verbose=true";
+    let reason = node.send(check, &table(100, "long"))["messages"][0].to_string();
+    assert!(reason.contains("cannot read version 1:"), "{reason}");
+}
+
+#[test]
+fn the_versions_to_compare_can_have_any_size() {
+    // What follows the first value of a JSON Schema is not read, which keeps this test quick.
+    let padded = json!({ "schemaType": "JSON", "schema": format!("{{}}{}", "x".repeat(1 << 20)) });
+    let references = json!([{ "name": "part", "subject": "part", "version": 100 }]);
+    let version = |number| {
+        stored(
+            "a",
+            number,
+            json!({ "schemaType": "JSON", "schema": "{}", "references": references }),
+        )
+    };
+    let mut node = Node::of((1..70).map(version).chain([stored("part", 100, padded)]));
+    node.send("PUT /config", &json!({ "compatibility": "BACKWARD_TRANSITIVE" }));
+    assert_eq!(node.register("a", &json!({ "schemaType": "JSON", "schema": "true" })), 101);
 }

@@ -15,10 +15,12 @@ use crate::record::{Entry, Record};
 use crate::request::{Fields, Right};
 use crate::state::Version;
 use crate::subject::{ALL_CONTEXTS, DEFAULT_CONTEXT, context_of, is_context};
-use crate::tasks::{Comparison, Level, MAX_COMPARED_BYTES, Source, Task};
+use crate::tasks::{Comparison, Level, Source, Task};
 
 /// Bounds the memory and time of one task. The request then asks for the next ones.
 const FINGERPRINTS_AT_ONCE: usize = 16;
+/// The same for the earlier versions of a comparison, with what they refer to.
+const COMPARED_BYTES_AT_ONCE: usize = 16 << 20;
 
 /// The body of such a request.
 #[derive(Clone)]
@@ -399,24 +401,26 @@ impl<'a> Call<'a> {
             if level.is_transitive() { usize::MAX } else { usize::from(level != Level::NONE) };
         let versions =
             versions.iter().rev().filter(|it| !it.is_deleted).filter(is_in_group).take(count);
+        let comparison = Comparison { level, new: candidate.source.clone() };
+        let known = self.results.compared.as_ref().filter(|(done, _)| *done == comparison);
         let mut earlier = Vec::new();
         let mut bytes = 0;
         for version in versions {
-            let source = self.source(version.context(), &version.content)?;
-            bytes += source.size();
-            earlier.push((version.number, source));
-            // The comparison refuses that much.
-            if bytes > MAX_COMPARED_BYTES {
-                break;
+            let key = (version.number, version.content.guid);
+            match known.and_then(|(_, verdicts)| verdicts.get(&key)) {
+                Some(Ok(reasons)) if reasons.is_empty() => {}
+                Some(verdict) => return Ok(verdict.clone()?),
+                None if bytes > COMPARED_BYTES_AT_ONCE => break,
+                None => {
+                    let source = self.source(version.context(), &version.content)?;
+                    bytes += source.size();
+                    earlier.push((key, source));
+                }
             }
         }
-        let comparison = Comparison { level, new: candidate.source.clone(), earlier };
-        match &self.results.compared {
-            _ if comparison.earlier.is_empty() => Ok(Vec::new()),
-            Some((done, reasons)) if *done == comparison => {
-                Ok(reasons.clone().map_err(Error::from)?)
-            }
-            _ => Err(Stop::Needs(Task::Compare(comparison).into())),
+        match earlier.is_empty() {
+            true => Ok(Vec::new()),
+            false => Err(Stop::Needs(Task::Compare(comparison, earlier).into())),
         }
     }
 }
