@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use md5::{Digest as _, Md5};
-use ottla_schemas::{Budget, Format, Reference, Schema, SchemaError};
+use ottla_schemas::{Budget, Format, Policy, Reference, Schema, SchemaError};
 use ottla_types::SortedMap;
 use uuid::Uuid;
 
@@ -102,6 +102,7 @@ type Verdicts = SortedMap<VersionKey, Result<Vec<String>, Error>>;
 #[derive(Debug, PartialEq, Eq)]
 pub struct Comparison {
     pub level: Level,
+    pub policy: Policy,
     pub new: Source,
 }
 
@@ -152,7 +153,8 @@ impl Comparison {
             ("FORWARD", &old, new, format!("Version {number} cannot read the new schema")),
         ] {
             if self.level.includes(direction) {
-                let found = reader.incompatibilities(writer, &mut Budget::default())?;
+                let found =
+                    reader.incompatibilities(writer, self.policy, &mut Budget::default())?;
                 reasons.extend(found.iter().map(|it| format!("{problem}: {it}")));
             }
         }

@@ -429,3 +429,19 @@ fn the_versions_to_compare_can_have_any_size() {
     node.send("PUT /config", &json!({ "compatibility": "BACKWARD_TRANSITIVE" }));
     assert_eq!(node.register("a", &json!({ "schemaType": "JSON", "schema": "true" })), 101);
 }
+
+fn json_schema(schema: &Value) -> Value {
+    json!({ "schemaType": "JSON", "schema": schema.to_string() })
+}
+
+#[test]
+fn the_lenient_policy_admits_a_new_optional_property() {
+    let mut node = Node::default();
+    node.register("a", &json_schema(&json!({ "type": "object" })));
+    let new = json_schema(&json!({ "type": "object", "properties": { "n": { "type": "null" } } }));
+    assert_eq!(node.register("a", &new), 40901);
+    let mut set = |policy| node.send("PUT /config/a", &json!({ "compatibilityPolicy": policy }));
+    assert_eq!(set("lenient"), json!({ "compatibilityPolicy": "LENIENT" }));
+    assert_eq!(set("lax"), 42203);
+    assert_eq!(node.register("a", &new), 2);
+}

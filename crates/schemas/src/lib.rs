@@ -49,6 +49,15 @@ impl fmt::Display for Format {
     }
 }
 
+/// What a comparison of JSON Schemas assumes about properties that a schema does not list.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Policy {
+    /// Records have all that their schema allows.
+    Strict,
+    /// Records have only the listed ones, and readers ignore others.
+    Lenient,
+}
+
 /// A schema that another one refers to.
 #[derive(Clone, Copy, Debug)]
 pub struct Reference<'a> {
@@ -165,10 +174,15 @@ impl Schema {
     }
 
     /// Why this schema cannot read what was written with `writer`; empty if it can.
-    pub fn incompatibilities(&self, writer: &Self, budget: &mut Budget) -> Result<Vec<String>> {
+    pub fn incompatibilities(
+        &self,
+        writer: &Self,
+        policy: Policy,
+        budget: &mut Budget,
+    ) -> Result<Vec<String>> {
         match (&self.0, &writer.0) {
             (Parsed::Avro(new), Parsed::Avro(old)) => new.incompatibilities(old, budget),
-            (Parsed::Json(new), Parsed::Json(old)) => new.incompatibilities(old, budget),
+            (Parsed::Json(new), Parsed::Json(old)) => new.incompatibilities(old, policy, budget),
             (Parsed::Protobuf(new), Parsed::Protobuf(old)) => new.incompatibilities(old, budget),
             _ => Ok(vec![format!(
                 "the reader's schema is {}, but the writer's is {}",

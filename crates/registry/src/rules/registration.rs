@@ -401,7 +401,8 @@ impl<'a> Call<'a> {
             if level.is_transitive() { usize::MAX } else { usize::from(level != Level::NONE) };
         let versions =
             versions.iter().rev().filter(|it| !it.is_deleted).filter(is_in_group).take(count);
-        let comparison = Comparison { level, new: candidate.source.clone() };
+        let comparison =
+            Comparison { level, policy: self.policy(subject), new: candidate.source.clone() };
         let known = self.results.compared.as_ref().filter(|(done, _)| *done == comparison);
         let mut earlier = Vec::new();
         let mut bytes = 0;

@@ -1,5 +1,6 @@
 //! `/config` and `/mode`. A scope with settings of its own inherits none, not even those it lacks. `[P]`
 
+use ottla_schemas::Policy;
 use ottla_types::SortedMap;
 use serde_json::{Value, json};
 
@@ -19,6 +20,8 @@ const MODES: [&str; 4] = [READWRITE, "READONLY", READONLY_OVERRIDE, IMPORT];
 /// The level has one name in records and GET, and another in PUT.
 const STORED_LEVEL: &str = "compatibilityLevel";
 const SENT_LEVEL: &str = "compatibility";
+const POLICY: &str = "compatibilityPolicy";
+const LENIENT: &str = "LENIENT";
 
 fn inherited<'s, T>(all: &'s SortedMap<String, T>, scope: &str) -> Option<&'s T> {
     all.get(scope)
@@ -35,6 +38,13 @@ impl<'a> Call<'a> {
     pub(super) fn level(&self, scope: &str) -> Level {
         let stored = self.setting(scope, STORED_LEVEL).as_str();
         stored.and_then(Level::from_name).unwrap_or(self.defaults.level)
+    }
+
+    pub(super) fn policy(&self, scope: &str) -> Policy {
+        match self.setting(scope, POLICY).as_str() {
+            Some(name) if name.eq_ignore_ascii_case(LENIENT) => Policy::Lenient,
+            _ => Policy::Strict,
+        }
     }
 
     pub(super) fn mode(&self, scope: &str) -> &'a str {
@@ -179,9 +189,14 @@ fn update(config: &mut Config, fields: &Fields) -> Result<(), Error> {
     }
     for name in fields.0.keys() {
         let value = match name.as_str() {
-            "alias" | "compatibilityGroup" | "compatibilityPolicy" => {
-                fields.text(name)?.map(Value::from)
-            }
+            "alias" | "compatibilityGroup" => fields.text(name)?.map(Value::from),
+            POLICY => match fields.text(name)?.map(|it| it.to_ascii_uppercase()) {
+                Some(policy) if policy != LENIENT && policy != "STRICT" => {
+                    let reason = format!("Invalid {POLICY}: use STRICT or {LENIENT}");
+                    return Err(Code::InvalidLevel.because(reason));
+                }
+                policy => policy.map(Value::from),
+            },
             "normalize" | "validateFields" | "validateNewSchemas" | "validateRules" => {
                 fields.flag(name)?.map(Value::from)
             }

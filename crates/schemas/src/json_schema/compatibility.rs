@@ -9,19 +9,26 @@ use super::patterns::Patterns;
 use super::{ArrayShape, Bound, Combinator, Node, NodeId, ObjectShape, ROOT, Shape, readable};
 use crate::comparison::{Comparison, Rules, refuse};
 use crate::json::Decimal;
-use crate::{Budget, Result};
+use crate::{Budget, Policy, Result};
 
 pub(super) fn compare(
     reader: &[Node],
     writer: &[Node],
+    policy: Policy,
     budget: &mut Budget,
 ) -> Result<Vec<String>> {
-    Comparison::run(Graphs { reader, writer, patterns: Patterns::default() }, ROOT, ROOT, budget)
+    Comparison::run(
+        Graphs { reader, writer, policy, patterns: Patterns::default() },
+        ROOT,
+        ROOT,
+        budget,
+    )
 }
 
 struct Graphs<'a> {
     reader: &'a [Node],
     writer: &'a [Node],
+    policy: Policy,
     patterns: Patterns<'a>,
 }
 
@@ -87,7 +94,7 @@ impl Rules for Graphs<'_> {
             }
             (ours, theirs) => this.scalars(ours, theirs),
         }?;
-        this.keyword(
+        this.other_properties(
             "unevaluatedProperties",
             reader.unevaluated_properties,
             writer.unevaluated_properties,
@@ -292,6 +299,27 @@ impl<'a> Comparison<'_, Graphs<'a>> {
         Ok(())
     }
 
+    /// Whether the policy overlooks what the two say about a property.
+    fn overlooks(&self, reader: Slot, writer: Slot) -> bool {
+        self.rules.policy == Policy::Lenient
+            && !matches!((reader, writer), (Slot::Schema(_), Slot::Schema(_)))
+    }
+
+    /// A keyword for the properties that are not listed.
+    fn other_properties(
+        &mut self,
+        keyword: &str,
+        reader: Option<NodeId>,
+        writer: Option<NodeId>,
+    ) -> Result<()> {
+        match self
+            .overlooks(Slot::of(self.rules.reader, reader), Slot::of(self.rules.writer, writer))
+        {
+            true => Ok(()),
+            false => self.keyword(keyword, reader, writer),
+        }
+    }
+
     /// A property or an item that at least one side lists. `rest` is the keyword for unlisted ones.
     fn member(&mut self, name: &str, rest: &str, reader: Slot, writer: Slot) -> Result<()> {
         self.budget.spend_on(name)?;
@@ -371,7 +399,10 @@ impl<'a> Comparison<'_, Graphs<'a>> {
         for name in writer.properties.keys().chain(added) {
             let ours = self.property(self.rules.reader, reader, name)?;
             let theirs = self.property(self.rules.writer, writer, name)?;
-            self.member(name, "additionalProperties", ours, theirs)?;
+            self.budget.spend_on(name)?;
+            if !self.overlooks(ours, theirs) {
+                self.member(name, "additionalProperties", ours, theirs)?;
+            }
         }
         Ok(())
     }
@@ -401,7 +432,7 @@ impl<'a> Comparison<'_, Graphs<'a>> {
             self.keyword(&format!("objects with \"{name}\""), Some(*id), theirs)?;
         }
         self.bounds(&reader.bounds, &writer.bounds);
-        self.keyword("additionalProperties", reader.rest, writer.rest)?;
+        self.other_properties("additionalProperties", reader.rest, writer.rest)?;
         self.keyword("propertyNames", reader.names, writer.names)
     }
 }

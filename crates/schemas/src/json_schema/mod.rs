@@ -17,7 +17,7 @@ use indexmap::{IndexMap, IndexSet};
 
 use crate::json::{self, Decimal, Value};
 use crate::limits::check_record_size;
-use crate::{Budget, Reference, Result, bail};
+use crate::{Budget, Policy, Reference, Result, bail};
 
 type NodeId = usize;
 
@@ -211,8 +211,13 @@ impl Schema {
         self.value.clone().sorted().to_string()
     }
 
-    pub fn incompatibilities(&self, writer: &Self, budget: &mut Budget) -> Result<Vec<String>> {
-        compatibility::compare(self.nodes()?, writer.nodes()?, budget)
+    pub fn incompatibilities(
+        &self,
+        writer: &Self,
+        policy: Policy,
+        budget: &mut Budget,
+    ) -> Result<Vec<String>> {
+        compatibility::compare(self.nodes()?, writer.nodes()?, policy, budget)
     }
 
     pub fn encode(&self, json: &str) -> Result<Vec<u8>> {

@@ -91,3 +91,23 @@ fn records_are_checked() {
         assert_fails(schema.encode(&quoted(bad), None), error);
     }
 }
+
+#[test]
+fn the_lenient_policy_overlooks_only_unlisted_properties() {
+    let table = "
+        {'type':'object'} | {'properties':{'a':{'type':'null'}}} | true
+        {'type':'object'} | {'properties':{'a':{'type':'null','default':null}},'required':['a']} | true
+        {'type':'object'} | {'properties':{'a':{'type':'null'}},'required':['a']} | false
+        {'type':'object'} | {'additionalProperties':{'type':'null'}} | true
+        {'properties':{'a':{}}} | {'additionalProperties':false} | true
+        {V2020,'allOf':[{}],'unevaluatedProperties':{}} | {V2020,'allOf':[{}],'unevaluatedProperties':false} | true
+        {'properties':{'a':{'type':'string'}}} | {'properties':{'a':{'type':'null'}}} | false
+        {'additionalProperties':{'type':'string'}} | {'properties':{'a':{'type':'null'}}} | false
+        {'type':'array'} | {'items':[{'type':'null'}]} | false";
+    for [old, new, is_accepted] in rows(&drafts(table)) {
+        let [writer, reader] = [old, new].map(|text| valid(Json, text));
+        assert_ne!(reasons(&reader, &writer), "", "{new}");
+        let found = reader.incompatibilities(&writer, Policy::Lenient, &mut Budget::default());
+        assert_eq!(found.unwrap().is_empty().to_string(), is_accepted, "{new}");
+    }
+}

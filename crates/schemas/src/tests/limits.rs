@@ -41,7 +41,10 @@ fn chains_and_cycles_of_names_end() {
     let links = list(3000, |at| record(&format!("R{at}"), &format!("['R{}']", (at + 1) % 3000)));
     let schema = Schema::parse(Avro, &quoted(&format!("[{links}]")), &[]).unwrap();
     assert_fails(schema.validate(), "too deeply");
-    assert_fails(schema.incompatibilities(&schema, &mut Budget::default()), "too deeply");
+    assert_fails(
+        schema.incompatibilities(&schema, Policy::Strict, &mut Budget::default()),
+        "too deeply",
+    );
     assert_fails(schema.decode(&[0; 9999]), "too deeply");
 
     let endless = Schema::parse(Avro, &quoted(&record("R", "['R'],'default':{}")), &[]).unwrap();
@@ -54,7 +57,10 @@ fn chains_and_cycles_of_references_end() {
     assert_fails(chain("NEXT", 3000).encode("1", None), "expected null");
     for link in ["{'not':NEXT}", "{'oneOf':[NEXT]}", "{'dependencies':{'a':NEXT}}"] {
         let schema = chain(link, 1000);
-        assert_fails(schema.incompatibilities(&schema, &mut Budget::default()), "too deeply");
+        assert_fails(
+            schema.incompatibilities(&schema, Policy::Strict, &mut Budget::default()),
+            "too deeply",
+        );
         assert_fails(schema.encode(&quoted("{'a':1}"), None), "too deeply");
     }
     assert!(valid(Json, "{'$ref':'#'}").encode("1", None).is_ok());
@@ -63,8 +69,14 @@ fn chains_and_cycles_of_references_end() {
 #[test]
 fn shared_subschemas_are_compared_once() {
     let schema = chain("{'items':[NEXT,NEXT]}", 50);
-    assert_eq!(schema.incompatibilities(&schema, &mut Budget::new(2000)), Ok(vec![]));
-    assert_fails(schema.incompatibilities(&schema, &mut Budget::new(100)), "100 steps");
+    assert_eq!(
+        schema.incompatibilities(&schema, Policy::Strict, &mut Budget::new(2000)),
+        Ok(vec![])
+    );
+    assert_fails(
+        schema.incompatibilities(&schema, Policy::Strict, &mut Budget::new(100)),
+        "100 steps",
+    );
 }
 
 #[test]
@@ -75,7 +87,7 @@ fn shifted_alternatives_take_linear_time() {
             &format!("{{'oneOf':[{}]}}", list(count, |at| format!("{{'const':{}}}", count - at))),
         )
     });
-    assert_eq!(new.incompatibilities(&old, &mut Budget::new(10_000)), Ok(vec![]));
+    assert_eq!(new.incompatibilities(&old, Policy::Strict, &mut Budget::new(10_000)), Ok(vec![]));
 }
 
 #[test]

@@ -5,7 +5,7 @@ mod json_schema;
 mod limits;
 mod properties;
 
-use crate::{Budget, Format, Reference, Result, Schema};
+use crate::{Budget, Format, Policy, Reference, Result, Schema};
 
 fn quoted(text: &str) -> String {
     text.replace('\'', "\"")
@@ -23,7 +23,7 @@ fn valid(format: Format, text: &str) -> Schema {
 }
 
 fn reasons(reader: &Schema, writer: &Schema) -> String {
-    reader.incompatibilities(writer, &mut Budget::default()).unwrap().join("\n")
+    reader.incompatibilities(writer, Policy::Strict, &mut Budget::default()).unwrap().join("\n")
 }
 
 #[track_caller]

@@ -1,5 +1,6 @@
 //! Deep and large input is refused. A test's thread has a stack of 2 MiB.
 
+use crate::Policy;
 use base64::Engine as _;
 
 use super::{assert_refused, proto3, register, schema};
@@ -53,7 +54,10 @@ fn large_schemas() {
     let text = format!("package {name}; message M {{}} service S {{ {methods} }}");
     assert_refused(register(&text, &[]), "when it is printed");
     let shop = schema(super::text::SOURCE);
-    assert_refused(shop.incompatibilities(&shop, &mut Budget::new(10)), "too complex");
+    assert_refused(
+        shop.incompatibilities(&shop, Policy::Strict, &mut Budget::new(10)),
+        "too complex",
+    );
 }
 
 #[test]

@@ -6,7 +6,7 @@ mod properties;
 mod records;
 mod text;
 
-use crate::{Budget, Format, Reference, Result, Schema};
+use crate::{Budget, Format, Policy, Reference, Result, Schema};
 
 /// As a registry takes a new schema.
 fn register(text: &str, references: &[&str]) -> Result<Schema> {
@@ -26,7 +26,7 @@ fn proto3(body: &str) -> String {
 }
 
 fn reasons(reader: &Schema, writer: &Schema) -> Vec<String> {
-    reader.incompatibilities(writer, &mut Budget::default()).unwrap()
+    reader.incompatibilities(writer, Policy::Strict, &mut Budget::default()).unwrap()
 }
 
 #[track_caller]
