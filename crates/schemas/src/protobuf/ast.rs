@@ -196,6 +196,8 @@ pub type Entries = IndexMap<String, Constant>;
 #[derive(Clone, Debug)]
 pub enum Constant {
     String(String),
+    /// A string that is not UTF-8.
+    Bytes(Vec<u8>),
     /// A number, a boolean or a name.
     Word(String),
     /// Its items are no lists.

@@ -191,7 +191,7 @@ fn merge(target: &mut Constant, value: Constant, depth: usize) {
 
 fn constant(value: &mut Constant) {
     match value {
-        Constant::String(_) => {}
+        Constant::String(_) | Constant::Bytes(_) => {}
         Constant::Word(word) => *word = decimal(word).unwrap_or_else(|| take(word)),
         Constant::List(items) => {
             items.iter_mut().for_each(constant);

@@ -8,10 +8,11 @@ use ottla_types::Sort as _;
 
 use super::{child_of, definition_fields, field_of, file_type, options};
 use crate::protobuf::ast::{
-    Definitions, Enum, Field, File, Label, Message, Range, Ranges, Service, Setting, full_name,
-    option,
+    Constant, Definitions, Enum, Field, File, Label, Message, Range, Ranges, Service, Setting,
+    full_name,
 };
 use crate::protobuf::normalize::Scope;
+use crate::protobuf::text::escaped;
 use crate::protobuf::types::{Kind, Type, Types, camel_case};
 use crate::protobuf::wire::Writer;
 
@@ -176,8 +177,10 @@ impl Output<'_> {
             node.integer("label", label as i32);
         }
         for (setting, name) in [("default", "default_value"), ("json_name", "json_name")] {
-            if let Some(text) = option(&field.options, setting) {
-                node.string(name, text);
+            match field.options.iter().rfind(|it| it.name == setting).map(|it| &it.value) {
+                Some(Constant::String(text) | Constant::Word(text)) => node.string(name, text),
+                Some(Constant::Bytes(bytes)) => node.string(name, &escaped(bytes)),
+                _ => {}
             }
         }
         if self.is_proto3_optional(field) {

@@ -159,7 +159,8 @@ fn errors_say_what_is_wrong() {
         ("message M { int32 a = 4294967297; }", "32 bits"),
         ("package a; package b;", "only one package"),
         ("option a = 'b", "closing quote"),
-        (r"option a = '\377';", "not UTF-8"),
+        (r"import '\377';", "not UTF-8"),
+        (r"option a = '\ud83d';", "no character"),
         ("/* open", "found '/'"),
     ] {
         assert_refused(register(&proto3(body), &[]), error);
@@ -183,4 +184,21 @@ fn a_stored_schema_with_a_flaw_stays_usable() {
     .unwrap();
     assert_refused(stored.validate(), "E is defined twice");
     assert_eq!(stored.decode(&[0, 8, 1]).unwrap(), r#"{"a":true}"#);
+}
+
+#[test]
+fn escapes_mean_what_they_mean_to_protoc() {
+    let file =
+        |value| format!("\nmessage M {{\n  optional bytes b = 1 [default = \"{value}\"];\n}}\n");
+    for (sent, stored) in [
+        (r"\u00e9\303\251", "éé"),
+        (r"\U0001F600\ud83d\ude00", "😀😀"),
+        (r"\377\xfe1é\n", r"\377\3761\303\251\n"),
+        (r"\user", "user"),
+    ] {
+        assert_eq!(schema(&file(sent)).text(), file(stored));
+        assert_eq!(schema(&file(stored)).normalized(), file(stored));
+    }
+    let descriptor = BASE64.decode(schema(&file(r"\xff")).formatted("serialized")).unwrap();
+    assert!(descriptor.ends_with(b"\x3a\x04\\377"), "{descriptor:?}");
 }

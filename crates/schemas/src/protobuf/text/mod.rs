@@ -6,5 +6,5 @@ mod print;
 mod scanner;
 
 pub use self::parse::parse;
-pub use self::print::print;
+pub use self::print::{escaped, print};
 pub use self::scanner::is_word;

@@ -78,7 +78,8 @@ fn item(input: &mut Scanner<'_>, depth: usize) -> Result<Constant> {
     } else if input.take('<') {
         map(input, '>', nested(depth)?)
     } else if input.has_string() {
-        input.string().map(Constant::String)
+        let text = String::from_utf8(input.bytes()?);
+        Ok(text.map_or_else(|error| Constant::Bytes(error.into_bytes()), Constant::String))
     } else {
         input.word("a value").map(Constant::Word)
     }

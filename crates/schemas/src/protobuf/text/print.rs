@@ -223,6 +223,7 @@ impl Printer {
     fn constant(&mut self, constant: &Constant) {
         match constant {
             Constant::String(text) => self.put(&[&quoted(text)]),
+            Constant::Bytes(bytes) => self.put(&["\"", &escaped(bytes), "\""]),
             Constant::Word(word) => self.put(&[word]),
             Constant::List(items) => self.lines(["[\n", "]"], items.iter(), Self::constant),
             Constant::Map(entries) => {
@@ -237,12 +238,21 @@ impl Printer {
 
 fn quoted(text: &str) -> String {
     let mut out = String::from('"');
-    for c in text.chars() {
-        match ESCAPES.iter().find(|(_, value)| *value == c) {
-            Some((letter, _)) => out.extend(['\\', *letter]),
-            None if c.is_ascii_control() => _ = write!(out, "\\{:03o}", u32::from(c)),
-            None => out.push(c),
-        }
-    }
+    text.chars().for_each(|c| if c.is_ascii() { escape(&mut out, c) } else { out.push(c) });
     out + "\""
+}
+
+/// In ASCII, without quotes.
+pub fn escaped(bytes: &[u8]) -> String {
+    let mut out = String::new();
+    bytes.iter().for_each(|byte| escape(&mut out, char::from(*byte)));
+    out
+}
+
+fn escape(out: &mut String, c: char) {
+    match ESCAPES.iter().find(|(_, value)| *value == c) {
+        Some((letter, _)) => out.extend(['\\', *letter]),
+        None if matches!(c, ' '..='~') => out.push(c),
+        None => _ = write!(out, "\\{:03o}", u32::from(c)),
+    }
 }

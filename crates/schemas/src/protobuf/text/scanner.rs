@@ -160,8 +160,12 @@ impl<'a> Scanner<'a> {
         matches!(self.peek(), Some('"' | '\''))
     }
 
-    /// Adjacent strings are one.
     pub fn string(&mut self) -> Result<String> {
+        String::from_utf8(self.bytes()?).map_err(|_| self.error("the string before is not UTF-8"))
+    }
+
+    /// Adjacent strings are one.
+    pub fn bytes(&mut self) -> Result<Vec<u8>> {
         if !self.has_string() {
             return Err(self.expected("a string"));
         }
@@ -175,22 +179,39 @@ impl<'a> Scanner<'a> {
                         bytes.push(byte);
                         continue;
                     }
-                    c = self.character()?;
-                    c = ESCAPES
-                        .iter()
-                        .find(|(letter, _)| *letter == c)
-                        .map_or(c, |(_, value)| *value);
+                    c = self.character_escape()?;
                 }
                 bytes.extend_from_slice(c.encode_utf8(&mut [0; 4]).as_bytes());
             }
         }
-        String::from_utf8(bytes).map_err(|_| self.error("the string before is not UTF-8"))
+        Ok(bytes)
     }
 
     fn character(&mut self) -> Result<char> {
         let c = self.peek().ok_or_else(|| self.expected("a closing quote"))?;
         self.rest = &self.rest[c.len_utf8()..];
         Ok(c)
+    }
+
+    /// What follows a backslash. An unknown letter stands for itself.
+    fn character_escape(&mut self) -> Result<char> {
+        let Some(mut code) = self.code_point("u", 4).or_else(|| self.code_point("U", 8)) else {
+            let c = self.character()?;
+            return Ok(ESCAPES.iter().find(|(letter, _)| *letter == c).map_or(c, |it| it.1));
+        };
+        if let 0xd800..0xdc00 = code
+            && let Some(low @ 0xdc00..0xe000) = self.code_point("\\u", 4)
+        {
+            code = 0x10000 + ((code - 0xd800) << 10) + (low - 0xdc00);
+        }
+        char::from_u32(code).ok_or_else(|| self.error("the escape before is no character"))
+    }
+
+    fn code_point(&mut self, prefix: &str, length: usize) -> Option<u32> {
+        let (digits, rest) = self.rest.strip_prefix(prefix)?.split_at_checked(length)?;
+        let code = digits.chars().try_fold(0, |code, c| Some(code * 16 + c.to_digit(16)?))?;
+        self.rest = rest;
+        Some(code)
     }
 
     /// An octal or hexadecimal number after a backslash.
