@@ -191,6 +191,14 @@ pub fn option<'a>(options: &'a [Setting], name: &str) -> Option<&'a str> {
     options.iter().rfind(|option| option.name == name)?.value.as_str()
 }
 
+/// A feature of an edition, in either spelling.
+pub fn feature<'a>(options: &'a [Setting], name: &str) -> Option<&'a str> {
+    options.iter().rev().filter(|it| it.name == "features").find_map(|it| match &it.value {
+        Constant::Map(entries) if it.path.is_empty() => entries.get(name)?.as_str(),
+        value => value.as_str().filter(|_| it.path == [name]),
+    })
+}
+
 pub type Entries = IndexMap<String, Constant>;
 
 #[derive(Clone, Debug)]

@@ -16,7 +16,7 @@ pub fn read(
 ) -> Result<Entries> {
     let fields = Fields::read(parts, budget)?;
     let mut entries = Entries::new();
-    for field in message.fields.values().filter(|field| is_kept(field)) {
+    for field in message.fields.values().filter(|field| is_kept(message, field)) {
         let mut items = Vec::new();
         for entry in fields.all(field.number) {
             count_declaration(declarations)?;
@@ -40,8 +40,10 @@ pub fn read(
     Ok(entries)
 }
 
-fn is_kept(field: &Field) -> bool {
+/// The features after `json_format` only concern the compiler, and Confluent's text lacks them.
+fn is_kept(message: &Type, field: &Field) -> bool {
     field.name != "uninterpreted_option"
+        && (message.name != "google.protobuf.FeatureSet" || field.number <= 6)
 }
 
 fn read_scalar(kind: Kind, entry: &Entry<'_>) -> Result<Constant> {
@@ -59,7 +61,7 @@ fn read_scalar(kind: Kind, entry: &Entry<'_>) -> Result<Constant> {
 /// Leaves out what `message` has no field for, and values of another type.
 pub fn write(message: &Type, entries: &mut dyn Iterator<Item = (&String, &Constant)>) -> Writer {
     let known = entries.filter_map(|(name, value)| Some((message.field_named(name)?, value)));
-    let mut known: Vec<_> = known.filter(|(field, _)| is_kept(field)).collect();
+    let mut known: Vec<_> = known.filter(|(field, _)| is_kept(message, field)).collect();
     known.order_by_key(|(field, _)| field.number);
     let mut out = Writer::default();
     for (field, value) in known {

@@ -16,7 +16,9 @@ pub fn read(bytes: &[u8]) -> Result<File> {
     let mut budget = Budget::new(MAX_WIRE_FIELDS);
     let node =
         Node { message: file_type(), fields: Fields::read(&[Entry::message(bytes)], &mut budget)? };
-    let mut file = File { syntax: node.string("syntax")?.into(), ..File::default() };
+    // As in Confluent's registry, an edition becomes proto2 with the option `features`.
+    let syntax = Some(node.string("syntax")?).filter(|it| *it != "editions");
+    let mut file = File { syntax: syntax.unwrap_or_default().into(), ..File::default() };
     let mut input = Input { budget, declarations: 0, is_proto3: file.is_proto3() };
     if !node.string("package")?.is_empty() {
         file.package = node.word("package")?;

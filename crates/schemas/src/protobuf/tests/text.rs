@@ -202,3 +202,26 @@ fn escapes_mean_what_they_mean_to_protoc() {
     let descriptor = BASE64.decode(schema(&file(r"\xff")).formatted("serialized")).unwrap();
     assert!(descriptor.ends_with(b"\x3a\x04\\377"), "{descriptor:?}");
 }
+
+#[test]
+fn a_descriptor_of_an_edition_is_stored_without_a_syntax() {
+    // By protoc, from: edition = "2024"; option features.message_encoding = DELIMITED;
+    // option features.enforce_naming_style = STYLE_LEGACY; message M { int32 a = 1; M b = 2;
+    // M c = 3 [features.message_encoding = LENGTH_PREFIXED]; map<bool, M> d = 4; }
+    let sent = schema(
+        "CgdlLnByb3RvIncKAU0SCQoBYRgBIAEoBRINCgFiGAIgASgLMgIuTRIUCgFjGAMgASgLMgIuTUIFqgECKAESFAoBZBgEIAMoCzIJ\
+         Lk0uREVudHJ5GiwKBkRFbnRyeRILCgNrZXkYASABKAgSEQoFdmFsdWUYAiABKAsyAi5NOgI4AUIFkgMCKAJiCGVkaXRpb25zcOkH",
+    );
+    let text = sent.text();
+    assert!(
+        text.starts_with("\noption features = {\n  message_encoding: DELIMITED\n};\n"),
+        "{text}"
+    );
+    assert!(text.contains("  optional int32 a = 1;\n"), "{text}");
+    let record = b"\0\x08\0\x13\x08\x01\x14\x1a\0\x22\x04\x08\x01\x12\0";
+    let json = r#"{"a":0,"b":{"a":1},"c":{},"d":{"true":{}}}"#;
+    for stored in [text, sent.normalized(), sent.formatted("serialized")] {
+        assert_eq!(schema(&stored).decode(record).unwrap(), json);
+        assert_eq!(schema(&stored).encode(json, None).unwrap(), record);
+    }
+}

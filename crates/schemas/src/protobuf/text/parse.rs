@@ -21,7 +21,9 @@ pub fn parse(text: &str, declarations: &mut usize) -> Result<File> {
 
 fn syntax(input: &mut Scanner<'_>) -> Result<String> {
     if input.peek_word() == "edition" {
-        return Err(input.error("editions are not supported; use proto2 or proto3"));
+        return Err(
+            input.error("editions are not supported as text; send the descriptor in base64")
+        );
     }
     if !input.take_word("syntax") {
         return Ok(String::new());

@@ -6,7 +6,9 @@
 use std::borrow::Cow;
 
 use super::{Field, Kind, Scalar, Type, Types};
-use crate::protobuf::ast::{self, Block, Definitions, File, Label, Message, full_name, option};
+use crate::protobuf::ast::{
+    self, Block, Definitions, File, Label, Message, Setting, feature, full_name, option,
+};
 use crate::protobuf::{check_name_length, nested, text};
 use crate::{Result, bail};
 
@@ -63,11 +65,17 @@ fn entry_name(field: &str) -> String {
     format!("{field}[]")
 }
 
+fn is_delimited(options: &[Setting]) -> Option<bool> {
+    feature(options, "message_encoding").map(|it| it == "DELIMITED")
+}
+
 /// The file that a declaration is in.
 #[derive(Clone, Copy, Default)]
 struct Origin {
     is_own: bool,
     is_proto3: bool,
+    /// Its fields encode messages as groups, unless they say otherwise.
+    is_delimited: bool,
 }
 
 #[derive(Default)]
@@ -82,7 +90,8 @@ struct Linker<'a> {
 
 impl<'a> Linker<'a> {
     fn declare_file(&mut self, file: &'a File, is_own: bool) -> Result<()> {
-        self.origin = Origin { is_own, is_proto3: file.is_proto3() };
+        let is_delimited = is_delimited(&file.options).unwrap_or(false);
+        self.origin = Origin { is_own, is_proto3: file.is_proto3(), is_delimited };
         checked_name("", &file.package)?;
         if file.package.starts_with('.') {
             bail!("the package {} begins with a dot", file.package);
@@ -211,7 +220,17 @@ impl<'a> Linker<'a> {
         if kind.is_none() && self.origin.is_own && !field.type_name.starts_with("map<") {
             bail!("{}", unknown_type(&full_name(scope, &name), &field.type_name));
         }
-        let kind = kind.unwrap_or(Kind::Scalar(Scalar::Bytes));
+        let kind = match kind.unwrap_or(Kind::Scalar(Scalar::Bytes)) {
+            // Maps and their values always have a length.
+            Kind::Message(id)
+                if is_delimited(&field.options).unwrap_or(self.origin.is_delimited)
+                    && !self.types.get(id).is_map_entry
+                    && !self.types.message(scope).is_some_and(|it| it.is_map_entry) =>
+            {
+                Kind::Group(id)
+            }
+            kind => kind,
+        };
         let packs =
             option(&field.options, "packed").map_or(self.origin.is_proto3, |on| on == "true");
         let json_name =
