@@ -445,3 +445,38 @@ fn the_lenient_policy_admits_a_new_optional_property() {
     assert_eq!(set("lax"), 42203);
     assert_eq!(node.register("a", &new), 2);
 }
+
+#[test]
+fn an_import_takes_what_has_the_syntax_of_its_format() {
+    let mut node = Node::default();
+    let deep = format!("{}{{}}{}", r#"{"not":"#.repeat(300), "}".repeat(300));
+    let both = r#"{"type":"string","a":1}"#;
+    node.register("avro", &json!({ "schema": both }));
+    node.send("PUT /mode/a", &json!({ "mode": "IMPORT" }));
+    node.send("PUT /config/b", &json!({ "validateNewSchemas": false }));
+    let unknown_type = "\nmessage M {\n  optional N n = 1;\n}\n";
+    assert_eq!(
+        node.register("b", &json!({ "schemaType": "PROTOBUF", "schema": unknown_type })),
+        42201
+    );
+    let schemas = [
+        ("JSON", r#"{"$ref":"https://example.invalid/a.json"}"#),
+        ("JSON", r#"{"type":"text"}"#),
+        ("JSON", &deep),
+        ("JSON", both),
+        ("PROTOBUF", unknown_type),
+        ("PROTOBUF", "\nenum E {}\nenum E {}\n"),
+    ];
+    for ((format, text), id) in schemas.into_iter().zip(10..) {
+        let mut body = json!({ "schemaType": format, "schema": text });
+        assert_eq!(node.register("c", &body), if text == both { 42205 } else { 42201 }, "{text}");
+        body["id"] = id.into();
+        assert_eq!(node.register("a", &body), id, "{text}");
+        assert_eq!(node.call(&format!("GET /schemas/ids/{id}"))["schema"], text);
+        assert_eq!(node.send("POST /subjects/a", &body)["id"], id);
+    }
+    for (format, text) in [("JSON", "{"), ("PROTOBUF", "message {"), ("PROTOBUF", "// Empty.")] {
+        let body = json!({ "schemaType": format, "schema": text, "id": 20 });
+        assert_eq!(node.register("a", &body), 42201, "{text}");
+    }
+}

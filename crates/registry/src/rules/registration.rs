@@ -182,7 +182,6 @@ impl<'a> Call<'a> {
             (false, None) => self.next_version(subject, &candidate, wanted)?,
             (true, Some(_)) => {
                 self.require(Right::Administer)?;
-                self.validate(subject, &candidate, false)?;
                 let number =
                     wanted.filter(|it| *it > 0).map_or_else(|| self.next_number(subject), Ok)?;
                 (number, candidate.content)
@@ -231,17 +230,18 @@ impl<'a> Call<'a> {
         Ok((number, candidate.content.with_metadata(metadata)))
     }
 
-    /// Neither an id nor a GUID ever stands for two contents.
+    /// An id never stands for two contents, and a GUID only after an import.
     fn id_for(&self, context: &str, content: &Content, wanted: Option<i32>) -> Result<i32, Error> {
         let refuse = |reason: String| Code::NotPermitted.because(reason);
         let same_guid = || self.state.with_guid(content.guid);
-        if same_guid().next().is_some_and(|it| *it.content != *content) {
+        let same = || same_guid().filter(|it| *it.content == *content);
+        if wanted.is_none() && same_guid().next().is_some() && same().next().is_none() {
             return Err(refuse(format!(
                 "A schema of another type or text has the GUID {}",
                 content.guid
             )));
         }
-        let known = || same_guid().find(|it| it.context() == context).map(|it| it.id);
+        let known = || same().find(|it| it.context() == context).map(|it| it.id);
         let id = wanted.or_else(known).or_else(|| self.state.highest_id(context).checked_add(1));
         let id = id.ok_or_else(|| refuse(format!("Context {context} has no id left")))?;
         match self.state.with_id(id).find(|it| it.context() == context) {
@@ -299,28 +299,45 @@ impl<'a> Call<'a> {
     fn candidate(&self, subject: &str, sent: &Content) -> Result<Candidate<'a>, Stop> {
         let source = self.source(context_of(subject), sent)?;
         let normalizes = self.normalizes(subject);
+        let Content { format, references, metadata, .. } = sent;
         let printed = match &self.results.printed {
             Some((done, normalized, printed)) if *done == source && *normalized == normalizes => {
-                printed.as_ref().map_err(|error| Error::from(error.clone()))?
+                printed
             }
             _ => return Err(Stop::Needs(Task::Print(source, normalizes).into())),
         };
-        let Content { format, references, metadata, .. } = sent;
+        let printed = match printed {
+            // Another registry can have wider limits, and has printed the text already.
+            Err(SchemaError::Limit(_)) if self.mode(subject) == IMPORT => {
+                let content = sent.with_metadata(metadata.clone());
+                return Ok(Candidate { content, source, validation: &Ok(()) });
+            }
+            printed => printed.as_ref().map_err(|error| Error::from(error.clone()))?,
+        };
+        if printed.text.is_empty() {
+            return Err(invalid("it is empty").into());
+        }
         let content =
             Content::new(*format, printed.text.clone(), references.clone(), metadata.clone());
         let content = Content { fingerprint: printed.fingerprint.into(), ..content };
         Ok(Candidate { content, source, validation: &printed.validation })
     }
 
-    /// Old registries hold Avro schemas with wrong defaults, which must be found and imported.
+    /// Old registries hold Avro schemas with wrong defaults, which must be found. An import only
+    /// needs the syntax.
     fn validate(
         &self,
         subject: &str,
         candidate: &Candidate<'_>,
         is_new: bool,
     ) -> Result<(), Error> {
-        let is_exempt = !is_new && candidate.content.format == Format::Avro;
-        if is_exempt || self.setting(subject, "validateNewSchemas") == false {
+        let is_checked = self.setting(subject, "validateNewSchemas") != false;
+        let is_exempt = match candidate.content.format {
+            Format::Avro => !is_new || !is_checked,
+            Format::Json => !is_checked,
+            Format::Protobuf => false,
+        };
+        if is_exempt || self.mode(subject) == IMPORT {
             return Ok(());
         }
         Ok(candidate.validation.clone()?)

@@ -19,7 +19,7 @@ impl Types {
             linker.declare_file(reference, false)?;
         }
         linker.declare_file(file, true)?;
-        let mut types = linker.finish()?;
+        let mut types = linker.finish();
         for method in file.services.iter().flat_map(|service| &service.methods) {
             for name in [&method.request.type_name, &method.response.type_name] {
                 if types.resolve(&file.package, name).is_none() {
@@ -39,7 +39,8 @@ pub fn builtin(source: &str) -> Result<Types> {
     let mut linker = Linker::default();
     linker.types.is_builtin = true;
     files.iter().try_for_each(|file| linker.declare_file(file, true))?;
-    let mut types = linker.finish()?;
+    let mut types = linker.finish();
+    types.validate()?;
     types.types.values_mut().for_each(|builtin| builtin.is_own = false);
     Ok(types)
 }
@@ -166,7 +167,7 @@ impl<'a> Linker<'a> {
         }
     }
 
-    fn finish(mut self) -> Result<Types> {
+    fn finish(mut self) -> Types {
         for (index, entry) in std::mem::take(&mut self.messages).into_iter().enumerate() {
             let Some((origin, message)) = entry else { continue };
             self.origin = origin;
@@ -174,23 +175,24 @@ impl<'a> Linker<'a> {
             for (field, oneof) in message.all_fields() {
                 let oneofs = &mut self.types.types[index].oneofs;
                 let oneof = oneof.map(|at| oneofs.insert_full(message.oneofs[at].name.clone()).0);
-                self.add(index, Field { oneof, ..self.field(&scope, field)? });
+                let field = self.field(&scope, field);
+                self.add(index, Field { oneof, ..field });
             }
         }
         for (origin, scope, extend) in std::mem::take(&mut self.extends) {
             self.origin = origin;
-            self.extend(&scope, extend)?;
+            self.extend(&scope, extend);
         }
-        Ok(self.types)
+        self.types
     }
 
-    fn extend(&mut self, scope: &str, extend: &Block) -> Result<()> {
+    fn extend(&mut self, scope: &str, extend: &Block) {
         let Some(Kind::Message(id)) = self.types.resolve(scope, &extend.name) else {
             self.note_flaw(unknown_type("an extension", &extend.name));
-            return Ok(());
+            return;
         };
         for field in &extend.fields {
-            let field = self.field(scope, field)?;
+            let field = self.field(scope, field);
             let name = full_name(scope, &field.name);
             // Custom options extend built-in messages, which stay as they are.
             if id.is_builtin == self.types.is_builtin {
@@ -200,10 +202,9 @@ impl<'a> Linker<'a> {
                 );
             }
         }
-        Ok(())
     }
 
-    fn field(&self, scope: &str, field: &ast::Field) -> Result<Field> {
+    fn field(&mut self, scope: &str, field: &ast::Field) -> Field {
         let implied = |name: &str| self.types.find(&full_name(scope, name));
         let mut name = field.name.clone();
         let mut label = field.label;
@@ -217,8 +218,8 @@ impl<'a> Linker<'a> {
             self.types.resolve(scope, &field.type_name)
         };
         // A registry holds maps of maps, though they have no encoding.
-        if kind.is_none() && self.origin.is_own && !field.type_name.starts_with("map<") {
-            bail!("{}", unknown_type(&full_name(scope, &name), &field.type_name));
+        if kind.is_none() && !field.type_name.starts_with("map<") {
+            self.note_flaw(unknown_type(&full_name(scope, &name), &field.type_name));
         }
         let kind = match kind.unwrap_or(Kind::Scalar(Scalar::Bytes)) {
             // Maps and their values always have a length.
@@ -236,7 +237,7 @@ impl<'a> Linker<'a> {
         let json_name =
             option(&field.options, "json_name").map_or_else(|| camel_case(&name), String::from);
         let is_packed = packs && kind.is_numeric();
-        Ok(Field { name, json_name, number: field.number, label, kind, oneof: None, is_packed })
+        Field { name, json_name, number: field.number, label, kind, oneof: None, is_packed }
     }
 
     /// Normalizing removes the entry message of a map, so nothing else may need it.
