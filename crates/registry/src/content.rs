@@ -1,4 +1,4 @@
-//! What an id stands for: a schema's text, references and metadata. `[P]`
+//! What an id stands for: a schema's text, references, metadata and rules. `[P]`
 
 use std::sync::{Arc, OnceLock};
 
@@ -29,6 +29,8 @@ pub struct Content {
     pub text: Arc<str>,
     pub references: Vec<Reference>,
     pub metadata: Option<Metadata>,
+    /// Only clients apply these rules. They come from another registry's record or from an import.
+    pub rule_set: Option<Arc<RuleSet>>,
     pub guid: Uuid,
     /// Equal for texts that count as one schema; `None` if the text does not parse. Set on demand.
     pub fingerprint: OnceLock<Option<Uuid>>,
@@ -40,6 +42,7 @@ impl Content {
         text: Arc<str>,
         references: Vec<Reference>,
         metadata: Option<Metadata>,
+        rule_set: Option<Arc<RuleSet>>,
     ) -> Self {
         let mut hash = Md5::new_with_prefix(text.as_bytes());
         for reference in &references {
@@ -52,12 +55,16 @@ impl Content {
             let parts = [TAGS, PROPERTIES, SENSITIVE].into_iter().filter_map(|it| parts.get(it));
             parts.for_each(|part| hash_texts(&mut hash, part));
         }
+        if let Some(rule_set) = &rule_set {
+            rule_set.hash(&mut hash);
+        }
         let guid = Uuid::from_bytes(hash.finalize().into());
-        Self { format, text, references, metadata, guid, fingerprint: OnceLock::new() }
+        Self { format, text, references, metadata, rule_set, guid, fingerprint: OnceLock::new() }
     }
 
     pub fn with_metadata(&self, metadata: Option<Metadata>) -> Self {
-        let new = Self::new(self.format, self.text.clone(), self.references.clone(), metadata);
+        let Self { format, text, references, rule_set, .. } = self;
+        let new = Self::new(*format, text.clone(), references.clone(), metadata, rule_set.clone());
         Self { fingerprint: self.fingerprint.clone(), ..new }
     }
 
@@ -70,7 +77,8 @@ impl Content {
         let references =
             self.references.iter().map(|it| 150 + it.name.len() + 2 * it.subject.len());
         let metadata = self.metadata.as_ref().map_or(0, |it| size_of_fields(&it.0));
-        self.text.len() + references.sum::<usize>() + metadata
+        let rules = self.rule_set.as_ref().map_or(0, |it| size_of_fields(&it.0));
+        self.text.len() + references.sum::<usize>() + metadata + rules
     }
 }
 
@@ -79,6 +87,7 @@ impl PartialEq for Content {
     fn eq(&self, other: &Self) -> bool {
         (self.guid, self.format, &self.text, &self.references, &self.metadata)
             == (other.guid, other.format, &other.text, &other.references, &other.metadata)
+            && self.rule_set == other.rule_set
     }
 }
 
@@ -176,6 +185,39 @@ impl Metadata {
             self.0.insert(name, part);
         }
         self
+    }
+}
+
+/// A `ruleSet` as it was given.
+#[derive(Debug, PartialEq, Eq, Serialize)]
+pub struct RuleSet(pub Map<String, Value>);
+
+impl RuleSet {
+    pub fn from_json(json: &Value) -> Option<Arc<Self>> {
+        Some(Arc::new(Self(json.as_object()?.clone())))
+    }
+
+    pub fn rules(&self) -> impl Iterator<Item = &Value> {
+        let lists = ["migrationRules", "domainRules", "encodingRules"].into_iter();
+        lists.filter_map(|name| self.0.get(name)?.as_array()).flatten()
+    }
+
+    /// Its part of the GUID, which records can have in a header.
+    fn hash(&self, hash: &mut Md5) {
+        hash.update([1]);
+        for rule in self.rules() {
+            for name in "name doc kind mode type tags params expr onSuccess onFailure".split(' ') {
+                match (name, &rule[name]) {
+                    ("kind", Value::Null) => hash.update("TRANSFORM"),
+                    ("mode", Value::Null) => hash.update("WRITEREAD"),
+                    (_, value) => hash_texts(hash, sorted_texts(value).as_ref().unwrap_or(value)),
+                }
+            }
+            if rule["disabled"] == true {
+                hash.update([1]);
+            }
+        }
+        self.0.get("enableAt").into_iter().for_each(|value| hash_texts(hash, value));
     }
 }
 

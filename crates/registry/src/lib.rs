@@ -110,14 +110,17 @@ impl Registry {
                     turn = None;
                     results = run_task(*task, results, &|| self.store.now() > deadline)?;
                 }
-                Ok(Decision { records, response }) if !records.is_empty() => match &mut turn {
-                    None => turn = Some(self.store.take_turn(deadline)?),
-                    Some(turn) => {
-                        if turn.append(end, &records)? {
-                            return Ok(response);
+                Ok(Decision { records, response, warning }) if !records.is_empty() => {
+                    match &mut turn {
+                        None => turn = Some(self.store.take_turn(deadline)?),
+                        Some(turn) => {
+                            if turn.append(end, &records)? {
+                                warning.inspect(|warning| tracing::warn!("{warning}"));
+                                return Ok(response);
+                            }
                         }
                     }
-                },
+                }
                 Ok(decision) if is_current || request.only_reads() => return Ok(decision.response),
                 Err(Stop::Refused(error)) if is_current || !error.code.depends_on_state() => {
                     return Err(error);

@@ -8,7 +8,7 @@ use ottla_schemas::Format;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
-use crate::content::{Content, Metadata, Reference};
+use crate::content::{Content, Metadata, Reference, RuleSet};
 
 /// With a context, the subject of the NOOP that keeps its highest id.
 const HIGHEST_ID: &str = "__ottla_highest_id";
@@ -71,6 +71,8 @@ struct SchemaValue {
     references: Option<Vec<Reference>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     metadata: Option<Value>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    rule_set: Option<Value>,
     schema: String,
     deleted: Option<bool>,
 }
@@ -112,6 +114,7 @@ impl Record {
                     schema_type: Some(content.format.name().to_owned()),
                     references: Some(content.references.clone()).filter(|it| !it.is_empty()),
                     metadata: content.metadata.clone().map(Metadata::into_json),
+                    rule_set: content.rule_set.as_ref().map(|it| it.0.clone().into()),
                     schema: content.text.to_string(),
                     deleted: Some(*is_deleted),
                 }));
@@ -183,6 +186,7 @@ fn decode_entry(bytes: &[u8]) -> Option<Entry> {
         value.schema.into(),
         value.references.unwrap_or_default(),
         value.metadata.as_ref().and_then(Metadata::from_json),
+        value.rule_set.as_ref().and_then(RuleSet::from_json),
     );
     Some(Entry {
         id: value.id,

@@ -1,6 +1,7 @@
 //! The rules on a log in memory, and the records.
 
 use bytes::Bytes;
+use md5::Digest as _;
 use ottla_system::sys::random::Random;
 use ottla_system::testing::fuzz::{each_seed, fuzz, pick};
 use ottla_types::SortedMap;
@@ -54,7 +55,7 @@ impl Node {
     }
 
     fn decide(&self, line: &str, body: Bytes) -> Decision {
-        let refused = |response| Decision { records: Vec::new(), response };
+        let refused = |response| Decision::without_records(response);
         let (method, target) = line.split_once(' ').unwrap_or((line, ""));
         let request = match Request::new(method, target, body) {
             Ok(request) => request,
@@ -80,7 +81,7 @@ impl Node {
 
     /// The body of the response, or only the code of an error.
     fn send(&mut self, line: &str, body: &Value) -> Value {
-        let Decision { records, response } = self.decide(line, body.to_string().into());
+        let Decision { records, response, .. } = self.decide(line, body.to_string().into());
         records.into_iter().for_each(|record| self.append(record));
         let body: Value = serde_json::from_slice(&response.body).unwrap_or_default();
         body.get("error_code").unwrap_or(&body).clone()
@@ -479,4 +480,36 @@ fn an_import_takes_what_has_the_syntax_of_its_format() {
         let body = json!({ "schemaType": format, "schema": text, "id": 20 });
         assert_eq!(node.register("a", &body), 42201, "{text}");
     }
+}
+
+#[test]
+fn rules_that_were_loaded_or_imported_are_kept() {
+    let rule = json!({ "name": "r", "type": "T", "tags": ["b", "a"], "params": { "k": "v" } });
+    let mut body = json!({ "schema": "\"int\"", "ruleSet": { "domainRules": [rule] } });
+    let mut node = Node::of([stored("loaded", 1, body.clone())]);
+    assert_eq!(node.register("loaded", &avro("int")), 1);
+    for (subject, body, warns) in
+        [("loaded", &avro("long"), true), ("b", &body, true), ("b", &avro("long"), false)]
+    {
+        let decision =
+            node.decide(&format!("POST /subjects/{subject}/versions"), body.to_string().into());
+        assert_eq!(decision.warning.is_some(), warns, "{subject} {body}");
+    }
+    node.call("DELETE /subjects/loaded/versions/1");
+    node.send("PUT /mode/imported", &json!({ "mode": "IMPORT" }));
+    assert_eq!(node.register("plain", &body), 2);
+    body["id"] = 7.into();
+    assert_eq!(node.register("imported", &body), 7);
+    let mut node = node.compacted();
+    let guid =
+        uuid::Uuid::from_bytes(md5::Md5::digest("\"int\"\u{1}rTRANSFORMWRITEREADTabkv").into());
+    for id in [1, 7] {
+        let found = node.call(&format!("GET /schemas/ids/{id}"));
+        assert_eq!(
+            (&found["ruleSet"], &found["guid"]),
+            (&body["ruleSet"], &json!(guid.to_string()))
+        );
+    }
+    assert_eq!(node.call("GET /schemas/ids/2")["ruleSet"], Value::Null);
+    assert_eq!(node.call("GET /schemas?ruleType=T").as_array().unwrap().len(), 1);
 }

@@ -70,7 +70,7 @@ impl Call<'_> {
         let record =
             self.state.contexts.contains(&context).then_some(Record::Context(context, false));
         let response = Response { status: 204, body: Vec::new() };
-        Ok(Decision { records: Vec::from_iter(record), response })
+        Ok(Decision { records: Vec::from_iter(record), response, warning: None })
     }
 
     /// The settings of a subject go with its last version.

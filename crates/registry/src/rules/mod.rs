@@ -37,6 +37,14 @@ impl Default for Defaults {
 pub struct Decision {
     pub records: Vec<Record>,
     pub response: Response,
+    /// For the log, once the records are committed.
+    pub warning: Option<String>,
+}
+
+impl Decision {
+    pub fn without_records(response: Response) -> Self {
+        Self { records: Vec::new(), response, warning: None }
+    }
 }
 
 /// Why there is no decision.
@@ -60,7 +68,7 @@ fn respond(body: &impl Serialize) -> Decided {
 }
 
 fn commit(records: Vec<Record>, body: &impl Serialize) -> Decided {
-    Ok(Decision { records, response: Response { status: 200, body: to_json(body) } })
+    Ok(Decision { records, response: Response { status: 200, body: to_json(body) }, warning: None })
 }
 
 /// A request with all that its decision depends on.

@@ -8,7 +8,7 @@ use serde_json::json;
 use uuid::Uuid;
 
 use super::{Call, Decided, Decision, Stop, no_route, no_schema, respond};
-use crate::content::{Content, Metadata, Reference};
+use crate::content::{Content, Metadata, Reference, RuleSet};
 use crate::error::{Code, Error};
 use crate::request::Response;
 use crate::state::Version;
@@ -34,6 +34,8 @@ pub struct Description<'v> {
     pub references: Cow<'v, [Reference]>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub metadata: Option<&'v Metadata>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub rule_set: Option<&'v RuleSet>,
     pub schema: &'v str,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub max_id: Option<i32>,
@@ -54,6 +56,7 @@ impl<'v> Description<'v> {
             schema_type: content.format.name(),
             references: Cow::Borrowed(&content.references),
             metadata: content.metadata.as_ref(),
+            rule_set: content.rule_set.as_deref(),
             schema: &content.text,
             max_id: None,
             ts: Some(version.timestamp),
@@ -80,9 +83,10 @@ impl<'a> Call<'a> {
                 reference.subject = qualify(version.context(), &reference.subject);
             }
             // As in Confluent's response, the GUID is that of the content as it is shown.
-            let Content { format, text, metadata, .. } = &*version.content;
+            let Content { format, text, metadata, rule_set, .. } = &*version.content;
             let references = description.references.to_vec();
-            let shown = Content::new(*format, text.clone(), references, metadata.clone());
+            let shown =
+                Content::new(*format, text.clone(), references, metadata.clone(), rule_set.clone());
             description.guid = shown.guid.to_string();
         }
         Ok(description)
@@ -90,7 +94,7 @@ impl<'a> Call<'a> {
 
     fn bare_text(&self, version: &Version) -> Decided {
         let body = self.describe(version)?.schema.into();
-        Ok(Decision { records: Vec::new(), response: Response { status: 200, body } })
+        Ok(Decision::without_records(Response { status: 200, body }))
     }
 
     fn is_listed(&self, is_deleted: bool) -> bool {
@@ -119,10 +123,15 @@ impl<'a> Call<'a> {
 
     pub(super) fn list_schemas(&self) -> Decided {
         let is_latest_only = self.request.flag("latestOnly");
-        let versions = self.request.page(self.selected("").flat_map(|(_, versions)| {
+        let versions = self.selected("").flat_map(|(_, versions)| {
             let listed = versions.iter().filter(|it| self.is_listed(it.is_deleted));
             let earlier = if is_latest_only { listed.clone().count().saturating_sub(1) } else { 0 };
             listed.skip(earlier)
+        });
+        let rule_type = self.request.parameter("ruleType").filter(|it| !it.is_empty());
+        let versions = self.request.page(versions.filter(|version| {
+            let mut rules = version.content.rule_set.iter().flat_map(|it| it.rules());
+            rule_type.is_none_or(|wanted| rules.any(|rule| rule["type"] == wanted))
         }))?;
         if versions.iter().map(|it| it.content.size()).sum::<usize>() > MAX_LIST_BYTES {
             let reason = "These schemas exceed 64 MiB. Ask for them with offset and limit";

@@ -8,8 +8,8 @@ use serde_json::{Value, json};
 
 use super::reading::Description;
 use super::settings::IMPORT;
-use super::{Call, Decided, Stop, commit, no_schema, no_version, parse_version, respond};
-use crate::content::{Content, Metadata, Reference, VERSION_PROPERTY};
+use super::{Call, Decided, Decision, Stop, commit, no_schema, no_version, parse_version, respond};
+use crate::content::{Content, Metadata, Reference, RuleSet, VERSION_PROPERTY};
 use crate::error::{Code, Error};
 use crate::record::{Entry, Record};
 use crate::request::{Fields, Right};
@@ -30,6 +30,7 @@ struct Submission {
     text: Option<Arc<str>>,
     references: Vec<Reference>,
     metadata: Option<Metadata>,
+    rule_set: Option<Arc<RuleSet>>,
     id: Option<i32>,
     /// -1 asks for the next one.
     version: Option<i32>,
@@ -60,6 +61,7 @@ impl Submission {
         Ok(Self {
             text: fields.text("schema")?.filter(|it| !it.trim().is_empty()).map(Arc::from),
             metadata: fields.metadata("metadata")?,
+            rule_set: fields.get("ruleSet", RuleSet::from_json)?,
             id: fields.number("id")?.filter(|id| *id >= 0),
             version: fields.number("version")?.filter(|version| *version != 0),
             references: references.iter().map(reference).collect::<Result<_, _>>()?,
@@ -160,6 +162,9 @@ impl<'a> Call<'a> {
             submission.references.clone_from(&latest.content.references);
         }
         let is_import = self.mode(subject) == IMPORT;
+        let mut rule_sets =
+            submission.rule_set.iter().chain(latest.and_then(|it| it.content.rule_set.as_ref()));
+        let drops_rules = !is_import && rule_sets.any(|it| it.rules().next().is_some());
         let sent = self.content(subject, submission, is_import)?;
         let versions = self.state.versions(subject).iter().rev().filter(|it| {
             let is_latest = latest.is_some_and(|latest| latest.number == it.number);
@@ -194,7 +199,13 @@ impl<'a> Call<'a> {
         let version = Version { subject: subject.into(), number, timestamp: 0, entry };
         let body =
             Description { subject: None, ts: None, deleted: None, ..self.describe(&version)? };
-        commit(self.records_for(&version)?, &body)
+        let warning = drops_rules.then(|| {
+            format!(
+                "Version {number} of subject '{subject}' lacks the ruleSet of its request or of the \
+                 version before: only the mode IMPORT stores rules"
+            )
+        });
+        Ok(Decision { warning, ..commit(self.records_for(&version)?, &body)? })
     }
 
     fn next_number(&self, subject: &str) -> Result<i32, Error> {
@@ -287,19 +298,21 @@ impl<'a> Call<'a> {
         sent: Submission,
         with_deleted: bool,
     ) -> Result<Content, Error> {
-        let Submission { format, text, mut references, metadata, .. } = sent;
+        let Submission { format, text, mut references, metadata, rule_set, .. } = sent;
         self.pin(context_of(subject), &mut references, with_deleted)?;
         if self.normalizes(subject) {
             references.order();
             references.dedup();
         }
-        Ok(Content::new(format, text.ok_or_else(|| invalid("it is empty"))?, references, metadata))
+        let text = text.ok_or_else(|| invalid("it is empty"))?;
+        let rule_set = rule_set.filter(|_| self.mode(subject) == IMPORT);
+        Ok(Content::new(format, text, references, metadata, rule_set))
     }
 
     fn candidate(&self, subject: &str, sent: &Content) -> Result<Candidate<'a>, Stop> {
         let source = self.source(context_of(subject), sent)?;
         let normalizes = self.normalizes(subject);
-        let Content { format, references, metadata, .. } = sent;
+        let Content { format, references, metadata, rule_set, .. } = sent;
         let printed = match &self.results.printed {
             Some((done, normalized, printed)) if *done == source && *normalized == normalizes => {
                 printed
@@ -317,8 +330,13 @@ impl<'a> Call<'a> {
         if printed.text.is_empty() {
             return Err(invalid("it is empty").into());
         }
-        let content =
-            Content::new(*format, printed.text.clone(), references.clone(), metadata.clone());
+        let content = Content::new(
+            *format,
+            printed.text.clone(),
+            references.clone(),
+            metadata.clone(),
+            rule_set.clone(),
+        );
         let content = Content { fingerprint: printed.fingerprint.into(), ..content };
         Ok(Candidate { content, source, validation: &printed.validation })
     }
@@ -377,6 +395,7 @@ impl<'a> Call<'a> {
             it.content.format == sent.format
                 && (may_be_resolved || sent.references == it.content.references)
                 && number.is_none_or(|number| number == it.number.to_string())
+                && (sent.rule_set.is_none() || sent.rule_set == it.content.rule_set)
                 && metadata.contains(&unnumbered(&it.content))
         }));
         let mut missing = Vec::new();
