@@ -4,6 +4,8 @@
 //! with the same shape, a keyword with the same keyword. That refuses some harmless changes, such as a
 //! `const` that becomes an `enum`, and overlooks changes of `patternProperties`.
 
+use std::mem::discriminant;
+
 use super::matching::first_unmatched;
 use super::patterns::Patterns;
 use super::{ArrayShape, Bound, Combinator, Node, NodeId, ObjectShape, ROOT, Shape, readable};
@@ -72,6 +74,9 @@ impl Rules for Graphs<'_> {
                 return this.require("", target(ours, reader_id), target(theirs, writer_id));
             }
             (Shape::Empty | Shape::True, _) | (_, Shape::False) => return Ok(()),
+            (a, b) if reader.is_bytes && writer.is_bytes && discriminant(a) != discriminant(b) => {
+                return Ok(());
+            }
             (Shape::Combined(a, ours), Shape::Combined(b, theirs)) => {
                 this.combined(*a, ours, *b, theirs)
             }
@@ -359,6 +364,7 @@ impl<'a> Comparison<'_, Graphs<'a>> {
             reader.rest,
             writer.rest,
         )?;
+        self.keyword("additionalItems", reader.unused_rest, writer.unused_rest)?;
         self.bounds(&reader.bounds, &writer.bounds);
         if reader.is_unique && !writer.is_unique {
             refuse!(self, "only the reader has uniqueItems");
@@ -410,9 +416,8 @@ impl<'a> Comparison<'_, Graphs<'a>> {
     fn object_keywords(&mut self, reader: &ObjectShape, writer: &ObjectShape) -> Result<()> {
         for name in &reader.required {
             self.budget.spend_on(name)?;
-            let has_default =
-                reader.properties.get(name).is_some_and(|id| self.rules.reader[*id].has_default);
-            if !has_default && !writer.required.contains(name) {
+            let listed = reader.properties.get(name).map(|id| &self.rules.reader[*id]);
+            if listed.is_some_and(|it| !it.has_default) && !writer.required.contains(name) {
                 refuse!(self, "only the reader requires \"{name}\", which has no default");
             }
         }

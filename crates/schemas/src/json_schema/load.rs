@@ -165,7 +165,8 @@ impl<'a> Loader<'a> {
             _ => self.combine(Combinator::All, parts)?,
         };
         let has_default = place.get("default").is_some();
-        Ok(Node { has_default, unevaluated_properties, unevaluated_items, ..node })
+        let is_bytes = place.get("connect.type").and_then(Value::as_str) == Some("bytes");
+        Ok(Node { has_default, is_bytes, unevaluated_properties, unevaluated_items, ..node })
     }
 
     fn canonical(&mut self, value: &Value) -> Result<String> {
@@ -260,6 +261,7 @@ impl<'a> Loader<'a> {
             contains_bounds.push(Bound { keyword: "minContains", limit, is_exclusive: false });
         }
         Ok(ArrayShape {
+            unused_rest: additional.filter(|_| tuple.is_none() && place.draft <= Draft::V7),
             tuple: tuple.unwrap_or_default(),
             rest,
             bounds: counts(place, ["minItems", "maxItems"])?,

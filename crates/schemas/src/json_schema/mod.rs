@@ -37,6 +37,8 @@ struct Node {
     /// `type` was given. Otherwise the keywords for strings, say, let all other values pass.
     is_typed: bool,
     has_default: bool,
+    /// Kafka Connect marks it as bytes. Its converter has written decimals with several types.
+    is_bytes: bool,
     /// An earlier subschema of the same combinator is equal to it.
     is_repeated: bool,
     unevaluated_properties: Option<NodeId>,
@@ -88,6 +90,8 @@ struct ArrayShape {
     tuple: Vec<NodeId>,
     /// For the items after the tuple.
     rest: Option<NodeId>,
+    /// `additionalItems` without a tuple. It restricts nothing, but Confluent's registry compares it.
+    unused_rest: Option<NodeId>,
     bounds: Vec<Bound>,
     is_unique: bool,
     contains: Option<NodeId>,

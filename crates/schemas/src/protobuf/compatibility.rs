@@ -2,7 +2,7 @@
 //!
 //! Messages and oneofs are matched by name, fields by number. A field that enters or leaves a oneof
 //! counts as removed and added, so its type is not compared. Enums are just numbers; options,
-//! extensions and services play no part.
+//! extensions and services play no part, nor does the package of a message that a field uses.
 
 use indexmap::IndexSet;
 
@@ -29,15 +29,16 @@ pub fn compare(reader: &Schema, writer: &Schema, budget: &mut Budget) -> Result<
     for written in writer.types.all() {
         budget.spend(1)?;
         if written.is_own && !written.is_enum && !written.is_map_entry {
-            comparison.messages.insert(&written.name);
+            comparison.messages.insert((&written.name, &written.name));
         }
     }
     let mut next = 0;
-    while let Some(&name) = comparison.messages.get_index(next) {
+    while let Some(&(read_name, name)) = comparison.messages.get_index(next) {
         next += 1;
         let Some(written) = writer.types.message(name) else { continue };
         // A record names its message by an index into the schema's own file.
-        match reader.types.message(name).filter(|read| read.is_own || !written.is_own) {
+        let is_indexed = written.is_own && read_name == name;
+        match reader.types.message(read_name).filter(|read| read.is_own || !is_indexed) {
             Some(read) => {
                 budget.spend(1 + 2 * (read.fields.len() + written.fields.len()))?;
                 comparison.fields(read, written);
@@ -53,7 +54,8 @@ struct Comparison<'a> {
     reader: &'a Types,
     writer: &'a Types,
     /// What is to be compared: the writer's own messages, then those that fields lead to.
-    messages: IndexSet<&'a str>,
+    /// Each has the reader's name first.
+    messages: IndexSet<(&'a str, &'a str)>,
     reasons: Vec<String>,
 }
 
@@ -143,11 +145,12 @@ impl Comparison<'_> {
         match (encoding(read), encoding(written)) {
             (Some(read), Some(written)) => (read != written).then_some("FIELD_SCALAR_KIND_CHANGED"),
             (None, None) if read.wire_type() == written.wire_type() => {
-                let name = self.writer.name(written);
-                if name != self.reader.name(read) {
+                let read = self.reader.message(self.reader.name(read))?;
+                let written = self.writer.message(self.writer.name(written))?;
+                if read.local_name() != written.local_name() {
                     return Some("FIELD_NAMED_TYPE_CHANGED");
                 }
-                self.messages.insert(name);
+                self.messages.insert((&read.name, &written.name));
                 None
             }
             _ => Some("FIELD_KIND_CHANGED"),

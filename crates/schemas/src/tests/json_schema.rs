@@ -41,7 +41,8 @@ fn wider_schemas_read_narrower_ones() {
         {'type':'object','properties':{'a':{'type':'null'}}} | {'type':'object'} | restricts 'a'
         {'additionalProperties':false} | {'properties':{'a':{}},'additionalProperties':false} | lacks 'a'
         {'properties':{'xa':{'type':'integer'}}} | {'patternProperties':{'^x':{'type':'number'}}} | /xa:
-        {'required':['a']} | {'required':[]} | requires 'a'
+        {'properties':{'a':{}},'required':['a']} | {'properties':{'a':{}}} | requires 'a'
+        {'additionalItems':false} | {'additionalItems':true} | forbids additionalItems
         {'dependencies':{'a':['b','c']}} | {V2020,'dependentRequired':{'a':['b']}} | 'c' together with 'a'
         {'dependencies':{'a':{'maxProperties':1}}} | {'dependencies':{'a':{'maxProperties':2}}} | maxProperties
         {'propertyNames':{'maxLength':1}} | {'propertyNames':{'maxLength':2}} | /propertyNames:
@@ -109,5 +110,15 @@ fn the_lenient_policy_overlooks_only_unlisted_properties() {
         assert_ne!(reasons(&reader, &writer), "", "{new}");
         let found = reader.incompatibilities(&writer, Policy::Lenient, &mut Budget::default());
         assert_eq!(found.unwrap().is_empty().to_string(), is_accepted, "{new}");
+    }
+}
+
+#[test]
+fn some_changes_pass_as_in_confluents_registry() {
+    let table = "
+        {'type':'object'} | {'required':['unlisted']}
+        {'type':'string','connect.type':'bytes'} | {'type':'number','connect.type':'bytes'}";
+    for [old, new] in rows(table) {
+        assert_eq!(reasons(&valid(Json, new), &valid(Json, old)), "", "{new}");
     }
 }

@@ -20,7 +20,8 @@ const JSON_SCHEMA: &str = "{} false {'type':'integer','minimum':%} {'type':'numb
     {'type':['string','null'],'maxLength':%} {'enum':[%,%]} {'const':%} {'not':@} {'anyOf':[@,@]}
     {'allOf':[@,@]} {'if':@,'then':@,'else':@} {'type':'array','items':@} {'type':'array','contains':@}
     {'type':'array','items':[@],'additionalItems':@} {'type':'array','items':{'$ref':'#'}}
-    {'type':'object','properties':{'p%':@},'additionalProperties':@} {'type':'object','required':['p%']}";
+    {'type':'object','properties':{'p%':@},'additionalProperties':@}
+    {'type':'object','properties':{'p0':{},'p1':{},'p2':{}},'required':['p%']}";
 const VALUE: &str = r"null true % -%.%e% 'é\n' '\ud83d\ude0%' [] {} [@] [@,@] {'p%':@,'p%':@}";
 
 fn generate(rng: &mut StdRng, grammar: &str, depth: usize) -> String {

@@ -69,3 +69,17 @@ fn referenced_messages_are_compared_where_they_are_used() {
         ]
     );
 }
+
+#[test]
+fn a_used_message_can_move_to_another_package() {
+    let with = |package: &str, name: &str, size: &str| {
+        let part =
+            format!("package {package}; message {name} {{ {name} next = 1; {size} n = 2; }}");
+        register(&proto3(&format!("message M {{ {package}.{name} a = 1; }}")), &[&proto3(&part)])
+            .unwrap()
+    };
+    let old = with("v1", "Part", "int32");
+    assert_eq!(rules(&with("shop.v2", "Part", "int64"), &old), "");
+    assert_eq!(rules(&with("v2", "Part", "string"), &old), "FIELD_SCALAR_KIND_CHANGED");
+    assert_eq!(rules(&with("v1", "Piece", "int32"), &old), "FIELD_NAMED_TYPE_CHANGED");
+}

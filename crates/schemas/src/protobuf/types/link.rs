@@ -75,6 +75,7 @@ fn is_delimited(options: &[Setting]) -> Option<bool> {
 struct Origin {
     is_own: bool,
     is_proto3: bool,
+    local_start: usize,
     /// Its fields encode messages as groups, unless they say otherwise.
     is_delimited: bool,
 }
@@ -92,7 +93,8 @@ struct Linker<'a> {
 impl<'a> Linker<'a> {
     fn declare_file(&mut self, file: &'a File, is_own: bool) -> Result<()> {
         let is_delimited = is_delimited(&file.options).unwrap_or(false);
-        self.origin = Origin { is_own, is_proto3: file.is_proto3(), is_delimited };
+        let local_start = full_name(&file.package, "").len();
+        self.origin = Origin { is_own, is_proto3: file.is_proto3(), local_start, is_delimited };
         checked_name("", &file.package)?;
         if file.package.starts_with('.') {
             bail!("the package {} begins with a dot", file.package);
@@ -147,6 +149,7 @@ impl<'a> Linker<'a> {
     fn declare(&mut self, name: String, message: Option<Cow<'a, Message>>) -> &mut Type {
         let declared = Type {
             name: name.clone(),
+            local_start: self.origin.local_start,
             is_enum: message.is_none(),
             is_map_entry: message.as_deref().is_some_and(Message::is_map_entry),
             is_own: self.origin.is_own,

@@ -36,6 +36,8 @@ pub struct TypeId {
 #[derive(Debug, Default)]
 pub struct Type {
     pub name: String,
+    /// Where the part of the name after the package begins.
+    local_start: usize,
     pub is_enum: bool,
     pub is_map_entry: bool,
     /// Defined by the schema itself, not by a reference.
@@ -51,6 +53,10 @@ pub struct Type {
 }
 
 impl Type {
+    pub fn local_name(&self) -> &str {
+        &self.name[self.local_start..]
+    }
+
     pub fn field_named(&self, name: &str) -> Option<&Field> {
         self.fields.get(self.numbers.get(name)?)
     }
