@@ -513,3 +513,53 @@ fn rules_that_were_loaded_or_imported_are_kept() {
     assert_eq!(node.call("GET /schemas/ids/2")["ruleSet"], Value::Null);
     assert_eq!(node.call("GET /schemas?ruleType=T").as_array().unwrap().len(), 1);
 }
+
+#[test]
+fn references_within_a_subject_do_not_prevent_its_deletion() {
+    let mut node = Node::default();
+    node.send("PUT /config", &json!({ "compatibility": "NONE" }));
+    node.register("a", &link(1, None));
+    node.register("a", &link(2, Some("a")));
+    assert_eq!(node.call("DELETE /subjects/a/versions/1"), 42206);
+    assert_eq!(node.call("DELETE /subjects/a"), json!([1, 2]));
+    assert_eq!(node.call("GET /subjects/a/versions/1/referencedby"), json!([]));
+    assert_eq!(node.call("GET /subjects/a/versions/1/referencedby?deleted=true"), json!([2]));
+    assert_eq!(node.call("DELETE /subjects/a?permanent=true"), json!([1, 2]));
+}
+
+#[test]
+fn null_removes_a_setting_or_a_mode() {
+    let mut node = Node::default();
+    node.send("PUT /config", &json!({ "compatibility": "NONE", "alias": "a", "normalize": true }));
+    let left = node.send("PUT /config", &json!({ "compatibility": null, "alias": null }));
+    assert_eq!(left, json!({ "normalize": true }));
+    for scope in ["", ":.c:a"] {
+        node.send(&format!("PUT /mode/{scope}"), &json!({ "mode": "READONLY" }));
+    }
+    assert_eq!(node.send("PUT /mode", &json!({ "mode": null })), json!({ "mode": null }));
+    assert_eq!(node.call("DELETE /mode/:.c:?recursive=true"), json!({}));
+    assert!(node.state.modes.is_empty());
+}
+
+#[test]
+fn a_version_that_is_asked_for_must_be_the_next() {
+    let mut node = Node::default();
+    let body = json!({ "schema": "\"int\"", "version": 1 });
+    assert_eq!([(); 2].map(|()| node.register("a", &body)), [1, 42201]);
+}
+
+#[test]
+fn a_list_of_schemas_can_follow_aliases() {
+    let mut node = Node::default();
+    node.register("a", &avro("int"));
+    node.register("b", &avro("int"));
+    for alias in ["x1", "x2", "y"] {
+        node.send(&format!("PUT /config/{alias}"), &json!({ "alias": "b" }));
+    }
+    assert_eq!(node.call("GET /schemas?subjectPrefix=x"), json!([]));
+    let line = "GET /schemas?subjectPrefix=x&aliases=true";
+    let found = node.call(line);
+    assert_eq!((&found[0]["aliases"], &found[1]), (&json!(["x1", "x2"]), &Value::Null));
+    node.hidden = Some("b");
+    assert_eq!(node.call(line), json!([]));
+}

@@ -22,7 +22,8 @@ impl Call<'_> {
         }
         self.require_writable(subject)?;
         for version in &versions {
-            self.require_unreferenced(version, is_permanent)?;
+            let counts = |it: &Version| *it.subject != *subject && (is_permanent || !it.is_deleted);
+            self.require_unreferenced(version, counts)?;
             if is_permanent && !version.is_deleted {
                 return refuse(Code::SubjectNotDeleted, NOT_DELETED);
             }
@@ -49,7 +50,7 @@ impl Call<'_> {
             return refuse(Code::VersionDeleted, DELETED);
         }
         self.require_writable(subject)?;
-        self.require_unreferenced(version, is_permanent)?;
+        self.require_unreferenced(version, |it| is_permanent || !it.is_deleted)?;
         let records = match (is_permanent, version.is_deleted) {
             (true, false) => return refuse(Code::VersionNotDeleted, NOT_DELETED),
             (true, true) => self.removal(subject, &[version]),
@@ -85,18 +86,19 @@ impl Call<'_> {
         records
     }
 
+    /// The newest comes first, since it can refer to earlier ones.
     pub(super) fn tombstones(&self, scope: &str, versions: &[&Version]) -> Vec<Record> {
         let highest =
             self.state.keep_highest_id(context_of(scope)).filter(|_| !versions.is_empty());
-        highest.into_iter().chain(versions.iter().map(|it| it.record(None))).collect()
+        highest.into_iter().chain(versions.iter().rev().map(|it| it.record(None))).collect()
     }
 
     pub(super) fn require_unreferenced(
         &self,
         version: &Version,
-        by_deleted: bool,
+        counts: impl Fn(&Version) -> bool,
     ) -> Result<(), Error> {
-        match self.state.referrers(version).find(|it| by_deleted || !it.is_deleted) {
+        match self.state.referrers(version).find(|it| counts(it)) {
             None => Ok(()),
             Some(referrer) => Err(Code::Referenced.because(format!(
                 "Schema {} refers to version {} of subject '{}'",

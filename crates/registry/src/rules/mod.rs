@@ -122,6 +122,7 @@ impl<'a> Call<'a> {
                     "schema-registry-cluster": "schema-registry",
                 }}}))
             }
+            ("GET", ["v1", "metadata", "deployment"]) => respond(&json!({ "attributes": [] })),
             ("GET", ["v1", "metadata", "version"]) => {
                 respond(&json!({ "version": env!("CARGO_PKG_VERSION"), "commitId": "ottla" }))
             }
@@ -164,11 +165,13 @@ impl<'a> Call<'a> {
     /// The same, or the subject for which it is an alias.
     fn subject(&self, name: &str) -> String {
         let scope = self.scope(name);
-        let alias = self.state.configs.get(&scope).and_then(|it| it.get("alias")?.as_str());
-        match alias.filter(|alias| !alias.is_empty() && !subject::is_context(&scope)) {
-            Some(alias) => subject::qualify(subject::context_of(&scope), alias),
-            None => scope,
-        }
+        self.alias_target(&scope).unwrap_or(scope)
+    }
+
+    fn alias_target(&self, scope: &str) -> Option<String> {
+        let alias = self.state.configs.get(scope)?.get("alias")?.as_str()?;
+        (!alias.is_empty() && !subject::is_context(scope))
+            .then(|| subject::qualify(subject::context_of(scope), alias))
     }
 
     /// The subjects with the same name in other contexts, where a search for a name of the default

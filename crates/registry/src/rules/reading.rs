@@ -43,6 +43,8 @@ pub struct Description<'v> {
     pub ts: Option<i64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub deleted: Option<bool>,
+    #[serde(skip_serializing_if = "<[_]>::is_empty")]
+    pub aliases: &'v [&'v str],
 }
 
 impl<'v> Description<'v> {
@@ -61,6 +63,7 @@ impl<'v> Description<'v> {
             max_id: None,
             ts: Some(version.timestamp),
             deleted: Some(version.is_deleted),
+            aliases: &[],
         }
     }
 }
@@ -104,26 +107,40 @@ impl<'a> Call<'a> {
         }
     }
 
-    /// The subjects that fit `subjectPrefix`, with their versions.
-    fn selected(&self, default: &str) -> impl Iterator<Item = (&'a str, &'a Vec<Version>)> {
+    /// Whether a name fits `subjectPrefix`.
+    fn selection(&self, default: &str) -> impl Fn(&str) -> bool {
         let prefix = self.request.parameter("subjectPrefix").unwrap_or(default);
         let prefix = match self.request.context {
             Some(_) => self.scope(prefix.strip_prefix(":*:").unwrap_or(prefix)),
             None => prefix.to_owned(),
         };
-        let all = self.state.subjects.iter().map(|(name, versions)| (&**name, versions));
-        all.filter(move |(name, _)| has_prefix(name, &prefix) && self.may_read(name))
+        move |name| has_prefix(name, &prefix)
     }
 
     pub(super) fn list_subjects(&self) -> Decided {
-        let subjects = self.selected(":*:");
+        let fits = self.selection(":*:");
+        let subjects = self.state.subjects.iter().filter(|(it, _)| fits(it) && self.may_read(it));
         let listed = subjects.filter(|(_, all)| self.is_listed(all.iter().all(|it| it.is_deleted)));
-        respond(&self.request.page(listed.map(|(name, _)| name))?)
+        respond(&self.request.page(listed.map(|(name, _)| &**name))?)
     }
 
     pub(super) fn list_schemas(&self) -> Decided {
         let is_latest_only = self.request.flag("latestOnly");
-        let versions = self.selected("").flat_map(|(_, versions)| {
+        let fits = self.selection("");
+        let mut aliases = SortedMap::<String, Vec<&str>>::new();
+        let scopes = self.state.configs.keys().take_while(|_| self.request.flag("aliases"));
+        for alias in scopes.filter(|it| fits(it) && self.may_read(it)) {
+            if let Some(target) = self.alias_target(alias) {
+                aliases.entry(target).or_default().push(alias);
+            }
+        }
+        let aliases_of = |subject: &str| aliases.get(subject).map_or(&[][..], Vec::as_slice);
+        let subjects = self
+            .state
+            .subjects
+            .iter()
+            .filter(|(it, _)| (fits(it) || !aliases_of(it).is_empty()) && self.may_read(it));
+        let versions = subjects.flat_map(|(_, versions)| {
             let listed = versions.iter().filter(|it| self.is_listed(it.is_deleted));
             let earlier = if is_latest_only { listed.clone().count().saturating_sub(1) } else { 0 };
             listed.skip(earlier)
@@ -133,11 +150,17 @@ impl<'a> Call<'a> {
             let mut rules = version.content.rule_set.iter().flat_map(|it| it.rules());
             rule_type.is_none_or(|wanted| rules.any(|rule| rule["type"] == wanted))
         }))?;
-        if versions.iter().map(|it| it.content.size()).sum::<usize>() > MAX_LIST_BYTES {
+        let names = versions.iter().flat_map(|it| aliases_of(&it.subject)).map(|it| it.len() + 3);
+        let mut sizes = versions.iter().map(|it| it.content.size()).chain(names);
+        if sizes.try_fold(MAX_LIST_BYTES, usize::checked_sub).is_none() {
             let reason = "These schemas exceed 64 MiB. Ask for them with offset and limit";
             return Err(Code::BadRequest.because(reason).into());
         }
-        respond(&Vec::from_iter(versions.into_iter().map(Description::of)))
+        let describe = |it: &'a Version| Description {
+            aliases: aliases_of(&it.subject),
+            ..Description::of(it)
+        };
+        respond(&Vec::from_iter(versions.into_iter().map(describe)))
     }
 
     pub(super) fn list_contexts(&self) -> Decided {
@@ -169,7 +192,8 @@ impl<'a> Call<'a> {
             ["schema"] => self.bare_text(find(with_deleted)?),
             ["referencedby"] => {
                 let referrers = self.state.referrers(find(true)?);
-                let listed = referrers.filter(|it| !it.is_deleted && self.may_read(&it.subject));
+                let listed = referrers
+                    .filter(|it| self.is_listed(it.is_deleted) && self.may_read(&it.subject));
                 respond(
                     &self.request.page(SortedSet::from_iter(listed.map(|it| it.id)).into_iter())?,
                 )

@@ -170,7 +170,12 @@ impl<'a> Call<'a> {
             let is_latest = latest.is_some_and(|latest| latest.number == it.number);
             !it.is_deleted
                 && id.is_none_or(|id| id == it.id)
-                && wanted.is_none_or(|wanted| wanted == it.number || (wanted == -1 && is_latest))
+                && match wanted {
+                    None => true,
+                    Some(-1) => is_latest,
+                    // Without an id, the number asks that no other version has come first.
+                    Some(number) => number == it.number && id.is_some(),
+                }
         });
         if let Some(found) = self.find(subject, &sent, &Vec::from_iter(versions))? {
             return respond(&Description { subject: None, ..found });
@@ -271,7 +276,7 @@ impl<'a> Call<'a> {
         }
         if let Some(replaced) = self.state.version(&new.subject, new.number) {
             if replaced.content != new.content {
-                self.require_unreferenced(replaced, true)?;
+                self.require_unreferenced(replaced, |_| true)?;
             }
             records.extend(self.state.keep_highest_id(context));
         }

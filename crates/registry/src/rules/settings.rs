@@ -129,7 +129,12 @@ impl<'a> Call<'a> {
 
     pub(super) fn set_mode(&self, scope: String) -> Decided {
         self.require_mutable_mode()?;
-        let sent = self.request.fields()?.text("mode")?.unwrap_or_default();
+        let fields = self.request.fields()?;
+        if fields.0.get("mode").is_some_and(Value::is_null) {
+            let record = self.state.modes.get(&scope).map(|_| Record::Mode(scope.clone(), None));
+            return commit(Vec::from_iter(record), &json!({ "mode": null }));
+        }
+        let sent = fields.text("mode")?.unwrap_or_default();
         let Some(mode) = MODES.into_iter().find(|it| it.eq_ignore_ascii_case(&sent)) else {
             let reason = format!("Invalid mode: use one of {}", MODES.join(", "));
             return Err(Code::InvalidMode.because(reason).into());
@@ -156,9 +161,7 @@ impl<'a> Call<'a> {
         }
         let is_cleared = |it: &str| it == scope || (is_context(scope) && has_prefix(it, scope));
         for version in &versions {
-            if !self.state.referrers(version).all(|it| is_cleared(&it.subject)) {
-                self.require_unreferenced(version, true)?;
-            }
+            self.require_unreferenced(version, |it| !is_cleared(&it.subject))?;
         }
         let mut records = self.tombstones(scope, &versions);
         records.push(Record::Clear(scope.to_owned(), true));
@@ -167,18 +170,20 @@ impl<'a> Call<'a> {
 
     pub(super) fn delete_mode(&self, scope: String) -> Decided {
         self.require_mutable_mode()?;
-        if !scope.is_empty() && !self.state.modes.contains_key(&scope) {
-            return Err(no_subject(&scope).into());
-        }
         let is_recursive = is_context(&scope) && self.request.flag("recursive");
+        let body = match scope.is_empty() || self.state.modes.contains_key(&scope) {
+            true => json!({ "mode": self.mode(&scope) }),
+            false if is_recursive => json!({}),
+            false => return Err(no_subject(&scope).into()),
+        };
         let scopes = self.state.modes.keys();
         let scopes = scopes.filter(|it| **it == scope || (is_recursive && has_prefix(it, &scope)));
         let records = scopes.map(|it| Record::Mode(it.clone(), None)).collect();
-        commit(records, &json!({ "mode": self.mode(&scope) }))
+        commit(records, &body)
     }
 }
 
-/// Takes over the settings that a request has.
+/// Takes over the settings that a request has. Null removes one.
 fn update(config: &mut Config, fields: &Fields) -> Result<(), Error> {
     if let Some(name) = fields.text(SENT_LEVEL)? {
         let level = Level::from_name(&name).ok_or_else(|| {
@@ -187,7 +192,10 @@ fn update(config: &mut Config, fields: &Fields) -> Result<(), Error> {
         })?;
         config.insert(STORED_LEVEL.to_owned(), level.name().into());
     }
-    for name in fields.0.keys() {
+    for (name, sent) in &fields.0 {
+        if sent.is_null() {
+            config.remove(if name == SENT_LEVEL { STORED_LEVEL } else { name });
+        }
         let value = match name.as_str() {
             "alias" | "compatibilityGroup" => fields.text(name)?.map(Value::from),
             POLICY => match fields.text(name)?.map(|it| it.to_ascii_uppercase()) {
