@@ -89,6 +89,7 @@ impl Source {
 pub struct Printed {
     pub text: Arc<str>,
     pub fingerprint: Option<Uuid>,
+    pub field_names: Vec<String>,
     /// Of the stricter checks for new schemas.
     pub validation: Result<(), SchemaError>,
 }
@@ -193,7 +194,12 @@ impl Results {
                 let printed = source.parse().map(|schema| {
                     let text = if normalizes { schema.normalized() } else { schema.text() };
                     let fingerprint = source.fingerprint(&schema, &text);
-                    Printed { text: text.into(), fingerprint, validation: schema.validate() }
+                    Printed {
+                        text: text.into(),
+                        fingerprint,
+                        field_names: schema.field_names(),
+                        validation: schema.validate(),
+                    }
                 });
                 self.printed = Some((source, normalizes, printed));
             }

@@ -563,3 +563,22 @@ fn a_list_of_schemas_can_follow_aliases() {
     node.hidden = Some("b");
     assert_eq!(node.call(line), json!([]));
 }
+
+#[test]
+fn reserved_fields_are_refused_if_fields_are_validated() {
+    let avro = r#"{"type":"record","name":"R","fields":[{"name":"f","type":"int"}]}"#;
+    let protobuf = "message M { optional bool f = 1; }";
+    for (format, text) in
+        [("AVRO", avro), ("JSON", r#"{"properties":{"f":{}}}"#), ("PROTOBUF", protobuf)]
+    {
+        let mut node = Node::default();
+        let reserving = |names| {
+            let metadata = json!({ "properties": { "confluent:reserved": names } });
+            json!({ "schemaType": format, "schema": text, "metadata": metadata })
+        };
+        assert_eq!(node.register("a", &reserving("f")), 1);
+        node.send("PUT /config/b", &json!({ "validateFields": true, "compatibility": "NONE" }));
+        let ids = ["g, f", "g", "h", "h,g"].map(|names| node.register("b", &reserving(names)));
+        assert_eq!(ids, [40901, 2, 40901, 3], "{format}");
+    }
+}

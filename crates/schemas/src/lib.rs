@@ -173,6 +173,15 @@ impl Schema {
         }
     }
 
+    /// The names of the top-level fields; in Protobuf, those of all outer messages, without oneofs.
+    pub fn field_names(&self) -> Vec<String> {
+        match &self.0 {
+            Parsed::Avro(schema) => schema.field_names(),
+            Parsed::Json(schema) => schema.field_names(),
+            Parsed::Protobuf(schema) => schema.field_names(),
+        }
+    }
+
     /// Why this schema cannot read what was written with `writer`; empty if it can.
     pub fn incompatibilities(
         &self,

@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
+use ottla_schemas::limits::MAX_REASONS;
 use ottla_schemas::{Format, SchemaError};
-use ottla_types::Sort as _;
+use ottla_types::{Sort as _, SortedSet};
 use serde_json::{Value, json};
 
 use super::reading::Description;
@@ -76,10 +77,30 @@ struct Candidate<'a> {
     content: Content,
     source: Source,
     validation: &'a Result<(), SchemaError>,
+    field_names: &'a [String],
 }
 
 fn invalid(reason: &str) -> Error {
     SchemaError::Invalid(reason.to_owned()).into()
+}
+
+/// Why `validateFields` refuses a schema with these fields and metadata after those of `latest`.
+fn reserved_conflicts(
+    fields: &[String],
+    new: Option<&Metadata>,
+    latest: Option<&Metadata>,
+) -> Vec<String> {
+    let [reserved, before] = [new, latest].map(|metadata| {
+        let list = metadata.and_then(|it| it.property("confluent:reserved")).unwrap_or_default();
+        SortedSet::from_iter(list.split(',').map(str::trim).filter(|it| !it.is_empty()))
+    });
+    let freed =
+        before.difference(&reserved).map(|it| format!("The field {it:.200} must stay reserved"));
+    let used = fields.iter().filter(|it| reserved.contains(it.as_str()));
+    freed
+        .chain(used.map(|it| format!("The field {it:.200} is reserved")))
+        .take(MAX_REASONS)
+        .collect()
 }
 
 impl<'a> Call<'a> {
@@ -328,7 +349,7 @@ impl<'a> Call<'a> {
             // Another registry can have wider limits, and has printed the text already.
             Err(SchemaError::Limit(_)) if self.mode(subject) == IMPORT => {
                 let content = sent.with_metadata(metadata.clone());
-                return Ok(Candidate { content, source, validation: &Ok(()) });
+                return Ok(Candidate { content, source, validation: &Ok(()), field_names: &[] });
             }
             printed => printed.as_ref().map_err(|error| Error::from(error.clone()))?,
         };
@@ -343,7 +364,12 @@ impl<'a> Call<'a> {
             rule_set.clone(),
         );
         let content = Content { fingerprint: printed.fingerprint.into(), ..content };
-        Ok(Candidate { content, source, validation: &printed.validation })
+        Ok(Candidate {
+            content,
+            source,
+            validation: &printed.validation,
+            field_names: &printed.field_names,
+        })
     }
 
     /// Old registries hold Avro schemas with wrong defaults, which must be found. An import only
@@ -431,6 +457,14 @@ impl<'a> Call<'a> {
         versions: &[Version],
     ) -> Result<Vec<String>, Stop> {
         self.validate(subject, candidate, true)?;
+        if self.setting(subject, "validateFields") == true {
+            let latest = versions.iter().rfind(|it| !it.is_deleted);
+            let before = latest.and_then(|it| it.content.metadata.as_ref());
+            let reasons = reserved_conflicts(candidate.field_names, metadata, before);
+            if !reasons.is_empty() {
+                return Ok(reasons);
+            }
+        }
         let level = self.level(subject);
         let group = self.setting(subject, "compatibilityGroup").as_str();
         let is_in_group = |version: &&Version| {

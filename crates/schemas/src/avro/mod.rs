@@ -150,6 +150,11 @@ fn is_non_finite(text: &str) -> bool {
 }
 
 impl Schema {
+    pub fn field_names(&self) -> Vec<String> {
+        let Kind::Record { fields, .. } = &self.types[self.root].kind else { return Vec::new() };
+        fields.keys().cloned().collect()
+    }
+
     /// Older versions of Avro checked neither names nor defaults this strictly.
     pub fn validate(&self) -> Result<()> {
         for named in self.by_name.values().map(|id| &self.types[*id]) {

@@ -215,6 +215,11 @@ impl Schema {
         self.value.clone().sorted().to_string()
     }
 
+    pub fn field_names(&self) -> Vec<String> {
+        let properties = self.value.get("properties").and_then(Value::as_object);
+        properties.into_iter().flat_map(|it| it.keys().cloned()).collect()
+    }
+
     pub fn incompatibilities(
         &self,
         writer: &Self,

@@ -92,6 +92,11 @@ impl Schema {
         }
     }
 
+    pub fn field_names(&self) -> Vec<String> {
+        let fields = self.file.definitions.messages.iter().flat_map(|message| &message.fields);
+        fields.map(|field| field.name.clone()).collect()
+    }
+
     pub fn incompatibilities(&self, writer: &Self, budget: &mut Budget) -> Result<Vec<String>> {
         compatibility::compare(self, writer, budget)
     }
