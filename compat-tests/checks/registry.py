@@ -85,10 +85,25 @@ def recorded_topic_alone(_: argparse.Namespace) -> None:
                 process.kill()
 
 
+def a_missing_topic_is_a_warning_beside_others(_: argparse.Namespace) -> None:
+    for topics in ([], ["orders"]):
+        port, *ports = free_ports(3)
+        with tempfile.TemporaryDirectory(prefix="ottla-registry-") as directory, Broker(directory, ports=ports) as broker:
+            broker.format().start()
+            for topic in topics:
+                software.sh([broker.binary, "topics", "--bootstrap-server", broker.address, "--create", "--topic", topic])
+            broker.stop()
+            with Broker(directory, ports=ports, settings=[listener(port)]).start():
+                Registry(port).wait_until_ready()
+            if ("schema ids begin at 1" in broker.log.read_text()) != bool(topics):
+                raise RuntimeError(f"with the topics {topics}, the log is:\n{broker.tail()}")
+
+
 def options(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--scenario", default="", metavar="PREFIX", help="only the scenarios whose names begin so, such as text/avro")
     parser.add_argument("--every", type=int, default=1, metavar="N", help="only each Nth scenario")
 
 
 def run(arguments: argparse.Namespace) -> tuple[int, ...]:
-    return run_steps([recorded_scenarios, *([] if arguments.scenario else [recorded_topic_in_the_broker, recorded_topic_alone])], arguments)
+    others = [recorded_topic_in_the_broker, recorded_topic_alone, a_missing_topic_is_a_warning_beside_others]
+    return run_steps([recorded_scenarios, *([] if arguments.scenario else others)], arguments)

@@ -219,8 +219,26 @@ impl Topic {
                 true => warn!("Created the topic {name} with only {brokers} of {wanted} replicas"),
                 false => info!("Created the topic {name} for the schema registry"),
             }
+            self.warn_of_reused_ids();
         }
         Ok(())
+    }
+
+    /// Nothing says whether the topic has existed before, but a new cluster has no records with ids.
+    fn warn_of_reused_ids(&mut self) {
+        let all = self.client.metadata(None);
+        let name = self.settings.name.as_str();
+        let is_other = |it: &str| it != name && !it.starts_with("__");
+        if all
+            .ok()
+            .is_none_or(|all| all.topics.iter().any(|it| it.name.as_deref().is_some_and(is_other)))
+        {
+            warn!(
+                "{name} was missing in a cluster that has other topics, so schema ids begin at 1. If \
+                 records have ids from an earlier registry, import its schemas before any are \
+                 registered; otherwise those records are decoded with the wrong schemas"
+            );
+        }
     }
 
     /// Retention would delete schemas.
