@@ -495,6 +495,7 @@ fn rules_that_were_loaded_or_imported_are_kept() {
             node.decide(&format!("POST /subjects/{subject}/versions"), body.to_string().into());
         assert_eq!(decision.warning.is_some(), warns, "{subject} {body}");
     }
+    assert!(node.decide("PUT /config", r#"{"defaultRuleSet":{}}"#.into()).warning.is_some());
     node.call("DELETE /subjects/loaded/versions/1");
     node.send("PUT /mode/imported", &json!({ "mode": "IMPORT" }));
     assert_eq!(node.register("plain", &body), 2);

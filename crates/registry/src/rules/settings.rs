@@ -4,7 +4,7 @@ use ottla_schemas::Policy;
 use ottla_types::SortedMap;
 use serde_json::{Value, json};
 
-use super::{Call, Decided, commit, no_subject, respond};
+use super::{Call, Decided, Decision, commit, no_subject, respond};
 use crate::content::Metadata;
 use crate::error::{Code, Error};
 use crate::record::{Config, Record};
@@ -103,7 +103,10 @@ impl<'a> Call<'a> {
         if let Some(level) = body.remove(STORED_LEVEL) {
             body.insert(SENT_LEVEL.to_owned(), level);
         }
-        commit(vec![Record::Config(scope, Some(config))], &body)
+        let is_sent = |name| fields.0.get(name).is_some_and(Value::is_object);
+        let warning = (is_sent("defaultRuleSet") || is_sent("overrideRuleSet"))
+            .then(|| format!("{} cannot have a default or overriding ruleSet", title(&scope)));
+        Ok(Decision { warning, ..commit(vec![Record::Config(scope, Some(config))], &body)? })
     }
 
     pub(super) fn delete_config(&self, scope: String) -> Decided {
