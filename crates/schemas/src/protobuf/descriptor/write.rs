@@ -3,6 +3,8 @@
 //! They differ from those of `protoc`: the file is named `default`, the names of types stay as they were
 //! written, and groups are missing.
 
+use std::cell::Cell;
+
 use indexmap::IndexSet;
 use ottla_types::Sort as _;
 
@@ -18,10 +20,15 @@ use crate::protobuf::wire::Writer;
 
 const TYPE_MESSAGE: i32 = 11;
 const TYPE_ENUM: i32 = 14;
+const EDITION_2023: i32 = 1000;
 
 pub fn write(file: &File, types: &Types) -> Vec<u8> {
-    let output =
-        Output { scope: Scope { types, name: &file.package }, is_proto3: file.is_proto3() };
+    let has_features = &Cell::new(false);
+    let output = Output {
+        scope: Scope { types, name: &file.package },
+        is_proto3: file.is_proto3(),
+        has_features,
+    };
     let mut node = Node { message: file_type(), fields: Vec::new() };
     for (name, text) in [("name", "default"), ("package", &file.package), ("syntax", &file.syntax)]
     {
@@ -39,6 +46,11 @@ pub fn write(file: &File, types: &Types) -> Vec<u8> {
     output.definitions(&mut node, &file.definitions, true);
     for service in &file.services {
         node.child("service", &mut |node| output.service(node, service));
+    }
+    // Python's deserializer loads the descriptor, and refuses features outside of an edition.
+    if has_features.get() && file.syntax.is_empty() {
+        node.string("syntax", "editions");
+        node.integer("edition", EDITION_2023);
     }
     node.finish().0
 }
@@ -82,10 +94,12 @@ impl Node {
 struct Output<'a> {
     scope: Scope<'a>,
     is_proto3: bool,
+    has_features: &'a Cell<bool>,
 }
 
 impl Output<'_> {
     fn options(&self, node: &mut Node, settings: &[Setting], even_if_empty: bool) {
+        self.has_features.update(|has| has || settings.iter().any(|it| it.name == "features"));
         let mut settings = settings.to_vec();
         self.scope.options(&mut settings);
         let entries = &mut settings.iter().map(|setting| (&setting.name, &setting.value));
@@ -115,8 +129,7 @@ impl Output<'_> {
 
     fn message(&self, node: &mut Node, message: &Message) {
         let name = &full_name(self.scope.name, &message.name);
-        let inner =
-            Output { scope: Scope { types: self.scope.types, name }, is_proto3: self.is_proto3 };
+        let inner = Output { scope: Scope { types: self.scope.types, name }, ..*self };
         node.string("name", &message.name);
         inner.options(node, &message.options, false);
         inner.definitions(node, &message.definitions, false);

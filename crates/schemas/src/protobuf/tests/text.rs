@@ -218,6 +218,9 @@ fn a_descriptor_of_an_edition_is_stored_without_a_syntax() {
         "{text}"
     );
     assert!(text.contains("  optional int32 a = 1;\n"), "{text}");
+    assert!(
+        BASE64.decode(sent.formatted("serialized")).unwrap().ends_with(b"editions\x70\xe8\x07")
+    );
     let record = b"\0\x08\0\x13\x08\x01\x14\x1a\0\x22\x04\x08\x01\x12\0";
     let json = r#"{"a":0,"b":{"a":1},"c":{},"d":{"true":{}}}"#;
     for stored in [text, sent.normalized(), sent.formatted("serialized")] {
