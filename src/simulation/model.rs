@@ -300,7 +300,9 @@ impl Model {
                 && !self.is_replaced(place, read, *offset, record)
                 && !self.has_expired(record, now)
             {
-                violations.push(format!("{record:?} at {offset} is lost"));
+                let Read { start, committed, records, .. } = read;
+                let last = records.keys().last();
+                violations.push(format!("{record:?} at {offset} is lost: read from {start} to {last:?}, committed {committed}"));
             }
         }
         let about = violations.into_iter().map(|what| format!("{place:?}: {what}"));

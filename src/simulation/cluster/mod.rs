@@ -493,6 +493,14 @@ impl Drop for World {
         simulate(None);
         if std::thread::panicking() || std::env::var_os("TRACE").is_some() {
             println!("{}", self.around.model.lock().trace.join("\n"));
+            for Process { parts, .. } in self.processes() {
+                for replica in parts.partitions.online() {
+                    let (name, offsets) = (replica.name(), replica.offsets());
+                    let bases: Vec<_> =
+                        replica.in_log(|log| log.segments().map(|it| it.base().0).collect());
+                    println!("{name} on {}: {offsets:?}, segments {bases:?}", parts.node_id);
+                }
+            }
         }
     }
 }
