@@ -547,6 +547,10 @@ fn a_version_that_is_asked_for_must_be_the_next() {
     let mut node = Node::default();
     let body = json!({ "schema": "\"int\"", "version": 1 });
     assert_eq!([(); 2].map(|()| node.register("a", &body)), [1, 42201]);
+    let metadata = json!({ "properties": { "k": "v" } });
+    assert_eq!(node.register("a", &json!({ "metadata": metadata })), 2);
+    let next = json!({ "schema": "\"int\"", "version": -1 });
+    assert_eq!(node.register("a", &next), 3);
 }
 
 #[test]

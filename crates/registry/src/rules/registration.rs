@@ -135,7 +135,7 @@ impl<'a> Call<'a> {
             return Ok(None);
         }
         let sent = self.content(subject, submission, true)?;
-        let found = self.find(subject, &sent, &versions)?;
+        let found = self.find(subject, &sent, &versions, true)?;
         if found.is_none() {
             self.validate(subject, &self.candidate(subject, &sent)?, false)?;
         }
@@ -198,7 +198,9 @@ impl<'a> Call<'a> {
                     Some(number) => number == it.number && id.is_some(),
                 }
         });
-        if let Some(found) = self.find(subject, &sent, &Vec::from_iter(versions))? {
+        if let Some(found) =
+            self.find(subject, &sent, &Vec::from_iter(versions), wanted != Some(-1))?
+        {
             return respond(&Description { subject: None, ..found });
         }
         if is_context(subject) || subject.starts_with(ALL_CONTEXTS) {
@@ -407,6 +409,7 @@ impl<'a> Call<'a> {
         subject: &str,
         sent: &Content,
         versions: &[&'a Version],
+        inherits_metadata: bool,
     ) -> Result<Option<Description<'_>>, Stop> {
         let exact = |content: &Content| versions.iter().copied().find(|it| *it.content == *content);
         let brief = |it| Ok(Some(Description { ts: None, deleted: None, ..self.describe(it)? }));
@@ -414,7 +417,10 @@ impl<'a> Call<'a> {
             return brief(version);
         }
         let printed = self.candidate(subject, sent)?.content;
-        let full = printed.with_metadata(self.full_metadata(subject, sent));
+        let full = printed.with_metadata(match inherits_metadata {
+            true => self.full_metadata(subject, sent),
+            false => sent.metadata.clone(),
+        });
         if let Some(version) = exact(&printed).or_else(|| exact(&full)) {
             return brief(version);
         }
