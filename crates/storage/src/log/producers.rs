@@ -383,6 +383,17 @@ impl Producers {
         self.snapshot_offset = latest_snapshot.unwrap_or(Offset::ZERO);
     }
 
+    /// Forgets the open transactions without a batch from `offset` on; true if there were any.
+    pub fn forget_transactions_before(&mut self, offset: Offset) -> bool {
+        let (entries, count) = (&mut self.entries, self.ongoing.len());
+        self.ongoing.retain(|start, producer_id| {
+            let Some(entry) = entries.get_mut(producer_id) else { return true };
+            let last = entry.batches().last().map_or(*start, |batch| batch.last_offset);
+            entry.transaction_start.take_if(|_| last < offset).is_none()
+        });
+        self.ongoing.len() < count
+    }
+
     /// Resets the state of an empty log that begins at `offset`.
     pub fn reset(&mut self, offset: Offset) {
         self.entries.clear();

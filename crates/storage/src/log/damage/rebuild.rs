@@ -60,12 +60,10 @@ impl Log {
     ) -> io::Result<()> {
         self.damage().for_each(|damage| self.report(damage));
         self.incomplete = marker.map(Box::new);
-        let Some(from) = self.damage().next().map(|damage| damage.base) else {
-            return self.settle_damage();
-        };
-        self.mark_incomplete(from)?;
+        let first = self.segments().find(|it| !it.damage().is_empty()).map(|it| it.base());
+        first.map_or(Ok(()), |from| self.mark_incomplete(from))?;
         self.incomplete.iter_mut().for_each(|marker| marker.has_transactions = has_transactions);
-        Ok(())
+        if self.damage().next().is_some() { Ok(()) } else { self.settle_damage() }
     }
 
     /// Writes the marker for the present holes, of which one is in the segment at `base`.
@@ -96,7 +94,10 @@ impl Log {
         self.incomplete = None;
         let from = self.base_for(marker.from);
         self.producers.forget_snapshots_after(from)?;
-        self.producers = self.rebuild_indexes_of(from..Offset(i64::MAX))?;
+        // Nobody fills a hole that the log start has passed, and it can have had a marker. So this replica
+        // forgets the transactions that have nothing after the log start, which a new one would not know.
+        let passed = if marker.from < self.log_start { self.log_start } else { Offset::NONE };
+        self.producers = self.rebuild_indexes_of(from..Offset(i64::MAX), passed)?;
         self.producers.move_end(self.log_end);
         self.producers.get_mut().on_high_watermark(self.marks.high_watermark());
         self.rebuild_epochs()?;
@@ -121,7 +122,7 @@ impl Log {
         // A crash must not leave an index that is half written.
         let is_marked = self.incomplete.is_some();
         self.mark_incomplete(first)?;
-        let scratch = self.rebuild_indexes_of(first..last + 1)?;
+        let scratch = self.rebuild_indexes_of(first..last + 1, Offset::NONE)?;
         self.producers.adopt_snapshots(scratch);
         let is_corrupt = |damage: &Damage| damage.is_unreadable() && !damage.bytes.is_empty();
         if is_marked || self.damage().any(|it| (first..=last).contains(&it.base) && is_corrupt(it))
@@ -132,8 +133,12 @@ impl Log {
         self.remove_repair_marker()
     }
 
-    /// Returns the producer state after these segments.
-    fn rebuild_indexes_of(&mut self, bases: Range<Offset>) -> io::Result<ProducerFiles> {
+    /// Returns the producer state after these segments, without the transactions before `passed`.
+    fn rebuild_indexes_of(
+        &mut self,
+        bases: Range<Offset>,
+        passed: Offset,
+    ) -> io::Result<ProducerFiles> {
         self.rewinds += 1;
         self.settled = false;
         let (now, rules) = (self.clock.wall(), self.index_rules());
@@ -150,6 +155,7 @@ impl Log {
             let Some(segment) = self.segment_mut(base) else { continue };
             let (mut walk, size) = (segment.walk(Some(end))?, segment.size());
             producers.move_end(base);
+            producers.forget_transactions_before(passed)?;
             let rebuild = Rebuild { rules, stops_from: Offset(i64::MAX) };
             let has_transactions = rebuild.run(segment, &mut walk, &mut producers, |_| ())?;
             segment.finish_rebuild(size)?;
@@ -163,6 +169,7 @@ impl Log {
                 producers.finish_segment(now)?;
             }
         }
+        producers.forget_transactions_before(passed)?;
         Ok(producers)
     }
 }

@@ -96,6 +96,44 @@ fn derived(log: &Log, sound: &[u8]) -> impl PartialEq + std::fmt::Debug + use<> 
 }
 
 #[test]
+fn a_marker_in_a_hole_before_the_log_start_leaves_no_transaction_open() {
+    for restarts_before_it_is_settled in [false, true] {
+        let bench = Bench::new(LogConfig::default());
+        let (mut log, _) = bench.open();
+        let (mut ended, mut open) = (Producer::default(), Producer::default());
+        produce(&mut log, 0, &mut ended).unwrap();
+        produce(&mut log, 1, &mut open).unwrap();
+        log.roll_to(Offset(2)).unwrap();
+        end(&mut log, 0, &mut ended, false, 2).unwrap();
+        log.roll_to(Offset(3)).unwrap();
+        produce(&mut log, 1, &mut open).unwrap();
+        drop(log);
+        // As a power failure leaves them.
+        bench.disk.tamper(&bench.path(&format!("{:020}.log", 2)), |bytes| bytes.fill(0));
+        bench.disk.lose(&bench.path(&format!("{:020}.snapshot", 3)));
+        let reopen = |log_start| {
+            let options = LogOptions { log_start, ..bench.options() };
+            Log::open_replica(&bench.dir(), options, true).unwrap().0
+        };
+        let mut log = reopen(Offset::ZERO);
+        assert!(log.is_under_repair());
+        if restarts_before_it_is_settled {
+            log = reopen(Offset(3));
+        } else {
+            log.marks().set_high_watermark(Offset(4));
+            log.delete_records_before(Offset(3)).unwrap();
+            assert!(log.begin_rewrite(Offset::ZERO).unwrap().is_none());
+        }
+        for _ in 0..2 {
+            let is_open =
+                |id| log.producers().has_ongoing_transaction(ProducerId(id), ProducerEpoch(0));
+            assert_eq!([0, 1].map(is_open), [false, true]);
+            log = reopen(Offset(3));
+        }
+    }
+}
+
+#[test]
 fn a_sound_log_raises_no_alarm() {
     for seed in 0..30 {
         let bench = written(seed);
