@@ -275,6 +275,11 @@ impl Log {
         self.producers.get()
     }
 
+    /// For a copy that replaces `source`.
+    pub(crate) fn continue_verifications(&mut self, source: &Self) {
+        self.producers.get_mut().continue_verifications(source.producers());
+    }
+
     /// Begins to verify a producer's transaction; returns the guard for its first batch. See
     /// [`Producers::begin_verification`].
     pub fn begin_verification(

@@ -328,6 +328,12 @@ impl Producers {
         self.verifications.retain(|_, verification| verification.guard >= oldest_kept);
     }
 
+    /// For a state that replaces `earlier` while the replica leads. No file has the verifications.
+    pub fn continue_verifications(&mut self, earlier: &Self) {
+        self.verifications.clone_from(&earlier.verifications);
+        self.last_guard = earlier.last_guard;
+    }
+
     fn verifies(&self, producer_id: ProducerId, guard: VerificationGuard) -> bool {
         let verification = self.verifications.get(&producer_id);
         guard != VerificationGuard::NONE

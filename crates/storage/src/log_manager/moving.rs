@@ -212,6 +212,7 @@ impl LogStore {
                 log.assign_epoch(latest.epoch, latest.start_offset)?;
             }
             log.renamed(synced);
+            log.continue_verifications(source);
             Ok(log)
         });
         let log = opened.inspect_err(|_| {

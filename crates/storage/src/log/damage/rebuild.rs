@@ -97,7 +97,9 @@ impl Log {
         // Nobody fills a hole that the log start has passed, and it can have had a marker. So this replica
         // forgets the transactions that have nothing after the log start, which a new one would not know.
         let passed = if marker.from < self.log_start { self.log_start } else { Offset::NONE };
-        self.producers = self.rebuild_indexes_of(from..Offset(i64::MAX), passed)?;
+        let mut producers = self.rebuild_indexes_of(from..Offset(i64::MAX), passed)?;
+        producers.get_mut().continue_verifications(self.producers.get());
+        self.producers = producers;
         self.producers.move_end(self.log_end);
         self.producers.get_mut().on_high_watermark(self.marks.high_watermark());
         self.rebuild_epochs()?;

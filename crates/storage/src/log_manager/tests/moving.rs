@@ -84,6 +84,22 @@ fn a_copy_replaces_its_log() {
 }
 
 #[test]
+fn a_transaction_that_is_being_verified_goes_on_in_the_copy() {
+    use crate::types::{ProducerEpoch, ProducerId};
+    let site = Site::new(&[A, B]);
+    let (store, _) = site.loaded();
+    let (held, future) = copied(&store);
+    let begin = |log: &mut Log, id| {
+        log.begin_verification((ProducerId(id), ProducerEpoch(0)), 0, true).unwrap()
+    };
+    let mut log = held.0.lock();
+    let guards = [1, 2].map(|id| begin(&mut log, id));
+    let mut new = store.promote(&name(0), &mut log, &future).unwrap();
+    assert!(!guards.contains(&begin(&mut new, 3)));
+    assert_eq!([1, 2].map(|id| begin(&mut new, id)), guards);
+}
+
+#[test]
 fn a_crash_during_the_swap_leaves_one_complete_log() {
     for power in [false, true] {
         for point in 0.. {
