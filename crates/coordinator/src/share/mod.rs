@@ -33,7 +33,8 @@ pub fn shard_of_share_partition(image: &ClusterImage, key: &SharePartitionKey) -
 }
 
 impl ShareCoordinator {
-    /// `newest` has the newest metadata of this node: the state of topics that they lack is deleted.
+    /// `newest` has the newest metadata of this node: the state of topics whose deletion it has seen is
+    /// deleted.
     pub fn of_share_partitions(
         local: BrokerId,
         config: ShareStateConfig,
@@ -42,9 +43,9 @@ impl ShareCoordinator {
     ) -> Self {
         let carry_out: Box<CarryOut<ShareMachine>> =
             Box::new(move |Prune { before, mut topics }, epoch, shard| {
-                // State is only accepted for topics that exist, so these are not just too new.
+                // Metadata that only lack a topic can be an older copy.
                 let image = newest.borrow().clone();
-                topics.retain(|id| image.topic_by_id(*id).is_none());
+                topics.retain(|id| image.orders.of(*id).deleted.is_some());
                 Box::pin(async move {
                     if !topics.is_empty() {
                         // After a failure, the next pruning finds them again.

@@ -67,3 +67,31 @@ fn state_is_stored_pruned_and_deleted_with_its_topic() {
     assert!(attempts().any(|()| log.offsets().log_start == Offset(6)));
     assert_eq!(read().unwrap_err().code, ErrorCode::InvalidRequest);
 }
+
+#[test]
+fn state_stays_if_the_metadata_only_lack_its_topic() {
+    let node = Node::start(&[
+        ("share.coordinator.state.topic.num.partitions", "1"),
+        ("share.coordinator.snapshot.update.records.per.snapshot", "0"),
+        ("share.coordinator.state.topic.prune.interval.ms", "10"),
+    ]);
+    let newer = Node::start(&[]);
+    let topic_id = create(&mut newer.client(), "t");
+    let key = SharePartitionKey { group_id: "g".into(), topic_id, partition: 0 };
+    let coordinator_keys = vec![key.to_string().into()];
+    let find = requests::FindCoordinator { key_type: 2, coordinator_keys, ..Default::default() };
+    assert!(attempts().any(|()| send(&node, 6, &find).coordinators[0].error_code == 0));
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    let (image, coordinator) =
+        (newer.parts().controller.image(), &node.parts().share_state.coordinator);
+    let execute =
+        |operation| runtime.block_on(coordinator.execute(&image, Some(0), key.clone(), operation));
+    let initialize =
+        |state_epoch| execute(Operation::Initialize { state_epoch, start_offset: Offset(7) });
+    assert!(attempts().any(|()| initialize(1).is_ok()));
+    initialize(2).unwrap();
+
+    let log = node.parts().partitions.get(SHARE_STATE_TOPIC, 0).unwrap();
+    assert!(attempts().any(|()| log.offsets().log_start > Offset::ZERO), "it is pruned");
+    assert_eq!(execute(Operation::Read(LeaderEpoch(0))).unwrap().summary.start_offset, Offset(7));
+}
