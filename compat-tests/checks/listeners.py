@@ -2,10 +2,14 @@
 
 import contextlib
 import http.client
+import itertools
 import json
+import os
+import shutil
 import signal
 import socket
 import struct
+import subprocess
 import tempfile
 import time
 
@@ -219,6 +223,26 @@ def ipv4_works_if_the_port_is_taken_for_ipv6(binary):
             served(connect(ports[0], host)).close()
 
 
+def too_few_threads_are_named_as_the_cause(binary) -> None:
+    """Each higher limit lets the start get further. It does not bind root, so an unused user runs a copy of the program."""
+    if os.geteuid() != 0:
+        raise software.Missing("needs root, to count the threads of one process")
+    with tempfile.TemporaryDirectory() as directory:
+        os.chmod(directory, 0o777)
+        command = ["setpriv", "--reuid=47011", "--regid=47011", "--clear-groups", shutil.copy(binary, directory), "--port=0", "--stop-with-stdin"]
+        for limit in range(3, 200):
+            limited = ["prlimit", f"--nproc={limit}", *command, f"--data-dir={directory}/{limit}"]
+            with subprocess.Popen(limited, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True) as process:
+                lines = itertools.takewhile(lambda line: "Kafka Server started" not in line, process.stdout or ())
+                output = "".join(lines) + process.communicate(timeout=60)[0]
+            if "panicked" in output:
+                raise RuntimeError(f"with {limit} threads: {output}")
+            if process.returncode == 0:
+                return
+            expect("cannot start a thread", output)
+    raise RuntimeError("it never starts")
+
+
 def options(parser):
     parser.add_argument("--binary", help="this program instead of building one")
 
@@ -228,7 +252,7 @@ def run(arguments):
              settings_without_effect_get_one_warning, the_controller_counts_its_own_connections,
              descriptors_are_reserved_for_other_nodes, the_controller_has_its_own_request_memory,
              a_broker_displaces_the_least_recently_used_client, full_brokers_survive_a_failover, slow_http_clients_do_not_block_others,
-             a_lost_quorum_shows, an_ignored_sighup_stays_ignored]
+             a_lost_quorum_shows, an_ignored_sighup_stays_ignored, too_few_threads_are_named_as_the_cause]
     try:
         socket.create_server(("::1", 0), family=socket.AF_INET6).close()
         steps += [all_addresses_include_ipv6, ipv4_works_if_the_port_is_taken_for_ipv6]

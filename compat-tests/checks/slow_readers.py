@@ -147,7 +147,8 @@ def frozen(directory: Path, binary: str) -> list[str]:
         for connection in (late, never):
             connection.send(request)
             connection.socket.recv(1, socket.MSG_PEEK)
-        if (held := sum("/many-" in target for target in open_files(broker))) > DESCRIPTORS // 2:
+        # The responses may still be filling their sockets, and each thread then has one more file open.
+        if (held := sum("/many-" in target for target in open_files(broker))) > DESCRIPTORS // 2 + OPENED:
             return [f"logs hold {held} of {DESCRIPTORS} descriptors"]
         probe(broker.address, "good")
         if (batches := late.read().count(b"z" * (16 << 10))) != partitions:

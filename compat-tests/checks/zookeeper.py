@@ -209,7 +209,7 @@ def one_image_is_not_changed(directory: Path) -> None:
         until("Ottla starts", lambda: STARTED.decode() in ottla.output())
         kafka.kafka()
         until("Ottla warns", lambda: "Change their image" in ottla.output(), 120)
-        until("Kafka starts", lambda: "started (kafka.server.KafkaServer)" in kafka.output(), 120)
+        until("Kafka starts", lambda: re.search(r"KafkaServer id=\d+\] started", kafka.output()), 120)
         same("topics of Kafka", [], contents.metadata(kafka.address)["Topics"])
         ottla.stop()
         until("Kafka takes over", lambda: contents.metadata(kafka.address)["Topics"])
