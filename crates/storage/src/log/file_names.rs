@@ -119,6 +119,19 @@ impl SegmentFile {
         format!("{}{}{}", offset_digits(self.offset), self.kind.suffix(), self.phase.suffix())
     }
 
+    /// A name that no other deleted file has. Kafka removes it, too.
+    pub fn numbered_name(&self, serial: u32) -> String {
+        format!("{}.{serial}{}", segment_file(self.offset, self.kind), Phase::Deleted.suffix())
+    }
+
+    /// True for such a name.
+    pub fn is_numbered(name: &str) -> bool {
+        let parts = name.strip_suffix(Phase::Deleted.suffix()).and_then(|it| it.rsplit_once('.'));
+        parts.is_some_and(|(live, serial)| {
+            Self::parse(live).is_some() && serial.parse::<u32>().is_ok()
+        })
+    }
+
     /// Parses a name; `None` if it has another form.
     pub fn parse(name: &str) -> Option<Self> {
         let (digits, suffix) = name.split_at_checked(name.find('.')?)?;

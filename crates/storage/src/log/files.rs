@@ -157,11 +157,13 @@ struct SlotState {
     phase: Phase,
     /// It was removed, or its log is no longer used. Another file can have its name.
     is_given_up: bool,
+    /// Unless 0, it is in the name of the deleted file.
+    serial: u32,
     /// The file when it was last opened, and its number in [`OpenFiles`].
     open: Option<(u64, Weak<dyn DiskFile>)>,
 }
 
-/// The right to read a file later, for as long as its log has it.
+/// The right to read a file later, until `file.delete.delay.ms` after its deletion.
 #[derive(Debug)]
 pub enum Lease {
     Segment(Weak<FileSlot>),
@@ -173,23 +175,21 @@ impl Lease {
     /// `NotFound` if the file is gone.
     pub fn open(&self) -> io::Result<Arc<dyn DiskFile>> {
         let gone = || io::Error::new(io::ErrorKind::NotFound, "the segment was deleted meanwhile");
-        let slot = match self {
-            Self::Segment(slot) => slot.upgrade().ok_or_else(gone)?,
-            Self::InMemory(file) => return Ok(Arc::clone(file)),
-        };
-        let state = slot.state.lock();
-        // Successive segments with one base offset get the same name when they are deleted.
-        if state.phase == Phase::Live && !state.is_given_up {
-            return slot.open_locked(state, Open::Write);
+        match self {
+            Self::Segment(slot) => {
+                let slot = slot.upgrade().ok_or_else(gone)?;
+                let state = slot.state.lock();
+                if state.is_given_up { Err(gone()) } else { slot.open_locked(state, Open::Write) }
+            }
+            Self::InMemory(file) => Ok(Arc::clone(file)),
         }
-        state.open.as_ref().and_then(|(_, file)| file.upgrade()).ok_or_else(gone)
     }
 }
 
 impl FileSlot {
     /// The file of the segment at `base`, which need not exist yet.
     pub fn new(folder: &Arc<Folder>, base: Offset, kind: FileKind) -> Self {
-        let state = SlotState { phase: Phase::Live, is_given_up: false, open: None };
+        let state = SlotState { phase: Phase::Live, is_given_up: false, serial: 0, open: None };
         Self { folder: folder.clone(), base, kind, state: Mutex::new(state) }
     }
 
@@ -205,12 +205,14 @@ impl FileSlot {
 
     /// Its path.
     pub fn path(&self) -> PathBuf {
-        self.path_in(self.state.lock().phase)
+        let state = self.state.lock();
+        self.path_in(state.phase, state.serial)
     }
 
-    fn path_in(&self, phase: Phase) -> PathBuf {
+    fn path_in(&self, phase: Phase, serial: u32) -> PathBuf {
         let file = SegmentFile { offset: self.base, kind: self.kind, phase };
-        self.folder.path.join(file.name())
+        let is_apart = phase == Phase::Deleted && serial > 0;
+        self.folder.path.join(if is_apart { file.numbered_name(serial) } else { file.name() })
     }
 
     fn disk(&self) -> &dyn Disk {
@@ -240,7 +242,7 @@ impl FileSlot {
         if let Some(file) = state.open.as_ref().and_then(|(_, file)| file.upgrade()) {
             return Ok(file);
         }
-        let path = self.path_in(state.phase);
+        let path = self.path_in(state.phase, state.serial);
         let opened = self.folder.files.open(&path, how);
         let file = match if how == Open::Create { self.folder.changed(opened) } else { opened } {
             // A file on a read-only volume can still be read.
@@ -256,10 +258,20 @@ impl FileSlot {
         Ok(file)
     }
 
+    /// Gives a file with leases a name of its own when it is deleted. Successive segments with one
+    /// base offset would otherwise replace each other there.
+    pub fn keep_apart_if_leased(self: &Arc<Self>) {
+        let mut state = self.state.lock();
+        if Arc::weak_count(self) > 0 && state.phase == Phase::Live {
+            state.serial = (self.folder.next_generation() as u32).max(1);
+        }
+    }
+
     /// Renames the file if it exists.
     pub fn rename(&self, phase: Phase) -> io::Result<()> {
         let mut state = self.state.lock();
-        let renamed = self.disk().rename(&self.path_in(state.phase), &self.path_in(phase));
+        let [from, to] = [state.phase, phase].map(|phase| self.path_in(phase, state.serial));
+        let renamed = self.disk().rename(&from, &to);
         match self.folder.changed(renamed) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
             _ => state.phase = phase,
@@ -342,13 +354,15 @@ mod tests {
         close_all();
         assert!(file.upgrade().is_none());
         assert_eq!(read(&lease).unwrap(), b"first");
+        first.keep_apart_if_leased();
         first.rename(Phase::Deleted).unwrap();
-        assert_eq!(read(&lease).unwrap(), b"first", "it is still open");
 
         let second = written(1, "second");
         second.rename(Phase::Deleted).unwrap();
         close_all();
-        assert_eq!(read(&lease), None);
+        assert_eq!(read(&lease).unwrap(), b"first");
+        first.remove(Order::Earlier).unwrap();
+        assert_eq!((read(&lease), disk.files(&folder.path).len()), (None, 1));
 
         let third = written(1, "third");
         third.give_up();

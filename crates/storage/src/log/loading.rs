@@ -281,6 +281,10 @@ fn is_damage(error: &io::Error) -> bool {
 /// Removes deleted files, and completes or undoes interrupted compactions.
 fn remove_leftovers(folder: &Folder, entries: &[Entry]) -> io::Result<SortedMap<SegmentFile, u64>> {
     let mut files = segment_files(entries);
+    entries
+        .iter()
+        .filter(|it| SegmentFile::is_numbered(&it.name))
+        .for_each(|it| remove_deleted(folder, &it.name));
     let has = |files: &SortedMap<SegmentFile, u64>, phase| files.keys().any(|f| f.phase == phase);
     if [Phase::Deleted, Phase::Cleaned, Phase::Swap].into_iter().all(|phase| !has(&files, phase)) {
         return Ok(files);
@@ -329,15 +333,19 @@ fn remove(
 ) -> io::Result<()> {
     for file in files.keys().filter(|file| unwanted(file)).copied().collect::<Vec<_>>() {
         tracing::debug!(dir = %folder.path.display(), name = file.name(), "removing a file that an interrupted operation left");
-        match folder.files.disk().delete_file(&folder.path.join(file.name()), why) {
-            Err(error) if file.phase == Phase::Deleted => {
-                tracing::warn!(dir = %folder.path.display(), name = file.name(), %error, "cannot remove a deleted file; the next start tries again");
-            }
-            other => other?,
+        match file.phase {
+            Phase::Deleted => remove_deleted(folder, &file.name()),
+            _ => folder.files.disk().delete_file(&folder.path.join(file.name()), why)?,
         }
         files.remove(&file);
     }
     Ok(())
+}
+
+fn remove_deleted(folder: &Folder, name: &str) {
+    if let Err(error) = folder.files.disk().delete_file(&folder.path.join(name), Order::Earlier) {
+        tracing::warn!(dir = %folder.path.display(), name, %error, "cannot remove a deleted file; the next start tries again");
+    }
 }
 
 /// The offset ranges of segments that replace others but have not been renamed yet.

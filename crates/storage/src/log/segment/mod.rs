@@ -733,6 +733,7 @@ impl Segment {
 
     /// Adds `.deleted` to the names of the files, which are then removed after a crash.
     pub fn mark_deleted(&mut self, _: Order) -> io::Result<()> {
+        self.log.keep_apart_if_leased();
         self.rename(Phase::Deleted)
     }
 

@@ -69,3 +69,21 @@ fn a_deleted_log_is_removed_later_and_can_be_created_again() {
     store.run_removals();
     assert!(!deleted(&site));
 }
+
+#[test]
+fn a_deleted_segment_can_be_sent_until_it_is_removed_or_the_broker_restarts() {
+    let site = Site::new(&["/a"]);
+    let (store, _) = site.loaded();
+    let held = take(&store, 0);
+    fill(&mut held.0.lock(), 80);
+    let slice = held.0.lock().read(Offset(0), Offset(80), 200, true).unwrap().regions.remove(0);
+    let lease = slice.into_lease();
+    held.0.lock().delete_records_before(Offset(30)).unwrap();
+    held.0.lock().run_retention(Offset(80)).unwrap();
+    // This takes the descriptors.
+    assert_eq!(read_all(&held.0.lock()), values(30..80));
+    assert!(lease.open().is_ok());
+    drop((held, store));
+    let _restarted = site.loaded();
+    assert!(!site.entries("/a/t-0").iter().any(|name| name.ends_with(".deleted")));
+}
