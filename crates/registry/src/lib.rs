@@ -175,6 +175,12 @@ fn run_task(
 ) -> Result<Results, Error> {
     // Only a comparison can take much longer than its input is large.
     let is_slow = matches!(task, Task::Compare(..));
+    // A request can need a task for each context. A comparison explains its own lack of time.
+    if !is_slow && is_late() {
+        return Err(
+            Code::Timeout.because("The registry has no time left for this request. Try again")
+        );
+    }
     let priority = if is_slow { Priority::Background } else { Priority::Normal };
     run_with_stack("registry-task", priority, TASK_STACK_BYTES, || results.run(task, is_late))
         .map_err(|error| Code::Internal.because(format!("Cannot process the schema: {error}")))?;
