@@ -6,7 +6,8 @@
 //! producers, and excuses each log from the first batch on that no disk has any more.
 //!
 //! A voter's metadata are rolled back only while both others have all of them: Raft does not survive a
-//! majority that forgets.
+//! majority that forgets. No volume is rolled back where tombstones expire within seconds: an older copy
+//! would bring back what they have deleted, as `docs/durability.md` says.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -21,6 +22,9 @@ use crate::types::Offset;
 impl World {
     /// Takes a snapshot of the volumes of each node that has none, and replaces some others.
     pub(super) fn back_up(&mut self) {
+        if self.deployment.hazards.busy_jobs {
+            return;
+        }
         for id in self.deployment.ids() {
             if self.voters_are_sound
                 && (self.host(id).backup.is_none() || self.random.below(8) == 0)
