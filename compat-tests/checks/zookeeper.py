@@ -223,7 +223,7 @@ def zookeeper_lacks_a_topic(directory: Path) -> None:
         (node,) = stack.nodes
         shutil.copytree(node.log_dirs[0] / "plain-0", node.log_dirs[0] / "newer-0")
         stack.start_zookeeper()
-        check_refusal(node, "newer-0, so its data is older")
+        check_refusal(node, "newer-0.*its data is older")
 
 
 def a_chain_of_brokers_is_named(directory: Path) -> None:

@@ -1,7 +1,7 @@
 //! This node's part in the metadata quorum: formats its directory if allowed, and translates the
 //! configuration.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use tokio::runtime::Handle;
@@ -19,14 +19,13 @@ use crate::controller::{
     self, Controller, ControllerCloser, ControllerOptions, ControllerStart, PartitionLimits,
     Serving, SettingRules, SnapshotRules, TokenSettings,
 };
-use crate::log::file_names::{METADATA_LOG, REMOTE_LOG_INDEX_CACHE, SegmentFile};
 use crate::log_manager::LogStore;
 use crate::log_manager::meta_properties::MetaProperties;
+use crate::log_manager::unused::check_unused;
 use crate::raft::{
     KRAFT_VERSIONS, MetadataLogOptions, PeerSettings, ReplicaKey, Retention, Timeouts, Voter,
     VoterEndpoint, VoterSet,
 };
-use crate::sys::disk::Disk;
 use crate::types::{BrokerId, DirectoryId, uuid_text};
 
 /// True if the configuration names no other node.
@@ -61,7 +60,9 @@ pub fn format_if_new(config: &Config, platform: &Platform) -> Result<(), StartEr
     }
     let is_of_cluster = cluster_id.is_some() || config.cluster_id().is_some();
     let mut for_logs = new.iter().filter(|dir| node.is_broker && node.log_dirs.contains(dir));
-    for_logs.try_for_each(|dir| check_unused(&*platform.disk, dir, is_of_cluster))?;
+    for_logs
+        .try_for_each(|dir| check_unused(&*platform.disk, dir, is_of_cluster))
+        .map_err(StartError::Storage)?;
     let founds = new.contains(&node.metadata_log_dir)
         && founds_quorum(config, platform, cluster_id.is_some())?;
     let cluster_id = cluster_id
@@ -93,30 +94,6 @@ pub fn format_if_new(config: &Config, platform: &Platform) -> Result<(), StartEr
         info!("Formatted {} for cluster {cluster_id}", dir.display());
     }
     Ok(())
-}
-
-/// Refuses to format a directory with the folders of others: the broker would take `photos-2024` for a
-/// stray partition, and rename it. Logs may stay if the node knows their cluster.
-fn check_unused(disk: &dyn Disk, dir: &Path, is_of_cluster: bool) -> Result<(), StartError> {
-    // The second is left by a first start that was killed.
-    const HARMLESS: [&str; 3] = ["lost+found", METADATA_LOG, REMOTE_LOG_INDEX_CACHE];
-    let is_log = |name: &str| {
-        let files = disk.list(&dir.join(name)).unwrap_or_default();
-        files.iter().any(|file| SegmentFile::parse(&file.name).is_some())
-    };
-    let mut folders = disk.list(dir).unwrap_or_default();
-    folders.retain(|it| it.is_dir && !HARMLESS.contains(&&*it.name));
-    let names = folders.iter().map(|folder| &folder.name);
-    let Some(name) = names.filter(|name| !(is_of_cluster && is_log(name))).min() else {
-        return Ok(());
-    };
-    let reason = match disk.exists(&dir.join("node-1.properties")) {
-        true => "has the data of a local cluster. Start it with `ottla cluster`".to_owned(),
-        false => format!(
-            "has folders such as {name:?}, and no meta.properties of a broker. Name a new or empty directory"
-        ),
-    };
-    Err(StartError::Storage(format!("{} {reason}", dir.display())))
 }
 
 /// Whether a node with a new metadata directory becomes a dynamic quorum of its own. It cannot know

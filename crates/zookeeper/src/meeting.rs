@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use tracing::warn;
 
-use crate::client::{Ensemble, Error, Session, Tree};
+use crate::client::{Ensemble, Error, Mode, Session, Tree};
 use crate::config::Config;
 use crate::config::images::DEFAULT_CLUSTER_ID;
 use crate::network::client::Pending;
@@ -16,6 +16,8 @@ use crate::types::uuid_text;
 use crate::volume::OldData;
 use crate::{Environment, START_AFRESH, brokers, metadata, settings};
 
+/// Has a child for each broker whose data is newer than ZooKeeper's.
+const REFUSALS: &str = "/ottla-refusals";
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// A broker with an empty volume founds only after this time. If ZooKeeper has lost its data, the
 /// members of a cluster restore the roster meanwhile.
@@ -58,6 +60,8 @@ pub struct Meeting<'a> {
     company: Option<String>,
     /// The ids in the old cluster's assignments.
     old_ids: Option<Vec<i32>>,
+    /// ZooKeeper knows all logs of the old data.
+    is_fresh: bool,
 }
 
 impl<'a> Meeting<'a> {
@@ -70,6 +74,7 @@ impl<'a> Meeting<'a> {
             attempt: uuid_text(env.random.uuid()),
             company: settings::sign_of_company(config, old.is_some_and(OldData::has_offsets)),
             old_ids: None,
+            is_fresh: false,
         }
     }
 
@@ -180,6 +185,7 @@ impl<'a> Meeting<'a> {
         }
         self.check_running_brokers(session, id).await?;
         let origin = self.read_origin(session, at).await?;
+        self.check_freshness(session, id, origin.is_some()).await?;
         let delay =
             if before.members.len() < needed { LONG_FOUNDING_DELAY } else { FOUNDING_DELAY };
         // Kafka takes seconds to register, so brokers that ZooKeeper's data name may be starting.
@@ -223,6 +229,40 @@ impl<'a> Meeting<'a> {
             self.old_ids = Some(metadata::broker_ids(&tree).map_err(Obstacle::Fatal)?);
         }
         Ok(self.old_ids.clone().unwrap_or_default())
+    }
+
+    /// Fails if this broker has logs that ZooKeeper lacks. A node there tells the others, which cannot
+    /// see that, and must not found a cluster without these topics.
+    async fn check_freshness(
+        &mut self,
+        session: &mut Session,
+        id: i32,
+        is_known: bool,
+    ) -> Result<(), Obstacle> {
+        let own = format!("{REFUSALS}/{id}");
+        if !self.is_fresh {
+            let logs = self.old.filter(|_| is_known).map(OldData::used_logs).unwrap_or_default();
+            let tree = session.read_trees(&[metadata::TOPICS, metadata::DELETED_TOPICS]).await?;
+            if let Err(reason) = metadata::check_all_known(&tree, &logs) {
+                session.create(&own, &[], Mode::Persistent).await?;
+                return Err(Obstacle::Fatal(format!(
+                    "{reason}, and import again on all brokers. If these topics are no longer needed, \
+                     move their folders away. A single broker can also import its folders alone, with \
+                     an empty zookeeper.connect. {START_AFRESH}"
+                )));
+            }
+            if session.get(&own).await?.is_some() {
+                session.delete(&own).await?;
+            }
+            self.is_fresh = true;
+        }
+        match &session.children(REFUSALS).await?[..] {
+            [] => Ok(()),
+            ids => Err(Obstacle::Waiting(format!(
+                "the brokers {ids:?}, which have newer data than ZooKeeper. Their logs say what to do. \
+                 To go on without them, delete the node {REFUSALS} in ZooKeeper"
+            ))),
+        }
     }
 
     /// A running Kafka would go on changing what is imported. The one that had the old data does not

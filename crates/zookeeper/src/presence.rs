@@ -16,7 +16,7 @@ use crate::cluster::ClusterImage;
 use crate::config::Config;
 use crate::config::listeners::Endpoint;
 use crate::controller::Amend;
-use crate::metadata::Completion;
+use crate::metadata::{Completion, Provisional};
 use crate::network::client::{Channel, Pending, Transport};
 use crate::roster::{self, Roster, Standing};
 use crate::sys::clock::{self, within};
@@ -31,6 +31,8 @@ const EARLY_POLL_INTERVAL: Duration = Duration::from_millis(100);
 const EARLY_POLLS: u64 = 50;
 /// The longest time by which ZooKeeper delays a start or a stop.
 const LONGEST_DELAY: Duration = Duration::from_millis(500);
+/// ZooKeeper's default for the longest timeout of a session.
+const LONGEST_SESSION: Duration = Duration::from_secs(40);
 
 /// What a node keeps of its preparation.
 pub struct Presence {
@@ -48,6 +50,8 @@ struct Shared {
     ensemble: Option<Ensemble>,
     /// `None` for a node that was formatted in another way.
     standing: Mutex<Option<Standing>>,
+    /// Present until an import from the folders alone is completed.
+    provisional: Mutex<Option<Provisional>>,
     /// Set when the broker serves clients.
     registration: OnceLock<String>,
     stop: Notify,
@@ -59,10 +63,16 @@ struct Visit {
     is_registered: bool,
     /// How often children of the nodes that Kafka's old tools write to have changed.
     changes: Option<i32>,
-    /// Kafka's brokers that were last seen.
-    strangers: Vec<i32>,
-    /// ZooKeeper's metadata were read for a provisional import, or need not be.
+    kafka: Strangers,
+    /// The completion of a provisional import was tried.
     is_imported: bool,
+}
+
+/// What was last seen of Kafka.
+#[derive(Default)]
+struct Strangers {
+    brokers: Vec<i32>,
+    has_controller_since: Option<Duration>,
 }
 
 /// The running node.
@@ -85,6 +95,7 @@ impl Presence {
             config: config.clone(),
             ensemble,
             standing: Mutex::new(standing),
+            provisional: Mutex::new(volume::load_provisional(&*env.disk, &config.node().log_dirs)),
             registration: OnceLock::new(),
             stop: Notify::new(),
         };
@@ -96,7 +107,8 @@ impl Presence {
         let Some(ensemble) = &self.shared.ensemble else { return Ok(()) };
         let attempt = async {
             let mut session = ensemble.connect(&*self.shared.env.transport).await.ok()?;
-            let mut rival = self.shared.keep_kafka_out(&mut session, &mut Vec::new()).await.ok()?;
+            let mut rival =
+                self.shared.keep_kafka_out(&mut session, &mut Strangers::default()).await.ok()?;
             if rival.is_none() {
                 rival = self.shared.attend(&mut session, true, false).await.ok()?;
             }
@@ -167,12 +179,32 @@ impl Drop for Presence {
 impl Shared {
     /// Returns why the node must stop, if it must.
     async fn run(&self, node: &dyn Node) -> Option<String> {
-        let ensemble = self.ensemble.as_ref()?;
+        let Some(ensemble) = &self.ensemble else {
+            // A later start can have a ZooKeeper again.
+            while self.provisional.lock().is_some()
+                && within(POLL_INTERVAL, self.stop.notified()).await.is_none()
+            {
+                self.note_decisions(node).await;
+            }
+            return None;
+        };
         let mut visit = None;
         let mut is_starting = true;
         let mut rival = None;
         for round in 0.. {
-            match self.poll(ensemble, &mut visit, is_starting, node).await {
+            // ZooKeeper can take long to fail.
+            let noting = async {
+                loop {
+                    self.note_decisions(node).await;
+                    clock::sleep(POLL_INTERVAL).await;
+                }
+            };
+            let polled = tokio::select! {
+                biased;
+                never = noting => never,
+                polled = self.poll(ensemble, &mut visit, is_starting, node) => polled,
+            };
+            match polled {
                 Ok(found) => {
                     rival = found;
                     is_starting = false;
@@ -200,31 +232,30 @@ impl Shared {
         is_starting: bool,
         node: &dyn Node,
     ) -> Result<Option<String>, Error> {
-        let Visit { session, is_registered, changes, strangers, is_imported } = match visit {
+        let Visit { session, is_registered, changes, kafka, is_imported } = match visit {
             Some(visit) => visit,
             None => {
                 let session = ensemble.connect(&*self.env.transport).await?;
-                let is_imported =
-                    volume::provisional(&*self.env.disk, &self.config.node().log_dirs).is_none();
-                let strangers = Vec::new();
+                let kafka = Strangers::default();
                 visit.insert(Visit {
                     session,
                     is_registered: false,
                     changes: None,
-                    strangers,
-                    is_imported,
+                    kafka,
+                    is_imported: false,
                 })
             }
         };
-        if let Some(rival) = self.keep_kafka_out(session, strangers).await? {
+        if let Some(rival) = self.keep_kafka_out(session, kafka).await? {
             return Ok(Some(rival));
         }
         let has_quorum = node.image().metadata_version() > 0;
         if let Some(rival) = self.attend(session, is_starting, has_quorum).await? {
             return Ok(Some(rival));
         }
-        if !*is_imported && has_quorum {
-            *is_imported = self.complete_import(session, node).await?;
+        if !*is_imported && self.registration.get().is_some() {
+            self.complete_import(session, node).await?;
+            *is_imported = true;
         }
         if let Some(registration) = self.registration.get().filter(|_| !*is_registered) {
             *is_registered =
@@ -248,19 +279,19 @@ impl Shared {
     async fn keep_kafka_out(
         &self,
         session: &mut Session,
-        known: &mut Vec<i32>,
+        known: &mut Strangers,
     ) -> Result<Option<String>, Error> {
         let Some(own) = self.standing.lock().clone() else { return Ok(None) };
-        // The session of a killed broker lasts for some seconds: of the one whose data this node has
-        // locked, or of another before the import.
-        let has_old_data = self.config.node().log_dirs.iter().any(|dir| volume::is_copy(dir));
-        let is_replaced = |id: i32| has_old_data && id == own.me.id;
-        if let Some(id) =
-            brokers::hold_controller(session, own.me.id).await?.filter(|id| !is_replaced(*id))
-        {
+        if let Some(id) = brokers::hold_controller(session, own.me.id).await? {
+            // The session of a broker that was killed before the import lasts for a while.
+            let now = self.env.clock.monotonic();
+            let lasts = now - *known.has_controller_since.get_or_insert(now) > LONGEST_SESSION;
             let origin = metadata::origin(&session.read_trees(&metadata::ORIGIN).await?);
-            let is_new = origin.as_ref().map(metadata::run_of) != own.cluster.imported;
-            return Ok(is_new.then(|| {
+            let is_new = own
+                .cluster
+                .imported
+                .is_some_and(|then| origin.as_ref().map(metadata::run_of) != Some(then));
+            return Ok((is_new || lasts).then(|| {
                 format!(
                     "Kafka's broker {id} is the controller in this ZooKeeper, and would be a second \
                      cluster. Stop all of Kafka's brokers; they cannot be replaced one by one"
@@ -269,46 +300,76 @@ impl Shared {
         }
         let all = brokers::list(session).await?.into_iter();
         let ids: Vec<_> =
-            all.filter(|it| !it.is_ottla && !is_replaced(it.id)).map(|it| it.id).collect();
-        if ids.iter().any(|id| !known.contains(id)) {
+            all.filter(|it| !it.is_ottla && it.id != own.me.id).map(|it| it.id).collect();
+        if ids.iter().any(|id| !known.brokers.contains(id)) {
             warn!(
-                "Kafka's brokers {ids:?} are registered in ZooKeeper. They serve nothing while this \
-                 broker runs, and take over with their old data when it stops. Change their image"
+                "Kafka's brokers {ids:?} are registered in ZooKeeper. They serve nothing now. When \
+                 ZooKeeper or a broker restarts, they can take over with their old data, and Ottla \
+                 then stops. Change their image"
             );
         }
-        *known = ids;
+        *known = Strangers { brokers: ids, has_controller_since: None };
         Ok(None)
     }
 
-    /// Adds what an import from the folders lacks. False if that must be tried again.
-    async fn complete_import(&self, session: &mut Session, node: &dyn Node) -> Result<bool, Error> {
-        let Some(own) = self.standing.lock().clone() else { return Ok(true) };
+    /// Remembers what the completion of a provisional import must leave alone.
+    async fn note_decisions(&self, node: &dyn Node) {
+        let changed = self
+            .provisional
+            .lock()
+            .as_mut()
+            .and_then(|note| note.observe(&node.image()).then(|| note.clone()));
+        if let Some(note) = changed {
+            self.store_provisional(Some(note).filter(|note| !note.is_too_large())).await;
+        }
+    }
+
+    async fn store_provisional(&self, note: Option<Provisional>) {
+        self.provisional.lock().clone_from(&note);
+        let (disk, dirs) = (Arc::clone(&self.env.disk), self.config.node().log_dirs.clone());
+        let store = move || match note {
+            Some(note) => volume::store_provisional(&*disk, &dirs, &note),
+            None => volume::end_provisional(&*disk, &dirs),
+        };
+        if let Ok(Err(error)) = blocking(store).await {
+            warn!("{error}");
+        }
+    }
+
+    /// Adds what an import from the folders lacks, if this is the ZooKeeper of its data.
+    async fn complete_import(&self, session: &mut Session, node: &dyn Node) -> Result<(), Error> {
+        let (own, note) = (self.standing.lock().clone(), self.provisional.lock().clone());
+        let Some((own, note)) = own.zip(note) else { return Ok(()) };
         let origin = metadata::origin(&session.read_trees(&metadata::ORIGIN).await?);
         if origin.is_none_or(|(id, _)| id != own.cluster.id) {
-            return Ok(true);
+            return Ok(());
         }
         let tree = session.read_trees(&metadata::ROOTS).await?;
-        let completion = match metadata::from_zookeeper(&tree, None, &own, &self.config) {
-            Ok(import) => Arc::new(Completion(import)),
+        let import = metadata::check_all_known(&tree, &note.logs)
+            .and_then(|()| metadata::from_zookeeper(&tree, None, &own, &self.config));
+        let completion = match import {
+            Ok(import) => {
+                Arc::new(Completion(import, self.provisional.lock().clone().unwrap_or(note)))
+            }
             Err(reason) => {
                 warn!("ZooKeeper has answered, but the import stays incomplete: {reason}");
-                return Ok(true);
+                return Ok(());
             }
         };
         let changed = completion.changed_topics(&node.image());
         if !node.amend(Amend(completion.clone())).await.unwrap_or(false) {
-            return Ok(false);
+            warn!(
+                "ZooKeeper has answered, but the controller has not completed the import. The next start tries again"
+            );
+            return Ok(());
         }
         completion.0.warnings.iter().for_each(|warning| warn!("{warning}"));
         warn!(
             "ZooKeeper has answered, so the import now has its settings, ACLs, quotas and users. What \
              was changed meanwhile stays, such as the settings of the topics {changed:?}"
         );
-        let (disk, dirs) = (Arc::clone(&self.env.disk), self.config.node().log_dirs.clone());
-        if let Ok(Err(error)) = blocking(move || volume::end_provisional(&*disk, &dirs)).await {
-            warn!("{error}");
-        }
-        Ok(true)
+        self.store_provisional(None).await;
+        Ok(())
     }
 
     async fn warn_of_later_run(&self, session: &mut Session) -> Result<(), Error> {

@@ -10,6 +10,7 @@ use crate::config::Config;
 use crate::config::zookeeper::{CONNECT, IMPORT_PREFIX};
 use crate::controller::bootstrap::{self, Levels};
 use crate::log_manager::meta_properties::MetaProperties;
+use crate::log_manager::unused::check_unused;
 use crate::meeting::{Admission, Meeting};
 use crate::metadata::{self, Import};
 use crate::network::client::Pending;
@@ -46,6 +47,9 @@ pub async fn prepare(
         Contents::Nothing if ensemble.is_none() => return Ok(None),
         Contents::Nothing | Contents::Formatted => Vec::new(),
     };
+    if contents == Contents::Nothing {
+        dirs.iter().try_for_each(|dir| check_unused(&*env.disk, dir, false))?;
+    }
     let mut expected_brokers = 0;
     let is_first_start = matches!(contents, Contents::Old | Contents::Nothing);
     if is_first_start {
@@ -132,8 +136,8 @@ fn settle(
         records.extend(import.records);
     }
     format(config, env, &dirs, standing, records)?;
-    if let Some(first) = dirs.first().filter(|_| tree.is_none() && old.is_some()) {
-        volume::mark_provisional(&*env.disk, first)?;
+    if let Some(old) = old.filter(|_| tree.is_none()) {
+        volume::store_provisional(&*env.disk, &dirs, &metadata::Provisional::of(old))?;
     }
     if let Some(staging) = staging {
         staging.commit(&import.topic_ids)?;

@@ -24,6 +24,7 @@ mod on_demand;
 pub mod set_aside;
 #[cfg(test)]
 mod tests;
+pub mod unused;
 pub mod verify;
 
 use crate::sys::hash::{HashMap, HashSet};

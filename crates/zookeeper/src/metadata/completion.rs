@@ -1,9 +1,11 @@
 //! Completes an import from the folders alone, when ZooKeeper has answered after all. `[P]`
 //!
 //! It adds only what nobody has decided since: a topic whose settings are still the stand-ins gets its
-//! old ones, and users, quotas and brokers' settings are added where there are none.
+//! old ones, and users, quotas and brokers' settings are added unless they have existed meanwhile.
 
-use std::sync::Arc;
+use std::collections::BTreeSet;
+
+use serde::{Deserialize, Serialize};
 
 use super::{Import, access, derived_id, settings};
 use crate::cluster::records::MetadataRecord as Record;
@@ -11,10 +13,72 @@ use crate::cluster::{ClusterImage, ConfigResource, ResourceType, quota_entity};
 use crate::controller::Amendment;
 use crate::protocol::messages::config_record::ConfigRecord;
 use crate::protocol::messages::remove_access_control_entry_record::RemoveAccessControlEntryRecord;
+use crate::security::acl::Acl;
 use crate::types::{SortedMap, SortedSet};
+use crate::volume::{OldData, UsedLog};
 
-/// What a whole import would have written.
-pub struct Completion(pub Import);
+/// A note with more keys than this is given up, and with it the completion.
+const MAX_DECIDED: usize = 100_000;
+
+/// What a node remembers until the completion.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Provisional {
+    /// ZooKeeper must know these.
+    pub logs: Vec<UsedLog>,
+    /// The users, ACLs, quotas and settings of brokers that have existed since. One that is gone again
+    /// was removed on purpose.
+    decided: BTreeSet<String>,
+}
+
+impl Provisional {
+    pub fn of(old: &OldData) -> Self {
+        Self { logs: old.used_logs(), decided: BTreeSet::new() }
+    }
+
+    /// Adds what exists now; true if something is new.
+    pub fn observe(&mut self, image: &ClusterImage) -> bool {
+        let count = self.decided.len();
+        self.decided.extend(existing(image));
+        self.decided.len() > count
+    }
+
+    pub fn is_too_large(&self) -> bool {
+        self.decided.len() > MAX_DECIDED
+    }
+}
+
+/// The keys for [`Provisional::decided`].
+fn existing(image: &ClusterImage) -> impl Iterator<Item = String> {
+    let security = &image.security;
+    let acls = security.acls.values().filter(|acl| acl.principal != *access::PLACEHOLDER);
+    let of_brokers = image.configs.iter().filter(|(of, _)| of.kind == ResourceType::Broker);
+    (security.scram.keys().map(|(_, user)| format!("user {user}")))
+        .chain(acls.map(|acl| acl_key(acl)))
+        .chain(security.client_quotas.keys().map(|(entity, key)| format!("quota {entity:?} {key}")))
+        .chain(
+            of_brokers.flat_map(|(of, all)| {
+                all.keys().map(move |key| format!("broker {} {key}", of.name))
+            }),
+        )
+}
+
+fn key_of(record: &Record) -> Option<String> {
+    Some(match record {
+        Record::UserScramCredential(it) => format!("user {}", it.name),
+        Record::AccessControlEntry(it) => acl_key(it),
+        Record::ClientQuota(it) => format!("quota {:?} {}", quota_entity(it), it.key),
+        Record::Config(it) => format!("broker {} {}", it.resource_name, it.name),
+        _ => return None,
+    })
+}
+
+fn acl_key(acl: &Acl) -> String {
+    let codes = [acl.resource_type, acl.pattern_type, acl.operation, acl.permission_type];
+    format!("acl {codes:?} {:?}", [&*acl.resource_name, &acl.principal, &acl.host])
+}
+
+/// What a whole import would have written, and what must not be.
+pub struct Completion(pub Import, pub Provisional);
 
 impl Completion {
     /// The imported topics whose settings have changed since, and stay as they are.
@@ -40,28 +104,21 @@ impl Amendment for Completion {
         let removal = |it| Record::from(ConfigRecord { value: None, ..it });
         let mut records: Vec<_> =
             topics.iter().flat_map(|name| stand_ins(name)).map(removal).collect();
-        let security = &image.security;
-        let users: SortedSet<_> = security.scram.keys().map(|(_, user)| &**user).collect();
+        let decided: BTreeSet<_> = existing(image).chain(self.1.decided.iter().cloned()).collect();
         let is_missing = |record: &&Record| match record {
             Record::Config(it) if it.resource_type == ResourceType::Topic.code() => {
                 topics.contains(&*it.resource_name)
             }
-            Record::Config(it) => {
-                let name = Arc::from(&it.resource_name);
-                let known = image.settings(&ConfigResource { kind: ResourceType::Broker, name });
-                known.is_none_or(|all| !all.contains_key(&*it.name))
-            }
-            Record::UserScramCredential(it) => !users.contains(&*it.name),
-            Record::ClientQuota(it) => {
-                !security.client_quotas.contains_key(&(quota_entity(it), Arc::from(&it.key)))
-            }
-            Record::AccessControlEntry(it) => !security.acls.contains_key(&it.id),
-            _ => false,
+            _ => key_of(record).is_some_and(|key| !decided.contains(&key)),
         };
         records.extend(self.0.records.iter().filter(is_missing).cloned());
-        let closing = security.acls.values().filter(|acl| acl.principal == *access::PLACEHOLDER);
-        let removal = |id| RemoveAccessControlEntryRecord { id, ..Default::default() }.into();
-        records.extend(closing.map(|acl| removal(acl.id)).collect::<Vec<Record>>());
+        // Whoever has changed ACLs has relied on these, which keep resources without ACLs closed.
+        if !decided.iter().any(|key| key.starts_with("acl ")) {
+            let closing =
+                image.security.acls.values().filter(|acl| acl.principal == *access::PLACEHOLDER);
+            let removal = |id| RemoveAccessControlEntryRecord { id, ..Default::default() };
+            records.extend(closing.map(|acl| Record::from(removal(acl.id))));
+        }
         records
     }
 }

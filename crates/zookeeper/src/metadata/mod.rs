@@ -15,8 +15,8 @@ use md5::{Digest as _, Md5};
 use serde_json::Value;
 use uuid::Uuid;
 
-pub use self::completion::Completion;
-pub use self::topics::broker_ids;
+pub use self::completion::{Completion, Provisional};
+pub use self::topics::{broker_ids, check_all_known};
 use crate::client::Tree;
 use crate::cluster::records::MetadataRecord;
 use crate::config::{Config, keys};
@@ -26,7 +26,7 @@ use crate::types::{SortedMap, TopicId};
 use crate::volume::OldData;
 
 pub const TOPICS: &str = "/brokers/topics";
-const DELETED_TOPICS: &str = "/admin/delete_topics";
+pub const DELETED_TOPICS: &str = "/admin/delete_topics";
 const PRODUCER_IDS: &str = "/latest_producer_id_block";
 const TOKENS: &str = "/delegation_token/tokens";
 
@@ -96,7 +96,6 @@ pub fn from_zookeeper(
 ) -> Result<Import, String> {
     let mut import = Import::default();
     let topics = topics::read(tree, old, standing, config)?;
-    old.map_or(Ok(()), |old| topics::check_all_known(tree, old))?;
     topics::add(&mut import, &topics);
     for topic in &topics {
         settings::add_topic(&mut import, tree, &topic.name)?;

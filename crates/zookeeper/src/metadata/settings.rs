@@ -7,9 +7,13 @@ use crate::config::listener_config::definition_of;
 use crate::config::{Config, Scope, UpdateMode, keys, table};
 use crate::protocol::messages::config_record::ConfigRecord;
 
-/// With these, a topic loses no record.
-const KEEP_ALL: [(&str, &str); 3] =
-    [("cleanup.policy", "delete"), ("retention.ms", "-1"), ("retention.bytes", "-1")];
+/// With these, a topic loses no record. The limits are 10,000 years and an exabyte in place of -1, so
+/// that a -1 from an operator shows as a change.
+const KEEP_ALL: [(&str, &str); 3] = [
+    ("cleanup.policy", "delete"),
+    ("retention.ms", "315360000000000"),
+    ("retention.bytes", "1000000000000000000"),
+];
 const OF_COMPACTION: [&str; 2] = ["min.compaction.lag.ms", "delete.retention.ms"];
 const SMALLEST_SEGMENT: &str = "1048576";
 

@@ -14,7 +14,7 @@ use crate::roster::Standing;
 use crate::types::{
     BrokerId, LeaderEpoch, SortedMap, SortedSet, TopicPartition, directory, parse_uuid,
 };
-use crate::volume::OldData;
+use crate::volume::{OldData, UsedLog};
 
 /// Without ZooKeeper, leader epochs go on this far above the highest one in any folder. Clients and
 /// transaction markers can have seen epochs that no checkpoint has.
@@ -71,27 +71,34 @@ pub fn read(
 
 /// Kafka removes a topic from ZooKeeper only after all replicas have deleted it. So records of a topic
 /// or partition that ZooKeeper lacks are newer than ZooKeeper's data.
-pub fn check_all_known(tree: &Tree, old: &OldData) -> Result<(), String> {
-    let mut topic = None::<Topic>;
-    for (name, log) in old.logs.iter().filter(|(_, log)| log.has_records()) {
-        if topic.as_ref().is_none_or(|it| *it.name != *name.topic) {
-            topic = read_topic(tree, &name.topic, "").ok();
-        }
-        let is_known = topic.as_ref().is_some_and(|Topic { id, partitions, .. }| {
-            usize::try_from(name.partition).is_ok_and(|number| number < partitions.len())
-                && log.topic_id.is_none_or(|own| own == id.id || !id.is_from_zookeeper)
-        });
-        if !is_known && !tree.contains_key(&format!("{DELETED_TOPICS}/{}", name.topic)) {
-            return Err(format!(
-                "ZooKeeper does not know the log {}, so its data is older than this broker's. Give \
-                 ZooKeeper its latest volume. Or, if that topic is no longer needed, move its folders \
-                 away. A single broker can also import its folders without zookeeper.connect. {}",
-                log.path.display(),
-                crate::START_AFRESH
-            ));
+pub fn check_all_known(tree: &Tree, logs: &[UsedLog]) -> Result<(), String> {
+    let mut unknown = Vec::new();
+    for same in logs.chunk_by(|one, other| one.topic == other.topic) {
+        let topic = read_topic(tree, &same[0].topic, "").ok();
+        let is_known = |log: &&UsedLog| {
+            topic.as_ref().is_some_and(|Topic { id, partitions, .. }| {
+                usize::try_from(log.partition).is_ok_and(|number| number < partitions.len())
+                    && log
+                        .topic_id
+                        .as_ref()
+                        .is_none_or(|own| parse_uuid(own) == Some(id.id) || !id.is_from_zookeeper)
+            })
+        };
+        if !tree.contains_key(&format!("{DELETED_TOPICS}/{}", same[0].topic)) {
+            unknown.extend(
+                same.iter()
+                    .find(|log| !is_known(log))
+                    .map(|it| format!("{}-{}", it.topic, it.partition)),
+            );
         }
     }
-    Ok(())
+    match unknown.is_empty() {
+        true => Ok(()),
+        false => Err(format!(
+            "ZooKeeper does not know the logs {unknown:?}, so its data is older than this broker's. \
+             Give ZooKeeper its latest volume"
+        )),
+    }
 }
 
 fn read_topic(tree: &Tree, name: &str, cluster_id: &str) -> Result<Topic, String> {

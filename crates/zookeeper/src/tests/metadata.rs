@@ -59,8 +59,11 @@ pub(super) fn is_open(image: &ClusterImage, kind: ResourceType, name: &str) -> b
     policy.decide(&image.security.acl_index, &action).is_allowed()
 }
 
-pub(super) const KEEP_ALL: [&str; 3] =
-    ["cleanup.policy=delete", "retention.bytes=-1", "retention.ms=-1"];
+pub(super) const KEEP_ALL: [&str; 3] = [
+    "cleanup.policy=delete",
+    "retention.bytes=1000000000000000000",
+    "retention.ms=315360000000000",
+];
 
 #[tokio::test(start_paused = true)]
 async fn each_kind_of_node_is_imported() {

@@ -16,13 +16,15 @@ mod staging;
 use std::io;
 use std::path::{Path, PathBuf};
 
-pub use self::old::OldData;
+pub use self::old::{OldData, UsedLog};
 pub use self::staging::Staging;
 use crate::config::Config;
 use crate::config::zookeeper::{IMPORT_PREFIX, IMPORTED_DATA, STANDING_FILE, is_import_folder};
 use crate::log::file_names::{
     LOCK, META_PROPERTIES, METADATA_LOG, PartitionDirectory, QUORUM_STATE,
 };
+use crate::log_manager::unused::is_log;
+use crate::metadata::Provisional;
 use crate::roster::Standing;
 use crate::sys::disk::{Disk, DiskLock, read_small_file, replace_file};
 use crate::sys::removal::Order;
@@ -32,7 +34,7 @@ use crate::{properties, settings};
 /// Limits the text files that are read whole.
 const MAX_TEXT_BYTES: usize = 64 << 20;
 
-const PROVISIONAL: &str = "ottla-awaits-zookeeper";
+const PROVISIONAL: &str = "ottla-provisional.json";
 
 /// Of several directories, the last of these counts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -73,14 +75,11 @@ fn imported_dir(disk: &dyn Disk, dir: &Path) -> PathBuf {
     import_folder(disk, dir).join(IMPORTED_DATA)
 }
 
-/// True for a log directory that an import has made.
-pub fn is_copy(dir: &Path) -> bool {
-    dir.parent().and_then(|it| it.file_name()?.to_str()).is_some_and(is_import_folder)
-}
-
 fn has_partitions(disk: &dyn Disk, dir: &Path) -> bool {
     let entries = disk.list(dir).unwrap_or_default();
-    entries.iter().any(|it| it.is_dir && old_partition(&it.name).is_some())
+    entries.iter().any(|it| {
+        it.is_dir && old_partition(&it.name).is_some() && is_log(disk, &dir.join(&it.name))
+    })
 }
 
 fn old_partition(folder: &str) -> Option<PartitionDirectory> {
@@ -150,18 +149,23 @@ pub fn load(disk: &dyn Disk, dirs: &[PathBuf]) -> Result<Option<Standing>, Strin
     standing.map(Some).map_err(|error| cannot("read", &path, &error.into()))
 }
 
-/// Notes that the metadata in this directory lack what only ZooKeeper knows.
-pub fn mark_provisional(disk: &dyn Disk, dir: &Path) -> Result<(), String> {
-    write(disk, &dir.join(PROVISIONAL), b"")
+/// Notes that the metadata in these directories lack what only ZooKeeper knows.
+pub fn store_provisional(
+    disk: &dyn Disk,
+    dirs: &[PathBuf],
+    note: &Provisional,
+) -> Result<(), String> {
+    let text = serde_json::to_vec(note).map_err(|error| error.to_string())?;
+    dirs.first().map_or(Ok(()), |dir| write(disk, &dir.join(PROVISIONAL), &text))
 }
 
-/// The file with that note, if there is one.
-pub fn provisional(disk: &dyn Disk, dirs: &[PathBuf]) -> Option<PathBuf> {
-    dirs.iter().map(|dir| dir.join(PROVISIONAL)).find(|path| disk.exists(path))
+/// `None` also if the note cannot be read, since a completion without it could overrule somebody.
+pub fn load_provisional(disk: &dyn Disk, dirs: &[PathBuf]) -> Option<Provisional> {
+    serde_json::from_str(&read_text(disk, &dirs.first()?.join(PROVISIONAL)).ok()??).ok()
 }
 
 pub fn end_provisional(disk: &dyn Disk, dirs: &[PathBuf]) -> Result<(), String> {
-    let Some(path) = provisional(disk, dirs) else { return Ok(()) };
+    let Some(path) = dirs.first().map(|dir| dir.join(PROVISIONAL)) else { return Ok(()) };
     let removed = disk.delete_file(&path, Order::Derived);
     let synced = removed.and_then(|()| path.parent().map_or(Ok(()), |dir| disk.sync_dir(dir)));
     synced.map_err(|error| cannot("remove", &path, &error))

@@ -3,6 +3,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
+use serde::{Deserialize, Serialize};
 use tracing::warn;
 
 use super::{cannot, check_id, import_folder, old_partition, read_identity, read_text};
@@ -16,7 +17,7 @@ use crate::log::file_names::{
     SegmentFile,
 };
 use crate::sys::disk::{Disk, Entry};
-use crate::types::{SortedMap, TopicId, TopicPartition};
+use crate::types::{SortedMap, TopicId, TopicPartition, uuid_text};
 
 /// A folder with a higher number is not taken for a partition, such as `backup-20240131`.
 const MAX_PARTITIONS: i32 = 100_000;
@@ -40,13 +41,25 @@ pub struct OldLog {
     pub leader_epoch: i32,
 }
 
-impl OldLog {
-    pub fn has_records(&self) -> bool {
-        end(&self.files).1 > 0
-    }
+/// A log with records, which ZooKeeper must know.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct UsedLog {
+    pub topic: String,
+    pub partition: i32,
+    pub topic_id: Option<String>,
 }
 
 impl OldData {
+    pub fn used_logs(&self) -> Vec<UsedLog> {
+        let used = self.logs.iter().filter(|(_, log)| end(&log.files).1 > 0);
+        let describe = |(name, log): (&TopicPartition, &OldLog)| UsedLog {
+            topic: name.topic.to_string(),
+            partition: name.partition,
+            topic_id: log.topic_id.map(uuid_text),
+        };
+        used.map(describe).collect()
+    }
+
     pub fn read(disk: &dyn Disk, config: &Config) -> Result<Self, String> {
         let dirs = &config.node().log_dirs;
         let mut old =

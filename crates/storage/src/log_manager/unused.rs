@@ -1,0 +1,35 @@
+//! Which directories a node may format by itself.
+
+use std::path::Path;
+
+use crate::log::file_names::{METADATA_LOG, REMOTE_LOG_INDEX_CACHE, SegmentFile};
+use crate::sys::disk::Disk;
+
+/// Refuses to format a directory with the folders of others: the broker would take `photos-2024` for a
+/// stray partition, and rename it. Logs may stay if the node knows their cluster.
+pub fn check_unused(disk: &dyn Disk, dir: &Path, is_of_cluster: bool) -> Result<(), String> {
+    // The second is left by a first start that was killed.
+    const HARMLESS: [&str; 3] = ["lost+found", METADATA_LOG, REMOTE_LOG_INDEX_CACHE];
+    let mut folders = disk.list(dir).unwrap_or_default();
+    folders.retain(|it| it.is_dir && !HARMLESS.contains(&&*it.name));
+    let names = folders.iter().map(|folder| &folder.name);
+    let Some(name) = names.filter(|name| !(is_of_cluster && is_log(disk, &dir.join(name)))).min()
+    else {
+        return Ok(());
+    };
+    let reason = match disk.exists(&dir.join("node-1.properties")) {
+        true => "has the data of a local cluster. Start it with `ottla cluster`".to_owned(),
+        false => format!(
+            "has folders such as {name:?}, and no meta.properties of a broker. Name a new or empty directory"
+        ),
+    };
+    Err(format!("{} {reason}", dir.display()))
+}
+
+/// True for a folder with a file of a segment.
+pub fn is_log(disk: &dyn Disk, folder: &Path) -> bool {
+    disk.list(folder)
+        .unwrap_or_default()
+        .iter()
+        .any(|file| SegmentFile::parse(&file.name).is_some())
+}
