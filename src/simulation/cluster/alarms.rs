@@ -7,14 +7,11 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::World;
-use super::copies::{file_name, is_compacted};
+use super::copies::{file_name, has_topic_id, is_compacted};
 use super::host::Host;
 use super::invariants::is_damaged;
 use crate::cluster::{ClusterDelta, ClusterImage};
-use crate::log::checkpoint_text::decode_partition_metadata;
-use crate::log::file_names::{
-    DirectoryState, METADATA_LOG, PARTITION_METADATA, PartitionDirectory,
-};
+use crate::log::file_names::{DirectoryState, METADATA_LOG, PartitionDirectory};
 use crate::partition::Partition;
 use crate::simulation::excuses::Excuse;
 use crate::types::{BrokerId, Offset};
@@ -31,6 +28,7 @@ pub struct Alarms {
     damaged_directories: BTreeSet<PathBuf>,
     /// Logs that were moved between its directories.
     pub moved: BTreeSet<String>,
+    pub moved_by_hand: BTreeSet<String>,
     /// Logs that the metadata have taken from it.
     pub removed: BTreeSet<String>,
     /// Those that its process will delete, with the offset of the metadata that say so.
@@ -108,8 +106,12 @@ impl Host {
             .iter()
             .filter(|(at, count)| **count > alarms.counted.get(*at).map_or(0, |it| *it));
         for folder in grown.map(|it| it.0).chain(repairing.difference(&alarms.repairing)) {
+            let has_only_gaps = counted.get(folder) == alarms.counted.get(folder)
+                && is_compacted(file_name(folder))
+                && alarms.moved_by_hand.contains(file_name(folder));
             assert!(
-                alarms.is_excused(folder, alarms.has_lost_power, forged),
+                alarms.is_excused(folder, alarms.has_lost_power, forged)
+                    || Excuse::GapsAfterMoveByHand.applies_if(has_only_gaps),
                 "{id} raises a false alarm in {folder:?}: it has counted {counted:?}, and repairs {repairing:?}"
             );
         }
@@ -178,8 +180,7 @@ impl World {
                         .filter(move |it| file_name(it).ends_with(suffix))
                         .map(|it| disk.bytes(&it))
                 };
-                let has_id = texts(PARTITION_METADATA)
-                    .any(|it| decode_partition_metadata(&String::from_utf8_lossy(&it)).is_ok());
+                let has_id = has_topic_id(disk, path);
                 let is_new = alarms.has_ever_lost_power || texts(".log").all(|it| it.is_empty());
                 let is_excused = Excuse::StrayAfterAbsence.applies_if(alarms.missed.contains(&log))
                     || Excuse::StrayAfterDamage

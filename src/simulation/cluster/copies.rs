@@ -8,8 +8,11 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 use super::World;
+use crate::log::checkpoint_text::decode_partition_metadata;
+use crate::log::file_names::PARTITION_METADATA;
 use crate::records::batch::{BatchHeader, BatchView, MAGIC_END, MAGIC_V2};
 use crate::simulation::model::Kind;
+use crate::sys::memory_disk::MemoryDisk;
 use crate::types::{LeaderEpoch, Offset};
 
 /// The batches that were below the high watermark of a replica, by the name of their log's folder.
@@ -59,6 +62,12 @@ pub fn file_name(path: &Path) -> &str {
 /// The name of the folder that a file is in.
 pub fn folder_name(file: &Path) -> &str {
     file_name(file.parent().unwrap())
+}
+
+pub fn has_topic_id(disk: &MemoryDisk, folder: &Path) -> bool {
+    let file = folder.join(PARTITION_METADATA);
+    disk.shared().exists(&file)
+        && decode_partition_metadata(&String::from_utf8_lossy(&disk.bytes(&file))).is_ok()
 }
 
 pub fn is_compacted(log: &str) -> bool {
@@ -181,7 +190,15 @@ impl World {
     /// that batch, and without a replica that says so, the other log ends at the damage.
     pub(super) fn last_copies(&self, id: i32) -> BTreeSet<BatchId> {
         let others = self.deployment.brokers().filter(|other| *other != id);
-        let others: BTreeMap<_, _> = others.map(|other| (other, self.copies(other))).collect();
+        let usable = |other| {
+            let mut copies = self.copies(other);
+            // The next start sets a log aside whose topic id a power failure has taken.
+            if self.process(other).is_none() {
+                copies.retain(|_, it| has_topic_id(self.disk(other), it.segment.parent().unwrap()));
+            }
+            (other, copies)
+        };
+        let others: BTreeMap<_, _> = others.map(usable).collect();
         let damaged = self.flips.lock().damaged_logs();
         let is_last = |batch: &BatchId| {
             let replicas = self.replicas(&batch.0);

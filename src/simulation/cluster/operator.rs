@@ -140,7 +140,9 @@ impl World {
             disk.create_dir_all(from).unwrap();
         }
         self.note(format!("on {id}, {from:?} is moved to {to:?}; it stays: {}", disk.exists(from)));
-        self.host(id).alarms.moved.insert(format!("{}-{partition}", kind.topic()));
+        let (log, alarms) = (format!("{}-{partition}", kind.topic()), &mut self.host(id).alarms);
+        alarms.moved.insert(log.clone());
+        alarms.moved_by_hand.insert(log);
     }
 
     // ── addresses and voters ────────────────────────────────────────────────
