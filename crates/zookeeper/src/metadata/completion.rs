@@ -3,8 +3,6 @@
 //! It adds only what nobody has decided since: a topic whose settings are still the stand-ins gets its
 //! old ones, and users, quotas and brokers' settings are added unless they have existed meanwhile.
 
-use std::collections::BTreeSet;
-
 use serde::{Deserialize, Serialize};
 
 use super::{Import, access, derived_id, settings};
@@ -26,19 +24,23 @@ pub struct Provisional {
     /// ZooKeeper must know these.
     pub logs: Vec<UsedLog>,
     /// The users, ACLs, quotas and settings of brokers that have existed since. One that is gone again
-    /// was removed on purpose.
-    decided: BTreeSet<String>,
+    /// was removed on purpose. Sorted.
+    decided: Vec<String>,
 }
 
 impl Provisional {
     pub fn of(old: &OldData) -> Self {
-        Self { logs: old.used_logs(), decided: BTreeSet::new() }
+        Self { logs: old.used_logs(), decided: Vec::new() }
     }
 
     /// Adds what exists now; true if something is new.
     pub fn observe(&mut self, image: &ClusterImage) -> bool {
         let count = self.decided.len();
-        self.decided.extend(existing(image));
+        for key in existing(image) {
+            if let Err(at) = self.decided.binary_search(&key) {
+                self.decided.insert(at, key);
+            }
+        }
         self.decided.len() > count
     }
 
@@ -104,7 +106,7 @@ impl Amendment for Completion {
         let removal = |it| Record::from(ConfigRecord { value: None, ..it });
         let mut records: Vec<_> =
             topics.iter().flat_map(|name| stand_ins(name)).map(removal).collect();
-        let decided: BTreeSet<_> = existing(image).chain(self.1.decided.iter().cloned()).collect();
+        let decided: SortedSet<_> = existing(image).chain(self.1.decided.iter().cloned()).collect();
         let is_missing = |record: &&Record| match record {
             Record::Config(it) if it.resource_type == ResourceType::Topic.code() => {
                 topics.contains(&*it.resource_name)
