@@ -225,10 +225,11 @@ pub fn topic_id_file(folder: &Folder) -> io::Result<Arc<dyn DiskFile>> {
     folder.files.disk().open(&folder.path.join(PARTITION_METADATA), Open::Read)
 }
 
-/// Writes what cannot be rebuilt from the batches of a copy: epochs without records, and producers
-/// whose batches were deleted. Nothing is synced.
+/// Writes what cannot be rebuilt from the batches of a copy: epochs without records, known gaps, and
+/// producers whose batches were deleted. Nothing is synced.
 pub fn copy_side_files(source: &Log, copy: &Log) -> io::Result<()> {
     note_epochs(&copy.folder, source.epochs())?;
+    source.gaps.copy_to(&copy.folder)?;
     let snapshot = segment_file(copy.log_end_offset(), FileKind::ProducerSnapshot);
     let producers = snapshot::encode(&source.producers().to_snapshot());
     replace_file_unsynced(&**copy.folder.files.disk(), &copy.dir().join(snapshot), &producers)

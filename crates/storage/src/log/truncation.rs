@@ -124,7 +124,7 @@ impl Log {
         self.rewinds += 1;
         self.forget_tiered_end();
         self.marks.cut_at(offset);
-        self.gaps.retain(&self.folder, |gap| gap.start < offset)?;
+        self.gaps.replace(&self.folder, self.gaps.before(offset))?;
         self.settled = false;
         let is_in_checkpoints = offset < self.recovery_point.max(self.log_start);
         self.log_start = self.log_start.min(offset);

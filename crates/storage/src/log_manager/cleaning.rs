@@ -139,11 +139,7 @@ impl LogStore {
         });
         if is_there && let Some(directory) = self.directory(name) {
             // An error takes the directory offline, which is reported.
-            if directory.attempt(|| directory.write_cleaned()).is_ok() {
-                self.with_log(name, |log| {
-                    let _ = job.is_of(log).then(|| log.forget_gaps_before(report.end));
-                });
-            }
+            let _ = directory.attempt(|| directory.write_cleaned());
         }
         let from = job.candidate().first_dirty;
         tracing::info!(

@@ -1,6 +1,6 @@
 //! Gaps between segments that are known to be no damage: those that no replica could fill, and those
-//! of a compaction that `cleaner-offset-checkpoint` does not show yet. The file has a range of offsets
-//! on each line, and exists only while there are any.
+//! of compaction. `cleaner-offset-checkpoint` is written later, and operators delete it or move a folder
+//! away from it. The file has a range of offsets on each line, and exists only while there are any.
 
 use std::io;
 use std::ops::Range;
@@ -12,7 +12,7 @@ use crate::log::files::Folder;
 use crate::log::loading::segment_files;
 use crate::log::side_files::read_text;
 use crate::log::{Log, LogError};
-use crate::sys::disk::replace_file;
+use crate::sys::disk::{replace_file, replace_file_unsynced};
 use crate::types::Offset;
 
 /// The name of the file, which Kafka ignores.
@@ -59,6 +59,16 @@ impl KnownGaps {
         from_start.map(|known| known.end).fold(cleaned_to, Offset::max)
     }
 
+    /// For a copy of the log. The file is not synced: without it, gaps are only examined again.
+    pub(in crate::log) fn copy_to(&self, folder: &Folder) -> io::Result<()> {
+        let (disk, path) = (&**folder.files.disk(), folder.path.join(GAP_CHECKPOINT));
+        if self.0.is_empty() {
+            Ok(())
+        } else {
+            replace_file_unsynced(disk, &path, text(&self.0).as_bytes())
+        }
+    }
+
     /// Adds a range durably.
     pub(in crate::log) fn add(&mut self, folder: &Folder, gap: Range<Offset>) -> io::Result<()> {
         if self.explain(&gap) {
@@ -68,23 +78,22 @@ impl KnownGaps {
         self.replace(folder, others.cloned().chain([gap.clone()]).collect())
     }
 
-    /// Keeps only the ranges for which `is_needed` holds.
-    pub(in crate::log) fn retain(
-        &mut self,
-        folder: &Folder,
-        is_needed: impl Fn(&Range<Offset>) -> bool,
-    ) -> io::Result<()> {
-        if self.0.iter().all(&is_needed) {
-            return Ok(());
-        }
-        self.replace(folder, self.0.iter().filter(|known| is_needed(known)).cloned().collect())
+    /// For a log that is truncated at `end`.
+    pub(in crate::log) fn before(&self, end: Offset) -> Box<[Range<Offset>]> {
+        self.0.iter().filter(|it| it.start < end).map(|it| it.start..it.end.min(end)).collect()
     }
 
-    fn replace(&mut self, folder: &Folder, all: Box<[Range<Offset>]>) -> io::Result<()> {
+    pub(in crate::log) fn replace(
+        &mut self,
+        folder: &Folder,
+        all: Box<[Range<Offset>]>,
+    ) -> io::Result<()> {
+        if all == self.0 {
+            return Ok(());
+        }
         let (disk, path) = (&**folder.files.disk(), folder.path.join(GAP_CHECKPOINT));
-        let text: String = all.iter().map(|gap| format!("{} {}\n", gap.start, gap.end)).collect();
         if !all.is_empty() {
-            replace_file(disk, &path, text.as_bytes())?;
+            replace_file(disk, &path, text(&all).as_bytes())?;
         } else {
             folder.delete_derived(GAP_CHECKPOINT)?;
         }
@@ -93,18 +102,15 @@ impl KnownGaps {
     }
 }
 
+fn text(all: &[Range<Offset>]) -> String {
+    all.iter().map(|gap| format!("{} {}\n", gap.start, gap.end)).collect()
+}
+
 impl Log {
-    /// Before a compaction up to `end`: a crash may come before its checkpoint is written.
+    /// Before a compaction up to `end`.
     pub fn expect_gaps_before(&mut self, end: Offset) -> Result<(), LogError> {
         self.check_online()?;
         self.gaps.add(&self.folder, Offset::ZERO..end).map_err(|error| self.explain(error))
-    }
-
-    /// After the cleaner's checkpoint has been written with `cleaned_to`.
-    pub fn forget_gaps_before(&mut self, cleaned_to: Offset) -> Result<(), LogError> {
-        self.check_online()?;
-        let kept = self.gaps.retain(&self.folder, |gap| gap.end > cleaned_to);
-        kept.map_err(|error| self.explain(error))
     }
 
     /// Notes a gap where only the indexes of the segment at `base` are left. In a compacted log nothing

@@ -40,6 +40,10 @@ fn the_dirtiest_log_is_compacted_first() {
     assert!(lines.concat().contains(&format!("t 1 {}\n", ends[1])), "{lines:?}");
     store.close_clean(1);
     drop((held, store));
+    // The gaps stay explained for an operator who has moved the folder, or deleted the checkpoint.
+    let folder = ["/a/t-1", "/b/t-1"].map(Path::new).into_iter().find(|it| site.disk.exists(it));
+    let file = folder.unwrap().join("gap-checkpoint");
+    assert_eq!(site.text(file.to_str().unwrap()), format!("0 {}\n", ends[1]));
     let (store, _) = site.loaded();
     let held = take(&store, 1);
     held.0.lock().set_config(compacted.clone());
@@ -48,6 +52,7 @@ fn the_dirtiest_log_is_compacted_first() {
     // A truncated log is dirty from its end on; a deleted one is removed from the checkpoint.
     held.0.lock().truncate_to(Offset(20), Order::LeaderDiverges).unwrap();
     assert_eq!(held.0.lock().marks().cleaned_to(), Some(Offset(20)));
+    assert_eq!(held.0.lock().compacted_before(), Offset(20));
     store.delete(&[name(1)], Order::TopicDeleted).unwrap();
     let lines = ["/a", "/b"].map(|dir| {
         let path = format!("{dir}/cleaner-offset-checkpoint");
