@@ -110,8 +110,6 @@ excuses! {
     AlarmAfterForgery,
     /// A node finds damage in the start after a power failure, or before it has repaired that.
     AlarmAfterPowerFailure,
-    /// A node asks others about the gaps of a compacted log that `mv` has parted from the cleaner's checkpoint.
-    GapsAfterMoveByHand,
     /// A node sets a log aside that was deleted or reassigned while it was away.
     StrayAfterAbsence,
     /// A node sets aside one of two folders of a log that was moved between its directories.

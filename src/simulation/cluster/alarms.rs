@@ -28,7 +28,6 @@ pub struct Alarms {
     damaged_directories: BTreeSet<PathBuf>,
     /// Logs that were moved between its directories.
     pub moved: BTreeSet<String>,
-    pub moved_by_hand: BTreeSet<String>,
     /// Logs that the metadata have taken from it.
     pub removed: BTreeSet<String>,
     /// Those that its process will delete, with the offset of the metadata that say so.
@@ -106,12 +105,8 @@ impl Host {
             .iter()
             .filter(|(at, count)| **count > alarms.counted.get(*at).map_or(0, |it| *it));
         for folder in grown.map(|it| it.0).chain(repairing.difference(&alarms.repairing)) {
-            let has_only_gaps = counted.get(folder) == alarms.counted.get(folder)
-                && is_compacted(file_name(folder))
-                && alarms.moved_by_hand.contains(file_name(folder));
             assert!(
-                alarms.is_excused(folder, alarms.has_lost_power, forged)
-                    || Excuse::GapsAfterMoveByHand.applies_if(has_only_gaps),
+                alarms.is_excused(folder, alarms.has_lost_power, forged),
                 "{id} raises a false alarm in {folder:?}: it has counted {counted:?}, and repairs {repairing:?}"
             );
         }

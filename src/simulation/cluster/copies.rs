@@ -160,6 +160,11 @@ impl World {
         ids.into_iter().flat_map(|id| self.copies(id).into_keys()).collect()
     }
 
+    /// True if all committed records of a log have expired, so that [`Self::copies`] shows none.
+    pub(super) fn has_wholly_expired(&self, log: &str) -> bool {
+        self.committed.logs.get(log).is_some_and(|it| it.end > Offset::ZERO && it.start >= it.end)
+    }
+
     /// The logs that now end before an earlier log start, with their ends. [`Self::copies`] leaves out
     /// expired batches, so it does not show their loss.
     pub(super) fn logs_ending_before_their_start(&self) -> BTreeMap<String, Offset> {

@@ -140,9 +140,7 @@ impl World {
             disk.create_dir_all(from).unwrap();
         }
         self.note(format!("on {id}, {from:?} is moved to {to:?}; it stays: {}", disk.exists(from)));
-        let (log, alarms) = (format!("{}-{partition}", kind.topic()), &mut self.host(id).alarms);
-        alarms.moved.insert(log.clone());
-        alarms.moved_by_hand.insert(log);
+        self.host(id).alarms.moved.insert(format!("{}-{partition}", kind.topic()));
     }
 
     // ── addresses and voters ────────────────────────────────────────────────

@@ -14,6 +14,7 @@ use std::path::Path;
 
 use super::World;
 use super::brokers::places;
+use super::copies::folder_name;
 use crate::simulation::excuses::Excuse;
 use crate::simulation::host::End;
 use crate::testing::fuzz::pick;
@@ -96,6 +97,12 @@ impl World {
         let (mut failing, others): (Vec<_>, Vec<_>) =
             brokers.partition(|id| powerless.contains(id));
         let mut safe = self.copies_of(others);
+        // Where such a log ends must survive, too. Its offsets would be given out again.
+        for id in &failing {
+            let mut files = self.log_files(*id);
+            files.retain(|it| self.has_wholly_expired(folder_name(it)));
+            files.iter().for_each(|it| self.disk(*id).write_back(it.parent().unwrap()));
+        }
         while !failing.is_empty() {
             let id = failing.swap_remove(self.random.below(failing.len() as u64) as usize);
             for (batch, stored) in self.copies(id) {
