@@ -328,13 +328,9 @@ impl ProducerFiles {
         self.take_snapshot()
     }
 
-    /// See [`Producers::forget_transactions_before`]. A snapshot that has them is replaced.
-    pub(super) fn forget_transactions_before(&mut self, offset: Offset) -> io::Result<()> {
-        if self.producers.forget_transactions_before(offset) {
-            self.write_snapshot()
-        } else {
-            Ok(())
-        }
+    /// See [`Producers::forget_before`]. A snapshot that has them is replaced.
+    pub(super) fn forget_before(&mut self, offset: Offset) -> io::Result<()> {
+        if self.producers.forget_before(offset) { self.write_snapshot() } else { Ok(()) }
     }
 
     /// An empty state with the same snapshots, to replay a part of the log.

@@ -389,15 +389,16 @@ impl Producers {
         self.snapshot_offset = latest_snapshot.unwrap_or(Offset::ZERO);
     }
 
-    /// Forgets the open transactions without a batch from `offset` on; true if there were any.
-    pub fn forget_transactions_before(&mut self, offset: Offset) -> bool {
-        let (entries, count) = (&mut self.entries, self.ongoing.len());
-        self.ongoing.retain(|start, producer_id| {
-            let Some(entry) = entries.get_mut(producer_id) else { return true };
-            let last = entry.batches().last().map_or(*start, |batch| batch.last_offset);
-            entry.transaction_start.take_if(|_| last < offset).is_none()
+    /// Forgets the producers whose last batch is before `offset`, also with an open transaction; true if
+    /// there were any.
+    pub fn forget_before(&mut self, offset: Offset) -> bool {
+        let count = self.entries.len();
+        self.entries.retain(|_, entry| {
+            let last = entry.batches().last().map(|batch| batch.last_offset);
+            last.or(entry.transaction_start).is_none_or(|last| last >= offset)
         });
-        self.ongoing.len() < count
+        self.ongoing.retain(|_, producer_id| self.entries.contains_key(producer_id));
+        self.entries.len() < count
     }
 
     /// Resets the state of an empty log that begins at `offset`.

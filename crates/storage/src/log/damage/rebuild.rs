@@ -94,8 +94,9 @@ impl Log {
         self.incomplete = None;
         let from = self.base_for(marker.from);
         self.producers.forget_snapshots_after(from)?;
-        // Nobody fills a hole that the log start has passed, and it can have had a marker. So this replica
-        // forgets the transactions that have nothing after the log start, which a new one would not know.
+        // Nobody fills a hole that the log start has passed, and it can have had a producer's last batch or
+        // marker. So this replica forgets the producers that have nothing after the log start, which a new
+        // one would not know.
         let passed = if marker.from < self.log_start { self.log_start } else { Offset::NONE };
         let mut producers = self.rebuild_indexes_of(from..Offset(i64::MAX), passed)?;
         producers.get_mut().continue_verifications(self.producers.get());
@@ -135,7 +136,7 @@ impl Log {
         self.remove_repair_marker()
     }
 
-    /// Returns the producer state after these segments, without the transactions before `passed`.
+    /// Returns the producer state after these segments, without the producers before `passed`.
     fn rebuild_indexes_of(
         &mut self,
         bases: Range<Offset>,
@@ -157,7 +158,7 @@ impl Log {
             let Some(segment) = self.segment_mut(base) else { continue };
             let (mut walk, size) = (segment.walk(Some(end))?, segment.size());
             producers.move_end(base);
-            producers.forget_transactions_before(passed)?;
+            producers.forget_before(passed)?;
             let rebuild = Rebuild { rules, stops_from: Offset(i64::MAX) };
             let has_transactions = rebuild.run(segment, &mut walk, &mut producers, |_| ())?;
             segment.finish_rebuild(size)?;
@@ -171,7 +172,7 @@ impl Log {
                 producers.finish_segment(now)?;
             }
         }
-        producers.forget_transactions_before(passed)?;
+        producers.forget_before(passed)?;
         Ok(producers)
     }
 }

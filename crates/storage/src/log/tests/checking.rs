@@ -128,6 +128,7 @@ fn a_marker_in_a_hole_before_the_log_start_leaves_no_transaction_open() {
             let is_open =
                 |id| log.producers().has_ongoing_transaction(ProducerId(id), ProducerEpoch(0));
             assert_eq!([0, 1].map(is_open), [false, true]);
+            assert!(log.producers().get(ProducerId(0)).is_none(), "its sequence can be outdated");
             log = reopen(Offset(3));
         }
     }
