@@ -90,7 +90,12 @@ def flag_facts(binary):
 
 
 def setting_facts(binary):
-    return re.findall(r"(?m)^(\w\S*=.*?) *#", software.sh([binary, "config", "--print"], env={}))
+    def printed(*file):
+        return re.findall(r"(?m)^(\w\S*=.*?) *#", software.sh([binary, "config", "--print", *file], env={}))
+
+    # A start without a file has an HTTP listener, so that setting shows its default only with one.
+    with_file = printed(software.REPOSITORY / "config/server.properties")
+    return printed() + [fact for fact in with_file if fact.startswith("ottla.http.listener=")]
 
 
 def json_facts(value, path=""):
