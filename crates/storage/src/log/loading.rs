@@ -153,6 +153,7 @@ impl Loader {
             loader.marker = Some(marker);
             log_end = loader.recover()?;
         }
+        loader.producers.expiration_ms = None;
         loader.report.lacks_end = reached > Some(log_end);
         let disputed = std::mem::take(&mut loader.disputed);
         let (mut log, report) = loader.into_log(log_end, topic_id)?;

@@ -40,9 +40,9 @@ pub(super) struct ProducerFiles {
     tracked: bool,
     /// Where the replay began instead, if a snapshot was damaged or gone.
     pub(super) fell_back_to: Option<Offset>,
-    /// Applied when a snapshot is loaded. `None` if the log has other replicas: it may be a follower,
-    /// whose clock is not trusted, so only the periodic job removes producers.
-    expiration_ms: Option<i64>,
+    /// Applied to snapshots while a log without other replicas is opened. Any other may be a follower,
+    /// whose clock is not trusted, so only the periodic job removes its producers.
+    pub(super) expiration_ms: Option<i64>,
 }
 
 impl ProducerFiles {
@@ -157,9 +157,8 @@ impl ProducerFiles {
         self.producers.on_log_start_incremented(start, latest);
     }
 
-    /// Removes producers without batches for `expiration_ms`, and uses that value from now on.
+    /// Removes producers without batches for `expiration_ms`.
     pub(super) fn remove_expired(&mut self, now: Timestamp, expiration_ms: i64) {
-        self.expiration_ms = self.expiration_ms.and(Some(expiration_ms));
         self.producers.remove_expired(now, expiration_ms);
     }
 

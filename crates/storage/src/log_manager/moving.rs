@@ -203,6 +203,7 @@ impl LogStore {
             recovery_point: Some(copy.log_end_offset()),
             log_start: copy.log_start_offset(),
             high_watermark: source.marks().high_watermark(),
+            producer_expiration_ms: i64::MAX,
             ..self.log_options(directory, source.config().clone())
         };
         drop(copy);

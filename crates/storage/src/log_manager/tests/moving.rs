@@ -100,6 +100,20 @@ fn a_transaction_that_is_being_verified_goes_on_in_the_copy() {
 }
 
 #[test]
+fn a_move_with_a_wrong_clock_forgets_no_producer() {
+    use crate::log::tests::{append, produced};
+    let site = Site::new(&[A, B]);
+    let (store, _) = site.loaded();
+    let (held, future) = copied(&store);
+    let mut log = held.0.lock();
+    append(&mut log, produced(7, 0, 0, &["a"])).unwrap();
+    copy(&log, &future);
+    site.clock.advance(Duration::from_hours(400 * 24));
+    let new = store.promote(&name(0), &mut log, &future).unwrap();
+    assert_eq!(new.producers().iter().count(), 1);
+}
+
+#[test]
 fn a_crash_during_the_swap_leaves_one_complete_log() {
     for power in [false, true] {
         for point in 0.. {
