@@ -30,6 +30,7 @@ struct Folder {
     is_future: bool,
     /// It belongs to an earlier topic of the same name.
     is_stray: bool,
+    has_topic_id: bool,
     /// Size of its segments; `None` if it has never had a record.
     bytes: Option<u64>,
 }
@@ -48,6 +49,7 @@ impl LogStore {
             for folder in &mut folders {
                 let found =
                     topic_id_in(&*self.options.disk, &lists[folder.at].0.path().join(&folder.name));
+                folder.has_topic_id = found.is_some();
                 folder.is_stray = found.is_some() && topic_of(&name, found).is_none();
             }
             let assigned = directory_of(&name);
@@ -156,6 +158,7 @@ fn unsettled(lists: &[Listing<'_>]) -> SortedMap<TopicPartition, Vec<Folder>> {
                 name,
                 is_future,
                 is_stray: false,
+                has_topic_id: false,
                 bytes: None,
             };
             all.entry(partition.clone()).or_default().push(folder);
@@ -179,7 +182,7 @@ fn choose(folders: &[Folder], assigned: Option<DirectoryId>, all_online: bool) -
     // removed are all stray. A directory that fills up leaves an empty folder of a new replica.
     let is_new = assigned == Some(UNASSIGNED) && best.clone().all(|folder| folder.bytes.is_none());
     if best.clone().count() == 1 || assigned.is_none_or(|it| it == LOST) || is_new {
-        return best.max_by_key(|folder| folder.bytes);
+        return best.max_by_key(|folder| (folder.bytes, folder.has_topic_id));
     }
     best.find(|folder| Some(folder.directory) == assigned)
 }

@@ -45,6 +45,19 @@ fn an_empty_folder_never_replaces_one_with_records() {
     }
 }
 
+/// A directory that fills up while a log is created keeps such a folder.
+#[test]
+fn a_folder_without_a_topic_id_does_not_replace_an_empty_log() {
+    let site = Site::new(&["/a", "/b"]);
+    let (store, _) = site.loaded();
+    let _held = take(&store, 0);
+    site.disk.process_killed();
+    site.disk.create_dir_all(Path::new("/b/t-0")).unwrap();
+    let unassigned = |_: &TopicPartition| Some(crate::types::directory::UNASSIGNED);
+    site.open().unwrap().load(&|_| small(), &topic_of, &unassigned).unwrap();
+    assert!(site.entries("/a").contains(&"t-0".to_owned()), "{:?}", site.entries("/a"));
+}
+
 #[test]
 fn of_two_folders_with_records_none_is_deleted() {
     let site = stopped(0);
