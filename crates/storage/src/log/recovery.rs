@@ -208,8 +208,10 @@ impl Loader {
             self.report.bytes_truncated += cut;
         }
         segment.finish_rebuild(cut.as_ref().map_or(size, |cut| cut.bytes.start))?;
-        if cut.is_some() || self.marker.is_some() {
-            // Otherwise another power failure could bring the rest back, after other batches.
+        let is_synced = following.is_some_and(|following| following <= torn_from);
+        if cut.is_some() || self.marker.is_some() || is_synced {
+            // Otherwise another power failure could bring the rest back, after other batches, or tear
+            // indexes that no flush is due for.
             segment.seal_durably()?;
         }
         self.producers.finish_segment(now)?;

@@ -67,8 +67,8 @@ impl Log {
         let now = self.clock.wall();
         self.active.truncate_to(offset, now, why)?;
         self.log_end = offset;
-        // Otherwise a power failure could bring removed batches back between later ones.
-        self.active.sync_batches()?;
+        // Otherwise a power failure could bring removed batches or index entries back between later ones.
+        self.active.seal_durably()?;
         self.sync_names()?;
         self.epochs.truncate_from_end(offset);
         self.rebuild_producers(offset)?;

@@ -304,9 +304,20 @@ impl Segment {
         Ok(None)
     }
 
-    /// Why the time index of a closed segment must be rebuilt, if a power failure took its last
-    /// entries. Without them the segment seems to be older than it is, and retention deletes it.
+    /// Why the indexes of a closed segment must be rebuilt, if a power failure has taken some of their
+    /// entries. Without its last ones the segment seems to be older than it is, and retention deletes it.
     pub fn time_index_fault(&self) -> io::Result<Option<&'static str>> {
+        // What a power failure has taken from within a file reads as zeros.
+        fn rises(entries: impl Iterator<Item = (Offset, i64)>) -> bool {
+            let entries = [(Offset::NONE, 0)].into_iter().chain(entries);
+            entries.is_sorted_by(|a, b| a.0 < b.0 && a.1 < b.1)
+        }
+        let (offsets, times) = (self.offsets.stored()?, self.times.stored()?);
+        if !rises(offsets.iter().map(|it| (it.offset, it.position.cast_signed())))
+            || !rises(times.iter().map(|it| (it.offset, it.timestamp.0)))
+        {
+            return Ok(Some("an index is out of order"));
+        }
         match self.read_largest() {
             Ok(largest) if largest.timestamp > self.times.last(OnMiss::Wait)?.timestamp => {
                 Ok(Some("time index is incomplete"))

@@ -519,3 +519,37 @@ fn an_index_without_its_segment_shows_a_gap_among_compacted_ones() {
     repair(&mut open(), &sound).unwrap();
     assert_eq!((checked(open()).health().damage_found(), all_batches(&bench)), (0, sound));
 }
+
+/// A sync of the active segment leaves out its indexes, and recovery does not read it once it is closed.
+#[test]
+fn power_failures_around_a_roll_leave_no_wrong_index() {
+    for seed in 0..300 {
+        let (bench, random) = (Bench::small(), Random::from_seed(seed));
+        let config = LogConfig { segment_bytes: 1 << 20, ..bench.config.clone() };
+        let bench = Bench { config, ..bench };
+        let (mut log, _) = bench.open();
+        let fill = |log: &mut Log, value: &str| {
+            for _ in 0..40 {
+                let timestamp = Timestamp(START.0 + log.log_end_offset().0);
+                append(log, batch_at(timestamp, &[value])).unwrap();
+            }
+            log.flush(log.log_end_offset()).unwrap();
+        };
+        fill(&mut log, "first");
+        if seed % 2 == 0 {
+            log.close_clean().unwrap();
+            bench.checkpoint.write();
+            log = bench.open_clean().0;
+            log.truncate_to(Offset(10), Order::LeaderDiverges).unwrap();
+            fill(&mut log, "of another length");
+        }
+        bench.checkpoint.write();
+        log.roll_to(log.log_end_offset()).unwrap();
+        for _ in 0..2 {
+            drop(log);
+            bench.disk.power_lost(&random);
+            log = bench.open().0;
+        }
+        assert_eq!(checked(log).health().damage_found(), 0, "seed {seed}");
+    }
+}
