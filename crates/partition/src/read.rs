@@ -344,7 +344,16 @@ impl Partition {
             misses.add(miss);
             return Ok(None);
         }
-        if diverging.is_some() {
+        if let Some((_, end)) = diverging {
+            // No batch confirms the epoch of a hole, and the follower may have the last copy of it.
+            let is_local =
+                (offsets.log_start..offsets.log_end).contains(&end) && !state.is_remote(end);
+            if reader.follower.is_some()
+                && is_local
+                && self.find_batches(&state, (end, offsets.log_end), (1, true), misses)?.is_none()
+            {
+                return Ok(None);
+            }
             return Ok(Some(Readable { diverging, ..nothing }));
         }
         if from < offsets.log_start || from > offsets.log_end {

@@ -534,3 +534,24 @@ fn a_torn_hole_is_filled_from_a_replica_that_lacks_what_follows() {
     world.run(Duration::from_secs(3));
     world.expect_all_readable(15_000);
 }
+
+/// Node 2 has the only sound copy of the first batch, and nothing else.
+#[test]
+fn no_follower_is_truncated_to_a_batch_that_its_leader_cannot_read() {
+    let mut world = World::idle();
+    world.create_copied(1, &[1, 2], 1);
+    world.fill_copied(0, 1, 10);
+    world.run(Duration::from_secs(1));
+    world.stop_and_wait(2);
+    world.stop_and_wait(1);
+    world.flip_value(1, 0, 0);
+    let epochs = file(0, ".log").with_file_name("leader-epoch-checkpoint");
+    world.disk(1).tamper(&epochs, |it| *it = b"0\n1\n1 0\n".to_vec());
+    world.history.wrong_epochs.insert(format!("{TOPIC}-0"));
+    world.start(1);
+    // The check finds the damage, and so can no longer read the batch's epoch.
+    world.run(Duration::from_secs(70));
+    world.fill_copied(0, 3, 10);
+    world.start(2);
+    world.expect_within(40_000, |world| [1, 2].map(|id| world.readable(id)) == [4, 4]);
+}

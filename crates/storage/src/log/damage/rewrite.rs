@@ -12,7 +12,6 @@ use std::sync::Arc;
 use tracing::{error, warn};
 
 use super::check::SegmentCheck;
-use super::walk::PAGE;
 use super::{Damage, DamageKind, Stage, Trust};
 use crate::log::file_names::{DirectoryState, PartitionDirectory};
 use crate::log::files::Folder;
@@ -60,8 +59,8 @@ pub struct Rewrite {
     before_patch: (usize, u64),
     /// The end of the last fetched batch.
     patched_to: Offset,
-    /// The cost at which it looks at the free space again.
-    reserved: u64,
+    /// Some fetched batch has another leader epoch than the log has for it.
+    pub(super) has_other_epochs: bool,
 }
 
 impl Rewrite {
@@ -85,7 +84,7 @@ impl Rewrite {
         Ok(unseen)
     }
 
-    /// Takes the next fetched batch for `damage`.
+    /// Takes the next fetched batch for `damage`, for which the caller has [reserved](Self::reserve) space.
     pub fn patch(&mut self, damage: &Damage, batch: &BatchView<'_>) -> io::Result<()> {
         self.copy_until(damage.bytes.start)?;
         let (header, last) = (batch.header(), self.written.last());
@@ -99,7 +98,6 @@ impl Rewrite {
             self.written.push(Segment::create_cleaned(&self.folder, base, self.now)?);
         }
         self.patched_to = header.next_offset();
-        self.reserve(header.total_len as u64)?;
         self.written.last_mut().map_or(Ok(()), |last| last.append_unindexed(batch.bytes()))
     }
 
@@ -150,9 +148,10 @@ impl Rewrite {
             self.written.push(Segment::create_cleaned(&self.folder, self.base(), self.now)?);
             self.note_end();
         }
-        self.reserve(end.saturating_sub(self.copied))?;
-        if let Some(last) = self.written.last_mut().filter(|_| self.copied < end) {
-            last.append_from(&self.check.segment, self.copied..end)?;
+        if self.copied < end {
+            self.reserve(end - self.copied)?;
+            let (original, bytes) = (&self.check.segment, self.copied..end);
+            self.written.last_mut().map_or(Ok(()), |last| last.append_from(original, bytes))?;
             self.copied = end;
             self.note_end();
         }
@@ -160,17 +159,14 @@ impl Rewrite {
     }
 
     /// Fails before it would exceed its share of the free space, which others use up, too.
-    fn reserve(&mut self, bytes: u64) -> io::Result<()> {
-        if self.cost + bytes > self.reserved {
-            let taken: u64 = self.written.iter().map(Segment::size).sum();
-            let free = taken + self.folder.files.disk().space(&self.folder.path)?.1;
-            let size = self.size.max(taken + bytes);
-            if size > free / SHARE_OF_SPACE {
-                let needed = size.saturating_mul(SHARE_OF_SPACE);
-                let reason = format!("it needs {needed} free bytes, and the disk has {free}");
-                return Err(io::Error::new(io::ErrorKind::StorageFull, reason));
-            }
-            self.reserved = self.cost + (free / SHARE_OF_SPACE - taken).min(bytes + PAGE as u64);
+    pub fn reserve(&mut self, bytes: u64) -> io::Result<()> {
+        let taken: u64 = self.written.iter().map(Segment::size).sum();
+        let free = taken + self.folder.files.disk().space(&self.folder.path)?.1;
+        let size = self.size.max(taken + bytes);
+        if size > free / SHARE_OF_SPACE {
+            let needed = size.saturating_mul(SHARE_OF_SPACE);
+            let reason = format!("it needs {needed} free bytes, and the disk has {free}");
+            return Err(io::Error::new(io::ErrorKind::StorageFull, reason));
         }
         self.cost += bytes;
         Ok(())
@@ -245,7 +241,7 @@ impl Log {
             written: Vec::new(),
             before_patch: (0, 0),
             patched_to: Offset::ZERO,
-            reserved: 0,
+            has_other_epochs: false,
         })
     }
 
@@ -327,7 +323,7 @@ impl Log {
                 segment.set_trust(Trust::Unchecked);
             }
         }
-        if rewrite.is_whole {
+        if rewrite.is_whole || rewrite.has_other_epochs {
             self.rebuild_epochs()?;
         }
         self.marks.set_uncleanable(false);

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use super::rewrite::Rewrite;
 use super::{Damage, DamageKind};
 use crate::log::scan::Checksum;
-use crate::records::batch::{BatchHeader, BatchView, MAGIC_V2, batches};
+use crate::records::batch::{BatchHeader, BatchView, LOG_OVERHEAD, MAGIC_V2, batches};
 use crate::types::{LeaderEpoch, Offset};
 
 /// Damage up to this size is compared with the batches of another replica.
@@ -82,6 +82,15 @@ impl<'a> Search<'a> {
         header.magic < MAGIC_V2 || self.epoch_at(header.base_offset) == Some(header.leader_epoch)
     }
 
+    /// True if the damaged bytes, so far after those that are replaced, were this batch with this epoch.
+    /// Then the log's epochs are wrong, and not the batch's.
+    fn had_with_epoch(&self, batch: &BatchView<'_>, after: usize) -> bool {
+        let at = usize::try_from(self.bytes).unwrap_or(usize::MAX).saturating_add(after);
+        let own = self.damaged.get(at..).unwrap_or_default();
+        let epoch = LOG_OVERHEAD..LOG_OVERHEAD + size_of::<i32>();
+        was_batch(own, batch) && own.get(epoch.clone()) == batch.bytes().get(epoch)
+    }
+
     /// The first batches of a response that can stand in the hole, and possibly one after it, which
     /// shows that no more are missing. With `trusts_epochs`, any epoch between those around it will do.
     pub fn usable(&self, records: &Bytes, trusts_epochs: bool) -> Bytes {
@@ -99,6 +108,7 @@ impl<'a> Search<'a> {
             };
             let fits = header.next_offset() <= offsets.end || first >= offsets.end;
             let has_epoch = self.has_epoch_of(header)
+                || self.had_with_epoch(&batch, len)
                 || trusts_epochs && possible.contains(&Some(header.leader_epoch));
             if next >= offsets.end || !(is_in_order && fits && has_epoch) {
                 break;
@@ -110,6 +120,7 @@ impl<'a> Search<'a> {
 
     /// Takes [usable](Self::usable) batches.
     pub fn take(&mut self, records: &[u8]) -> io::Result<()> {
+        self.rewrite.reserve(records.len() as u64)?;
         for batch in batches(records).flatten() {
             let header = batch.header();
             self.has_gaps |= header.base_offset > self.next;
@@ -124,6 +135,7 @@ impl<'a> Search<'a> {
             {
                 self.identified.extend_from_slice(batch.bytes());
             }
+            self.rewrite.has_other_epochs |= !self.has_epoch_of(header);
             self.rewrite.patch(self.damage, &batch)?;
             self.bytes += header.total_len as u64;
         }

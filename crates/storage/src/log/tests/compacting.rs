@@ -777,7 +777,24 @@ fn a_repair_leaves_half_of_the_free_space() {
         bench.disk.set_capacity(Some(Capacity { bytes: free, counts }));
         let mut rewrite = log.begin_whole_rewrite(&log.ticket([])).unwrap();
         let all = rewrite.damage[0].clone();
-        let copied = batches(&sound).try_for_each(|batch| rewrite.patch(&all, &batch.unwrap()));
+        let copied = Search::new(&mut rewrite, &all).unwrap().take(&sound);
         assert_eq!((copied.is_ok(), rewrite.cost), (fits, if fits { size } else { 0 }));
     }
+}
+
+#[test]
+fn a_repair_notices_that_the_disk_has_filled_while_it_waited() {
+    let bench = bench();
+    let (mut log, _) = bench.open();
+    overwrite_all_keys(&bench, &mut log);
+    let sound = bench.disk.bytes(&bench.path("00000000000000000000.log"));
+    let (first, rest) = sound.split_at(batches(&sound).next().unwrap().unwrap().bytes().len());
+    let mut rewrite = log.begin_whole_rewrite(&log.ticket([])).unwrap();
+    let all = rewrite.damage[0].clone();
+    let mut search = Search::new(&mut rewrite, &all).unwrap();
+    search.take(first).unwrap();
+    let counts = |path: &Path| path.extension().is_some_and(|it| it == "cleaned");
+    bench.disk.set_capacity(Some(Capacity { bytes: first.len() as u64 + 1, counts }));
+    assert!(search.take(rest).is_err());
+    assert_eq!(bench.disk.overflows(), 0);
 }
