@@ -164,6 +164,11 @@ impl ProducerFiles {
 
     // ── snapshots ─────────────────────────────────────────────────────────────
 
+    /// Their offsets, in order.
+    pub(super) fn snapshots(&self) -> impl Iterator<Item = Offset> {
+        self.snapshots.iter().copied()
+    }
+
     fn path(&self, offset: Offset) -> PathBuf {
         self.folder.path.join(segment_file(offset, FileKind::ProducerSnapshot))
     }

@@ -71,6 +71,8 @@ impl Loader {
     pub(super) fn recover(&mut self) -> io::Result<Offset> {
         let LogOptions { clean, kind, recovery_point, log_start, .. } = self.options;
         let clean = clean && kind == LogKind::Partition;
+        // A clean stop also leaves a snapshot at the end.
+        let closed_at = recovery_point.or_else(|| self.producers.snapshots().last());
         let recovery_point = recovery_point.unwrap_or(Offset::ZERO);
         // The segment with the recovery point is checked completely.
         let unsynced = if clean {
@@ -101,7 +103,7 @@ impl Loader {
             // The last sync may have ended with this segment before its indexes were complete.
             let is_last_synced = base < unsynced && following == Some(unsynced);
             let fault = match segment.index_fault(newest)? {
-                None if newest => unreadable(segment, recovery_point)?,
+                None if newest => unreadable(segment, closed_at.unwrap_or(Offset::ZERO))?,
                 None if is_last_synced => segment.time_index_fault()?,
                 fault => fault,
             };

@@ -553,3 +553,18 @@ fn power_failures_around_a_roll_leave_no_wrong_index() {
         assert_eq!(checked(log).health().damage_found(), 0, "seed {seed}");
     }
 }
+
+#[test]
+fn a_wrong_last_offset_is_not_adopted_without_a_recovery_point() {
+    let bench = Bench::small();
+    let (mut log, _) = bench.open();
+    for _ in 0..3 {
+        append(&mut log, batch(&["a"])).unwrap();
+    }
+    log.close_clean().unwrap();
+    let segment = bench.path("00000000000000000000.log");
+    bench.disk.flip(&segment, bench.disk.bytes(&segment).len() / 3 * 2 + 6, 1);
+    let options = LogOptions { clean: true, recovery_point: None, ..bench.options() };
+    let (log, report) = Log::open_replica(&bench.dir(), options, true).unwrap();
+    assert_eq!((log.log_end_offset(), report.lacks_end), (Offset(2), true));
+}
