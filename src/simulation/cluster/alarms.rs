@@ -11,7 +11,9 @@ use super::copies::{file_name, has_topic_id, is_compacted};
 use super::host::Host;
 use super::invariants::is_damaged;
 use crate::cluster::{ClusterDelta, ClusterImage};
-use crate::log::file_names::{DirectoryState, METADATA_LOG, PartitionDirectory};
+use crate::log::file_names::{
+    DirectoryState, METADATA_LOG, PARTITION_METADATA, PartitionDirectory,
+};
 use crate::partition::Partition;
 use crate::simulation::excuses::Excuse;
 use crate::types::{BrokerId, Offset};
@@ -24,12 +26,16 @@ pub struct Alarms {
     has_ever_lost_power: bool,
     /// The folders of logs in which a file was damaged or removed, by name, since logs move.
     damaged_logs: BTreeSet<String>,
+    /// Those whose topic id was damaged.
+    disowned: BTreeSet<String>,
     /// The log directories with such a checkpoint.
     damaged_directories: BTreeSet<PathBuf>,
     /// Logs that were moved between its directories.
     pub moved: BTreeSet<String>,
     /// Logs that the metadata have taken from it.
     pub removed: BTreeSet<String>,
+    /// Its process had loaded its logs before the last step, within which it can start and miss a change.
+    pub was_running: bool,
     /// Those that its process will delete, with the offset of the metadata that say so.
     removing: BTreeMap<String, Offset>,
     /// Those that no process has deleted.
@@ -52,6 +58,7 @@ impl Alarms {
     /// A file in a log or a log directory was damaged or removed.
     pub fn damaged(&mut self, file: &Path) {
         let folder = file.parent().unwrap();
+        self.disowned.extend(log_name(folder).filter(|_| file_name(file) == PARTITION_METADATA));
         match log_name(folder) {
             Some(log) => self.damaged_logs.insert(log),
             None => self.damaged_directories.insert(folder.to_owned()),
@@ -128,7 +135,7 @@ impl World {
             let registration = after.broker(*id).map(|it| it.incarnation_id);
             let is_there = (host.process.as_ref())
                 .is_some_and(|it| Some(it.parts.incarnation_id) == registration && it.is_running());
-            if is_there {
+            if is_there && host.alarms.was_running {
                 host.alarms.removing.insert(log, after.offset);
             } else {
                 host.alarms.missed.insert(log);
@@ -178,8 +185,7 @@ impl World {
                 let has_id = has_topic_id(disk, path);
                 let is_new = alarms.has_ever_lost_power || texts(".log").all(|it| it.is_empty());
                 let is_excused = Excuse::StrayAfterAbsence.applies_if(alarms.missed.contains(&log))
-                    || Excuse::StrayAfterDamage
-                        .applies_if(self.flips.lock().have_disowned(*id, &log))
+                    || Excuse::StrayAfterDamage.applies_if(alarms.disowned.contains(&log))
                     || Excuse::StrayWithoutTopicId.applies_if(!has_id && is_new)
                     || Excuse::StrayAfterMove.applies_if(alarms.moved.contains(&log))
                     // A repair that replaces all segments keeps the old ones in such a folder.

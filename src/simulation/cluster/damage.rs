@@ -129,12 +129,6 @@ impl Flips {
         self.0.iter().any(|it| it.is_in(".log") && folder_name(&it.file) == log)
     }
 
-    /// Whether the topic id of a node's log was ever damaged.
-    pub fn have_disowned(&self, node: i32, log: &str) -> bool {
-        let mut flips = self.0.iter().filter(|it| it.node == node && it.is_in(PARTITION_METADATA));
-        flips.any(|it| folder_name(&it.file).starts_with(log))
-    }
-
     /// Whether a batch with the right checksum has a wrong base offset or leader epoch.
     pub fn has_forged(&self, batch: &[u8]) -> bool {
         self.0.iter().any(|it| it.is_forgery && batch.starts_with(&it.bytes))

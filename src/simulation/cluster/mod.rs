@@ -245,6 +245,7 @@ impl World {
         self.store.iter().for_each(|store| store.advance_to(self.now));
         for at in 0..self.hosts.len() {
             let id = self.hosts[at].id;
+            self.hosts[at].alarms.was_running = self.process(id).is_some_and(Process::is_running);
             let _in_log_lines = tracing::info_span!("node", id, at = ?self.now).entered();
             if let Some(reason) = self.hosts[at].run_until(self.now, &self.network) {
                 self.note(format!("{id} has ended: {reason:?}"));
