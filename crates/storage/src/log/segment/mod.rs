@@ -308,13 +308,13 @@ impl Segment {
     /// entries. Without its last ones the segment seems to be older than it is, and retention deletes it.
     pub fn time_index_fault(&self) -> io::Result<Option<&'static str>> {
         // What a power failure has taken from within a file reads as zeros.
-        fn rises(entries: impl Iterator<Item = (Offset, i64)>) -> bool {
-            let entries = [(Offset::NONE, 0)].into_iter().chain(entries);
+        fn rises(least: i64, entries: impl Iterator<Item = (Offset, i64)>) -> bool {
+            let entries = [(Offset::NONE, least - 1)].into_iter().chain(entries);
             entries.is_sorted_by(|a, b| a.0 < b.0 && a.1 < b.1)
         }
         let (offsets, times) = (self.offsets.stored()?, self.times.stored()?);
-        if !rises(offsets.iter().map(|it| (it.offset, it.position.cast_signed())))
-            || !rises(times.iter().map(|it| (it.offset, it.timestamp.0)))
+        if !rises(1, offsets.iter().map(|it| (it.offset, it.position.cast_signed())))
+            || !rises(0, times.iter().map(|it| (it.offset, it.timestamp.0)))
         {
             return Ok(Some("an index is out of order"));
         }
