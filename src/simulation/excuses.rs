@@ -78,6 +78,8 @@ excuses! {
     KnownDamage,
     /// A replica lacks committed records of a log with a wrong base offset or epoch in some batch.
     ForgedHeader,
+    /// Recovery has believed a wrong epoch in a last batch, which is that of the batches that follow.
+    AdoptedEpoch,
     /// A replica has discarded records that have expired on another.
     ExpiredElsewhere,
     /// Recovery has cut a last batch after a gap, from a compacted replica that was catching up.

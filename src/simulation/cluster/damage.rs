@@ -26,7 +26,8 @@ use crate::log::file_names::{
     LEADER_EPOCH_CHECKPOINT, METADATA_LOG, PARTITION_METADATA, QUORUM_STATE,
     RECOVERY_POINT_CHECKPOINT,
 };
-use crate::records::batch::{HEADER_LEN, LOG_OVERHEAD, STAMP_LEN};
+use crate::records::batch::{BatchHeader, HEADER_LEN, LOG_OVERHEAD, STAMP_LEN};
+use crate::simulation::excuses::Excuse;
 use crate::sys::memory_disk::MemoryDisk;
 use crate::testing::fuzz::pick;
 use crate::types::Offset;
@@ -85,9 +86,21 @@ struct Flip {
     position: usize,
     /// It is in a batch, but not under its checksum.
     is_forgery: bool,
+    /// It is in the leader epoch of what was the last batch of its file.
+    is_in_last_epoch: bool,
 }
 
 impl Flip {
+    /// True if the log has made the wrong epoch its own, and nothing contradicts it.
+    fn is_adopted(&self) -> bool {
+        let epochs = self.file.with_file_name(LEADER_EPOCH_CHECKPOINT);
+        self.is_in_last_epoch && self.remains() && self.disk.shared().exists(&epochs) && {
+            let header = BatchHeader::parse(&self.disk.bytes(&self.file)[self.position..]).unwrap();
+            let entry = format!("\n{} {}\n", header.leader_epoch, header.base_offset);
+            String::from_utf8_lossy(&self.disk.bytes(&epochs)).contains(&entry)
+        }
+    }
+
     /// False after a repair, and true again if an old copy of the volume is restored.
     fn remains(&self) -> bool {
         let is_there =
@@ -127,6 +140,12 @@ impl Flips {
     /// Whether a batch of this log was ever damaged, on any node.
     pub fn were_in_segment(&self, log: &str) -> bool {
         self.0.iter().any(|it| it.is_in(".log") && folder_name(&it.file) == log)
+    }
+
+    /// Forgets the wrong epochs that recovery has adopted for good, and returns their logs.
+    pub fn take_adopted(&mut self) -> BTreeSet<String> {
+        let adopted = self.0.extract_if(.., |it| Excuse::AdoptedEpoch.applies_if(it.is_adopted()));
+        adopted.map(|it| folder_name(&it.file).to_owned()).collect()
     }
 
     /// Whether a batch with the right checksum has a wrong base offset or leader epoch.
@@ -322,7 +341,11 @@ impl World {
         disk.flip(&file, at, bit);
         let (position, bytes) = (around.start, disk.bytes(&file)[around].to_vec());
         let byte = at - position;
-        let flip = Flip { node, disk, file, bytes, position, is_forgery };
+        let is_last = |(_, last): &(_, Range<usize>)| last.start == position;
+        let is_in_last_epoch = is_forgery
+            && byte >= LOG_OVERHEAD
+            && sound_batches(&disk.bytes(&file), true).last().is_some_and(is_last);
+        let flip = Flip { node, disk, file, bytes, position, is_forgery, is_in_last_epoch };
         let file = &flip.file;
         if is_forgery && byte < OFFSET_LEN && flip.keeps_order() {
             return flip.disk.flip(file, at, bit);

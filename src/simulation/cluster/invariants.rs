@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use super::copies::sound_batches;
 use crate::broker::BrokerParts;
 use crate::cluster::{
     ChangedPartition, ClusterDelta, ClusterImage, ConfigResource, PartitionRegistration,
@@ -12,7 +13,7 @@ use crate::log::Log;
 use crate::log_manager::LogHolder as _;
 use crate::partition::waiters::Isolation;
 use crate::partition::{Limits, Partition, PartitionError, Position, Reader};
-use crate::records::batch::batches;
+use crate::records::batch::{LOG_OVERHEAD, batches};
 use crate::simulation::excuses::Excuse;
 use crate::simulation::model::{Kind, Model};
 use crate::types::{BrokerId, LeaderEpoch, Offset, TopicId};
@@ -33,6 +34,8 @@ pub struct History {
     min_isr: usize,
     /// Logs whose leader epochs were damaged.
     pub wrong_epochs: BTreeSet<String>,
+    /// Those in which a replica has kept a wrong one.
+    pub adopted_epochs: BTreeSet<String>,
     /// Logs whose followers may truncate a batch with a damaged header.
     pub forged: BTreeSet<String>,
     /// How often a broker was fenced.
@@ -260,7 +263,7 @@ pub fn has_uncommitted_records(nodes: &[Arc<BrokerParts>]) -> bool {
 pub fn compare_replicas(
     nodes: &[Arc<BrokerParts>],
     image: &ClusterImage,
-    wrong_epochs: &BTreeSet<String>,
+    [wrong_epochs, adopted_epochs]: &[BTreeSet<String>; 2],
     wait: &mut dyn FnMut(String),
 ) {
     for (name, topic) in image.topics.iter() {
@@ -279,8 +282,15 @@ pub fn compare_replicas(
                 // Each replica deletes and compacts for itself.
                 let is_whole = [Kind::Kept.topic(), Kind::Recreated.topic()].contains(&&**name);
                 let has_wrong_epochs = wrong_epochs.contains(&replica.name().to_string());
-                let whole =
+                let mut whole =
                     is_whole.then(|| (log(&replica, has_wrong_epochs, wait), producers(&replica)));
+                if let Some((bytes, _)) = &mut whole
+                    && adopted_epochs.contains(&replica.name().to_string())
+                {
+                    for (_, at) in sound_batches(bytes, false) {
+                        bytes[at][LOG_OVERHEAD..LOG_OVERHEAD + size_of::<i32>()].fill(0);
+                    }
+                }
                 all.push((offsets.log_end, whole));
             }
             assert!(all.iter().all(|it| *it == all[0]), "{name}-{number} differs: {all:?}");

@@ -477,8 +477,9 @@ impl World {
             assert!(!parts.iter().any(has_log), "{name} was deleted and has a log");
         }
         drop(topics);
-        let (wrong_epochs, end) = (self.history.wrong_epochs.clone(), self.now + RECOVERY);
-        compare_replicas(&parts, &image, &wrong_epochs, &mut |reason| {
+        let epochs = [self.history.wrong_epochs.clone(), self.history.adopted_epochs.clone()];
+        let end = self.now + RECOVERY;
+        compare_replicas(&parts, &image, &epochs, &mut |reason| {
             assert!(self.now < end, "a replica does not serve its remote records: {reason}");
             self.step();
         });

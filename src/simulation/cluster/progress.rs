@@ -150,7 +150,11 @@ impl World {
                 let Err(missing) = self.check_copies().and_then(|()| self.check_health()) else {
                     return;
                 };
-                assert!(self.now < end, "after {RECOVERY:?} without faults, {missing}");
+                if self.now >= end {
+                    let adopted = self.flips.lock().take_adopted();
+                    assert!(!adopted.is_empty(), "after {RECOVERY:?} without faults, {missing}");
+                    self.history.adopted_epochs.extend(adopted);
+                }
                 self.repair_nodes();
                 self.run_idle(Duration::from_secs(2));
             }
