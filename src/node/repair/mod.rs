@@ -199,12 +199,13 @@ impl Repair<'_, '_> {
         partition.give_up(&rewrite.ticket, damage, has_leader).map_err(io::Error::other)
     }
 
-    /// Replaces all closed segments of a compacted log by those of one other replica; false if all have
+    /// Replaces a compacted log up to its damage by the batches of one other replica; false if all have
     /// responded, and none has them all. `ticket` is for the segment with the damage.
     async fn copy_whole(&mut self, ticket: &Ticket, damage: &[Damage]) -> io::Result<bool> {
         let mut must_wait = false;
+        let until = damage.last().map_or(Offset::ZERO, |last| last.offsets.end);
         for source in self.sources.brokers.clone() {
-            let rewrite = self.with_log(|log| Ok(log.begin_whole_rewrite(ticket)))?;
+            let rewrite = self.with_log(|log| Ok(log.begin_whole_rewrite(ticket, until)))?;
             let Some(mut rewrite) = rewrite else { return Ok(true) };
             let Some(all) = rewrite.damage.first().cloned() else { break };
             let mut one =

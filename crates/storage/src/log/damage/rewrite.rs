@@ -37,7 +37,7 @@ pub struct Rewrite {
     pub shortened: Vec<Damage>,
     /// Number of bytes that it has written, also in vain.
     pub cost: u64,
-    /// It replaces all closed segments, and copies nothing from them.
+    /// It replaces the first segments of the log, and copies nothing from them.
     pub is_whole: bool,
     /// Of the last of the segments that it replaces.
     pub(super) check: SegmentCheck,
@@ -204,13 +204,15 @@ impl Log {
             .rewrite_of(base..base + 1, holes.into_iter().filter(|it| it.base == base).collect()))
     }
 
-    /// Begins to replace all closed segments. Its one damage stands for all their offsets. `confirmed`
-    /// is the ticket for the damage that calls for it.
-    pub fn begin_whole_rewrite(&self, confirmed: &Ticket) -> Option<Rewrite> {
-        let offsets = self.honours(confirmed).then(|| self.first_base()..self.active.base())?;
-        let gap = Damage::gap(self.closed.values().next_back()?, offsets.clone());
+    /// Begins to replace the segments before `until`, and all that are compacted. Its one damage stands for
+    /// all their offsets. `confirmed` is the ticket for the damage that calls for it.
+    pub fn begin_whole_rewrite(&self, confirmed: &Ticket, until: Offset) -> Option<Rewrite> {
+        let later = self.closed.range(until.max(self.compacted_before())..).next();
+        let end = later.map_or(self.active.base(), |(base, _)| *base);
+        let last = self.closed.range(..end).next_back().filter(|_| self.honours(confirmed))?;
+        let gap = Damage::gap(last.1, self.first_base()..end);
         let all = Damage { kind: DamageKind::Corrupt, stage: Stage::Confirmed, ..gap };
-        let mut rewrite = self.rewrite_of(offsets, vec![all])?;
+        let mut rewrite = self.rewrite_of(all.offsets.clone(), vec![all])?;
         (rewrite.is_whole, rewrite.copied) = (true, rewrite.check.segment.size());
         Some(rewrite)
     }

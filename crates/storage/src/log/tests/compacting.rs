@@ -687,7 +687,7 @@ fn a_repair_and_a_search_that_compaction_overtakes_do_not_count() {
     let bench = bench();
     let (mut log, _) = bench.open();
     overwrite_all_keys(&bench, &mut log);
-    let rewrite = log.begin_whole_rewrite(&log.ticket([])).unwrap();
+    let rewrite = log.begin_whole_rewrite(&log.ticket([]), log.log_end_offset()).unwrap();
     let found = log.offset_for(OffsetSpec::Timestamp(START), OnMiss::Wait);
     let Ok(OffsetFor::Search(search)) = found else { panic!("{found:?}") };
     overwrite_all_keys(&bench, &mut log);
@@ -738,7 +738,7 @@ fn segments_that_a_repair_replaces_as_a_whole_are_set_aside() {
     overwrite_all_keys(&bench, &mut log);
     let name = "00000000000000000000.log";
     let before = bench.disk.bytes(&bench.path(name));
-    let mut rewrite = log.begin_whole_rewrite(&log.ticket([])).unwrap();
+    let mut rewrite = log.begin_whole_rewrite(&log.ticket([]), log.log_end_offset()).unwrap();
     let all = rewrite.damage[0].clone();
     rewrite.patch(&all, &batches(&before).next().unwrap().unwrap()).unwrap();
     rewrite.commit_patch(&all, true).unwrap();
@@ -747,6 +747,24 @@ fn segments_that_a_repair_replaces_as_a_whole_are_set_aside() {
     let folders = bench.disk.list("/logs".as_ref()).unwrap();
     let stray = folders.iter().find(|it| it.name.ends_with("-stray")).unwrap();
     assert_eq!(bench.disk.bytes(&Path::new("/logs").join(&stray.name).join(name)), before);
+}
+
+/// The source may lack the later ones, or be damaged there.
+#[test]
+fn a_whole_copy_leaves_the_segments_after_the_damage_that_are_not_compacted() {
+    let bench = bench();
+    let (mut log, _) = bench.open();
+    overwrite_all_keys(&bench, &mut log);
+    let compacted = log.compacted_before();
+    for _ in 0..2 {
+        append(&mut log, batch(&["later"])).unwrap();
+        log.roll_to(log.log_end_offset()).unwrap();
+    }
+    let end = log.log_end_offset();
+    for (until, replaced) in [(Offset(1), compacted), (end + -1, end + -1), (end, end)] {
+        let rewrite = log.begin_whole_rewrite(&log.ticket([]), until).unwrap();
+        assert_eq!(rewrite.damage[0].offsets, Offset::ZERO..replaced);
+    }
 }
 
 #[test]
@@ -775,7 +793,7 @@ fn a_repair_leaves_half_of_the_free_space() {
     for (free, fits) in [(2 * size - 1, false), (2 * size, true)] {
         let counts = |path: &Path| path.extension().is_some_and(|it| it == "cleaned");
         bench.disk.set_capacity(Some(Capacity { bytes: free, counts }));
-        let mut rewrite = log.begin_whole_rewrite(&log.ticket([])).unwrap();
+        let mut rewrite = log.begin_whole_rewrite(&log.ticket([]), log.log_end_offset()).unwrap();
         let all = rewrite.damage[0].clone();
         let copied = Search::new(&mut rewrite, &all).unwrap().take(&sound);
         assert_eq!((copied.is_ok(), rewrite.cost), (fits, if fits { size } else { 0 }));
@@ -789,7 +807,7 @@ fn a_repair_notices_that_the_disk_has_filled_while_it_waited() {
     overwrite_all_keys(&bench, &mut log);
     let sound = bench.disk.bytes(&bench.path("00000000000000000000.log"));
     let (first, rest) = sound.split_at(batches(&sound).next().unwrap().unwrap().bytes().len());
-    let mut rewrite = log.begin_whole_rewrite(&log.ticket([])).unwrap();
+    let mut rewrite = log.begin_whole_rewrite(&log.ticket([]), log.log_end_offset()).unwrap();
     let all = rewrite.damage[0].clone();
     let mut search = Search::new(&mut rewrite, &all).unwrap();
     search.take(first).unwrap();
