@@ -114,11 +114,13 @@ impl EpochVote {
     }
 }
 
-/// True if `epochs` have another epoch for a batch. The log can start within it.
+/// True if `epochs` have another epoch for a batch, or begin after it with a lower one. The log can start
+/// within it.
 pub(super) fn is_disputed(epochs: &Epochs, header: &BatchHeader) -> bool {
-    let mut known = [header.base_offset, header.last_offset()].into_iter();
-    header.magic == MAGIC_V2
-        && known.any(|at| epochs.epoch_for_offset(at).is_some_and(|it| it != header.leader_epoch))
+    let own = header.leader_epoch;
+    let is_above_first = || epochs.earliest().is_some_and(|first| first.epoch < own);
+    let differs = |at| epochs.epoch_for_offset(at).map_or_else(is_above_first, |it| it != own);
+    header.magic == MAGIC_V2 && (differs(header.base_offset) || differs(header.last_offset()))
 }
 
 pub(super) fn dispute(base: Offset, position: u64, header: &BatchHeader) -> Damage {
@@ -230,6 +232,7 @@ impl Log {
         let outvoted = self.disputed(base, MAX_CORRECTIONS)?;
         for BatchAt { position, header } in &outvoted {
             let epoch = self.epochs().epoch_for_offset(header.last_offset());
+            let epoch = epoch.or_else(|| Some(self.epochs().earliest()?.epoch));
             epoch.map_or(Ok(()), |epoch| self.write_epoch(base, *position, epoch))?;
         }
         tracing::warn!(dir = %self.dir().display(), %base, outvoted = outvoted.len(), "corrected leader epochs");

@@ -568,3 +568,20 @@ fn a_wrong_last_offset_is_not_adopted_without_a_recovery_point() {
     let (log, report) = Log::open_replica(&bench.dir(), options, true).unwrap();
     assert_eq!((log.log_end_offset(), report.lacks_end), (Offset(2), true));
 }
+
+#[test]
+fn a_first_batch_with_an_impossible_epoch_is_corrected_without_the_file() {
+    let bench = Bench::small();
+    let (mut log, _) = bench.open();
+    for _ in 0..3 {
+        append_in(&mut log, batch(&["a"]), LeaderEpoch(2)).unwrap();
+    }
+    drop(log);
+    let sound = all_batches(&bench);
+    bench.disk.flip(&bench.path("00000000000000000000.log"), 13, 2);
+    bench.disk.lose(&bench.path("leader-epoch-checkpoint"));
+    let leader_epoch = bench.options().topic_id.map(|id| (id, LeaderEpoch(2)));
+    let mut log = bench.open_with(LogOptions { leader_epoch, ..bench.options() }).unwrap().0;
+    log.settle_epochs(Offset::ZERO, &[], true).unwrap();
+    assert!(all_batches(&bench) == sound && log.health().damage_found() == 1);
+}
