@@ -6,9 +6,11 @@ the other checks use too. It executes more instructions than a release build, bu
 each record or partition is visible. Use bench to measure speed."""
 
 import contextlib
+import json
 import re
 import shutil
 import statistics
+import subprocess
 import tempfile
 import time
 from collections.abc import Iterator
@@ -49,6 +51,9 @@ LIMITS = {
     # Nodes and tools read 64 KiB at a time, and less at the end of a response.
     "reads of a client, 500 KB over TLS": 20,
     "instructions, start, each log": 120_000,
+    # Nine steps of 1 MiB at most, and the end of the indexes.
+    "MiB read by the start after a kill, of 40": 12,
+    "syncs of a temporary broker": 0,
     # Most of it are pages of the program, whose code is 70 MB in a debug build. How many of them the kernel maps depends on the page
     # cache: the same program measures between 54 and 60 MiB.
     "memory after the start, MiB": 67,
@@ -279,6 +284,33 @@ class Guards:
                 raise RuntimeError("the broker has no function load_directory; is this a debug build?")
             yield "instructions, start, each log", instructions / logs
 
+    def recovery(self) -> Iterator[tuple[str, float]]:
+        with Broker(self.directory / "recovery", binary=self.binary, settings=[f"ottla.log.flush.interval.bytes={1 << 20}"]) as broker:
+            wire.create_topic(broker.format().start().address, TOPIC)
+            replicate(wire.Connection(broker.address), TOPIC, 100, 420)
+            checkpoint = broker.data / "recovery-point-offset-checkpoint"
+            until("the syncs have followed", lambda: int(checkpoint.read_text().split()[-1]) >= 320 * 100)
+            broker.kill()
+            counts = Path(f"/proc/{broker.start().process.pid}/io").read_text()
+            yield "MiB read by the start after a kill, of 40", int(counts.split()[1]) / 2**20
+
+    def temporary(self) -> Iterator[tuple[str, float]]:
+        """From its start to its end, with five topics. A setting that asks for syncs must get them."""
+        trace = self.directory / "temporary-trace"
+        command: list[str | Path] = ["strace", "-f", "-qq", "-e", "trace=fsync,fdatasync,syncfs", "-e", "signal=none", "-o", trace, self.binary,
+                                     "--port=0", "--temporary", "--json", "--stop-with-stdin"]
+        for settings in ([], ["--override=log.flush.interval.messages=1"]):
+            with subprocess.Popen([*command, *settings], stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL) as process:
+                address = json.loads(next(iter(process.stdout or ())))["nodes"][0]["address"]
+                for number in range(5):
+                    wire.create_topic(address, f"{TOPIC}-{number}")
+                    replicate(wire.Connection(address), f"{TOPIC}-{number}", 1, 1)
+            syncs = trace.read_text().count("sync")
+            if not settings:
+                yield "syncs of a temporary broker", syncs
+            elif syncs < 5:
+                raise RuntimeError(f"{settings[0]} has led to {syncs} syncs")
+
     @contextlib.contextmanager
     def replica(self, name: str, *prefix: str | Path) -> Iterator[tuple[Node, dict[str, wire.Connection]]]:
         """One of three brokers, which runs behind `prefix`. For each of ROLES there is a topic of that name in which it has that role;
@@ -345,12 +377,12 @@ def run(arguments):
     guards = Guards(arguments.binary or software.ottla())
     lines, failed = [], 0
     for part in (guards.start, guards.rest, guards.partitions, guards.idle_connections, guards.system_calls, guards.instructions,
-                 guards.tls, guards.loading, guards.replicated_system_calls, guards.replicated_instructions):
+                 guards.tls, guards.loading, guards.recovery, guards.temporary, guards.replicated_system_calls, guards.replicated_instructions):
         for figure, value in part():
             limit = LIMITS.get(figure)
             bad = limit is not None and value > limit
             failed += bad
-            lines.append(f"{figure:40}{value:>12,.{0 if value > 1000 else 2}f}" + (f"{limit:>12,}  {'FAIL' if bad else 'ok'}" if limit else ""))
+            lines.append(f"{figure:40}{value:>12,.{0 if value > 1000 else 2}f}" + (f"{limit:>12,}  {'FAIL' if bad else 'ok'}" if limit is not None else ""))
             print(lines[-1], flush=True)
     shutil.rmtree(guards.directory)
     return len(LIMITS) - failed, failed

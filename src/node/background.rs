@@ -4,9 +4,9 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::sync::oneshot;
+use tokio::sync::{Notify, oneshot};
 
-use crate::sys::clock::{Clock, within};
+use crate::sys::clock::{Clock, sleep};
 use crate::sys::tasks::DiskTask;
 use crate::sys::thread::Priority;
 
@@ -16,12 +16,14 @@ pub struct Job {
     pub every: Duration,
     /// The work.
     pub work: Box<dyn FnMut() + Send>,
+    /// Makes it due at once. Only one job can have this.
+    pub wanted: Option<Arc<Notify>>,
 }
 
 impl Job {
     /// A job that runs `work` at intervals of `every`.
     pub fn new(every: Duration, work: impl FnMut() + Send + 'static) -> Self {
-        Self { every, work: Box::new(work) }
+        Self { every, work: Box::new(work), wanted: None }
     }
 }
 
@@ -63,15 +65,25 @@ impl Background {
 
 async fn work_off(jobs: Vec<Job>, clock: Arc<dyn Clock>, mut stopped: oneshot::Receiver<()>) {
     let began = clock.monotonic();
+    let wanted = jobs.iter().find_map(|job| job.wanted.clone()).unwrap_or_default();
     let mut due: Vec<(Duration, Job)> =
         jobs.into_iter().map(|job| (began.saturating_add(job.every), job)).collect();
     while let Some((at, job)) = due.iter_mut().min_by_key(|(at, _)| *at) {
         let pause = at.saturating_sub(clock.monotonic());
-        if within(pause, &mut stopped).await.is_some() {
-            return;
+        tokio::select! {
+            biased;
+            _ = &mut stopped => return,
+            () = wanted.notified() => {
+                // Jobs that were due earlier still come first.
+                let now = clock.monotonic();
+                let woken = due.iter_mut().filter(|(_, job)| job.wanted.is_some());
+                woken.for_each(|(at, _)| *at = now.min(*at));
+            }
+            () = sleep(pause) => {
+                (job.work)();
+                *at = clock.monotonic().saturating_add(job.every);
+            }
         }
-        (job.work)();
-        *at = clock.monotonic().saturating_add(job.every);
     }
 }
 

@@ -123,7 +123,8 @@ impl Broker {
         // Before anything is written or bound.
         authorizer::check_settings(&config)?;
         let remote_store = tiering::open_store(&config)?;
-        Self::start_on(config, &Platform { remote_store, ..system_platform() }).await
+        let disk = if config.is_temporary() { RealDisk::temporary() } else { RealDisk::shared() };
+        Self::start_on(config, &Platform { disk, remote_store, ..system_platform() }).await
     }
 
     async fn start_on(mut config: Config, platform: &Platform) -> Result<Self, StartError> {

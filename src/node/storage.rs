@@ -161,8 +161,10 @@ pub fn jobs(settings: &RuntimeConfig, store: &Arc<LogStore>) -> Vec<Job> {
         let store = store.clone();
         Job::new(every.max(Duration::from_millis(1)), move || work(&store))
     };
+    let wanted = Arc::default();
+    store.directories().iter().for_each(|it| it.health().report_flushes(&wanted));
     vec![
-        job(CLEANUP_INTERVAL, LogStore::run_flush),
+        Job { wanted: Some(wanted), ..job(CLEANUP_INTERVAL, LogStore::run_flush) },
         job(CLEANUP_INTERVAL, LogStore::run_removals),
         job(config.millis(keys::LOG_RETENTION_CHECK_INTERVAL_MS), LogStore::run_retention),
         job(

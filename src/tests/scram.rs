@@ -1,7 +1,5 @@
 //! SCRAM users, as `kafka-configs` and `kafka-storage format` create them.
 
-use std::sync::Arc;
-
 use crate::Config;
 use crate::sys::random::Random;
 use crate::testing::attempts;
@@ -55,7 +53,7 @@ fn the_first_snapshot_has_users_without_their_passwords() {
     let settings = [("log.dirs", dir.path().to_str().unwrap())];
     let flags = "-t id -s -S SCRAM-SHA-512=[name=alice,password=hunter2]";
     let (config, disk) =
-        (Config::from_overrides(&settings).unwrap(), Arc::new(crate::sys::real_disk::RealDisk));
+        (Config::from_overrides(&settings).unwrap(), crate::sys::real_disk::RealDisk::shared());
     format_storage(flags, &config, disk, Random::from_seed(1), Timestamp(1000)).unwrap();
     let snapshot = "__cluster_metadata-0/00000000000000000000-0000000000.checkpoint";
     let bytes = std::fs::read(dir.path().join(snapshot)).unwrap();

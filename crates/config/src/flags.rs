@@ -7,6 +7,9 @@ use super::sources::{Gathered, Given, GivenSettings, OVERRIDE};
 use super::without_file::{self, ADVERTISED, LISTENERS, entries};
 use super::{Config, ConfigError, Sources, java_options, keys};
 
+/// The origin of a temporary `log.dirs`.
+pub(crate) const TEMPORARY: &str = "--temporary";
+
 /// Shorthands for settings.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Flags<'a> {
@@ -50,7 +53,7 @@ impl Flags<'_> {
                 return Err(conflict("--data-dir", log_dirs, OVERRIDE));
             }
             (Some(directory), _) => ("--data-dir", directory),
-            (None, Some(directory)) if !is_overridden => ("--temporary", directory),
+            (None, Some(directory)) if !is_overridden => (TEMPORARY, directory),
             (None, Some(_)) => {
                 warnings.push(format!("--temporary has no effect: the data is in {log_dirs} ({OVERRIDE}), and stays there"));
                 return Ok(());

@@ -286,6 +286,13 @@ impl Config {
         self.in_force(name).map(|(_, setting)| setting.origin.as_str())
     }
 
+    /// True if all data is in a directory that is removed when the node ends.
+    #[doc(hidden)]
+    pub fn is_temporary(&self) -> bool {
+        self.origin(keys::LOG_DIRS.name) == Some(flags::TEMPORARY)
+            && self.get(keys::METADATA_LOG_DIR).is_none()
+    }
+
     /// True if the key has its value only because the node has no properties file.
     #[doc(hidden)]
     pub fn is_implied(&self, name: &str) -> bool {

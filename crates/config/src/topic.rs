@@ -83,6 +83,10 @@ pub fn log_config(overrides: &Overrides, config: &Config) -> LogConfig {
         index_interval_bytes: topic.size("index.interval.bytes", defaults.index_interval_bytes),
         flush_messages: topic.get("flush.messages", defaults.flush_messages),
         flush_ms: topic.get("flush.ms", defaults.flush_ms),
+        flush_bytes: match config.get(keys::OTTLA_LOG_FLUSH_INTERVAL_BYTES) {
+            0 => u64::MAX,
+            bytes => bytes.unsigned_abs(),
+        },
         retention_bytes: topic.get("retention.bytes", defaults.retention_bytes),
         retention_ms: topic.get("retention.ms", defaults.retention_ms),
         max_message_bytes: topic.size("max.message.bytes", defaults.max_message_bytes),

@@ -168,7 +168,7 @@ impl Files {
         let disk = MemoryDisk::new();
         disk.create_dir_all(Path::new("/d")).unwrap();
         Arc::new(Self {
-            real: stored(&RealDisk, &directory.path().join("f")),
+            real: stored(&RealDisk::default(), &directory.path().join("f")),
             memory: stored(&disk, Path::new("/d/f")),
             disk,
             _directory: directory,

@@ -378,7 +378,7 @@ impl Processes {
 
 /// The id of the cluster whose data the directory has, or a new one.
 fn cluster_id(directory: &Path) -> Result<String, CommandError> {
-    let known = MetaProperties::read(&RealDisk, &directory.join("node-1"));
+    let known = MetaProperties::read(&RealDisk::default(), &directory.join("node-1"));
     let known = known.map_err(|error| CommandError::Refused(error.to_string()))?;
     Ok(known.map_or_else(|| uuid_text(Random::from_system().uuid()), |known| known.cluster_id))
 }

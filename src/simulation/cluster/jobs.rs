@@ -50,8 +50,13 @@ pub struct LittleRoom {
 }
 
 impl Deployment {
-    /// In five of six seeds that do not keep the shipped settings.
-    pub fn often_with_busy_jobs(self, seed: u64, random: &Random) -> Self {
+    /// In five of six seeds that do not keep the shipped settings. In every seventh of those, logs are
+    /// synced every few batches.
+    pub fn often_with_busy_jobs(mut self, seed: u64, random: &Random) -> Self {
+        if !seed.is_multiple_of(3) && seed.is_multiple_of(7) {
+            let step = (1 + seed % 100).to_string();
+            self.settings.insert("ottla.log.flush.interval.bytes".into(), step);
+        }
         let is_busy = !seed.is_multiple_of(3) && random.below(6) > 0;
         if is_busy { self.with_busy_jobs(random) } else { self }
     }

@@ -240,6 +240,7 @@ impl Log {
         self.unconfirmed_epoch = LeaderEpoch::NONE;
         self.log_end = outline.last_offset + 1;
         self.marks.appended(self.log_end, outline.len as u64);
+        self.count_for_write_back(outline.len as u64);
         self.producers.apply(update, self.log_end, self.active.aborted_mut())?;
         Ok(())
     }

@@ -49,6 +49,8 @@ pub struct LogConfig {
     pub flush_messages: i64,
     /// `flush.ms`
     pub flush_ms: i64,
+    /// `ottla.log.flush.interval.bytes`; the maximum for none.
+    pub flush_bytes: u64,
     /// `retention.bytes`; negative: no limit.
     pub retention_bytes: i64,
     /// `retention.ms`; negative: no limit.
@@ -116,6 +118,7 @@ impl Default for LogConfig {
             segment_index_bytes: 10 << 20,
             index_interval_bytes: 4096,
             flush_messages: i64::MAX,
+            flush_bytes: 8 << 20,
             flush_ms: i64::MAX,
             retention_bytes: -1,
             retention_ms: 7 * DAY_MS,

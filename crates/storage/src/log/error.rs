@@ -83,6 +83,7 @@ pub struct DirectoryHealth {
     /// How often damage was found in each log.
     damage_found: Mutex<SortedMap<PathBuf, u64>>,
     repairs: OnceLock<Arc<Notify>>,
+    flushes: OnceLock<Arc<Notify>>,
 }
 
 #[derive(Default)]
@@ -167,6 +168,15 @@ impl DirectoryHealth {
     /// Wakes whoever repairs logs.
     pub fn request_repair(&self) {
         self.repairs.get().into_iter().for_each(|wanted| wanted.notify_one());
+    }
+
+    /// From now on `wanted` is notified when a log should be synced soon.
+    pub fn report_flushes(&self, wanted: &Arc<Notify>) {
+        self.flushes.get_or_init(|| Arc::clone(wanted));
+    }
+
+    pub(super) fn request_flush(&self) {
+        self.flushes.get().into_iter().for_each(|wanted| wanted.notify_one());
     }
 
     /// For tests: the disk works again.

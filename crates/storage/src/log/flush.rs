@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use super::files::Folder;
 use super::side_files::{self, TopicIdFile};
-use super::{Log, LogError, Ticket};
+use super::{Log, LogConfig, LogError, LogKind, Ticket};
 use crate::sys::disk::DiskFile;
 use crate::types::{Offset, TopicId};
 
@@ -31,6 +31,8 @@ pub struct Flush {
     epochs_written: u64,
     /// The file with the topic id is included.
     topic_id: bool,
+    /// The next recovery is shorter once the checkpoint has its end.
+    pub needs_checkpoint: bool,
 }
 
 impl Flush {
@@ -83,7 +85,9 @@ impl Log {
             segment.files_to_sync(true, &mut files)?;
         }
         if self.active.base() < up_to {
-            self.active.files_to_sync(false, &mut files)?;
+            // Recovery can begin at a snapshot, and then keeps the index entries before it.
+            let has_snapshot = self.producers.newest_unsynced() > Some(self.active.base());
+            self.active.files_to_sync(has_snapshot, &mut files)?;
         }
         self.producers.files_to_sync(&mut files)?;
         let changes = self.folder.changes();
@@ -102,6 +106,7 @@ impl Log {
             snapshot: self.producers.newest_unsynced(),
             epochs_written: self.epochs.written(),
             topic_id,
+            needs_checkpoint: false,
         })
     }
 
@@ -123,6 +128,14 @@ impl Log {
             }
             self.last_flush = self.clock.wall();
             self.publish_marks();
+        }
+    }
+
+    /// A disk for temporary data syncs nothing until a setting asks for it.
+    pub(super) fn require_syncs_for(&self, config: &LogConfig) {
+        if self.kind == LogKind::Partition && config.flush_messages.min(config.flush_ms) < i64::MAX
+        {
+            self.folder.files.disk().require_syncs();
         }
     }
 
@@ -170,7 +183,7 @@ impl Log {
     /// Up to where a periodic sync must go now: to the active segment after a roll; to the end if
     /// `flush.ms` has passed, or if the topic id is not durable, without which the records would be
     /// lost. `None` if nothing is due.
-    pub fn flush_due(&self) -> Option<Offset> {
+    pub(super) fn flush_due(&self) -> Option<Offset> {
         let age = self.clock.wall().0.saturating_sub(self.last_flush.0);
         let asked = age >= self.config.flush_ms || self.topic_id_file == TopicIdFile::Noted;
         if self.log_end > self.recovery_point && asked {

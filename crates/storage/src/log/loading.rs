@@ -207,6 +207,7 @@ impl Loader {
             log_end,
             recovery_point: recovery_point.max(local_start),
             last_flush: now,
+            write_back: Default::default(),
             roll_jitter: 0,
             epochs: self.epochs,
             producers: self.producers,
@@ -226,6 +227,7 @@ impl Loader {
             tiered: Default::default(),
         };
         log.publish_marks();
+        log.require_syncs_for(&log.config);
         if let Some(offset) = cleaned_to.filter(|offset| *offset <= log_end) {
             log.marks.set_cleaned_to(offset);
         }

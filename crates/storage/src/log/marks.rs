@@ -22,6 +22,8 @@ pub struct LogMarks {
     flush_ms: AtomicI64,
     /// The topic id is not durable.
     new: AtomicBool,
+    /// See `write_back.rs`.
+    is_step_due: AtomicBool,
     /// -1 if the log was never compacted.
     cleaned_to: AtomicI64,
     replicated_end: AtomicI64,
@@ -47,6 +49,7 @@ impl Default for LogMarks {
             removals: AtomicBool::new(false),
             flush_ms: AtomicI64::new(i64::MAX),
             new: AtomicBool::new(false),
+            is_step_due: AtomicBool::new(false),
             cleaned_to: AtomicI64::new(-1),
             replicated_end: AtomicI64::new(i64::MAX),
             held_back: AtomicUsize::new(0),
@@ -119,7 +122,22 @@ impl LogMarks {
         let recovery_point = self.recovery_point();
         let flush_ms = self.flush_ms.load(Ordering::Acquire);
         let may_be_asked = flush_ms < i64::MAX || self.new.load(Ordering::Acquire);
-        self.active_base() > recovery_point || (may_be_asked && self.log_end() > recovery_point)
+        self.active_base() > recovery_point
+            || (may_be_asked && self.log_end() > recovery_point)
+            || self.is_step_due.load(Ordering::Acquire)
+    }
+
+    /// False if it was requested before.
+    pub(super) fn request_step(&self) -> bool {
+        let is_new = !self.is_step_due.swap(true, Ordering::AcqRel);
+        if is_new {
+            self.changed();
+        }
+        is_new
+    }
+
+    pub(super) fn take_step(&self) {
+        self.is_step_due.store(false, Ordering::Release);
     }
 
     /// All records before it are compacted, as far as is known.

@@ -84,6 +84,7 @@ pub mod time_index;
 mod time_search;
 mod truncation;
 pub mod txn_index;
+mod write_back;
 
 use std::io;
 use std::path::Path;
@@ -191,6 +192,7 @@ pub struct Log {
     log_end: Offset,
     recovery_point: Offset,
     last_flush: Timestamp,
+    write_back: write_back::Appended,
     /// How much earlier than `segment.ms` the next segment rolls.
     roll_jitter: i64,
     epochs: EpochFile,
@@ -314,6 +316,7 @@ impl Log {
     /// Changes the settings.
     pub fn set_config(&mut self, config: Arc<LogConfig>) {
         self.marks.set_flush_ms(config.flush_ms);
+        self.require_syncs_for(&config);
         self.marks.set_compacted(config.cleanup_policy.compact);
         let switches_tiering = self.config.tiering.is_some() != config.tiering.is_some();
         self.config = config;

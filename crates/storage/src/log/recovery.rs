@@ -19,6 +19,7 @@ use super::loading::Loader;
 use super::producer_files::ProducerFiles;
 use super::scan::{BatchAt, walk_whole};
 use super::segment::{Appended, IndexRules, Segment};
+use super::write_back::Resume;
 use super::{LogKind, LogOptions};
 use crate::records::append_plan::BatchFacts;
 use crate::records::batch::{BatchHeader, BatchView, MAGIC_V2};
@@ -90,6 +91,8 @@ impl Loader {
         // those of remote records.
         let first = self.segments.keys().next().filter(|_| self.options.config.tiering.is_some());
         let from = first.map_or(unsynced, |first| unsynced.max(*first));
+        let resume = self.resume_in(unsynced)?;
+        let from = resume.map_or(from, |resume| resume.offset);
         let mut vote = EpochVote::new(self.epochs.get(), from, self.leader_epoch);
         let marked = self.marker.map(|marker| self.segments.range(..=marker.from).next_back());
         let marked = marked.map(|found| found.map_or(Offset::ZERO, |(base, _)| *base));
@@ -117,7 +120,12 @@ impl Loader {
                 self.report.segments_checked += 1;
                 break;
             }
-            match self.check_segment(base, torn_from, &mut vote)? {
+            match self.check_segment(
+                base,
+                resume.filter(|it| it.base == base),
+                torn_from,
+                &mut vote,
+            )? {
                 Checked::Kept => {}
                 Checked::Incomplete => {
                     self.delete_after(base)?;
@@ -152,23 +160,25 @@ impl Loader {
         last.is_some_and(|(last, segment)| *last == base && segment.is_blank())
     }
 
-    /// Reads all batches of a segment and rebuilds its indexes.
+    /// Reads the batches of a segment, all or those after `resume`, and rebuilds its indexes.
     fn check_segment(
         &mut self,
         base: Offset,
+        resume: Option<Resume>,
         torn_from: Offset,
         vote: &mut EpochVote,
     ) -> io::Result<Checked> {
         let now = self.options.clock.wall();
         let log_start = self.options.log_start;
-        if self.producers.end() != base || self.report.segments_checked == 0 {
+        let from = resume.map_or(base, |resume| resume.offset);
+        if self.producers.end() != from || self.report.segments_checked == 0 {
             let first = self.segments.first_key_value().map_or(base, |(first, _)| *first);
-            self.producers.load_before(first, log_start, base, now)?;
-            self.replay_producers(base, base)?;
+            self.producers.load_before(first, log_start, from, now)?;
+            self.replay_producers(from, from)?;
         }
         let following = self.segments.range(base + 1..).next().map(|(base, _)| *base);
         let stops_from = if self.has_replicas { Offset(i64::MAX) } else { torn_from };
-        let rebuild = Rebuild { rules: self.index_rules(), stops_from };
+        let rebuild = Rebuild { rules: self.index_rules(), stops_from, resumes: resume.is_some() };
         let Some(segment) = self.segments.get_mut(&base) else { return Ok(Checked::Kept) };
         let size = segment.size();
         if overflows(&*segment.file()?, size, base, following)? {
@@ -176,13 +186,14 @@ impl Loader {
         }
         let mut walk = segment.walk(following)?;
         walk.unsynced_from = torn_from;
+        walk.skip_to(resume.map_or(0, |resume| resume.position), from);
         if self.has_replicas && following.is_none() && self.marker.is_none() {
             // A copy of a compacted log can end after a gap.
             let LogOptions { recovery_point, high_watermark, cleaned_to, .. } = self.options;
             let reached = [recovery_point, cleaned_to].into_iter().flatten();
             walk.confirmed_end = self.gaps.cleaned_to(reached.fold(high_watermark, Ord::max));
         }
-        let (mut next, mut is_disputed) = (base, false);
+        let (mut next, mut is_disputed) = (from, false);
         let has_transactions = rebuild.run(segment, &mut walk, &mut self.producers, |header| {
             is_disputed |= vote.see(header);
             next = header.next_offset();
@@ -221,7 +232,11 @@ impl Loader {
         let reached = holes.last().map_or(next, |hole| hole.offsets.end.max(next));
         let gap = following.filter(|following| cut.is_none() && *following > reached);
         self.has_transactions |= has_transactions && (gap.is_some() || !holes.is_empty());
-        Ok(match self.note_holes(base, holes, gap.map(|end| reached..end), torn_from) {
+        let checked = self.note_holes(base, holes, gap.map(|end| reached..end), torn_from);
+        if let Some(segment) = resume.and_then(|_| self.segments.get_mut(&base)) {
+            segment.set_trust(Trust::Unchecked);
+        }
+        Ok(match checked {
             Checked::Kept if cut.is_none() => Checked::Kept,
             _ => Checked::Incomplete,
         })
@@ -451,6 +466,8 @@ pub(super) struct Rebuild {
     pub(super) rules: IndexRules,
     /// Batches after damage at this offset or later are left out.
     pub(super) stops_from: Offset,
+    /// The indexes have the batches that the walk leaves out.
+    pub(super) resumes: bool,
 }
 
 impl Rebuild {
@@ -464,7 +481,9 @@ impl Rebuild {
     ) -> io::Result<bool> {
         let mut has_transactions =
             !segment.aborted().is_empty() || producers.get().first_undecided_offset().is_some();
-        segment.start_rebuild()?;
+        if !self.resumes {
+            segment.start_rebuild()?;
+        }
         while let Some(WalkedBatch { position, facts }) = walk.next()? {
             if walk.damaged().last().is_some_and(|hole| hole.offsets.start >= self.stops_from) {
                 break;

@@ -80,27 +80,36 @@ impl LogStore {
         self.for_each(|_| true, |_, log| log.remove_expired_producers(expiration_ms));
     }
 
-    /// Syncs rolled segments, and logs as `flush.ms` requires, every few seconds. The locks of logs
-    /// are not held during a sync.
+    /// Syncs rolled segments, logs that have grown by a step, and logs as `flush.ms` requires. The locks
+    /// of logs are not held during a sync.
     pub fn run_flush(&self) {
         self.write_missing_recovery_points();
         let mut left = SYNCED_AT_A_LOOK;
-        for name in self.changed_names(PeriodicJob::Flush, LogMarks::may_need_flush) {
+        let mut needs_checkpoint = false;
+        let mut names = self.changed_names(PeriodicJob::Flush, LogMarks::may_need_flush);
+        // Busy logs are due again at each run, and must not keep the others from their turn.
+        let first = self.flush_turn.fetch_add(SYNCED_AT_A_LOOK, Ordering::Relaxed);
+        if names.len() > SYNCED_AT_A_LOOK {
+            let first = first % names.len();
+            names.rotate_left(first);
+        }
+        for name in names {
             if left == 0 {
                 break;
             }
             let mut flush = None;
-            self.with_log(&name, |log| {
-                let begun = log.flush_due().map(|up_to| log.begin_flush(up_to));
-                match begun.transpose() {
-                    Ok(begun) => flush = begun.flatten(),
-                    Err(error) => tracing::error!(partition = %name, %error, "flush failed"),
-                }
+            self.with_log(&name, |log| match log.begin_due_flush() {
+                Ok(begun) => flush = begun,
+                Err(error) => tracing::error!(partition = %name, %error, "flush failed"),
             });
             // Logs that are not due yet do not count, or others would never be synced.
             let Some(flush) = flush else { continue };
             left -= 1;
             self.run_one_flush(&name, &flush);
+            needs_checkpoint |= flush.needs_checkpoint;
+        }
+        if needs_checkpoint {
+            self.run_recovery_point_checkpoint();
         }
     }
 

@@ -213,6 +213,8 @@ pub struct LogStore {
     pub(super) deleted: Mutex<Vec<DeletedDirectory>>,
     /// Held during a compaction and during maintenance on demand. True when the logs are closed.
     pub(super) maintenance: Mutex<bool>,
+    /// Where the next run of the flush job begins, among the logs that may be due.
+    flush_turn: std::sync::atomic::AtomicUsize,
     /// Set when loading is complete; otherwise the shutdown is not clean.
     pub(super) loaded: OnceLock<()>,
 }
@@ -252,6 +254,7 @@ impl LogStore {
             incomplete: Mutex::default(),
             deleted: Mutex::default(),
             maintenance: Mutex::default(),
+            flush_turn: Default::default(),
             loaded: OnceLock::new(),
             options,
         };

@@ -59,6 +59,8 @@ pub trait Disk: Send + Sync + Debug + 'static {
     /// Takes an exclusive lock on a file, which is created if needed. It ends when the returned
     /// guard is dropped or the process ends. `WouldBlock` if another process keeps the lock.
     fn lock(&self, path: &Path) -> io::Result<Box<dyn DiskLock>>;
+    /// A disk for temporary data makes its syncs real from now on.
+    fn require_syncs(&self) {}
 
     /// Removes a file, as an operator can.
     #[cfg(any(test, feature = "testing"))]

@@ -7,7 +7,7 @@ use std::os::fd::{AsFd as _, BorrowedFd};
 use std::os::unix::fs::{FileExt as _, MetadataExt as _};
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::time::{Duration, UNIX_EPOCH};
 
 use parking_lot::Mutex;
@@ -21,13 +21,30 @@ use super::recent_pages::{self, FileKey};
 use super::removal::Order;
 
 /// The operating system's file system.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct RealDisk;
+#[derive(Clone, Debug, Default)]
+pub struct RealDisk {
+    syncs: Syncs,
+}
+
+/// Whether syncs reach the system; `None` if they always do.
+#[derive(Clone, Debug, Default)]
+struct Syncs(Option<Arc<AtomicBool>>);
+
+impl Syncs {
+    fn run(&self, sync: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
+        if self.0.as_ref().is_none_or(|it| it.load(Ordering::Relaxed)) { sync() } else { Ok(()) }
+    }
+}
 
 impl RealDisk {
     /// The operating system's file system, shared.
     pub fn shared() -> Arc<dyn Disk> {
-        Arc::new(Self)
+        Arc::new(Self::default())
+    }
+
+    /// For data that nobody opens after a power failure: see [`Disk::require_syncs`].
+    pub fn temporary() -> Arc<dyn Disk> {
+        Arc::new(Self { syncs: Syncs(Some(Arc::default())) })
     }
 }
 
@@ -47,7 +64,8 @@ impl Disk for RealDisk {
                 options.write(true).create_new(true);
             }
         }
-        Ok(Arc::new(RealFile { file: options.open(path)?, key: AtomicU32::new(0) }))
+        let file = options.open(path)?;
+        Ok(Arc::new(RealFile { file, key: AtomicU32::new(0), syncs: self.syncs.clone() }))
     }
 
     fn create_dir_all(&self, path: &Path) -> io::Result<()> {
@@ -94,7 +112,7 @@ impl Disk for RealDisk {
     fn sync_dir(&self, path: &Path) -> io::Result<()> {
         // The parent of a relative path with one component is empty.
         let path = if path.as_os_str().is_empty() { Path::new(".") } else { path };
-        File::open(path)?.sync_all()
+        self.syncs.run(|| File::open(path)?.sync_all())
     }
 
     fn space(&self, path: &Path) -> io::Result<(u64, u64)> {
@@ -122,7 +140,11 @@ impl Disk for RealDisk {
         let metadata = file.metadata()?;
         let inode = (metadata.dev(), metadata.ino());
         held.insert(inode);
-        Ok(Box::new(RealLock { file, inode }))
+        Ok(Box::new(RealLock { file, inode, syncs: self.syncs.clone() }))
+    }
+
+    fn require_syncs(&self) {
+        self.syncs.0.iter().for_each(|it| it.store(true, Ordering::Relaxed));
     }
 }
 
@@ -135,6 +157,7 @@ static HELD: Mutex<Option<HashSet<(u64, u64)>>> = Mutex::new(None);
 struct RealLock {
     file: File,
     inode: (u64, u64),
+    syncs: Syncs,
 }
 
 impl DiskLock for RealLock {
@@ -143,7 +166,7 @@ impl DiskLock for RealLock {
     }
 
     fn sync_all_beside(&self) -> io::Result<()> {
-        os::sync_file_system(&self.file)
+        self.syncs.run(|| os::sync_file_system(&self.file))
     }
 }
 
@@ -164,6 +187,7 @@ struct RealFile {
     /// the probe: looking up the file system would cost a system call for each open file, too, and
     /// also where reads are supported.
     key: AtomicU32,
+    syncs: Syncs,
 }
 
 impl RealFile {
@@ -252,7 +276,7 @@ impl DiskFile for RealFile {
     }
 
     fn sync(&self) -> io::Result<()> {
-        self.file.sync_data()
+        self.syncs.run(|| self.file.sync_data())
     }
 
     fn modified(&self) -> io::Result<i64> {
@@ -285,20 +309,20 @@ mod tests {
     #[test]
     fn slices_are_written_in_order() {
         let dir = tempfile::tempdir().unwrap();
-        let file = RealDisk.open(&dir.path().join("a"), Open::CreateNew).unwrap();
+        let file = RealDisk::default().open(&dir.path().join("a"), Open::CreateNew).unwrap();
         let mut slices = [IoSlice::new(b""), IoSlice::new(b"head"), IoSlice::new(b"er, rest")];
         file.write_all_at(&mut slices, 3).unwrap();
         let mut bytes = [9; 20];
         assert_eq!(file.read_at(&mut bytes, 0).unwrap(), 15);
         assert_eq!(&bytes[..15], b"\0\0\0header, rest");
-        assert!(RealDisk.open(&dir.path().join("a"), Open::CreateNew).is_err());
-        assert!(RealDisk.open(&dir.path().join("b"), Open::Write).is_err());
+        assert!(RealDisk::default().open(&dir.path().join("a"), Open::CreateNew).is_err());
+        assert!(RealDisk::default().open(&dir.path().join("b"), Open::Write).is_err());
     }
 
     #[test]
     fn a_nonblocking_read_returns_the_same_bytes_or_none() {
         let dir = tempfile::tempdir().unwrap();
-        let file = RealDisk.open(&dir.path().join("a"), Open::CreateNew).unwrap();
+        let file = RealDisk::default().open(&dir.path().join("a"), Open::CreateNew).unwrap();
         let contents: Vec<u8> = (0..100_000).map(|i| (i % 251) as u8).collect();
         assert_eq!(file.try_read_at(&mut [0], 0).unwrap(), 0);
         file.write_at(&contents, 0).unwrap();
@@ -325,7 +349,7 @@ mod tests {
         let path = dir.path().join("a");
         let earlier = File::create_new(&path).unwrap();
         earlier.write_all_at(b"old", OLD).unwrap();
-        let open = || RealDisk.open(&path, Open::Write).unwrap();
+        let open = || RealDisk::default().open(&path, Open::Write).unwrap();
         let read = |file: &Arc<dyn DiskFile>, position| {
             let mut bytes = [0; 3];
             OnMiss::Fail.read_exact_at(file, &mut bytes, position).map(|()| bytes)
@@ -348,7 +372,7 @@ mod tests {
     #[test]
     fn more_slices_than_one_system_call_takes_are_written() {
         let dir = tempfile::tempdir().unwrap();
-        let file = RealDisk.open(&dir.path().join("a"), Open::CreateNew).unwrap();
+        let file = RealDisk::default().open(&dir.path().join("a"), Open::CreateNew).unwrap();
         file.write_all_at(&mut vec![IoSlice::new(b"abc"); 3000], 0).unwrap();
         assert!(file.read_to_end_at(0, usize::MAX).unwrap() == b"abc".repeat(3000));
     }
@@ -357,36 +381,36 @@ mod tests {
     fn a_lock_excludes_a_second_one_until_it_is_dropped() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join(".lock");
-        let first = RealDisk.lock(&path).unwrap();
-        assert_eq!(RealDisk.lock(&path).unwrap_err().kind(), io::ErrorKind::WouldBlock);
+        let first = RealDisk::default().lock(&path).unwrap();
+        assert_eq!(RealDisk::default().lock(&path).unwrap_err().kind(), io::ErrorKind::WouldBlock);
         drop(first);
-        RealDisk.lock(&path).unwrap();
+        RealDisk::default().lock(&path).unwrap();
     }
 
     #[test]
     fn a_read_only_file_cannot_be_written_but_removed() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("a");
-        let file = RealDisk.open(&path, Open::Create).unwrap();
+        let file = RealDisk::default().open(&path, Open::Create).unwrap();
         file.write_at(b"1", 0).unwrap();
         file.set_read_only().unwrap();
         assert!(fs::metadata(&path).unwrap().permissions().readonly());
         file.set_modified(1_700_000_000_123).unwrap();
         assert_eq!(file.modified().unwrap(), 1_700_000_000_123);
-        RealDisk.remove_file(&path).unwrap();
+        RealDisk::default().remove_file(&path).unwrap();
     }
 
     #[test]
     fn listings_contain_types_and_sizes() {
         let dir = tempfile::tempdir().unwrap();
-        RealDisk.create_dir_all(&dir.path().join("t-0")).unwrap();
-        let file = RealDisk.open(&dir.path().join("f"), Open::Create).unwrap();
+        RealDisk::default().create_dir_all(&dir.path().join("t-0")).unwrap();
+        let file = RealDisk::default().open(&dir.path().join("f"), Open::Create).unwrap();
         file.write_at(b"12345", 0).unwrap();
-        let mut entries = RealDisk.list(dir.path()).unwrap();
+        let mut entries = RealDisk::default().list(dir.path()).unwrap();
         entries.sort_by(|a, b| a.name.cmp(&b.name));
         let entry = |name: &str, is_dir, len| Entry { name: name.to_owned(), is_dir, len };
         assert_eq!(entries, [entry("f", false, 5), entry("t-0", true, 0)]);
-        let (total, usable) = RealDisk.space(dir.path()).unwrap();
+        let (total, usable) = RealDisk::default().space(dir.path()).unwrap();
         assert!(total > 0 && usable <= total);
     }
 }

@@ -173,7 +173,7 @@ impl Options {
         let config = Config::load(Sources::from_process(Some(file.to_owned()), Vec::new()))
             .map_err(|error| Failure::Told(error.to_string()))?;
         let node = config.node();
-        let directory = MetaProperties::read(&RealDisk, &node.metadata_log_dir)
+        let directory = MetaProperties::read(&RealDisk::default(), &node.metadata_log_dir)
             .map_err(|error| Failure::Told(error.to_string()))?;
         let name = node.metadata_log_dir.display();
         let directory = directory

@@ -159,7 +159,7 @@ impl Log {
             let (mut walk, size) = (segment.walk(Some(end))?, segment.size());
             producers.move_end(base);
             producers.forget_before(passed)?;
-            let rebuild = Rebuild { rules, stops_from: Offset(i64::MAX) };
+            let rebuild = Rebuild { rules, stops_from: Offset(i64::MAX), resumes: false };
             let has_transactions = rebuild.run(segment, &mut walk, &mut producers, |_| ())?;
             segment.finish_rebuild(size)?;
             segment.seal_durably()?;

@@ -87,6 +87,11 @@ impl SegmentWalk {
         }
     }
 
+    /// Leaves out the batches before `position`, which end at `offset`.
+    pub fn skip_to(&mut self, position: u64, offset: Offset) {
+        (self.position, self.reached) = (position, offset);
+    }
+
     /// The damage before the batch that was returned last; after the end, all of it.
     pub fn damaged(&self) -> &[Damage] {
         &self.damaged

@@ -92,6 +92,9 @@ enum SearchResult {
     Distrusted,
 }
 
+/// An offset index that lacks more is rebuilt, since each lookup there would read so much.
+const MAX_UNINDEXED_BYTES: u64 = 4 << 20;
+
 /// The limits of a segment's indexes.
 #[derive(Clone, Copy, Debug)]
 pub struct IndexRules {
@@ -307,15 +310,7 @@ impl Segment {
     /// Why the indexes of a closed segment must be rebuilt, if a power failure has taken some of their
     /// entries. Without its last ones the segment seems to be older than it is, and retention deletes it.
     pub fn time_index_fault(&self) -> io::Result<Option<&'static str>> {
-        // What a power failure has taken from within a file reads as zeros.
-        fn rises(least: i64, entries: impl Iterator<Item = (Offset, i64)>) -> bool {
-            let entries = [(Offset::NONE, least - 1)].into_iter().chain(entries);
-            entries.is_sorted_by(|a, b| a.0 < b.0 && a.1 < b.1)
-        }
-        let (offsets, times) = (self.offsets.stored()?, self.times.stored()?);
-        if !rises(1, offsets.iter().map(|it| (it.offset, it.position.cast_signed())))
-            || !rises(0, times.iter().map(|it| (it.offset, it.timestamp.0)))
-        {
+        if !self.indexes_rise()? {
             return Ok(Some("an index is out of order"));
         }
         match self.read_largest() {
@@ -328,6 +323,17 @@ impl Segment {
             }
             Err(error) => Err(error),
         }
+    }
+
+    /// False if a power failure has torn an index: what it takes from within a file reads as zeros.
+    fn indexes_rise(&self) -> io::Result<bool> {
+        fn rises(least: i64, entries: impl Iterator<Item = (Offset, i64)>) -> bool {
+            let entries = [(Offset::NONE, least - 1)].into_iter().chain(entries);
+            entries.is_sorted_by(|a, b| a.0 < b.0 && a.1 < b.1)
+        }
+        let (offsets, times) = (self.offsets.stored()?, self.times.stored()?);
+        Ok(rises(1, offsets.iter().map(|it| (it.offset, it.position.cast_signed())))
+            && rises(0, times.iter().map(|it| (it.offset, it.timestamp.0))))
     }
 
     // ── appending ───────────────────────────────────────────────────────────
@@ -707,6 +713,34 @@ impl Segment {
         self.newest = None;
         self.size = 0;
         Ok(())
+    }
+
+    /// As [`Self::start_rebuild`], but keeps what the indexes have before `offset`, and returns the position
+    /// of that. `None` if they cannot be trusted, or no batch ends there.
+    pub fn rewind_indexes(&mut self, offset: Offset) -> io::Result<Option<u64>> {
+        if self.index_fault(false)?.is_some() || !self.indexes_rise()? {
+            return Ok(None);
+        }
+        let aborts = self.aborted.entries()?;
+        if !aborts.is_sorted_by(|a, b| a.last_offset < b.last_offset)
+            || aborts.iter().any(|it| it.last_offset.min(it.last_stable_offset) <= Offset::ZERO)
+        {
+            return Ok(None);
+        }
+        self.offsets.truncate_to(offset)?;
+        self.times.truncate_to(offset)?;
+        self.aborted.truncate_to(offset)?;
+        let indexed = self.offsets.last(OnMiss::Wait)?.position;
+        let last = self.find(offset + -1, OnMiss::Wait)?.filter(|at| {
+            at.header.next_offset() == offset
+                && at.position.checked_sub(indexed).is_some_and(|it| it <= MAX_UNINDEXED_BYTES)
+        });
+        let Some(end) = last.map(|at| BatchPosition::from(at).end) else { return Ok(None) };
+        let size = std::mem::replace(&mut self.size, end);
+        let largest = self.read_largest();
+        self.size = size;
+        self.largest = OnceLock::from(largest?);
+        Ok(Some(end))
     }
 
     /// Adds the next valid batch during a rebuild. The caller has checked that offsets increase,

@@ -11,6 +11,7 @@ mod recovering;
 mod tiers;
 mod timestamps;
 mod transactions;
+mod write_back;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

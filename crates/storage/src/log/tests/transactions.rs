@@ -196,7 +196,7 @@ impl Read {
     }
 }
 
-fn check(log: &Log, what: &str) {
+pub(super) fn check(log: &Log, what: &str) {
     let read = Read::all(log);
     let producers = log.producers();
     assert_eq!(producers.to_snapshot(), read.producers.to_snapshot(), "{what}");

@@ -466,6 +466,20 @@ fn all_due_logs_are_flushed() {
 }
 
 #[test]
+fn busy_logs_keep_no_other_from_its_flush() {
+    let site = Site::new(&["/a"]);
+    let (store, _) = site.loaded();
+    let held = (0..120).map(|partition| take(&store, partition)).collect::<Vec<_>>();
+    let config = Arc::new(LogConfig { flush_bytes: 1, ..LogConfig::clone(&small()) });
+    held.iter().for_each(|held| held.0.lock().set_config(Arc::clone(&config)));
+    for count in 1..=2 {
+        held.iter().for_each(|held| fill(&mut held.0.lock(), count));
+        store.run_flush();
+    }
+    assert!(held.iter().all(|held| held.0.lock().recovery_point() > Offset::ZERO));
+}
+
+#[test]
 fn a_power_failure_during_shutdown_loses_no_synced_records() {
     // A few logs are synced one by one, many at once.
     for logs in [3, 20] {

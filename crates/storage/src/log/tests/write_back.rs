@@ -1,0 +1,135 @@
+//! Recovery that begins within a segment derives the same as one that reads all of it.
+
+use std::cell::RefCell;
+
+use super::transactions::{Producer, check, end, produce};
+use super::*;
+use crate::log::damage::check::check_segment;
+use crate::sys::random::Random;
+
+const FIRST_SEGMENT: &str = "00000000000000000000.log";
+
+fn bench(segment_bytes: u64) -> Bench {
+    let usual = LogConfig { index_interval_bytes: 100, flush_bytes: 100, ..LogConfig::default() };
+    Bench::new(LogConfig { segment_bytes, ..usual })
+}
+
+/// As the periodic job does.
+fn flush(bench: &Bench, log: &mut Log) {
+    if let Some(flush) = log.begin_due_flush().unwrap() {
+        flush.run().unwrap();
+        log.finish_flush(&flush);
+        if flush.needs_checkpoint {
+            bench.checkpoint.write();
+        }
+    }
+}
+
+fn fill(bench: &Bench, log: &mut Log, batches: i64) {
+    for step in 0..batches {
+        append(log, batch_at(Timestamp(START.0 + step), &["value"])).unwrap();
+        flush(bench, log);
+    }
+}
+
+#[test]
+fn recovery_reads_nothing_before_the_last_snapshot() {
+    let bench = bench(1 << 20);
+    let (mut log, _) = bench.open();
+    fill(&bench, &mut log, 200);
+    assert!(log.recovery_point() >= Offset(199));
+    assert_eq!(bench.names().iter().filter(|name| name.ends_with(".snapshot")).count(), 2);
+    drop(log);
+    let size = bench.disk.bytes(&bench.path(FIRST_SEGMENT)).len();
+    bench.disk.flip(&bench.path(FIRST_SEGMENT), size / 200 * 150 - 3, 1);
+    let (log, report) = bench.open();
+    assert_eq!((log.log_end_offset(), report.has_hole), (Offset(200), false));
+    // The background check still finds it.
+    let log = RefCell::new(log);
+    check_segment(&|act| act(&mut log.borrow_mut()), Offset(0), |_| true).unwrap();
+    assert_eq!(log.borrow().damage().next().unwrap().offsets, Offset(149)..Offset(150));
+}
+
+#[test]
+fn without_steps_only_a_roll_syncs() {
+    let bench = Bench::new(LogConfig { flush_bytes: u64::MAX, ..LogConfig::default() });
+    let (mut log, _) = bench.open();
+    // The first sync is for the topic id.
+    fill(&bench, &mut log, 200);
+    assert_eq!(log.recovery_point(), Offset(1));
+}
+
+#[test]
+fn crashes_between_steps_leave_nothing_wrong() {
+    for seed in 0..150 {
+        let random = Random::from_seed(seed);
+        let bench = bench([3000, 1 << 20][random.below(2) as usize]);
+        let (mut log, _) = bench.open();
+        let mut time = START.0;
+        for round in 0..4 {
+            let mut producers = [Producer::default(); 12];
+            for _ in 0..random.below(80) {
+                let id = round * 3 + random.below(3) as usize;
+                time += random.below(5) as i64 - 1;
+                match random.below(5) {
+                    0 | 1 => {
+                        append(&mut log, batch_at(Timestamp(time), &["a", "b"])).unwrap();
+                    }
+                    2 if producers[id].is_open => {
+                        end(&mut log, id, &mut producers[id], random.below(2) == 0, 2).unwrap();
+                    }
+                    _ => produce(&mut log, id, &mut producers[id]).unwrap(),
+                }
+                match random.below(12) {
+                    0..8 => flush(&bench, &mut log),
+                    8 => drop(log.begin_due_flush().unwrap()),
+                    9 => bench.checkpoint.write(),
+                    _ => {}
+                }
+            }
+            let (written, synced) = (read_from(&log, Offset(0)), log.recovery_point());
+            let (what, is_killed) = (format!("seed {seed}, round {round}"), random.below(2) == 0);
+            drop(log);
+            if !is_killed {
+                bench.disk.power_lost(&random);
+            }
+            log = bench.open().0;
+            let kept = read_from(&log, Offset(0));
+            assert!(log.log_end_offset() >= synced && written.starts_with(&kept), "{what}");
+            assert!(!is_killed || kept == written, "{what}");
+            check(&log, &what);
+            for base in log.segments().map(Segment::base).collect::<Vec<_>>() {
+                let mut check = log.begin_check(base).unwrap();
+                let found = check.run().unwrap();
+                assert!(
+                    found.damage.is_empty() && found.wrong_indexes.is_empty(),
+                    "{what}: {found:?}"
+                );
+            }
+        }
+    }
+}
+
+#[test]
+fn an_index_of_aborts_that_an_interrupted_recovery_has_emptied_is_rebuilt() {
+    let bench = bench(1 << 20);
+    let (mut log, _) = bench.open();
+    let mut producer = Producer::default();
+    produce(&mut log, 1, &mut producer).unwrap();
+    end(&mut log, 1, &mut producer, false, 2).unwrap();
+    fill(&bench, &mut log, 50);
+    drop(log);
+    bench.disk.tamper(&bench.path("00000000000000000000.txnindex"), Vec::clear);
+    check(&bench.open().0, "after the second kill");
+}
+
+#[test]
+fn a_producer_with_old_timestamps_outlives_a_kill() {
+    let bench = bench(1 << 20);
+    let (mut log, _) = bench.open();
+    append(&mut log, produced(1, 0, 0, &["a"])).unwrap();
+    fill(&bench, &mut log, 50);
+    drop(log);
+    bench.clock.advance(std::time::Duration::from_hours(48));
+    assert!(append(&mut bench.open().0, produced(1, 0, 0, &["a"])).unwrap().duplicate);
+}

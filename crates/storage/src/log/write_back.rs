@@ -1,0 +1,117 @@
+//! Syncs a growing log in small steps, and lets recovery begin within a segment.
+//!
+//! ```text
+//!   segment ├────┼────┼── … ──╂────┼────┼──▶     ┼ a step: the batches are synced
+//!                             ▲         ▲        ╂ so are indexes and a producer snapshot
+//!             recovery begins here      recovery point
+//! ```
+//!
+//! One large sync keeps appends waiting, and what is not synced must be checked after a crash. Recovery
+//! needs no file of its own for this. It begins at the newest producer snapshot before the recovery point,
+//! since each flush syncs a snapshot within a segment together with that segment's indexes. If those
+//! look torn, it checks the whole segment.
+
+use std::io;
+
+use super::damage::check::unless_damaged;
+use super::flush::Flush;
+use super::loading::Loader;
+use super::producer_files::read_snapshot;
+use super::{Log, LogError, LogKind};
+use crate::types::Offset;
+
+/// A snapshot costs several syncs, so only one of so many steps takes one.
+const STEPS_PER_SNAPSHOT: u64 = 8;
+
+/// The bytes that were appended to a log.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Appended {
+    since_step: u64,
+    since_snapshot: u64,
+}
+
+/// Where the check of a segment begins.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Resume {
+    pub(super) base: Offset,
+    pub(super) offset: Offset,
+    pub(super) position: u64,
+}
+
+impl Log {
+    /// Counts an append, and wakes the flush job when a step is due.
+    pub(super) fn count_for_write_back(&mut self, bytes: u64) {
+        self.write_back.since_step += bytes;
+        if self.is_step_due() && self.marks.request_step() {
+            self.health.request_flush();
+        }
+    }
+
+    fn is_step_due(&self) -> bool {
+        self.write_back.since_step >= self.config.flush_bytes && self.kind == LogKind::Partition
+    }
+
+    /// The sync that the periodic job must do now, if any.
+    pub fn begin_due_flush(&mut self) -> Result<Option<Flush>, LogError> {
+        self.marks.take_step();
+        if !self.is_step_due() {
+            return self.flush_due().map_or(Ok(None), |up_to| self.begin_flush(up_to));
+        }
+        self.check_online()?;
+        let Appended { since_step, since_snapshot } = std::mem::take(&mut self.write_back);
+        let since_snapshot = since_snapshot + since_step;
+        // Producer state that was derived from a log with holes is incomplete.
+        let takes_snapshot = since_snapshot / STEPS_PER_SNAPSHOT >= self.config.flush_bytes
+            && self.incomplete.is_none();
+        if takes_snapshot {
+            self.take_inner_snapshot().map_err(|error| self.explain(error))?;
+        } else {
+            self.write_back.since_snapshot = since_snapshot;
+        }
+        let mut flush = self.begin_flush(self.log_end)?;
+        flush.iter_mut().for_each(|flush| flush.needs_checkpoint = takes_snapshot);
+        Ok(flush)
+    }
+
+    /// The previous one stays, since the checkpoint does not reach the new one yet.
+    fn take_inner_snapshot(&mut self) -> io::Result<()> {
+        let mut inner: Vec<_> =
+            self.producers.snapshots().filter(|at| self.segment(*at).is_none()).collect();
+        inner.pop();
+        inner.into_iter().try_for_each(|at| self.producers.forget_snapshot(at))?;
+        self.active.seal()?;
+        self.producers.take_snapshot()
+    }
+}
+
+impl Loader {
+    /// Where the check of the segment at `base`, which has the recovery point, can begin. Its indexes end
+    /// there afterwards. `None` if all of it must be checked, or that is quick.
+    pub(super) fn resume_in(&mut self, base: Offset) -> io::Result<Option<Resume>> {
+        let synced = self.options.recovery_point.filter(|_| self.marker.is_none());
+        let inner: Vec<_> =
+            self.producers.snapshots().filter(|at| *at > base && Some(*at) <= synced).collect();
+        let least = self.options.config.flush_bytes;
+        let segment = self.segments.get_mut(&base).filter(|it| it.size() >= least);
+        let Some((&offset, segment)) = inner.last().zip(segment) else { return Ok(None) };
+        let entries = unless_damaged(read_snapshot(&self.folder, offset))?.flatten();
+        let has_aborts = !segment.aborted().is_empty();
+        // An empty index of aborted transactions is never checked before use, and a recovery that was
+        // interrupted leaves one.
+        let is_certain =
+            entries.is_some_and(|all| has_aborts || all.iter().all(|it| it.coordinator_epoch < 0));
+        if is_certain
+            && let Some(position) = unless_damaged(segment.rewind_indexes(offset))?.flatten()
+        {
+            // A check of the whole segment would keep its producers, however old their records are.
+            self.producers.expiration_ms = None;
+            return Ok(Some(Resume { base, offset, position }));
+        }
+        if has_aborts {
+            // The index is emptied next, and the producers that would show that can have expired.
+            inner.into_iter().try_for_each(|at| self.producers.forget_snapshot(at))?;
+            self.folder.files.disk().sync_dir(&self.folder.path)?;
+        }
+        Ok(None)
+    }
+}
