@@ -587,3 +587,13 @@ fn reserved_fields_are_refused_if_fields_are_validated() {
         assert_eq!(ids, [40901, 2, 40901, 3], "{format}");
     }
 }
+
+/// A look-up can need a task for each context.
+#[test]
+fn no_task_begins_after_the_deadline() {
+    let run = |is_late: bool| {
+        let task = crate::tasks::Task::Fingerprint(Vec::new());
+        crate::run_task(task, Results::default(), &move || is_late).is_ok()
+    };
+    assert_eq!((run(false), run(true)), (true, false));
+}
