@@ -41,10 +41,11 @@ pub struct Stored {
 }
 
 impl Committed {
-    fn contains(&self, log: &str, batch: &BatchHeader) -> bool {
-        let known = Some(&(batch.leader_epoch, batch.next_offset()));
+    fn contains(&self, log: &str, batch: &BatchHeader, any_epoch: bool) -> bool {
         let log = self.logs.get(log).filter(|log| batch.base_offset >= log.start);
-        log.is_some_and(|log| log.batches.get(&batch.base_offset) == known)
+        log.and_then(|log| log.batches.get(&batch.base_offset)).is_some_and(|(epoch, end)| {
+            *end == batch.next_offset() && (any_epoch || *epoch == batch.leader_epoch)
+        })
     }
 
     /// The batches from this offset on were lost, and others take their place.
@@ -150,7 +151,9 @@ impl World {
         let is_wanted = |log: &str| self.replicas(log).contains(&id) && !disowned.contains(log);
         let batches = self.stored(id, is_wanted).into_iter().filter_map(|(batch, stored)| {
             let log = folder_name(&stored.segment).to_owned();
-            self.committed.contains(&log, &batch).then_some(((log, batch.base_offset), stored))
+            let is_committed =
+                self.committed.contains(&log, &batch, self.history.adopted_epochs.contains(&log));
+            is_committed.then_some(((log, batch.base_offset), stored))
         });
         batches.collect()
     }
