@@ -139,6 +139,14 @@ impl Loader {
                 }
             }
         }
+        self.adopt_epochs(&vote);
+        let log_end = self.drop_if_before(log_start)?;
+        self.finish_producers(log_end)?;
+        self.epochs.write()?;
+        Ok(log_end)
+    }
+
+    fn adopt_epochs(&mut self, vote: &EpochVote) {
         let epochs = vote.result();
         // The file gets an epoch before its first batch is written.
         if let Some(last) = epochs.latest().filter(|it| it.start_offset == vote.last_batch)
@@ -147,10 +155,6 @@ impl Loader {
             self.unconfirmed_epoch = last.epoch;
         }
         self.epochs.replace(&epochs);
-        let log_end = self.drop_if_before(log_start)?;
-        self.finish_producers(log_end)?;
-        self.epochs.write()?;
-        Ok(log_end)
     }
 
     /// True for an empty last segment, of which there can be very many. It is left without index

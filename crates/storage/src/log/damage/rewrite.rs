@@ -208,7 +208,7 @@ impl Log {
     /// all their offsets. `confirmed` is the ticket for the damage that calls for it.
     pub fn begin_whole_rewrite(&self, confirmed: &Ticket, until: Offset) -> Option<Rewrite> {
         let later = self.closed.range(until.max(self.compacted_before())..).next();
-        let end = later.map_or(self.active.base(), |(base, _)| *base);
+        let end = later.map_or_else(|| self.active.base(), |(base, _)| *base);
         let last = self.closed.range(..end).next_back().filter(|_| self.honours(confirmed))?;
         let gap = Damage::gap(last.1, self.first_base()..end);
         let all = Damage { kind: DamageKind::Corrupt, stage: Stage::Confirmed, ..gap };
