@@ -332,8 +332,13 @@ impl Segment {
             entries.is_sorted_by(|a, b| a.0 < b.0 && a.1 < b.1)
         }
         let (offsets, times) = (self.offsets.stored()?, self.times.stored()?);
+        let begins_at_zero = times.front().is_some_and(|first| first.timestamp.0 == 0)
+            && matches!(self.first_timestamp(), Ok(Some(Timestamp(0))));
         Ok(rises(1, offsets.iter().map(|it| (it.offset, it.position.cast_signed())))
-            && rises(0, times.iter().map(|it| (it.offset, it.timestamp.0))))
+            && rises(
+                i64::from(!begins_at_zero),
+                times.iter().map(|it| (it.offset, it.timestamp.0)),
+            ))
     }
 
     // ── appending ───────────────────────────────────────────────────────────

@@ -133,3 +133,24 @@ fn a_producer_with_old_timestamps_outlives_a_kill() {
     bench.clock.advance(std::time::Duration::from_hours(48));
     assert!(append(&mut bench.open().0, produced(1, 0, 0, &["a"])).unwrap().duplicate);
 }
+
+/// The snapshot of a killed process is not known to be unsynced, so no flush takes its indexes along.
+#[test]
+fn a_kill_and_then_a_power_failure_leave_no_wrong_index() {
+    for seed in 0..500 {
+        let (bench, random) = (bench(1 << 20), Random::from_seed(seed));
+        for round in 0..3 {
+            let (mut log, _) = bench.open();
+            for step in 0..random.below(3) as i64 {
+                append(&mut log, batch_at(Timestamp(START.0 + round * 3 + step), &["a"])).unwrap();
+            }
+            if round == 2 {
+                log.flush(log.log_end_offset()).unwrap();
+                bench.checkpoint.write();
+            }
+        }
+        bench.disk.power_lost(&random);
+        let mut check = bench.open().0.begin_check(Offset::ZERO).unwrap();
+        assert_eq!(check.run().unwrap().wrong_indexes, [], "seed {seed}");
+    }
+}
