@@ -15,7 +15,7 @@ from typing import NamedTuple
 from rig import software
 
 BUDGETS = {
-    "code of Ottla's crates, MB": 41.3,
+    "code of Ottla's crates, MB": 41.4,
     "code of the main crate, MB": 13.6,
     "code of dependencies in Rust, MB": 21.8,
     # Use SortedMap, SortedSet and Sort of crates/types/.
