@@ -180,6 +180,13 @@ impl Log {
         Ok(())
     }
 
+    /// Afterwards recovery takes no hole or gap before `up_to` for the work of a crash.
+    pub(super) fn flush_and_checkpoint(&mut self, up_to: Offset) -> Result<(), LogError> {
+        self.flush(up_to)?;
+        let noted = self.rewound.iter().try_for_each(|it| it.recovery_point_rewound());
+        noted.map_err(|error| self.explain(error))
+    }
+
     /// Up to where a periodic sync must go now: to the active segment after a roll; to the end if
     /// `flush.ms` has passed, or if the topic id is not durable, without which the records would be
     /// lost. `None` if nothing is due.

@@ -328,6 +328,9 @@ impl Log {
         if rewrite.is_whole || rewrite.has_other_epochs {
             self.rebuild_epochs()?;
         }
+        if rewrite.is_whole && self.recovery_point < end {
+            self.flush_and_checkpoint(end).map_err(io::Error::other)?;
+        }
         self.marks.set_uncleanable(false);
         self.settle_damage()?;
         if has_dispute { self.examine_epochs(first).map_err(io::Error::other) } else { Ok(()) }
@@ -361,10 +364,7 @@ impl Log {
             let noted = noted.and_then(|()| self.remove_orphans(damage.offsets.clone(), false));
             noted.map_err(|error| self.broken(error))?;
         } else if damage.kind == DamageKind::Torn {
-            // Otherwise the next recovery would take it for torn again, and end the log there.
-            self.flush(self.log_end)?;
-            let noted = self.rewound.iter().try_for_each(|it| it.recovery_point_rewound());
-            noted.map_err(|error| self.explain(error))?;
+            self.flush_and_checkpoint(self.log_end)?;
         }
         self.settle_damage().map_err(|error| self.broken(error))
     }

@@ -93,6 +93,25 @@ fn segments_that_a_repair_replaces_as_a_whole_are_set_aside() {
     assert_eq!(bench.disk.bytes(&Path::new("/logs").join(&stray.name).join(name)), before);
 }
 
+#[test]
+fn recovery_takes_the_gap_at_the_end_of_a_whole_copy_for_no_damage() {
+    let bench = bench();
+    let (mut log, _) = bench.open();
+    for _ in 0..2 {
+        append(&mut log, batch(&["a"])).unwrap();
+    }
+    log.roll_to(Offset(2)).unwrap();
+    let sound = bench.disk.bytes(&bench.path("00000000000000000000.log"));
+    let mut rewrite = log.begin_whole_rewrite(&log.ticket([]), Offset(2)).unwrap();
+    let all = rewrite.damage[0].clone();
+    rewrite.patch(&all, &batches(&sound).next().unwrap().unwrap()).unwrap();
+    rewrite.commit_patch(&all, true).unwrap();
+    rewrite.finish().unwrap();
+    assert!(log.finish_rewrite(&mut rewrite).unwrap());
+    drop(log);
+    assert!(!Log::open_replica(&bench.dir(), bench.options(), true).unwrap().1.has_hole);
+}
+
 /// The source may lack the later ones, or be damaged there.
 #[test]
 fn a_whole_copy_leaves_the_segments_after_the_damage_that_are_not_compacted() {
