@@ -32,6 +32,8 @@ impl World {
             {
                 self.note(format!("the volumes of {id} are copied"));
                 self.host(id).backup = Some(self.disk(id).snapshot());
+                let alarms = &mut self.host(id).alarms;
+                alarms.backup_is_torn = alarms.has_lost_power;
             }
         }
     }
@@ -71,6 +73,7 @@ impl World {
             // The copy can have logs that the node has deleted since.
             let alarms = &mut self.host(id).alarms;
             alarms.missed.extend(alarms.removed.clone());
+            alarms.has_lost_power |= alarms.backup_is_torn;
             self.voters_are_sound = false;
         }
         if self.random.below(2) == 0 {
