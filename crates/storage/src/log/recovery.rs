@@ -75,7 +75,7 @@ impl Loader {
         // A clean stop also leaves a snapshot at the end.
         let closed_at = recovery_point.or_else(|| self.producers.snapshots().last());
         let recovery_point = recovery_point.unwrap_or(Offset::ZERO);
-        // The segment with the recovery point is checked completely.
+        // The segment with the recovery point is checked, unless `resume_in` leaves out its beginning.
         let unsynced = if clean {
             Offset(i64::MAX)
         } else {

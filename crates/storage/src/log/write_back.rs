@@ -8,8 +8,8 @@
 //!
 //! One large sync keeps appends waiting, and what is not synced must be checked after a crash. Recovery
 //! needs no file of its own for this. It begins at the newest producer snapshot before the recovery point,
-//! since each flush syncs a snapshot within a segment together with that segment's indexes. If those
-//! look torn, it checks the whole segment.
+//! since a flush syncs a snapshot within a segment together with that segment's indexes. That does not hold
+//! for the snapshot of a process that was killed, so it checks the whole segment if they look torn.
 
 use std::io;
 
