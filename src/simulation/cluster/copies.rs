@@ -191,11 +191,19 @@ impl World {
         partition.iter().flat_map(|it| &it.replicas).map(|id| id.0).collect()
     }
 
+    /// The logs of a node in which a segment is missing whose index is still there.
+    fn logs_without_a_segment(&self, id: i32) -> Vec<(i32, String)> {
+        let files = self.log_files(id);
+        let indexes = files.iter().filter(|it| file_name(it).ends_with(".index"));
+        let orphans = indexes.filter(|it| !files.contains(&it.with_extension("log")));
+        orphans.map(|it| (id, folder_name(it).to_owned())).collect()
+    }
+
     /// The copies of a node that must not be destroyed: no other replica has the batch. While replicas
     /// move, any of the others can be removed, so all of them must have it.
     ///
-    /// In a compacted log, copies beside a damaged batch are not enough. This node may have removed
-    /// that batch, and without a replica that says so, the other log ends at the damage.
+    /// In a compacted log, copies beside a damaged batch or a missing segment are not enough. Replicas
+    /// compact independently, so the other log may need all of this one for its repair.
     pub(super) fn last_copies(&self, id: i32) -> BTreeSet<BatchId> {
         let others = self.deployment.brokers().filter(|other| *other != id);
         let usable = |other| {
@@ -207,7 +215,8 @@ impl World {
             (other, copies)
         };
         let others: BTreeMap<_, _> = others.map(usable).collect();
-        let damaged = self.flips.lock().damaged_logs();
+        let mut damaged = self.flips.lock().damaged_logs();
+        damaged.extend(others.keys().flat_map(|other| self.logs_without_a_segment(*other)));
         let is_last = |batch: &BatchId| {
             let replicas = self.replicas(&batch.0);
             let has = |other: &&i32| others.get(other).is_some_and(|it| it.contains_key(batch));
