@@ -78,7 +78,7 @@ excuses! {
     KnownDamage,
     /// A replica lacks committed records of a log with a wrong base offset or epoch in some batch.
     ForgedHeader,
-    /// Recovery has believed a wrong epoch that lies between those of the batches around it.
+    /// Recovery has believed a wrong epoch in a last batch, which is that of the batches that follow.
     AdoptedEpoch,
     /// A replica has discarded records that have expired on another.
     ExpiredElsewhere,

@@ -86,16 +86,15 @@ struct Flip {
     position: usize,
     /// It is in a batch, but not under its checksum.
     is_forgery: bool,
-    /// It is in a leader epoch that no other batch contradicts: that of the last batch of its file, or
-    /// one that still lies between those of its neighbours.
-    has_possible_epoch: bool,
+    /// It is in the leader epoch of what was the last batch of its file.
+    is_in_last_epoch: bool,
 }
 
 impl Flip {
     /// True if the log has made the wrong epoch its own, and nothing contradicts it.
     fn is_adopted(&self) -> bool {
         let epochs = self.file.with_file_name(LEADER_EPOCH_CHECKPOINT);
-        self.has_possible_epoch && self.remains() && self.disk.shared().exists(&epochs) && {
+        self.is_in_last_epoch && self.remains() && self.disk.shared().exists(&epochs) && {
             let header = BatchHeader::parse(&self.disk.bytes(&self.file)[self.position..]).unwrap();
             let entry = format!("\n{} {}\n", header.leader_epoch, header.base_offset);
             String::from_utf8_lossy(&self.disk.bytes(&epochs)).contains(&entry)
@@ -114,26 +113,14 @@ impl Flip {
         if !is_compacted(folder_name(&self.file)) {
             return false;
         }
-        let segments = self.segments();
+        let mut segments = self.disk.files(self.file.parent().unwrap());
+        segments.retain(|it| file_name(it).ends_with(".log"));
         let bounds = segments.iter().flat_map(|segment| {
             let base = Offset(file_name(segment).trim_end_matches(".log").parse().unwrap());
             let batches = sound_batches(&self.disk.bytes(segment), false).into_iter();
             [base].into_iter().chain(batches.flat_map(|(it, _)| [it.base_offset, it.next_offset()]))
         });
         segments.last() != Some(&self.file) && bounds.is_sorted()
-    }
-
-    /// True if it is in the last batch of its file, or no epoch falls in its log.
-    fn keeps_epochs(&self) -> bool {
-        let batches = |file: &PathBuf| sound_batches(&self.disk.bytes(file), true);
-        batches(&self.file).last().is_some_and(|(_, last)| last.start == self.position)
-            || self.segments().iter().flat_map(batches).map(|(it, _)| it.leader_epoch).is_sorted()
-    }
-
-    fn segments(&self) -> Vec<PathBuf> {
-        let mut files = self.disk.files(self.file.parent().unwrap());
-        files.retain(|it| file_name(it).ends_with(".log"));
-        files
     }
 
     fn is_in(&self, suffix: &str) -> bool {
@@ -354,9 +341,11 @@ impl World {
         disk.flip(&file, at, bit);
         let (position, bytes) = (around.start, disk.bytes(&file)[around].to_vec());
         let byte = at - position;
-        let mut flip =
-            Flip { node, disk, file, bytes, position, is_forgery, has_possible_epoch: false };
-        flip.has_possible_epoch = is_forgery && byte >= LOG_OVERHEAD && flip.keeps_epochs();
+        let is_last = |(_, last): &(_, Range<usize>)| last.start == position;
+        let is_in_last_epoch = is_forgery
+            && byte >= LOG_OVERHEAD
+            && sound_batches(&disk.bytes(&file), true).last().is_some_and(is_last);
+        let flip = Flip { node, disk, file, bytes, position, is_forgery, is_in_last_epoch };
         let file = &flip.file;
         if is_forgery && byte < OFFSET_LEN && flip.keeps_order() {
             return flip.disk.flip(file, at, bit);

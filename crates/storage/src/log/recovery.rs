@@ -147,7 +147,18 @@ impl Loader {
     }
 
     fn adopt_epochs(&mut self, vote: &EpochVote) {
-        let epochs = vote.result();
+        let mut epochs = vote.result();
+        // The file may be old, but not up to an epoch that the batches have, too. Where they disagree
+        // before that, one of them is damaged, and other replicas must say which.
+        let known = self.epochs.get().entries();
+        let current = known.iter().rposition(|it| self.has_replicas && vote.has_won(it.epoch));
+        if let Some(last) = current {
+            let voted = std::mem::take(&mut epochs);
+            let newer = voted.entries().iter().filter(|it| it.epoch > known[last].epoch);
+            for entry in known[..=last].iter().chain(newer) {
+                epochs.assign(entry.epoch, entry.start_offset);
+            }
+        }
         // The file gets an epoch before its first batch is written.
         if let Some(last) = epochs.latest().filter(|it| it.start_offset == vote.last_batch)
             && self.epochs.get().entries().iter().all(|known| known.epoch != last.epoch)

@@ -92,6 +92,10 @@ impl EpochVote {
         unless_damaged(scanned).map(drop)
     }
 
+    pub fn has_won(&self, epoch: LeaderEpoch) -> bool {
+        self.runs.binary_search_by_key(&epoch, |run| run.first.epoch).is_ok()
+    }
+
     /// The winners, and between them the entries of the file that none of them contradicts.
     pub fn result(&self) -> Epochs {
         let (mut epochs, mut end) = (Epochs::default(), Offset(i64::MIN));
@@ -114,12 +118,12 @@ impl EpochVote {
     }
 }
 
-/// True if `epochs` have another epoch for a batch, or begin after it with a lower one. The log can start
-/// within it.
+/// True if `epochs` have another epoch for a batch, or begin after it and its own cannot be earlier. The
+/// log can start within it.
 pub(super) fn is_disputed(epochs: &Epochs, header: &BatchHeader) -> bool {
     let own = header.leader_epoch;
-    let is_above_first = || epochs.earliest().is_some_and(|first| first.epoch < own);
-    let differs = |at| epochs.epoch_for_offset(at).map_or_else(is_above_first, |it| it != own);
+    let is_wrong = || epochs.earliest().is_some_and(|it| it.epoch < own || own < LeaderEpoch::NONE);
+    let differs = |at| epochs.epoch_for_offset(at).map_or_else(is_wrong, |it| it != own);
     header.magic == MAGIC_V2 && (differs(header.base_offset) || differs(header.last_offset()))
 }
 

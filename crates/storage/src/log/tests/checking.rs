@@ -277,6 +277,26 @@ fn a_batch_at_the_border_of_two_epochs_waits_for_the_other_replicas() {
     assert!(all_batches(&bench) == sound && !checked(log).marks().is_damaged());
 }
 
+/// A replica that believed it would not see where another one's log diverges.
+#[test]
+fn recovery_adopts_no_wrong_epoch_at_a_border() {
+    for (offset, wrong) in [(1, 1), (1, 3), (2, 0), (2, 1), (3, 5), (4, 3), (4, 4)] {
+        let bench = Bench::small();
+        let (mut log, _) = bench.open();
+        for epoch in [0, 0, 3, 3, 5, 5] {
+            append_in(&mut log, batch(&["a"]), LeaderEpoch(epoch)).unwrap();
+        }
+        let (epochs, sound) = (log.epochs().clone(), all_batches(&bench));
+        drop(log);
+        let (path, bytes) = files(&bench, ".log").remove(0);
+        bench.disk.tamper(&path, |it| it[epoch_positions(&bytes)[offset] + 3] = wrong);
+        let (mut log, _) = Log::open_replica(&bench.dir(), bench.options(), true).unwrap();
+        assert_eq!(*log.epochs(), epochs, "{wrong} at {offset}");
+        log.settle_epochs(Offset::ZERO, &[headers(&bytes)[offset]], false).unwrap();
+        assert!(all_batches(&bench) == sound && *log.epochs() == epochs, "{wrong} at {offset}");
+    }
+}
+
 #[test]
 fn a_batch_with_a_wrong_checksum_keeps_its_epoch() {
     let bench = written(1);
@@ -571,6 +591,11 @@ fn a_wrong_last_offset_is_not_adopted_without_a_recovery_point() {
 
 #[test]
 fn a_first_batch_with_an_impossible_epoch_is_corrected_without_the_file() {
+    expect_first_epoch_restored(13, 2);
+    expect_first_epoch_restored(12, 0x80);
+}
+
+fn expect_first_epoch_restored(byte: usize, bit: u8) {
     let bench = Bench::small();
     let (mut log, _) = bench.open();
     for _ in 0..3 {
@@ -578,7 +603,7 @@ fn a_first_batch_with_an_impossible_epoch_is_corrected_without_the_file() {
     }
     drop(log);
     let sound = all_batches(&bench);
-    bench.disk.flip(&bench.path("00000000000000000000.log"), 13, 2);
+    bench.disk.flip(&bench.path("00000000000000000000.log"), byte, bit);
     bench.disk.lose(&bench.path("leader-epoch-checkpoint"));
     let leader_epoch = bench.options().topic_id.map(|id| (id, LeaderEpoch(2)));
     let mut log = bench.open_with(LogOptions { leader_epoch, ..bench.options() }).unwrap().0;
