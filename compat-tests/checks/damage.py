@@ -168,6 +168,7 @@ def the_only_copy_is_damaged(binary: str) -> None:
         cluster.ask(wire.create_assigned_topic(TOPIC, 1, [1]))
         wait_for_replicas(cluster, 1)
         produce(cluster, range(10))
+        cluster.ask(wire.create_assigned_topic("other", 1, [1]))
         segment = segments(node)[0]
         flip(segment, 500)
         damaged = segment.read_bytes()
@@ -175,7 +176,9 @@ def the_only_copy_is_damaged(binary: str) -> None:
         node.stop()
         if segment.read_bytes() != damaged:
             raise RuntimeError("the damaged file has changed")
-        expect(r"(?s)^0 .*Given up:.*offsets 2 to 2", "{} {}".format(*verify(node, "--discard-damaged")))
+        expect(r'(?s)^1 .*no partition "other-1"', "{} {}".format(*verify(node, "--discard-damaged", "--partition", "other-1")))
+        expect(r"(?s)^0 (?!.*Given up)", "{} {}".format(*verify(node, "--discard-damaged", "--partition", "other-0")))
+        expect(r"(?s)^0 .*Given up:.*offsets 2 to 2", "{} {}".format(*verify(node, "--discard-damaged", "--partition", f"{TOPIC}-0")))
         node.start()
         read = tool(node, "console-consumer", "--topic", TOPIC, "--partition", "0", "--offset", "earliest", "--max-messages", "9", "--timeout-ms", "10000")
         expect(r"(?s)record-001\.+\nrecord-003.*record-009", read)

@@ -17,11 +17,17 @@ use crate::types::{Offset, Sort as _};
 /// Enough for the files of one segment and its copy.
 const OPEN_FILES: usize = 8;
 
-/// Checks all partitions in `path`, as [`check_folder`] does. Findings begin with their folder.
+/// Checks the partitions in `path` whose names are `wanted`, as [`check_folder`] does. Findings begin
+/// with their folder.
 ///
 /// # Errors
 /// `WouldBlock` if a node uses the directory.
-pub fn verify(disk: &Arc<dyn Disk>, path: &Path, discards: bool) -> io::Result<OfflineReport> {
+pub fn verify(
+    disk: &Arc<dyn Disk>,
+    path: &Path,
+    wanted: &dyn Fn(&str) -> bool,
+    discards: bool,
+) -> io::Result<OfflineReport> {
     let _lock = match disk.lock(&path.join(LOCK)) {
         Err(error) if discards || error.kind() == io::ErrorKind::WouldBlock => return Err(error),
         // A backup can be mounted read-only.
@@ -42,6 +48,7 @@ pub fn verify(disk: &Arc<dyn Disk>, path: &Path, discards: bool) -> io::Result<O
     let is_clean = disk.exists(&path.join(CLEAN_SHUTDOWN));
     let files = OpenFiles::new(Arc::clone(disk), OPEN_FILES);
     let mut entries = disk.list(path)?;
+    entries.retain(|entry| wanted(&entry.name));
     entries.order_by(|a, b| a.name.cmp(&b.name));
     for entry in entries.iter().filter(|entry| entry.is_dir && entry.name != METADATA_LOG) {
         let Some(PartitionDirectory { partition, state: DirectoryState::Current }) =

@@ -10,6 +10,7 @@ use super::format::{self, Platform, directories};
 use super::set_aside;
 use crate::cluster::features::{print_dependencies, print_mapping};
 use crate::config::{Config, Sources, images};
+use crate::log::file_names::{DirectoryState, PartitionDirectory};
 use crate::log_manager::meta_properties::MetaProperties;
 use crate::log_manager::verify::verify;
 use crate::raft;
@@ -42,7 +43,10 @@ enum Command {
         /// Properties file of the node.
         #[arg(short, long)]
         config: Option<PathBuf>,
-        /// Give up damaged records of partitions: their bytes move to *.damaged files.
+        /// Only this partition, such as orders-0; can be repeated.
+        #[arg(long, value_name = "NAME")]
+        partition: Vec<String>,
+        /// Give up damaged records, even if another replica has them: their bytes move to *.damaged files.
         #[arg(long)]
         discard_damaged: bool,
     },
@@ -84,8 +88,8 @@ impl Tool for Options {
                     false => format::run(&arguments, &config, &platform, console.out),
                 }
             }
-            Command::Verify { config, discard_damaged } => {
-                check(&load(config)?, &RealDisk::shared(), discard_damaged, console.out)
+            Command::Verify { config, partition, discard_damaged } => {
+                check(&load(config)?, &RealDisk::shared(), &partition, discard_damaged, console.out)
             }
             Command::SetAside(arguments) => {
                 let config = load(arguments.config.clone())?;
@@ -153,13 +157,22 @@ fn info(config: &Config, disk: &dyn Disk, out: &mut dyn Write) -> Result<(), Fai
 fn check(
     config: &Config,
     disk: &Arc<dyn Disk>,
+    only: &[String],
     discards: bool,
     out: &mut dyn Write,
 ) -> Result<(), Failure> {
+    let is_here = |name: &String| {
+        PartitionDirectory::parse(name).is_some_and(|it| it.state == DirectoryState::Current)
+            && directories(config).iter().any(|dir| disk.exists(&dir.join(name)))
+    };
+    if let Some(name) = only.iter().find(|name| !is_here(name)) {
+        return Err(Failure::Told(format!("This node has no partition {name:?}.")));
+    }
+    let wanted = |name: &str| only.is_empty() || only.iter().any(|it| it == name);
     let (mut problems, mut discarded) = (Vec::new(), Vec::new());
     for dir in directories(config) {
         let name = dir.display();
-        match verify(disk, &dir, discards) {
+        match verify(disk, &dir, &wanted, discards) {
             Ok(report) => {
                 writeln!(
                     out,

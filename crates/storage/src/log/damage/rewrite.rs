@@ -352,7 +352,7 @@ impl Log {
             _ => error!(
                 "No replica has a sound copy of what is damaged in {dir}: {damage}. The files stay, \
                  and consumers and new replicas stop there. Restore the file, let consumers go on at \
-                 offset {after}, or stop the node and run `ottla storage verify --discard-damaged`"
+                 offset {after}, or stop the node and run `ottla storage verify --discard-damaged --partition NAME`"
             ),
         }
         let Some(segment) = self.segment_mut(damage.base) else { return Ok(()) };
