@@ -19,7 +19,7 @@ use std::future::poll_fn;
 use std::io;
 use std::pin::pin;
 use std::sync::Arc;
-use std::task::Poll;
+use std::task::{Poll, ready};
 use std::time::Duration;
 
 use crate::sys::watch;
@@ -31,12 +31,9 @@ use super::budget::{Budget, Lease};
 use super::frame::{FrameError, Front, SIZE_BYTES, UNCOUNTED_BYTES, room_for, take_front};
 use super::login::Login;
 use super::outgoing::Outgoing;
-use super::stream::Stream;
+use super::stream::{READ_ROOM, Stream};
 use super::{Authenticator, ConnectionInfo, Dispatcher, FollowUp, PendingReply, Reply, stopped};
-use crate::sys::clock::{sleep, within};
-
-/// Size of the buffer for the first bytes after an idle time.
-const READ_ROOM: usize = 16 * 1024;
+use crate::sys::clock::{IdleTimer, sleep, within};
 
 /// Responses of more bytes are sent before the next request is processed.
 const COALESCED: usize = 64 * 1024;
@@ -85,7 +82,9 @@ pub struct Connection {
     pub(super) info: Arc<ConnectionInfo>,
     settings: Arc<ConnectionSettings>,
     dispatcher: Arc<Dispatcher>,
+    /// Whoever waits for its change must end the connection; see [`Self::is_stopping`].
     pub(super) stopping: watch::Receiver<bool>,
+    idle: IdleTimer,
     budget: Arc<Budget>,
     pub(super) buffer: BytesMut,
     /// Approximate size of recent complete frames; see [`room_for`].
@@ -113,6 +112,7 @@ impl Connection {
             settings,
             dispatcher,
             stopping,
+            idle: IdleTimer::default(),
             budget,
             buffer: BytesMut::new(),
             proven: 0,
@@ -130,12 +130,21 @@ impl Connection {
 
     /// Serves the connection until it ends, and logs the reason.
     pub async fn run(&mut self) {
+        // All connections of a listener share this list of waiters, so each joins it only once.
+        let mut stopping = self.stopping.clone();
+        let mut stop = pin!(stopped(&mut stopping));
+        poll_fn(|cx| Poll::Ready(stop.as_mut().poll(cx).is_ready())).await;
         let Err(end) = self.serve().await;
         match end {
             End::Frame(_) => warn!("Closing connection from {}: {end}", self.info),
             End::TooSlow => warn!("Closing connection from {}: {end}", self.info),
             _ => debug!("Connection from {} ended: {end}", self.info),
         }
+    }
+
+    /// Writes to nothing that other threads read. [`Self::run`] has the task woken when it changes.
+    fn is_stopping(&self) -> bool {
+        self.stopping.has_changed() != Ok(false)
     }
 
     async fn serve(&mut self) -> Result<Infallible, End> {
@@ -165,7 +174,7 @@ impl Connection {
     }
 
     async fn answer(&mut self, frame: Bytes) -> Result<(), End> {
-        if *self.stopping.borrow() {
+        if self.is_stopping() {
             self.flush().await?;
             return Err(End::Stopping);
         }
@@ -222,7 +231,6 @@ impl Connection {
     /// must still be processed after a disconnect.
     async fn until_ended(&mut self) -> End {
         if self.buffer.is_empty() {
-            self.buffer = BytesMut::new();
             let read = self.stream.read_buf(&mut self.buffer, |buffer| reserve(buffer, READ_ROOM));
             tokio::select! {
                 biased;
@@ -247,9 +255,6 @@ impl Connection {
 
     /// Waits for a response that was not ready at once, or until the client disconnects.
     async fn wait_for(&mut self, mut pending: PendingReply) -> Result<Reply, End> {
-        if self.buffer.is_empty() {
-            self.buffer = BytesMut::new();
-        }
         tokio::select! {
             biased;
             reply = &mut pending => Ok(reply),
@@ -267,17 +272,19 @@ impl Connection {
 
     /// Reads until the buffer can contain the frame, which needs `needed` bytes.
     pub(super) async fn read(&mut self, needed: usize) -> Result<(), End> {
-        if self.buffer.is_empty() {
-            self.buffer = BytesMut::new();
-        }
-        let idle = self.settings.max_idle;
-        let room = needed.max(READ_ROOM);
-        let read = self.stream.read_buf(&mut self.buffer, move |buffer| reserve(buffer, room));
-        tokio::select! {
-            biased;
-            read = within(idle, read) => received(read.ok_or(End::Idle(idle))?).map(drop),
-            () = stopped(&mut self.stopping) => Err(End::Stopping),
-        }
+        self.idle.extend(self.settings.max_idle);
+        poll_fn(|cx| {
+            let prepare = |buffer: &mut BytesMut| reserve(buffer, needed.max(READ_ROOM));
+            if let Poll::Ready(read) = self.stream.poll_read_buf(cx, &mut self.buffer, prepare) {
+                return Poll::Ready(received(read).map(drop));
+            }
+            if self.is_stopping() {
+                return Poll::Ready(Err(End::Stopping));
+            }
+            ready!(self.idle.poll(cx));
+            Poll::Ready(Err(End::Idle(self.settings.max_idle)))
+        })
+        .await
     }
 
     /// Reads the rest of a large frame, which needs `needed` bytes including its size, within the

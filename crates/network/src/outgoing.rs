@@ -64,14 +64,32 @@ impl Outgoing {
 
     /// Sends everything. Fails if the client reads nothing for `timeout`.
     pub async fn flush(&mut self, stream: &mut Stream, timeout: Duration) -> io::Result<()> {
+        if let Stream::Plaintext(socket) = stream {
+            self.try_send_only_chunk(socket)?;
+        }
         // The futures are boxed, so that idle connections do not have their size.
         match stream {
-            Stream::Plaintext(_) if self.chunks.is_empty() => return Ok(()),
+            Stream::Plaintext(_) if self.chunks.is_empty() => {}
             Stream::Plaintext(socket) => Box::pin(self.flush_plaintext(socket, timeout)).await?,
             Stream::Tls(tls) if self.chunks.is_empty() && tls.is_flushed() => return Ok(()),
             Stream::Tls(tls) => Box::pin(self.flush_encrypted(tls, timeout)).await?,
         }
         self.chunks = VecDeque::new();
+        Ok(())
+    }
+
+    /// Most responses need no more than this, and so no future.
+    fn try_send_only_chunk(&mut self, socket: &TcpStream) -> io::Result<()> {
+        let (1, Some(Chunk::Bytes(bytes))) = (self.chunks.len(), self.chunks.front()) else {
+            return Ok(());
+        };
+        let send = || os::send(socket.as_fd(), &[IoSlice::new(bytes)], false);
+        match socket.try_io(Interest::WRITABLE, send) {
+            Ok(sent) => self.advance(sent),
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
+            Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+            Err(error) => return Err(error),
+        }
         Ok(())
     }
 

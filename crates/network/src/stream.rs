@@ -3,6 +3,7 @@
 //! Only this file and `tls/` ask a socket whether it is readable or how much it holds. Under
 //! encryption, neither says anything about the bytes of requests.
 
+use std::cell::Cell;
 use std::future::poll_fn;
 use std::io;
 use std::os::fd::AsFd as _;
@@ -20,6 +21,14 @@ use crate::sys::os;
 
 /// Interval between checks of a connection that is not read.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
+
+/// Size of the buffer for the first bytes after an idle time.
+pub const READ_ROOM: usize = 16 * 1024;
+
+thread_local! {
+    /// An empty buffer for the next connection of this thread that has something to read.
+    static SPARE: Cell<Option<BytesMut>> = const { Cell::new(None) };
+}
 
 /// The transport of a connection. All its futures can be cancelled without losing bytes.
 /// `outgoing.rs` writes to it.
@@ -67,32 +76,38 @@ impl Stream {
         self.read(into).await
     }
 
-    /// As [`Self::read`], but appends to `buffer`. Calls `reserve` only when bytes have arrived, so
-    /// that an idle connection needs no buffer.
+    /// As [`Self::read`], but appends to `buffer`. Calls `reserve` only when bytes have arrived, and
+    /// leaves an empty buffer to other connections meanwhile, so that an idle one has none.
+    pub fn poll_read_buf(
+        &mut self,
+        cx: &mut Context<'_>,
+        buffer: &mut BytesMut,
+        reserve: impl FnOnce(&mut BytesMut),
+    ) -> Poll<io::Result<usize>> {
+        release_if_empty(buffer);
+        ready!(match self {
+            Self::Plaintext(socket) => socket.poll_read_ready(cx),
+            Self::Tls(tls) => tls.poll_read_ready(cx),
+        })?;
+        if buffer.is_empty() {
+            *buffer = SPARE.take().unwrap_or_default();
+        }
+        reserve(buffer);
+        let read = match self {
+            Self::Plaintext(socket) => pin!(socket.read_buf(buffer)).poll(cx),
+            Self::Tls(tls) => poll_decrypted(tls, cx, buffer),
+        };
+        release_if_empty(buffer);
+        read
+    }
+
+    /// The future for [`Self::poll_read_buf`].
     pub fn read_buf(
         &mut self,
         buffer: &mut BytesMut,
         reserve: impl Fn(&mut BytesMut),
     ) -> impl Future<Output = io::Result<usize>> {
-        poll_fn(move |cx| {
-            let read = match self {
-                Self::Plaintext(socket) => {
-                    ready!(socket.poll_read_ready(cx))?;
-                    reserve(buffer);
-                    pin!(socket.read_buf(buffer)).poll(cx)
-                }
-                Self::Tls(tls) => {
-                    ready!(tls.poll_read_ready(cx))?;
-                    reserve(buffer);
-                    poll_decrypted(tls, cx, buffer)
-                }
-            };
-            // The socket was not readable after all.
-            if read.is_pending() && buffer.is_empty() {
-                *buffer = BytesMut::new();
-            }
-            read
-        })
+        poll_fn(move |cx| self.poll_read_buf(cx, buffer, &reserve))
     }
 
     /// Ends when the client has closed the connection, or its sending half, with fewer than
@@ -123,6 +138,17 @@ impl Stream {
     }
 }
 
+/// Makes it the thread's spare buffer, unless a request still has a slice of it. One that has grown is
+/// freed, or the next connection could hold all of it for a few bytes.
+fn release_if_empty(buffer: &mut BytesMut) {
+    if buffer.is_empty() {
+        let mut released = std::mem::take(buffer);
+        if released.try_reclaim(READ_ROOM) && released.capacity() == READ_ROOM {
+            SPARE.set(Some(released));
+        }
+    }
+}
+
 /// Fills at most the buffer's capacity.
 fn poll_decrypted(
     tls: &mut TlsStream,
@@ -131,4 +157,26 @@ fn poll_decrypted(
 ) -> Poll<io::Result<usize>> {
     let room = (buffer.capacity() - buffer.len()).max(1);
     tls.poll_read(cx, &mut buffer.limit(room))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Whether a buffer of that size becomes the spare one after a request was read from it.
+    fn is_kept(capacity: usize, is_in_use: bool) -> bool {
+        let mut buffer = BytesMut::with_capacity(capacity);
+        buffer.put_bytes(7, 2000);
+        let _request = Some(buffer.split_to(2000)).filter(|_| is_in_use);
+        release_if_empty(&mut buffer);
+        assert_eq!(buffer.capacity(), 0);
+        SPARE.take().is_some_and(|spare| spare.is_empty())
+    }
+
+    #[test]
+    fn only_an_unused_buffer_of_the_usual_size_is_kept() {
+        assert!(is_kept(READ_ROOM, false));
+        assert!(!is_kept(READ_ROOM, true));
+        assert!(!is_kept(4 * READ_ROOM, false));
+    }
 }

@@ -2,7 +2,9 @@
 
 use std::fmt::Debug;
 use std::future::Future;
+use std::pin::Pin;
 use std::sync::Arc;
+use std::task::{Context, Poll};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 #[cfg(any(test, feature = "testing"))]
@@ -137,6 +139,36 @@ impl Clock for TimerClock {
     }
 }
 
+/// A timeout of one task that is extended often and seldom reached. An extension only notes the time;
+/// the runtime's timer is set again when it has fired too early.
+#[derive(Debug, Default)]
+pub struct IdleTimer {
+    deadline: Option<tokio::time::Instant>,
+    timer: Option<Pin<Box<tokio::time::Sleep>>>,
+}
+
+#[expect(clippy::disallowed_methods, reason = "this is the door to the runtime's timer")]
+impl IdleTimer {
+    /// Lets it end after `duration` from now, which must not be earlier than before.
+    pub fn extend(&mut self, duration: Duration) {
+        self.deadline = tokio::time::Instant::now().checked_add(duration);
+    }
+
+    /// Ready once it has ended.
+    pub fn poll(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+        let Some(deadline) = self.deadline else { return Poll::Pending };
+        match &self.timer {
+            Some(timer) if !timer.is_elapsed() => Poll::Pending,
+            Some(timer) if timer.deadline() >= deadline => Poll::Ready(()),
+            _ => {
+                let timer = self.timer.insert(Box::pin(tokio::time::sleep_until(deadline)));
+                // It is polled only this once, so it must not put that off for a lack of budget.
+                Pin::new(&mut tokio::task::unconstrained(timer)).poll(cx)
+            }
+        }
+    }
+}
+
 /// Waits for `duration`.
 #[expect(clippy::disallowed_methods, reason = "this is the door to the runtime's timer")]
 pub async fn sleep(duration: Duration) {
@@ -147,4 +179,25 @@ pub async fn sleep(duration: Duration) {
 #[expect(clippy::disallowed_methods, reason = "this is the door to the runtime's timer")]
 pub async fn within<F: Future>(duration: Duration, future: F) -> Option<F::Output> {
     tokio::time::timeout(duration, future).await.ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::future::poll_fn;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn an_idle_timer_ends_after_its_last_extension() {
+        let (clock, mut timer) = (TimerClock::starting_at(Timestamp(0)), IdleTimer::default());
+        let seconds = Duration::from_secs;
+        for _ in 0..5 {
+            timer.extend(seconds(10));
+            assert_eq!(within(seconds(7), poll_fn(|cx| timer.poll(cx))).await, None);
+        }
+        poll_fn(|cx| timer.poll(cx)).await;
+        assert_eq!(clock.monotonic(), seconds(38));
+        timer.extend(Duration::MAX);
+        assert_eq!(within(seconds(1000), poll_fn(|cx| timer.poll(cx))).await, None);
+    }
 }

@@ -21,7 +21,11 @@ pub fn prepare_socket(_: BorrowedFd<'_>) -> io::Result<()> {
 #[inline]
 pub fn send(socket: BorrowedFd<'_>, slices: &[IoSlice<'_>], more: bool) -> io::Result<usize> {
     let flags = if more { SendFlags::NOSIGNAL | SendFlags::MORE } else { SendFlags::NOSIGNAL };
-    Ok(sendmsg(socket, slices, &mut SendAncillaryBuffer::default(), flags)?)
+    Ok(match slices {
+        // Spares the kernel two copies of descriptions.
+        [slice] => rustix::net::send(socket, slice, flags)?,
+        _ => sendmsg(socket, slices, &mut SendAncillaryBuffer::default(), flags)?,
+    })
 }
 
 pub fn set_cork(socket: BorrowedFd<'_>, is_corked: bool) -> io::Result<()> {
