@@ -180,6 +180,11 @@ pub fn handle(
         call.meter = Some(Arc::clone(&meter));
         return meter.enforce(dispatch(call, body, is_large));
     }
+    if call.parts.faults.is_none()
+        && let Some(attempt) = produce::single::attempt(&call.context(), &mut body)
+    {
+        return attempt.reply(call);
+    }
     dispatch(call, body, is_large)
 }
 

@@ -23,6 +23,7 @@ use crate::broker::fetch_sessions::session::{PartitionKey, TopicKey};
 use crate::partition::Partition;
 use crate::partition::table::Missing;
 use crate::protocol::{ApiError, ErrorCode};
+use crate::types::TopicId;
 
 impl<'a> RequestContext<'a> {
     /// False if everything is allowed.
@@ -99,6 +100,23 @@ impl<'a> RequestContext<'a> {
         }
     }
 
+    /// Asks for a partition whose replica is here, and whose topic's name `is_wanted`. For any other it
+    /// asks nothing and returns `None`; the caller must then begin anew with [`Self::authorize_topic`].
+    pub fn authorize_hosted(
+        &self,
+        operation: Operation,
+        topic: TopicRef<'_>,
+        index: i32,
+        is_wanted: impl FnOnce(&str) -> bool,
+    ) -> Option<Result<Arc<Partition>, ErrorCode>> {
+        let partition = match topic {
+            TopicRef::Id(id) => self.broker.partitions.get_by_id(id, index),
+            TopicRef::Name(name) => self.broker.partitions.get(name, index),
+        };
+        let partition = partition.ok().filter(|it| is_wanted(&it.name().topic))?;
+        Some(self.authorize_topic(operation, &partition.name().topic).map(drop).map(|()| partition))
+    }
+
     /// Like [`Self::authorize_topic`], but brokers, which have ClusterAction, need no more.
     pub fn authorize_broker_or_topic(
         &self,
@@ -167,6 +185,13 @@ pub fn denial(kind: ResourceType) -> ApiError {
         }
     };
     ApiError::new(code, text)
+}
+
+/// How a request names a topic.
+#[derive(Clone, Copy, Debug)]
+pub enum TopicRef<'a> {
+    Id(TopicId),
+    Name(&'a str),
 }
 
 /// A topic on which the client may do what the handler has asked for. It need not exist.

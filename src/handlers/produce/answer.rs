@@ -2,20 +2,26 @@
 
 use std::sync::Arc;
 
+use super::BY_TOPIC_ID;
 use crate::handlers::RequestContext;
 use crate::handlers::leader_hint::{leader_of, nodes};
 use crate::partition::{Acks, Appended, LeaderOffset, Partition, Syncing};
+use crate::protocol::apis::Api;
 use crate::protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use crate::protocol::messages::produce_response::{
     BatchIndexAndErrorMessage, LeaderIdAndEpoch, NodeEndpoint, PartitionProduceResponse,
     ProduceResponse, TopicProduceResponse,
 };
-use crate::protocol::{ApiError, ErrorCode, Str};
+use crate::protocol::{ApiError, EncodeError, ErrorCode, Field as _, Str, Writer};
 use crate::records::append_plan::{RecordProblem, RecordProblemKind, RefusedRecords};
 use crate::records::compression::Codec;
 use crate::records::record::RecordOutline;
 use crate::types::{BrokerId, Offset, Timestamp, TopicId, TopicPartition, uuid_text};
 
+/// First version with the log start offset.
+const TELLS_LOG_START: i16 = 5;
+/// First version that explains errors (KIP-467).
+const TELLS_REASONS: i16 = 8;
 /// First version with the current leader (KIP-951).
 const TELLS_LEADER: i16 = 10;
 
@@ -222,6 +228,37 @@ pub fn response(context: &RequestContext<'_>, topics: Vec<TopicOutcomes>) -> Pro
             .collect()
     };
     ProduceResponse { responses, node_endpoints, ..Default::default() }
+}
+
+/// Encodes what [`response`] would return for one partition without an error, and no throttle time.
+pub fn put_success(
+    writer: &mut Writer,
+    version: i16,
+    topic: &TopicProduceData,
+    part: &PartOutcome,
+) -> Result<(), EncodeError> {
+    let flexible = Api::Produce.is_flexible(version);
+    let no_tags: &[u8] = if flexible { &[0] } else { &[] };
+    writer.put_length(Some(1), flexible, true)?;
+    match version {
+        BY_TOPIC_ID.. => topic.topic_id.write(writer, version, flexible)?,
+        _ => topic.name.write(writer, version, flexible)?,
+    }
+    writer.put_length(Some(1), flexible, true)?;
+    writer.put(&part.partition.to_be_bytes());
+    writer.put(&part.error.code().to_be_bytes());
+    writer.put(&part.base_offset.0.to_be_bytes());
+    writer.put(&part.log_append_time.0.to_be_bytes());
+    if version >= TELLS_LOG_START {
+        writer.put(&part.log_start.0.to_be_bytes());
+    }
+    if version >= TELLS_REASONS {
+        writer.put_length(Some(0), flexible, true)?;
+        writer.put_length(None, flexible, false)?;
+    }
+    let throttle_time = &0_i32.to_be_bytes();
+    [no_tags, no_tags, throttle_time, no_tags].into_iter().for_each(|bytes| writer.put(bytes));
+    Ok(())
 }
 
 fn part_answer(

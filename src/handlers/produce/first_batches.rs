@@ -6,20 +6,21 @@
 //! lost: librdkafka reports it as delivered. Apache Kafka 4.4 has this gap.
 
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
+use std::sync::Arc;
 
 use super::answer::PartOutcome;
 use crate::handlers::RequestContext;
-use crate::handlers::access::AuthorizedTopic;
+use crate::partition::Partition;
 use crate::protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use crate::protocol::{ErrorCode, Records};
 use crate::records::batch::{BatchHeader, batches};
 
-/// Runs `append`, unless the batch would overtake a refused one. `authorized` is the topic, if its
-/// name is known and the client may write to it.
+/// Runs `append`, unless the batch would overtake a refused one. `hosted` returns the partition, if
+/// it is here and the client may write to it.
 pub(super) fn in_order(
     context: &RequestContext<'_>,
-    (topic, authorized): (&TopicProduceData, Option<AuthorizedTopic<'_>>),
-    part: &PartitionProduceData,
+    (topic, part): (&TopicProduceData, &PartitionProduceData),
+    hosted: impl FnOnce() -> Option<Arc<Partition>>,
     append: impl FnOnce() -> PartOutcome,
 ) -> PartOutcome {
     let refused = &context.broker.refused_first_batches;
@@ -28,9 +29,7 @@ pub(super) fn in_order(
         && header.base_sequence > 0
         // Another leader may have stored the first batch meanwhile. This is checked first, so that
         // producers that are already writing do not take the lock that all partitions share.
-        && !authorized
-            .and_then(|topic| topic.hosted(part.index).ok())
-            .is_some_and(|partition| partition.knows_producer(header.producer_id))
+        && !hosted().is_some_and(|partition| partition.knows_producer(header.producer_id))
         && refused.is_refused(key(topic, part, &header), context.received)
     {
         return PartOutcome::failed(part, ErrorCode::NotLeaderOrFollower);

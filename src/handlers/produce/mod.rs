@@ -4,10 +4,12 @@
 //! response. An error then closes the connection, which is the only way to inform the client; it
 //! reloads its metadata.
 //!
-//! The message sets of versions 0 to 2 become a batch when they are validated.
+//! The message sets of versions 0 to 2 become a batch when they are validated. Most requests with one
+//! batch take a shorter way, through `single.rs`.
 
 mod answer;
 mod first_batches;
+pub(super) mod single;
 mod transactions;
 
 use std::sync::Arc;
@@ -32,7 +34,7 @@ use crate::protocol::{ApiError, ErrorCode, Records};
 use crate::records::append_plan::ValidateError;
 use crate::records::batch::{BatchError, BatchHeader};
 use crate::records::validate::{FORMAT_2_FROM, ProducedBatch};
-use crate::sys::clock::within;
+use crate::sys::clock::{Clock, within};
 
 /// First version that names topics by id (KIP-516).
 const BY_TOPIC_ID: i16 = 13;
@@ -57,7 +59,7 @@ pub async fn handle(
         |part| part.index,
     );
     let acks = Acks::from_code(request.acks);
-    let timeout = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
+    let timeout_ms = request.timeout_ms;
     let verified = match (refused, &request.transactional_id) {
         (Some(error), _) => Err(error),
         (None, Some(id)) => verify_all(context, &request, id).await.map_err(ApiError::from),
@@ -74,9 +76,15 @@ pub async fn handle(
         // The records are in the log, so the frame is not needed while the request waits.
         topics.iter_mut().for_each(TopicOutcomes::detach);
         drop(request);
-        wait_for_syncs(&mut topics).await;
+        for part in topics.iter_mut().flat_map(|topic| &mut topic.partitions) {
+            wait_for_sync(part).await;
+        }
         if acks == Some(Acks::All) {
-            wait_for_all(context, &mut topics, context.received + timeout).await;
+            let partitions = topics.iter().map(|topic| topic.partitions.len()).sum();
+            let deadline = commit_deadline(context, partitions, timeout_ms);
+            for part in topics.iter_mut().flat_map(|topic| &mut topic.partitions) {
+                wait_for_commit(&*context.broker.clock, part, deadline).await;
+            }
         }
     }
     Outcome::Answer(answer::response(context, topics))
@@ -115,7 +123,8 @@ fn append_all(
             None => Err(ErrorCode::UnknownTopicId),
         };
         let partitions = topic.partition_data.iter().enumerate().map(|(p, part)| {
-            first_batches::in_order(context, (topic, authorized.ok()), part, || {
+            let hosted = || authorized.ok()?.hosted(part.index).ok();
+            first_batches::in_order(context, (topic, part), hosted, || {
                 let topic = match authorized {
                     Ok(topic) => topic,
                     Err(error) => return PartOutcome::failed(part, error),
@@ -181,11 +190,20 @@ fn append(
         return Err(ErrorCode::InvalidTopicException);
     }
     let partition = hosted.map_err(|missing| missing_error(missing, true))?;
-    let appended = partition.append(&batch, producer, acks);
-    Ok(match appended {
-        Ok(appended) => PartOutcome::appended(part, &partition, appended, acks),
-        Err(error) => refused(part, &partition, &error, &batch),
-    })
+    Ok(append_batch(&partition, part, &batch, producer, acks))
+}
+
+fn append_batch(
+    partition: &Arc<Partition>,
+    part: &PartitionProduceData,
+    batch: &ProducedBatch,
+    producer: &ProducerContext,
+    acks: Acks,
+) -> PartOutcome {
+    match partition.append(batch, producer, acks) {
+        Ok(appended) => PartOutcome::appended(part, partition, appended, acks),
+        Err(error) => refused(part, partition, &error, batch),
+    }
 }
 
 fn refused(
@@ -255,29 +273,24 @@ fn refusal(context: &RequestContext<'_>, request: &ProduceRequest) -> Option<Api
     None
 }
 
-/// Waits for the syncs that `flush.messages` requires.
-async fn wait_for_syncs(topics: &mut [TopicOutcomes]) {
-    for part in topics.iter_mut().flat_map(|topic| &mut topic.partitions) {
-        let Some(syncing) = part.syncing.take() else { continue };
-        // The task ends without a result only if the broker stops.
-        let synced = syncing.await.unwrap_or(Err(PartitionError::Gone));
-        if let Err(error) = synced {
-            part.fail(partition_error(&error));
-        }
+/// Waits for a sync that `flush.messages` requires.
+async fn wait_for_sync(part: &mut PartOutcome) {
+    let Some(syncing) = part.syncing.take() else { return };
+    // The task ends without a result only if the broker stops.
+    if let Err(error) = syncing.await.unwrap_or(Err(PartitionError::Gone)) {
+        part.fail(partition_error(&error));
     }
 }
 
-/// Waits until all appended records are committed, or for the deadline.
-async fn wait_for_all(
-    context: &RequestContext<'_>,
-    topics: &mut [TopicOutcomes],
-    deadline: Duration,
-) {
-    let partitions = topics.iter().map(|topic| topic.partitions.len()).sum();
-    let deadline = if context.begin_wait(partitions) { deadline } else { Duration::ZERO };
-    for part in topics.iter_mut().flat_map(|topic| &mut topic.partitions) {
-        let Some((partition, required)) = part.pending.take() else { continue };
-        let left = deadline.saturating_sub(context.broker.clock.monotonic());
-        part.error = commit_error(within(left, partition.committed(required)).await);
-    }
+/// Begins the wait of a request with acks=all, and returns when it must end.
+fn commit_deadline(context: &RequestContext<'_>, partitions: usize, timeout_ms: i32) -> Duration {
+    let timeout = Duration::from_millis(u64::try_from(timeout_ms).unwrap_or(0));
+    if context.begin_wait(partitions) { context.received + timeout } else { Duration::ZERO }
+}
+
+/// Waits until the appended records are committed, or for the deadline.
+async fn wait_for_commit(clock: &dyn Clock, part: &mut PartOutcome, deadline: Duration) {
+    let Some((partition, required)) = part.pending.take() else { return };
+    let left = deadline.saturating_sub(clock.monotonic());
+    part.error = commit_error(within(left, partition.committed(required)).await);
 }
