@@ -18,12 +18,19 @@ const OWN: &str = "dynamic";
 #[derive(Clone, Debug)]
 pub struct RuntimeConfig {
     current: Arc<ArcSwap<Config>>,
+    fetch_max_bytes: i32,
 }
 
 impl RuntimeConfig {
     /// Starts with the static configuration.
     pub fn new(config: Config) -> Self {
-        Self { current: Arc::new(ArcSwap::from_pointee(config)) }
+        let fetch_max_bytes = config.get(keys::FETCH_MAX_BYTES);
+        Self { current: Arc::new(ArcSwap::from_pointee(config)), fetch_max_bytes }
+    }
+
+    /// `fetch.max.bytes`, which cannot change. Each fetch needs it, so it is not looked up by name.
+    pub fn fetch_max_bytes(&self) -> i32 {
+        self.fetch_max_bytes
     }
 
     /// The current configuration.

@@ -26,6 +26,10 @@ use crate::types::{LeaderEpoch, Offset};
 /// Maximum length of a topic name.
 const LONGEST_NAME: usize = 249;
 
+/// A session that keeps its size tells the cache of its use at most this often, because all sessions
+/// share that lock.
+const TOUCH_INTERVAL: Duration = Duration::from_millis(100);
+
 /// The fetch sessions of this broker.
 #[derive(Debug)]
 pub struct FetchSessions {
@@ -85,6 +89,8 @@ pub struct FetchContext {
     /// Number of requests so far. Each counts as a fetch of all partitions, as in Kafka. They are
     /// told only when metrics are read or they leave, so that an idle partition costs nothing.
     fetches: u64,
+    /// Its size when it last told the cache of its use, and that time.
+    touched: (usize, Duration),
 }
 
 /// What a session stores with each partition.
@@ -160,6 +166,7 @@ impl FetchSessions {
         let id = request.session_id;
         let known = self.cache.lock().get(id).map(Arc::clone);
         let shared = known.ok_or(ErrorCode::FetchSessionIdNotFound)?;
+        let now = clock.monotonic();
         let (size, next_epoch) = {
             let mut fetch = shared.lock();
             fetch.session.check(request.session_epoch, by_topic_id).map_err(
@@ -172,14 +179,20 @@ impl FetchSessions {
             fetch.include(request, by_topic_id);
             fetch.forget(request, by_topic_id);
             fetch.session.next_request();
-            (fetch.session.len(), fetch.session.epoch())
+            let (size, next_epoch) = (fetch.session.len(), fetch.session.epoch());
+            if size > 0 && size == fetch.touched.0 && now < fetch.touched.1 + TOUCH_INTERVAL {
+                drop(fetch);
+                return Ok((shared, Kind::Incremental { id, next_epoch }));
+            }
+            fetch.touched = (size, now);
+            (size, next_epoch)
         };
         if size == 0 {
             // Without partitions there is no session; the request is answered as a full fetch.
             self.close(id);
             return Ok((FetchContext::full(request, by_topic_id), Kind::Full));
         }
-        let (is_kept, evicted) = self.cache.lock().resize(id, size, clock.monotonic());
+        let (is_kept, evicted) = self.cache.lock().resize(id, size, now);
         drop(evicted);
         if !is_kept {
             // The client starts over with a full fetch, which gets no session.
@@ -227,7 +240,8 @@ impl FetchContext {
     /// A fetch of the partitions in the request.
     fn full(request: &FetchRequest, by_topic_id: bool) -> Shared {
         let session = Session::new(by_topic_id);
-        let mut fetch = Self { session, waiter: Arc::default(), fetches: 1 };
+        let mut fetch =
+            Self { session, waiter: Arc::default(), fetches: 1, touched: Default::default() };
         fetch.include(request, by_topic_id);
         Arc::new(Mutex::new(fetch))
     }

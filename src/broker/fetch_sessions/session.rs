@@ -235,29 +235,25 @@ impl<P> Session<P> {
     /// next time; one without is removed from the queue.
     /// The fetch that opens a session keeps the order of the request, as in Kafka.
     pub fn settle(&mut self, found: &[(u32, PartitionStatus)], opens: bool) -> Vec<bool> {
-        let mut stay = VecDeque::new();
-        let mut to_the_end = Vec::new();
         let mut included = Vec::with_capacity(found.len());
         for &(slot, found) in found {
-            let Some(entry) = self.slots.get_mut(slot as usize).and_then(Option::as_mut) else {
-                included.push(false);
-                continue;
-            };
-            included.push(entry.report(found));
-            if found.bytes > 0 && !opens {
-                to_the_end.push(slot);
-            } else if found.bytes > 0 || found.error || found.undrained || found.redirects {
-                stay.push_back(slot);
-            } else {
+            included.push(self.entry_mut(slot).is_some_and(|entry| {
                 entry.pending = false;
-            }
+                entry.report(found)
+            }));
         }
         // Partitions that were marked meanwhile have not been read and keep their place.
-        let looked_at: crate::sys::hash::HashSet<u32> =
-            found.iter().map(|(slot, _)| *slot).collect();
-        stay.extend(self.pending.iter().copied().filter(|slot| !looked_at.contains(slot)));
-        stay.extend(to_the_end);
-        self.pending = stay;
+        let slots = &self.slots;
+        self.pending.retain(|&slot| slots[slot as usize].as_ref().is_some_and(Entry::is_pending));
+        let goes_last = |found: &PartitionStatus| found.bytes > 0 && !opens;
+        for &(slot, found) in found.iter().rev().filter(|(_, found)| !goes_last(found)) {
+            let stays = found.bytes > 0 || found.error || found.undrained || found.redirects;
+            if let Some(entry) = self.entry_mut(slot).filter(|_| stays) {
+                entry.pending = true;
+                self.pending.push_front(slot);
+            }
+        }
+        found.iter().filter(|(_, found)| goes_last(found)).for_each(|(slot, _)| self.mark(*slot));
         included
     }
 }

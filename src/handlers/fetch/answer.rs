@@ -154,9 +154,11 @@ pub fn response(
 }
 
 fn topic_answer(topic: &TopicKey) -> FetchableTopicResponse {
+    // The first push would make room for four, which is too large for the allocator's quick lists.
+    let empty = FetchableTopicResponse { partitions: Vec::with_capacity(1), ..Default::default() };
     match topic {
-        TopicKey::Id(id) => FetchableTopicResponse { topic_id: *id, ..Default::default() },
-        TopicKey::Name(name) => FetchableTopicResponse { topic: name.into(), ..Default::default() },
+        TopicKey::Id(id) => FetchableTopicResponse { topic_id: *id, ..empty },
+        TopicKey::Name(name) => FetchableTopicResponse { topic: name.into(), ..empty },
     }
 }
 

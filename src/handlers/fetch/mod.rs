@@ -183,7 +183,7 @@ impl Params {
             _ => Isolation::LogEnd,
         };
         let old_consumer = replica == CONSUMER && context.api_version < FROM_FOLLOWER;
-        let broker_max = context.broker.config.current().get(keys::FETCH_MAX_BYTES);
+        let broker_max = context.broker.config.fetch_max_bytes();
         let meter = context.meter.filter(|_| {
             let is_of_nodes =
                 follower.is_some() || (replica != CONSUMER && recovers(context, request));

@@ -62,9 +62,10 @@ pub fn read_pending(
     if context.has_authorizer() && first {
         mark_denied(fetch, context, params);
     }
-    let mut result = ReadResult::default();
+    let pending = fetch.session.pending();
+    let mut result = ReadResult { parts: Vec::with_capacity(pending.len()), ..Default::default() };
     let mut unknown = Vec::new();
-    for slot in fetch.session.pending() {
+    for slot in pending {
         match read_partition(fetch, context, params, slot, &mut result, first, misses) {
             // This partition will fill the response, so the others need not be loaded.
             Ok(PartitionRead::Missed(max_bytes)) => result.bytes += max_bytes,

@@ -17,7 +17,6 @@ use super::share_acknowledge::{
     session_key,
 };
 use crate::broker::share::{self, Delivery, FetchParams};
-use crate::config::keys;
 use crate::handlers::RequestContext;
 use crate::handlers::controller_call::code_and_text;
 use crate::handlers::fetch::region;
@@ -109,7 +108,7 @@ fn params<'a>(
     }
     let mode =
         AcquireMode::from_code(request.share_acquire_mode).ok_or(ErrorCode::InvalidRequest)?;
-    let broker_max = context.broker.config.current().get(keys::FETCH_MAX_BYTES);
+    let broker_max = context.broker.config.fetch_max_bytes();
     let quota_max = context.meter.map_or(i32::MAX, Meter::max_fetch_bytes).max(1);
     let max_bytes = request.max_bytes.min(broker_max).min(quota_max);
     let (max_records, batch_size) = (request.max_records.into(), request.batch_size.into());
