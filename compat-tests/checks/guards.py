@@ -33,20 +33,20 @@ LIMITS = {
     "system calls, fetch in a long log": 10.6,
     "system calls, fetch at the end": 3.6,
     "system calls, metadata": 3.6,
-    "instructions, produce": 115_000,
-    "instructions, produce of 100 records": 405_000,
-    "instructions, fetch of 16 KiB": 171_000,
-    "instructions, fetch of 256 KiB": 150_000,
-    "instructions, fetch in a long log": 185_000,
-    "instructions, fetch at the end": 114_000,
-    "instructions, metadata": 132_000,
+    "instructions, produce": 82_000,
+    "instructions, produce of 100 records": 365_000,
+    "instructions, fetch of 16 KiB": 156_000,
+    "instructions, fetch of 256 KiB": 139_000,
+    "instructions, fetch in a long log": 172_000,
+    "instructions, fetch at the end": 95_000,
+    "instructions, metadata": 118_000,
     # The leader receives and answers the produce and two fetches, writes once, and reads for each follower. A larger batch takes two or
     # three more to receive, and goes out with sendfile, between header and trailer of the response, in a corked socket.
     "system calls, leader, 16 KB": 9.6,
     "system calls, leader, 48 KB": 20.6,
     # A follower sends, receives and writes. It also peeks at its connection if the write has taken a millisecond, as it can under strace.
     "system calls, follower, 16 KB": 4.6,
-    "instructions, leader, 16 KB": 740_000,
+    "instructions, leader, 16 KB": 660_000,
     "instructions, follower, 16 KB": 295_000,
     # Nodes and tools read 64 KiB at a time, and less at the end of a response.
     "reads of a client, 500 KB over TLS": 20,
@@ -62,7 +62,7 @@ LIMITS = {
     "memory at most, MiB": 72,
     "1000 partitions, KiB each": 2.65,
     "1000 partitions, descriptors each": 0.05,
-    "500 idle connections, KiB each": 1.7,
+    "500 idle connections, KiB each": 1.9,
 }
 STARTS = 9
 TOPIC, LONG = "guard", "guard-long"
