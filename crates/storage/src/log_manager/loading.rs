@@ -15,7 +15,9 @@ use crate::log::file_names::{
 use crate::log::{Log, LogConfig, LogError, LogOptions, RecoveryReport};
 use crate::sys::hash::HashSet;
 use crate::sys::tasks::spawn_scoped;
-use crate::types::{DirectoryId, LeaderEpoch, Offset, Timestamp, TopicId, TopicPartition};
+use crate::types::{
+    DirectoryId, LeaderEpoch, Offset, Sort as _, Timestamp, TopicId, TopicPartition,
+};
 
 /// Returns the settings of a topic's logs.
 pub type ConfigOf<'c> = dyn Fn(&str) -> Arc<LogConfig> + Sync + 'c;
@@ -200,6 +202,8 @@ impl LogStore {
                 }
             }
         }
+        // Logs were created in about this order, so their files are neighbours on the disk.
+        found.current.order();
         Ok(Some(found))
     }
 
