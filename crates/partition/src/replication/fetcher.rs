@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::fetch_plan::{FetchContents, FetchPlan, PartitionId, pause_after};
-use super::outcome::{self, Outcome};
+use super::outcome::{self, Outcome, Reason};
 use super::throttle::{ThrottledBytes, Throttles};
 use crate::cluster::Endpoint;
 use crate::follower::{Fetched, LogRange};
@@ -30,6 +30,8 @@ use crate::{Partition, Position};
 const LONGEST_THROTTLE: Duration = Duration::from_secs(1);
 /// A leader that works responds within this time after the end of a request's wait.
 const OVERDUE: Duration = Duration::from_secs(2);
+/// With the pauses before it, a leader has then been out of reach for a quarter of a second.
+const WARN_FROM_ATTEMPT: u32 = 8;
 /// How long to wait for work when there is none.
 const IDLE: Duration = Duration::from_secs(3600);
 /// First version with the broker epoch (KIP-903).
@@ -347,16 +349,27 @@ impl Fetcher {
                 self.pause().await;
             }
             Err(error) => {
-                // The transport logs a failed handshake once.
-                if !matches!(error, CallError::Handshake(_)) {
-                    tracing::warn!(leader = %self.leader, %error, "cannot fetch from the leader");
-                }
+                self.log_failure(&error);
                 if let CallError::Lost(_) = error {
                     *self.surroundings.lost.lock() = Some((self.leader, self.now()));
                 }
                 self.plan.lost();
                 self.pause().await;
             }
+        }
+    }
+
+    /// A leader that stops or dies is replaced after a few attempts, which need no warning.
+    fn log_failure(&self, error: &CallError) {
+        let (leader, attempts) = (self.leader, self.errors + 1);
+        match error {
+            // The transport logs it once.
+            CallError::Handshake(_) => {}
+            _ if attempts == 1 => tracing::info!(%leader, %error, "cannot fetch from the leader"),
+            _ if attempts >= WARN_FROM_ATTEMPT && attempts.is_power_of_two() => {
+                tracing::warn!(%leader, attempts, %error, "cannot fetch from the leader");
+            }
+            _ => {}
         }
     }
 
@@ -418,6 +431,10 @@ impl Fetcher {
                     tracing::info!(partition = name(), leader = %self.leader, %reason, "will fetch again");
                 }
                 self.plan.pause(id, self.now());
+            }
+            Outcome::Stop(reason @ Reason::Leader(ErrorCode::FencedLeaderEpoch)) => {
+                tracing::info!(partition = name(), leader = %self.leader, %reason, "stopped fetching until the metadata arrive");
+                self.plan.fail(id);
             }
             Outcome::Stop(reason) => {
                 tracing::warn!(partition = name(), leader = %self.leader, %reason, "stopped fetching");
