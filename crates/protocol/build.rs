@@ -5,6 +5,8 @@
 
 #[path = "build/emit.rs"]
 mod emit;
+#[path = "build/errors.rs"]
+mod errors;
 #[path = "build/schema.rs"]
 mod schema;
 

@@ -12,7 +12,9 @@ pub mod failure_detection;
 pub mod faults;
 pub mod fetch_sessions;
 mod first_batches;
+pub mod hints;
 mod large_requests;
+mod log_limit;
 pub mod markers;
 pub mod metadata_answers;
 mod other_brokers;
@@ -27,6 +29,7 @@ pub mod tls;
 
 use std::sync::{Arc, OnceLock};
 
+use parking_lot::Mutex;
 use uuid::Uuid;
 
 use self::authorizer::Authorizer;
@@ -35,7 +38,9 @@ use self::failure_detection::{LastHeartbeats, Successors};
 use self::faults::FaultState;
 pub use self::fetch_sessions::FetchSessions;
 pub use self::first_batches::RefusedFirstBatches;
+use self::hints::Hints;
 pub use self::large_requests::LargeRequests;
+use self::log_limit::LogLimit;
 pub use self::markers::MarkerWriter;
 pub use self::metadata_answers::MetadataAnswers;
 pub use self::other_brokers::OtherBrokers;
@@ -122,6 +127,10 @@ pub struct BrokerParts {
     pub telemetry: Telemetry,
     /// Rules and recent requests; `None` unless failures on demand are on.
     pub faults: Option<Arc<FaultState>>,
+    /// `None` unless hints are on.
+    pub hints: Option<Arc<Hints>>,
+    /// Limits the lines about refused requests.
+    pub refusal_log: Mutex<LogLimit>,
     /// Counts and durations of requests.
     pub requests: RequestMetrics,
     /// Cached responses to Metadata.

@@ -12,6 +12,7 @@ mod faults;
 mod fixture;
 mod guidance;
 mod healthcheck;
+mod hints;
 mod registry;
 mod serve;
 
@@ -74,6 +75,8 @@ enum Command {
     Faults(Box<faults::Arguments>),
     /// Check whether the broker on this computer serves requests. The exit code is the result.
     Healthcheck(healthcheck::Arguments),
+    /// Show the mistakes of clients that a running broker has noticed, and the requests it has refused.
+    Hints(hints::Arguments),
     /// Run only a schema registry, for any Kafka cluster.
     SchemaRegistry(registry::Arguments),
     /// List the built-in tools of Kafka. Example: `ottla topics --list …`.
@@ -169,6 +172,7 @@ pub fn run(
         // `requests --follow` has to notice that its output is closed.
         Some(Command::Faults(arguments)) => Ok(faults::run(&arguments, out.0, err)),
         Some(Command::Healthcheck(arguments)) => healthcheck::run(arguments, out),
+        Some(Command::Hints(arguments)) => Ok(hints::run(&arguments, out, err)),
         Some(Command::SchemaRegistry(arguments)) => registry::run(arguments),
         Some(Command::Tools) => {
             let listed = tools::names().try_for_each(|name| writeln!(out, "{name}"));

@@ -136,13 +136,8 @@ pub async fn handle(context: &RequestContext<'_>, request: EnvelopeRequest) -> E
         warn!("{} cannot be forwarded to a controller", header.api);
         return ErrorCode::InvalidRequest.into();
     };
-    let connection = ConnectionInfo {
-        listener: Arc::clone(&context.connection.listener),
-        principal,
-        peer: SocketAddr::new(address, context.connection.peer.port()),
-        software: Default::default(),
-        on_close: Default::default(),
-    };
+    let peer = SocketAddr::new(address, context.connection.peer.port());
+    let connection = ConnectionInfo::new(Arc::clone(&context.connection.listener), principal, peer);
     let broker = Arc::clone(context.broker);
     let mut call = Call::new(broker, Arc::new(connection), header, context.received);
     call.is_forwarded = true;

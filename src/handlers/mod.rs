@@ -20,10 +20,12 @@ mod faults;
 mod fetch;
 mod forwarding;
 mod groups;
+mod hints;
 mod leader_hint;
 mod produce;
 mod quorum;
 mod quotas;
+mod refusals;
 mod security;
 mod share;
 mod streams;
@@ -44,6 +46,7 @@ use tracing::{error, warn};
 
 use self::access::rules::Rule;
 use self::quotas::Meter;
+use self::refusals::Notes;
 use self::table::{Forwarding, Row};
 use crate::broker::BrokerParts;
 use crate::cluster::ClusterImage;
@@ -78,6 +81,7 @@ pub struct RequestContext<'a> {
     fetcher: &'a OnceLock<Fetcher>,
     /// `None` if no quota can apply.
     meter: Option<&'a Meter>,
+    notes: &'a Notes,
 }
 
 impl RequestContext<'_> {
@@ -173,6 +177,9 @@ pub fn handle(
         }
     };
     let mut call = Call::new(Arc::clone(parts), connection, header, received);
+    if call.parts.hints.is_some() {
+        call.context().note_request();
+    }
     if call.parts.quotas.has_any()
         && quotas::is_metered(&call.parts, &call.connection, call.header.api)
     {
@@ -233,6 +240,7 @@ struct Call {
     has_had_turn: bool,
     fetcher: OnceLock<Fetcher>,
     meter: Option<Arc<Meter>>,
+    notes: Notes,
 }
 
 /// Why a request does not reach its handler now.
@@ -271,6 +279,7 @@ impl Call {
             has_had_turn: false,
             fetcher: OnceLock::new(),
             meter: None,
+            notes: Notes::default(),
         }
     }
 
@@ -286,6 +295,7 @@ impl Call {
             turn: &self.turn,
             fetcher: &self.fetcher,
             meter: self.meter.as_deref(),
+            notes: &self.notes,
         }
     }
 
@@ -298,10 +308,13 @@ impl Call {
     fn admit<Q: Request>(&self, mut body: Reader, rule: impl Rule<Q>) -> Result<Q, NotAdmitted> {
         let start = body.position();
         body.restart(start, (!self.has_had_turn).then_some(FREE_MEMORY));
-        let request = match self.header.body(&mut body, || self.allows_unstable_versions()) {
+        let request: Q = match self.header.body(&mut body, || self.allows_unstable_versions()) {
             Ok(request) => request,
             Err(error) => return Err(self.not_parsed(&error, body, start)),
         };
+        if let Some(subject) = request.subject() {
+            self.notes.set_subject(subject);
+        }
         if self.parts.authorizer.get().is_some()
             && let Some(mut response) = rule.refusal(&self.context(), &request)
         {
@@ -365,6 +378,9 @@ impl Call {
     }
 
     fn reply(&self, response: &mut dyn AnyResponse) -> Reply {
+        if let Some(error) = response.error(refusals::is_refusal) {
+            self.context().report_refusal(&error);
+        }
         self.reply_in(self.header.api_version, response)
     }
 

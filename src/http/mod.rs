@@ -18,6 +18,7 @@ mod families;
 pub mod faults;
 mod figures;
 mod groups;
+mod hints;
 mod lag;
 mod login;
 mod rates;
@@ -310,7 +311,8 @@ async fn serve(
             *request.uri_mut() = hyper::Uri::from_static(path);
         }
         let path = request.uri().path();
-        if path == "/metrics" || path.starts_with("/api/") || faults::owns(path) {
+        if matches!(path, "/metrics" | "/hints") || path.starts_with("/api/") || faults::owns(path)
+        {
             let moved = for_data.acquire(close).await;
             *slot.lock() = moved;
         }
@@ -377,6 +379,8 @@ impl HttpState {
             (_, None) => text(StatusCode::FORBIDDEN, USE_HTTPS),
             // GET /metrics: metrics for Prometheus
             ("/metrics", Some(peer)) => self.metrics(peer, &request.headers).await,
+            // GET /hints [since]: hints and refused requests, with `?since=MILLISECONDS` only later ones
+            ("/hints", Some(peer)) => hints::answer(self, peer, &request).await,
             // GET /: the web UI, with `/view.css`, `/view.js` and its other scripts
             (_, Some(peer)) => match self.view.answer(self, peer, &request, form).await {
                 Some(answer) => answer,

@@ -25,7 +25,7 @@ use super::{
     StartError, added_directories, follow, lost_replicas, moves, parts, quorum, register,
     replication, topics_at_start, unsupported,
 };
-use crate::broker::{BrokerParts, failure_detection};
+use crate::broker::{BrokerParts, failure_detection, hints};
 use crate::cluster::ClusterImage;
 use crate::config::listeners::Endpoint;
 use crate::config::{Config, RuntimeConfig, keys};
@@ -200,6 +200,9 @@ impl Core {
         let store = &parts.log_store;
         control.spawn(replication::serve_isr_requests(parts.clone()));
         control.spawn(parts.producer_ids.clone().replenish_on_demand());
+        if let Some(hints) = parts.hints.clone() {
+            control.spawn(hints::run(parts.clone(), hints));
+        }
         let (heartbeats, lifecycle) =
             registered.lifecycle(parts, applied.clone(), failure.directories());
         control.spawn(heartbeats.run());

@@ -10,6 +10,7 @@ use tracing::warn;
 use super::StartError;
 use super::authorizer::check_principal_builder;
 use super::storage::open_files;
+use crate::broker::BrokerParts;
 use crate::broker::tls::Tls;
 use crate::config::listeners::{Endpoint, SecurityProtocol, parse_address, parse_ip_overrides};
 use crate::config::{Config, Key, images, keys};
@@ -165,11 +166,13 @@ fn given_size(config: &Config, key: Key<i32>) -> Option<usize> {
 
 /// What the connections of one role share. Each role has its own memory for requests, as in Kafka.
 pub fn shared(
-    config: &Config,
+    parts: &BrokerParts,
     admissions: &Arc<Admissions>,
     dispatcher: Arc<Dispatcher>,
     runtimes: Vec<Handle>,
 ) -> Arc<Shared> {
+    let config = &*parts.config.current();
+    let observer = parts.hints.clone().map(|hints| hints as _);
     let max_idle = match config.get(keys::CONNECTIONS_MAX_IDLE_MS) {
         millis @ 0.. => Duration::from_millis(millis.unsigned_abs()).min(NEVER),
         _ => NEVER,
@@ -182,7 +185,11 @@ pub fn shared(
     let frames = unsigned(config.get(keys::QUEUED_MAX_REQUESTS));
     Arc::new(Shared {
         dispatcher,
-        settings: Arc::new(ConnectionSettings { max_frame: unsigned(max_frame), max_idle }),
+        settings: Arc::new(ConnectionSettings {
+            max_frame: unsigned(max_frame),
+            max_idle,
+            observer,
+        }),
         admissions: Arc::clone(admissions),
         budget: Budget::new(budget, frames),
         runtimes,

@@ -62,6 +62,7 @@ use self::storage::Platform;
 use self::transports::SecureTransports;
 use self::zookeeper::ZooKeeper;
 use crate::broker::faults::FaultState;
+use crate::broker::hints::{Event, Hints};
 use crate::broker::share::persister::Persister;
 use crate::broker::tiering::Tiering;
 use crate::broker::tls::Tls;
@@ -123,7 +124,9 @@ impl Broker {
         // Before anything is written or bound.
         authorizer::check_settings(&config)?;
         let remote_store = tiering::open_store(&config)?;
-        let disk = if config.is_temporary() { RealDisk::temporary() } else { RealDisk::shared() };
+        let skips_syncs =
+            config.is_temporary() && !config.is_set(keys::OTTLA_LOG_FLUSH_INTERVAL_BYTES.name);
+        let disk = if skips_syncs { RealDisk::temporary() } else { RealDisk::shared() };
         Self::start_on(config, &Platform { disk, remote_store, ..system_platform() }).await
     }
 
@@ -301,7 +304,7 @@ impl Bound {
             );
         }
         let shared =
-            || listeners::shared(&settings, admissions, answers.clone(), runtimes.handles());
+            || listeners::shared(&core.parts, admissions, answers.clone(), runtimes.handles());
         let controllers = serve(controllers, &shared())?;
         let of_clients = shared();
         let early =
@@ -406,15 +409,13 @@ fn parts(
     let sessions = config.get(keys::MAX_INCREMENTAL_FETCH_SESSION_CACHE_SLOTS);
     let applied = watch::Sender::new(Arc::new(ClusterImage::empty(store.cluster_id())));
     let partitions = partitions(node_id, settings, store, platform);
-    let groups = groups(node_id, settings, controller.watch(), platform);
+    let hints = Hints::of(settings, &platform.clock);
+    let groups = groups(node_id, settings, controller.watch(), hints.clone(), platform);
     let producer_ids = Arc::new(ProducerIds::new(node_id, controller.clone(), applied.subscribe()));
     let timeout = config.millis(keys::REQUEST_TIMEOUT_MS);
-    let other_brokers = Arc::new(OtherBrokers::new(
-        node_id,
-        config.node().inter_broker_listener.clone(),
-        platform.to_brokers(),
-        timeout,
-    ));
+    let listener = config.node().inter_broker_listener.clone();
+    let other_brokers =
+        Arc::new(OtherBrokers::new(node_id, listener, platform.to_brokers(), timeout));
     let markers = Arc::new(MarkerWriter {
         other_brokers: other_brokers.clone(),
         partitions: partitions.clone(),
@@ -464,6 +465,8 @@ fn parts(
         quotas: Quotas::new(&config),
         telemetry: Default::default(),
         faults: FaultState::of(&config),
+        hints,
+        refusal_log: Default::default(),
         requests: RequestMetrics::default(),
         metadata_answers: MetadataAnswers::default(),
         clock: platform.clock.clone(),
@@ -493,10 +496,17 @@ fn groups(
     node_id: BrokerId,
     settings: &RuntimeConfig,
     images: watch::Receiver<Arc<ClusterImage>>,
+    hints: Option<Arc<Hints>>,
     platform: &Platform,
 ) -> GroupCoordinator {
+    let observer = Box::new(move |group, change| {
+        if let Some(hints) = &hints {
+            hints.report(Event::MemberChanged { group, change });
+        }
+    });
     let (config, newest) = (GroupConfig::of(&settings.current()), images.clone());
-    let environment = GroupEnvironment::new(move || newest.borrow().clone(), settings.clone());
+    let environment =
+        GroupEnvironment::new(move || newest.borrow().clone(), settings.clone(), observer);
     let topic_id = move |name: &str| images.borrow().topic(name).map(|topic| topic.id);
     GroupCoordinator::of_groups(node_id, config, environment, topic_id, platform.clock.clone())
 }

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::pin::Pin;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
@@ -84,13 +84,8 @@ pub fn info(kind: ListenerKind, client: u16) -> Arc<ConnectionInfo> {
 /// A connection from that address.
 pub fn info_of(kind: ListenerKind, peer: SocketAddr) -> Arc<ConnectionInfo> {
     let name = if kind == ListenerKind::Broker { "PLAINTEXT" } else { "CONTROLLER" };
-    Arc::new(ConnectionInfo {
-        listener: Arc::new(ListenerInfo { name: name.to_owned(), kind }),
-        principal: Principal::ANONYMOUS,
-        peer,
-        software: OnceLock::new(),
-        on_close: OnceLock::new(),
-    })
+    let listener = Arc::new(ListenerInfo { name: name.to_owned(), kind });
+    Arc::new(ConnectionInfo::new(listener, Principal::ANONYMOUS, peer))
 }
 
 /// A broker's answer to a frame, both without their size; none when it closes the connection.

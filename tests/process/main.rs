@@ -22,6 +22,7 @@ mod cluster;
 mod registry;
 mod schemas;
 mod single_node;
+mod test_broker;
 mod tools;
 mod zookeeper;
 

@@ -5,10 +5,16 @@ use std::path::Path;
 
 use super::sources::{Gathered, Given, GivenSettings, OVERRIDE};
 use super::without_file::{self, ADVERTISED, LISTENERS, entries};
-use super::{Config, ConfigError, Sources, java_options, keys};
+use super::{Config, ConfigError, Key, Sources, java_options, keys};
 
 /// The origin of a temporary `log.dirs`.
 pub(crate) const TEMPORARY: &str = "--temporary";
+
+const INTERNAL_PARTITIONS: [Key<i32>; 3] = [
+    keys::OFFSETS_TOPIC_NUM_PARTITIONS,
+    keys::TRANSACTION_STATE_LOG_NUM_PARTITIONS,
+    keys::SHARE_COORDINATOR_STATE_TOPIC_NUM_PARTITIONS,
+];
 
 /// Shorthands for settings.
 #[derive(Clone, Copy, Debug, Default)]
@@ -82,6 +88,12 @@ impl Flags<'_> {
             );
         }
         settings.insert(log_dirs.to_owned(), Given { text: text.into(), origin: flag.into() });
+        // The first group or transaction of a test would wait for the logs of 50 partitions.
+        for key in INTERNAL_PARTITIONS.iter().filter(|_| flag == TEMPORARY && self.port == Some(0))
+        {
+            let one = || Given { text: "1".into(), origin: TEMPORARY.into() };
+            settings.entry(key.name.to_owned()).or_insert_with(one);
+        }
         Ok(())
     }
 

@@ -262,6 +262,7 @@ keys! {
     OTTLA_CREATE_TOPICS_FILE: Option<String> = "ottla.create.topics.file",
     OTTLA_FAILURE_DETECTION_ENABLE: bool = "ottla.failure.detection.enable",
     OTTLA_FAULTS_ENABLE: bool = "ottla.faults.enable",
+    OTTLA_HINTS_ENABLE: bool = "ottla.hints.enable",
     OTTLA_HTTP_ALLOWED_HOSTS: Vec<String> = "ottla.http.allowed.hosts",
     OTTLA_HTTP_LISTENER: Option<String> = "ottla.http.listener",
     OTTLA_HTTP_LOGIN_LISTENER: Option<String> = "ottla.http.login.listener",

@@ -11,7 +11,7 @@ use super::sources::{Given, GivenSettings};
 pub const ORIGIN: &str = "no file given";
 
 /// The defaults.
-pub const SETTINGS: [(&str, &str); 12] = [
+pub const SETTINGS: [(&str, &str); 13] = [
     ("process.roles", "broker,controller"),
     ("node.id", "1"),
     (LISTENERS, "PLAINTEXT://:9092,CONTROLLER://:9093"),
@@ -24,6 +24,7 @@ pub const SETTINGS: [(&str, &str); 12] = [
     (SHARE_REPLICAS, "1"),
     (SHARE_MIN_ISR, "1"),
     ("group.initial.rebalance.delay.ms", "0"),
+    ("ottla.hints.enable", "true"),
 ];
 
 /// The key of the addresses to listen on.

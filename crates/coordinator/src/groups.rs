@@ -5,7 +5,7 @@ use std::ops::Deref;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use ottla_groups::Kind;
+use ottla_groups::{Kind, MemberChange};
 use parking_lot::Mutex;
 use uuid::Uuid;
 
@@ -43,16 +43,21 @@ pub struct GroupEnvironment {
     /// `None` until a group needs it.
     metadata: Mutex<Option<Arc<Metadata>>>,
     rebalances: [AtomicU64; 4],
+    observer: Box<Observer>,
 }
+
+/// Is told of members that come and go, with their group. It must not block.
+type Observer = dyn Fn(Arc<str>, MemberChange) + Send + Sync;
 
 impl GroupEnvironment {
     /// `image` returns the newest metadata of the node.
     pub fn new(
         image: impl Fn() -> Arc<ClusterImage> + Send + Sync + 'static,
         config: RuntimeConfig,
+        observer: Box<Observer>,
     ) -> Arc<Self> {
         let (metadata, rebalances) = Default::default();
-        Arc::new(Self { image: Box::new(image), config, metadata, rebalances })
+        Arc::new(Self { image: Box::new(image), config, metadata, rebalances, observer })
     }
 }
 
@@ -93,9 +98,14 @@ impl GroupCoordinator {
     ) -> Self {
         let threads = environment.config.current().get(keys::GROUP_COORDINATOR_BACKGROUND_THREADS);
         let threads = Arc::new(JobThreads::new(usize::try_from(threads).unwrap_or(1)));
+        let observed = environment.clone();
         let carry_out: Box<CarryOut<GroupMachine>> =
             Box::new(move |effect, _, shard| match effect {
                 Effect::RunJob(job) => Box::pin(run_job(job, threads.clone(), shard)),
+                Effect::Report(group, change) => {
+                    (observed.observer)(group, change);
+                    Box::pin(async {})
+                }
                 // Offsets are only accepted for topics that exist, and these were accepted before this
                 // lookup. So a topic that is missing was deleted, and is not just too new.
                 Effect::CheckTopics(CheckTopics(mut topics)) => {

@@ -39,10 +39,36 @@ pub struct Outcome {
     pub records: Vec<Entry>,
     /// Lines for the broker's log output.
     pub notices: Vec<String>,
+    /// Members that come and go, for hints.
+    pub changes: Vec<MemberChange>,
     /// Work to do on another thread, when the records are committed.
     pub jobs: Vec<Job>,
     /// The group becomes a classic one. Its tombstones are written instead of `records`.
     pub downgrade: Option<Downgrade>,
+}
+
+/// What a member has done, or failed to do, that makes its group rebalance.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct MemberChange {
+    /// For a static member of a classic group, its instance id.
+    pub client_id: Arc<str>,
+    /// What it is.
+    pub cause: ChangeCause,
+    /// The group has other members, which it disturbs.
+    pub has_others: bool,
+}
+
+/// See [`MemberChange`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ChangeCause {
+    /// It is a new member.
+    Joined,
+    /// It has left without a reason that the broker knows.
+    Left,
+    /// It has not polled in time: it says so, or it has missed its part in a rebalance.
+    TooSlow,
+    /// Its heartbeats have stopped.
+    SessionExpired,
 }
 
 /// A computation that would delay other groups. It owns its input.

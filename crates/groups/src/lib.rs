@@ -84,7 +84,7 @@ mod target;
 mod timers;
 mod topics;
 
-pub use self::context::{Client, Context, Job, JobResult, Outcome};
+pub use self::context::{ChangeCause, Client, Context, Job, JobResult, MemberChange, Outcome};
 pub use self::group::{CommittedPartition, Committer, Kind, MemberIdentity, ModernGroup};
 pub use self::migration::{ClassicMember, ClassicState, Downgrade};
 pub use self::quoted::Quoted;

@@ -32,7 +32,10 @@ use super::frame::{FrameError, Front, SIZE_BYTES, UNCOUNTED_BYTES, room_for, tak
 use super::login::Login;
 use super::outgoing::Outgoing;
 use super::stream::{READ_ROOM, Stream};
-use super::{Authenticator, ConnectionInfo, Dispatcher, FollowUp, PendingReply, Reply, stopped};
+use super::{
+    Authenticator, ConnectionInfo, Dispatcher, FollowUp, Mismatch, MismatchObserver, PendingReply,
+    Reply, stopped,
+};
 use crate::sys::clock::{IdleTimer, sleep, within};
 
 /// Responses of more bytes are sent before the next request is processed.
@@ -54,6 +57,8 @@ pub struct ConnectionSettings {
     pub max_frame: usize,
     /// `connections.max.idle.ms`
     pub max_idle: Duration,
+    /// `None` if nobody explains refused connections.
+    pub observer: Option<Arc<dyn MismatchObserver>>,
 }
 
 /// Why a connection ended.
@@ -139,6 +144,22 @@ impl Connection {
             End::Frame(_) => warn!("Closing connection from {}: {end}", self.info),
             End::TooSlow => warn!("Closing connection from {}: {end}", self.info),
             _ => debug!("Connection from {} ended: {end}", self.info),
+        }
+        match end {
+            End::Frame(FrameError::Tls) => self.report(Mismatch::UnexpectedTls),
+            // From others than Kafka's clients, the size is any four bytes.
+            End::Frame(FrameError::TooLarge { size, max })
+                if self.info.software.get().is_some() =>
+            {
+                self.report(Mismatch::TooLarge { size: size.unsigned_abs() as usize, max });
+            }
+            _ => {}
+        }
+    }
+
+    pub(super) fn report(&self, mismatch: Mismatch) {
+        if let Some(observer) = &self.settings.observer {
+            observer.refused(&self.info, mismatch);
         }
     }
 

@@ -49,6 +49,11 @@ pub enum FrameError {
     /// The bytes belong to another protocol.
     #[error("the client uses {0}")]
     OtherProtocol(&'static str),
+    /// They begin a TLS handshake.
+    #[error(
+        "the client uses TLS, but this listener is plaintext; check the client's security.protocol"
+    )]
+    Tls,
 }
 
 /// Removes the first frame from `buffer` if it is complete.
@@ -85,6 +90,10 @@ const SHORTEST: i32 = 8;
 fn frame_len(size: [u8; SIZE_BYTES], min: i32, max: usize) -> Result<usize, FrameError> {
     let announced = i32::from_be_bytes(size);
     match usize::try_from(announced) {
+        // A handshake record of TLS 1.0 to 1.3, which all begin with a version 3.x.
+        Ok(len) if len > max && matches!(size, [0x16, 0x03, 0x00..=0x04, _]) => {
+            Err(FrameError::Tls)
+        }
         Ok(len) if len > max => Err(other_protocol(size)
             .map_or(FrameError::TooLarge { size: announced, max }, FrameError::OtherProtocol)),
         Ok(len) if announced >= min => Ok(len),
@@ -100,10 +109,6 @@ fn other_protocol(start: [u8; SIZE_BYTES]) -> Option<&'static str> {
         }
         b"PRI " => Some("HTTP/2; this port serves the Kafka protocol only"),
         b"SSH-" => Some("SSH; this port serves the Kafka protocol only"),
-        // A handshake record of TLS 1.0 to 1.3, which all begin with a version 3.x.
-        [0x16, 0x03, 0x00..=0x04, _] => {
-            Some("TLS, but this listener is plaintext; check the client's security.protocol")
-        }
         _ => None,
     }
 }

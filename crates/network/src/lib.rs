@@ -43,6 +43,7 @@ use ottla_system::sys;
 use ottla_system::testing;
 use ottla_types as types;
 
+use std::any::Any;
 use std::fmt;
 use std::future::Future;
 use std::net::SocketAddr;
@@ -104,6 +105,40 @@ pub struct ConnectionInfo {
     pub software: OnceLock<ClientSoftware>,
     /// Set by a request that leaves state behind which ends with the connection.
     pub on_close: OnceLock<Arc<CloseHook>>,
+    /// What the dispatcher remembers of earlier requests, if anything.
+    pub history: OnceLock<Arc<dyn Any + Send + Sync>>,
+}
+
+impl ConnectionInfo {
+    /// A session without requests so far.
+    pub fn new(listener: Arc<ListenerInfo>, principal: Principal, peer: SocketAddr) -> Self {
+        let (software, on_close, history) = Default::default();
+        Self { listener, principal, peer, software, on_close, history }
+    }
+}
+
+/// Why a connection of a Kafka client was refused before the dispatcher saw its request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Mismatch {
+    /// The client uses TLS, and the listener does not.
+    UnexpectedTls,
+    /// The other way round.
+    MissingTls,
+    /// The client has sent a request instead of logging in.
+    MissingSasl,
+    /// The request exceeds `socket.request.max.bytes`.
+    TooLarge {
+        /// Its size in bytes.
+        size: usize,
+        /// The limit.
+        max: usize,
+    },
+}
+
+/// Is told of each [`Mismatch`].
+pub trait MismatchObserver: fmt::Debug + Send + Sync {
+    /// Must not block.
+    fn refused(&self, connection: &ConnectionInfo, mismatch: Mismatch);
 }
 
 /// Runs when the connection and its last request have ended. It must not block.

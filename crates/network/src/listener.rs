@@ -2,8 +2,8 @@
 
 use std::io;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs as _};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use crate::sys::watch;
@@ -294,8 +294,7 @@ impl Accepting {
         };
         let listener = alias.unwrap_or(&self.info).clone();
         let principal = Principal::ANONYMOUS;
-        let (software, on_close) = (OnceLock::new(), OnceLock::new());
-        let mut info = Arc::new(ConnectionInfo { listener, principal, peer, software, on_close });
+        let mut info = Arc::new(ConnectionInfo::new(listener, principal, peer));
         // Removed from the poller of this runtime, because the runtime that serves the connection
         // has its own.
         let stream = stream.into_std()?;
@@ -314,7 +313,8 @@ impl Accepting {
                     // Boxed, so that connections without TLS do not grow.
                     Some(tls) => {
                         let info = Arc::make_mut(&mut info);
-                        Box::pin(handshake(tls, stream, info, &mut stopping)).await
+                        let observer = shared.settings.observer.as_deref();
+                        Box::pin(handshake(tls, stream, info, observer, &mut stopping)).await
                     }
                 };
                 let Some(stream) = stream else { return };
@@ -362,13 +362,14 @@ async fn handshake(
     tls: Arc<TlsAcceptor>,
     socket: std::net::TcpStream,
     info: &mut ConnectionInfo,
+    observer: Option<&dyn super::MismatchObserver>,
     stopping: &mut watch::Receiver<bool>,
 ) -> Option<Stream> {
     let socket = stream::register(socket).ok()?;
     tokio::select! {
         biased;
         () = stopped(stopping) => None,
-        stream = tls.accept(socket, info) => Some(Stream::Tls(Box::new(stream?))),
+        stream = tls.accept(socket, info, observer) => Some(Stream::Tls(Box::new(stream?))),
     }
 }
 

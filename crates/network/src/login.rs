@@ -11,7 +11,7 @@ use tracing::{debug, info, warn};
 
 use super::connection::{Connection, End};
 use super::frame::{FrameError, Front, SIZE_BYTES, UNCOUNTED_BYTES, take_front, take_raw_front};
-use super::{Authenticator, Principal, Reply, stopped};
+use super::{Authenticator, Mismatch, Principal, Reply, stopped};
 use crate::security::sasl::{Failure, Gate, Session, Step};
 use crate::sys::clock::within;
 
@@ -97,6 +97,9 @@ impl Connection {
     ) -> End {
         let again = if is_again { "re-" } else { "" };
         warn!("Failed {again}authentication with {}: {}", self.info, failure.reason);
+        if failure.is_omitted && !is_again {
+            self.report(Mismatch::MissingSasl);
+        }
         authenticator.count(match is_again {
             true => |counts| &mut counts.failed_reauthentications,
             false => |counts| &mut counts.failed,

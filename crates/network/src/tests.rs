@@ -60,7 +60,11 @@ fn serve(
     let budget = Budget::new(BUDGET, 1000);
     let shared = Shared {
         dispatcher,
-        settings: Arc::new(ConnectionSettings { max_frame: MAX_FRAME, max_idle: IDLE }),
+        settings: Arc::new(ConnectionSettings {
+            max_frame: MAX_FRAME,
+            max_idle: IDLE,
+            observer: None,
+        }),
         admissions: Admissions::new(limits),
         budget: budget.clone(),
         runtimes,

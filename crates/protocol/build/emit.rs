@@ -10,6 +10,7 @@ macro_rules! line {
     }};
 }
 
+use crate::errors;
 use crate::schema::{Field, Message, Versions};
 
 /// All messages, and the catalogue that lists them.
@@ -65,13 +66,18 @@ fn emit_apis(out: &mut String, messages: &[Message]) {
             }
             false => "",
         };
-        let (request, response) = (path(&format!("{api}Request")), path(&response.name));
-        line!(out, "impl crate::Response for {response} {{ {setter} }}");
+        let find_error = errors::find_error(response);
+        let request = format!("{api}Request");
+        let subject = messages.iter().find(|it| it.name == request).map(errors::subject);
+        let subject = subject.expect("a response has a request");
+        let (request, response) = (path(&request), path(&response.name));
+        line!(out, "impl crate::Response for {response} {{ {setter} {find_error} }}");
         line!(
             out,
             "impl crate::Request for {request} {{
                 const API: crate::apis::Api = crate::apis::Api::{api};
                 type Response = {response};
+                {subject}
             }}"
         );
         line!(aliases, "pub use super::{request} as {api};");
@@ -402,7 +408,7 @@ fn describe(field: &Field) -> String {
 }
 
 /// A field's name in Rust.
-fn ident(name: &str) -> String {
+pub fn ident(name: &str) -> String {
     let name = snake(name);
     match name.as_str() {
         "type" | "match" | "move" | "ref" | "self" => format!("r#{name}"),

@@ -18,6 +18,7 @@ pub mod json;
 mod reader;
 pub mod request;
 pub mod response;
+mod subjects;
 mod values;
 mod writer;
 
@@ -28,6 +29,7 @@ pub use error_response::ErrorResponse;
 pub use reader::Reader;
 pub use request::Request;
 pub use response::Response;
+pub use subjects::{ItemError, Subject};
 pub use values::{RawTaggedField, Records, Region, RegionFile, Str};
 pub use writer::{Chunk, Writer};
 

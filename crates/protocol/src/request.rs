@@ -4,6 +4,7 @@ use crate::apis::Api;
 use crate::codec::{DecodeError, Field as _, Message};
 use crate::reader::Reader;
 use crate::response::Response;
+use crate::subjects::Subject;
 use crate::values::{RawTaggedField, Str};
 
 /// The request of an API.
@@ -12,6 +13,11 @@ pub trait Request: Message {
     const API: Api;
     /// What a node returns for it, in the same version.
     type Response: Response;
+
+    /// `None` if it names no group or transactional id.
+    fn subject(&self) -> Option<Subject> {
+        None
+    }
 }
 
 /// The header of a request, in the version that the API requires.

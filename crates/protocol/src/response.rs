@@ -2,18 +2,26 @@
 
 use crate::apis::Api;
 use crate::codec::{EncodeError, Message};
+use crate::subjects::ItemError;
 use crate::writer::{Chunk, Writer};
 
 /// The response of an API.
 pub trait Response: Message {
     /// Tells the client how long a quota delays it. APIs and versions without that field ignore it.
     fn set_throttle_time_ms(&mut self, _ms: i32) {}
+
+    /// The first error with a `wanted` code, in the order of the fields.
+    fn find_error(&self, _wanted: fn(i16) -> bool) -> Option<ItemError<'_>> {
+        None
+    }
 }
 
 /// A response without its type, so that the code around its fields is compiled once.
 pub trait AnyResponse {
     /// As [`Response::set_throttle_time_ms`].
     fn throttle(&mut self, ms: i32);
+    /// As [`Response::find_error`].
+    fn error(&self, wanted: fn(i16) -> bool) -> Option<ItemError<'_>>;
     /// As [`Message::encode`].
     fn encode_body(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError>;
 }
@@ -21,6 +29,10 @@ pub trait AnyResponse {
 impl<R: Response> AnyResponse for R {
     fn throttle(&mut self, ms: i32) {
         self.set_throttle_time_ms(ms);
+    }
+
+    fn error(&self, wanted: fn(i16) -> bool) -> Option<ItemError<'_>> {
+        self.find_error(wanted)
     }
 
     fn encode_body(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -75,5 +87,31 @@ mod tests {
         assert_eq!(throttled::<requests::Metadata>(3).throttle_time_ms, 7);
         assert_eq!(throttled::<requests::Metadata>(2).throttle_time_ms, 0);
         assert_eq!(throttled::<requests::Vote>(0), Default::default());
+    }
+
+    #[test]
+    fn an_error_is_found_with_the_names_of_the_structs_around_it() {
+        use crate::messages::produce_response::*;
+        let part = |index, error_code| PartitionProduceResponse {
+            index,
+            error_code,
+            error_message: Some("why".into()),
+            ..Default::default()
+        };
+        let topic = |name: &str, partition_responses| TopicProduceResponse {
+            name: name.into(),
+            partition_responses,
+            ..Default::default()
+        };
+        let responses =
+            vec![topic("a", vec![part(0, 0), part(1, 6)]), topic("b", vec![part(7, 87)])];
+        let response = ProduceResponse { responses, ..Default::default() };
+        let found = |wanted| {
+            let it = response.find_error(wanted)?;
+            Some((it.code, it.topic?.as_str(), *it.partition?, it.message?.as_str()))
+        };
+        assert_eq!(found(|_| true), Some((6, "a", 1, "why")));
+        assert_eq!(found(|code| code != 6), Some((87, "b", 7, "why")));
+        assert_eq!(found(|_| false), None);
     }
 }

@@ -114,7 +114,7 @@ impl Layout {
         let mut text = format!(
             "process.roles=broker,controller\nnode.id={id}\ncontroller.quorum.voters={}\n\
              listeners={listeners}\nadvertised.listeners={listeners}\n\
-             controller.listener.names=CONTROLLER\nlog.dirs={}\n",
+             controller.listener.names=CONTROLLER\nlog.dirs={}\nottla.hints.enable=true\n",
             voters.collect::<Vec<_>>().join(","),
             self.directory.join(format!("node-{id}")).display(),
         );

@@ -31,8 +31,8 @@ pub struct Connect {
     /// $OTTLA_FAULTS_URL, or else localhost:9404. For TLS, begin with "https://".
     #[arg(long, global = true, value_name = "URL")]
     url: Option<String>,
-    /// A super user of a secured broker, with the password in $OTTLA_FAULTS_PASSWORD. Without one,
-    /// $OTTLA_FAULTS_TOKEN is sent if it is set.
+    /// A user of a secured broker, with the password in $OTTLA_FAULTS_PASSWORD; for failures, a super
+    /// user. Without one, $OTTLA_FAULTS_TOKEN is sent if it is set.
     #[arg(long, global = true, value_name = "NAME")]
     user: Option<String>,
     /// Property file with a client's ssl.* settings, for https.
@@ -116,8 +116,18 @@ impl Client {
         path: &str,
         body: Option<Value>,
     ) -> Result<Value, CallError> {
+        self.call_route(method, &format!("/faults/{path}"), body).await
+    }
+
+    /// The same for any path.
+    pub async fn call_route(
+        &self,
+        method: Method,
+        path: &str,
+        body: Option<Value>,
+    ) -> Result<Value, CallError> {
         let address = format!("{}:{}", self.host, self.port);
-        let mut head = Request::builder().method(method).uri(format!("/faults/{path}"));
+        let mut head = Request::builder().method(method).uri(path);
         head = head.header(HOST, &address).header(CONTENT_TYPE, "application/json");
         if let Some(authorization) = &self.authorization {
             head = head.header(AUTHORIZATION, authorization);

@@ -2,10 +2,11 @@
 //!
 //! The broker validates names and values, so its errors list the valid choices.
 
-mod client;
-mod output;
+pub mod client;
+pub mod output;
 
 use std::io::{self, Write};
+use std::pin::Pin;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
@@ -309,7 +310,7 @@ impl Call {
 }
 
 #[derive(Debug, thiserror::Error)]
-enum Failure {
+pub enum Failure {
     #[error(transparent)]
     Call(#[from] CallError),
     #[error(transparent)]
@@ -318,9 +319,17 @@ enum Failure {
 
 /// Runs the command; returns the exit code.
 pub fn run(arguments: &Arguments, out: &mut dyn Write, err: &mut dyn Write) -> u8 {
+    run_async(Box::pin(execute(arguments, out)), err)
+}
+
+/// Runs calls to a broker, and prints their failure; returns the exit code.
+pub fn run_async(
+    calls: Pin<Box<dyn Future<Output = Result<(), Failure>> + '_>>,
+    err: &mut dyn Write,
+) -> u8 {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let done = runtime.map_err(Failure::from).and_then(|runtime| {
-        let done = runtime.block_on(execute(arguments, out));
+        let done = runtime.block_on(calls);
         // Resolving the host name may still block; do not wait for it.
         runtime.shutdown_background();
         done

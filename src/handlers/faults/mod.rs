@@ -158,6 +158,7 @@ fn decide(entry: &mut Entry, call: &Call, mut request: Box<dyn Parsed>) -> Plan 
             Plan::Fail(Failure::Whole(call.unknown_api_versions()))
         }
         Some(error) => {
+            context.explain(error, &format_args!("rule {id} of the failures on demand has fired"));
             let is_served = matches!(rule.effect, Effect::ErrorAfter(_));
             let fails = |part: Part<'_>| rule.matches(named(&image, part));
             let failure = request.fail(call, error, is_served, &fails);

@@ -14,7 +14,7 @@ use crate::protocol::apis::Api;
 use crate::protocol::messages::requests;
 use crate::protocol::request::RequestError;
 use crate::protocol::{
-    Chunk, ErrorCode, ErrorResponse, Message, Reader, Request, Writer, response,
+    Chunk, ErrorCode, ErrorResponse, Message, Reader, Response as _, Writer, response,
 };
 
 /// Is called for each part of a request, and returns whether it stays.
@@ -202,78 +202,40 @@ fn merge<Q: Target>(
         .map_err(io::Error::other)
 }
 
-/// The first code that is not 0 at a path through lists.
-macro_rules! first_error {
-    ($value:ident, $code:ident) => {
-        ($value.$code != 0).then_some($value.$code)
-    };
-    ($value:ident, $list:ident $(. $rest:ident)+) => {
-        $value.$list.iter().find_map(|element| first_error!(element, $($rest).+))
-    };
+fn first_error<Q: Target>(body: &mut Reader, version: i16) -> Option<i16> {
+    Some(Q::Response::decode(body, version).ok()?.find_error(|_| true)?.code)
 }
 
-/// Each row has APIs, and the paths to the error codes in their responses.
 macro_rules! codecs {
-    ($($($api:ident)+ => $paths:tt)+) => {
+    ($($api:ident)+) => {
         /// `None` for an API that rules do not apply to.
         pub fn codec(api: Api) -> Option<Codec> {
             match api {
-                $($(Api::$api => Some(codec!($api, $paths)),)+)+
+                $(Api::$api => Some(Codec {
+                    parse: parse::<requests::$api>,
+                    first_error: first_error::<requests::$api>,
+                    merge: merge::<requests::$api>,
+                }),)+
                 _ => None,
             }
         }
     };
 }
 
-macro_rules! codec {
-    ($api:ident, [$($($field:ident).+),+]) => {
-        Codec {
-            parse: parse::<requests::$api>,
-            first_error: |body, version| {
-                let response = <requests::$api as Request>::Response::decode(body, version).ok()?;
-                [$(first_error!(response, $($field).+)),+].into_iter().flatten().next()
-            },
-            merge: merge::<requests::$api>,
-        }
-    };
-}
-
 codecs! {
-    Produce => [responses.partition_responses.error_code]
-    Fetch ShareAcknowledge AlterPartitionReassignments AlterShareGroupOffsets =>
-        [error_code, responses.partitions.error_code]
-    ShareFetch =>
-        [error_code, responses.partitions.error_code, responses.partitions.acknowledge_error_code]
-    ListOffsets OffsetCommit TxnOffsetCommit OffsetForLeaderEpoch DeleteRecords DescribeProducers =>
-        [topics.partitions.error_code]
-    Metadata => [error_code, topics.error_code, topics.partitions.error_code]
-    DescribeTopicPartitions => [topics.error_code, topics.partitions.error_code]
-    OffsetDelete DescribeQuorum => [error_code, topics.partitions.error_code]
-    OffsetFetch => [
-        error_code, topics.partitions.error_code,
-        groups.error_code, groups.topics.partitions.error_code
-    ]
-    DescribeShareGroupOffsets => [groups.error_code, groups.topics.partitions.error_code]
-    DeleteShareGroupOffsets => [error_code, responses.error_code]
-    FindCoordinator => [error_code, coordinators.error_code]
-    LeaveGroup => [error_code, members.error_code]
-    AddPartitionsToTxn => [results_by_topic_v3_and_below.results_by_partition.partition_error_code]
-    DescribeTransactions => [transaction_states.error_code]
-    DescribeGroups ConsumerGroupDescribe ShareGroupDescribe StreamsGroupDescribe =>
-        [groups.error_code]
-    CreateTopics => [topics.error_code]
-    DeleteTopics AlterConfigs IncrementalAlterConfigs => [responses.error_code]
-    CreatePartitions DeleteGroups DescribeConfigs CreateAcls AlterUserScramCredentials =>
-        [results.error_code]
-    DescribeLogDirs DescribeUserScramCredentials UpdateFeatures => [error_code, results.error_code]
-    DeleteAcls => [filter_results.error_code]
-    AlterClientQuotas => [entries.error_code]
-    AlterReplicaLogDirs => [results.partitions.error_code]
-    ElectLeaders => [error_code, replica_election_results.partition_result.error_code]
-    ApiVersions JoinGroup SyncGroup Heartbeat ListGroups ConsumerGroupHeartbeat ShareGroupHeartbeat
-    StreamsGroupHeartbeat StreamsGroupTopologyDescriptionUpdate InitProducerId AddOffsetsToTxn EndTxn
-    ListTransactions ListConfigResources DescribeCluster AddRaftVoter RemoveRaftVoter
-    UnregisterBroker UnregisterController ListPartitionReassignments DescribeAcls
-    DescribeClientQuotas CreateDelegationToken RenewDelegationToken ExpireDelegationToken
-    DescribeDelegationToken GetTelemetrySubscriptions PushTelemetry => [error_code]
+    Produce Fetch ShareAcknowledge AlterPartitionReassignments AlterShareGroupOffsets ShareFetch
+    ListOffsets OffsetCommit TxnOffsetCommit OffsetForLeaderEpoch DeleteRecords DescribeProducers
+    Metadata DescribeTopicPartitions OffsetDelete DescribeQuorum OffsetFetch
+    DescribeShareGroupOffsets DeleteShareGroupOffsets FindCoordinator LeaveGroup AddPartitionsToTxn
+    DescribeTransactions DescribeGroups ConsumerGroupDescribe ShareGroupDescribe
+    StreamsGroupDescribe CreateTopics DeleteTopics AlterConfigs IncrementalAlterConfigs
+    CreatePartitions DeleteGroups DescribeConfigs CreateAcls AlterUserScramCredentials
+    DescribeLogDirs DescribeUserScramCredentials UpdateFeatures DeleteAcls AlterClientQuotas
+    AlterReplicaLogDirs ElectLeaders ApiVersions JoinGroup SyncGroup Heartbeat ListGroups
+    ConsumerGroupHeartbeat ShareGroupHeartbeat StreamsGroupHeartbeat
+    StreamsGroupTopologyDescriptionUpdate InitProducerId AddOffsetsToTxn EndTxn ListTransactions
+    ListConfigResources DescribeCluster AddRaftVoter RemoveRaftVoter UnregisterBroker
+    UnregisterController ListPartitionReassignments DescribeAcls DescribeClientQuotas
+    CreateDelegationToken RenewDelegationToken ExpireDelegationToken DescribeDelegationToken
+    GetTelemetrySubscriptions PushTelemetry
 }

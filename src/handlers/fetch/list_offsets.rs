@@ -5,6 +5,7 @@ use std::time::Duration;
 use super::legacy::segment_offsets::offsets_before;
 use crate::broker::authorizer::Operation;
 use crate::broker::error_code::partition_error;
+use crate::broker::hints::Event;
 use crate::config::keys;
 use crate::handlers::RequestContext;
 use crate::handlers::access::AuthorizedTopic;
@@ -115,6 +116,14 @@ async fn look_up(
     };
     let found = found.map_err(|error| lookup_error(&error, context.api_version))?;
     if let Some(found) = found {
+        if spec == OffsetSpec::Latest && found.offset.0 > 0 {
+            let offset = found.offset;
+            context.hint(|client| Event::ToldEnd {
+                client,
+                partition: partition.name().clone(),
+                offset,
+            });
+        }
         answer.timestamp = found.timestamp.0;
         answer.offset = found.offset.0;
         if context.api_version >= TELLS_EPOCH {

@@ -146,16 +146,10 @@ fn read_partition(
             Ok(Some(readable)) => {
                 let offsets = readable.offsets;
                 so_far.urgent |= readable.is_remote;
-                // While the request waited, this broker may have learned that it leads.
-                let is_new = first || entry.state.seen.is_none();
-                if let (true, None, Some(follower)) =
-                    (is_new, readable.diverging, params.reader.follower)
+                let novelty = (first, entry.state.seen.is_none());
+                if let Err(error) = note(context, params, &partition, &position, &readable, novelty)
                 {
-                    match partition.follower_fetched(follower, &position, &offsets) {
-                        Ok(true) => context.broker.isr_requests.add([Arc::clone(&partition)]),
-                        Ok(false) => {}
-                        Err(error) => return Ok(failed(&entry.key, partition_error(&error))),
-                    }
+                    return Ok(failed(&entry.key, partition_error(&error)));
                 }
                 entry.state.partition = Some(partition);
                 entry.state.seen = Some(offsets);
@@ -178,6 +172,7 @@ fn read_partition(
                 return Ok(without_remote(&entry.key, offsets, (error, failure), params, so_far));
             }
             Err(error) => {
+                explain(context, &error, &partition, &position);
                 (entry.state.partition, entry.state.seen) = (Some(partition), None);
                 return Ok(failed(&entry.key, read_error(&error)));
             }
@@ -186,10 +181,51 @@ fn read_partition(
     Err(unknown(&entry.key))
 }
 
+/// Notes how far a follower or a consumer has come. `is_unseen` if its session has not read the
+/// partition yet.
+#[inline]
+fn note(
+    context: &RequestContext<'_>,
+    params: &Params,
+    partition: &Arc<Partition>,
+    position: &Position,
+    readable: &Readable,
+    (first, is_unseen): (bool, bool),
+) -> Result<(), PartitionError> {
+    let (offsets, isolation) = (&readable.offsets, params.reader.isolation);
+    // While the request waited, this broker may have learned that it leads.
+    if let (true, None, Some(follower)) =
+        (first || is_unseen, readable.diverging, params.reader.follower)
+        && partition.follower_fetched(follower, position, offsets)?
+    {
+        context.broker.isr_requests.add([Arc::clone(partition)]);
+    }
+    if context.broker.hints.is_some() && isolation != Isolation::LogEnd {
+        context.note_read(partition.name(), (position.fetch_offset, isolation), offsets, is_unseen);
+    }
+    Ok(())
+}
+
 /// For a partition in a response that has `bytes` already.
 fn limits(params: &Params, wanted: &FetchPosition, bytes: usize) -> Limits {
     let own = usize::try_from(wanted.max_bytes).unwrap_or(0);
     Limits { max_bytes: params.max_bytes.saturating_sub(bytes).min(own), at_least_one: bytes == 0 }
+}
+
+#[cold]
+fn explain(
+    context: &RequestContext<'_>,
+    error: &PartitionError,
+    partition: &Partition,
+    at: &Position,
+) {
+    let PartitionError::OffsetOutOfRange = error else {
+        return context.explain(read_error(error), error);
+    };
+    let LogOffsetSnapshot { log_start, log_end, .. } = partition.offsets();
+    let reason =
+        format_args!("offset {} is not between {log_start} and {log_end}", at.fetch_offset);
+    context.explain(ErrorCode::OffsetOutOfRange, &reason);
 }
 
 fn read_error(error: &PartitionError) -> ErrorCode {

@@ -12,6 +12,7 @@ use crate::coordinator::share::SHARE_STATE_TOPIC;
 use crate::coordinator::transaction::TRANSACTION_TOPIC;
 use crate::coordinator::{GROUP_TOPIC, shard_of};
 use crate::handlers::access::denial;
+use crate::handlers::hints::Creations;
 use crate::handlers::topics::auto_creation;
 use crate::handlers::{RequestContext, failover};
 use crate::protocol::messages::find_coordinator_request::FindCoordinatorRequest;
@@ -31,6 +32,9 @@ const SHARE: i8 = 2;
 const SHARE_FROM: i16 = 6;
 /// Maximum time that a response waits for a new shard to load.
 const LOADING_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// The same for the logs of a new internal topic.
+const CREATION_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Answers a FindCoordinator.
 pub async fn handle(
@@ -151,6 +155,9 @@ async fn locate(
         }
     })
     .await;
+    if broker.id == context.broker.node_id {
+        context.note_directed(&image);
+    }
     Ok((broker.id.0, Str::from(&endpoint.host), i32::from(endpoint.port)))
 }
 
@@ -165,18 +172,35 @@ pub async fn image_with(
     }
     let brokers = context.image().unfenced_brokers().count();
     let new = auto_creation::topic(topic, &context.broker.config.current(), brokers);
-    match context.broker.controller.create_topic(new).await {
-        Err(error) if error.code != ErrorCode::TopicAlreadyExists => {
-            warn!("Cannot create topic {topic}: {error}");
-            Err(ErrorCode::CoordinatorNotAvailable)
-        }
-        _ => Ok(context.image()),
+    let replicas = new.replication_factor;
+    if let Err(error) = context.broker.controller.create_topic(new).await
+        && error.code != ErrorCode::TopicAlreadyExists
+    {
+        warn!("Cannot create topic {topic}: {error}");
+        context.explain(ErrorCode::CoordinatorNotAvailable, &format_args!("{topic}: {error}"));
+        Creations::of(context).refused(topic, &error, replicas, auto_creation::replicas_key(topic));
+        return Err(ErrorCode::CoordinatorNotAvailable);
     }
+    // Or else the first group would get an error, after which clients pause for a long time.
+    let mut images = context.broker.image.subscribe();
+    clock::within(CREATION_TIMEOUT, images.wait_for(|image| image.topic(topic).is_some())).await;
+    Ok(context.image())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_first_request_of_each_type_finds_a_coordinator() {
+        let node = crate::testing::node::Node::start(&[]);
+        for key_type in [GROUP, TRANSACTION] {
+            let request =
+                FindCoordinatorRequest { key: "a".into(), key_type, ..Default::default() };
+            let response: FindCoordinatorResponse = node.client().call(3, &request);
+            assert_eq!((response.error_code, response.node_id), (0, 1));
+        }
+    }
 
     #[test]
     fn each_type_of_key_has_its_topic() {

@@ -9,6 +9,7 @@ use uuid::Uuid;
 use super::answers::topic_name;
 use super::leadership::{Confirmations, Leadership};
 use crate::broker::authorizer::{Operation, ResourceType};
+use crate::broker::hints::Event;
 use crate::cluster::ClusterImage;
 use crate::coordinator::GROUP_TOPIC;
 use crate::coordinator::group::command::{
@@ -24,6 +25,7 @@ use crate::protocol::messages::offset_fetch_response::{
     OffsetFetchResponsePartitions, OffsetFetchResponseTopic, OffsetFetchResponseTopics,
 };
 use crate::protocol::{ErrorCode, Str};
+use crate::types::TopicPartition;
 
 /// First version with a list of groups (KIP-709).
 const BATCHED_FROM: i16 = 8;
@@ -35,6 +37,9 @@ const GROUP_ERROR_FROM: i16 = 2;
 /// librdkafka's value for "ask the coordinator". If its assignment has changed during the request,
 /// it adopts the offset of an unstable partition, and -1 would trigger `auto.offset.reset`.
 const OFFSET_STORED: i64 = -1000;
+
+/// Maximum number of partitions of a response that become events of hints.
+const MAX_REPORTED: usize = 100;
 
 /// Approximate size of a partition in the response, without its metadata.
 const ABOUT_EACH: usize = 100;
@@ -142,6 +147,9 @@ async fn fetch(
             if !require_stable {
                 fetched.iter_mut().for_each(|offset| offset.pending = false);
             }
+            if topics.is_some() && context.hints().is_some() {
+                report(context, &group.group_id, &fetched);
+            }
             response.topics = match topics {
                 Some(_) => in_request_order(&known, fetched),
                 None => by_topic(&image, context.api_version, fetched),
@@ -164,6 +172,17 @@ async fn fetch(
         }
     }
     response
+}
+
+/// Tells the hints of the first partitions. A few are enough to explain a consumer.
+fn report(context: &RequestContext<'_>, group: &str, fetched: &[FetchedOffset]) {
+    let group: Arc<str> = group.into();
+    for it in fetched.iter().filter(|it| !it.pending).take(MAX_REPORTED) {
+        let (group, partition) =
+            (Arc::clone(&group), TopicPartition::new(it.topic.clone(), it.partition));
+        let offset = (it.offset.0 >= 0).then_some(it.offset);
+        context.hint(|client| Event::ToldCommit { client, group, partition, offset });
+    }
 }
 
 /// The name of a topic that the client may describe.

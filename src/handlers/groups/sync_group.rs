@@ -40,7 +40,12 @@ pub async fn handle(context: &RequestContext<'_>, request: SyncGroupRequest) -> 
     // The leader's assignment may take long; free the request meanwhile.
     drop(request);
     match context.submit_to_group(&group, sync).await {
-        Ok(synced) => answer(synced),
+        Ok(synced) => {
+            if let Some(hints) = context.hints().filter(|_| synced.error.is_ok()) {
+                hints.watch_group(&group);
+            }
+            answer(synced)
+        }
         Err(error) => SyncGroupResponse::from(error),
     }
 }

@@ -140,6 +140,11 @@ impl PartOutcome {
         Self { message: error.message.as_deref().map(Str::from), ..Self::failed(part, error.code) }
     }
 
+    /// What is wrong with the first invalid record.
+    pub fn first_problem(&self) -> Option<&str> {
+        self.record_errors.first()?.batch_index_error_message.as_deref()
+    }
+
     /// Adds the invalid records and Kafka's error messages.
     pub fn explain(&mut self, refused: &RefusedRecords, partition: &TopicPartition, codec: Codec) {
         let texts = refused.first.iter().map(|problem| problem_text(problem, partition, codec));

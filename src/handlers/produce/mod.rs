@@ -69,6 +69,9 @@ pub async fn handle(
         Ok(verified) => append_all(context, &request, &verified),
         Err(error) => refuse_all(&request, &error),
     };
+    if request.transactional_id.is_some() {
+        transactions::name_producer(context, &request, &topics);
+    }
     if acks == Some(Acks::None) {
         return close_on_error(context, &topics);
     }
@@ -100,8 +103,9 @@ fn close_on_error(
         .find(|(_, part)| part.error != ErrorCode::None);
     let Some((topic, part)) = failed else { return Outcome::Silence };
     let (topic, index) = (topic.shown(), part.partition);
+    let reason = context.reason_for(part.error).map(|it| format!(": {it}")).unwrap_or_default();
     Outcome::Close(format!(
-        "produce request with acks=0 from {} failed on {topic}-{index}: {}",
+        "produce request with acks=0 from {} failed on {topic}-{index}: {}{reason}",
         context.client_id, part.error
     ))
 }
@@ -183,17 +187,22 @@ fn append(
         Err(_) if records.is_empty() && context.api_version < FORMAT_2_FROM => {
             return Ok(PartOutcome::failed(part, ErrorCode::None));
         }
-        Err(error) => return Err(validate_error(&error)),
+        Err(error) => {
+            context.explain(validate_error(&error), &error);
+            return Err(validate_error(&error));
+        }
     };
     let acks = Acks::from_code(request.acks).ok_or(ErrorCode::InvalidRequiredAcks)?;
     if is_internal(topic.name()) && context.client_id != ADMIN_CLIENT {
+        context.explain(ErrorCode::InvalidTopicException, &"only brokers write to this topic");
         return Err(ErrorCode::InvalidTopicException);
     }
     let partition = hosted.map_err(|missing| missing_error(missing, true))?;
-    Ok(append_batch(&partition, part, &batch, producer, acks))
+    Ok(append_batch(context, &partition, part, &batch, producer, acks))
 }
 
 fn append_batch(
+    context: &RequestContext<'_>,
     partition: &Arc<Partition>,
     part: &PartitionProduceData,
     batch: &ProducedBatch,
@@ -202,11 +211,13 @@ fn append_batch(
 ) -> PartOutcome {
     match partition.append(batch, producer, acks) {
         Ok(appended) => PartOutcome::appended(part, partition, appended, acks),
-        Err(error) => refused(part, partition, &error, batch),
+        Err(error) => refused(context, part, partition, &error, batch),
     }
 }
 
+#[cold]
 fn refused(
+    context: &RequestContext<'_>,
     part: &PartitionProduceData,
     partition: &Partition,
     error: &PartitionError,
@@ -221,6 +232,11 @@ fn refused(
         let codec = batch.header().codec().unwrap_or_default();
         outcome.explain(refused, partition.name(), codec);
     }
+    match outcome.first_problem() {
+        Some(problem) => context.explain(code, &problem),
+        None => context.explain(code, error),
+    }
+    context.note_append_error(partition.name(), error);
     outcome
 }
 

@@ -97,7 +97,7 @@ fn append(context: &RequestContext<'_>, request: Request) -> Option<Attempt> {
     let outcome = first_batches::in_order(context, (&topic, &part), hosted, || {
         let producer = ProducerContext::of(AppendOrigin::Client);
         match &partition {
-            Ok(partition) => append_batch(partition, &part, &batch, &producer, acks),
+            Ok(partition) => append_batch(context, partition, &part, &batch, &producer, acks),
             Err(error) => PartOutcome::failed(&part, *error),
         }
     });

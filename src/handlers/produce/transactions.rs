@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use super::answer::TopicOutcomes;
 use super::topic_name;
 use crate::broker::authorizer::Operation;
 use crate::config::keys;
@@ -11,7 +12,7 @@ use crate::handlers::RequestContext;
 use crate::handlers::transactions::verification::{Client, Target, verify};
 use crate::log::{ProducerContext, VerificationGuard};
 use crate::protocol::messages::produce_request::{PartitionProduceData, ProduceRequest};
-use crate::protocol::{ApiError, ErrorCode, Records, Str};
+use crate::protocol::{ApiError, ErrorCode, Records, Str, Subject};
 use crate::records::append_plan::AppendOrigin;
 use crate::records::batch::BatchHeader;
 use crate::sys::hash::HashMap;
@@ -89,6 +90,26 @@ pub async fn verify_all(
     let answers = answers.map(|answer| answer.map_err(|error| client_error(client, error)));
     verified.guards.extend(indexes.into_iter().zip(answers));
     Ok(verified)
+}
+
+/// Names the producer of a request that has failed, for the log and the hints.
+pub fn name_producer(
+    context: &RequestContext<'_>,
+    request: &ProduceRequest,
+    outcomes: &[TopicOutcomes],
+) {
+    if outcomes.iter().flat_map(|topic| &topic.partitions).all(|part| part.error.is_ok()) {
+        return;
+    }
+    let mut parts = request.topic_data.iter().flat_map(|topic| &topic.partition_data);
+    context.notes.set_subject(Subject {
+        group: None,
+        // A copy, so that the frame can be freed.
+        transactional_id: request.transactional_id.as_ref().map(|id| id.as_str().into()),
+        producer: parts
+            .find_map(transactional_header)
+            .map(|it| (it.producer_id.0, it.producer_epoch.0)),
+    });
 }
 
 fn transactional_header(part: &PartitionProduceData) -> Option<BatchHeader> {

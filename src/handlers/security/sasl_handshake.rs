@@ -1,5 +1,6 @@
 //! SaslHandshake outside of a login. Those of a login are answered by their connection.
 
+use crate::broker::hints::Event;
 use crate::handlers::RequestContext;
 use crate::protocol::ErrorCode;
 use crate::protocol::messages::sasl_handshake_request::SaslHandshakeRequest;
@@ -7,8 +8,12 @@ use crate::protocol::messages::sasl_handshake_response::SaslHandshakeResponse;
 
 /// Returns Kafka's error.
 pub async fn handle(
-    _context: &RequestContext<'_>,
+    context: &RequestContext<'_>,
     _request: SaslHandshakeRequest,
 ) -> SaslHandshakeResponse {
+    context.explain(ErrorCode::IllegalSaslState, &"the listener does not use SASL");
+    if let Some(hints) = context.hints() {
+        hints.mismatch(context.connection, Event::UnexpectedSasl);
+    }
     ErrorCode::IllegalSaslState.into()
 }

@@ -9,6 +9,7 @@ use crate::broker::share::persister;
 use crate::broker::tiering::metadata_topic;
 use crate::config::{Config, Key, keys};
 use crate::controller::{CreateTopic, CreateTopics, Results};
+use crate::handlers::hints::Creations;
 use crate::handlers::quotas::mutations;
 use crate::handlers::{RequestContext, forwarding};
 use crate::network::ConnectionInfo;
@@ -21,6 +22,9 @@ use crate::types::Sort as _;
 
 /// The version of CreateTopics that is forwarded; every controller has it.
 const VERSION: i16 = 7;
+
+/// Maximum number of topics of a request that get hints. Each is compared with all others.
+const MAX_EXPLAINED: usize = 10;
 
 /// Asks the controller to create the topics, and does not wait: the client gets an error and tries
 /// again. The names must be valid, and the client must have the right to create them.
@@ -37,12 +41,21 @@ pub fn start(context: &RequestContext<'_>, mut names: Vec<String>) {
         METADATA_TOPIC => metadata_topic::definition(&config, image.brokers.len()),
         _ => topic(name, &config, brokers),
     });
-    let creation = create(context, topics.collect());
+    let topics: Vec<_> = topics.collect();
+    let replicas: Vec<_> =
+        topics.iter().take(MAX_EXPLAINED).map(|it| it.replication_factor).collect();
+    let (creation, hints) = (create(context, topics), Creations::of(context));
     info!("Sent auto-creation request for {names:?} to the active controller.");
     // In a task of its own, because this request is dropped when its client disconnects.
     tokio::spawn(async move {
         match creation.await {
             Ok(results) => {
+                for ((name, result), replicas) in names.iter().zip(&results).zip(replicas) {
+                    match result {
+                        Ok(()) => hints.created(name),
+                        Err(error) => hints.refused(name, error, replicas, replicas_key(name)),
+                    }
+                }
                 for (name, result) in names.iter().zip(results) {
                     if let Err(error) = result {
                         warn!("Auto topic creation failed for {name} with error '{error}'.");
@@ -151,6 +164,17 @@ pub fn topic(name: &str, config: &Config, brokers: usize) -> CreateTopic {
             ..CreateTopic::default()
         },
     }
+}
+
+/// The setting that has the replication factor of [`topic`].
+pub fn replicas_key(name: &str) -> Option<&'static str> {
+    Some(match name {
+        "__consumer_offsets" => keys::OFFSETS_TOPIC_REPLICATION_FACTOR.name,
+        "__transaction_state" => keys::TRANSACTION_STATE_LOG_REPLICATION_FACTOR.name,
+        "__share_group_state" => keys::SHARE_COORDINATOR_STATE_TOPIC_REPLICATION_FACTOR.name,
+        METADATA_TOPIC => return None,
+        _ => keys::DEFAULT_REPLICATION_FACTOR.name,
+    })
 }
 
 /// The value in this broker's configuration; if unset, the controller uses its own.

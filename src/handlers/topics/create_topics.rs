@@ -7,6 +7,7 @@ use crate::handlers::RequestContext;
 use crate::handlers::configs::view::topic_entries;
 use crate::handlers::controller_call::{for_each, within};
 use crate::handlers::duplicates::Named;
+use crate::handlers::hints::Creations;
 use crate::handlers::quotas::mutations;
 use crate::protocol::messages::create_topics_request::{CreatableTopic, CreateTopicsRequest};
 use crate::protocol::messages::create_topics_response::{
@@ -23,8 +24,14 @@ pub async fn handle(
     let (mut topics, mut refused) = sort_out(request.topics);
     refused.append(&mut authorize(context, &mut topics));
     let names: Vec<String> = topics.iter().map(|topic| topic.name.clone()).collect();
+    let replicas: Vec<_> = topics.iter().map(|topic| topic.replication_factor).collect();
     let creating = mutations::create_topics(context, topics, request.validate_only);
     let results = for_each(within(context, request.timeout_ms, creating).await, names.len());
+    if let Some(at) = results.iter().position(Result::is_err)
+        && let Err(error) = &results[at]
+    {
+        Creations::of(context).refused(&names[at], error, replicas[at], None);
+    }
     let config = context.broker.config.current();
     let answers = names.iter().zip(&results).map(|(name, result)| answer(name, result, &config));
     let mut answers: Vec<_> = answers.collect();

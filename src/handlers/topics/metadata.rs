@@ -40,6 +40,7 @@ pub async fn handle(
     if wants_topics && image.unfenced_brokers().next().is_none() {
         return Outcome::Disconnect;
     }
+    context.note_metadata(&request, &image);
     let view = View { image: &image, listener: &context.connection.listener.name };
     let (version, listener) = (context.api_version, &context.connection.listener);
     let controller = view.any_broker(&context.broker.random);
@@ -132,11 +133,16 @@ fn create(
     request: &MetadataRequest,
     unknown: &mut Vec<Str>,
 ) -> Vec<MetadataResponseTopic> {
-    let creates = request.allow_auto_topic_creation
-        && context.broker.config.current().get(keys::AUTO_CREATE_TOPICS_ENABLE);
-    if !creates {
+    let missing = ErrorCode::UnknownTopicOrPartition;
+    if !request.allow_auto_topic_creation {
+        context.explain(missing, &"it does not exist, and the client does not ask to create it");
         return Vec::new();
     }
+    if !context.broker.config.current().get(keys::AUTO_CREATE_TOPICS_ENABLE) {
+        context.explain(missing, &"it does not exist, and auto.create.topics.enable is false");
+        return Vec::new();
+    }
+    context.expect_error(missing);
     let creates_all = context.is_allowed_cluster_wide(Operation::Create);
     let denied = unknown.extract_if(.., |name| {
         !creates_all && !context.is_allowed(Operation::Create, ResourceType::Topic, name)

@@ -6,6 +6,8 @@
 
 use std::sync::Arc;
 
+use crate::broker::faults::recent::cut;
+use crate::broker::hints::Event;
 use crate::coordinator::transaction::command::InitProducerId;
 use crate::coordinator::transaction::state::ProducerIdAndEpoch;
 use crate::handlers::RequestContext;
@@ -48,7 +50,17 @@ async fn init(
         keep_prepared: request.keep_prepared_txn,
         expected,
     };
-    context.submit_for_producer(transactional_id, command).await
+    let producer = context.submit_for_producer(transactional_id, command).await?;
+    if expected.is_none() {
+        let ProducerIdAndEpoch { id, epoch } = producer;
+        context.hint(|client| Event::ProducerBegan {
+            client,
+            transactional_id: cut(transactional_id).into(),
+            id,
+            epoch,
+        });
+    }
+    Ok(producer)
 }
 
 /// The current id and epoch of the client, if it has them. One without the other is an error.

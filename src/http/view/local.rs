@@ -45,13 +45,8 @@ impl LocalConnections {
     ) -> ClientSettings {
         let (own, parts) = ((address.ip().to_string(), address.port()), Arc::clone(&broker.parts));
         let name = parts.config.current().node().inter_broker_listener.clone();
-        let session = ConnectionInfo {
-            listener: Arc::new(ListenerInfo { name, kind: ListenerKind::Broker }),
-            principal: user.principal().clone(),
-            peer: user.address,
-            software: Default::default(),
-            on_close: Default::default(),
-        };
+        let listener = Arc::new(ListenerInfo { name, kind: ListenerKind::Broker });
+        let session = ConnectionInfo::new(listener, user.principal().clone(), user.address);
         let connect = Arc::new(move || self.open(&parts, &session, &runtime));
         ClientSettings {
             bootstrap_servers: vec![own.clone()],

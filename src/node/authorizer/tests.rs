@@ -56,13 +56,8 @@ fn loading(node: &Node, settings: &[(&str, &str)]) -> Arc<StandardAuthorizer> {
 
 fn send(authorizer: &Arc<StandardAuthorizer>, user: &str, api: Api) -> PendingReply {
     let listener = ListenerInfo { name: "CONTROLLER".to_owned(), kind: ListenerKind::Controller };
-    let connection = ConnectionInfo {
-        listener: Arc::new(listener),
-        principal: Principal::user(user),
-        peer: ([127, 0, 0, 1], 1).into(),
-        software: <_>::default(),
-        on_close: <_>::default(),
-    };
+    let connection =
+        ConnectionInfo::new(Arc::new(listener), Principal::user(user), ([127, 0, 0, 1], 1).into());
     let dispatcher = authorizer.protect(Arc::new(|_, _| Box::pin(async { Reply::Silence })));
     dispatcher(Arc::new(connection), Bytes::copy_from_slice(&api.key().to_be_bytes()))
 }

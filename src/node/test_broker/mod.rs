@@ -1,6 +1,7 @@
 //! Temporary brokers and clusters inside the process of a Rust test.
 
 mod cluster;
+mod report;
 #[cfg(test)]
 mod tests;
 mod thread;
@@ -22,7 +23,8 @@ const NO_REGISTRY: &str = "call schema_registry() on the builder";
 /// A broker on a free port of 127.0.0.1, with temporary data and failures on demand.
 ///
 /// It has its own threads, so it works with and without an async runtime, and it reads no environment
-/// variables. Dropping it stops it and removes its data.
+/// variables. Dropping it stops it and removes its data. It then prints its hints, refused requests and
+/// warnings, which `cargo test` shows if the test has failed.
 ///
 /// ```
 /// let kafka = ottla::TestBroker::start()?;
@@ -34,7 +36,7 @@ const NO_REGISTRY: &str = "call schema_registry() on the builder";
 pub struct TestBroker {
     running: Running,
     // In this order, so that the broker stops before its data is removed.
-    _thread: NodeThread,
+    thread: NodeThread,
     _directory: TempDir,
 }
 
@@ -66,6 +68,11 @@ impl TestBroker {
     /// Its rules, recent requests and actions.
     pub fn faults(&self) -> Faults {
         self.running.faults.clone()
+    }
+
+    /// The mistakes of clients that it has noticed, oldest first.
+    pub fn hints(&self) -> Vec<String> {
+        self.thread.report.hints()
     }
 }
 
@@ -114,7 +121,7 @@ impl TestBrokerBuilder {
         let (sender, starts) = mpsc::channel();
         let thread = NodeThread::spawn(config, 1, sender)?;
         let (_, running) = starts.recv().map_err(io::Error::other)?;
-        Ok(TestBroker { running: running?, _thread: thread, _directory: directory })
+        Ok(TestBroker { running: running?, thread, _directory: directory })
     }
 
     /// Starts so many nodes, with ids from 1, and waits until all serve clients. Topics have up to

@@ -1,7 +1,7 @@
 //! Runs a node on a thread of its own, so that a test can start and drop it in any context.
 
 use std::io::{self, Write as _};
-use std::sync::mpsc;
+use std::sync::{Arc, mpsc};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
@@ -9,11 +9,12 @@ use tokio::runtime::Builder;
 use tokio::sync::oneshot;
 
 use super::TestBrokerError;
+use super::report::Report;
 use crate::config::Config;
 use crate::faults::Faults;
 use crate::node::Broker;
 use crate::sys::clock::within;
-use crate::sys::thread::{Priority, spawn};
+use crate::sys::thread::{Priority, set_subscriber, spawn};
 
 /// Maximum time that a node which serves clients waits to learn of the others.
 const PEER_TIMEOUT: Duration = Duration::from_secs(30);
@@ -29,11 +30,12 @@ pub struct Running {
 /// The id of a node, and the result of its start.
 pub type StartResult = (i32, Result<Running, TestBrokerError>);
 
-/// Dropping it stops the node and waits for that.
+/// Dropping it stops the node, waits for that, and prints its report.
 #[derive(Debug)]
 pub struct NodeThread {
     stop: Option<oneshot::Sender<()>>,
     thread: Option<JoinHandle<()>>,
+    pub report: Arc<Report>,
 }
 
 impl NodeThread {
@@ -44,15 +46,18 @@ impl NodeThread {
         started: mpsc::Sender<StartResult>,
     ) -> io::Result<Self> {
         let (stop, stopped) = oneshot::channel();
+        let report = Arc::<Report>::default();
+        let (seen, subscriber) = (Arc::clone(&report), report.subscriber());
         let thread = spawn("test-broker", Priority::Normal, move || {
+            set_subscriber(subscriber);
             let id = config.node().id;
             let report = |result| drop(started.send((id, result)));
             match Builder::new_current_thread().enable_all().build() {
-                Ok(runtime) => runtime.block_on(run(config, brokers, &report, stopped)),
+                Ok(runtime) => runtime.block_on(run(config, brokers, &report, &seen, stopped)),
                 Err(error) => report(Err(error.into())),
             }
         })?;
-        Ok(Self { stop: Some(stop), thread: Some(thread) })
+        Ok(Self { stop: Some(stop), thread: Some(thread), report })
     }
 
     /// Does not wait for the end.
@@ -65,6 +70,7 @@ impl Drop for NodeThread {
     fn drop(&mut self) {
         self.begin_stop();
         let _ = self.thread.take().map(JoinHandle::join);
+        self.report.print();
     }
 }
 
@@ -72,12 +78,14 @@ async fn run(
     config: Config,
     brokers: usize,
     report: &dyn Fn(Result<Running, TestBrokerError>),
+    seen: &Report,
     mut stopped: oneshot::Receiver<()>,
 ) {
     let broker = match Box::pin(Broker::start(config)).await {
         Ok(broker) => broker,
         Err(error) => return report(Err(error.into())),
     };
+    seen.begin(broker.core.parts.hints.as_ref());
     let serving = async {
         let mut images = broker.core.parts.image.subscribe();
         within(PEER_TIMEOUT, images.wait_for(|it| it.unfenced_brokers().count() >= brokers)).await;

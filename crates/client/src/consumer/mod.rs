@@ -12,7 +12,7 @@ mod tests;
 
 use std::time::Duration;
 
-pub use self::assignor::{Assignor, decode_assignment};
+pub use self::assignor::{Assignor, Subscription, decode_assignment};
 use self::fetcher::Fetcher;
 pub use self::member::Event;
 use self::member::{Member, Request, Response};

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use ottla_groups::{Job, JobResult, Kind, MemberIdentity};
+use ottla_groups::{Job, JobResult, Kind, MemberChange, MemberIdentity};
 
 pub use super::classic::command::*;
 pub use super::offsets::command::*;
@@ -193,6 +193,8 @@ pub struct JobDone {
 pub enum Effect {
     CheckTopics(CheckTopics),
     RunJob(RunJob),
+    /// Tells of a change in this group.
+    Report(Arc<str>, MemberChange),
 }
 
 /// The effect that runs a job on another thread.

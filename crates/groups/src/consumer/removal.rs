@@ -9,7 +9,7 @@ use super::member::Metadata;
 use super::update::epoch_record;
 use crate::counts::Counts;
 use crate::members::Timeout;
-use crate::{Context, Entry, Kind, Outcome, Quoted};
+use crate::{ChangeCause, Context, Entry, Kind, MemberChange, Outcome, Quoted};
 
 impl ConsumerGroup {
     pub(super) fn remove_late_members(&mut self, context: &Context<'_>, out: &mut Outcome) {
@@ -23,9 +23,22 @@ impl ConsumerGroup {
             };
             let (group, member) = (Quoted(&self.id), Quoted(&id));
             out.notices.push(format!("Group {group}: member {member} is removed: {reason}"));
+            let cause = match timeout {
+                Timeout::Session => ChangeCause::SessionExpired,
+                Timeout::Revocation | Timeout::Join | Timeout::Sync => ChangeCause::TooSlow,
+            };
+            self.note_departure(&id, cause, out);
             late.insert(id);
         }
         self.remove(context, &late, out);
+    }
+
+    /// Call it while the member is still there.
+    pub(super) fn note_departure(&self, id: &str, cause: ChangeCause, out: &mut Outcome) {
+        if let Ok(member) = self.members.find(id, None) {
+            let client_id = member.metadata.client.id.clone();
+            out.changes.push(MemberChange { client_id, cause, has_others: self.members.len() > 1 });
+        }
     }
 
     /// Removes these members. If only classic ones remain, the group becomes a classic group.

@@ -199,6 +199,11 @@ impl ConsumerGroup {
                 Quoted(replaced)
             ));
         } else if change.stored_id.is_none() {
+            out.changes.push(crate::MemberChange {
+                client_id: change.metadata.client.id.clone(),
+                cause: crate::ChangeCause::Joined,
+                has_others: !self.members.is_empty(),
+            });
             out.notices.push(format!(
                 "Group {group}: member {member} of client {} at {} joins with the {protocol} protocol",
                 Quoted(&change.metadata.client.id),

@@ -13,10 +13,10 @@ use tracing::{debug, warn};
 
 use super::session::Session;
 use super::{RECORD_BYTES, TlsStream, flush, invalid};
-use crate::ConnectionInfo;
 use crate::security::tls::{ServerTls, explain_io};
 use crate::sys::clock::within;
 use crate::sys::page_cache::run_blocking;
+use crate::{ConnectionInfo, Mismatch, MismatchObserver};
 
 /// Maximum duration of a handshake.
 pub const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -54,9 +54,10 @@ impl TlsAcceptor {
         &self,
         mut socket: TcpStream,
         info: &mut ConnectionInfo,
+        observer: Option<&dyn MismatchObserver>,
     ) -> Option<TlsStream> {
-        let mut has_spoken = false;
-        let handshake = within(HANDSHAKE_TIMEOUT, self.handshake(&socket, &mut has_spoken)).await;
+        let mut first_byte = None;
+        let handshake = within(HANDSHAKE_TIMEOUT, self.handshake(&socket, &mut first_byte)).await;
         let cause = match handshake {
             Some(Ok(session)) if !self.sets_principal => {
                 return Some(TlsStream::new(socket, session));
@@ -69,7 +70,7 @@ impl TlsAcceptor {
                 Err(error) => error.to_string(),
             },
             Some(Err(error)) if error.kind() == io::ErrorKind::InvalidData => explain_io(&error),
-            None if has_spoken => format!("it took more than {HANDSHAKE_TIMEOUT:?}"),
+            None if first_byte.is_some() => format!("it took more than {HANDSHAKE_TIMEOUT:?}"),
             // Probes of the port, and controllers that watch this broker.
             None | Some(Err(_)) => {
                 debug!("Connection from {info} ended before its TLS handshake");
@@ -77,6 +78,10 @@ impl TlsAcceptor {
             }
         };
         warn!("TLS handshake with {info} failed: {cause}");
+        // So begins the size of Kafka's first request, and neither TLS nor HTTP.
+        if let (Some(observer), Some(0)) = (observer, first_byte) {
+            observer.refused(info, Mismatch::MissingTls);
+        }
         if socket.shutdown().await.is_ok() {
             let mut unread = (&mut socket).take(RECORD_BYTES as u64);
             within(LINGER, tokio::io::copy(&mut unread, &mut tokio::io::sink())).await;
@@ -84,13 +89,17 @@ impl TlsAcceptor {
         None
     }
 
-    async fn handshake(&self, socket: &TcpStream, has_spoken: &mut bool) -> io::Result<Session> {
+    async fn handshake(
+        &self,
+        socket: &TcpStream,
+        first_byte: &mut Option<u8>,
+    ) -> io::Result<Session> {
         // A connection that sends nothing costs no memory, and gets the latest certificate.
         socket.readable().await?;
         let mut session = Session::new(self.tls.config()).map_err(invalid)?;
         while session.is_handshaking() {
             read(socket, &mut session.incoming).await?;
-            *has_spoken = true;
+            *first_byte = first_byte.or(session.incoming.first().copied());
             let permit = self.computing.clone().acquire_owned().await.map_err(io::Error::other)?;
             let step = move || {
                 let _permit = permit;

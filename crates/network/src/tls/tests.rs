@@ -1,6 +1,6 @@
 //! Streams with TLS over real sockets, against rustls's own client.
 
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -34,14 +34,9 @@ async fn accept(
     let mut settings = ca.settings("broker");
     settings.push(("ssl.client.auth".into(), "required".into()));
     let tls = Arc::new(ServerTls::new(&lookup(&settings)).unwrap());
-    let mut info = ConnectionInfo {
-        listener: Arc::new(ListenerInfo { name: "SSL".into(), kind: ListenerKind::Broker }),
-        principal: Principal::ANONYMOUS,
-        peer: socket.peer_addr().unwrap(),
-        software: OnceLock::new(),
-        on_close: OnceLock::new(),
-    };
-    let stream = TlsAcceptor::new(tls, sets_principal).accept(socket, &mut info).await?;
+    let listener = Arc::new(ListenerInfo { name: "SSL".into(), kind: ListenerKind::Broker });
+    let mut info = ConnectionInfo::new(listener, Principal::ANONYMOUS, socket.peer_addr().unwrap());
+    let stream = TlsAcceptor::new(tls, sets_principal).accept(socket, &mut info, None).await?;
     Some((Stream::Tls(Box::new(stream)), info.principal.to_string()))
 }
 

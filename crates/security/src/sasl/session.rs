@@ -65,11 +65,13 @@ pub struct Failure {
     pub reason: String,
     /// What to send before the connection is closed; can be empty.
     pub reply: Vec<Chunk>,
+    /// The client has sent another request of Kafka's protocol in place of a login.
+    pub is_omitted: bool,
 }
 
 impl From<String> for Failure {
     fn from(reason: String) -> Self {
-        Self { reason, reply: Vec::new() }
+        Self { reason, reply: Vec::new(), is_omitted: false }
     }
 }
 
@@ -186,8 +188,8 @@ impl Session {
                 }),
             State::Serving | State::Failed => Err("no login is in progress".to_owned().into()),
         };
-        step.unwrap_or_else(|Failure { reason, reply }| {
-            Step::Failed(Failure { reason: cause.unwrap_or(reason), reply })
+        step.unwrap_or_else(|failure| {
+            Step::Failed(Failure { reason: cause.unwrap_or(failure.reason), ..failure })
         })
     }
 
@@ -200,10 +202,11 @@ impl Session {
             }
             other => {
                 let what = describe(other);
-                return Err(format!(
+                let reason = format!(
                     "the client sent {what} instead of SaslHandshake; check its security.protocol"
-                )
-                .into());
+                );
+                let is_omitted = other.is_some_and(|api| api != Api::SaslAuthenticate);
+                return Err(Failure { is_omitted, ..reason.into() });
             }
         }
         let (header, request) = decode::<SaslHandshakeRequest>(frame)?;
@@ -215,7 +218,7 @@ impl Session {
         let Some(&mechanism) = enabled.iter().find(|one| request.mechanism == one.name()) else {
             response.error_code = ErrorCode::UnsupportedSaslMechanism.code();
             let reason = format!("the mechanism {} is not enabled", quoted(&request.mechanism));
-            return Err(Failure { reason, reply: encode(&header, &response) });
+            return Err(Failure { reply: encode(&header, &response), ..reason.into() });
         };
         let is_raw = header.api_version == 0;
         self.state = State::Exchange { mechanism, exchange: Exchange::Begun, is_raw };
@@ -284,7 +287,7 @@ impl Session {
             ..Default::default()
         };
         let reply = header.map(|header| encode(header, &response)).unwrap_or_default();
-        Failure { reason: format!("{mechanism}: {}", rejection.reason), reply }
+        Failure { reply, ..format!("{mechanism}: {}", rejection.reason).into() }
     }
 }
 
@@ -317,7 +320,7 @@ fn unwrap_message(frame: Bytes, is_raw: bool) -> Result<(Option<RequestHeader>, 
         _ => Vec::new(),
     };
     let reason = format!("the client sent {} instead of SaslAuthenticate", describe(api));
-    Err(Failure { reason, reply })
+    Err(Failure { reply, ..reason.into() })
 }
 
 fn wrap_message(

@@ -1,11 +1,13 @@
 //! Threads, and runtimes with one thread each.
 
+use std::cell::RefCell;
 use std::io;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::sync::oneshot;
+use tracing::dispatcher::{self, DefaultGuard, Dispatch};
 
 use super::os;
 
@@ -18,13 +20,32 @@ pub enum Priority {
     Background,
 }
 
+thread_local! {
+    /// See [`set_subscriber`].
+    static SUBSCRIBER: RefCell<Option<(Dispatch, DefaultGuard)>> = const { RefCell::new(None) };
+}
+
+/// Sends the log of this thread there, and that of the threads that it starts from now on.
+pub fn set_subscriber(subscriber: Option<Dispatch>) {
+    if let Some(subscriber) = subscriber {
+        let guard = dispatcher::set_default(&subscriber);
+        SUBSCRIBER.set(Some((subscriber, guard)));
+    }
+}
+
+fn subscriber() -> Option<Dispatch> {
+    SUBSCRIBER.with_borrow(|it| Some(it.as_ref()?.0.clone()))
+}
+
 /// Starts a thread.
 pub fn spawn(
     name: &str,
     priority: Priority,
     work: impl FnOnce() + Send + 'static,
 ) -> io::Result<JoinHandle<()>> {
+    let subscriber = subscriber();
     std::thread::Builder::new().name(name.to_owned()).spawn(move || {
+        set_subscriber(subscriber);
         if priority == Priority::Background {
             os::lower_thread_priority();
         }
@@ -126,7 +147,8 @@ impl Runtimes {
 
 impl Worker {
     fn start(name: &str) -> io::Result<Self> {
-        let mut builder = Builder::new_current_thread();
+        let (mut builder, subscriber) = (Builder::new_current_thread(), subscriber());
+        builder.on_thread_start(move || set_subscriber(subscriber.clone()));
         let runtime = builder.enable_all().max_blocking_threads(BLOCKING).build()?;
         let handle = runtime.handle().clone();
         let (stop, stopped) = oneshot::channel();

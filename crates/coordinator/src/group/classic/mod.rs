@@ -299,6 +299,7 @@ impl ClassicGroup {
             deadline: now.monotonic + NEW_MEMBER_TIMEOUT,
         });
         let reason = Cause::Joined.explained(&id, join.reason.as_deref());
+        self.report_change(reason, out);
         self.rebalance_or_complete(now, reason, config, out);
     }
 

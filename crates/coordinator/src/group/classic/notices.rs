@@ -2,10 +2,16 @@
 
 use std::fmt;
 
-use ottla_groups::Quoted;
+use ottla_groups::{ChangeCause, MemberChange, Quoted};
 
 use super::{ClassicGroup, Out};
+use crate::group::command::Effect;
 use crate::protocol::ErrorCode;
+
+/// The length of what follows the client id in a member id: a dash and a UUID.
+const ID_SUFFIX_LEN: usize = 37;
+/// Part of the reason with which Java's consumer leaves after `max.poll.interval.ms`.
+const POLL_TIMEOUT: &str = "poll timeout has expired";
 
 /// What a member did that starts a rebalance or removes it.
 #[derive(Clone, Copy, Debug)]
@@ -82,6 +88,25 @@ impl ClassicGroup {
         ));
     }
 
+    /// Call it when a new member is in the group, or an old one is out of it.
+    pub(super) fn report_change(&self, reason: Reason<'_>, out: &mut Out) {
+        let Reason::Member { cause, member, client_reason } = reason else { return };
+        let cause = match cause {
+            Cause::Joined => ChangeCause::Joined,
+            Cause::Left if client_reason.is_some_and(|it| it.contains(POLL_TIMEOUT)) => {
+                ChangeCause::TooSlow
+            }
+            Cause::Left => ChangeCause::Left,
+            Cause::DidNotJoin | Cause::DidNotSync => ChangeCause::TooSlow,
+            Cause::SessionExpired => ChangeCause::SessionExpired,
+            _ => return,
+        };
+        let client_id = member.get(..member.len().saturating_sub(ID_SUFFIX_LEN)).unwrap_or(member);
+        let has_others = self.members.len() > usize::from(cause == ChangeCause::Joined);
+        let change = MemberChange { client_id: client_id.into(), cause, has_others };
+        out.effects.push(Effect::Report(self.id.clone(), change));
+    }
+
     pub(super) fn notice_generation(&self, out: &mut Out) {
         let (group, generation) = (Quoted(&self.id), self.generation);
         out.notices.push(match self.members.len() {
@@ -94,5 +119,6 @@ impl ClassicGroup {
 
     pub(super) fn notice_removal(&self, reason: Reason<'_>, out: &mut Out) {
         out.notices.push(format!("Removed from group {}: {reason}", Quoted(&self.id)));
+        self.report_change(reason, out);
     }
 }

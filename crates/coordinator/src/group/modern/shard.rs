@@ -145,6 +145,7 @@ impl GroupMachine {
     /// Adds what a group has decided to the decision of the shard.
     fn conclude(&mut self, now: Now, id: &Arc<str>, outcome: Outcome, out: &mut Out) {
         out.notices.extend(outcome.notices);
+        out.effects.extend(outcome.changes.into_iter().map(|it| Effect::Report(id.clone(), it)));
         let staged = self.staged.as_mut().map(|(_, group)| group);
         let group = staged.or_else(|| self.groups.get_mut(id).map(|slot| &mut slot.group));
         let Some(group) = group.and_then(Group::as_modern) else { return };

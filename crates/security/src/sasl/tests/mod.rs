@@ -180,7 +180,7 @@ impl Peer {
             Step::Reply(reply) => Ok((response(2, &reply), None)),
             Step::LoggedIn(reply, principal) => Ok((response(2, &reply), Some(principal))),
             Step::Dispatch => panic!("dispatched"),
-            Step::Failed(Failure { reason, reply }) => {
+            Step::Failed(Failure { reason, reply, .. }) => {
                 let response: SaslAuthenticateResponse = response(2, &reply);
                 assert_eq!(response.error_code, 58);
                 self.reason = reason;

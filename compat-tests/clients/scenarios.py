@@ -1,0 +1,112 @@
+"""Plays the scenarios of `checks/hints.py` with librdkafka, each on a thread. `java/Scenarios.java` does the same with Kafka's clients.
+
+Each line of the file is one step: SCENARIO COMMAND CLIENT [ARGUMENT…] [KEY=VALUE…]. A scenario prints its name after its last step, and its
+consumers go on polling until the standard input ends."""
+
+import contextlib
+import os
+import sys
+import threading
+import time
+import traceback
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any
+
+from confluent_kafka import Consumer, KafkaException, Producer
+from confluent_kafka.admin import AdminClient, NewTopic  # type: ignore[attr-defined]
+
+TIMEOUT = 60
+
+
+class Scenario:
+    def __init__(self) -> None:
+        self.consumers: dict[str, Any] = {}
+        self.producers: dict[str, Any] = {}
+        self.counts: dict[str, int] = {}
+
+    def poll_until(self, is_done: Callable[[], object]) -> None:
+        while not is_done():
+            time.sleep(0.05)
+            for name, consumer in self.consumers.items():
+                self.counts[name] += sum(record.error() is None for record in consumer.consume(100, 0))
+
+    def stall(self, name: str, seconds: float) -> None:
+        consumer, end = self.consumers.pop(name), time.monotonic() + seconds
+        self.poll_until(lambda: time.monotonic() > end)
+        self.consumers[name] = consumer
+        # It learns here that it has lost its partitions.
+        self.poll_until(lambda: not consumer.assignment() or time.monotonic() > end + 1)
+
+    def step(self, command: str, name: str, arguments: list[str], settings: dict[str, Any]) -> None:
+        consumer, producer = self.consumers.get(name), self.producers.get(name)
+        if command == "consumer":
+            self.consumers[name], self.counts[name] = Consumer({**settings, "log_level": 0}), 0
+            self.consumers[name].subscribe(arguments)
+        elif command == "producer":
+            self.producers[name] = Producer({**settings, "log_level": 0})
+        elif command == "create":
+            admin = AdminClient(settings)
+            admin.create_topics([NewTopic(arguments[0], 1, int(arguments[1]))])[arguments[0]].exception(TIMEOUT)
+        elif consumer is not None:
+            self.of_consumer(command, name, consumer, arguments)
+        else:
+            with contextlib.suppress(KafkaException):
+                of_producer(command, producer, arguments)
+
+    def of_consumer(self, command: str, name: str, consumer: Any, arguments: list[str]) -> None:
+        if command == "assigned":
+            self.poll_until(consumer.assignment)
+        elif command == "read":
+            self.poll_until(lambda: self.counts[name] >= int(arguments[0]))
+        elif command == "stall":
+            self.stall(name, float(arguments[0]))
+        elif command == "ask":
+            consumer.committed(consumer.assignment(), TIMEOUT)
+            for partition in consumer.assignment():
+                consumer.get_watermark_offsets(partition, TIMEOUT)
+        elif command == "commit":
+            consumer.commit(asynchronous=False)
+        elif command == "close":
+            self.consumers.pop(name).close()
+        else:
+            raise ValueError(command)
+
+
+def of_producer(command: str, producer: Any, arguments: list[str]) -> None:
+    if command in ("send", "try"):
+        producer.produce(arguments[0], bytes(int(arguments[1])))
+        if command == "send":
+            producer.flush(TIMEOUT)
+    elif command == "wait":
+        time.sleep(float(arguments[0]))
+    else:
+        {"init": producer.init_transactions, "begin": producer.begin_transaction, "commit": producer.commit_transaction}[command]()
+
+
+def play(name: str, steps: list[list[str]]) -> None:
+    scenario = Scenario()
+    try:
+        for command, client, *words in steps:
+            settings = dict(word.split("=", 1) for word in words if "=" in word)
+            scenario.step(command, client, [word for word in words if "=" not in word], settings)
+        os.write(1, f"{name}\n".encode())
+        scenario.poll_until(lambda: False)
+    except BaseException:
+        traceback.print_exc()
+        os._exit(1)
+
+
+def main() -> None:
+    scenarios: dict[str, list[list[str]]] = {}
+    for line in Path(sys.argv[1]).read_text().splitlines():
+        name, *step = line.split("\t")
+        scenarios.setdefault(name, []).append(step)
+    for each in scenarios.items():
+        threading.Thread(target=play, args=each, daemon=True).start()
+    sys.stdin.read()
+    os._exit(0)
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,129 @@
+//! The rules on lists of events. `compat-tests/run hints` tests them with real clients.
+
+use ottla_groups::{ChangeCause, MemberChange};
+
+use super::members::{self, Member};
+use super::*;
+use crate::types::{Offset, ProducerEpoch, ProducerId, TopicPartition};
+
+fn client(id: &str) -> Client {
+    Client::new(id, [10, 0, 0, 1].into())
+}
+
+/// The kinds of the hints for events that are a second apart.
+fn kinds(events: impl IntoIterator<Item = Event>) -> Vec<&'static str> {
+    let mut history = History::default();
+    let apply = |(second, event): (u64, Event)| {
+        let hint = rules::apply(&event, &history, Duration::from_secs(second));
+        history.push(event, Duration::from_secs(second));
+        hint.map(|it| it.kind)
+    };
+    (0..).zip(events).filter_map(apply).collect()
+}
+
+fn changed(cause: ChangeCause, has_others: bool) -> Event {
+    let change = MemberChange { client_id: "a".into(), cause, has_others };
+    Event::MemberChanged { group: "g".into(), change }
+}
+
+#[test]
+fn a_late_begin_needs_its_own_evidence() {
+    let partition = || TopicPartition::new("t", 0);
+    let commit = |id, offset: Option<i64>| {
+        let (group, offset) = ("g".into(), offset.map(Offset));
+        Event::ToldCommit { client: client(id), group, partition: partition(), offset }
+    };
+    let end =
+        |id, at| Event::ToldEnd { client: client(id), partition: partition(), offset: Offset(at) };
+    let began = || Event::BeganLate {
+        client: client("a"),
+        partition: partition(),
+        offset: Offset(5),
+        is_at_end: true,
+    };
+    assert_eq!(kinds([commit("a", None), end("a", 5), began()]), ["began-at-end"]);
+    assert_eq!(kinds([commit("a", Some(5)), end("a", 5), began()]), ["already-committed"]);
+    for events in [
+        vec![commit("a", None), began()],
+        vec![commit("b", None), end("a", 5), began()],
+        vec![commit("a", None), end("a", 6), began()],
+        vec![commit("a", Some(2)), end("a", 5), began()],
+        vec![changed(ChangeCause::Left, true), commit("a", Some(5)), began()],
+    ] {
+        assert_eq!(kinds(events), [""; 0]);
+    }
+}
+
+#[test]
+fn an_address_that_was_reached_is_remembered_when_the_list_overflows() {
+    let directed = |listener: &str| Event::Directed {
+        client: client("a"),
+        listener: listener.into(),
+        advertised: "kafka:9092".into(),
+    };
+    let arrived = Event::Arrived(client("b").address, "INSIDE".into());
+    let others = (0..5000).map(|_| changed(ChangeCause::Joined, false));
+    let lookups = ["INSIDE", "OUTSIDE"].into_iter().flat_map(|it| [it; 4]).map(directed);
+    let events = [arrived].into_iter().chain(others).chain(lookups);
+    assert_eq!(kinds(events), ["advertised-address"]);
+}
+
+#[test]
+fn only_a_member_that_returns_is_restless() {
+    use ChangeCause::{Joined, Left, SessionExpired};
+    let rounds = |cause, has_others| {
+        (0..3).flat_map(move |_| [Joined, cause].map(|it| changed(it, has_others)))
+    };
+    assert_eq!(kinds(rounds(Left, true)), ["rebalances"]);
+    assert_eq!(kinds(rounds(SessionExpired, false)), ["rebalances"]);
+    assert_eq!(kinds(rounds(Left, false)), [""; 0]);
+    assert_eq!(
+        kinds([Joined; 5].into_iter().chain([Left; 5]).map(|it| changed(it, true))),
+        [""; 0]
+    );
+}
+
+#[test]
+fn only_a_newer_instance_fences() {
+    let (id, epoch) = (ProducerId(7), ProducerEpoch);
+    let began = |at| Event::ProducerBegan {
+        client: client("b"),
+        transactional_id: "x".into(),
+        id,
+        epoch: epoch(at),
+    };
+    let fenced = |at| Event::Fenced { client: client("a"), id, epoch: epoch(at) };
+    assert_eq!(kinds([began(0), began(3), fenced(2)]), ["fenced-producer"]);
+    assert_eq!(kinds([began(0), began(3), fenced(3), fenced(4)]), [""; 0]);
+}
+
+#[test]
+fn members_in_transition_are_not_remarkable() {
+    let of = |all: &[(&[&str], usize)]| {
+        let member = |(topics, count): &(&[&str], usize)| Member {
+            client_id: "c".into(),
+            topics: Some(topics.iter().map(ToString::to_string).collect()),
+            assigned: vec![(topics[0].to_owned(), *count)],
+        };
+        let all: Vec<_> = all.iter().map(member).collect();
+        kinds(members::events(&"g".into(), &all, &|name| if name == "missing" { 0 } else { 2 }))
+    };
+    assert_eq!(of(&[(&["a"], 2), (&["a"], 0)]), ["idle-member"]);
+    assert_eq!(of(&[(&["missing"], 0)]), ["idle-member"]);
+    assert_eq!(of(&[(&["a"], 2), (&["b"], 2)]), ["different-subscriptions"]);
+    assert_eq!(of(&[(&["a"], 1), (&["a"], 0)]), [""; 0]);
+    assert_eq!(of(&[(&["a", "b"], 1), (&["a"], 1)]), [""; 0]);
+}
+
+#[test]
+fn the_list_of_findings_counts_repetitions_and_is_bounded() {
+    let mut list = Findings::default();
+    let mut add = |number: i64, time| {
+        let finding = Finding::new("kind", None, number.to_string());
+        list.add(finding, Timestamp(time), RETRY_WITHIN, Finding::has_same_subject)
+    };
+    assert!((0..300).all(|number| add(number, 0)));
+    assert!(!add(299, 2000) && add(299, 4001));
+    assert_eq!(list.since(Timestamp(0)).len(), 200);
+    assert_eq!(Vec::from_iter(list.since(Timestamp(1)).iter().map(|it| it.count)), [2, 1]);
+}

@@ -1,0 +1,256 @@
+//! Turns what handlers see into the events of hints. Each call does nothing if hints are off.
+
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use parking_lot::Mutex;
+
+use super::RequestContext;
+use crate::broker::BrokerParts;
+use crate::broker::faults::apis::is_client_id_of_nodes;
+use crate::broker::hints::{Blocked, Client, Event, Hints, Limit, similar_topic};
+use crate::cluster::{ClusterImage, ConfigResource};
+use crate::config::keys;
+use crate::config::listeners::Endpoint;
+use crate::log::AppendError;
+use crate::partition::waiters::Isolation;
+use crate::partition::{LogOffsetSnapshot, PartitionError};
+use crate::protocol::apis::Api;
+use crate::protocol::messages::metadata_request::MetadataRequest;
+use crate::protocol::{ApiError, ErrorCode};
+use crate::records::append_plan::ValidateError;
+use crate::sys::hash::HashSet;
+use crate::types::{Offset, TopicPartition};
+
+/// Maximum number of partitions whose first fetch on a connection is noticed.
+const MAX_FETCHED: usize = 1000;
+
+/// What a connection has sent so far.
+#[derive(Default)]
+struct Sent {
+    has_arrived: AtomicBool,
+    /// The hashes of partitions.
+    fetched: Mutex<HashSet<u64>>,
+}
+
+impl RequestContext<'_> {
+    /// False for requests of nodes, and of the web UI.
+    pub fn is_of_client(&self) -> bool {
+        (self.is_forwarded || !self.is_for_controller()) && !is_client_id_of_nodes(self.client_id)
+    }
+
+    /// `None` if they are off, or the request is not a client's.
+    #[inline]
+    pub fn hints(&self) -> Option<&Arc<Hints>> {
+        self.broker.hints.as_ref().filter(|_| self.is_of_client())
+    }
+
+    pub fn client(&self) -> Client {
+        Client::new(self.client_id, self.connection.peer.ip())
+    }
+
+    #[inline]
+    pub fn hint(&self, event: impl FnOnce(Client) -> Event) {
+        if let Some(hints) = self.hints() {
+            hints.report(event(self.client()));
+        }
+    }
+
+    fn sent(&self) -> Option<&Sent> {
+        self.connection.history.get_or_init(|| Arc::new(Sent::default())).downcast_ref()
+    }
+
+    /// For each request, if hints are on.
+    pub(super) fn note_request(&self) {
+        let goes_to_any_node = matches!(
+            self.api,
+            Api::ApiVersions
+                | Api::SaslHandshake
+                | Api::Metadata
+                | Api::DescribeCluster
+                | Api::FindCoordinator
+                | Api::InitProducerId
+                | Api::GetTelemetrySubscriptions
+                | Api::PushTelemetry
+        );
+        if !goes_to_any_node
+            && self.sent().is_some_and(|sent| !sent.has_arrived.swap(true, Ordering::Relaxed))
+        {
+            self.hint(|client| {
+                Event::Arrived(client.address, self.connection.listener.name.clone())
+            });
+        }
+    }
+
+    /// For a Metadata. One that names no topics may be a probe, and one with a topic that is missing
+    /// or has no leader is repeated for that reason.
+    pub fn note_metadata(&self, request: &MetadataRequest, image: &ClusterImage) {
+        if self.hints().is_none() {
+            return;
+        }
+        let mut leads = false;
+        for topic in request.topics.iter().flatten() {
+            let Some(topic) = topic.name.as_ref().and_then(|name| image.topic(name)) else {
+                return;
+            };
+            for partition in &topic.partitions {
+                let Some(leader) = partition.leader else { return };
+                leads |= leader == self.broker.node_id;
+            }
+        }
+        if leads {
+            self.note_directed(image);
+        }
+    }
+
+    /// For a response that sends the client to this node.
+    pub fn note_directed(&self, image: &ClusterImage) {
+        let listener = &self.connection.listener.name;
+        let own = image.broker(self.broker.node_id).and_then(|it| it.endpoint(listener));
+        let (Some(own), Some(_)) = (own, self.hints()) else { return };
+        let config = self.broker.config.current();
+        let port_in =
+            |all: &[Endpoint]| all.iter().find(|it| it.listener == *listener).map(|it| it.port);
+        let bound = port_in(&config.node().listeners);
+        let is_same_port =
+            bound == Some(own.port) || bound == port_in(&config.node().advertised_listeners);
+        let is_local = ["localhost", "127.0.0.1", "::1"].contains(&&*own.host);
+        if !(is_same_port && is_local && self.connection.peer.ip().is_loopback()) {
+            let advertised = format!("{}:{}", own.host, own.port);
+            self.hint(|client| Event::Directed { client, listener: listener.clone(), advertised });
+        }
+    }
+
+    /// For a consumer's read of a partition. `is_new` unless its fetch session has read it before.
+    pub fn note_read(
+        &self,
+        partition: &TopicPartition,
+        (offset, isolation): (Offset, Isolation),
+        offsets: &LogOffsetSnapshot,
+        is_new: bool,
+    ) {
+        let (Some(hints), Some(sent)) = (self.hints(), self.sent()) else { return };
+        if is_new && sent.is_first_fetch(partition) && offset > offsets.log_start {
+            let is_at_end = offset == offsets.high_watermark;
+            let partition = partition.clone();
+            self.hint(|client| Event::BeganLate { client, partition, offset, is_at_end });
+        }
+        if isolation == Isolation::LastStable
+            && offset == offsets.last_stable
+            && offset < offsets.high_watermark
+            && let Some(connection) = self.connection.history.get().map(Arc::downgrade)
+        {
+            hints.watch_transaction(
+                partition,
+                Blocked { client: self.client(), offset, connection },
+            );
+        }
+    }
+
+    /// For a batch that was not appended.
+    pub fn note_append_error(&self, partition: &TopicPartition, error: &PartitionError) {
+        let topic = Arc::clone(&partition.topic);
+        match *error {
+            PartitionError::NotEnoughReplicas { in_sync, min_in_sync: min } => {
+                let partition = partition.clone();
+                self.hint(|client| Event::TooFewInSync { client, partition, in_sync, min });
+            }
+            PartitionError::Append(AppendError::TooLargeForSegment { size, limit: max }) => {
+                self.hint(|client| Event::BatchTooLarge {
+                    client,
+                    topic,
+                    size,
+                    max,
+                    limit: Limit::Segment,
+                });
+            }
+            PartitionError::Append(AppendError::Invalid(ValidateError::TooLarge {
+                size,
+                limit,
+            })) => {
+                self.hint(|client| {
+                    let image = self.image();
+                    let own = image.settings(&ConfigResource::topic(Arc::clone(&topic)));
+                    let is_own = own.is_some_and(|it| it.contains_key("max.message.bytes"));
+                    let (max, limit) =
+                        (limit as u64, if is_own { Limit::OfTopic } else { Limit::OfBroker });
+                    Event::BatchTooLarge { client, topic, size, max, limit }
+                });
+            }
+            _ => {}
+        }
+    }
+}
+
+impl Sent {
+    fn is_first_fetch(&self, partition: &TopicPartition) -> bool {
+        let mut hasher = DefaultHasher::new();
+        partition.hash(&mut hasher);
+        let mut fetched = self.fetched.lock();
+        fetched.len() < MAX_FETCHED && fetched.insert(hasher.finish())
+    }
+}
+
+/// Reports what has become of topics that a client has asked for. It can outlive the request.
+pub struct Creations {
+    broker: Arc<BrokerParts>,
+    client: Option<Client>,
+}
+
+impl Creations {
+    pub fn of(context: &RequestContext<'_>) -> Self {
+        Self {
+            broker: Arc::clone(context.broker),
+            client: context.hints().map(|_| context.client()),
+        }
+    }
+
+    /// For a topic that was created automatically.
+    pub fn created(&self, topic: &str) {
+        self.report(|client, image| {
+            let others = image.topics.values().map(|it| &it.name);
+            let other = Arc::clone(similar_topic(topic, others)?);
+            Some(Event::CreatedSimilar { client, topic: topic.into(), other })
+        });
+    }
+
+    /// For a topic that was not created. `replicas` is -1 for the default, and else from the request
+    /// or from a `setting`.
+    pub fn refused(
+        &self,
+        topic: &str,
+        error: &ApiError,
+        replicas: i16,
+        setting: Option<&'static str>,
+    ) {
+        if error.code != ErrorCode::InvalidReplicationFactor {
+            return;
+        }
+        self.report(|client, image| {
+            let default = keys::DEFAULT_REPLICATION_FACTOR;
+            let (replicas, setting) = match replicas {
+                -1 => {
+                    (self.broker.config.current().get(default).try_into().ok()?, Some(default.name))
+                }
+                _ => (replicas, setting),
+            };
+            let brokers = image.brokers.len();
+            (usize::try_from(replicas).ok()? > brokers).then(|| Event::TooFewBrokers {
+                client,
+                topic: topic.into(),
+                replicas,
+                brokers,
+                setting,
+            })
+        });
+    }
+
+    fn report(&self, event: impl FnOnce(Client, &ClusterImage) -> Option<Event>) {
+        if let (Some(hints), Some(client)) = (&self.broker.hints, &self.client)
+            && let Some(event) = event(client.clone(), &self.broker.controller.image())
+        {
+            hints.report(event);
+        }
+    }
+}

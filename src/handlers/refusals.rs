@@ -1,0 +1,185 @@
+//! Logs refused requests with their reasons, and keeps them beside the hints.
+//!
+//! The error and its message are taken from the response, so handlers need to do nothing. One that
+//! knows more than its response tells calls [`RequestContext::explain`].
+
+use std::fmt::Write as _;
+use std::sync::{Arc, OnceLock};
+
+use ottla_groups::Quoted;
+use tracing::info;
+
+use super::RequestContext;
+use crate::broker::authorizer::ResourceType;
+use crate::broker::faults::recent::cut;
+use crate::broker::hints::{Event, Finding};
+use crate::protocol::apis::Api;
+use crate::protocol::{ErrorCode, ItemError, Str, Subject};
+use crate::types::{ProducerEpoch, ProducerId};
+
+/// Reasons are cut to this length.
+const MAX_REASON_CHARS: usize = 400;
+
+/// What is known of a request besides its response. Boxed, because few requests have it.
+#[derive(Debug, Default)]
+pub(super) struct Notes {
+    subject: OnceLock<Box<Subject>>,
+    /// An error with its reason; none for an error that is part of the normal course.
+    reason: OnceLock<Box<(ErrorCode, Option<String>)>>,
+}
+
+impl Notes {
+    pub fn set_subject(&self, subject: Subject) {
+        let _ = self.subject.set(Box::new(subject));
+    }
+}
+
+/// False for errors that clients expect, and handle by themselves.
+pub(super) fn is_refusal(code: i16) -> bool {
+    use ErrorCode as E;
+    !matches!(
+        ErrorCode::from_code(code),
+        Some(
+            E::NotLeaderOrFollower
+                | E::LeaderNotAvailable
+                | E::ReplicaNotAvailable
+                | E::FencedLeaderEpoch
+                | E::UnknownLeaderEpoch
+                | E::OffsetNotAvailable
+                | E::NotController
+                | E::NotCoordinator
+                | E::CoordinatorLoadInProgress
+                | E::RebalanceInProgress
+                | E::MemberIdRequired
+                | E::StaleMemberEpoch
+                | E::ConcurrentTransactions
+                | E::UnstableOffsetCommit
+                | E::FetchSessionIdNotFound
+                | E::InvalidFetchSessionEpoch
+                | E::FetchSessionTopicIdError
+                | E::ShareSessionNotFound
+                | E::InvalidShareSessionEpoch
+                | E::UnknownSubscriptionId
+                | E::TopicAlreadyExists
+                | E::ElectionNotNeeded
+        )
+    )
+}
+
+/// The reason for an error that has only one.
+fn usual_reason(code: ErrorCode) -> &'static str {
+    match code {
+        ErrorCode::UnknownTopicOrPartition | ErrorCode::UnknownTopicId => "it does not exist",
+        ErrorCode::UnknownMemberId => "the client is not a member of the group, or no longer",
+        ErrorCode::IllegalGeneration => "the group has rebalanced meanwhile",
+        ErrorCode::FencedInstanceId => "another consumer has the same group.instance.id",
+        ErrorCode::InvalidSessionTimeout => {
+            "session.timeout.ms is not between the broker's group.min.session.timeout.ms and \
+             group.max.session.timeout.ms"
+        }
+        ErrorCode::InconsistentGroupProtocol => {
+            "the members have no partition.assignment.strategy or kind of group in common"
+        }
+        ErrorCode::InvalidTransactionTimeout => {
+            "transaction.timeout.ms is not between 1 and the broker's transaction.max.timeout.ms"
+        }
+        ErrorCode::ProducerFenced | ErrorCode::InvalidProducerEpoch => {
+            "the transaction has timed out, or a newer producer has the same transactional.id"
+        }
+        _ => "",
+    }
+}
+
+impl RequestContext<'_> {
+    /// Gives the reason for the first error with this code in the response.
+    #[cold]
+    pub fn explain(&self, code: ErrorCode, reason: &dyn std::fmt::Display) {
+        if is_refusal(code.code()) {
+            self.notes.reason.get_or_init(|| Box::new((code, Some(reason.to_string()))));
+        }
+    }
+
+    /// Says that this error is no refusal here.
+    pub fn expect_error(&self, code: ErrorCode) {
+        self.notes.reason.get_or_init(|| Box::new((code, None)));
+    }
+
+    /// What [`Self::explain`] was told about this error.
+    pub fn reason_for(&self, code: ErrorCode) -> Option<&str> {
+        self.notes.reason.get().filter(|it| it.0 == code)?.1.as_deref()
+    }
+
+    #[cold]
+    pub(super) fn report_refusal(&self, error: &ItemError<'_>) {
+        let Some(code) = ErrorCode::from_code(error.code) else { return };
+        let is_expected = self.notes.reason.get().is_some_and(|it| **it == (code, None))
+            // So do admin clients find out that a group is a classic one.
+            || (self.api, code) == (Api::ConsumerGroupDescribe, ErrorCode::GroupIdNotFound);
+        if is_expected || !self.is_of_client() {
+            return;
+        }
+        let subject = self.notes.subject.get().map(|it| (**it).clone()).unwrap_or_default();
+        if let (ErrorCode::ProducerFenced | ErrorCode::InvalidProducerEpoch, Some((id, epoch))) =
+            (code, subject.producer)
+        {
+            self.hint(|client| Event::Fenced {
+                client,
+                id: ProducerId(id),
+                epoch: ProducerEpoch(epoch),
+            });
+        }
+        let names =
+            [error.topic, error.group, subject.group.as_ref()].map(|it| it.map(Str::as_str));
+        let key = (self.api.key(), error.code, self.client_id, names, error.topic_id);
+        let admitted = self.broker.refusal_log.lock().admit(&key, self.received);
+        if admitted.is_none() && self.broker.hints.is_none() {
+            return;
+        }
+        let refusal = self.describe(code, error, &subject);
+        if let Some(omitted) = admitted {
+            let from = self.connection;
+            info!(target: "ottla::refusals", "Refused: {}; from {from}{omitted}", refusal.text);
+        }
+        if let Some(hints) = &self.broker.hints {
+            hints.add_refusal(refusal);
+        }
+    }
+
+    fn describe(&self, code: ErrorCode, error: &ItemError<'_>, subject: &Subject) -> Finding {
+        let client_id = Arc::from(cut(self.client_id));
+        let text = format!("{} of client {}", self.api, Quoted(&client_id));
+        let mut refusal = Finding::new(code.name(), Some(&client_id), text);
+        let named =
+            |name: Option<&Str>| name.filter(|it| !it.is_empty()).map(|it| Arc::from(cut(it)));
+        let by_id = || self.image().topic_names.get(error.topic_id?).cloned();
+        let transactional_id = error.transactional_id.or(subject.transactional_id.as_ref());
+        for (kind, label, name) in [
+            (ResourceType::TransactionalId, "transactional id", named(transactional_id)),
+            (ResourceType::Group, "group", named(error.group.or(subject.group.as_ref()))),
+            (ResourceType::Topic, "topic", named(error.topic).or_else(by_id)),
+        ] {
+            let Some(name) = name else { continue };
+            let _ = write!(refusal.text, ", {label} {}", Quoted(&name));
+            refusal = refusal.about(kind, &name);
+        }
+        if let Some(partition) = error.partition {
+            let _ = write!(refusal.text, ", partition {partition}");
+        }
+        let _ = write!(refusal.text, ": {}", code.name());
+        let lacks_right = format!("{} lacks the right", self.connection.principal);
+        let reason = match self.reason_for(code) {
+            Some(reason) => reason,
+            None if code.name().ends_with("AUTHORIZATION_FAILED") => &lacks_right,
+            None => error
+                .message
+                .map(Str::as_str)
+                .filter(|it| !it.is_empty())
+                .unwrap_or_else(|| usual_reason(code)),
+        };
+        if !reason.is_empty() {
+            let visible = reason.chars().map(|it| if it.is_control() { ' ' } else { it });
+            refusal.text.extend(": ".chars().chain(visible.take(MAX_REASON_CHARS)));
+        }
+        refusal
+    }
+}

@@ -1,0 +1,73 @@
+//! The route `/hints`: hints and refused requests, as far as the user may describe what they name.
+//!
+//! It has the login and the rights of the web UI. Like the routes of [`faults`], it needs no special
+//! header.
+
+use hyper::StatusCode;
+use hyper::http::request;
+use serde_json::{Value, json};
+
+use super::login::Peer;
+use super::view::{Refusal, access, json_answer};
+use super::{Answer, HttpState, faults};
+use crate::broker::authorizer::{CLUSTER_NAME, Operation, ResourceType};
+use crate::broker::hints::Finding;
+use crate::config::keys;
+use crate::types::Timestamp;
+
+pub(super) async fn answer(node: &HttpState, peer: &Peer, request: &request::Parts) -> Answer {
+    match respond(node, peer, request).await {
+        Ok(json) => json_answer(StatusCode::OK, json.to_string()),
+        Err(it) => json_answer(it.status, json!({ "error": it.reason }).to_string()),
+    }
+}
+
+async fn respond(
+    node: &HttpState,
+    peer: &Peer,
+    request: &request::Parts,
+) -> Result<Value, Refusal> {
+    let starting = || Refusal::new(StatusCode::SERVICE_UNAVAILABLE, "The broker is starting.");
+    let broker = node.started.get().ok_or_else(starting)?;
+    let parts = &broker.parts;
+    if !parts.config.current().get(keys::OTTLA_HTTP_VIEW_ENABLE) {
+        let reason = "This route is switched off: ottla.http.view.enable is false.";
+        return Err(Refusal::new(StatusCode::FORBIDDEN, reason));
+    }
+    faults::check_site(request, Some(parts)).map_err(|(status, it)| Refusal::new(status, it))?;
+    let user = access::identify(broker, &node.logins, peer, &request.headers).await?;
+    let query = request.uri.query().filter(|query| !query.is_empty());
+    let since = query.map_or(Some(0), |query| query.strip_prefix("since=")?.parse().ok());
+    let invalid =
+        || Refusal::new(StatusCode::BAD_REQUEST, "The only valid query is since=MILLISECONDS.");
+    let since = Timestamp(since.ok_or_else(invalid)?);
+    let may_describe = |kind, name: &str| {
+        parts.allows(user.principal(), user.address.ip(), Operation::Describe, kind, name)
+    };
+    let is_visible =
+        |it: &Finding| it.resources.iter().all(|(kind, name)| may_describe(*kind, name));
+    let sees_cluster = may_describe(ResourceType::Cluster, CLUSTER_NAME);
+    let (hints, refusals) = parts.hints.as_ref().map(|it| it.since(since)).unwrap_or_default();
+    let hints =
+        hints.iter().filter(|it| is_visible(it) && (sees_cluster || !it.resources.is_empty()));
+    // The reason of a refusal is any text, which can name more.
+    let refusals = refusals.iter().filter(|it| is_visible(it) && sees_cluster);
+    Ok(json!({
+        "enabled": parts.hints.is_some(),
+        "hints": hints.map(to_json).collect::<Value>(),
+        "refusals": refusals.map(to_json).collect::<Value>(),
+    }))
+}
+
+fn to_json(finding: &Finding) -> Value {
+    let first = |wanted| finding.resources.iter().find(|it| it.0 == wanted).map(|it| &*it.1);
+    json!({
+        "kind": finding.kind,
+        "text": finding.text,
+        "time_ms": finding.time.0,
+        "count": finding.count,
+        "client_id": finding.client_id.as_deref(),
+        "topic": first(ResourceType::Topic),
+        "group": first(ResourceType::Group),
+    })
+}
