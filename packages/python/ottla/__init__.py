@@ -3,13 +3,18 @@
 from __future__ import annotations
 
 import re
+import ssl
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
+from typing import Any, TypeVar
 
 from . import _process
-from .faults import Broker, Cluster, FaultError, Faults, Node, Request, Rule
+from ._journal import Journal
+from .faults import Broker, Cluster, FaultError, Faults, Hint, Node, Request, Rule
 
-__all__ = ["Broker", "Cluster", "FaultError", "Faults", "Node", "Request", "Rule", "broker", "broker_with_faults", "cluster"]
+__all__ = ["Broker", "Cluster", "FaultError", "Faults", "Hint", "Node", "Request", "Rule", "broker", "broker_with_faults", "cluster"]
+
+_Started = TypeVar("_Started", bound=Broker)
 
 
 @contextmanager
@@ -20,25 +25,38 @@ def broker(*, topics: Sequence[str] = (), **settings: object) -> Iterator[str]:
     Settings have underscores in place of dots, such as `num_partitions=3`. The value is HOST:PORT."""
     if "schema_registry" in settings:
         raise TypeError("broker() gives only an address: use broker_with_faults(schema_registry=True), which has schema_registry_url")
-    with _process.run([], _overrides(topics, settings)) as started:
-        yield started["bootstrap_servers"]
+    with _start(Broker, [], _overrides(topics, settings)) as started:
+        yield started.bootstrap_servers
 
 
 @contextmanager
-def broker_with_faults(*, topics: Sequence[str] = (), schema_registry: bool = False, **settings: object) -> Iterator[Broker]:
-    """Like `broker`, but the broker fails on demand. With `schema_registry`, it serves one at its `schema_registry_url`."""
+def broker_with_faults(*, topics: Sequence[str] = (), schema_registry: bool = False, login: tuple[str, str] | None = None,
+                       token: str | None = None, tls: ssl.SSLContext | None = None, **settings: object) -> Iterator[Broker]:
+    """Like `broker`, but the broker fails on demand. With `schema_registry`, it serves one at its `schema_registry_url`.
+
+    A secured broker needs `login`, `token` or `tls`, as `Faults` does."""
     overrides = _overrides(topics, {"ottla_faults_enable": "true", "ottla_http_listener": "127.0.0.1:0", **settings})
-    scheme = "https" if str(overrides.get("ottla.http.ssl.enable")).strip().lower() == "true" else "http"
-    with _process.run([], overrides, schema_registry) as started:
-        yield Broker(f"{scheme}://{started['control'] or started['nodes'][0]['http']}", started["bootstrap_servers"], started.get("schema_registry"))
+    with _start(Broker, [], overrides, schema_registry, login=login, token=token, tls=tls) as started:
+        yield started
 
 
 @contextmanager
-def cluster(nodes: int = 3, *, topics: Sequence[str] = (), schema_registry: bool = False, **settings: object) -> Iterator[Cluster]:
+def cluster(nodes: int = 3, *, topics: Sequence[str] = (), schema_registry: bool = False, login: tuple[str, str] | None = None,
+            token: str | None = None, **settings: object) -> Iterator[Cluster]:
     """Starts nodes that fail on demand, and stops them at the end. Topics have up to three replicas by default."""
     overrides = _overrides(topics, {"ottla_faults_enable": "true", "group_initial_rebalance_delay_ms": 0, **settings})
-    with _process.run(["cluster", f"--nodes={nodes}"], overrides, schema_registry) as started:
-        yield Cluster(f"http://{started['control']}", started["bootstrap_servers"], started.get("schema_registry"))
+    with _start(Cluster, ["cluster", f"--nodes={nodes}"], overrides, schema_registry, login=login, token=token) as started:
+        yield started
+
+
+@contextmanager
+def _start(kind: type[_Started], subcommand: list[str], overrides: dict[str, object], schema_registry: bool = False, **access: Any) -> Iterator[_Started]:
+    scheme = "https" if str(overrides.get("ottla.http.ssl.enable")).strip().lower() == "true" else "http"
+    with _process.run(subcommand, overrides, schema_registry) as (process, stderr, started):
+        routes = {node["id"]: Faults(f"{scheme}://{node['http']}", **access) for node in started["nodes"] if node["http"]}
+        url = f"{scheme}://{started['control'] or started['nodes'][0]['http']}"
+        with (journal := Journal(process, stderr, started, routes)):
+            yield kind(url, started["bootstrap_servers"], started.get("schema_registry"), _journal=journal, **access)
 
 
 def _overrides(topics: Sequence[str], settings: dict[str, object]) -> dict[str, object]:

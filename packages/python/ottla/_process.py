@@ -9,7 +9,7 @@ import subprocess
 import tempfile
 from collections.abc import Iterator
 from contextlib import contextmanager
-from typing import Any
+from typing import IO, Any
 
 from . import _binary
 
@@ -18,8 +18,8 @@ STOP_TIMEOUT_SECONDS = 30
 
 
 @contextmanager
-def run(subcommand: list[str], settings: dict[str, object], schema_registry: bool = False) -> Iterator[dict[str, Any]]:
-    """The value is the JSON that the process prints when it is ready."""
+def run(subcommand: list[str], settings: dict[str, object], schema_registry: bool) -> Iterator[tuple[subprocess.Popen[bytes], IO[bytes], dict[str, Any]]]:
+    """The value is the process, its standard error, and the JSON that it prints when it is ready."""
     # The input is closed when this process ends, so the broker does not outlive a test that is killed.
     command = [_binary.find(), *subcommand, "--port=0", "--temporary", "--json", "--stop-with-stdin",
                *(f"--override={key}={value}" for key, value in settings.items())]
@@ -39,7 +39,7 @@ def run(subcommand: list[str], settings: dict[str, object], schema_registry: boo
             # Not warnings.warn, which would fail suites that run with -W error.
             for warning in started.get("warnings", []):
                 logging.getLogger("ottla").warning(warning)
-            yield started
+            yield process, errors, started
         finally:
             _stop(process)
 

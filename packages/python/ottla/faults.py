@@ -8,17 +8,19 @@ import http.client
 import json
 import ssl
 import time
-from contextlib import closing
+from contextlib import closing, suppress
 from typing import TYPE_CHECKING, Any, TypedDict, TypeVar
 from urllib.parse import urlsplit
 
 if TYPE_CHECKING:
     from typing_extensions import Self, Unpack  # noqa: UP035 (Python 3.9 lacks them)
 
+    from ._journal import Journal
+
 # Longer than the broker waits for an action, so that its error arrives first.
 _TIMEOUT_SECONDS = 90
 
-_Record = TypeVar("_Record", "Request", "Node")
+_Record = TypeVar("_Record", "Request", "Node", "Hint")
 
 
 class FaultError(RuntimeError):
@@ -73,6 +75,15 @@ class Node:
     log: str
 
 
+@dataclasses.dataclass(frozen=True)
+class Hint:
+    """A likely mistake that the broker has noticed. Tests can rely on `kind`; `text` is for people."""
+
+    kind: str
+    time_ms: int
+    text: str
+
+
 def _parse(kind: type[_Record], fields: dict[str, Any]) -> _Record:
     values: list[Any] = [fields.get(field.name) for field in dataclasses.fields(kind)]
     return kind(*values)
@@ -116,7 +127,9 @@ class Rule:
         return self
 
     def __exit__(self, *_: object) -> None:
-        self.remove()
+        # A broker that has died has no rules, and this error would hide that of the block.
+        with suppress(ConnectionError):
+            self.remove()
 
     def __repr__(self) -> str:
         return f"Rule({self._fields})"
@@ -211,13 +224,16 @@ class Faults:
         return self._call("POST", f"actions/{action}", fields)
 
     def _call(self, method: str, path: str, fields: dict[str, object] | None = None) -> Any:
+        return self._request(method, f"/faults/{path}", fields)
+
+    def _request(self, method: str, path: str, fields: dict[str, object] | None = None, timeout: float = _TIMEOUT_SECONDS) -> Any:
         # Not urllib, which would send the request to the proxy in `http_proxy`.
         if self._url.scheme == "https":
-            connection: http.client.HTTPConnection = http.client.HTTPSConnection(self._url.netloc, timeout=_TIMEOUT_SECONDS, context=self._tls)
+            connection: http.client.HTTPConnection = http.client.HTTPSConnection(self._url.netloc, timeout=timeout, context=self._tls)
         else:
-            connection = http.client.HTTPConnection(self._url.netloc, timeout=_TIMEOUT_SECONDS)
+            connection = http.client.HTTPConnection(self._url.netloc, timeout=timeout)
         with closing(connection):
-            connection.request(method, f"/faults/{path}", None if fields is None else json.dumps(fields), self._headers)
+            connection.request(method, path, None if fields is None else json.dumps(fields), self._headers)
             response = connection.getresponse()
             text = response.read().decode(errors="replace")
         is_json = "json" in response.getheader("Content-Type", "")
@@ -229,8 +245,9 @@ class Faults:
 class Broker(Faults):
     """A broker that was started for tests. `bootstrap_servers` is the address for clients."""
 
-    def __init__(self, url: str, bootstrap_servers: str, schema_registry_url: str | None = None) -> None:
-        super().__init__(url)
+    def __init__(self, url: str, bootstrap_servers: str, schema_registry_url: str | None = None, *, _journal: Journal | None = None, **access: Any) -> None:
+        super().__init__(url, **access)
+        self._journal = _journal
         self.bootstrap_servers = bootstrap_servers
         self._schema_registry_url = schema_registry_url
 
@@ -240,6 +257,12 @@ class Broker(Faults):
         if self._schema_registry_url is None:
             raise AttributeError("The schema registry is off: pass schema_registry=True, or set ottla_schema_registry = true for pytest.")
         return self._schema_registry_url
+
+    def hints(self) -> list[Hint]:
+        """The hints of all nodes that respond, oldest first: in pytest since the previous test, and elsewhere since the start."""
+        if self._journal is None:
+            raise FaultError("Only a broker that this library has started gives hints")
+        return self._journal.hints()
 
 
 class Cluster(Broker):

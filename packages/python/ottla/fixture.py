@@ -1,20 +1,28 @@
 """The fixtures for pytest."""
 
 from collections.abc import Iterator
+from contextlib import suppress
 from typing import Any
 
 import pytest
 
-from . import Broker, Cluster, broker_with_faults, cluster
+from . import Broker, Cluster, _sections, broker_with_faults, cluster
 
 # By address. Not a fixture of its own, because a conftest can import `ottla` alone.
 _brokers: dict[str, Broker] = {}
 
 
-def pytest_addoption(parser: pytest.Parser) -> None:
+def pytest_addoption(parser: pytest.Parser, pluginmanager: pytest.PytestPluginManager) -> None:
+    _add_sections(pluginmanager)
     parser.addini("ottla_topics", "topics that Ottla's fixtures start with, one NAME[:PARTITIONS] per line", type="linelist")
     parser.addini("ottla_settings", "broker settings of Ottla's fixtures, one KEY=VALUE per line", type="linelist")
     parser.addini("ottla_schema_registry", "whether Ottla's fixtures serve a schema registry", type="bool", default=False)
+
+
+def _add_sections(plugins: pytest.PytestPluginManager) -> None:
+    """The fixtures call it too, because a conftest can import them without this plugin."""
+    if not plugins.is_registered(_sections):
+        plugins.register(_sections)
 
 
 def _options(config: pytest.Config) -> dict[str, Any]:
@@ -35,6 +43,7 @@ def _options(config: pytest.Config) -> dict[str, Any]:
 @pytest.fixture(scope="session")
 def ottla(pytestconfig: pytest.Config) -> Iterator[str]:
     """The address of a broker that runs during the tests."""
+    _add_sections(pytestconfig.pluginmanager)
     with broker_with_faults(**_options(pytestconfig)) as broker:
         _brokers[broker.bootstrap_servers] = broker
         # A plain string: libraries such as PyYAML refuse subclasses.
@@ -56,11 +65,13 @@ def ottla_faults(ottla: str) -> Iterator[Broker]:
         raise RuntimeError("The fixture `ottla` is overridden: override `ottla_faults` too, with ottla.broker_with_faults().")
     broker.clear_requests()
     yield broker
-    broker.clear_rules()
+    with suppress(ConnectionError):  # A broker that has died has no rules.
+        broker.clear_rules()
 
 
 @pytest.fixture
 def ottla_cluster(pytestconfig: pytest.Config) -> Iterator[Cluster]:
     """Three new nodes for one test, which fail on demand."""
+    _add_sections(pytestconfig.pluginmanager)
     with cluster(**_options(pytestconfig)) as nodes:
         yield nodes

@@ -1,0 +1,27 @@
+"""A plugin for pytest that adds what the brokers saw to the report of a failing test."""
+
+from collections.abc import Generator
+from typing import Any
+
+import pytest  # type: ignore[import-not-found, unused-ignore]
+
+from . import _journal
+
+
+def pytest_configure() -> None:
+    if _journal.watched is None:
+        _journal.watched = []
+
+
+# The outermost wrapper, so that an expected failure is no failure any more.
+@pytest.hookimpl(hookwrapper=True, tryfirst=True)  # type: ignore[untyped-decorator, unused-ignore]
+def pytest_runtest_makereport() -> Generator[None, Any, None]:
+    report = (yield).get_result()
+    if _journal.watched and (report.failed or report.when == "teardown"):
+        for journal in list(_journal.watched):
+            if report.failed and (text := journal.report()):
+                report.sections.append((journal.title, text))
+            if journal.final_report is None:
+                journal.advance()
+            else:
+                _journal.watched.remove(journal)

@@ -1,0 +1,156 @@
+"""Tests what a failing test shows of its broker."""
+
+import re
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+from typing import Any
+
+import ottla
+import pytest
+from confluent_kafka import Consumer, Producer, TopicPartition
+
+TOPICS = ["orders", "keyed:1:1:compact"]
+REFUSAL = r"(?m)^Refused: .*keyed"
+LOGGED_REFUSAL = r"(?m)keyed.* \(refusals\)$"
+SECURED: dict[str, Any] = {
+    "listener.security.protocol.map": "PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT",
+    "inter.broker.listener.name": "PLAINTEXT",
+    "sasl.enabled.mechanisms": "PLAIN",
+    "sasl.mechanism.inter.broker.protocol": "PLAIN",
+    "listener.name.plaintext.plain.sasl.jaas.config":
+        'org.apache.kafka.common.security.plain.PlainLoginModule required username="admin" password="secret" user_admin="secret";',
+    "super.users": "User:admin",
+}
+SASL = {"security.protocol": "SASL_PLAINTEXT", "sasl.mechanism": "PLAIN", "sasl.username": "admin", "sasl.password": "secret"}
+
+SUITE = """
+import ottla as package, pytest
+from helpers import TOPICS, miss_records, produce
+
+def test_passes(ottla):
+    produce(ottla, "keyed")
+
+def test_nothing_happens(ottla):
+    assert False
+
+@pytest.mark.xfail
+def test_fails_as_expected(ottla):
+    assert produce(ottla, "keyed")
+
+def test_refusal(ottla):
+    assert produce(ottla, "keyed")
+
+def test_hint(ottla, ottla_faults):
+    miss_records(ottla)
+    assert not ottla_faults.hints()
+
+@pytest.fixture
+def filled(ottla):
+    assert produce(ottla, "keyed")
+
+def test_setup(filled):
+    pass
+
+def test_in_block():
+    with package.broker(topics=TOPICS) as address:
+        assert produce(address, "keyed")
+
+def test_after_block():
+    with package.broker(topics=TOPICS) as address:
+        is_stored = produce(address, "keyed")
+    assert is_stored
+
+def test_death(ottla_faults):
+    with ottla_faults.disconnect("Fetch"):
+        ottla_faults._journal._process.kill()
+        assert False, "its own failure"
+"""
+
+
+def produce(servers: str, topic: str, **settings: str) -> bool:
+    """Whether a record without a key is stored."""
+    producer, errors = Producer({"bootstrap.servers": servers, **settings}), []
+    producer.produce(topic, "book", on_delivery=lambda error, _: errors.append(error))
+    producer.flush(60)
+    return errors[0] is None
+
+
+def miss_records(servers: str) -> None:
+    assert produce(servers, "orders")
+    consumer = Consumer({"bootstrap.servers": servers, "group.id": "late", "enable.partition.eof": True, "fetch.wait.max.ms": 10})
+    consumer.assign([TopicPartition("orders", 0)])
+    assert consumer.poll(60).error()
+    consumer.close()
+
+
+def failures(directory: Path, suite: str, *options: str) -> dict[str, str]:
+    """Runs pytest, and returns its output for each test that it has any for."""
+    shutil.copy(__file__, directory / "helpers.py")
+    (directory / "test_suite.py").write_text(suite)
+    command = [sys.executable, "-m", "pytest", "-q", "-rN", "--tb=short", "--disable-plugin-autoload", *options]
+    output = subprocess.run(command, cwd=directory, capture_output=True, text=True, check=False).stdout
+    parts = re.split(r"(?m)^_+ (.*test_\w+) _+$", output)
+    return dict(zip(parts[1::2], parts[2::2]))
+
+
+def note(error: pytest.ExceptionInfo[KeyError], caplog: pytest.LogCaptureFixture) -> str:
+    return "".join(getattr(error.value, "__notes__", caplog.messages))
+
+
+@pytest.fixture
+def without_pytest(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("ottla._journal.watched", None)
+
+
+def test_only_failing_tests_show_what_their_broker_saw(tmp_path: Path) -> None:
+    shown = failures(tmp_path, SUITE, "-p", "ottla.fixture", "-o", "ottla_topics=" + "\n".join(TOPICS))
+    assert "Ottla at" not in shown.pop("test_nothing_happens")
+    expected = {"test_refusal": REFUSAL, "ERROR at setup of test_setup": REFUSAL, "test_in_block": REFUSAL, "test_after_block": LOGGED_REFUSAL,
+                "test_hint": r"\nHint: .*auto.offset.reset", "test_death": r"its own failure[\s\S]*-\nThe broker has died \(signal 9\).*\n\["}
+    assert shown.keys() == expected.keys()
+    for name, pattern in expected.items():
+        assert re.search(pattern, shown[name]) and shown[name].count("Ottla at") == 1, shown[name]
+    assert "keyed" not in shown["test_hint"] and "(refusals)" not in shown["test_refusal"] and "Connection" not in shown["test_death"]
+
+
+def test_a_fixture_that_is_imported_alone_reports(tmp_path: Path) -> None:
+    suite = "from ottla.fixture import ottla, _brokers\ndef test_death(ottla):\n _brokers[ottla]._journal._process.kill()\n assert False"
+    assert "- Ottla at" in failures(tmp_path, suite)["test_death"]
+
+
+@pytest.mark.usefixtures("without_pytest")
+def test_an_exception_gets_a_note_from_all_nodes(caplog: pytest.LogCaptureFixture) -> None:
+    with pytest.raises(KeyError) as error, ottla.cluster(topics=["orders", "keyed:1:3:compact"]) as cluster:
+        for node in 1, 2:
+            cluster.move_leader("keyed", 0, node)
+            assert not produce(cluster.bootstrap_servers, "keyed")
+        cluster.kill_node(1)
+        raise KeyError
+    assert re.search(REFUSAL, note(error, caplog))
+    assert re.findall(r"(?m)^node (\d): .*keyed.* \(refusals\)$", note(error, caplog)) == ["1"]
+
+
+@pytest.mark.usefixtures("without_pytest")
+@pytest.mark.parametrize(("login", "pattern"), [(("admin", "secret"), REFUSAL), (None, LOGGED_REFUSAL)])
+def test_a_secured_broker_reports(caplog: pytest.LogCaptureFixture, login: Any, pattern: str) -> None:
+    with pytest.raises(KeyError) as error, ottla.broker_with_faults(topics=TOPICS, login=login, **SECURED) as broker:
+        assert not produce(broker.bootstrap_servers, "keyed", **SASL)
+        if login:
+            assert broker.rules() == []
+        else:
+            pytest.raises(ottla.FaultError, broker.hints)
+        raise KeyError
+    assert re.search(pattern, note(error, caplog)) and "secret" not in note(error, caplog)
+
+
+@pytest.mark.usefixtures("without_pytest")
+def test_a_long_report_is_cut_and_has_panics(caplog: pytest.LogCaptureFixture) -> None:
+    panic = ["thread 'io' (7) panicked at log.rs:1:1:", "the reason"]
+    warnings = [f"[2026-01-01 00:00:00,000] WARN {number} (node)" for number in range(60)]
+    with pytest.raises(KeyError) as error, ottla.broker_with_faults() as broker:
+        broker._journal._stderr.write("\n".join([*panic, *warnings, ""]).encode())
+        broker._journal._stderr.flush()
+        raise KeyError
+    assert note(error, caplog).splitlines()[1:] == [*panic, *warnings[:48], "... and 12 more lines"]
