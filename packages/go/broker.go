@@ -4,19 +4,28 @@
 //	kafka.LoseResponse(t, "Produce", ottlatest.Times(1))
 //	client, err := kgo.NewClient(kgo.SeedBrokers(kafka.Addrs()...))
 //
+// A test that fails logs what the broker saw. For one broker in all tests of a package, see [New].
+//
 // It runs the program that OTTLA_BINARY names, or else ottla from the path.
 // Whatever takes a [testing.TB] reports errors with Fatal, so call it from that test's goroutine.
 package ottlatest
 
 import (
 	"fmt"
+	"log"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
 )
 
 // Broker is a running broker, on free ports and with temporary data.
 type Broker struct {
-	addresses addresses
+	*process
+	scheme      string // of its HTTP listeners, with "://"
+	credentials atomic.Pointer[Credentials]
+	window      atomic.Pointer[window] // of the next test
+	attached    sync.Map               // the *window of each testing.TB
 }
 
 // Cluster is a set of nodes, whose ids begin with 1. Each node has all rules.
@@ -24,7 +33,7 @@ type Cluster struct {
 	*Broker
 }
 
-// Option configures [Start] and [StartCluster].
+// Option configures a broker or a cluster.
 type Option func(settings map[string]string)
 
 const topicsKey = "ottla.create.topics"
@@ -59,21 +68,60 @@ func StartCluster(t testing.TB, nodes int, options ...Option) *Cluster {
 	return &Cluster{start(t, []string{"cluster", fmt.Sprint("--nodes=", nodes)}, options)}
 }
 
+// New starts a broker that tests share, as in TestMain. Each test calls [Broker.Attach], and its rules still end with it.
+// The broker ends with [Broker.Close], or else with this process.
+func New(options ...Option) (*Broker, error) { return launchShared(nil, options) }
+
+// NewCluster is like [New]. Topics have up to three replicas by default.
+func NewCluster(nodes int, options ...Option) (*Cluster, error) {
+	broker, err := launchShared([]string{"cluster", fmt.Sprint("--nodes=", nodes)}, options)
+	if err != nil {
+		return nil, err
+	}
+	return &Cluster{broker}, nil
+}
+
+// Close stops all nodes, and removes their data. Further calls do nothing.
+func (b *Broker) Close() { b.terminate() } // The logs stay open, because a deferred Close comes before the test's report.
+
 func start(t testing.TB, subcommand []string, options []Option) *Broker {
 	t.Helper()
+	broker, err := launch(subcommand, options)
+	if err != nil {
+		t.Fatalf("%v", err)
+	}
+	t.Cleanup(broker.stop)
+	broker.Attach(t)
+	for _, warning := range broker.addresses.Warnings {
+		t.Log("ottla: " + warning)
+	}
+	return broker
+}
+
+func launchShared(subcommand []string, options []Option) (*Broker, error) {
+	broker, err := launch(subcommand, options)
+	if err == nil && len(broker.addresses.Warnings) > 0 {
+		log.Print("ottla: " + strings.Join(broker.addresses.Warnings, "\nottla: "))
+	}
+	return broker, err
+}
+
+func launch(subcommand []string, options []Option) (*Broker, error) {
 	settings := map[string]string{"ottla.faults.enable": "true", "group.initial.rebalance.delay.ms": "0"}
 	for _, option := range options {
 		option(settings)
 	}
-	started, stop, err := run(subcommand, settings, startTimeout)
+	started, err := run(subcommand, settings, startTimeout)
 	if err != nil {
-		t.Fatalf("ottla did not start: %v", err)
+		return nil, fmt.Errorf("ottla did not start: %w", err)
 	}
-	t.Cleanup(stop)
-	for _, warning := range started.Warnings {
-		t.Log("ottla: " + warning)
+	broker := &Broker{process: started, scheme: "http://"}
+	if strings.EqualFold(strings.TrimSpace(settings["ottla.http.ssl.enable"]), "true") {
+		broker.scheme = "https://"
 	}
-	return &Broker{started}
+	broker.window.Store(&window{})
+	broker.LogIn(Credentials{})
+	return broker, nil
 }
 
 // Addrs returns HOST:PORT of each node, as franz-go, Sarama and kafka-go take them.
@@ -92,4 +140,4 @@ func (b *Broker) SchemaRegistryURL(t testing.TB) string {
 }
 
 // URL returns the address of the JSON API, for ottla faults --url.
-func (b *Broker) URL() string { return "http://" + b.addresses.Control }
+func (b *Broker) URL() string { return b.scheme + b.addresses.Control }

@@ -1,3 +1,5 @@
+//go:build unix
+
 package ottlatest
 
 import (
@@ -141,7 +143,7 @@ func TestAFailedStartSaysWhy(t *testing.T) {
 
 func TestAStartHasADeadline(t *testing.T) {
 	t.Setenv("OTTLA_BINARY", "sh")
-	_, _, err := run([]string{"-c", "read line"}, nil, time.Millisecond)
+	_, err := run([]string{"-c", "read line"}, nil, time.Millisecond)
 	equal(t, strings.Contains(fmt.Sprint(err), "not ready within"), true)
 }
 

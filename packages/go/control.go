@@ -2,6 +2,7 @@ package ottlatest
 
 import (
 	"bytes"
+	"crypto/tls"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -11,12 +12,18 @@ import (
 	"time"
 )
 
-var client = &http.Client{
-	// Unlike the default transport, it uses no proxy and leaves no goroutines for a leak detector to find.
-	Transport: &http.Transport{DisableKeepAlives: true},
-	// Longer than the broker waits for an action, so that its error arrives first.
-	Timeout: 90 * time.Second,
+// Longer than the broker waits for an action, so that its error arrives first.
+const callTimeout = 90 * time.Second
+
+// Credentials are those of a super user: a user and a password, an OAuth token, or a client certificate in TLS.
+type Credentials struct {
+	User, Password string
+	Token          string
+	TLS            *tls.Config // for a broker with ottla.http.ssl.enable
 }
+
+// LogIn sets the credentials of all later calls, which a secured broker needs for failures on demand and for hints.
+func (b *Broker) LogIn(credentials Credentials) { b.credentials.Store(&credentials) }
 
 type fields = map[string]any
 
@@ -25,17 +32,32 @@ func (b *Broker) call(method, path string, body fields, result any) (status int,
 	if b.addresses.Control == "" {
 		return 0, errors.New("failures on demand are off: ottla.faults.enable is false")
 	}
+	return b.request(method, b.URL()+"/faults/"+path, callTimeout, body, result)
+}
+
+func (b *Broker) request(method, url string, timeout time.Duration, body fields, result any) (status int, err error) {
+	if b.isStopped.Load() {
+		return 0, errors.New("the broker is closed")
+	}
 	var content []byte
 	if body != nil {
 		if content, err = json.Marshal(body); err != nil {
 			return 0, err
 		}
 	}
-	request, err := http.NewRequest(method, b.URL()+"/faults/"+path, bytes.NewReader(content))
+	request, err := http.NewRequest(method, url, bytes.NewReader(content))
 	if err != nil {
 		return 0, err
 	}
 	request.Header.Set("Content-Type", "application/json")
+	credentials := b.credentials.Load()
+	if credentials.User != "" {
+		request.SetBasicAuth(credentials.User, credentials.Password)
+	} else if credentials.Token != "" {
+		request.Header.Set("Authorization", "Bearer "+credentials.Token)
+	}
+	// Unlike the default transport, it uses no proxy and leaves no goroutines for a leak detector to find.
+	client := http.Client{Transport: &http.Transport{DisableKeepAlives: true, TLSClientConfig: credentials.TLS}, Timeout: timeout}
 	response, err := client.Do(request)
 	if err != nil {
 		return 0, err

@@ -6,6 +6,8 @@ import (
 	"io"
 	"os"
 	"os/exec"
+	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 )
@@ -22,6 +24,10 @@ type addresses struct {
 	Directory        string   `json:"directory"`
 	SchemaRegistry   string   `json:"schema_registry"`
 	Warnings         []string `json:"warnings"`
+	Nodes            []struct {
+		ID        int
+		HTTP, Log string
+	}
 }
 
 func binary() string {
@@ -31,38 +37,61 @@ func binary() string {
 	return "ottla"
 }
 
-func run(subcommand []string, settings map[string]string, timeout time.Duration) (started addresses, stop func(), err error) {
+// process is a broker or a cluster.
+type process struct {
+	cmd       *exec.Cmd
+	addresses addresses
+	logs      []*os.File // its standard error, and then those of a cluster's nodes
+	ended     chan struct{}
+	reap      sync.Once
+	isStopped atomic.Bool
+}
+
+func run(subcommand []string, settings map[string]string, timeout time.Duration) (_ *process, err error) {
 	cmd := exec.Command(binary(), append(subcommand, "--port=0", "--temporary", "--json", "--stop-with-stdin")...)
 	for key, value := range settings {
 		cmd.Args = append(cmd.Args, "--override="+key+"="+value)
 	}
-	// A file, because a pipe would block the broker while a debugger holds the test.
+	if err := detach(cmd); err != nil {
+		return nil, err
+	}
+	// A file, because a pipe would block the broker while a debugger holds the test. Without a name, it goes even if the test is killed.
 	stderr, err := os.CreateTemp("", "ottla-*.log")
 	if err != nil {
-		return started, nil, err
+		return nil, err
 	}
-	defer os.Remove(stderr.Name())
-	defer stderr.Close()
+	_ = os.Remove(stderr.Name())
 	cmd.Stderr = stderr
-	// In its own session, the broker can still remove its data when the test's process group is killed.
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
+	p := &process{cmd: cmd, logs: []*os.File{stderr}, ended: make(chan struct{})}
+	defer func() {
+		if err != nil {
+			p.stop()
+		}
+	}()
 	// cmd keeps this pipe open. If the test is killed, it closes, and the broker stops.
 	if _, err := cmd.StdinPipe(); err != nil {
-		return started, nil, err
+		return nil, err
 	}
 	stdout, err := cmd.StdoutPipe()
 	if err != nil {
-		return started, nil, err
+		return nil, err
 	}
 	if err := cmd.Start(); err != nil {
-		return started, nil, fmt.Errorf("%w; put ottla on the path, or name it in OTTLA_BINARY", err)
+		return nil, fmt.Errorf("%w; put ottla on the path, or name it in OTTLA_BINARY", err)
 	}
-	if started, err = readAddresses(stdout, timeout); err != nil {
-		terminate(cmd)
-		reason, _ := os.ReadFile(stderr.Name())
-		return started, nil, fmt.Errorf("%w (%v)\n%s", err, cmd.ProcessState, reason)
+	p.addresses, err = readAddresses(stdout, timeout)
+	if err != nil {
+		p.terminate()
+		return nil, fmt.Errorf("%w (%v)\n%s", err, cmd.ProcessState, read(stderr, 0))
 	}
-	return started, func() { terminate(cmd) }, nil
+	for _, node := range p.addresses.Nodes {
+		if node.Log != "" {
+			// Opened now, because the files go with the cluster. If it fails, the nil file reads as empty.
+			log, _ := os.Open(node.Log)
+			p.logs = append(p.logs, log)
+		}
+	}
+	return p, nil
 }
 
 func readAddresses(stdout io.ReadCloser, timeout time.Duration) (started addresses, err error) {
@@ -74,10 +103,40 @@ func readAddresses(stdout io.ReadCloser, timeout time.Duration) (started address
 	return started, err
 }
 
-func terminate(cmd *exec.Cmd) {
+// wait tells whether the process ends in time. Nothing waits for it earlier, so that a leak detector finds no goroutine while it runs.
+func (p *process) wait(timeout time.Duration) bool {
+	p.reap.Do(func() {
+		go func() {
+			_ = p.cmd.Wait()
+			close(p.ended)
+		}()
+	})
+	select {
+	case <-p.ended:
+		return true
+	case <-time.After(timeout):
+		return false
+	}
+}
+
+// hasDied waits a little, because the sockets of a process close before it has an exit status.
+func (p *process) hasDied() bool { return !p.isStopped.Load() && p.wait(100*time.Millisecond) }
+
+func (p *process) terminate() {
+	if p.isStopped.Swap(true) || p.cmd.Process == nil {
+		return
+	}
 	// Signals fail only if the process has ended already.
-	_ = cmd.Process.Signal(syscall.SIGTERM)
-	deadline := time.AfterFunc(stopTimeout, func() { _ = cmd.Process.Kill() })
-	defer deadline.Stop()
-	_ = cmd.Wait()
+	_ = p.cmd.Process.Signal(syscall.SIGTERM)
+	if !p.wait(stopTimeout) {
+		_ = p.cmd.Process.Kill()
+		<-p.ended
+	}
+}
+
+func (p *process) stop() {
+	p.terminate()
+	for _, log := range p.logs {
+		log.Close()
+	}
 }

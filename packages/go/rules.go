@@ -109,11 +109,11 @@ func (r *Rule) Wait(t testing.TB, hits int, timeout time.Duration) {
 	}
 }
 
-// Remove removes the rule, unless it is gone already.
+// Remove removes the rule, unless it is gone already, or its broker is.
 func (r *Rule) Remove(t testing.TB) {
 	t.Helper()
 	status, err := r.broker.call(http.MethodDelete, fmt.Sprint("rules/", r.ID), nil, &r.final)
-	if err != nil && status != http.StatusNotFound {
+	if err != nil && status != http.StatusNotFound && !r.broker.isStopped.Load() && !r.broker.hasDied() {
 		t.Fatalf("ottla: removing rule %d: %v", r.ID, err)
 	}
 }
