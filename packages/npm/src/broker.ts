@@ -1,6 +1,8 @@
-import { call } from "./control";
+import { type Call, type Credentials, ignoreDeath, send } from "./control";
+import { type Hint, Journal } from "./journal";
 import type { BrokerProcess } from "./process";
 import { Rule, type Scope } from "./rule";
+import { watchBroker } from "./watch";
 
 /** A request of a client. */
 export interface RecentRequest {
@@ -37,12 +39,20 @@ export class Broker {
   /** HOST:PORT of each node, as KafkaJS takes them. */
   readonly brokers: string[];
   readonly #process: BrokerProcess;
+  readonly #journal: Journal;
+  readonly #unwatch: () => Promise<void>;
+  #stopped?: Promise<void>;
+  /** @internal */
+  protected readonly call: Call;
 
   /** @internal */
-  constructor(process: BrokerProcess) {
+  constructor(process: BrokerProcess, credentials: Credentials) {
     this.bootstrapServers = process.addresses.bootstrap_servers;
     this.brokers = this.bootstrapServers.split(",");
     this.#process = process;
+    this.#journal = new Journal(process, credentials);
+    this.#unwatch = watchBroker(this.#journal);
+    this.call = (method, path, fields) => send(method, `${this.url}/faults/${path}`, credentials, fields);
   }
 
   /** The address of the JSON API, for `ottla faults --url`. */
@@ -50,7 +60,7 @@ export class Broker {
     if (this.#process.addresses.control === null) {
       throw new Error("Failures on demand are off: ottla.faults.enable is false");
     }
-    return `http://${this.#process.addresses.control}`;
+    return this.#process.addresses.control;
   }
 
   /** The URL for clients of the schema registry. In a cluster, it is that of node 1. */
@@ -63,11 +73,16 @@ export class Broker {
 
   /** Stops all nodes, and removes their data. */
   stop(): Promise<void> {
-    return this.#process.stop();
+    return (this.#stopped ??= this.#unwatch().then(this.#process.stop));
   }
 
   [Symbol.asyncDispose](): Promise<void> {
     return this.stop();
+  }
+
+  /** The hints of all nodes that respond, oldest first: since the previous test if tests report, and else since the start. */
+  hints(): Promise<Hint[]> {
+    return this.#journal.hints();
   }
 
   /** Responds with an error instead of carrying out the request. */
@@ -96,81 +111,81 @@ export class Broker {
   }
 
   async clearRules(): Promise<void> {
-    await call(this.url, "DELETE", "rules");
+    await this.call("DELETE", "rules").catch(ignoreDeath);
   }
 
   /** The recent requests of clients, oldest first; by default of all APIs. */
   async requests(api?: string): Promise<RecentRequest[]> {
-    const { requests } = await call<{ requests: RecentRequest[] }>(this.url, "GET", "requests");
+    const { requests } = await this.call<{ requests: RecentRequest[] }>("GET", "requests");
     return requests.filter((request) => api === undefined || request.api === api);
   }
 
   async clearRequests(): Promise<void> {
-    await call(this.url, "DELETE", "requests");
+    await this.call("DELETE", "requests");
   }
 
   /** Begins a rebalance. Members learn of it with their next heartbeat. */
   async rebalance(group: string): Promise<void> {
-    await call(this.url, "POST", "actions/rebalance", { group });
+    await this.call("POST", "actions/rebalance", { group });
   }
 
   /** Ends the session of the member with this member id, instance id or client id; by default of all members. */
   async expireMember(group: string, member?: string): Promise<void> {
-    await call(this.url, "POST", "actions/expire-member", { group, member });
+    await this.call("POST", "actions/expire-member", { group, member });
   }
 
   /** Aborts the open transaction as if its time were up. */
   async timeOutTransaction(transactionalId: string): Promise<void> {
-    await call(this.url, "POST", "actions/time-out-transaction", { transactionalId });
+    await this.call("POST", "actions/time-out-transaction", { transactionalId });
   }
 
   /** Deletes what is beyond `retention.ms` or `retention.bytes`; by default in all topics. */
   async runRetention(topic?: string): Promise<void> {
-    await call(this.url, "POST", "actions/run-retention", { topic });
+    await this.call("POST", "actions/run-retention", { topic });
   }
 
   /** Compacts a topic; by default all whose `cleanup.policy` says so. */
   async runCompaction(topic?: string): Promise<void> {
-    await call(this.url, "POST", "actions/run-compaction", { topic });
+    await this.call("POST", "actions/run-compaction", { topic });
   }
 
   /** Deletes all records, groups, rules and recent requests. Only the topics at start remain. */
   async reset(): Promise<void> {
-    await call(this.url, "POST", "actions/reset", {});
+    await this.call("POST", "actions/reset", {});
   }
 
   async #addRule(fields: object): Promise<Rule> {
-    return new Rule(this.url, (await call<{ id: number }>(this.url, "POST", "rules", fields)).id);
+    return new Rule(this.call, (await this.call<{ id: number }>("POST", "rules", fields)).id);
   }
 }
 
 /** Running nodes, whose ids begin with 1. Each node has all rules. */
 export class Cluster extends Broker {
   async nodes(): Promise<ClusterNode[]> {
-    return (await call<{ nodes: ClusterNode[] }>(this.url, "GET", "nodes")).nodes;
+    return (await this.call<{ nodes: ClusterNode[] }>("GET", "nodes")).nodes;
   }
 
   /** Makes a node the leader, by default any other in-sync replica; resolves to its id. */
   async moveLeader(topic: string, partition: number, node?: number): Promise<number> {
-    return (await call<{ leader: number }>(this.url, "POST", "actions/move-leader", { topic, partition, node })).leader;
+    return (await this.call<{ leader: number }>("POST", "actions/move-leader", { topic, partition, node })).leader;
   }
 
   /** Ends its process with SIGKILL. */
   async killNode(node: number): Promise<void> {
-    await call(this.url, "POST", "actions/kill-node", { node });
+    await this.call("POST", "actions/kill-node", { node });
   }
 
   /** Stops its process with SIGSTOP: its connections stay open, and it responds to nothing. */
   async pauseNode(node: number): Promise<void> {
-    await call(this.url, "POST", "actions/pause-node", { node });
+    await this.call("POST", "actions/pause-node", { node });
   }
 
   async resumeNode(node: number): Promise<void> {
-    await call(this.url, "POST", "actions/resume-node", { node });
+    await this.call("POST", "actions/resume-node", { node });
   }
 
   /** Starts it again, and waits until it serves. A node that runs is first shut down. */
   async restartNode(node: number): Promise<void> {
-    await call(this.url, "POST", "actions/restart-node", { node });
+    await this.call("POST", "actions/restart-node", { node });
   }
 }

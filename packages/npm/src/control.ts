@@ -1,10 +1,18 @@
-import { Agent, type IncomingMessage, request } from "node:http";
+import * as http from "node:http";
+import * as https from "node:https";
 import { text } from "node:stream/consumers";
+import type { ConnectionOptions } from "node:tls";
 
 // Longer than the broker waits for an action, so that its error arrives first.
 const TIMEOUT_MS = 90_000;
-// Not fetch or the global agent, which use HTTP_PROXY if NODE_USE_ENV_PROXY is set.
-const agent = new Agent();
+
+/** A secured broker needs a super user for failures on demand and for hints: a login, an OAuth token, or a client certificate in `tls`. */
+export interface Credentials {
+  login?: { username: string; password: string };
+  token?: string;
+  /** For a broker with `ottla.http.ssl.enable`, such as `{ ca }`. */
+  tls?: ConnectionOptions;
+}
 
 /** The broker has refused a call. `status` is that of HTTP. */
 export class FaultError extends Error {
@@ -15,18 +23,32 @@ export class FaultError extends Error {
   }
 }
 
-/** Calls a route below /faults/. Names are in camelCase here, and in snake_case for the broker. */
-export async function call<T>(url: string, method: string, path: string, fields?: object): Promise<T> {
+/** Calls a route below /faults/. */
+export type Call = <T>(method: string, path: string, fields?: object) => Promise<T>;
+
+/** Names are in camelCase here, and in snake_case for the broker. */
+export async function send<T>(method: string, url: string, { login, token, tls }: Credentials, fields?: object, timeoutMs = TIMEOUT_MS): Promise<T> {
   const body = fields && JSON.stringify(renameKeys(fields, /[A-Z]/g, (letter) => `_${letter.toLowerCase()}`));
-  const options = { method, agent, headers: { "Content-Type": "application/json" }, signal: AbortSignal.timeout(TIMEOUT_MS) };
-  const response = await new Promise<IncomingMessage>((resolve, reject) => {
-    request(`${url}/faults/${path}`, options, resolve).on("error", reject).end(body);
+  const authorization = login ? `Basic ${Buffer.from(`${login.username}:${login.password}`).toString("base64")}` : token && `Bearer ${token}`;
+  const headers = { "Content-Type": "application/json", ...(authorization && { authorization }) };
+  const { Agent, request } = url.startsWith("https:") ? https : http;
+  // Not fetch or the global agent, which use HTTP_PROXY if NODE_USE_ENV_PROXY is set.
+  const options = { method, agent: new Agent(tls), headers, signal: AbortSignal.timeout(timeoutMs) };
+  const response = await new Promise<http.IncomingMessage>((resolve, reject) => {
+    request(url, options, resolve).on("error", reject).end(body);
   });
   const content = await text(response);
   if (response.statusCode !== 200) {
     throw new FaultError(content.startsWith("{") ? JSON.parse(content).error : content, response.statusCode ?? 0);
   }
   return JSON.parse(content, (_key, value) => renameKeys(value, /_[a-z]/g, (match) => match[1].toUpperCase()));
+}
+
+/** Throws the error again, unless nothing listens any more. */
+export function ignoreDeath(error: NodeJS.ErrnoException): void {
+  if (error.code !== "ECONNREFUSED" && error.code !== "ECONNRESET") {
+    throw error;
+  }
 }
 
 function renameKeys(value: unknown, pattern: RegExp, replace: (match: string) => string): unknown {

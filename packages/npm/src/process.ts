@@ -1,46 +1,79 @@
 import { type ChildProcess, spawn } from "node:child_process";
 import { once } from "node:events";
-import { closeSync, mkdtempSync, openSync, readFileSync, rmSync } from "node:fs";
+import { closeSync, fstatSync, mkdtempSync, openSync, readSync, rmSync } from "node:fs";
 import type { Socket } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { createInterface } from "node:readline";
+import { setTimeout as sleep } from "node:timers/promises";
 
 const START_TIMEOUT_MS = 60_000;
 const STOP_TIMEOUT_MS = 30_000;
+// The sockets of a process close a moment before it has an exit status.
+const EXIT_MS = 100;
 
-/** The process of a broker or a cluster that is ready. */
+/** The process of a broker or a cluster that is ready. Its HTTP listeners are given as URLs, and its logs as descriptors, which `stop` closes. */
 export interface BrokerProcess {
   addresses: { bootstrap_servers: string; control: string | null; schema_registry?: string | null };
+  stderr: number;
+  nodes: { id: number; http: string | null; log: number }[];
+  /** Its signal or exit status, if it has ended. */
+  death(isExpected: boolean): Promise<string | undefined>;
   stop(): Promise<void>;
 }
 
 export async function run(args: string[]): Promise<BrokerProcess> {
   const binary = process.env.OTTLA_BINARY || join(__dirname, "..", "ottla");
-  // A file, because a pipe would block the broker while the test blocks the event loop.
+  // A file, because a pipe would block the broker while the test blocks the event loop. Without a name, it goes even if the test is killed.
   const directory = mkdtempSync(join(tmpdir(), "ottla-"));
-  const stderrPath = join(directory, "stderr");
-  const stderr = openSync(stderrPath, "w");
+  const stderr = openSync(join(directory, "stderr"), "w+");
+  rmSync(directory, { recursive: true });
   let child: ChildProcess | undefined;
   try {
     // The input is closed when this process ends, so the broker does not outlive a test that is killed.
     // Detached, it can still remove its data when the test's process group is killed.
     child = spawn(binary, [...args, "--port=0", "--temporary", "--json", "--stop-with-stdin"], { stdio: ["pipe", "pipe", stderr], detached: true });
-    const { warnings = [], ...addresses } = JSON.parse(await firstLine(child));
+    const { warnings = [], ...started } = JSON.parse(await firstLine(child));
     for (const warning of warnings) {
       process.emitWarning(warning, "OttlaWarning");
     }
     // A broker that nobody stops must not keep the tests from ending.
     child.unref();
     (child.stdout as Socket).unref();
-    return { addresses, stop: () => stop(child) };
+    return describe(child, stderr, started, args.some((arg) => /^--override=ottla\.http\.ssl\.enable=\s*true/i.test(arg)));
   } catch (cause) {
     await stop(child);
-    throw new Error(`Ottla did not start: ${(cause as Error).message}\n${readFileSync(stderrPath, "utf8")}`, { cause });
-  } finally {
+    const output = read(stderr);
     closeSync(stderr);
-    rmSync(directory, { recursive: true });
+    throw new Error(`Ottla did not start: ${(cause as Error).message}\n${output}`, { cause });
   }
+}
+
+type Started = BrokerProcess["addresses"] & { nodes: { id: number; http: string | null; log: string | null }[] };
+
+function describe(child: ChildProcess, stderr: number, started: Started, hasTls: boolean): BrokerProcess {
+  const url = (address: string | null) => address && `${hasTls ? "https" : "http"}://${address}`;
+  // Opened now, because the files go with the cluster. A single broker logs to its standard error.
+  const nodes = started.nodes.map(({ id, http, log }) => ({ id, http: url(http), log: log ? openSync(log, "r") : stderr }));
+  const status = () => child.signalCode ?? (child.exitCode === null ? undefined : `exit status ${child.exitCode}`);
+  return {
+    addresses: { ...started, control: url(started.control) },
+    stderr,
+    nodes,
+    async death(isExpected) {
+      if (isExpected && !status()) {
+        await sleep(EXIT_MS);
+      }
+      return status();
+    },
+    stop: () => stop(child).then(() => new Set([stderr, ...nodes.map((node) => node.log)]).forEach((log) => closeSync(log))),
+  };
+}
+
+/** Leaves the file's offset alone, at which the broker writes. */
+export function read(log: number, offset = 0): string {
+  const buffer = Buffer.alloc(Math.max(fstatSync(log).size - offset, 0));
+  return buffer.toString("utf8", 0, readSync(log, buffer, 0, buffer.length, offset));
 }
 
 function firstLine(child: ChildProcess): Promise<string> {

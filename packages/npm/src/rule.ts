@@ -1,7 +1,7 @@
 /// <reference lib="esnext.disposable" preserve="true" />
 
 import { setTimeout } from "node:timers/promises";
-import { call, FaultError } from "./control";
+import { type Call, FaultError, ignoreDeath } from "./control";
 
 /** Which requests of an API a rule applies to, and how often: by default all, always. */
 export interface Scope {
@@ -23,13 +23,13 @@ export interface Scope {
 /** A rule in the broker. `await using` removes it at the end of the block. */
 export class Rule {
   readonly id: number;
-  readonly #url: string;
+  readonly #send: Call;
   #finalHits?: number;
 
   /** @internal */
-  constructor(url: string, id: number) {
+  constructor(send: Call, id: number) {
     this.id = id;
-    this.#url = url;
+    this.#send = send;
   }
 
   /** How often the rule has fired. After `remove`, the final count. */
@@ -60,10 +60,11 @@ export class Rule {
   }
 
   [Symbol.asyncDispose](): Promise<void> {
-    return this.remove();
+    // A broker that has died has no rules, and this error would hide that of the block.
+    return this.remove().catch(ignoreDeath);
   }
 
   async #call(method: string): Promise<number> {
-    return (await call<{ hits: number }>(this.#url, method, `rules/${this.id}`)).hits;
+    return (await this.#send<{ hits: number }>(method, `rules/${this.id}`)).hits;
   }
 }

@@ -1,7 +1,8 @@
 import { Broker, Cluster } from "./broker";
+import type { Credentials } from "./control";
 import { run } from "./process";
 
-export interface BrokerOptions {
+export interface BrokerOptions extends Credentials {
   /** Topics that exist from the start, such as "payments", or "orders:3" with three partitions. */
   topics?: readonly string[];
   /** Settings of the broker, such as `{ "num.partitions": 3 }`. */
@@ -16,18 +17,18 @@ export interface ClusterOptions extends BrokerOptions {
 }
 
 /** Starts a broker on free ports and with temporary data. It ends with `stop()`, with `await using`, or with this process. */
-export async function startBroker(options: BrokerOptions = {}): Promise<Broker> {
-  return new Broker(await run(overrides(options)));
+export async function startBroker({ login, token, tls, ...options }: BrokerOptions = {}): Promise<Broker> {
+  return new Broker(await run(overrides(options)), { login, token, tls });
 }
 
 /** Like `startBroker`. Topics have up to three replicas by default. */
-export async function startCluster({ nodes = 3, ...options }: ClusterOptions = {}): Promise<Cluster> {
-  return new Cluster(await run(["cluster", `--nodes=${nodes}`, ...overrides(options)]));
+export async function startCluster({ nodes = 3, login, token, tls, ...options }: ClusterOptions = {}): Promise<Cluster> {
+  return new Cluster(await run(["cluster", `--nodes=${nodes}`, ...overrides(options)]), { login, token, tls });
 }
 
 function overrides({ topics = [], settings = {}, schemaRegistry = false, ...unknown }: BrokerOptions): string[] {
   if (Object.keys(unknown).length > 0) {
-    throw new TypeError(`Unknown option ${Object.keys(unknown).join(", ")}: the options are topics, settings, schemaRegistry, and for a cluster nodes`);
+    throw new TypeError(`Unknown option ${Object.keys(unknown).join(", ")}: the options are topics, settings, schemaRegistry, login, token, tls, and for a cluster nodes`);
   }
   if (!Array.isArray(topics) || typeof settings !== "object" || Symbol.iterator in settings || typeof schemaRegistry !== "boolean") {
     throw new TypeError('Expected options such as { topics: ["orders:3"], settings: { "num.partitions": 3 }, schemaRegistry: true }');

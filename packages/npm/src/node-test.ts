@@ -1,0 +1,10 @@
+// For node:test: `import "ottla/node-test"` shows what the brokers saw in the diagnostics of a failing test.
+
+import { beforeEach, type TestContext } from "node:test";
+import { watchTest } from "./watch";
+
+beforeEach((context) => {
+  const t = context as TestContext & { passed?: boolean };
+  const end = watchTest();
+  t.after(async () => (await end(t.passed === false)).match(/.+/g)?.forEach((line) => t.diagnostic(line)));
+});

@@ -1,0 +1,47 @@
+// Tests that fail on purpose, in the framework whose functions are given. reports.test.mjs reads what that prints.
+
+/* eslint-disable @typescript-eslint/no-require-imports, no-undef -- Jest loads only CommonJS by default. */
+const assert = require("node:assert/strict");
+const { spawnSync } = require("node:child_process");
+const { readFileSync } = require("node:fs");
+const { startBroker } = require("ottla");
+
+function tool(broker, ...args) {
+  return spawnSync(process.env.OTTLA_BINARY, [...args, "--bootstrap-server", broker.bootstrapServers], { input: "book\n", encoding: "utf8" }).stderr;
+}
+
+module.exports = (test, beforeAll, afterEach) => {
+  let shared;
+  beforeAll(async () => {
+    shared = await startBroker({ topics: ["orders", "unseen:1:1:compact", "keyed:1:1:compact"] });
+    shared.pid = Number(readFileSync("pid", "utf8"));
+  });
+  afterEach(() => shared.clearRules());
+
+  test("passing", () => assert.match(tool(shared, "console-producer", "--topic", "unseen"), /unseen/));
+
+  test("quiet", () => assert.fail("failure 1"));
+
+  test("refused", () => {
+    tool(shared, "console-producer", "--topic", "keyed");
+    assert.fail("failure 2");
+  });
+
+  test("hinted", async () => {
+    tool(shared, "console-producer", "--topic", "orders");
+    tool(shared, "console-consumer", "--topic", "orders", "--group", "late", "--timeout-ms", "1000");
+    assert.fail(`failure 3 with ${(await shared.hints()).length} hint`);
+  });
+
+  test("stopped", async () => {
+    const own = await startBroker({ topics: ["own:1:1:compact"] });
+    tool(own, "console-producer", "--topic", "own");
+    await own.stop();
+    assert.fail("failure 4");
+  });
+
+  test("killed", () => {
+    process.kill(shared.pid, "SIGKILL");
+    assert.fail("failure 5");
+  });
+};

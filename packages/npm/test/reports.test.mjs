@@ -1,0 +1,121 @@
+// Tests what a failing test shows of its broker, and logins. `compat-tests/run faults` sets FRAMEWORKS, a node_modules with Vitest and Jest, and CERTIFICATES.
+
+import assert from "node:assert/strict";
+import { Buffer } from "node:buffer";
+import { spawnSync } from "node:child_process";
+import { cpSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import process from "node:process";
+import { test } from "node:test";
+import { startBroker, startCluster } from "ottla";
+import { watchTest } from "../dist/watch.js";
+
+const { OTTLA_BINARY, FRAMEWORKS, CERTIFICATES } = process.env;
+const REFUSAL = /^Refused: .*keyed/m;
+const PLAIN = 'org.apache.kafka.common.security.plain.PlainLoginModule required username="admin" password="secret"';
+const SECURED = {
+  "listener.security.protocol.map": "PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT",
+  "inter.broker.listener.name": "PLAINTEXT",
+  "sasl.enabled.mechanisms": "PLAIN,OAUTHBEARER",
+  "sasl.mechanism.inter.broker.protocol": "PLAIN",
+  "listener.name.plaintext.plain.sasl.jaas.config": `${PLAIN} user_admin="secret";`,
+  "listener.name.plaintext.oauthbearer.sasl.jaas.config": "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required;",
+  "super.users": "User:admin",
+};
+
+const SUITES = {
+  "node:test": {
+    "suite.test.mjs": 'import "ottla/node-test"; import * as t from "node:test"; import add from "./failing.cjs"; t.describe("all", () => add(t.test, t.before, t.afterEach));',
+    args: ["--test", "--test-reporter=spec", "suite.test.mjs"],
+  },
+  vitest: {
+    "suite.test.mjs": 'import * as t from "vitest"; import add from "./failing.cjs"; add(t.test, t.beforeAll, t.afterEach);',
+    "vitest.config.mjs": 'export default { test: { setupFiles: ["ottla/vitest"], testTimeout: 60_000, hookTimeout: 60_000 } };',
+    args: ["node_modules/vitest/vitest.mjs", "run"],
+  },
+  jest: {
+    "suite.test.js": 'require("./failing.cjs")(test, beforeAll, afterEach);',
+    "jest.config.json": '{ "testEnvironment": "ottla/jest", "testTimeout": 60000, "transform": {}, "cacheDirectory": "cache" }',
+    args: ["node_modules/jest/bin/jest.js"],
+  },
+};
+
+function refuse(broker, ...settings) {
+  const args = ["console-producer", "--bootstrap-server", broker.bootstrapServers, "--topic", "keyed", ...settings.map((each) => `--command-property=${each}`)];
+  spawnSync(OTTLA_BINARY, args, { input: "book\n" });
+}
+
+for (const [name, { args, ...files }] of Object.entries(SUITES)) {
+  test(`only failing tests show what their broker saw in ${name}`, { skip: !FRAMEWORKS && "needs FRAMEWORKS" }, (t) => {
+    const cwd = mkdtempSync(join(tmpdir(), "ottla-test-"));
+    t.after(() => rmSync(cwd, { recursive: true }));
+    for (const each of ["package.json", "dist"]) {
+      cpSync(each, join(cwd, "node_modules/ottla", each), { recursive: true });
+    }
+    for (const each of ["vitest", "jest", "jest-environment-node"]) {
+      symlinkSync(join(FRAMEWORKS, each), join(cwd, "node_modules", each));
+    }
+    cpSync("test/failing.cjs", join(cwd, "failing.cjs"));
+    for (const [file, text] of Object.entries({ ...files, ottla: `#!/bin/sh\necho $$ > pid\nexec '${OTTLA_BINARY}' "$@"` })) {
+      writeFileSync(join(cwd, file), text, { mode: 0o755 });
+    }
+    const env = { ...process.env, OTTLA_BINARY: join(cwd, "ottla"), NO_COLOR: "1", NODE_TEST_CONTEXT: undefined };
+    const { stdout, stderr } = spawnSync(process.execPath, args, { cwd, env, encoding: "utf8", timeout: 120_000 });
+    const output = stdout + stderr;
+    const reports = [...output.matchAll(/Ottla at .*\n\W*(.*)/g)].map((found) => found[1]);
+    const expected = [/^Refused: .*keyed/, /^Hint: .*auto.offset.reset/, /^Refused: .*own/, /^The broker has died \(SIGKILL\)/];
+    assert.equal(reports.length, expected.length, output);
+    expected.forEach((pattern, index) => assert.match(reports[index], pattern, output));
+    assert.match(output, /failure 1.*failure 2.*failure 3 with 1 hint.*failure 4.*failure 5/s);
+    assert.doesNotMatch(output, /Refused: .*unseen|\(refusals\).*Ottla at|ECONN/);
+  });
+}
+
+test("all nodes report, also to a test during which another has ended", async () => {
+  await using cluster = await startCluster({ topics: ["keyed:1:3:compact"] });
+  const end = watchTest();
+  for (const node of [1, 2]) {
+    await cluster.moveLeader("keyed", 0, node);
+    refuse(cluster);
+  }
+  assert.equal(await watchTest()(false), "");
+  await cluster.killNode(1);
+  const report = await end(true);
+  assert.match(report, REFUSAL);
+  assert.deepEqual(report.match(/^node \d(?=: .*keyed.* \(refusals\)$)/gm), ["node 1"]);
+});
+
+const token = [{ alg: "none" }, { sub: "admin", iat: 1, exp: 9999999999 }].map((part) => `${Buffer.from(JSON.stringify(part)).toString("base64url")}.`).join("");
+
+for (const credentials of [{}, { login: { username: "admin", password: "secret" } }, { token }]) {
+  const [kind] = Object.keys(credentials);
+  test(`a secured broker with ${kind ?? "no credentials"}`, async () => {
+    const end = watchTest();
+    await using broker = await startBroker({ topics: ["keyed:1:1:compact"], settings: SECURED, ...credentials });
+    refuse(broker, "security.protocol=SASL_PLAINTEXT", "sasl.mechanism=PLAIN", `sasl.jaas.config=${PLAIN};`);
+    assert.match(await end(true), kind ? REFUSAL : /keyed.* \(refusals\)$/m);
+    if (kind) {
+      assert.equal(await (await broker.disconnect("Fetch")).hits(), 0);
+    } else {
+      await assert.rejects(broker.disconnect("Fetch"), { status: 401 });
+      await assert.rejects(broker.hints(), { status: 401 });
+    }
+  });
+}
+
+test("a client certificate is a login", { skip: !CERTIFICATES && "needs CERTIFICATES" }, async () => {
+  const [ca, cert, key] = ["ca.pem", "client.pem", "client.key"].map((name) => readFileSync(join(CERTIFICATES, name)));
+  const settings = {
+    "ottla.http.ssl.enable": true,
+    "listener.name.http.ssl.client.auth": "required",
+    "ssl.keystore.type": "PEM",
+    "ssl.keystore.location": join(CERTIFICATES, "broker.both.pem"),
+    "ssl.truststore.type": "PEM",
+    "ssl.truststore.location": join(CERTIFICATES, "ca.pem"),
+    "super.users": "User:CN=client",
+  };
+  await using broker = await startBroker({ settings, tls: { ca, cert, key } });
+  assert.equal(await (await broker.disconnect("Fetch")).hits(), 0);
+  assert.deepEqual(await broker.hints(), []);
+});
