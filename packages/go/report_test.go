@@ -69,10 +69,12 @@ func TestTestsOfASharedBrokerReportTheirOwnTime(t *testing.T) {
 	report := reportOf(t, func(outer testing.TB) {
 		broker.Attach(outer)
 		broker.Attach(outer)
-		produce(t, broker)
-		tool(broker, "console-consumer", "--topic", "orders", "--group", "late", "--timeout-ms", "1000")
+		tool(broker, "console-producer", "--topic", "orders")
+		for tries := 0; tries < 50 && len(broker.Hints(outer)) == 0; tries++ {
+			tool(broker, "console-consumer", "--topic", "orders", "--group", fmt.Sprint("late-", tries), "--timeout-ms", "300")
+		}
 		t.Run("ends meanwhile", func(t *testing.T) { broker.Attach(t) })
-		equal(t, len(broker.Hints(outer)), 1)
+		equal(outer, len(broker.Hints(outer)), 1)
 	})
 	matches(t, `^Ottla at .*\nHint: .*auto.offset.reset.*$`, report)
 	equal(t, len(broker.Hints(t)), 0)
@@ -91,7 +93,7 @@ func TestADeadBrokerIsReportedFirst(t *testing.T) {
 	report := reportOf(t, func(own testing.TB) {
 		broker := Start(own)
 		broker.Disconnect(own, "Fetch") // Its removal must not fail the test.
-		equal(t, broker.cmd.Process.Kill(), nil)
+		equal(own, broker.cmd.Process.Kill(), nil)
 	})
 	matches(t, `^Ottla at .*\nThe broker has died \(signal: killed\).*\n\[`, report)
 }

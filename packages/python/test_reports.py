@@ -140,7 +140,8 @@ def test_a_secured_broker_reports(caplog: pytest.LogCaptureFixture, login: Any, 
         if login:
             assert broker.rules() == []
         else:
-            pytest.raises(ottla.FaultError, broker.hints)
+            with pytest.raises(ottla.FaultError, match="Log in"):
+                broker.hints()
         raise KeyError
     assert re.search(pattern, note(error, caplog)) and "secret" not in note(error, caplog)
 

@@ -1,7 +1,6 @@
 import * as http from "node:http";
 import * as https from "node:https";
 import { text } from "node:stream/consumers";
-import type { ConnectionOptions } from "node:tls";
 
 // Longer than the broker waits for an action, so that its error arrives first.
 const TIMEOUT_MS = 90_000;
@@ -10,8 +9,8 @@ const TIMEOUT_MS = 90_000;
 export interface Credentials {
   login?: { username: string; password: string };
   token?: string;
-  /** For a broker with `ottla.http.ssl.enable`, such as `{ ca }`. */
-  tls?: ConnectionOptions;
+  /** Options of `tls.connect`, such as `{ ca }`, for a broker with `ottla.http.ssl.enable`. Untyped, so that users need no @types/node. */
+  tls?: object;
 }
 
 /** The broker has refused a call. `status` is that of HTTP. */

@@ -29,7 +29,9 @@ module.exports = (test, beforeAll, afterEach) => {
 
   test("hinted", async () => {
     tool(shared, "console-producer", "--topic", "orders");
-    tool(shared, "console-consumer", "--topic", "orders", "--group", "late", "--timeout-ms", "1000");
+    for (let tries = 0; tries < 50 && (await shared.hints()).length === 0; tries++) {
+      tool(shared, "console-consumer", "--topic", "orders", "--group", `late-${tries}`, "--timeout-ms", "300");
+    }
     assert.fail(`failure 3 with ${(await shared.hints()).length} hint`);
   });
 

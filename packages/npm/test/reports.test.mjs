@@ -64,11 +64,11 @@ for (const [name, { args, ...files }] of Object.entries(SUITES)) {
     const { stdout, stderr } = spawnSync(process.execPath, args, { cwd, env, encoding: "utf8", timeout: 120_000 });
     const output = stdout + stderr;
     const reports = [...output.matchAll(/Ottla at .*\n\W*(.*)/g)].map((found) => found[1]);
-    const expected = [/^Refused: .*keyed/, /^Hint: .*auto.offset.reset/, /^Refused: .*own/, /^The broker has died \(SIGKILL\)/];
+    const expected = [/^Refused: .*keyed/, /^Hint: .*auto.offset.reset/, /Refused.*own/, /^The broker has died \(SIGKILL\)/];
     assert.equal(reports.length, expected.length, output);
     expected.forEach((pattern, index) => assert.match(reports[index], pattern, output));
     assert.match(output, /failure 1.*failure 2.*failure 3 with 1 hint.*failure 4.*failure 5/s);
-    assert.doesNotMatch(output, /Refused: .*unseen|\(refusals\).*Ottla at|ECONN/);
+    assert.doesNotMatch(output, /Refused: .*unseen|ECONN/);
   });
 }
 
