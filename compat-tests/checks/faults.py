@@ -32,6 +32,7 @@ import ottla
 EXAMPLES = software.REPOSITORY / "examples"
 SOURCES = {"python": "pytest/*.py", "java": "*/src/**/*.java", "go": "go/*.go", "ts": "vitest/*.ts", "rust": "rust/tests/*.rs"}
 PYTHON = ("confluent-kafka==2.16.1", "pytest==9.2.0")
+NODE_FRAMEWORKS = ("vitest@5.1.2", "jest@30.5.2")
 COPIED_EXTENSION_SHA256 = "c4c24ccdbb26227cd10aa10ba9e24ccd5139652c4c8d77c4ef77af9bdeddeda7"
 SUITE_SECONDS = 400
 # For each example, without case and underscores, how the naive application fails.
@@ -95,13 +96,24 @@ def copied_extension_still_works(directory):
 def go_library(directory):
     with libraries.misleading_environment() as environment:
         # Here the library finds the binary on the path; in the check `packages`, through the variable.
-        software.sh([libraries.go_test_binary(), f"-test.timeout={SUITE_SECONDS}s"], cwd=directory, env={**environment, "OTTLA_BINARY": ""})
+        software.sh([libraries.go_test_binary(), f"-test.timeout={SUITE_SECONDS}s"], cwd=directory,
+                    env={**environment, "OTTLA_BINARY": "", "CERTIFICATES": str(certificates.directory())})
+
+
+def go_library_has_only_portable_files_for_windows(_directory):
+    """`GOOS=windows go vet` would first compile the standard library again, which takes over a minute."""
+    listing = [software.go_compiler(), "list", "-f", '{{join .GoFiles " "}}']
+    files = software.sh(listing, cwd=libraries.GO, env={**os.environ, "GOOS": "windows"}).split()
+    libraries.go("build", *files)
+    same("names of syscall", {"SIGTERM"}, set(re.findall(r"syscall\.(\w+)", "".join((libraries.GO / name).read_text() for name in files))))
 
 
 def node_library(_directory):
     with libraries.misleading_environment() as environment:
         node = software.venv(software.NODE).with_name("node")
-        software.sh([node, "test/ottla.test.mjs"], cwd=libraries.node_package(), env=environment, timeout=SUITE_SECONDS)
+        environment.update(FRAMEWORKS=str(software.node_modules(*NODE_FRAMEWORKS)), CERTIFICATES=str(certificates.directory()))
+        for file in "test/ottla.test.mjs", "test/reports.test.mjs":
+            software.sh([node, file], cwd=libraries.node_package(), env=environment, timeout=SUITE_SECONDS)
 
 
 def page_shows_the_code_that_runs(_directory):
@@ -250,7 +262,7 @@ def secured_broker_needs_a_super_user(directory):
 
 STEPS = [page_shows_the_code_that_runs, command_line_adds_rules, command_line_runs_actions, command_line_controls_nodes,
          mistakes_are_refused_with_the_choices, other_sites_are_refused, off_by_default, secured_broker_needs_a_super_user,
-         copied_extension_still_works, go_library, node_library]
+         copied_extension_still_works, go_library, go_library_has_only_portable_files_for_windows, node_library]
 SUITES = [examples_and_fixtures_with_pytest, examples_and_extension_with_junit]
 
 
@@ -264,6 +276,7 @@ def prepare(_arguments):
     software.venv(*PYTHON)
     libraries.java_class_path()
     libraries.node_package()
+    software.node_modules(*NODE_FRAMEWORKS)
     certificates.directory()
 
 
