@@ -90,6 +90,7 @@ type silent struct{ testing.TB }
 func (s silent) Log(arguments ...any) { s.Error(arguments...) }
 
 func TestADeadBrokerIsReportedFirst(t *testing.T) {
+	t.Setenv("TMPDIR", t.TempDir()) // A broker that is killed leaves its data.
 	report := reportOf(t, func(own testing.TB) {
 		broker := Start(own)
 		broker.Disconnect(own, "Fetch") // Its removal must not fail the test.

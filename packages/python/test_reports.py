@@ -1,5 +1,6 @@
 """Tests what a failing test shows of its broker."""
 
+import os
 import re
 import shutil
 import subprocess
@@ -90,7 +91,8 @@ def failures(directory: Path, suite: str, *options: str) -> dict[str, str]:
     shutil.copy(__file__, directory / "helpers.py")
     (directory / "test_suite.py").write_text(suite)
     command = [sys.executable, "-m", "pytest", "-q", "-rN", "--tb=short", "--disable-plugin-autoload", *options]
-    output = subprocess.run(command, cwd=directory, capture_output=True, text=True, check=False).stdout
+    environment = {**os.environ, "TMPDIR": str(directory)}  # A broker that is killed leaves its data.
+    output = subprocess.run(command, cwd=directory, env=environment, capture_output=True, text=True, check=False).stdout
     parts = re.split(r"(?m)^_+ (.*test_\w+) _+$", output)
     return dict(zip(parts[1::2], parts[2::2]))
 

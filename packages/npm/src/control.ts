@@ -44,7 +44,7 @@ export async function send<T>(method: string, url: string, { login, token, tls }
 }
 
 /** Throws the error again, unless nothing listens any more. */
-export function ignoreDeath(error: NodeJS.ErrnoException): void {
+export function ignoreDeath(error: { code?: string }): void {
   if (error.code !== "ECONNREFUSED" && error.code !== "ECONNRESET") {
     throw error;
   }

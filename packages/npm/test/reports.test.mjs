@@ -60,7 +60,8 @@ for (const [name, { args, ...files }] of Object.entries(SUITES)) {
     for (const [file, text] of Object.entries({ ...files, ottla: `#!/bin/sh\necho $$ > pid\nexec '${OTTLA_BINARY}' "$@"` })) {
       writeFileSync(join(cwd, file), text, { mode: 0o755 });
     }
-    const env = { ...process.env, OTTLA_BINARY: join(cwd, "ottla"), NO_COLOR: "1", NODE_TEST_CONTEXT: undefined };
+    // A broker that is killed leaves its data.
+    const env = { ...process.env, TMPDIR: cwd, OTTLA_BINARY: join(cwd, "ottla"), NO_COLOR: "1", NODE_TEST_CONTEXT: undefined };
     const { stdout, stderr } = spawnSync(process.execPath, args, { cwd, env, encoding: "utf8", timeout: 120_000 });
     const output = stdout + stderr;
     const reports = [...output.matchAll(/Ottla at .*\n\W*(.*)/g)].map((found) => found[1]);
