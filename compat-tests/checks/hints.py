@@ -72,6 +72,7 @@ SCENARIOS = [
              text='"slow/b".*max.poll.interval.ms'),
     Scenario("in-turn", None, "; ".join(["consumer a T; assigned a; close a"] * 4)),
     Scenario("open", "open-transaction", f"{OPEN}consumer a T {EARLIEST} isolation.level=read_committed; assigned a", text='offset 0 .*id "open"'),
+    Scenario("open-later", "open-transaction", f"consumer a T isolation.level=read_committed {EARLIEST}; assigned a; {OPEN[:-2]}"),
     Scenario("uncommitted", None, f"{OPEN}consumer a T {EARLIEST} isolation.level=read_uncommitted; read a 1"),
     Scenario("closed", None, f"{OPEN}commit p; consumer a T {EARLIEST} isolation.level=read_committed; read a 1"),
     Scenario("twins", "fenced-producer", f"{OPEN}producer q transactional.id=T; init q; commit p", text='"twins/p" is fenced.*"twins/q"'),

@@ -1,21 +1,22 @@
 //! Turns what handlers see into the events of hints. Each call does nothing if hints are off.
 
-use std::hash::{DefaultHasher, Hash as _, Hasher as _};
+use std::hash::{DefaultHasher, Hash, Hasher as _};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use parking_lot::Mutex;
 
 use super::RequestContext;
 use crate::broker::BrokerParts;
 use crate::broker::faults::apis::is_client_id_of_nodes;
-use crate::broker::hints::{Blocked, Client, Event, Hints, Limit, similar_topic};
+use crate::broker::fetch_sessions::FetchContext;
+use crate::broker::hints::{Client, Event, Hints, Limit, MIN_WAIT, similar_topic};
 use crate::cluster::{ClusterImage, ConfigResource};
 use crate::config::keys;
 use crate::config::listeners::Endpoint;
 use crate::log::AppendError;
-use crate::partition::waiters::Isolation;
-use crate::partition::{LogOffsetSnapshot, PartitionError};
+use crate::partition::{LogOffsetSnapshot, Partition, PartitionError};
 use crate::protocol::apis::Api;
 use crate::protocol::messages::metadata_request::MetadataRequest;
 use crate::protocol::{ApiError, ErrorCode};
@@ -25,6 +26,10 @@ use crate::types::{Offset, TopicPartition};
 
 /// Maximum number of partitions whose first fetch on a connection is noticed.
 const MAX_FETCHED: usize = 1000;
+/// Maximum number of partitions of a fetch that are looked at for open transactions.
+const MAX_BLOCKED: usize = 100;
+/// Time between two reports of the same wait.
+const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 
 /// What a connection has sent so far.
 #[derive(Default)]
@@ -32,6 +37,22 @@ struct Sent {
     has_arrived: AtomicBool,
     /// The hashes of partitions.
     fetched: Mutex<HashSet<u64>>,
+    /// Where its last fetch had read all that is stable.
+    blocked: Mutex<Vec<Wait>>,
+}
+
+#[derive(Clone, Copy)]
+struct Wait {
+    /// The hash of the partition and the offset.
+    key: u64,
+    since: Duration,
+    next_report: Duration,
+}
+
+fn hash(value: &impl Hash) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    value.hash(&mut hasher);
+    hasher.finish()
 }
 
 impl RequestContext<'_> {
@@ -122,29 +143,59 @@ impl RequestContext<'_> {
         }
     }
 
-    /// For a consumer's read of a partition. `is_new` unless its fetch session has read it before.
+    /// For a consumer's read of a partition that its fetch session has not read before.
     pub fn note_read(
         &self,
         partition: &TopicPartition,
-        (offset, isolation): (Offset, Isolation),
+        offset: Offset,
         offsets: &LogOffsetSnapshot,
-        is_new: bool,
     ) {
-        let (Some(hints), Some(sent)) = (self.hints(), self.sent()) else { return };
-        if is_new && sent.is_first_fetch(partition) && offset > offsets.log_start {
-            let is_at_end = offset == offsets.high_watermark;
-            let partition = partition.clone();
-            self.hint(|client| Event::BeganLate { client, partition, offset, is_at_end });
+        if self.sent().is_some_and(|sent| sent.is_first_fetch(partition)) {
+            let (is_late, is_at_end) =
+                (offset > offsets.log_start, offset == offsets.high_watermark);
+            self.hint(|client| Event::Began {
+                client,
+                partition: partition.clone(),
+                offset,
+                is_late,
+                is_at_end,
+            });
         }
-        if isolation == Isolation::LastStable
-            && offset == offsets.last_stable
-            && offset < offsets.high_watermark
-            && let Some(connection) = self.connection.history.get().map(Arc::downgrade)
+    }
+
+    /// For the end of a fetch with `read_committed`. A partition that waits is not read again, so this
+    /// looks at each of its session.
+    pub fn note_committed_fetch(&self, fetch: &FetchContext) {
+        let Some(sent) = self.sent() else { return };
+        let now = self.broker.clock.monotonic();
+        let mut blocked = sent.blocked.lock();
+        let before = std::mem::take(&mut *blocked);
+        for (_, entry) in fetch.session.slots().take(MAX_BLOCKED) {
+            let (Some(partition), offset) = (&entry.state.partition, entry.wanted.fetch_offset)
+            else {
+                continue;
+            };
+            let LogOffsetSnapshot { last_stable, high_watermark, .. } = partition.offsets();
+            if offset != last_stable || offset == high_watermark {
+                continue;
+            }
+            let key = hash(&(partition.name(), offset));
+            let known = before.iter().find(|it| it.key == key).copied();
+            let mut wait = known.unwrap_or(Wait { key, since: now, next_report: now + MIN_WAIT });
+            if now >= wait.next_report {
+                wait.next_report = now + REPORT_INTERVAL;
+                self.note_held_back(partition, offset, now.saturating_sub(wait.since));
+            }
+            blocked.push(wait);
+        }
+    }
+
+    fn note_held_back(&self, partition: &Partition, offset: Offset, waited: Duration) {
+        let mut producers = partition.producers().into_iter();
+        if let Some((producer, _)) = producers.find(|(_, it)| it.transaction_start == Some(offset))
         {
-            hints.watch_transaction(
-                partition,
-                Blocked { client: self.client(), offset, connection },
-            );
+            let partition = partition.name().clone();
+            self.hint(|client| Event::HeldBack { client, partition, offset, producer, waited });
         }
     }
 
@@ -185,10 +236,8 @@ impl RequestContext<'_> {
 
 impl Sent {
     fn is_first_fetch(&self, partition: &TopicPartition) -> bool {
-        let mut hasher = DefaultHasher::new();
-        partition.hash(&mut hasher);
         let mut fetched = self.fetched.lock();
-        fetched.len() < MAX_FETCHED && fetched.insert(hasher.finish())
+        fetched.len() < MAX_FETCHED && fetched.insert(hash(partition))
     }
 }
 

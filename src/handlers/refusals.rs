@@ -66,6 +66,19 @@ pub(super) fn is_refusal(code: i16) -> bool {
     )
 }
 
+/// True for errors from which clients learn what exists: the kind of a group, or whether a topic must
+/// be created, as Kafka Streams does with its own.
+fn is_inquiry(api: Api, code: ErrorCode, topic: &str) -> bool {
+    match (api, code) {
+        (Api::ConsumerGroupDescribe, ErrorCode::GroupIdNotFound)
+        | (Api::DescribeTopicPartitions, ErrorCode::UnknownTopicOrPartition) => true,
+        (Api::Metadata, ErrorCode::UnknownTopicOrPartition) => {
+            topic.ends_with("-repartition") || topic.ends_with("-changelog")
+        }
+        _ => false,
+    }
+}
+
 /// The reason for an error that has only one.
 fn usual_reason(code: ErrorCode) -> &'static str {
     match code {
@@ -105,7 +118,7 @@ impl RequestContext<'_> {
     }
 
     /// What [`Self::explain`] was told about this error.
-    pub fn reason_for(&self, code: ErrorCode) -> Option<&str> {
+    fn reason_for(&self, code: ErrorCode) -> Option<&str> {
         self.notes.reason.get().filter(|it| it.0 == code)?.1.as_deref()
     }
 
@@ -113,8 +126,7 @@ impl RequestContext<'_> {
     pub(super) fn report_refusal(&self, error: &ItemError<'_>) {
         let Some(code) = ErrorCode::from_code(error.code) else { return };
         let is_expected = self.notes.reason.get().is_some_and(|it| **it == (code, None))
-            // So do admin clients find out that a group is a classic one.
-            || (self.api, code) == (Api::ConsumerGroupDescribe, ErrorCode::GroupIdNotFound);
+            || is_inquiry(self.api, code, error.topic.map_or("", Str::as_str));
         if is_expected || !self.is_of_client() {
             return;
         }
@@ -177,7 +189,9 @@ impl RequestContext<'_> {
                 .unwrap_or_else(|| usual_reason(code)),
         };
         if !reason.is_empty() {
-            let visible = reason.chars().map(|it| if it.is_control() { ' ' } else { it });
+            // Quotes and backslashes are escaped, too, and harmless.
+            let is_plain = |it: char| it.is_ascii_punctuation() || it.escape_debug().len() == 1;
+            let visible = reason.chars().map(|it| if is_plain(it) { it } else { ' ' });
             refusal.text.extend(": ".chars().chain(visible.take(MAX_REASON_CHARS)));
         }
         refusal

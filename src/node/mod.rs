@@ -62,7 +62,7 @@ use self::storage::Platform;
 use self::transports::SecureTransports;
 use self::zookeeper::ZooKeeper;
 use crate::broker::faults::FaultState;
-use crate::broker::hints::{Event, Hints};
+use crate::broker::hints::Hints;
 use crate::broker::share::persister::Persister;
 use crate::broker::tiering::Tiering;
 use crate::broker::tls::Tls;
@@ -501,7 +501,7 @@ fn groups(
 ) -> GroupCoordinator {
     let observer = Box::new(move |group, change| {
         if let Some(hints) = &hints {
-            hints.report(Event::MemberChanged { group, change });
+            hints.member_changed(&group, change);
         }
     });
     let (config, newest) = (GroupConfig::of(&settings.current()), images.clone());

@@ -67,11 +67,12 @@ pub enum Event {
         partition: TopicPartition,
         offset: Offset,
     },
-    /// The first fetch of a partition on a connection, if it is after the log's start.
-    BeganLate {
+    /// The first fetch of a partition on a connection. It `is_late` after the log's start.
+    Began {
         client: Client,
         partition: TopicPartition,
         offset: Offset,
+        is_late: bool,
         is_at_end: bool,
     },
 
@@ -85,6 +86,7 @@ pub enum Event {
         client_id: Arc<str>,
         topic: Arc<str>,
         partitions: usize,
+        has_more_topics: bool,
     },
     /// In a stable group, the first client subscribes to the topic, and the second does not.
     SubscriptionsDiffer {
@@ -175,6 +177,7 @@ impl History {
             Event::Directed { .. }
             | Event::ToldCommit { .. }
             | Event::ToldEnd { .. }
+            | Event::Began { .. }
             | Event::MemberChanged { .. }
             | Event::ProducerBegan { .. } => {
                 if self.events.len() == MAX_EVENTS {

@@ -16,7 +16,7 @@ pub struct Member {
 
 /// At most one event of each kind. `partitions_of` is 0 for a topic that does not exist.
 pub fn events(
-    group: &Arc<str>,
+    group: &str,
     members: &[Member],
     partitions_of: &dyn Fn(&str) -> usize,
 ) -> Vec<Event> {
@@ -32,10 +32,11 @@ pub fn events(
         let is_idle = member.assigned.iter().all(|it| it.1 == 0) && topics.iter().all(is_taken);
         let topic = topics.iter().max_by_key(|it| partitions_of(it)).filter(|_| is_idle)?;
         Some(Event::MemberIdle {
-            group: Arc::clone(group),
+            group: cut(group).into(),
             client_id: cut(&member.client_id).into(),
             topic: cut(topic).into(),
             partitions: partitions_of(topic),
+            has_more_topics: topics.len() > 1,
         })
     });
     // A client that matches a pattern itself learns of a new topic late, so its topics are a subset.
@@ -43,7 +44,7 @@ pub fn events(
         subscribers.clone().zip(subscribers.skip(1)).find_map(|((a, of_a), (b, of_b))| {
             let topic = of_a.iter().find(|it| !of_b.contains(*it))?;
             of_b.iter().any(|it| !of_a.contains(it)).then(|| Event::SubscriptionsDiffer {
-                group: Arc::clone(group),
+                group: cut(group).into(),
                 client_ids: [a, b].map(|it| cut(&it.client_id).into()),
                 topic: cut(topic).into(),
             })

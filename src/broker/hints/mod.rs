@@ -3,7 +3,7 @@
 //! ```text
 //! handlers, listeners, coordinators ──┐
 //!                                     ├─ Event ─▶ rules ─▶ Finding ─▶ the log, /hints, test libraries
-//! watch.rs, for what lasts ───────────┘             ▲
+//! watch.rs, for the members of groups ┘             ▲
 //!                                             recent events
 //! ```
 //!
@@ -24,6 +24,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use indexmap::IndexMap;
+use ottla_groups::MemberChange;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tracing::info;
@@ -33,8 +34,9 @@ use self::event::{Ends, History};
 pub use self::findings::Finding;
 use self::findings::Findings;
 pub use self::names::similar_topic;
-pub use self::watch::{Blocked, run};
-use self::watch::{Target, Watch};
+pub use self::rules::MIN_WAIT;
+pub use self::watch::run;
+use super::faults::recent::cut;
 use super::log_limit::LogLimit;
 use crate::config::{RuntimeConfig, keys};
 use crate::network::{ConnectionInfo, Mismatch, MismatchObserver};
@@ -61,7 +63,8 @@ struct State {
     history: History,
     hints: Findings,
     refusals: Findings,
-    watches: IndexMap<Target, Watch>,
+    /// Groups, each with the monotonic time of its last change.
+    watched: IndexMap<Arc<str>, Duration>,
     log_limit: LogLimit,
 }
 
@@ -76,9 +79,6 @@ impl Hints {
 
     /// Applies the rules to an event, and logs a hint that is new.
     pub fn report(&self, event: Event) {
-        if let Event::MemberChanged { group, .. } = &event {
-            self.watch_group(group);
-        }
         let (now, wall) = (self.clock.monotonic(), self.clock.wall());
         let mut state = self.state.lock();
         let hint = rules::apply(&event, &state.history, now);
@@ -90,6 +90,13 @@ impl Hints {
             drop(state);
             info!(target: "ottla::hints", "Hint: {line}{omitted}");
         }
+    }
+
+    /// Reports that a member has come or gone.
+    pub fn member_changed(&self, group: &Arc<str>, change: MemberChange) {
+        self.watch_group(group);
+        let change = MemberChange { client_id: cut(&change.client_id).into(), ..change };
+        self.report(Event::MemberChanged { group: cut(group).into(), change });
     }
 
     /// Keeps a refused request, which the caller logs.

@@ -18,7 +18,7 @@ const START_WINDOW: Duration = Duration::from_secs(30);
 /// at least [`MIN_WAIT`] ago.
 const MIN_LOOKUPS: usize = 4;
 /// Shorter waits are normal.
-const MIN_WAIT: Duration = Duration::from_secs(2);
+pub const MIN_WAIT: Duration = Duration::from_secs(2);
 /// A member is restless if it drops out so often within [`REBALANCE_WINDOW`].
 const MIN_DEPARTURES: usize = 3;
 /// Room for as many of the default `max.poll.interval.ms`.
@@ -39,19 +39,21 @@ pub fn apply(event: &Event, history: &History, now: Duration) -> Option<Finding>
         Event::MissingTls(ends) => Some(mismatch("tls", "does not use TLS", ends)),
         Event::UnexpectedSasl(ends) => Some(mismatch("sasl", "tries to log in with SASL", ends)),
         Event::MissingSasl(ends) => Some(mismatch("sasl", "does not log in with SASL", ends)),
-        Event::BeganLate { client, partition, offset, is_at_end } => {
+        Event::Began { is_late: false, .. } => None,
+        Event::Began { client, partition, offset, is_at_end, .. } => {
             past.skips_records(client, partition, *offset, *is_at_end)
         }
         Event::MemberChanged { group, change } => past.rebalances_often(group, change),
-        Event::MemberIdle { group, client_id, topic, partitions } => {
-            Some(idle_member(group, client_id, topic, *partitions))
+        Event::MemberIdle { group, client_id, topic, partitions, has_more_topics } => {
+            Some(idle_member(group, client_id, topic, *partitions, *has_more_topics))
         }
         Event::SubscriptionsDiffer { group, client_ids, topic } => {
             Some(different_subscriptions(group, client_ids, topic))
         }
         Event::Fenced { client, id, epoch } => past.fenced_by_another(client, *id, *epoch),
-        Event::HeldBack { client, partition, offset, producer, waited } => (*waited >= MIN_WAIT)
-            .then(|| past.held_back(client, partition, *offset, *producer, *waited)),
+        Event::HeldBack { client, partition, offset, producer, waited } => {
+            Some(past.held_back(client, partition, *offset, *producer, *waited))
+        }
         Event::CreatedSimilar { client, topic, other } => Some(similar_topic(client, topic, other)),
         Event::BatchTooLarge { client, topic, size, max, limit } => {
             Some(batch_too_large(client, topic, *size, *max, *limit))
@@ -101,8 +103,8 @@ impl Past<'_> {
         (count >= MIN_LOOKUPS && first >= MIN_WAIT).then(|| {
             let rest = format!(
                 "at {} was told {count} times in {} s to connect to {advertised}, and has sent no \
-                 request that would follow. If it cannot reach that address, give listener \
-                 {listener} one in advertised.listeners that it can.",
+                 request that would follow. If it needs more than metadata and cannot reach that \
+                 address, give listener {listener} one in advertised.listeners that it can reach.",
                 client.address,
                 first.as_secs()
             );
@@ -128,27 +130,49 @@ impl Past<'_> {
             }
             _ => None,
         })?;
+        if self.is_ambiguous(client, partition, group) {
+            return None;
+        }
         let name = Quoted(group);
         let (kind, rest) = match committed {
             None if was_told_end => (
                 "began-at-end",
                 format!(
-                    "began to read {partition} at its end, offset {offset}, and skips the records \
-                     before it. Group {name} has no committed offset there, so set \
-                     auto.offset.reset=earliest to read them."
+                    "began to read {partition} at its end, offset {offset}, and skips all before \
+                     it. Group {name} has no committed offset there, so unless the client seeks by \
+                     itself, auto.offset.reset=earliest makes it begin with the first record."
                 ),
             ),
             Some(committed) if committed == offset && is_at_end && !self.takes_over(group) => (
                 "already-committed",
                 format!(
                     "begins at the end of {partition}, because group {name} has committed offset \
-                     {offset} already; auto.offset.reset does not apply then. To read the earlier \
-                     records, use another group.id or reset the group's offsets."
+                     {offset} already; auto.offset.reset does not apply then. If it should read \
+                     the earlier records, use another group.id or reset the group's offsets."
                 ),
             ),
             _ => return None,
         };
         Some(of_client(kind, &client.id, &rest).about(Topic, &partition.topic).about(Group, group))
+    }
+
+    /// True if this may be a consumer that has read the partition before and only reconnects, or one
+    /// of another group with the same client id.
+    fn is_ambiguous(&self, client: &Client, partition: &TopicPartition, group: &Arc<str>) -> bool {
+        let verdict = |(age, event): (Duration, &Event)| match event {
+            Event::Began { client: by, partition: of, .. } if (by, of) == (client, partition) => {
+                Some(true)
+            }
+            Event::ToldCommit { client: to, partition: of, group: other, .. } => {
+                ((to, of) == (client, partition) && other != group && age <= START_WINDOW)
+                    .then_some(true)
+            }
+            Event::MemberChanged { group: of, change } => {
+                (of == group && change.cause == ChangeCause::Joined).then_some(false)
+            }
+            _ => None,
+        };
+        self.within(Duration::MAX).find_map(verdict) == Some(true)
     }
 
     /// True if partitions have just moved between running members, who do not expect old records.
@@ -169,13 +193,12 @@ impl Past<'_> {
                 "left",
                 "A consumer leaves when it is closed, or does not poll within max.poll.interval.ms",
             ),
-            ChangeCause::TooSlow => (
-                "did not poll in time",
-                "Raise its max.poll.interval.ms, or lower max.poll.records",
-            ),
+            ChangeCause::TooSlow => {
+                ("did not poll in time", "Raise max.poll.interval.ms, or lower max.poll.records")
+            }
             ChangeCause::SessionExpired => (
-                "stopped its heartbeats",
-                "If it was neither killed nor cut off, raise the session timeout (session.timeout.ms)",
+                "stopped their heartbeats",
+                "If they were neither killed nor cut off, raise the session timeout (session.timeout.ms)",
             ),
         };
         // Only departures with a join in between count: many consumers can have one client id.
@@ -183,10 +206,15 @@ impl Past<'_> {
         for (age, event) in self.within(REBALANCE_WINDOW) {
             match event {
                 Event::MemberChanged { group: of, change: earlier }
+                    if of == group && !counts(earlier) =>
+                {
+                    break;
+                }
+                Event::MemberChanged { group: of, change: earlier }
                     if of == group && earlier.client_id == change.client_id =>
                 {
                     has_returned |= earlier.cause == ChangeCause::Joined;
-                    if has_returned && earlier.cause == change.cause && counts(earlier) {
+                    if has_returned && earlier.cause == change.cause {
                         (count, first, has_returned) = (count + 1, age, false);
                     }
                 }
@@ -194,12 +222,14 @@ impl Past<'_> {
             }
         }
         (count >= MIN_DEPARTURES).then(|| {
-            let rest = format!(
-                "{what} {count} times in {} s, and each time group {} has rebalanced. {advice}.",
+            let text = format!(
+                "Members with the client id {} {what} {count} times in {} s, and each time group {} \
+                 has rebalanced. {advice}.",
+                Quoted(&change.client_id),
                 first.as_secs().max(1),
                 Quoted(group)
             );
-            of_client("rebalances", &change.client_id, &rest).about(Group, group)
+            Finding::new("rebalances", Some(&change.client_id), text).about(Group, group)
         })
     }
 
@@ -270,8 +300,11 @@ fn idle_member(
     client_id: &Arc<str>,
     topic: &Arc<str>,
     partitions: usize,
+    has_more_topics: bool,
 ) -> Finding {
     let (name, topic_name) = (Quoted(group), Quoted(topic));
+    let spread =
+        if has_more_topics { ", use a partition.assignment.strategy other than range" } else { "" };
     let rest = match partitions {
         0 => format!(
             "has no partitions in group {name}, because its topic {topic_name} does not exist. \
@@ -279,8 +312,8 @@ fn idle_member(
         ),
         _ => format!(
             "has no partitions in group {name}, because other members have all those of its \
-             topics ({topic_name} has {partitions}). Add partitions, or give it another group.id if \
-             it should get all records."
+             topics ({topic_name} has {partitions}). Add partitions{spread}, or give it another \
+             group.id if it should get all records."
         ),
     };
     of_client("idle-member", client_id, &rest).about(Topic, topic).about(Group, group)
@@ -326,7 +359,7 @@ fn batch_too_large(
         Limit::Segment => "the topic's segment.bytes",
     };
     let rest = format!(
-        "sent a batch of {size} bytes to {}, and {setting} is {max}. Raise that, or send smaller \
+        "sent a batch that would take {size} bytes in {}, and {setting} is {max}. Raise that, or send smaller \
          records or batches (batch.size).",
         Quoted(topic)
     );

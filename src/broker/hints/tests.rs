@@ -35,16 +35,26 @@ fn a_late_begin_needs_its_own_evidence() {
     };
     let end =
         |id, at| Event::ToldEnd { client: client(id), partition: partition(), offset: Offset(at) };
-    let began = || Event::BeganLate {
-        client: client("a"),
-        partition: partition(),
-        offset: Offset(5),
-        is_at_end: true,
+    let began_at = |at| {
+        let (offset, is_late) = (Offset(at), at > 0);
+        Event::Began {
+            client: client("a"),
+            partition: partition(),
+            offset,
+            is_late,
+            is_at_end: at == 5,
+        }
     };
+    let began = || began_at(5);
+    let joined = || changed(ChangeCause::Joined, false);
+    let anew = [began_at(0), joined(), commit("a", None), end("a", 5), began()];
+    assert_eq!(kinds(anew), ["began-at-end"]);
     assert_eq!(kinds([commit("a", None), end("a", 5), began()]), ["began-at-end"]);
     assert_eq!(kinds([commit("a", Some(5)), end("a", 5), began()]), ["already-committed"]);
     for events in [
         vec![commit("a", None), began()],
+        vec![joined(), commit("a", None), end("a", 5), began_at(0), began()],
+        vec![joined(), began_at(0), commit("a", None), end("a", 5), began()],
         vec![commit("b", None), end("a", 5), began()],
         vec![commit("a", None), end("a", 6), began()],
         vec![commit("a", Some(2)), end("a", 5), began()],
@@ -77,6 +87,8 @@ fn only_a_member_that_returns_is_restless() {
     assert_eq!(kinds(rounds(Left, true)), ["rebalances"]);
     assert_eq!(kinds(rounds(SessionExpired, false)), ["rebalances"]);
     assert_eq!(kinds(rounds(Left, false)), [""; 0]);
+    let pair = [(Joined, false), (Joined, true), (Left, true), (Left, false)];
+    assert_eq!(kinds(pair.repeat(3).into_iter().map(|it| changed(it.0, it.1))), [""; 0]);
     assert_eq!(
         kinds([Joined; 5].into_iter().chain([Left; 5]).map(|it| changed(it, true))),
         [""; 0]
@@ -106,7 +118,7 @@ fn members_in_transition_are_not_remarkable() {
             assigned: vec![(topics[0].to_owned(), *count)],
         };
         let all: Vec<_> = all.iter().map(member).collect();
-        kinds(members::events(&"g".into(), &all, &|name| if name == "missing" { 0 } else { 2 }))
+        kinds(members::events("g", &all, &|name| if name == "missing" { 0 } else { 2 }))
     };
     assert_eq!(of(&[(&["a"], 2), (&["a"], 0)]), ["idle-member"]);
     assert_eq!(of(&[(&["missing"], 0)]), ["idle-member"]);

@@ -153,6 +153,9 @@ fn finish(
     kind: Kind,
     result: ReadResult,
 ) -> FetchResponse {
+    if params.reader.isolation == Isolation::LastStable && context.hints().is_some() {
+        context.note_committed_fetch(&fetch.lock());
+    }
     let answers = match settle(&mut fetch.lock(), kind, result, params.reader.isolation) {
         Ok(answers) => answers,
         Err(error) => return FetchResponse { error_code: error.code(), ..Default::default() },

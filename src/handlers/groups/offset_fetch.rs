@@ -9,6 +9,7 @@ use uuid::Uuid;
 use super::answers::topic_name;
 use super::leadership::{Confirmations, Leadership};
 use crate::broker::authorizer::{Operation, ResourceType};
+use crate::broker::faults::recent::cut;
 use crate::broker::hints::Event;
 use crate::cluster::ClusterImage;
 use crate::coordinator::GROUP_TOPIC;
@@ -176,7 +177,7 @@ async fn fetch(
 
 /// Tells the hints of the first partitions. A few are enough to explain a consumer.
 fn report(context: &RequestContext<'_>, group: &str, fetched: &[FetchedOffset]) {
-    let group: Arc<str> = group.into();
+    let group: Arc<str> = cut(group).into();
     for it in fetched.iter().filter(|it| !it.pending).take(MAX_REPORTED) {
         let (group, partition) =
             (Arc::clone(&group), TopicPartition::new(it.topic.clone(), it.partition));

@@ -20,7 +20,7 @@ use super::access::AuthorizedTopic;
 use super::duplicates::merge_topics;
 use super::produce::answer::{PartOutcome, TopicOutcomes};
 use super::produce::transactions::{Verified, verify_all};
-use super::{Outcome, RequestContext};
+use super::{Outcome, RequestContext, refusals};
 use crate::broker::authorizer::{Operation, ResourceType};
 use crate::broker::error_code::{commit_error, missing_error, partition_error, validate_error};
 use crate::cluster::ClusterImage;
@@ -30,7 +30,7 @@ use crate::protocol::messages::produce_request::{
     PartitionProduceData, ProduceRequest, TopicProduceData,
 };
 use crate::protocol::messages::produce_response::ProduceResponse;
-use crate::protocol::{ApiError, ErrorCode, Records};
+use crate::protocol::{ApiError, ErrorCode, ItemError, Records};
 use crate::records::append_plan::ValidateError;
 use crate::records::batch::{BatchError, BatchHeader};
 use crate::records::validate::{FORMAT_2_FROM, ProducedBatch};
@@ -103,9 +103,13 @@ fn close_on_error(
         .find(|(_, part)| part.error != ErrorCode::None);
     let Some((topic, part)) = failed else { return Outcome::Silence };
     let (topic, index) = (topic.shown(), part.partition);
-    let reason = context.reason_for(part.error).map(|it| format!(": {it}")).unwrap_or_default();
+    if refusals::is_refusal(part.error.code()) {
+        let (code, name) = (part.error.code(), topic.as_str().into());
+        let (topic, partition) = (Some(&name), Some(&index));
+        context.report_refusal(&ItemError { code, topic, partition, ..ItemError::default() });
+    }
     Outcome::Close(format!(
-        "produce request with acks=0 from {} failed on {topic}-{index}: {}{reason}",
+        "produce request with acks=0 from {} failed on {topic}-{index}: {}",
         context.client_id, part.error
     ))
 }

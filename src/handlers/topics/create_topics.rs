@@ -27,10 +27,11 @@ pub async fn handle(
     let replicas: Vec<_> = topics.iter().map(|topic| topic.replication_factor).collect();
     let creating = mutations::create_topics(context, topics, request.validate_only);
     let results = for_each(within(context, request.timeout_ms, creating).await, names.len());
-    if let Some(at) = results.iter().position(Result::is_err)
-        && let Err(error) = &results[at]
-    {
-        Creations::of(context).refused(&names[at], error, replicas[at], None);
+    let hints = Creations::of(context);
+    for ((name, result), replicas) in names.iter().zip(&results).zip(replicas) {
+        if let Err(error) = result {
+            hints.refused(name, error, replicas, None);
+        }
     }
     let config = context.broker.config.current();
     let answers = names.iter().zip(&results).map(|(name, result)| answer(name, result, &config));
