@@ -8,35 +8,60 @@ import java.nio.charset.StandardCharsets;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.time.Duration;
+import java.util.LinkedHashMap;
 import java.util.List;
+import java.util.Map;
 import java.util.Objects;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.FutureTask;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.TimeoutException;
 
-/** The process of a broker or a cluster, with the JSON that it printed when it was ready. */
-record BrokerProcess(Process process, JsonObject addresses) {
-    private static final long STOP_TIMEOUT_SECONDS = 30;
+/** The process of a broker or a cluster, with the JSON that it printed when it was ready. Only a cluster has {@code nodeLogs}. */
+record BrokerProcess(Process process, JsonObject addresses, LogFile errors, Map<Integer, LogFile> nodeLogs) {
+    private static final long STOP_TIMEOUT_MS = 30_000;
 
     static BrokerProcess start(List<String> command, Duration timeout) throws IOException {
         // A file, because a pipe that nobody reads would block the broker.
-        Path errors = Files.createTempFile("ottla", ".log");
+        Path path = Files.createTempFile("ottla", ".log");
+        LogFile errors = new LogFile(path);
+        Process process = null;
         try {
-            Process process = new ProcessBuilder(command).redirectError(errors.toFile()).start();
             try {
-                return new BrokerProcess(process, readAddresses(process).get(timeout.toMillis(), TimeUnit.MILLISECONDS));
-            } catch (ExecutionException | TimeoutException error) {
-                stop(process);
-                String cause = error instanceof TimeoutException ? " within " + timeout.toSeconds() + " s" : "";
-                throw new IOException("Ottla did not start" + cause + ":\n" + new String(Files.readAllBytes(errors), StandardCharsets.UTF_8));
-            } catch (InterruptedException error) {
-                process.destroy();
-                Thread.currentThread().interrupt();
-                throw new IOException("Interrupted while Ottla was starting", error);
+                ProcessBuilder builder = new ProcessBuilder(command).redirectError(path.toFile());
+                // Reports read the format of text.
+                builder.environment().remove("OTTLA_LOG_FORMAT");
+                process = builder.start();
+            } finally {
+                // Both processes have it open. Without a name, it ends with them, however they end.
+                Files.delete(path);
             }
-        } finally {
-            Files.delete(errors);
+            return ready(process, errors, timeout);
+        } catch (IOException error) {
+            if (process != null) {
+                process.destroy();
+            }
+            errors.close();
+            throw error;
+        }
+    }
+
+    private static BrokerProcess ready(Process process, LogFile errors, Duration timeout) throws IOException {
+        try {
+            var ready = new BrokerProcess(process, readAddresses(process).get(timeout.toMillis(), TimeUnit.MILLISECONDS), errors, new LinkedHashMap<>());
+            for (JsonObject node : ready.nodes()) {
+                if (node.isString("log")) {
+                    ready.nodeLogs.put(node.getInt("id"), new LogFile(Path.of(node.getString("log"))));
+                }
+            }
+            return ready;
+        } catch (ExecutionException | TimeoutException error) {
+            stop(process);
+            String cause = error instanceof TimeoutException ? " within " + timeout.toSeconds() + " s" : "";
+            throw new IOException("Ottla did not start" + cause + ":\n" + String.join("\n", errors.window()));
+        } catch (InterruptedException error) {
+            Thread.currentThread().interrupt();
+            throw new IOException("Interrupted while Ottla was starting", error);
         }
     }
 
@@ -56,18 +81,34 @@ record BrokerProcess(Process process, JsonObject addresses) {
         }
     }
 
+    List<JsonObject> nodes() {
+        return addresses.getArray("nodes").stream().map(JsonObject.class::cast).toList();
+    }
+
+    boolean hasEnded(long waitMs) {
+        return hasEnded(process, waitMs);
+    }
+
     void stop() {
         stop(process);
+        errors.close();
+        nodeLogs.values().forEach(LogFile::close);
     }
 
     private static void stop(Process process) {
         process.destroy();
+        // An interrupt ends only the wait: a broker that is killed would leave its data behind.
+        if (!hasEnded(process, STOP_TIMEOUT_MS) && !Thread.currentThread().isInterrupted()) {
+            process.destroyForcibly();
+        }
+    }
+
+    private static boolean hasEnded(Process process, long waitMs) {
         try {
-            if (!process.waitFor(STOP_TIMEOUT_SECONDS, TimeUnit.SECONDS)) {
-                process.destroyForcibly();
-            }
+            return process.waitFor(waitMs, TimeUnit.MILLISECONDS);
         } catch (InterruptedException error) {
             Thread.currentThread().interrupt();
+            return !process.isAlive();
         }
     }
 }

@@ -10,6 +10,11 @@ public interface Faults {
     /** The address of the JSON API, for {@code ottla faults --url}. */
     String url();
 
+    /** The header {@code Authorization} for a secured broker, or null. */
+    default String authorization() {
+        return null;
+    }
+
     /** Begins a rule for the requests of an API, such as {@code "Produce"}. */
     default RuleBuilder on(String api) {
         return new RuleBuilder(control(), api);
@@ -111,6 +116,6 @@ public interface Faults {
     }
 
     private ControlClient control() {
-        return new ControlClient(url());
+        return new ControlClient(url(), authorization());
     }
 }

@@ -2,23 +2,34 @@ package ottla;
 
 import java.io.IOException;
 import java.io.UncheckedIOException;
+import java.nio.charset.StandardCharsets;
 import java.time.Duration;
 import java.util.ArrayList;
+import java.util.Base64;
 import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 
 /** A running broker or cluster, on free ports and with temporary data. It ends when it is closed, or with the JVM. */
 public final class OttlaBroker implements Faults, AutoCloseable {
     private static final Duration START_TIMEOUT = Duration.ofSeconds(60);
+    /** How JUnit 5, JUnit 4 and TestNG abort a test. By name, because a project has only some of them. */
+    private static final Set<String> ABORTS =
+            Set.of("org.opentest4j.TestAbortedException", "org.junit.internal.AssumptionViolatedException", "org.testng.SkipException");
 
     private final BrokerProcess process;
     private final boolean isCluster;
+    private final String authorization;
+    private final TestWindow window;
+    private volatile boolean isClosed;
 
-    private OttlaBroker(BrokerProcess process, boolean isCluster) {
+    private OttlaBroker(BrokerProcess process, boolean isCluster, String authorization) {
         this.process = process;
         this.isCluster = isCluster;
+        this.authorization = authorization;
+        this.window = new TestWindow(process, authorization);
     }
 
     public static Builder builder() {
@@ -47,6 +58,16 @@ public final class OttlaBroker implements Faults, AutoCloseable {
         return "http://" + process.addresses().getString("control");
     }
 
+    @Override
+    public String authorization() {
+        return authorization;
+    }
+
+    /** The hints since the previous test ended, or else since the start. */
+    public List<Hint> hints() {
+        return window.hints();
+    }
+
     /** For test frameworks: lets paused and killed nodes run again, and forgets the recent requests. */
     public void beforeTest() {
         if (!hasFaults()) {
@@ -63,17 +84,60 @@ public final class OttlaBroker implements Faults, AutoCloseable {
         clearRequests();
     }
 
-    /** For test frameworks: removes the rules. */
+    /** For test frameworks, after a test has passed: removes the rules. */
     public void afterTest() {
-        if (hasFaults()) {
-            clearRules();
+        afterTest(null);
+    }
+
+    /** For test frameworks: adds what the broker saw during the test to its {@code failure}, which can be null, and removes the rules. */
+    public void afterTest(Throwable failure) {
+        boolean hasFailed = failure != null && !isAbort(failure.getClass());
+        if (hasFailed) {
+            explain(failure);
+        }
+        try {
+            if (hasFaults()) {
+                clearRules();
+            }
+        } catch (RuntimeException error) {
+            // Otherwise the test's own failure matters more, and its report names a broker that has died.
+            if (!hasFailed) {
+                explain(error);
+                throw error;
+            }
+        } finally {
+            beginWindow();
         }
     }
 
     /** Stops all nodes, and removes their data. */
     @Override
     public void close() {
+        isClosed = true;
         process.stop();
+    }
+
+    private void explain(Throwable failure) {
+        try {
+            List<String> lines = isClosed ? List.of() : window.report();
+            if (!lines.isEmpty()) {
+                failure.addSuppressed(new BrokerReport("What Ottla at " + bootstrapServers() + " saw during this test:\n" + String.join("\n", lines)));
+            }
+        } catch (IOException | RuntimeException error) {
+            failure.addSuppressed(new BrokerReport("Ottla's report is missing: " + error));
+        }
+    }
+
+    private void beginWindow() {
+        try {
+            window.begin();
+        } catch (IOException closed) {
+            // A broker that is closed has no next test.
+        }
+    }
+
+    private static boolean isAbort(Class<?> type) {
+        return type != null && (ABORTS.contains(type.getName()) || isAbort(type.getSuperclass()));
     }
 
     private boolean hasFaults() {
@@ -86,12 +150,20 @@ public final class OttlaBroker implements Faults, AutoCloseable {
         private final List<String> topics = new ArrayList<>();
         private List<String> subcommand = List.of();
         private boolean schemaRegistry;
+        private int port;
+        private String authorization;
 
         private Builder() {}
 
         /** A cluster, whose node ids begin with 1. Topics have up to three replicas by default, and each node has all rules. */
         public Builder cluster(int nodes) {
+            return cluster(nodes, 0);
+        }
+
+        /** The same on consecutive ports, or with 0 on free ones. The controllers' ports are 1000 higher. */
+        public Builder cluster(int nodes, int firstPort) {
             subcommand = List.of("cluster", "--nodes=" + nodes);
+            port = firstPort;
             return this;
         }
 
@@ -113,6 +185,22 @@ public final class OttlaBroker implements Faults, AutoCloseable {
             return this;
         }
 
+        /** On a secured broker, logs in for failures on demand and for hints: as a user of PLAIN or SCRAM who is in {@code super.users}. */
+        public Builder withLogin(String user, String password) {
+            authorization = "Basic " + Base64.getEncoder().encodeToString((user + ":" + password).getBytes(StandardCharsets.UTF_8));
+            return this;
+        }
+
+        /** The same with a token of OAuth. */
+        public Builder withToken(String token) {
+            // The JDK's own refusal would quote the token.
+            if (!token.matches("\\p{Graph}+")) {
+                throw new IllegalArgumentException("The token must be printable ASCII, without blanks and line breaks.");
+            }
+            authorization = "Bearer " + token;
+            return this;
+        }
+
         /** Returns when clients can connect. If the start fails, an {@link UncheckedIOException} has the broker's reason. */
         public OttlaBroker start() {
             Map<String, Object> overrides = new LinkedHashMap<>(settings);
@@ -122,15 +210,19 @@ public final class OttlaBroker implements Faults, AutoCloseable {
             try {
                 List<String> command = new ArrayList<>(List.of(Binary.find()));
                 command.addAll(subcommand);
+                // Beside the test's own listeners, the broker would warn of a flag that the test has not given.
+                if (!settings.containsKey("listeners") || !subcommand.isEmpty() || schemaRegistry) {
+                    command.add("--port=" + port);
+                }
                 // The input is closed when the JVM ends, so the broker does not outlive a test that is killed.
-                command.addAll(List.of("--port=0", "--temporary", "--json", "--stop-with-stdin"));
+                command.addAll(List.of("--temporary", "--json", "--stop-with-stdin"));
                 if (schemaRegistry) {
                     command.add("--schema-registry");
                 }
                 overrides.forEach((key, value) -> command.add("--override=" + key + "=" + value));
                 BrokerProcess process = BrokerProcess.start(command, START_TIMEOUT);
                 process.logWarnings();
-                return new OttlaBroker(process, !subcommand.isEmpty());
+                return new OttlaBroker(process, !subcommand.isEmpty(), authorization);
             } catch (IOException error) {
                 throw new UncheckedIOException(error.getMessage(), error);
             }

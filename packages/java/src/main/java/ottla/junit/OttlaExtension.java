@@ -1,18 +1,20 @@
 package ottla.junit;
 
+import java.util.List;
 import org.junit.jupiter.api.extension.AfterAllCallback;
 import org.junit.jupiter.api.extension.AfterEachCallback;
 import org.junit.jupiter.api.extension.BeforeAllCallback;
 import org.junit.jupiter.api.extension.BeforeEachCallback;
 import org.junit.jupiter.api.extension.ExtensionContext;
 import ottla.Faults;
+import ottla.Hint;
 import ottla.OttlaBroker;
 
 /**
  * Runs a broker for the tests of a class, and makes it fail on demand. Register it in a static field with {@code @RegisterExtension}.
  *
- * <p>Each test begins without recent requests and with all nodes running, and its rules end with it. Classes can run in parallel; the
- * tests of one class share their broker, so those that make it fail cannot.
+ * <p>Each test begins without recent requests and with all nodes running, and its rules end with it. If it fails, its exception gets
+ * what the broker saw. Classes can run in parallel; the tests of one class share their broker, so those that make it fail cannot.
  */
 public final class OttlaExtension implements Faults, BeforeAllCallback, BeforeEachCallback, AfterEachCallback, AfterAllCallback {
     private final OttlaBroker.Builder builder = OttlaBroker.builder();
@@ -53,6 +55,23 @@ public final class OttlaExtension implements Faults, BeforeAllCallback, BeforeEa
         return this;
     }
 
+    /** See {@link OttlaBroker.Builder#withLogin}. */
+    public OttlaExtension withLogin(String user, String password) {
+        builder().withLogin(user, password);
+        return this;
+    }
+
+    /** See {@link OttlaBroker.Builder#withToken}. */
+    public OttlaExtension withToken(String token) {
+        builder().withToken(token);
+        return this;
+    }
+
+    /** See {@link OttlaBroker#hints}. */
+    public List<Hint> hints() {
+        return broker().hints();
+    }
+
     /** See {@link OttlaBroker#schemaRegistryUrl}. */
     public String schemaRegistryUrl() {
         return broker().schemaRegistryUrl();
@@ -66,6 +85,11 @@ public final class OttlaExtension implements Faults, BeforeAllCallback, BeforeEa
     @Override
     public String url() {
         return broker().url();
+    }
+
+    @Override
+    public String authorization() {
+        return broker().authorization();
     }
 
     @Override
@@ -84,13 +108,16 @@ public final class OttlaExtension implements Faults, BeforeAllCallback, BeforeEa
 
     @Override
     public void afterEach(ExtensionContext context) {
-        broker().afterTest();
+        broker().afterTest(context.getExecutionException().orElse(null));
     }
 
     @Override
     public synchronized void afterAll(ExtensionContext context) {
         // JUnit also calls this without beforeAll, if an earlier extension has failed.
         boolean wasCounted = context.getStore(ExtensionContext.Namespace.GLOBAL).remove(this) != null;
+        if (broker != null) {
+            context.getExecutionException().ifPresent(broker::afterTest);
+        }
         if (wasCounted && --classes == 0 && broker != null) {
             broker.close();
             broker = null;

@@ -1,0 +1,50 @@
+package ottla;
+
+import java.io.IOException;
+import java.io.RandomAccessFile;
+import java.nio.charset.StandardCharsets;
+import java.nio.file.Path;
+import java.util.List;
+
+/** The output of a process. The file is kept open, so it can still be read after it has been deleted. */
+final class LogFile {
+    private static final int MAX_READ_BYTES = 16 << 20;
+
+    /** Not a channel, which the interrupt after a test's timeout would close. */
+    private final RandomAccessFile file;
+    private long windowStart;
+
+    LogFile(Path path) throws IOException {
+        file = new RandomAccessFile(path.toFile(), "r");
+    }
+
+    synchronized void beginWindow() throws IOException {
+        windowStart = file.length();
+    }
+
+    /** The lines since {@link #beginWindow}, or else all. */
+    synchronized List<String> window() throws IOException {
+        return linesFrom(windowStart);
+    }
+
+    synchronized List<String> lastLines(int count) throws IOException {
+        List<String> lines = linesFrom(0);
+        return lines.subList(Math.max(0, lines.size() - count), lines.size());
+    }
+
+    synchronized void close() {
+        try {
+            file.close();
+        } catch (IOException ignored) {
+            // Nothing was written, so nothing is lost.
+        }
+    }
+
+    private List<String> linesFrom(long position) throws IOException {
+        long end = file.length();
+        byte[] bytes = new byte[(int) Math.min(end - position, MAX_READ_BYTES)];
+        file.seek(end - bytes.length);
+        file.readFully(bytes);
+        return new String(bytes, StandardCharsets.UTF_8).lines().toList();
+    }
+}
