@@ -14,6 +14,7 @@ from rig.software import REPOSITORY, named, once, sh
 
 GO = REPOSITORY / "packages/go"
 JAVA = REPOSITORY / "packages/java"
+SPRING_KAFKA = REPOSITORY / "packages/spring-kafka"
 NPM = REPOSITORY / "packages/npm"
 JUNIT = "org.junit.platform:junit-platform-console-standalone:1.12.2"
 
@@ -23,17 +24,21 @@ _node_lock = threading.Lock()
 
 
 def java_class_path():
-    """Compiles the library, its tests and examples/junit, with warnings as errors."""
+    """Compiles the library, its tests, its adapter for Spring and examples/junit, with warnings as errors.
+
+    The class path lacks spring-kafka-test and the adapter's hooks, as that of most projects does."""
     software.need("javac")
     dependencies = [":".join(part.text for part in each[:3]) for each in ElementTree.parse(JAVA / "pom.xml").findall(".//{*}dependency")]
-    jars = software.jars(JUNIT, *dependencies)
-    sources = sorted([*JAVA.glob("src/**/*.java"), *REPOSITORY.glob("examples/junit/**/*.java")])
-    recipe = jars.name + "".join(each.read_text() for each in sources)
+    optional = [each for each in dependencies if ":spring-kafka-test:" in each]
+    jars = software.jars(JUNIT, *(each for each in dependencies if each not in optional))
+    optional_jars = software.jars(*optional, transitive=False)
+    sources = sorted([*JAVA.glob("src/**/*.java"), *SPRING_KAFKA.glob("src/main/**/*.java"), *REPOSITORY.glob("examples/junit/**/*.java")])
+    recipe = jars.name + optional_jars.name + "".join(each.read_text() for each in sources)
     classes = named("classes", recipe)
     # The warnings of `classfile` are about annotations in Spring's jars.
     flags = ["-J-XX:TieredStopAtLevel=1", "--release", "17", "-Xlint:all,-classfile", "-Werror"]
     with _java_lock:
-        once(classes, recipe, lambda: sh(["javac", *flags, "-cp", f"{jars}/*", "-d", classes, *sources]))
+        once(classes, recipe, lambda: sh(["javac", *flags, "-cp", f"{jars}/*:{optional_jars}/*", "-d", classes, *sources]))
     return f"{classes}:{JAVA}/src/main/resources:{jars}/*"
 
 

@@ -192,13 +192,14 @@ def python_sources(package):
         return next(each for each in once(directory, package, build).iterdir() if each.is_dir())
 
 
-def jars(*coordinates):
+def jars(*coordinates, transitive=True):
     """A directory with these Maven artifacts (`group:artifact:version`, perhaps with `:classifier`) and their dependencies at run time."""
-    recipe = " ".join(coordinates)
+    recipe = " ".join(coordinates) + ("" if transitive else " alone")
     directory = named("jars", recipe)
     tags = ("groupId", "artifactId", "version", "classifier")
+    exclusions = "" if transitive else "<exclusions><exclusion><groupId>*</groupId><artifactId>*</artifactId></exclusion></exclusions>"
     dependencies = "".join(
-        "<dependency>" + "".join(f"<{tag}>{part}</{tag}>" for tag, part in zip(tags, coordinate.split(":"))) + "</dependency>"
+        "<dependency>" + "".join(f"<{tag}>{part}</{tag}>" for tag, part in zip(tags, coordinate.split(":"))) + exclusions + "</dependency>"
         for coordinate in coordinates)
     pom = ('<project xmlns="http://maven.apache.org/POM/4.0.0"><modelVersion>4.0.0</modelVersion><groupId>compat</groupId>'
            f"<artifactId>jars</artifactId><version>1</version><packaging>pom</packaging><dependencies>{dependencies}"

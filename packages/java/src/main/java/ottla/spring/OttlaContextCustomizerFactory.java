@@ -1,8 +1,6 @@
 package ottla.spring;
 
-import java.util.HashMap;
 import java.util.List;
-import java.util.Map;
 import org.springframework.beans.factory.support.DefaultSingletonBeanRegistry;
 import org.springframework.context.ConfigurableApplicationContext;
 import org.springframework.core.env.MapPropertySource;
@@ -11,12 +9,9 @@ import org.springframework.test.context.ContextCustomizer;
 import org.springframework.test.context.ContextCustomizerFactory;
 import org.springframework.test.context.MergedContextConfiguration;
 import org.springframework.test.context.TestContextAnnotationUtils;
-import ottla.OttlaBroker;
 
 /** Adds the broker of {@link EmbeddedOttla} to a test's context. Only Spring loads this class, through spring.factories. */
 final class OttlaContextCustomizerFactory implements ContextCustomizerFactory {
-    static final String BEAN = "embeddedOttla";
-
     @Override
     public ContextCustomizer createContextCustomizer(Class<?> testClass, List<ContextConfigurationAttributes> attributes) {
         EmbeddedOttla annotation = TestContextAnnotationUtils.findMergedAnnotation(testClass, EmbeddedOttla.class);
@@ -27,34 +22,20 @@ final class OttlaContextCustomizerFactory implements ContextCustomizerFactory {
     private record Customizer(EmbeddedOttla annotation) implements ContextCustomizer {
         @Override
         public void customizeContext(ConfigurableApplicationContext context, MergedContextConfiguration configuration) {
-            OttlaBroker broker = start();
+            AnnotatedBroker started = AnnotatedBroker.start(annotation, context.getEnvironment()::resolvePlaceholders);
             var beans = (DefaultSingletonBeanRegistry) context.getBeanFactory();
-            beans.registerSingleton(BEAN, broker);
+            // If the class also has @EmbeddedKafka, the name of that bean is taken.
+            started.beans().entrySet().stream().filter(bean -> !context.getBeanFactory().containsLocalBean(bean.getKey()))
+                    .forEach(bean -> beans.registerSingleton(bean.getKey(), bean.getValue()));
             // Registered first, it is destroyed last: after the application's clients.
-            beans.registerDisposableBean(BEAN, broker::close);
-            Map<String, Object> properties = new HashMap<>(Map.of("spring.kafka.bootstrap-servers", broker.bootstrapServers()));
-            if (annotation.schemaRegistry()) {
-                properties.put("spring.kafka.properties.schema.registry.url", broker.schemaRegistryUrl());
-            }
-            context.getEnvironment().getPropertySources().addFirst(new MapPropertySource(BEAN, properties));
+            beans.registerDisposableBean(AnnotatedBroker.BEAN, started.broker()::close);
+            context.getEnvironment().getPropertySources().addFirst(new MapPropertySource(AnnotatedBroker.BEAN, started.properties()));
         }
 
-        private OttlaBroker start() {
-            OttlaBroker.Builder builder = OttlaBroker.builder().withTopics(annotation.topics());
-            if (annotation.nodes() != 1) {
-                builder.cluster(annotation.nodes());
-            }
-            if (annotation.schemaRegistry()) {
-                builder.withSchemaRegistry();
-            }
-            for (String setting : annotation.settings()) {
-                String[] parts = setting.split("=", 2);
-                if (parts.length != 2) {
-                    throw new IllegalArgumentException("@EmbeddedOttla: the setting \"" + setting + "\" is not KEY=VALUE");
-                }
-                builder.with(parts[0].strip(), parts[1].strip());
-            }
-            return builder.start();
+        /** Spring prints this when a context fails to load, and the annotation can have credentials. */
+        @Override
+        public String toString() {
+            return "@EmbeddedOttla";
         }
     }
 }

@@ -1,0 +1,150 @@
+package ottla;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+import static org.junit.jupiter.api.Assertions.fail;
+
+import java.util.List;
+import java.util.Map;
+import java.util.Set;
+import java.util.concurrent.TimeUnit;
+import org.apache.kafka.clients.producer.KafkaProducer;
+import org.apache.kafka.clients.producer.ProducerRecord;
+import org.apache.kafka.common.serialization.StringSerializer;
+import org.junit.jupiter.api.Assumptions;
+import org.junit.jupiter.api.BeforeAll;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.Timeout;
+import org.junit.jupiter.api.extension.RegisterExtension;
+import org.springframework.beans.factory.annotation.Autowired;
+import org.springframework.test.annotation.DirtiesContext;
+import org.springframework.test.context.junit.jupiter.SpringJUnitConfig;
+import ottla.junit.OttlaExtension;
+import ottla.spring.EmbeddedOttla;
+
+/** What the failures of tests carry, with a real broker. */
+@Timeout(120)
+class ReportTest {
+    static class WithExtension {
+        @RegisterExtension
+        static final OttlaExtension OTTLA = new OttlaExtension().withTopics("prices:1:1:compact");
+
+        @Test
+        void aNothingToReport() {
+            fail("own");
+        }
+
+        @Test
+        void bRefused() throws Exception {
+            sendWithoutKey(OTTLA.bootstrapServers());
+        }
+
+        @Test
+        void cLater() {
+            fail("own");
+        }
+
+        @Test
+        void dDies() throws Exception {
+            ProcessHandle broker = process("prices:1:1:compact");
+            broker.destroyForcibly();
+            broker.onExit().get(60, TimeUnit.SECONDS);
+            fail("own");
+        }
+    }
+
+    @Test
+    void aFailureHasWhatHappenedInItsOwnWindow() {
+        var failures = Failures.of(WithExtension.class, Map.of());
+        assertEquals(List.of("org.opentest4j.AssertionFailedError: own"), failures.get("aNothingToReport"));
+        assertReport(failures.get("bRefused"), "InvalidRecordException", "(?s).*\nRefused: [^\n]*prices.*");
+        assertEquals(1, failures.get("cLater").size(), failures::toString);
+        assertReport(failures.get("dDies"), "own", "(?s)[^\n]*\nThe broker has died with exit status 137. Its last lines:\n  \\[.*");
+    }
+
+    @EmbeddedOttla(settings = "num.partitons=3")
+    static class Aborted {
+        @Test
+        void aborted() {
+            Assumptions.abort("own");
+        }
+    }
+
+    @Test
+    void anAbortedTestStaysSilent() {
+        assertEquals(Map.of("aborted", List.of("org.opentest4j.TestAbortedException: own")), Failures.of(Aborted.class, Map.of()));
+    }
+
+    static class BrokenSetUp {
+        @RegisterExtension
+        static final OttlaExtension OTTLA = new OttlaExtension().with("num.partitons", 3);
+
+        @BeforeAll
+        static void setUp() {
+            fail("own");
+        }
+
+        @Test
+        void neverRuns() {
+            fail("other");
+        }
+    }
+
+    @Test
+    void aFailedSetUpHasTheWarningsOfTheStart() {
+        assertReport(Failures.of(BrokenSetUp.class, Map.of()).get("ReportTest$BrokenSetUp"), "own", "[^\n]*\n.* WARN .*num.partitons.*");
+    }
+
+    @SpringJUnitConfig
+    @DirtiesContext(classMode = DirtiesContext.ClassMode.AFTER_EACH_TEST_METHOD)
+    @EmbeddedOttla(topics = "prices:1:1:compact")
+    static class WithContext {
+        @Test
+        void refused(@Autowired OttlaBroker broker) throws Exception {
+            sendWithoutKey(broker.bootstrapServers());
+        }
+    }
+
+    @EmbeddedOttla(topics = "prices:1:1:compact")
+    static class WithoutContext {
+        @Test
+        void refused(OttlaBroker broker) throws Exception {
+            sendWithoutKey(broker.bootstrapServers());
+        }
+    }
+
+    @Test
+    void theAnnotationReportsOnce() {
+        for (Class<?> tests : Set.of(WithContext.class, WithoutContext.class)) {
+            assertReport(Failures.of(tests, Map.of()).get("refused"), "InvalidRecordException", "(?s).*\nRefused: [^\n]*prices.*");
+        }
+    }
+
+    @Test
+    void aNodeThatATestHasKilledHasNotDied() {
+        try (var cluster = OttlaBroker.builder().cluster(3).with("num.partitons", 3).start()) {
+            cluster.killNode(2);
+            var failure = new AssertionError();
+            cluster.afterTest(failure);
+            String report = failure.getSuppressed()[0].getMessage();
+            assertTrue(report.matches("(?s).*\nNode 2: [^\n]* WARN [^\n]*num.partitons.*"), report);
+            assertFalse(report.contains("died"), report);
+        }
+    }
+
+    private static void assertReport(List<String> messages, String own, String report) {
+        assertEquals(2, messages.size(), messages::toString);
+        assertTrue(messages.get(0).contains(own) && messages.get(1).matches(report), messages::toString);
+    }
+
+    private static ProcessHandle process(String argument) {
+        return ProcessHandle.current().children().filter(child -> child.info().commandLine().orElse("").contains(argument)).findFirst().orElseThrow();
+    }
+
+    private static void sendWithoutKey(String servers) throws Exception {
+        try (var producer = new KafkaProducer<>(Map.of("bootstrap.servers", servers), new StringSerializer(), new StringSerializer())) {
+            producer.send(new ProducerRecord<>("prices", "10")).get();
+        }
+    }
+}
