@@ -103,16 +103,23 @@ def npm(directory, profile):
     passes(["node", "out/required.cjs"], project)
 
 
-def maven(directory, profile):
-    need("mvn", "javac")
-    artifacts = build("maven", "maven/ottla", profile)
-    # Not the user's own repository, where this build would hide the release with the same version.
+def private_repository(artifacts):
+    """Installs Maven artifacts. Not in the user's own repository, where this build would hide the release with the same version."""
     repository = software.WORK / "maven"
     shutil.rmtree(repository / "ottla", ignore_errors=True)
     shutil.copytree(artifacts, repository / "ottla")
-    for example in "junit", "spring-boot":
-        command = ["mvn", "-B", "--no-transfer-progress", f"-Dmaven.repo.local={repository}", "test"]
-        expect("Tests run: [1-9]", passes(command, new_project(example, directory), XDG_CACHE_HOME=directory / "cache"))
+    return repository
+
+
+def maven_test(project, repository, *options, **variables):
+    return passes(["mvn", "-B", "--no-transfer-progress", f"-Dmaven.repo.local={repository}", *options, "test"], project, **variables)
+
+
+def maven(directory, profile):
+    need("mvn", "javac")
+    repository = private_repository(build("maven", "maven/ottla", profile))
+    for example in "junit", "spring-boot", "spring-embedded-kafka":
+        expect("Tests run: [1-9]", maven_test(new_project(example, directory), repository, XDG_CACHE_HOME=directory / "cache"))
     expect("^ottla-[0-9a-f]{64}$", " ".join(os.listdir(directory / "cache/ottla")))
 
 

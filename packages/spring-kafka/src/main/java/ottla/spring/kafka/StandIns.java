@@ -1,0 +1,132 @@
+package ottla.spring.kafka;
+
+import java.io.IOException;
+import java.io.InputStream;
+import java.lang.invoke.MethodHandles;
+import java.lang.reflect.Modifier;
+import java.util.Arrays;
+import java.util.Set;
+import java.util.concurrent.CopyOnWriteArraySet;
+import org.springframework.asm.ClassReader;
+import org.springframework.asm.ClassVisitor;
+import org.springframework.asm.ClassWriter;
+import org.springframework.asm.FieldVisitor;
+import org.springframework.asm.MethodVisitor;
+import org.springframework.asm.Opcodes;
+import org.springframework.asm.Type;
+import org.springframework.kafka.test.EmbeddedKafkaBroker;
+import ottla.OttlaBroker;
+
+/**
+ * Defines Spring's two broker classes before the class loader reads them from Spring's jar, so the order of the class path does not matter.
+ *
+ * <p>A stand-in has the name and the public methods of Spring's class, against which tests are compiled, and extends a class of this package.
+ * Each method calls the one that it inherits, or else says that Ottla lacks it. Nothing is left that needs Kafka's server or Scala.
+ */
+final class StandIns {
+    /** The brokers that run and are no beans. Here, because this class loads without JUnit and without spring-kafka-test. */
+    static final Set<OttlaBroker> WITHOUT_CONTEXT = new CopyOnWriteArraySet<>();
+
+    private static final String PACKAGE = "org/springframework/kafka/test/";
+    private static final ClassLoader LOADER = StandIns.class.getClassLoader();
+    private static boolean areDefined;
+
+    private StandIns() {}
+
+    static synchronized void define() {
+        // A parent project can give this dependency to modules without Kafka.
+        if (!areDefined && LOADER.getResource(PACKAGE + "EmbeddedKafkaBroker.class") != null) {
+            if (!EmbeddedKafkaBroker.class.isInterface()) {
+                throw new IllegalStateException("ottla-spring-kafka needs spring-kafka-test 3.1 or newer.");
+            }
+            define("EmbeddedKafkaKraftBroker", KraftBroker.class);
+            define("EmbeddedKafkaZKBroker", ZooKeeperBroker.class);
+            areDefined = true;
+        }
+    }
+
+    private static void define(String name, Class<?> parent) {
+        try (InputStream original = LOADER.getResourceAsStream(PACKAGE + name + ".class")) {
+            // Since version 4, there is no class for ZooKeeper.
+            if (original != null) {
+                ClassWriter writer = new ClassWriter(ClassWriter.COMPUTE_MAXS);
+                new ClassReader(original).accept(new Rewriter(writer, parent), ClassReader.SKIP_CODE | ClassReader.SKIP_DEBUG);
+                MethodHandles.privateLookupIn(EmbeddedKafkaBroker.class, MethodHandles.lookup()).defineClass(writer.toByteArray());
+            }
+        } catch (IOException | IllegalAccessException | LinkageError error) {
+            throw new IllegalStateException("Ottla cannot replace Spring's " + name + ". It must be on the class path, and not loaded yet.", error);
+        }
+    }
+
+    private static final class Rewriter extends ClassVisitor {
+        private final Class<?> parent;
+
+        Rewriter(ClassWriter writer, Class<?> parent) {
+            super(Opcodes.ASM9, writer);
+            this.parent = parent;
+        }
+
+        @Override
+        public void visit(int version, int access, String name, String signature, String superName, String[] interfaces) {
+            super.visit(version, access, name, null, Type.getInternalName(parent), interfaces);
+        }
+
+        /** Only constants remain. */
+        @Override
+        public FieldVisitor visitField(int access, String name, String descriptor, String signature, Object value) {
+            return value == null ? null : super.visitField(access, name, descriptor, signature, value);
+        }
+
+        @Override
+        public MethodVisitor visitMethod(int access, String name, String descriptor, String signature, String[] exceptions) {
+            // Reflection on a bean fails if one of its methods has a type that is missing.
+            if ((access & Opcodes.ACC_PUBLIC) == 0 || !isPresent(Type.getReturnType(descriptor))) {
+                return null;
+            }
+            MethodVisitor code = super.visitMethod(access, name, descriptor, null, exceptions);
+            String inherited = name.equals("<init>") ? descriptor : inheritedDescriptor(name, descriptor);
+            if (inherited == null) {
+                refuse(code, name + "() does not work on Ottla, which runs in its own process, without Kafka's server objects and without ZooKeeper.");
+            } else {
+                callParent(code, name, inherited, Type.getReturnType(descriptor));
+            }
+            code.visitMaxs(0, 0);
+            return null;
+        }
+
+        /** The result can have a wider type than in Spring's class. */
+        private String inheritedDescriptor(String name, String descriptor) {
+            return Arrays.stream(parent.getMethods()).filter(method -> method.getName().equals(name) && !Modifier.isAbstract(method.getModifiers()))
+                    .filter(method -> Arrays.equals(Type.getArgumentTypes(method), Type.getArgumentTypes(descriptor)))
+                    .map(Type::getMethodDescriptor).findFirst().orElse(null);
+        }
+
+        private void callParent(MethodVisitor code, String name, String descriptor, Type result) {
+            code.visitVarInsn(Opcodes.ALOAD, 0);
+            int slot = 1;
+            for (Type parameter : Type.getArgumentTypes(descriptor)) {
+                code.visitVarInsn(parameter.getOpcode(Opcodes.ILOAD), slot);
+                slot += parameter.getSize();
+            }
+            code.visitMethodInsn(Opcodes.INVOKESPECIAL, Type.getInternalName(parent), name, descriptor, false);
+            if (result.getSort() == Type.OBJECT) {
+                code.visitTypeInsn(Opcodes.CHECKCAST, result.getInternalName());
+            }
+            code.visitInsn(result.getOpcode(Opcodes.IRETURN));
+        }
+
+        private static void refuse(MethodVisitor code, String message) {
+            String exception = Type.getInternalName(UnsupportedOperationException.class);
+            code.visitTypeInsn(Opcodes.NEW, exception);
+            code.visitInsn(Opcodes.DUP);
+            code.visitLdcInsn(message);
+            code.visitMethodInsn(Opcodes.INVOKESPECIAL, exception, "<init>", "(Ljava/lang/String;)V", false);
+            code.visitInsn(Opcodes.ATHROW);
+        }
+
+        /** Looks for the file, because to load a class of Spring's would be to load it too early. */
+        private static boolean isPresent(Type type) {
+            return type.getSort() != Type.OBJECT || LOADER.getResource(type.getInternalName() + ".class") != null;
+        }
+    }
+}
