@@ -30,7 +30,8 @@ class EmbeddedOttlaBeanTest {
         assertThat(kafka.addTopicsWithResults("refused").get("refused")).hasMessageContaining("PolicyViolation");
         assertThat(rule.hits()).isEqualTo(1);
         try (var admin = Admin.create(Map.of("bootstrap.servers", servers))) {
-            assertThat(admin.describeTopics(List.of("orders")).allTopicNames().get().get("orders").partitions()).hasSize(kafka.getPartitionsPerTopic()).hasSize(4);
+            assertThat(admin.describeTopics(List.of("orders")).allTopicNames().get().get("orders").partitions())
+                    .hasSize(kafka.getPartitionsPerTopic()).hasSize(4);
             var node = new ConfigResource(ConfigResource.Type.BROKER, "1");
             var settings = admin.describeConfigs(List.of(node)).all().get().get(node);
             assertThat(List.of(settings.get("message.max.bytes").value(), settings.get("num.io.threads").value())).containsExactly("3000", "5");
