@@ -5,18 +5,23 @@ import org.junit.platform.launcher.LauncherDiscoveryRequest;
 
 /** The JUnit Platform creates this before it looks at any test, and before Spring starts the global broker. */
 public final class JUnitHook implements LauncherDiscoveryListener {
-    private static final String AUTODETECTION = "junit.jupiter.extensions.autodetection.enabled";
+    private static final String AUTODETECTION = "junit.jupiter.extensions.autodetection.";
     private static final String EXTENSIONS = "META-INF/services/org.junit.jupiter.api.extension.Extension";
+    /** Came with JUnit 5.12, as the filter for autodetection did. */
+    private static final String SIGN_OF_FILTER = "org/junit/jupiter/api/extension/PreInterruptCallback.class";
 
     public JUnitHook() {
         StandIns.define();
     }
 
-    /** Only autodetection brings {@link ReportExtension} to tests without edits. It is left alone if it would also bring others. */
+    /** Only autodetection brings {@link ReportExtension} to tests without edits. It must bring no other extension, such as that of Kafka's server. */
     @Override
     public void launcherDiscoveryStarted(LauncherDiscoveryRequest request) {
-        if (request.getConfigurationParameters().get(AUTODETECTION).isEmpty() && getClass().getClassLoader().resources(EXTENSIONS).count() == 1) {
-            System.setProperty(AUTODETECTION, "true");
+        ClassLoader loader = getClass().getClassLoader();
+        boolean isUnset = request.getConfigurationParameters().get(AUTODETECTION + "enabled").isEmpty();
+        if (isUnset && (loader.getResource(SIGN_OF_FILTER) != null || loader.resources(EXTENSIONS).count() == 1)) {
+            System.setProperty(AUTODETECTION + "enabled", "true");
+            System.setProperty(AUTODETECTION + "include", getClass().getPackageName() + ".ReportExtension");
         }
     }
 }
