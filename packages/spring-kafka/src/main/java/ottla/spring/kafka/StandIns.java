@@ -54,7 +54,8 @@ final class StandIns {
                 MethodHandles.privateLookupIn(EmbeddedKafkaBroker.class, MethodHandles.lookup()).defineClass(writer.toByteArray());
             }
         } catch (IOException | IllegalAccessException | LinkageError error) {
-            throw new IllegalStateException("Ottla cannot replace Spring's " + name + ". It must be on the class path, and not loaded yet.", error);
+            throw new IllegalStateException("Ottla cannot replace Spring's " + name + ". If it was loaded too early, run the tests on the JUnit"
+                    + " Platform, for JUnit 4 with junit-vintage-engine.", error);
         }
     }
 
