@@ -86,18 +86,20 @@ def of_producer(command: str, producer: Any, arguments: list[str]) -> None:
 
 def play(name: str, steps: list[list[str]]) -> None:
     scenario = Scenario()
-    try:
-        for command, client, *words in steps:
-            settings = dict(word.split("=", 1) for word in words if "=" in word)
-            scenario.step(command, client, [word for word in words if "=" not in word], settings)
-        os.write(1, f"{name}\n".encode())
-        scenario.poll_until(lambda: False)
-    except BaseException:
-        traceback.print_exc()
-        os._exit(1)
+    for command, client, *words in steps:
+        settings = dict(word.split("=", 1) for word in words if "=" in word)
+        scenario.step(command, client, [word for word in words if "=" not in word], settings)
+    os.write(1, f"{name}\n".encode())
+    scenario.poll_until(lambda: False)
+
+
+def fail(error: threading.ExceptHookArgs) -> None:
+    traceback.print_exception(error.exc_value)
+    os._exit(1)
 
 
 def main() -> None:
+    threading.excepthook = fail
     scenarios: dict[str, list[list[str]]] = {}
     for line in Path(sys.argv[1]).read_text().splitlines():
         name, *step = line.split("\t")
