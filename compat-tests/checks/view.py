@@ -23,7 +23,7 @@ PATIENCE = 20
 SIZES = {"desktop": (1280, 800, False), "phone": (390, 844, True)}
 MARKUP = "<img src=x onerror=alert(1)>"
 PYTHON_CLIENT = "confluent-kafka[avro,json,protobuf,schemaregistry]==2.16.1"
-ENTER, TAB = "\ue007", "\ue004"
+ENTER, TAB, DOWN = "\ue007", "\ue004", "\ue015"
 
 
 class Browser:
@@ -187,6 +187,31 @@ class Visit:
             self.click("form button")
             self.see(f"Lag {lag}")
         self.go("topics/refunds/consumers", "audit", "Empty")
+
+    def a_reset_shows_what_it_changes(self):
+        """An offset can be typed only where it counts, and the question has the old and the new one."""
+        self.go("groups/audit", "Reset offsets")
+        is_shown = "document.querySelector('[name=offset]').checkVisibility()"
+        if self.browser.run(is_shown):
+            raise RuntimeError("the offset is shown for a reset to the first record")
+        self.tab_to("document.activeElement.name === 'to'")
+        self.browser.run("void (window.confirm = text => void (window.asked = text))")
+        self.browser.press(f"{DOWN}{DOWN}{TAB}2{ENTER}")
+        wait("the question", lambda: self.browser.run("window.asked") == "Reset offsets audit? The group goes back by 3 offsets, and skips 0.\nrefunds-0: 5 → 2")
+        self.go("groups/audit", "Lag 0")
+
+    def a_link_to_a_time_holds_in_each_zone(self):
+        self.browser.devtools("Emulation.setTimezoneOverride", timezoneId="Asia/Tokyo")
+        self.go("topics/refunds?from=time", "Times in Asia/Tokyo")
+        field = "document.querySelector('[type=datetime-local]')"
+        self.browser.run(f"void ({field}.value = '2020-01-01T09:00', {field}.dispatchEvent(new Event('change')))")
+        link = self.browser.run("location.hash").removeprefix("#/")
+        self.browser.devtools("Emulation.setTimezoneOverride", timezoneId="America/New_York")
+        self.go(link, "Times in America/New_York", "3 records")
+        shown = self.browser.run(f"{field}.value")
+        self.browser.devtools("Emulation.setTimezoneOverride", timezoneId="")
+        if not shown.startswith("2019-12-31T19:00"):
+            raise RuntimeError(f"{link} shows {shown}")
 
     def by_keyboard(self):
         """From the list of topics to a record, without a mouse."""
@@ -412,13 +437,13 @@ def login(browser, directory, binary, picture_directory):
 def recent_requests(visit, directory, binary):
     """Another broker, with failures on demand: the page says so, and shows rules and requests as they come."""
     visit.go("topics", "orders")
-    if "Failures on demand" in visit.browser.text():
-        raise RuntimeError("failures on demand are on by default")
+    if re.search("Failures on demand|can only read", visit.browser.text()):
+        raise RuntimeError("the page has a notice that does not apply")
     http, *ports = free_ports(3)
     settings = [f"ottla.http.listener=127.0.0.1:{http}", "ottla.faults.enable=true"]
     with Broker(tempfile.mkdtemp(dir=directory), binary=binary, ports=ports, settings=settings).format().start() as broker:
         visit = Visit(visit.browser, f"http://localhost:{http}")
-        visit.go("faults", "Failures on demand are on", "No rules.", "No requests.")
+        visit.go("faults", "Failures on demand are on", "No rules.", "No requests.", "This page can only read.")
         software.sh([broker.binary, "faults", "--url", visit.address, "delay", "ApiVersions", "1", "--client-id", f"rule {MARKUP}"])
         with closing(wire.Connection(broker.address)) as connection:
             for client in ("rule", "other"):
@@ -462,6 +487,7 @@ def run(arguments):
             def failures_on_demand():
                 recent_requests(visit, directory, arguments.binary)
 
+            steps += [("desktop", "light", step) for step in (visit.a_reset_shows_what_it_changes, visit.a_link_to_a_time_holds_in_each_zone)]
             steps += [("desktop", "light", schemas.encoded_records), ("desktop", "light", failures_on_demand), ("phone", "dark", failures_on_demand)]
             for size, scheme, step in [*steps, ("desktop", "light", login_and_logout)]:
                 try:

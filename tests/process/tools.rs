@@ -193,7 +193,7 @@ fn compacted_offsets_are_not_records() {
         "topics --create --topic t --config cleanup.policy=compact --config segment.ms=1 \
          --config max.compaction.lag.ms=1 --config min.cleanable.dirty.ratio=0",
     );
-    tools.run("produce t -K :", "a:1\nb:2\nc:3\nc:4\nc:5\n").ok();
+    tools.run("produce t -K :", "a:1\nb:2\nc:3\nc:4\nc:5\n\n").ok();
     tools.run("produce t -K :", "d:6\n").ok();
     until(&|| tools.out("consume t -e") == "1\n2\n5\n6\n");
     assert_eq!(tools.out("consume t -e --last 3"), "2\n5\n6\n");

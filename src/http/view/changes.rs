@@ -3,6 +3,7 @@
 
 use hyper::StatusCode;
 use serde::Deserialize;
+use serde_json::{Value, json};
 
 use super::groups::progress;
 use super::produce::produce;
@@ -168,6 +169,30 @@ fn set(client: &mut Client, kind: ResourceType, form: Form) -> Result<(), Refusa
 
 /// Moves the offsets of a group without members: all of them, or none.
 fn reset_offsets(source: &mut Source<'_>, form: &Form) -> Result<(), Refusal> {
+    let (kind, new) = new_offsets(source, form)?;
+    let store = match kind {
+        GroupType::Share => share_groups::alter_offsets,
+        _ => groups::commit,
+    };
+    Ok(store(&mut source.client, &form.name, &new)?)
+}
+
+/// What [`reset_offsets`] would change.
+pub fn preview_reset(source: &mut Source<'_>, query: &str) -> Result<Value, Refusal> {
+    let form: Form = parsed(query)?;
+    let (kind, new) = new_offsets(source, &form)?;
+    let old = progress(source, &form.name, kind)?;
+    let partitions = new.iter().map(|(name, new)| {
+        let old = old.get(name).and_then(|it| it.offset());
+        json!({"topic": &*name.topic, "index": name.partition, "old": old, "new": new})
+    });
+    Ok(json!({ "partitions": partitions.collect::<Value>() }))
+}
+
+fn new_offsets(
+    source: &mut Source<'_>,
+    form: &Form,
+) -> Result<(GroupType, SortedMap<TopicPartition, i64>), Refusal> {
     let conflict = |reason: String| Refusal::new(StatusCode::CONFLICT, reason);
     source.require(Operation::Read, Group, &form.name)?;
     let target = form.to.ok_or_else(|| missing("to"))?;
@@ -205,9 +230,5 @@ fn reset_offsets(source: &mut Source<'_>, form: &Form) -> Result<(), Refusal> {
         };
         new.insert(name, offset);
     }
-    let store = match group.kind {
-        GroupType::Share => share_groups::alter_offsets,
-        _ => groups::commit,
-    };
-    Ok(store(&mut source.client, &form.name, &new)?)
+    Ok((group.kind, new))
 }

@@ -64,7 +64,7 @@ pub enum Progress {
 }
 
 impl Progress {
-    fn offset(self) -> Option<i64> {
+    pub fn offset(self) -> Option<i64> {
         match self {
             Self::Committed(offset) => Some(offset),
             Self::Shared(start) => start.map(|start| start.offset),

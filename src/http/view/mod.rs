@@ -53,10 +53,11 @@ use crate::protocol::ErrorCode;
 use crate::sys::tasks;
 
 /// The files of the page with their paths and types. It loads nothing else.
-const FILES: [(&str, &str, &str); 6] = [
+const FILES: [(&str, &str, &str); 7] = [
     ("/", "text/html; charset=utf-8", include_str!("page/index.html")),
     ("/view.css", "text/css; charset=utf-8", include_str!("page/view.css")),
     ("/view.js", "text/javascript; charset=utf-8", include_str!("page/view.js")),
+    ("/groups.js", "text/javascript; charset=utf-8", include_str!("page/groups.js")),
     ("/produce.js", "text/javascript; charset=utf-8", include_str!("page/produce.js")),
     ("/schemas.js", "text/javascript; charset=utf-8", include_str!("page/schemas.js")),
     ("/security.js", "text/javascript; charset=utf-8", include_str!("page/security.js")),
@@ -243,6 +244,8 @@ fn respond(source: &mut Source<'_>, name: &str, query: &str) -> Result<Vec<u8>, 
         "groups" => json(&groups::list(source, &parsed(query)?)?),
         // GET /api/group name: the members, offsets and lag of a group
         "group" => json(&groups::describe(source, &parsed(query)?)?),
+        // GET /api/reset-offsets name to [at] [topic]: the old and new offsets of a reset, without making it
+        "reset-offsets" => json(&changes::preview_reset(source, query)?),
         // GET /api/consumers name: the groups that read a topic
         "consumers" => json(&groups::of_topic(source, &parsed(query)?)?),
         // GET /api/broker id: the log directories and settings of a broker

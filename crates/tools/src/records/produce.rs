@@ -147,7 +147,12 @@ impl Options {
             }
             (1, [0xef, 0xbb, 0xbf, line @ ..]) | (_, line) => line,
         };
-        if (self.json || !encoders.is_empty()) && line.trim_ascii().is_empty() {
+        // With a key separator, such as a tab, a line of blanks can be a record.
+        let is_blank = match &self.key_separator {
+            Some(_) => line.is_empty(),
+            None => self.json && line.trim_ascii().is_empty(),
+        };
+        if is_blank || (!encoders.is_empty() && line.trim_ascii().is_empty()) {
             return Ok(());
         }
         let parsed;

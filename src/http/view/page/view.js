@@ -78,6 +78,10 @@ function time(millis) {
   return new Date(millis - date.getTimezoneOffset() * 60000).toISOString().slice(0, 23).replace('T', ' ');
 }
 
+// Times are shown in the browser's zone, and are in milliseconds in links.
+const ZONE = Intl.DateTimeFormat().resolvedOptions().timeZone;
+const millisOf = text => /^-?\d+$/.test(text) ? Number(text) : new Date(text || 0).getTime();
+
 const count = (value, one, many = `${one}s`) => `${number(value)} ${value === 1 ? one : many}`;
 
 // The lag of some partitions. If the end of others is unknown, it is only a lower bound.
@@ -168,20 +172,22 @@ function labelled(field, hint = '') {
   return element('label', {}, element('small', {}, field.getAttribute('aria-label')), field);
 }
 
-// A form whose fields are sent together with `given`, after `prepare` has seen them. With `warning` it must be confirmed. So must a removal,
-// after which the page `back` is shown. A panel shows its own errors; with `done` it shows that text, and keeps its fields for the next use.
+// A form whose fields are sent together with `given`, after `prepare` has seen them. With `warning`, a text or a function of the
+// values, it must be confirmed. So must a removal, after which the page `back` is shown. A panel shows its own errors; with `done`
+// it shows that text, and keeps its fields for the next use.
 function change(path, label, { fields = [], given = {}, back, warning = back && 'This cannot be undone.', prepare = values => values, layout = 'bar', sendsEmpty, done }) {
   const onsubmit = async event => {
     event.preventDefault();
     const form = event.target;
     const values = { ...Object.fromEntries(new FormData(form)), ...given };
-    if (form.isSending || warning && !confirm(`${label} ${values.name}? ${warning}`)) return;
+    if (form.isSending) return;
     const output = form.querySelector('output');
     const tell = (text, kind) => output?.replaceChildren(element('span', { class: kind }, visible(text)));
     output?.replaceChildren();
     form.isSending = true;
     try {
       const prepared = prepare(values);
+      if (warning && !confirm(`${label} ${values.name}? ${typeof warning === 'function' ? await warning(prepared) : warning}`)) return;
       await ask(path, { method: 'POST', body: encoded(prepared, sendsEmpty) });
       if (done) tell(done(prepared), 'quiet');
       else form.reset();
@@ -207,23 +213,8 @@ const settingForm = (kind, name, settings) => change(`set-${kind}-setting`, 'Set
   ],
 });
 
-function resetForm(name, partitions) {
-  const target = select('to', 'Reset to', [['earliest', 'To the first record'], ['latest', 'To the end'], ['offset', 'To offset'], ['time', 'To time']]);
-  const prepare = values => {
-    const at = { offset: values.offset, time: new Date(values.time).getTime() || '' }[values.to];
-    if (at === '') throw new Error(`Enter the ${values.to}.`);
-    return { name, topic: values.topic, to: values.to, at };
-  };
-  return change('reset-offsets', 'Reset offsets', {
-    given: { name }, prepare, warning: 'The present offsets are not kept.',
-    fields: [
-      select('topic', 'Topic', [['', 'All topics'], ...[...new Set(partitions.map(one => one.topic))].map(topic => [topic, topic])]),
-      target,
-      input('offset', 'Offset', { type: 'number', min: 0 }),
-      input('time', 'Time', { type: 'datetime-local', step: 1 }),
-    ],
-  });
-}
+const offsetsIn = partitions => partitions.some(one => one.end == null) ? 'All its records'
+  : `Its records, ${count(partitions.reduce((sum, one) => sum + one.end - one.start, 0), 'offset')} in all,`;
 
 // --- Login, if the broker is secured
 
@@ -279,6 +270,7 @@ async function watch() {
       user, `broker ${nodeId}`, overview.state.toLowerCase().replaceAll('_', ' '), counters && count(counters.connections, 'connection'),
     ].filter(Boolean).join(', ');
     document.querySelectorAll('.faults').forEach(one => { one.hidden = !overview.faults; });
+    document.getElementById('read-only').hidden = overview.writable;
     const quorumLost = overview.controllerId === null;
     if (quorumLost) state.textContent += '. No active controller: this page may be out of date.';
     state.className = quorumLost ? 'alert' : '';
@@ -347,7 +339,9 @@ async function topic([name, tab], query) {
       element('a', { href: link('topics', name, ...(path ? [path] : [])), 'aria-current': tab === path && 'page' }, title)));
   if (tab === 'consumers') return [heading, tabs, ...await consumers(name)];
   const { id, partitions, settings } = await get('topic', { name });
-  if (tab === 'settings') return [heading, tabs, change('delete-topic', 'Delete topic', { given: { name }, back: 'topics' }), settingForm('topic', name, settings), ...settingsTable(settings, query)];
+  if (tab === 'settings') return [heading, tabs, change('delete-topic', 'Delete topic', {
+    given: { name }, back: 'topics', warning: async () => `${offsetsIn((await get('topic', { name })).partitions)} are deleted for ever.`,
+  }), settingForm('topic', name, settings), ...settingsTable(settings, query)];
   if (tab === 'partitions') return [heading, tabs, facts(`Topic id ${id}`), table([
     ['Partition', one => element('a', { href: `${link('topics', name)}?partition=${one.index}` }, one.index)],
     ['Leader', one => one.leader ?? element('span', { class: 'alert' }, 'none')],
@@ -398,62 +392,6 @@ function settingsTable(settings, query) {
       ['Value', one => one.secret ? element('span', { class: 'quiet' }, 'hidden') : one.value],
       ['Origin', one => element('span', { class: one.origin === 'default' && 'quiet' }, one.origin)],
     ], settings.filter(one => `${one.name} ${one.value} ${one.origin}`.toLowerCase().includes(text)), 'No settings.'),
-  ];
-}
-
-async function groups(_, query) {
-  const { total, groups } = await get('groups', { filter: query.get('filter'), skip: query.get('skip') });
-  return [
-    element('div', { class: 'bar' }, filter('filter', query, 'Find groups')),
-    table([
-      ['Group', group => element('a', { href: link('groups', group.name) }, group.name)],
-      ['Type', group => group.type, 'wide'],
-      ['State', group => group.state],
-      ['Members', group => number(group.members), 'number'],
-      ['Topics', group => number(group.topics), 'number wide'],
-      ['Lag', lagOf, 'number'],
-    ], groups, 'No groups.'),
-    pager(query, groups.length, total),
-  ];
-}
-
-async function group([name]) {
-  const { type, state, assignor, coordinator, epochs, members, partitions } = await get('group', { name });
-  const lag = partitions.reduce((sum, one) => sum + (one.lag ?? 0), 0);
-  const clients = new Map(members.map(one => [one.id, one.instance ?? one.client]));
-  const isShare = type === 'Share';
-  const lines = all => all.map(line => element('div', {}, line));
-  return [
-    element('h1', {}, name),
-    facts(`${type} group`, state, ['Lag ', lagOf({ lag, unknown: partitions.filter(one => one.unknown).length })],
-      epochs && `Epoch ${epochs[0]}`, epochs && `Assignment epoch ${epochs[1]}`, assignor && `Assignor ${assignor}`, `Coordinator ${coordinator}`),
-    element('h2', {}, 'Partitions'),
-    table([
-      ['Topic', one => element('a', { href: `${link('topics', one.topic)}?partition=${one.index}` }, one.topic)],
-      ['Partition', one => one.index, 'number'],
-      [isShare ? 'Start offset' : 'Committed', one => number(one.committed), 'number'],
-      ['End', one => number(one.end), 'number wide'],
-      ['Lag', one => one.unknown ? element('span', { class: 'alert' }, 'offline') : number(one.lag), 'number'],
-      ['Read by', one => one.readers > 1 ? count(one.readers, 'member') : clients.get(one.member) ?? '', 'wide'],
-    ], partitions, isShare ? 'No start offsets.' : 'No committed offsets.'),
-    !members.length && partitions.length > 0 && resetForm(name, partitions),
-    element('h2', {}, 'Members'),
-    table([
-      ['Client', one => [
-        one.client,
-        element('small', {}, one.id),
-        one.process && element('small', {}, `process ${one.process}`),
-        one.classic && element('small', {}, 'classic protocol'),
-      ]],
-      !isShare && ['Static id', one => one.instance ?? '', 'wide'],
-      ['Host', one => one.host.replace('/', ''), 'wide'],
-      epochs && ['Epoch', one => number(one.epoch), 'number'],
-      [type === 'Streams' ? 'Tasks' : 'Partitions', one => [
-        lines(one.assignment),
-        one.target && element('small', {}, `changing to ${one.target.join('; ') || 'none'}`),
-      ]],
-    ].filter(Boolean), members, 'No members.'),
-    !members.length && change('delete-group', 'Delete group', { given: { name }, back: 'groups' }),
   ];
 }
 
@@ -527,7 +465,11 @@ function records(topic, partitions, query) {
   }, options.map(([value, text]) => element('option', { value, selected: value === (chosen ?? '') }, text)));
   const from = query.get('from') ?? '';
   const field = { offset: { type: 'number', min: 0 }, time: { type: 'datetime-local', step: 1 } }[from];
-  const changed = name => event => { setQuery({ [name]: event.target.value }); show(); };
+  const shownAt = from === 'time' && query.get('at') ? time(millisOf(query.get('at'))).slice(0, 19).replace(' ', 'T') : query.get('at');
+  const changed = name => ({ target: { type, value } }) => {
+    setQuery({ [name]: type === 'datetime-local' && value ? String(millisOf(value)) : value });
+    show();
+  };
   const list = element('div', { class: 'records' });
   const found = new RecordList(topic, query, list);
   const radio = (value, text) => element('label', {}, element('input', {
@@ -542,10 +484,11 @@ function records(topic, partitions, query) {
   return [
     element('div', { class: 'bar' },
       choose('from', 'Begin at', [['', 'Newest first'], ['oldest', 'Oldest first'], ['end', 'New records as they come'], ['offset', 'From offset'], ['time', 'From time']], from),
-      field && element('input', { ...field, 'aria-label': from, value: query.get('at'), onchange: changed('at') }),
+      field && element('input', { ...field, 'aria-label': from, value: shownAt, onchange: changed('at') }),
       partitions.length > 1 && choose('partition', 'Partition', [['', 'All partitions'], ...partitions.map(({ index }) => [String(index), `Partition ${index}`])], query.get('partition')),
       element('input', { type: 'search', 'aria-label': 'Find text', placeholder: 'Find text in keys, values, headers', value: query.get('text'), onchange: changed('text') }),
       element('fieldset', { 'aria-label': 'Display' }, radio('json', 'JSON'), radio('text', 'Text'), radio('hex', 'Hex')),
+      element('small', {}, `Times in ${ZONE}`),
       produceButton(query)),
     section,
   ];
@@ -559,7 +502,7 @@ let recordList; // the one on the page
 class RecordList {
   constructor(topic, query, list) {
     const from = query.get('from') || 'newest';
-    const at = from === 'time' ? new Date(query.get('at') || 0).getTime() : query.get('at');
+    const at = from === 'time' ? millisOf(query.get('at')) : query.get('at');
     this.asked = { topic, from, at, partition: query.get('partition'), text: query.get('text') };
     this.isLive = from === 'end';
     this.as = query.get('as') ?? 'json';
