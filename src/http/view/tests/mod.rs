@@ -288,10 +288,7 @@ fn a_topic_has_its_consumers_whose_offsets_can_be_reset() {
         assert_eq!(lag(), expected, "{target}");
     }
     let preview = &data(&node, "reset-offsets?name=billing&to=earliest")["partitions"][0];
-    assert_eq!(
-        (preview["old"].as_i64(), preview["new"].as_i64(), lag()),
-        (Some(3), Some(0), 0.into())
-    );
+    assert_eq!((preview["old"].as_i64(), preview["new"].as_i64(), lag()), (Some(3), Some(0), 0));
     assert_eq!(post(&node, OWN, "reset-offsets", "name=billing&to=offset"), "400");
     assert_eq!(post(&node, OWN, "reset-offsets", "name=nobody&to=latest"), "404");
 }
