@@ -25,7 +25,7 @@ type Broker struct {
 	scheme      string // of its HTTP listeners, with "://"
 	credentials atomic.Pointer[Credentials]
 	window      atomic.Pointer[window] // of the next test
-	attached    sync.Map               // the *window of each testing.TB
+	attached    sync.Map               // the *window of each test by its name, because a testing.TB may be no valid key
 }
 
 // Cluster is a set of nodes, whose ids begin with 1. Each node has all rules.

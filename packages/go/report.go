@@ -47,7 +47,7 @@ type window struct {
 func (b *Broker) Attach(t testing.TB) {
 	t.Helper()
 	since := b.window.Load()
-	if _, isAttached := b.attached.LoadOrStore(t, since); isAttached {
+	if _, isAttached := b.attached.LoadOrStore(t.Name(), since); isAttached {
 		return
 	}
 	t.Cleanup(func() {
@@ -65,7 +65,7 @@ func (b *Broker) Attach(t testing.TB) {
 			}
 		}
 		b.window.Store(next)
-		b.attached.Delete(t)
+		b.attached.Delete(t.Name())
 	})
 }
 
@@ -73,7 +73,7 @@ func (b *Broker) Attach(t testing.TB) {
 func (b *Broker) Hints(t testing.TB) []Hint {
 	t.Helper()
 	since := b.window.Load()
-	if own, isAttached := b.attached.Load(t); isAttached {
+	if own, isAttached := b.attached.Load(t.Name()); isAttached {
 		since = own.(*window)
 	}
 	seen := b.ask(since)

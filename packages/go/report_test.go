@@ -89,6 +89,14 @@ type silent struct{ testing.TB }
 
 func (s silent) Log(arguments ...any) { s.Error(arguments...) }
 
+func TestAWrapperOfATestNeedNotBeComparable(t *testing.T) {
+	wrapper := struct {
+		testing.TB
+		tags []string
+	}{TB: t}
+	equal(t, len(Start(wrapper).Hints(wrapper)), 0)
+}
+
 func TestADeadBrokerIsReportedFirst(t *testing.T) {
 	t.Setenv("TMPDIR", t.TempDir()) // A broker that is killed leaves its data.
 	report := reportOf(t, func(own testing.TB) {
