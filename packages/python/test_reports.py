@@ -134,6 +134,11 @@ def test_an_exception_gets_a_note_from_all_nodes(caplog: pytest.LogCaptureFixtur
     assert re.findall(r"(?m)^node (\d): .*keyed.* \(refusals\)$", note(error, caplog)) == ["1"]
 
 
+def test_a_token_with_a_line_break_is_refused_but_not_shown() -> None:
+    with pytest.raises(ValueError, match="^The token must be printable ASCII, without blanks and line breaks$"):
+        ottla.Faults("http://localhost:1", token="secret\n")
+
+
 @pytest.mark.usefixtures("without_pytest")
 @pytest.mark.parametrize(("login", "pattern"), [(("admin", "secret"), REFUSAL), (None, LOGGED_REFUSAL)])
 def test_a_secured_broker_reports(caplog: pytest.LogCaptureFixture, login: Any, pattern: str) -> None:

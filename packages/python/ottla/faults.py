@@ -6,6 +6,7 @@ import base64
 import dataclasses
 import http.client
 import json
+import re
 import ssl
 import time
 from contextlib import closing, suppress
@@ -152,6 +153,9 @@ class Faults:
         if login:
             self._headers["Authorization"] = "Basic " + base64.b64encode(":".join(login).encode()).decode()
         elif token:
+            # The refusal of http.client would quote the token.
+            if not re.fullmatch("[!-~]+", token):
+                raise ValueError("The token must be printable ASCII, without blanks and line breaks")
             self._headers["Authorization"] = f"Bearer {token}"
 
     def fail(self, api: str | int, error: str | int, **scope: Unpack[Scope]) -> Rule:
