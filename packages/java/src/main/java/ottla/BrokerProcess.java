@@ -58,7 +58,7 @@ record BrokerProcess(Process process, JsonObject addresses, LogFile errors, Map<
         } catch (ExecutionException | TimeoutException error) {
             stop(process);
             String cause = error instanceof TimeoutException ? " within " + timeout.toSeconds() + " s" : "";
-            throw new IOException("Ottla did not start" + cause + ":\n" + String.join("\n", errors.window()));
+            throw new IOException("Ottla did not start" + cause + ":\n" + String.join("\n", errors.linesFrom(0)));
         } catch (InterruptedException error) {
             Thread.currentThread().interrupt();
             throw new IOException("Interrupted while Ottla was starting", error);

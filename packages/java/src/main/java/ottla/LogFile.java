@@ -12,19 +12,13 @@ final class LogFile {
 
     /** Not a channel, which the interrupt after a test's timeout would close. */
     private final RandomAccessFile file;
-    private long windowStart;
 
     LogFile(Path path) throws IOException {
         file = new RandomAccessFile(path.toFile(), "r");
     }
 
-    synchronized void beginWindow() throws IOException {
-        windowStart = file.length();
-    }
-
-    /** The lines since {@link #beginWindow}, or else all. */
-    synchronized List<String> window() throws IOException {
-        return linesFrom(windowStart);
+    synchronized long length() throws IOException {
+        return file.length();
     }
 
     synchronized List<String> lastLines(int count) throws IOException {
@@ -40,7 +34,7 @@ final class LogFile {
         }
     }
 
-    private List<String> linesFrom(long position) throws IOException {
+    synchronized List<String> linesFrom(long position) throws IOException {
         long end = file.length();
         byte[] bytes = new byte[(int) Math.min(end - position, MAX_READ_BYTES)];
         file.seek(end - bytes.length);

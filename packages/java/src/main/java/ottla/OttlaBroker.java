@@ -70,6 +70,7 @@ public final class OttlaBroker implements Faults, AutoCloseable {
 
     /** For test frameworks: lets paused and killed nodes run again, and forgets the recent requests. */
     public void beforeTest() {
+        window.hold();
         if (!hasFaults()) {
             return;
         }

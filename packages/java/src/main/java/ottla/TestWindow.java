@@ -5,10 +5,12 @@ import java.io.IOException;
 import java.util.ArrayList;
 import java.util.Collection;
 import java.util.Comparator;
+import java.util.HashMap;
 import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Optional;
+import java.util.concurrent.ConcurrentHashMap;
 import java.util.regex.Matcher;
 import java.util.regex.Pattern;
 import java.util.stream.Stream;
@@ -25,19 +27,30 @@ final class TestWindow {
 
     private final BrokerProcess process;
     private final String authorization;
-    private volatile long startMs;
+    /** That of the test on each thread, which a concurrent test does not move when it ends. */
+    private final Map<Thread, Start> running = new ConcurrentHashMap<>();
+    private volatile Start next = new Start(0, Map.of());
+
+    private record Start(long timeMs, Map<LogFile, Long> positions) {}
 
     TestWindow(BrokerProcess process, String authorization) {
         this.process = process;
         this.authorization = authorization;
     }
 
+    /** Keeps the start for the test on this thread, until it calls {@link #begin}. */
+    void hold() {
+        running.put(Thread.currentThread(), next);
+    }
+
     void begin() throws IOException {
-        startMs = System.currentTimeMillis();
-        process.errors().beginWindow();
+        running.remove(Thread.currentThread());
+        long timeMs = System.currentTimeMillis();
+        Map<LogFile, Long> positions = new HashMap<>(Map.of(process.errors(), process.errors().length()));
         for (LogFile log : process.nodeLogs().values()) {
-            log.beginWindow();
+            positions.put(log, log.length());
         }
+        next = new Start(timeMs, positions);
     }
 
     List<Hint> hints() {
@@ -69,6 +82,14 @@ final class TestWindow {
         return lines;
     }
 
+    private Start start() {
+        return running.getOrDefault(Thread.currentThread(), next);
+    }
+
+    private List<String> lines(LogFile log) throws IOException {
+        return log.linesFrom(start().positions().getOrDefault(log, 0L));
+    }
+
     /** The responses by the id of the node. A node is missing if it is dead or paused, needs a login, or has no hints. */
     private Map<Integer, JsonObject> askNodes() {
         Map<Integer, JsonObject> responses = new LinkedHashMap<>();
@@ -81,7 +102,7 @@ final class TestWindow {
     private Optional<JsonObject> ask(JsonObject node) {
         try {
             return Optional.ofNullable(node.getString("http"))
-                    .map(http -> new ControlClient("http://" + http, authorization).send("GET", "/hints?since=" + startMs, null, TIMEOUT_MS));
+                    .map(http -> new ControlClient("http://" + http, authorization).send("GET", "/hints?since=" + start().timeMs(), null, TIMEOUT_MS));
         } catch (RuntimeException unavailable) {
             return Optional.empty();
         }
@@ -94,7 +115,7 @@ final class TestWindow {
             process.errors().lastLines(LAST_LINES).forEach(line -> lines.add("  " + line));
         }
         // `ottla cluster` prints this line, but not for a node that a test has killed.
-        for (Matcher ended : process.errors().window().stream().map(NODE_ENDED::matcher).filter(Matcher::matches).toList()) {
+        for (Matcher ended : lines(process.errors()).stream().map(NODE_ENDED::matcher).filter(Matcher::matches).toList()) {
             lines.add("Node " + ended.group(1) + " has died (" + ended.group(2) + "). Its last lines:");
             process.nodeLogs().get(Integer.valueOf(ended.group(1))).lastLines(LAST_LINES).forEach(line -> lines.add("  " + line));
         }
@@ -102,10 +123,10 @@ final class TestWindow {
     }
 
     /** The warnings, errors and panics of a log. Its hints and refusals are needed only if the node has not sent them. */
-    private static List<String> select(LogFile log, boolean withExplanations) throws IOException {
+    private List<String> select(LogFile log, boolean withExplanations) throws IOException {
         List<String> lines = new ArrayList<>();
         boolean isProblem = false;
-        for (String line : log.window()) {
+        for (String line : lines(log)) {
             Matcher entry = ENTRY.matcher(line);
             // A line without a time continues the one before it, or begins a panic.
             isProblem = entry.matches() ? entry.group(1).matches("WARN|ERROR") && !BrokerProcess.isAboutTheLibrary(line)

@@ -2,12 +2,15 @@ package ottla;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 import static org.junit.jupiter.api.Assertions.fail;
 
 import java.util.List;
 import java.util.Map;
 import java.util.Set;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.ExecutionException;
 import java.util.concurrent.TimeUnit;
 import org.apache.kafka.clients.admin.Admin;
 import org.apache.kafka.clients.producer.KafkaProducer;
@@ -132,6 +135,19 @@ class ReportTest {
             String report = failure.getSuppressed()[0].getMessage();
             assertTrue(report.matches("(?s).*\nNode 2: [^\n]* WARN [^\n]*num.partitons.*"), report);
             assertFalse(report.contains("died"), report);
+        }
+    }
+
+    @Test
+    void aConcurrentTestThatEndsTakesNothingAway() throws Exception {
+        try (var broker = OttlaBroker.builder().with("num.partitons", 3).withTopics("prices:1:1:compact").start()) {
+            broker.beforeTest();
+            assertThrows(ExecutionException.class, () -> sendWithoutKey(broker.bootstrapServers()));
+            CompletableFuture.runAsync(broker::afterTest, task -> new Thread(task).start()).join();
+            var failure = new AssertionError();
+            broker.afterTest(failure);
+            String report = List.of(failure.getSuppressed()).toString();
+            assertTrue(report.matches("(?s).*\nRefused: [^\n]*prices.* WARN .*num.partitons.*"), report);
         }
     }
 

@@ -4,10 +4,12 @@ import static org.assertj.core.api.Assertions.assertThat;
 
 import java.util.List;
 import java.util.Map;
+import java.util.concurrent.CompletableFuture;
 import org.apache.kafka.clients.admin.Admin;
 import org.apache.kafka.clients.admin.NewTopic;
 import org.apache.kafka.clients.producer.KafkaProducer;
 import org.apache.kafka.clients.producer.ProducerRecord;
+import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.Test;
 import org.springframework.kafka.test.EmbeddedKafkaBroker;
 import org.springframework.kafka.test.context.EmbeddedKafka;
@@ -38,6 +40,19 @@ class AdapterReportTest {
     @EmbeddedKafka
     static class WithContext extends Refused {}
 
+    static class Quick {
+        @Test
+        void passes() {}
+    }
+
+    @EmbeddedKafka
+    static class Overtaken extends Refused {
+        @AfterEach
+        void anotherClassEndsMeanwhile() {
+            CompletableFuture.runAsync(() -> Failures.of(Quick.class, Map.of()), task -> new Thread(task).start()).join();
+        }
+    }
+
     @Test
     void withAContext() {
         assertReported(WithContext.class, Map.of());
@@ -46,6 +61,11 @@ class AdapterReportTest {
     @Test
     void withoutAContext() {
         assertReported(WithoutContext.class, Map.of());
+    }
+
+    @Test
+    void besideAConcurrentClass() {
+        assertReported(Overtaken.class, Map.of());
     }
 
     @Test
