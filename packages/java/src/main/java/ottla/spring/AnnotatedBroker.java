@@ -18,9 +18,8 @@ import ottla.OttlaBroker;
 record AnnotatedBroker(OttlaBroker broker, Map<String, Object> beans, Map<String, Object> properties) {
     static final String BEAN = "embeddedOttla";
     static final String BROKERS_PROPERTY = "spring.embedded.kafka.brokers";
-    /** Without it, {@link OttlaKafkaBroker} cannot be loaded. */
-    static final boolean HAS_SPRING_KAFKA_TEST =
-            ClassUtils.isPresent("org.springframework.kafka.test.EmbeddedKafkaBroker", AnnotatedBroker.class.getClassLoader());
+    /** In version 3.1 or newer. Without it, {@link OttlaKafkaBroker} cannot be loaded. */
+    static final boolean HAS_SPRING_KAFKA_TEST = ClassUtils.isPresent("ottla.spring.OttlaKafkaBroker", AnnotatedBroker.class.getClassLoader());
 
     static AnnotatedBroker start(EmbeddedOttla annotation, UnaryOperator<String> placeholders) {
         Properties settings = brokerProperties(annotation, placeholders);
