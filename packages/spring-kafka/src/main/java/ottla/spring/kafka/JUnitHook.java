@@ -10,13 +10,23 @@ public final class JUnitHook implements LauncherDiscoveryListener {
     /** Came with JUnit 5.12, as the filter for autodetection did. */
     private static final String SIGN_OF_FILTER = "org/junit/jupiter/api/extension/PreInterruptCallback.class";
 
+    private IllegalStateException problem;
+
     public JUnitHook() {
-        StandIns.define();
+        try {
+            StandIns.define();
+        } catch (IllegalStateException error) {
+            // From here, Maven would show only that this class "could not be instantiated".
+            problem = error;
+        }
     }
 
     /** Only autodetection brings {@link ReportExtension} to tests without edits. It must bring no other extension, such as that of Kafka's server. */
     @Override
     public void launcherDiscoveryStarted(LauncherDiscoveryRequest request) {
+        if (problem != null) {
+            throw problem;
+        }
         ClassLoader loader = getClass().getClassLoader();
         boolean isUnset = request.getConfigurationParameters().get(AUTODETECTION + "enabled").isEmpty();
         if (isUnset && (loader.getResource(SIGN_OF_FILTER) != null || loader.resources(EXTENSIONS).count() == 1)) {

@@ -37,7 +37,7 @@ final class StandIns {
         // A parent project can give this dependency to modules without Kafka.
         if (!areDefined && LOADER.getResource(PACKAGE + "EmbeddedKafkaBroker.class") != null) {
             if (!EmbeddedKafkaBroker.class.isInterface()) {
-                throw new IllegalStateException("ottla-spring-kafka needs spring-kafka-test 3.1 or newer.");
+                throw new IllegalStateException("ottla-spring-kafka needs spring-kafka-test 3.1 or newer, as in Spring Boot 3.2.");
             }
             define("EmbeddedKafkaKraftBroker", KraftBroker.class);
             define("EmbeddedKafkaZKBroker", ZooKeeperBroker.class);
