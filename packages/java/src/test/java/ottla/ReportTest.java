@@ -2,15 +2,20 @@ package ottla;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 import static org.junit.jupiter.api.Assertions.fail;
 
 import java.util.List;
 import java.util.Map;
 import java.util.Set;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.ExecutionException;
 import java.util.concurrent.TimeUnit;
+import org.apache.kafka.clients.admin.Admin;
 import org.apache.kafka.clients.producer.KafkaProducer;
 import org.apache.kafka.clients.producer.ProducerRecord;
+import org.apache.kafka.common.config.ConfigResource;
 import org.apache.kafka.common.serialization.StringSerializer;
 import org.junit.jupiter.api.Assumptions;
 import org.junit.jupiter.api.BeforeAll;
@@ -130,6 +135,31 @@ class ReportTest {
             String report = failure.getSuppressed()[0].getMessage();
             assertTrue(report.matches("(?s).*\nNode 2: [^\n]* WARN [^\n]*num.partitons.*"), report);
             assertFalse(report.contains("died"), report);
+        }
+    }
+
+    @Test
+    void aConcurrentTestThatEndsTakesNothingAway() throws Exception {
+        try (var broker = OttlaBroker.builder().with("num.partitons", 3).withTopics("prices:1:1:compact").start()) {
+            broker.beforeTest();
+            assertThrows(ExecutionException.class, () -> sendWithoutKey(broker.bootstrapServers()));
+            CompletableFuture.runAsync(broker::afterTest, task -> new Thread(task).start()).join();
+            var failure = new AssertionError();
+            broker.afterTest(failure);
+            String report = List.of(failure.getSuppressed()).toString();
+            assertTrue(report.matches("(?s).*\nRefused: [^\n]*prices.* WARN .*num.partitons.*"), report);
+        }
+    }
+
+    @Test
+    void ownListenersGiveSmallInternalTopicsAndNoWarning() throws Exception {
+        try (var broker = OttlaBroker.builder().with("listeners", "PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:0").start();
+                var admin = Admin.create(Map.of("bootstrap.servers", broker.bootstrapServers()))) {
+            var node = new ConfigResource(ConfigResource.Type.BROKER, "1");
+            assertEquals("1", admin.describeConfigs(List.of(node)).all().get().get(node).get("offsets.topic.num.partitions").value());
+            var failure = new AssertionError();
+            broker.afterTest(failure);
+            assertEquals(List.of(), List.of(failure.getSuppressed()));
         }
     }
 
