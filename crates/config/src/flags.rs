@@ -175,6 +175,16 @@ mod tests {
     }
 
     #[test]
+    fn a_broker_for_tests_takes_no_known_port_and_has_small_internal_topics() {
+        let flags = Flags { port: Some(0), temporary_dir: Some("/t".as_ref()), ..Flags::default() };
+        let given =
+            [("listeners", "PLAINTEXT://127.0.0.1:0"), ("offsets.topic.num.partitions", "5")];
+        let config = load(flags, &[], &given).unwrap();
+        assert_eq!(config.node().controller_listeners[0].port, 0);
+        assert_eq!(INTERNAL_PARTITIONS.map(|key| config.get(key)), [5, 1, 1]);
+    }
+
+    #[test]
     fn all_data_is_in_the_named_directory_or_the_start_fails() {
         let at = |path: &'static str| Flags { data_dir: Some(path.as_ref()), ..Flags::default() };
         let config = load(at("my data"), &[("KAFKA_LOG_DIRS", "/other")], &[]).unwrap();
