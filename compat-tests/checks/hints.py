@@ -173,6 +173,8 @@ def play(site: Site, client: str) -> tuple[int, ...]:
 def refusals_are_listed_and_logged_with_their_reasons(site: Site) -> None:
     line = r'Produce of client "large/p", topic "large", partition 0: MESSAGE_TOO_LARGE: a batch of 300\d\d bytes exceeds the limit of 20000'
     expect(line, "\n".join(it["text"] for it in site.get()["refusals"]))
+    command = [site.broker.binary, "hints", "--url", f"127.0.0.1:{site.http}", "--user", "admin"]
+    expect(f"(?s)Refused: {line}.*Hint: ", software.sh(command, env={"OTTLA_FAULTS_PASSWORD": "secret"}))
     expect(r"INFO Refused: .* \(refusals\)", site.broker.log.read_text())
     expect(r"INFO Hint: .* \(hints\)", site.broker.log.read_text())
     expect(r"^\[\]$", str(site.get(query=f"?since={int(time.time() * 1000) + 60_000}")["refusals"]))

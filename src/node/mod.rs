@@ -124,9 +124,13 @@ impl Broker {
         // Before anything is written or bound.
         authorizer::check_settings(&config)?;
         let remote_store = tiering::open_store(&config)?;
-        let skips_syncs =
-            config.is_temporary() && !config.is_set(keys::OTTLA_LOG_FLUSH_INTERVAL_BYTES.name);
-        let disk = if skips_syncs { RealDisk::temporary() } else { RealDisk::shared() };
+        let steps = keys::OTTLA_LOG_FLUSH_INTERVAL_BYTES;
+        let wants_syncs = config.is_set(steps.name) && config.get(steps) > 0;
+        let disk = if config.is_temporary() && !wants_syncs {
+            RealDisk::temporary()
+        } else {
+            RealDisk::shared()
+        };
         Self::start_on(config, &Platform { disk, remote_store, ..system_platform() }).await
     }
 

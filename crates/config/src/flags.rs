@@ -5,16 +5,10 @@ use std::path::Path;
 
 use super::sources::{Gathered, Given, GivenSettings, OVERRIDE};
 use super::without_file::{self, ADVERTISED, LISTENERS, entries};
-use super::{Config, ConfigError, Key, Sources, java_options, keys};
+use super::{Config, ConfigError, Sources, java_options, keys};
 
 /// The origin of a temporary `log.dirs`.
 pub(crate) const TEMPORARY: &str = "--temporary";
-
-const INTERNAL_PARTITIONS: [Key<i32>; 3] = [
-    keys::OFFSETS_TOPIC_NUM_PARTITIONS,
-    keys::TRANSACTION_STATE_LOG_NUM_PARTITIONS,
-    keys::SHARE_COORDINATOR_STATE_TOPIC_NUM_PARTITIONS,
-];
 
 /// Shorthands for settings.
 #[derive(Clone, Copy, Debug, Default)]
@@ -88,12 +82,6 @@ impl Flags<'_> {
             );
         }
         settings.insert(log_dirs.to_owned(), Given { text: text.into(), origin: flag.into() });
-        // The first group or transaction of a test would wait for the logs of 50 partitions.
-        for key in INTERNAL_PARTITIONS.iter().filter(|_| flag == TEMPORARY && self.port == Some(0))
-        {
-            let one = || Given { text: "1".into(), origin: TEMPORARY.into() };
-            settings.entry(key.name.to_owned()).or_insert_with(one);
-        }
         Ok(())
     }
 
@@ -175,13 +163,13 @@ mod tests {
     }
 
     #[test]
-    fn a_broker_for_tests_takes_no_known_port_and_has_small_internal_topics() {
-        let flags = Flags { port: Some(0), temporary_dir: Some("/t".as_ref()), ..Flags::default() };
-        let given =
-            [("listeners", "PLAINTEXT://127.0.0.1:0"), ("offsets.topic.num.partitions", "5")];
-        let config = load(flags, &[], &given).unwrap();
-        assert_eq!(config.node().controller_listeners[0].port, 0);
-        assert_eq!(INTERNAL_PARTITIONS.map(|key| config.get(key)), [5, 1, 1]);
+    fn a_broker_on_a_free_port_takes_no_known_one_for_its_controller() {
+        let controller = |listeners| {
+            let config = load(Flags::default(), &[], &[("listeners", listeners)]).unwrap();
+            config.node().controller_listeners[0].port
+        };
+        assert_eq!(controller("PLAINTEXT://127.0.0.1:0"), 0);
+        assert_eq!(controller("PLAINTEXT://:9092,PLAINTEXT_HOST://:0"), 9093);
     }
 
     #[test]

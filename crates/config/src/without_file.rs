@@ -259,7 +259,9 @@ fn add_controller_listener(settings: &mut GivenSettings, has_listeners: bool, na
         _ if has_listeners && OF_CONTROLLERS.into_iter().any(has) => return false,
         (None, Some((_, port))) => listener(name, "", port),
         // A broker on a free port is one of a test, and leaves the known port to others.
-        (None, None) if bound.iter().any(|(.., port)| *port == 0) => listener(name, "127.0.0.1", 0),
+        (None, None) if bound.first().is_some_and(|(.., port)| *port == 0) => {
+            listener(name, "127.0.0.1", 0)
+        }
         (None, None) => {
             let is_free = |port: &u16| bound.iter().all(|(.., taken)| taken != port);
             let Some(port) = (9093..=u16::MAX).find(is_free) else { return false };

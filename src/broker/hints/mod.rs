@@ -8,8 +8,7 @@
 //! ```
 //!
 //! A wrong hint is worse than none. So a rule needs evidence for all that it says, and an error code
-//! is none: a test may have injected it. Rules look for events that are there, so a list that has
-//! overflowed gives fewer hints, and no others. A node knows only its own events.
+//! is none: a test may have injected it. A node knows only its own events, and only the latest.
 
 mod event;
 mod findings;

@@ -76,16 +76,9 @@ record BrokerProcess(Process process, JsonObject addresses, LogFile errors, Map<
 
     void logWarnings() {
         for (Object warning : addresses.getArray("warnings", new JsonArray())) {
-            if (!isAboutTheLibrary(warning.toString())) {
-                // Not a constant, so that a start without warnings does not wait for logging to load.
-                System.getLogger("ottla").log(System.Logger.Level.WARNING, warning);
-            }
+            // Not a constant, so that a start without warnings does not wait for logging to load.
+            System.getLogger("ottla").log(System.Logger.Level.WARNING, warning);
         }
-    }
-
-    /** Whether a warning is about a flag that the test has not given. */
-    static boolean isAboutTheLibrary(String warning) {
-        return warning.contains("Failures on demand are on") || warning.contains("--port has no effect");
     }
 
     List<JsonObject> nodes() {

@@ -211,8 +211,10 @@ public final class OttlaBroker implements Faults, AutoCloseable {
             try {
                 List<String> command = new ArrayList<>(List.of(Binary.find()));
                 command.addAll(subcommand);
-                // Also beside the test's own listeners, because it gives internal topics one partition.
-                command.add("--port=" + port);
+                // Beside the test's own listeners, the broker would warn of a flag that the test has not given.
+                if (!settings.containsKey("listeners") || !subcommand.isEmpty() || schemaRegistry) {
+                    command.add("--port=" + port);
+                }
                 // The input is closed when the JVM ends, so the broker does not outlive a test that is killed.
                 command.addAll(List.of("--temporary", "--json", "--stop-with-stdin"));
                 if (schemaRegistry) {

@@ -128,8 +128,8 @@ final class TestWindow {
         boolean isProblem = false;
         for (String line : lines(log)) {
             Matcher entry = ENTRY.matcher(line);
-            // A line without a time continues the one before it, or begins a panic.
-            isProblem = entry.matches() ? entry.group(1).matches("WARN|ERROR") && !BrokerProcess.isAboutTheLibrary(line)
+            // A line without a time continues the one before it, or begins a panic. The library itself turns failures on.
+            isProblem = entry.matches() ? entry.group(1).matches("WARN|ERROR") && !line.contains("WARN Failures on demand are on")
                     : isProblem || line.contains("panicked at");
             if (isProblem && !line.isBlank() || withExplanations && isExplanation(line)) {
                 lines.add(line);

@@ -12,10 +12,8 @@ import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.TimeUnit;
-import org.apache.kafka.clients.admin.Admin;
 import org.apache.kafka.clients.producer.KafkaProducer;
 import org.apache.kafka.clients.producer.ProducerRecord;
-import org.apache.kafka.common.config.ConfigResource;
 import org.apache.kafka.common.serialization.StringSerializer;
 import org.junit.jupiter.api.Assumptions;
 import org.junit.jupiter.api.BeforeAll;
@@ -152,11 +150,8 @@ class ReportTest {
     }
 
     @Test
-    void ownListenersGiveSmallInternalTopicsAndNoWarning() throws Exception {
-        try (var broker = OttlaBroker.builder().with("listeners", "PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:0").start();
-                var admin = Admin.create(Map.of("bootstrap.servers", broker.bootstrapServers()))) {
-            var node = new ConfigResource(ConfigResource.Type.BROKER, "1");
-            assertEquals("1", admin.describeConfigs(List.of(node)).all().get().get(node).get("offsets.topic.num.partitions").value());
+    void ownListenersGiveNoWarning() {
+        try (var broker = OttlaBroker.builder().with("listeners", "PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:0").start()) {
             var failure = new AssertionError();
             broker.afterTest(failure);
             assertEquals(List.of(), List.of(failure.getSuppressed()));
