@@ -114,7 +114,11 @@ pub fn run_named(arguments: &[OsString], out: &mut dyn Write, err: &mut dyn Writ
     // `ottla cluster` has two meanings: without a command it starts nodes.
     let has_command =
         arguments.first().is_some_and(|next| !next.to_string_lossy().starts_with('-'));
+    // Kafka's `groups` only lists.
+    let acts_on_group = arguments.first().is_some_and(|it| it == "describe" || it == "delete");
+    let name = if name == "groups" && acts_on_group { "consumer-groups" } else { name };
     let tool = tool(name).filter(|_| name != "cluster" || has_command)?;
+    let arguments = &spelling::of_words(name, &(tool.command)(), arguments.to_vec());
     Some(run(tool, &called, with_defaults(tool, arguments, !arguments.is_empty()), out, err))
 }
 

@@ -15,6 +15,10 @@ use crate::variables::UNNAMED_CONFIG;
 const OLD_NAMES: [(&str, &str); 2] =
     [("broker-list", "bootstrap-server"), ("whitelist", "include")];
 
+/// Options that can be written as words, in the tools for topics and groups.
+const ACTIONS: [&str; 7] =
+    ["list", "describe", "create", "alter", "delete", "reset-offsets", "delete-offsets"];
+
 /// Arguments for clap.
 #[derive(Debug, Default)]
 pub struct Rewritten {
@@ -86,6 +90,26 @@ pub fn of_options(command: &Command, arguments: Vec<OsString>) -> Rewritten {
         rewritten.arguments.push(spelled);
     }
     rewritten
+}
+
+/// Rewrites `topics create orders` as `topics --create --topic orders`, and likewise for groups.
+/// Arguments that have an action as an option keep the meaning that they have in Kafka.
+pub fn of_words(tool: &str, command: &Command, arguments: Vec<OsString>) -> Vec<OsString> {
+    let Rewritten { arguments: options, ignored } = of_options(command, arguments.clone());
+    let Some((action, names)) = ignored.split_first() else { return arguments };
+    let has_action = ACTIONS.iter().any(|it| options.contains(&format!("--{it}").into()));
+    let has_words = tool == "topics" || tool.ends_with("groups");
+    if !has_words || has_action || !ACTIONS.contains(&action.as_str()) {
+        return arguments;
+    }
+    let is_plain = |name: &str| name.chars().all(|c| c.is_alphanumeric() || "-_".contains(c));
+    let names = names.iter().map(|name| match tool {
+        // `--topic` is a pattern, with which `delete a.b` would also delete `a-b`.
+        "topics" if action != "create" && !is_plain(name) => format!(r"--topic=\Q{name}\E"),
+        "topics" => format!("--topic={name}"),
+        _ => format!("--group={name}"),
+    });
+    [format!("--{action}")].into_iter().chain(names).map(OsString::from).chain(options).collect()
 }
 
 /// Replaces old names in the arguments of a tool with commands.
@@ -176,6 +200,25 @@ mod tests {
         let renamed =
             of_commands(&tool("verifiable-producer"), words("--broker-list=a:1 --topic t"));
         assert_eq!(renamed, words("--bootstrap-server=a:1 --topic t"));
+    }
+
+    #[test]
+    fn words_stand_for_an_action_and_its_names() {
+        for (name, line, expected) in [
+            ("topics", "create --partitions 3 a.b", "--create --topic=a.b --partitions=3"),
+            ("topics", "--if-exists delete a.b", r"--delete --topic=\Qa.b\E --if-exists"),
+            ("share-groups", "describe a b", "--describe --group=a --group=b"),
+            ("topics", "delete --list", "delete --list"),
+            ("topics", "--topic delete", "--topic delete"),
+            ("features", "describe", "describe"),
+        ] {
+            let command = tool(name);
+            assert_eq!(of_words(name, &command, words(line)), words(expected));
+            fuzz(50, &[line.into()], |bytes| {
+                let once = of_words(name, &command, words(&String::from_utf8_lossy(bytes)));
+                assert_eq!(of_words(name, &command, once.clone()), once);
+            });
+        }
     }
 
     #[test]

@@ -26,6 +26,7 @@ const TIMEOUT_MS: i32 = 30_000;
 
 /// This tool helps to create, delete, describe, or change a topic.
 #[derive(Debug, Parser)]
+#[command(after_help = "As words: ottla topics list | create | describe | alter | delete [TOPIC]")]
 pub struct Options {
     #[command(flatten)]
     connect: Connect,
