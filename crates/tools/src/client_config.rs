@@ -31,7 +31,7 @@ use ottla_security::tls::{ClientTls, java_option, java_warnings};
 /// The value of `--bootstrap-server` if `ottla TOOL` is called without it. An empty value does not
 /// stand for the default, because a script with an unset variable must not reach another cluster.
 pub const UNNAMED_SERVERS: &str = "(default)";
-const DEFAULT_SERVERS: &str = "localhost:9092";
+pub const DEFAULT_SERVERS: &str = "localhost:9092";
 
 /// Settings of consumers that Kafka refuses in a share group, where the group's own settings apply.
 const NOT_FOR_SHARE_GROUPS: [&str; 10] = [

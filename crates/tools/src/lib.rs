@@ -30,6 +30,7 @@ mod zookeeper;
 use std::ffi::OsString;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use clap::{Args, Command, Parser};
 
@@ -239,6 +240,16 @@ fn stop_on_signals(client: &Client) -> io::Result<()> {
         signal_hook::flag::register_usize(signal, client.stop_flag(), signal as usize)?;
     }
     Ok(())
+}
+
+/// Ends the process as the signal in a client's stop flag would have, if there is one.
+fn end_if_signalled(stop: &AtomicUsize) -> io::Result<()> {
+    let Ok(signal @ 1..) = i32::try_from(stop.load(Ordering::Relaxed)) else { return Ok(()) };
+    if std::process::id() == 1 {
+        // The first process of a container cannot end itself with a signal, and would crash.
+        signal_hook::low_level::exit(128 + signal);
+    }
+    signal_hook::low_level::emulate_default_handler(signal)
 }
 
 fn lookup<'p>(properties: &'p Properties, key: &str) -> Option<&'p str> {

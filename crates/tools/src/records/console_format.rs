@@ -171,7 +171,7 @@ pub enum Format {
 
 impl Format {
     pub fn omits_keys(&self) -> bool {
-        matches!(self, Self::Text(TextFormat { key_separator: None, is_verbose: false, .. }))
+        matches!(self, Self::Text(format) if format.omits_keys())
     }
 
     /// Appends a record, with its delivery count if it has one. If it cannot be read, appends
@@ -188,7 +188,7 @@ impl Format {
         let appended = match self {
             Self::Nothing => Ok(()),
             Self::Text(format) => {
-                format.append(name.partition, record, out);
+                format.append(name, record, out);
                 Ok(())
             }
             Self::Json => {

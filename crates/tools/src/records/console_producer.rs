@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use clap::Parser;
 
-use super::line_writer::{BUFFER_BYTES, LineInput, OnRefusal, write_lines};
+use super::line_writer::{BUFFER_BYTES, LineInput, OnRefusal, Unit, write_lines};
 use super::lines::LineFormat;
 use crate::client::producer::{Producer, ProducerSettings};
 use crate::client_config::ClientConfig;
@@ -136,6 +136,7 @@ impl Tool for Options {
         let input = LineInput {
             topic,
             max_len: settings.max_request_size,
+            unit: Unit::Line,
             on_refusal: if self.sync { OnRefusal::Stop } else { OnRefusal::Report },
             send: &|producer, line, number, now| {
                 let record = format.record(line, number).map_err(Failure::Told)?;

@@ -1,17 +1,20 @@
-//! `ottla consume`: prints the records of a topic as text or JSON.
+//! `ottla consume`: prints the records of topics as text or JSON.
 
 use std::io::{self, IsTerminal as _};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
 use std::time::Duration;
 
 use clap::{Parser, value_parser};
 
+use super::console_consumer::topics;
 use super::console_format::Format;
 use super::decoding::Decoding;
 use super::printer::Printer;
 use super::range::{Bounds, Offsets};
-use super::text_format::TextFormat;
-use super::topic_options::{TopicOptions, check_partition, separator};
+use super::text_format::{TextFormat, template};
+use super::topic_options::{ClusterOptions, check_partition, look_up, separator};
 use crate::client::Client;
 use crate::client::consumer::{Consumer, FetchSettings, Reset, Source};
 use crate::client::groups::committed;
@@ -21,21 +24,38 @@ use crate::progress::Progress;
 use crate::schemas::Decoder;
 use crate::schemas::options::RegistryOption;
 use crate::sys::clock::wall_now;
-use crate::types::TopicPartition;
-use crate::{Console, Failure, Given, Properties, Syntax, Tool, set, stop_on_signals};
+use crate::sys::thread::{Priority, spawn};
+use crate::types::{SortedSet, TopicPartition};
+use crate::{Console, Failure, Given, Properties, Syntax, Tool, end_if_signalled, set};
 
 /// The search for the last records keeps the offset of each in memory.
 const MAX_LAST: i64 = 1_000_000;
+/// After a signal, the time to finish a write, to commit and to leave the group.
+const STOP_GRACE: Duration = Duration::from_secs(3);
+const SIGNAL_POLL: Duration = Duration::from_millis(100);
 
-/// Print the records of a topic from its start, and wait for more.
+/// Print the records of topics from their start, and wait for more.
 #[derive(Debug, Parser)]
 #[command(after_help = "Examples:
   ottla consume orders --last 10 --verbose
   ottla consume orders --decode
+  ottla consume orders payments --format '%t %o %k %s\\n'
   ottla consume orders --stop-at-end --json > orders.jsonl")]
 pub struct Options {
+    /// The names of the topics.
+    #[arg(value_name = "TOPIC", required_unless_present_any = ["topic", "include"])]
+    names: Vec<String>,
+    /// The same as an option; may be repeated.
+    #[arg(short, long)]
+    topic: Vec<String>,
+    /// Reads the topics whose whole name matches, also future ones.
+    #[arg(long, value_name = "REGEX", conflicts_with_all = ["names", "topic", "partition"])]
+    include: Option<String>,
     #[command(flatten)]
-    topic: TopicOptions,
+    cluster: ClusterOptions,
+    /// The same as --offset start.
+    #[arg(long, group = "from")]
+    from_beginning: bool,
     /// Where to begin: start, end, or an offset. The offsets of a group come first.
     #[arg(short, long, group = "from", value_parser = offset, allow_negative_numbers = true)]
     offset: Option<String>,
@@ -49,6 +69,12 @@ pub struct Options {
     /// Stops after the records that are there now.
     #[arg(short = 'e', long)]
     stop_at_end: bool,
+    /// Stops before the first record from this time on, or else at the end; written as for --since.
+    #[arg(long, value_name = "TIME", value_parser = time)]
+    until: Option<i64>,
+    /// Stops before this offset of each partition, or else at the end.
+    #[arg(long, value_name = "N", value_parser = value_parser!(i64).range(0..))]
+    until_offset: Option<i64>,
     /// Stops after N records.
     #[arg(short = 'n', long, value_name = "N", value_parser = value_parser!(i64).range(0..))]
     max_records: Option<i64>,
@@ -59,13 +85,17 @@ pub struct Options {
     #[arg(short, long, value_name = "NAME")]
     group: Option<String>,
     /// Prints the key and this text before each value; '\t' is a tab.
-    #[arg(short = 'K', long, group = "format", value_name = "TEXT", value_parser = separator)]
+    #[arg(short = 'K', long, group = "output", value_name = "TEXT", value_parser = separator)]
     key_separator: Option<String>,
     /// Also prints partition, offset, time, key and headers.
-    #[arg(short, long, group = "format")]
+    #[arg(short, long, group = "output")]
     verbose: bool,
+    /// Prints this for each record, as kcat does: %t topic, %p partition, %o offset, %T timestamp,
+    /// %k key, %s value, %K and %S their lengths, %h headers; %%, \n, \r, \t, \\, \xNN.
+    #[arg(short, long, group = "output", value_parser = template)]
+    format: Option<String>,
     /// Prints each record as a line of JSON, which `ottla produce --json` reads.
-    #[arg(long, group = "format")]
+    #[arg(long, group = "output")]
     json: bool,
     /// Prints keys and values that have a schema as JSON; --schema-registry implies it.
     #[arg(short, long)]
@@ -91,24 +121,27 @@ fn time(text: &str) -> Result<i64, &'static str> {
 impl Tool for Options {
     const SYNTAX: Syntax = Syntax::Native;
 
-    fn run(self, _: &Given<'_>, console: &mut Console<'_>) -> Result<(), Failure> {
+    fn run(mut self, _: &Given<'_>, console: &mut Console<'_>) -> Result<(), Failure> {
+        self.names.append(&mut self.topic);
+        self.stop_at_end |= self.until.or(self.until_offset).is_some();
         let mut config = ClientConfig::new(&self.properties()?);
         let decodes = self.decode || self.registry.is_given();
         let registry = decodes.then(|| self.registry.client(&mut config)).transpose()?;
         let mut consumer = self.consumer(config, console)?;
-        stop_on_signals(consumer.client())?;
+        let _watch = end_soon_after_signal(consumer.client())?;
         let format = match self.json {
             true => Format::Json,
             false => Format::Text(TextFormat {
                 key_separator: self.key_separator.clone(),
+                template: self.format.clone(),
                 is_verbose: self.verbose,
+                names_topic: self.names.len() != 1,
                 escapes: io::stdout().is_terminal(),
             }),
         };
         let mut printer = Printer::new(format, self.max_records, false);
         let clock = Arc::clone(consumer.client().clock());
-        let decoder = registry.map(|registry| Decoder::new(registry, &self.topic.name, clock));
-        printer.decoding = decoder.map(Decoding::new);
+        printer.decoding = registry.map(|it| Decoding::new(Decoder::new(it, "", clock)));
         let done = self.consume(&mut consumer, &mut printer, console);
         let closed = consumer.commit_and_leave();
         done?;
@@ -120,6 +153,22 @@ impl Tool for Options {
     }
 }
 
+/// A write to a full pipe goes on after a signal, so another thread ends the process unless the
+/// caller finishes in time. It shows that by dropping the result.
+fn end_soon_after_signal(client: &Client) -> io::Result<Sender<()>> {
+    crate::stop_on_signals(client)?;
+    let stop = client.stop_flag();
+    let (watch, ended) = channel();
+    spawn("signals", Priority::Normal, move || {
+        let lasts = |time| ended.recv_timeout(time) == Err(RecvTimeoutError::Timeout);
+        while stop.load(Ordering::Relaxed) == 0 && lasts(SIGNAL_POLL) {}
+        if lasts(STOP_GRACE) {
+            let _ = end_if_signalled(&stop);
+        }
+    })?;
+    Ok(watch)
+}
+
 impl Options {
     fn exact_offset(&self) -> Option<i64> {
         self.offset.as_ref()?.parse().ok()
@@ -129,10 +178,11 @@ impl Options {
         let mut all = Properties::new();
         // Otherwise a copy of a topic would turn aborted records into real ones.
         set(&mut all, "isolation.level", Some("read_committed"));
-        all.extend(self.topic.properties()?);
+        all.extend(self.cluster.properties()?);
         set(&mut all, "group.id", self.group.as_ref());
         let reset = self.offset.as_ref().filter(|_| self.exact_offset().is_none());
         set(&mut all, "auto.offset.reset", reset);
+        set(&mut all, "auto.offset.reset", self.from_beginning.then_some("earliest"));
         Ok(all)
     }
 
@@ -155,20 +205,41 @@ impl Options {
                     .into(),
             ));
         }
-        let mut client = self.topic.client(config, "ottla-consume")?;
-        let names = self.partitions(&mut client)?;
-        let bounds = Bounds::look_up(&mut client, &names, settings.read_committed, console.err)?;
-        let starts = match &group {
-            Some(group) => {
-                for (name, committed) in committed(&mut client, &group.id)? {
-                    bounds.check(&name, committed.offset, console.err);
-                }
-                Offsets::new()
+        let source = match self.names.clone() {
+            _ if !self.partition.is_empty() => self.ranges(),
+            names if names.len() > 1 => {
+                Source::Matching(Box::new(move |name, _| names.iter().any(|it| it == name)))
             }
+            names => topics(names.first().map(|it| &**it), self.include.as_deref(), &mut config)?,
+        };
+        let mut client = self.cluster.client(config, "ottla-consume")?;
+        let mut topics = SortedSet::from_iter(self.names.clone());
+        if let (Source::Matching(is_wanted), Some(_)) = (&source, &self.include) {
+            let all = client.topics()?.into_iter();
+            let all = all.filter_map(|it| it.name.filter(|name| is_wanted(name, it.is_internal)));
+            topics.extend(all.map(|name| name.to_string()));
+        }
+        if topics.is_empty() && self.stop_at_end {
+            return Err(Failure::told("No topic matches. `ottla topics --list` shows all."));
+        }
+        let names = topics.iter().map(|topic| self.partitions(&mut client, topic));
+        let names = names.collect::<Result<Vec<_>, _>>()?.concat();
+        let mut bounds =
+            Bounds::look_up(&mut client, &names, settings.read_committed, console.err)?;
+        if let Some(group) = &group {
+            for (name, committed) in committed(&mut client, &group.id)? {
+                bounds.check(&name, committed.offset, console.err);
+            }
+        }
+        let by_time = self.until.map(|millis| bounds.since(&mut client, millis)).transpose()?;
+        for ends in by_time.into_iter().chain(self.until_offset.map(|it| bounds.nearest(it))) {
+            bounds.ends.iter_mut().for_each(|(name, end)| *end = ends[name].min(*end));
+        }
+        let starts = match group {
+            Some(_) => Offsets::new(),
             None => self.starts(&mut client, &bounds, &settings, console)?,
         };
-        let source = if self.partition.is_empty() { Source::Topic } else { Source::Ranges };
-        let mut consumer = Consumer::new(client, source(self.topic.name.clone()), settings, group)?;
+        let mut consumer = Consumer::new(client, source, settings, group)?;
         starts.into_iter().for_each(|(name, offset)| consumer.seek(name, offset));
         if self.stop_at_end {
             consumer.stop_at(bounds.ends);
@@ -176,9 +247,16 @@ impl Options {
         Ok(consumer)
     }
 
-    fn partitions(&self, client: &mut Client) -> Result<Vec<TopicPartition>, Failure> {
-        let topic = self.topic.name.as_str();
-        let count = self.topic.look_up(client, true)?.ok_or_else(|| {
+    /// For a consumer that reads only what it is told to seek.
+    fn ranges(&self) -> Source {
+        match &self.names[..] {
+            [name] => Source::Ranges(name.clone()),
+            _ => Source::Matching(Box::new(|_, _| false)),
+        }
+    }
+
+    fn partitions(&self, client: &mut Client, topic: &str) -> Result<Vec<TopicPartition>, Failure> {
+        let count = look_up(client, topic, true)?.ok_or_else(|| {
             Failure::Told(format!(
                 "Topic '{topic}' does not exist. `ottla topics --list` shows all."
             ))
@@ -202,7 +280,7 @@ impl Options {
             _ if let Some(offset) = self.exact_offset() => bounds.at(offset, console.err),
             _ if let Some(millis) = self.since => bounds.since(client, millis),
             _ if let Some(count) = self.last => {
-                Ok(bounds.last(client, &self.topic.name, settings, count)?)
+                Ok(bounds.last(client, self.ranges(), settings, count)?)
             }
             Reset::Earliest => Ok(bounds.nearest(0)),
             Reset::Latest => Ok(bounds.ends.clone()),

@@ -32,6 +32,7 @@ impl Decoding {
         part: Part,
         err: &mut dyn Write,
     ) -> Option<String> {
+        self.decoder.set_topic(&name.topic);
         let decoded = self.decoder.decode(record, part)?;
         let error = match decoded.json {
             Ok(json) => return Some(json),

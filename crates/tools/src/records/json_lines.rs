@@ -32,8 +32,8 @@ pub struct JsonRecord {
     headers: Option<Vec<Header>>,
     pub timestamp: Option<i64>,
     pub partition: Option<i32>,
-    #[serde(rename = "topic")]
-    _topic: Option<IgnoredAny>,
+    #[serde(default)]
+    pub topic: Value,
     #[serde(rename = "offset")]
     _offset: Option<IgnoredAny>,
 }
@@ -98,7 +98,7 @@ impl JsonRecord {
 
 fn explain(error: &serde_json::Error) -> String {
     if error.is_eof() {
-        return "the object does not end on this line; `jq -c` puts each on one line".into();
+        return "the object does not end on this line; --documents reads such objects".into();
     }
     // Serde has seen only one line, so its line number would mislead.
     let text = error.to_string();

@@ -1,7 +1,8 @@
-//! Produces the lines of the standard input, for `ottla produce` and `kafka-console-producer`.
+//! Produces lines, JSON documents or files, for `ottla produce` and `kafka-console-producer`.
 
+use std::fs::File;
 use std::io::{self, IsTerminal as _, Read as _, Write};
-use std::sync::atomic::Ordering;
+use std::path::PathBuf;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, sync_channel};
 use std::time::Duration;
 
@@ -12,7 +13,7 @@ use crate::progress::Progress;
 use crate::protocol::ErrorCode;
 use crate::sys::thread::{Priority, spawn};
 use crate::types::Timestamp;
-use crate::{Failure, stop_on_signals};
+use crate::{Failure, end_if_signalled, stop_on_signals};
 
 /// The input is read in pieces of this size, of which so many may wait.
 const READ_CHUNK_BYTES: usize = 64 << 10;
@@ -37,11 +38,30 @@ pub enum OnRefusal {
 type SendLine<'s> =
     &'s dyn Fn(&mut Producer<usize>, &[u8], usize, Timestamp) -> Result<(), Failure>;
 
+/// What becomes a record.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Unit<'u> {
+    Line,
+    Document,
+    File(&'u [PathBuf]),
+}
+
+impl Unit<'_> {
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Line => "line",
+            Self::Document => "document",
+            Self::File(_) => "file",
+        }
+    }
+}
+
 /// How a tool treats its input.
 pub struct LineInput<'i> {
     pub topic: &'i str,
     /// Most bytes of a line.
     pub max_len: usize,
+    pub unit: Unit<'i>,
     pub on_refusal: OnRefusal,
     pub send: SendLine<'i>,
 }
@@ -55,14 +75,8 @@ pub fn write_lines(
     stop_on_signals(producer.client())?;
     let stop = producer.client().stop_flag();
     let done = LineWriter { producer, input, number: 0, delivered: 0, undelivered: 0, err }.run();
-    if let Ok(signal @ 1..) = i32::try_from(stop.load(Ordering::Relaxed)) {
-        // The input was not read to its end, which the exit status must show.
-        if std::process::id() == 1 {
-            // The first process of a container cannot end itself with a signal, and would crash.
-            signal_hook::low_level::exit(128 + signal);
-        }
-        signal_hook::low_level::emulate_default_handler(signal)?;
-    }
+    // The input was not read to its end, which the exit status must show.
+    end_if_signalled(&stop)?;
     done
 }
 
@@ -81,7 +95,10 @@ struct LineWriter<'w> {
 impl LineWriter<'_> {
     fn run(&mut self) -> Result<usize, Failure> {
         let mut progress = Progress::new(!io::stdin().is_terminal());
-        let read = self.read_input(&mut progress);
+        let read = match self.input.unit {
+            Unit::File(paths) => paths.iter().try_for_each(|path| self.read_file(path)),
+            _ => self.read_input(&mut progress),
+        };
         // The lines before an invalid one are still produced.
         if !matches!(read, Err(Failure::Client(_))) {
             self.producer.flush()?;
@@ -94,9 +111,20 @@ impl LineWriter<'_> {
         }
     }
 
+    fn read_file(&mut self, path: &PathBuf) -> Result<(), Failure> {
+        let mut bytes = Vec::new();
+        let limit = self.input.max_len as u64;
+        let reason = match File::open(path).and_then(|it| it.take(limit).read_to_end(&mut bytes)) {
+            Ok(len) if len == self.input.max_len => "it is too large for max.request.size".into(),
+            Ok(_) => return self.write(Ok(&bytes), self.producer.client().clock().wall()),
+            Err(error) => error.to_string(),
+        };
+        Err(Failure::Told(format!("{}: {reason}. No later file was written.", path.display())))
+    }
+
     fn read_input(&mut self, progress: &mut Progress) -> Result<(), Failure> {
         let chunks = read_chunks(self.producer.waker())?;
-        let mut splitter = LineSplitter::new(self.input.max_len);
+        let mut splitter = LineSplitter::new(self.input.max_len, self.input.unit == Unit::Document);
         while !self.producer.client().is_stopping() {
             // The broker is not asked for the topic, which would create it, before there is a line.
             let wait = if self.number == 0 { INPUT_WAIT } else { Duration::ZERO };
@@ -107,6 +135,15 @@ impl LineWriter<'_> {
                 Err(RecvTimeoutError::Timeout) if self.number == 0 => {}
                 Err(RecvTimeoutError::Timeout) => self.producer.poll(Duration::MAX)?,
                 Err(RecvTimeoutError::Disconnected) => {
+                    // CR can be data, so it ends lines only in text that has no LF.
+                    if let Some(Ok(all)) = splitter.rest()
+                        && (self.number, self.input.unit) == (0, Unit::Line)
+                        && all.iter().all(|byte| matches!(byte, b'\t' | b'\r' | b' '..))
+                    {
+                        let is_cr = |byte: &u8| *byte == b'\r';
+                        let all = all.strip_suffix(b"\r").unwrap_or(all);
+                        return all.split(is_cr).try_for_each(|line| self.write(Ok(line), now));
+                    }
                     return splitter.rest().map_or(Ok(()), |line| self.write(line, now));
                 }
             }
@@ -156,9 +193,10 @@ impl LineWriter<'_> {
         {
             self.undelivered += lines.len();
         }
+        let unit = self.input.unit.name();
         let what = match lines {
-            [first, .., last] => format!("{} messages of lines {first} to {last}", lines.len()),
-            _ => format!("message of line {}", lines.first().unwrap_or(&0)),
+            [first, .., last] => format!("{} messages of {unit}s {first} to {last}", lines.len()),
+            _ => format!("message of {unit} {}", lines.first().unwrap_or(&0)),
         };
         // A closed error output is no reason to drop the other lines.
         let _ =

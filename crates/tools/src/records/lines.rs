@@ -11,14 +11,39 @@ pub struct LineSplitter {
     /// The length of that beginning.
     len: usize,
     max_len: usize,
+    /// If set, JSON documents take the place of lines.
+    documents: Option<Nesting>,
+}
+
+/// How far a JSON document has come. Its validity is not checked here.
+#[derive(Debug, Default)]
+struct Nesting {
+    depth: usize,
+    is_in_string: bool,
+    is_escaped: bool,
+}
+
+impl Nesting {
+    /// True if the document ends with this byte. So does each blank between documents.
+    fn ends_with(&mut self, byte: u8) -> bool {
+        match byte {
+            _ if self.is_escaped => self.is_escaped = false,
+            b'"' => self.is_in_string = !self.is_in_string,
+            _ if self.is_in_string => self.is_escaped = byte == b'\\',
+            b'{' | b'[' => self.depth += 1,
+            b'}' | b']' => self.depth = self.depth.saturating_sub(1),
+            _ => {}
+        }
+        self.depth == 0 && !self.is_in_string && b"}]\" \t\r\n".contains(&byte)
+    }
 }
 
 /// A line, or its length if it is too long.
 pub type Line<'l> = Result<&'l [u8], usize>;
 
 impl LineSplitter {
-    pub fn new(max_len: usize) -> Self {
-        Self { start: Vec::new(), len: 0, max_len }
+    pub fn new(max_len: usize, has_documents: bool) -> Self {
+        Self { start: Vec::new(), len: 0, max_len, documents: has_documents.then(Nesting::default) }
     }
 
     /// Passes the lines that end in this piece to `take`.
@@ -27,16 +52,21 @@ impl LineSplitter {
         mut piece: &[u8],
         mut take: impl FnMut(Line<'_>) -> Result<(), E>,
     ) -> Result<(), E> {
-        while let Some(end) = memchr::memchr(b'\n', piece) {
-            let (mut line, rest) = piece.split_at(end);
-            piece = rest.get(1..).unwrap_or_default();
+        while let Some(end) = match &mut self.documents {
+            Some(nesting) => piece.iter().position(|byte| nesting.ends_with(*byte)),
+            None => memchr::memchr(b'\n', piece),
+        } {
+            let mut line = &piece[..end + usize::from(!piece[end].is_ascii_whitespace())];
+            piece = &piece[end + 1..];
             let len = self.len + line.len();
             if self.len > 0 {
                 self.keep(line);
                 line = &self.start;
             }
             let line = line.strip_suffix(b"\r").unwrap_or(line);
-            take(if len > self.max_len { Err(len) } else { Ok(line) })?;
+            if len > 0 || self.documents.is_none() {
+                take(if len > self.max_len { Err(len) } else { Ok(line) })?;
+            }
             self.start.clear();
             self.len = 0;
         }
@@ -211,26 +241,45 @@ mod tests {
         assert_eq!(error, "No key separator found on line number 7: 'a:1\tno key'");
     }
 
+    fn split(input: &[u8], has_documents: bool, size: usize) -> Vec<Result<Vec<u8>, usize>> {
+        let mut splitter = LineSplitter::new(12, has_documents);
+        let mut lines = Vec::new();
+        for piece in input.chunks(size) {
+            let take = |line: Line<'_>| {
+                lines.push(line.map(<[u8]>::to_vec));
+                Ok::<_, ()>(())
+            };
+            splitter.push(piece, take).unwrap();
+            assert!(splitter.start.len() <= 12);
+        }
+        lines.extend(splitter.rest().map(|line| line.map(<[u8]>::to_vec)));
+        lines
+    }
+
     #[test]
     fn lines_do_not_depend_on_how_the_input_arrives() {
-        let split = |input: &[u8], size: usize| {
-            let (mut splitter, mut lines) = (LineSplitter::new(8), Vec::new());
-            for piece in input.chunks(size) {
-                let take = |line: Line<'_>| {
-                    lines.push(line.map(<[u8]>::to_vec));
-                    Ok::<_, ()>(())
-                };
-                splitter.push(piece, take).unwrap();
-                assert!(splitter.start.len() <= 8);
-            }
-            lines.extend(splitter.rest().map(|line| line.map(<[u8]>::to_vec)));
-            lines
-        };
-        let input = b"a\r\n\nmuch too long\nlast".to_vec();
-        let expected = [Ok(b"a".to_vec()), Ok(Vec::new()), Err(13), Ok(b"last".to_vec())];
-        assert_eq!(split(&input, 100), expected);
-        crate::testing::fuzz::fuzz(500, &[input], |bytes| {
-            assert_eq!(split(bytes, 1 + bytes.len() % 5), split(bytes, usize::MAX));
+        for (has_documents, input, expected) in [
+            (false, "a\r\n\nmuch too long\nlast", "a||13|last"),
+            (true, "{\n}[[]] \r\n1 \"a b\"null", "{\n}|[[]]|1|\"a b\"|null"),
+            (true, r#"["\"]\\"]["much too long"]{"#, r#"["\"]\\"]|17|{"#),
+        ] {
+            let lines = split(input.as_bytes(), has_documents, 100).into_iter();
+            let lines = lines.map(|it| it.unwrap_or_else(|len| len.to_string().into()));
+            assert_eq!(Vec::from_iter(lines).join(&b'|'), expected.as_bytes(), "{input:?}");
+            crate::testing::fuzz::fuzz(500, &[input.into()], |bytes| {
+                let whole = split(bytes, has_documents, usize::MAX);
+                assert_eq!(split(bytes, has_documents, 1 + bytes.len() % 5), whole);
+            });
+        }
+    }
+
+    #[test]
+    fn no_text_in_a_document_ends_it() {
+        crate::testing::fuzz::fuzz(500, &[br#"\"]} {"#.to_vec()], |bytes| {
+            let text = String::from_utf8_lossy(bytes);
+            let document = format!("{:#}", serde_json::json!({ &*text: [text] }));
+            let too_long = vec![Err(document.len()); 2];
+            assert_eq!(split(document.repeat(2).as_bytes(), true, 3), too_long);
         });
     }
 

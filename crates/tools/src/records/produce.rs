@@ -1,22 +1,27 @@
-//! `ottla produce`: writes lines of text or JSON to a topic.
+//! `ottla produce`: writes lines, JSON documents or files to a topic.
 
-use std::cell::OnceCell;
-use std::io::{self, IsTerminal as _};
+use std::cell::{Cell, OnceCell, RefCell};
+use std::io::{self, IsTerminal as _, Write as _};
 use std::ops::Range;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Parser, value_parser};
+use serde::de::IgnoredAny;
 
 use super::json_lines::{JsonRecord, MAX_EXPANSION};
-use super::line_writer::{BUFFER_BYTES, LineInput, OnRefusal, write_lines};
+use super::line_writer::{BUFFER_BYTES, LineInput, OnRefusal, Unit, write_lines};
 use super::lines::cut;
-use super::topic_options::{TopicOptions, check_partition, separator};
+use super::topic_options::{ClusterOptions, check_partition, look_up, separator};
 use crate::client::producer::{NewRecord, Producer, ProducerSettings};
 use crate::client_config::ClientConfig;
+use crate::cluster::configs::{Resource, describe};
 use crate::escape::visible;
+use crate::progress::Messages;
 use crate::protocol::ErrorCode;
-use crate::schemas::Encoder;
-use crate::schemas::options::EncodingOptions;
+use crate::schemas::copier::Copier;
+use crate::schemas::options::{EncodingOptions, Registry};
+use crate::schemas::{Encoder, Part};
 use crate::types::Timestamp;
 use crate::{Console, Failure, Given, Syntax, Tool, lookup, set};
 
@@ -25,15 +30,32 @@ const CREATION_TIMEOUT: Duration = Duration::from_secs(3);
 /// Timestamps that are in early 1970, but would be after 2001 if they counted seconds.
 const LIKELY_SECONDS: Range<i64> = 1_000_000_000..10_000_000_000;
 
-/// Write each line of the standard input to a topic.
+/// Write each line of the standard input to a topic; or each JSON document, or file.
 #[derive(Debug, Parser)]
 #[command(after_help = "Examples:
   echo hello | ottla produce orders --key alice --header source=shop
+  ottla produce orders --documents < order.json
   ottla produce orders --subject orders-value < values.jsonl
-  ottla produce orders --json < orders.jsonl")]
+  ottla consume orders -b old:9092 -e --json |
+    ottla produce orders --json --schemas-from http://old:8081")]
 pub struct Options {
+    /// The name of the topic.
+    #[arg(value_name = "TOPIC", required_unless_present = "topic")]
+    name: Option<String>,
+    /// The same as an option.
+    #[arg(short, long, conflicts_with = "name")]
+    topic: Option<String>,
     #[command(flatten)]
-    topic: TopicOptions,
+    cluster: ClusterOptions,
+    /// Each JSON document of the input is a record, however many lines it has.
+    #[arg(long, group = "framing", conflicts_with = "key_separator")]
+    documents: bool,
+    /// Each of these files is a record, byte for byte; /dev/stdin is the input.
+    #[arg(long, group = "framing", num_args = 1.., conflicts_with_all = ["key_separator", "json"])]
+    file: Vec<PathBuf>,
+    /// Each line is a record, even if it looks like a part of a JSON document.
+    #[arg(long, group = "framing")]
+    lines: bool,
     /// The key of all records.
     #[arg(short, long)]
     key: Option<String>,
@@ -62,29 +84,58 @@ pub struct Options {
     /// The first line whose timestamp seems to count seconds.
     #[arg(skip)]
     line_with_seconds: OnceCell<usize>,
+    /// Of a line that is a part of a document.
+    #[arg(skip)]
+    has_warned: Cell<bool>,
+    #[arg(skip)]
+    is_json: bool,
+}
+
+struct Schemas {
+    encoders: Vec<Encoder>,
+    copier: RefCell<Option<Copier>>,
+    /// Until the first value without a schema, for which it is asked.
+    adviser: Cell<Option<Registry>>,
+}
+
+/// At once, since the input may never end.
+fn warn(text: &str) {
+    let _ = writeln!(Messages(&mut io::stderr()), "Warning: {text}");
 }
 
 impl Tool for Options {
     const SYNTAX: Syntax = Syntax::Native;
 
-    fn run(self, _: &Given<'_>, console: &mut Console<'_>) -> Result<(), Failure> {
+    fn run(mut self, _: &Given<'_>, console: &mut Console<'_>) -> Result<(), Failure> {
         if self.header.iter().any(|text| !text.contains('=')) {
             return Err(Failure::Usage("--header takes NAME=VALUE".into()));
         }
-        let mut properties = self.topic.properties()?;
+        let mut properties = self.cluster.properties()?;
         set(&mut properties, "compression.type", self.compression.as_ref());
         let mut config = ClientConfig::new(&properties);
         let usual = ProducerSettings { buffer_memory: BUFFER_BYTES, ..Default::default() };
         let mut settings = config.producer(&usual)?;
-        let encoders = self.encoding.encoders(&self.topic.name, &mut config)?;
+        let encoders = self.encoding.encoders(self.topic(), &mut config)?;
+        self.is_json = self.json || self.documents || !encoders.is_empty();
+        let topic = self.topic();
         let expansion = if self.json || !encoders.is_empty() { MAX_EXPANSION } else { 1 };
         let max_len = settings.max_request_size.saturating_mul(expansion);
-        let mut client = self.topic.client(config, "ottla-produce")?;
-        let is_new = self.topic.look_up(&mut client, false)?.is_none();
+        let adviser = self.encoding.adviser(self.cluster.is_default(&config), &mut config).into();
+        let copier = self.encoding.copier(topic, &mut config)?.into();
+        let schemas = Schemas { encoders, copier, adviser };
+        let mut client = self.cluster.client(config, "ottla-produce")?;
+        let is_new = look_up(&mut client, topic, false)?.is_none();
+        // Without the right to see the settings, there is no warning.
+        if self.json
+            && !is_new
+            && let Ok(all) = describe(&mut client, vec![Resource::Topic(topic.into())], false)
+            && all.iter().flatten().any(|it| it.value.as_deref() == Some("LogAppendTime"))
+        {
+            warn("the topic replaces timestamps: it has message.timestamp.type=LogAppendTime.");
+        }
         if is_new && lookup(&properties, "max.block.ms").is_none() {
             settings.max_block = CREATION_TIMEOUT;
         }
-        let topic = &self.topic.name;
         let mut producer = Producer::new(client, topic, settings)?;
         producer.connect().map_err(|error| match error.code() {
             Some(ErrorCode::UnknownTopicOrPartition) if is_new => Failure::Told(format!(
@@ -99,22 +150,23 @@ impl Tool for Options {
         if let Some(partition) = self.partition {
             check_partition(partition, producer.partition_count()).map_err(Failure::Usage)?;
         }
-        if io::stdin().is_terminal() {
+        if io::stdin().is_terminal() && self.file.is_empty() {
             let _ = writeln!(console.err, "Type one record on each line. Ctrl-D ends the input.");
         }
         let input = LineInput {
             topic,
             max_len,
+            unit: self.unit(),
             on_refusal: OnRefusal::FailAtEnd,
-            send: &|producer, line, number, now| self.send(producer, &encoders, line, number, now),
+            send: &|producer, line, number, now| self.send(producer, &schemas, line, number, now),
         };
         let written = write_lines(producer, input, console.err);
         if let Some(number) = self.line_with_seconds.get() {
-            let _ = writeln!(
-                console.err,
-                "Warning: the timestamp of line {number} is in 1970, so retention may soon delete the \
-                 record. Timestamps count milliseconds, not seconds."
-            );
+            warn(&format!(
+                "the timestamp of {} {number} is in 1970, so retention may soon delete the record. \
+                 Timestamps count milliseconds, not seconds.",
+                self.unit().name()
+            ));
         }
         let count = written?;
         if io::stderr().is_terminal() {
@@ -126,38 +178,66 @@ impl Tool for Options {
 }
 
 impl Options {
+    fn topic(&self) -> &str {
+        self.name.as_deref().or(self.topic.as_deref()).unwrap_or_default()
+    }
+
+    fn unit(&self) -> Unit<'_> {
+        match &self.file[..] {
+            [] if self.documents => Unit::Document,
+            [] => Unit::Line,
+            paths => Unit::File(paths),
+        }
+    }
+
+    /// What a line, document or file holds; `None` if it is to be skipped.
+    fn content<'l>(&self, line: &'l [u8], number: usize) -> Result<Option<&'l [u8]>, String> {
+        let line = match (number == 1 || self.unit() != Unit::Line, line) {
+            _ if !self.file.is_empty() && !self.is_json => return Ok(Some(line)),
+            (true, [0xff, 0xfe, ..] | [0xfe, 0xff, ..]) => {
+                return Err("it is UTF-16; convert it with `iconv -f utf-16 -t utf-8`".into());
+            }
+            (true, [0xef, 0xbb, 0xbf, line @ ..]) | (_, line) => line,
+        };
+        let text = line.trim_ascii();
+        let parse = || serde_json::from_slice::<IgnoredAny>(text);
+        if text.is_empty() && self.file.is_empty() {
+            // With a key separator, such as a tab, a line of blanks can be a record.
+            let is_blank = self.is_json || self.key_separator.is_some() && line.is_empty();
+            return Ok((!is_blank).then_some(line));
+        } else if self.unit() != Unit::Line {
+            parse().map_err(|error| format!("it is not JSON: {error}"))?;
+        } else if !self.lines && matches!(text, [b'{' | b'[', ..]) && !text.ends_with(b"}") {
+            let advice = "--documents writes a record for each document, --lines for each line";
+            // Only pretty-printers begin so. Other unfinished JSON can be meant to test a consumer.
+            if number == 1 && text.iter().all(|byte| b"{[ ".contains(byte)) {
+                return Err(format!("it begins a JSON document of several lines. {advice}"));
+            } else if parse().is_err_and(|it| it.is_eof()) && !self.has_warned.replace(true) {
+                warn(&format!("line {number} is only a part of a JSON document. {advice}."));
+            }
+        }
+        Ok(Some(line))
+    }
+
     fn send(
         &self,
         producer: &mut Producer<usize>,
-        encoders: &[Encoder],
+        Schemas { encoders, copier, adviser }: &Schemas,
         line: &[u8],
         number: usize,
         mut timestamp: Timestamp,
     ) -> Result<(), Failure> {
         let invalid = |reason: &str| {
-            Failure::Told(format!(
-                "Line {number}: {reason}. Nothing was written from this line on."
-            ))
+            let unit = self.unit().name();
+            let place = format!("{}{} {number}", unit[..1].to_uppercase(), &unit[1..]);
+            Failure::Told(format!("{place}: {reason}. Nothing was written from this {unit} on."))
         };
-        let line = match (number, line) {
-            (1, [0xff, 0xfe, ..] | [0xfe, 0xff, ..]) => {
-                return Err(invalid(
-                    "the input is UTF-16; convert it with `iconv -f utf-16 -t utf-8`",
-                ));
-            }
-            (1, [0xef, 0xbb, 0xbf, line @ ..]) | (_, line) => line,
-        };
-        // With a key separator, such as a tab, a line of blanks can be a record.
-        let is_blank = match &self.key_separator {
-            Some(_) => line.is_empty(),
-            None => self.json && line.trim_ascii().is_empty(),
-        };
-        if is_blank || (!encoders.is_empty() && line.trim_ascii().is_empty()) {
-            return Ok(());
-        }
+        let content = self.content(line, number).map_err(|reason| invalid(&reason))?;
+        let Some(line) = content else { return Ok(()) };
         let parsed;
         let mut buffers = [Vec::new(), Vec::new()];
         let mut partition = self.partition;
+        let mut origin = None;
         let mut record = if self.json {
             parsed = JsonRecord::parse(line).map_err(|reason| invalid(&reason))?;
             timestamp = parsed.timestamp.map_or(timestamp, Timestamp);
@@ -165,6 +245,7 @@ impl Options {
                 let _ = self.line_with_seconds.set(number);
             }
             partition = partition.or_else(|| parsed.partition.filter(|_| !self.repartition));
+            origin = parsed.topic.as_str();
             parsed.record()
         } else if let Some(separator) = &self.key_separator {
             let (key, value) = cut(line, separator.as_bytes())
@@ -181,8 +262,23 @@ impl Options {
         record.key = self.key.as_deref().map(str::as_bytes).or(record.key);
         let headers = self.header.iter().filter_map(|text| text.split_once('='));
         record.headers.extend(headers.map(|(key, value)| (key.as_bytes(), Some(value.as_bytes()))));
-        for (encoder, buffer) in encoders.iter().zip(&mut buffers) {
-            encoder.encode(&mut record, buffer).map_err(|reason| invalid(&visible(&reason)))?;
+        if let Some(copier) = &mut *copier.borrow_mut() {
+            copier.rewrite(origin, &mut record, &mut buffers).map_err(|it| invalid(&it))?;
+        } else {
+            for (encoder, buffer) in encoders.iter().zip(&mut buffers) {
+                encoder.encode(&mut record, buffer).map_err(|reason| invalid(&visible(&reason)))?;
+            }
+        }
+        if record.value.is_some()
+            && Part::Value.split(&record).is_none()
+            && let Some(registry) = adviser.take()
+            && let subject = format!("{}-value", self.topic())
+            && registry.versions(&subject).is_ok()
+        {
+            warn(&format!(
+                "the registry has a schema for this topic, but these values are written without \
+                 it, so consumers may fail. --subject {subject} encodes them."
+            ));
         }
         Ok(producer.send_to(partition, &record, timestamp, number)?)
     }

@@ -99,14 +99,13 @@ impl Bounds {
     pub fn last(
         &self,
         client: &Client,
-        topic: &str,
+        source: Source,
         settings: &FetchSettings,
         count: u32,
     ) -> Result<Offsets, ClientError> {
         let read_committed = settings.read_committed;
         let settings = FetchSettings { reset: Reset::Earliest, ..settings.clone() };
-        let mut reader =
-            Consumer::new(client.fork(), Source::Ranges(topic.into()), settings, None)?;
+        let mut reader = Consumer::new(client.fork(), source, settings, None)?;
         let mut offsets = self.ends.clone();
         for (name, first) in &mut offsets {
             let mut missing = count as usize;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use clap::Args;
 
 use crate::client::{Client, ClientError, check};
-use crate::client_config::{ClientConfig, UNNAMED_SERVERS};
+use crate::client_config::{ClientConfig, DEFAULT_SERVERS, UNNAMED_SERVERS};
 use crate::protocol::ErrorCode;
 use crate::{Failure, Properties, Servers, pairs, read_properties, set, variables};
 
@@ -16,12 +16,8 @@ const RETRY_PAUSE: Duration = Duration::from_millis(100);
 /// A third of Kafka's default, since a person waits for a host that does not respond.
 const REQUEST_TIMEOUT_MS: u32 = 10_000;
 
-/// A topic and its cluster.
 #[derive(Debug, Args)]
-pub struct TopicOptions {
-    /// The name of the topic.
-    #[arg(value_name = "TOPIC")]
-    pub name: String,
+pub struct ClusterOptions {
     /// The servers; by default $OTTLA_BOOTSTRAP_SERVER, or else localhost:9092.
     #[arg(short, long, value_name = "HOST:PORT,...", help_heading = "Connection")]
     bootstrap_server: Option<String>,
@@ -51,7 +47,7 @@ impl SettingOptions {
     }
 }
 
-impl TopicOptions {
+impl ClusterOptions {
     pub fn properties(&self) -> Result<Properties, Failure> {
         let mut all = Properties::new();
         set(&mut all, "request.timeout.ms", Some(REQUEST_TIMEOUT_MS));
@@ -64,37 +60,45 @@ impl TopicOptions {
         config.client(Servers::Brokers(servers), client_id)
     }
 
-    /// The number of partitions; `None` if the topic does not exist. Unlike Kafka's tools, it does
-    /// not wait long for a broker, nor for a topic that `is_expected`.
-    pub fn look_up(&self, client: &mut Client, is_expected: bool) -> Result<Option<i32>, Failure> {
-        let deadline = client.clock().monotonic() + FIRST_CONTACT_TIMEOUT;
-        loop {
-            let found = client.metadata(Some(&[&self.name])).and_then(|mut metadata| {
-                let topic = metadata.topics.pop().ok_or(ErrorCode::UnknownTopicOrPartition)?;
-                check(topic.error_code, None).map(|()| topic.partitions.len())
-            });
-            let error = match found {
-                Ok(count) => return Ok(i32::try_from(count).ok()),
-                Err(error) => error,
-            };
-            let is_missing = error.code() == Some(ErrorCode::UnknownTopicOrPartition);
-            let may_pass = error.may_pass() || is_missing && is_expected;
-            if !may_pass || client.clock().monotonic() >= deadline {
-                return if is_missing { Ok(None) } else { Err(self.explain(error)) };
-            }
-            client.pause(RETRY_PAUSE);
-        }
+    /// True for the broker that `ottla` starts on this machine without options.
+    pub fn is_default(&self, config: &ClientConfig) -> bool {
+        let variable = variables::servers().ok().flatten();
+        let named = self.bootstrap_server.as_deref().or_else(|| config.text("bootstrap.servers"));
+        let named = named.or(variable.as_deref()).unwrap_or(DEFAULT_SERVERS);
+        named.replace("127.0.0.1", "localhost") == DEFAULT_SERVERS
     }
+}
 
-    fn explain(&self, error: ClientError) -> Failure {
-        match error {
-            ClientError::Unreachable { .. } => Failure::Told(format!(
-                "{error}\nStart a broker with `ottla`, or name one with --bootstrap-server or \
-                 OTTLA_BOOTSTRAP_SERVER."
-            )),
-            ClientError::Refused(_) => Failure::Told(format!("Topic '{}': {error}", self.name)),
-            error => error.into(),
+/// The number of partitions; `None` if the topic does not exist. Unlike Kafka's tools, it does
+/// not wait long for a broker, nor for a topic that `is_expected`.
+pub fn look_up(client: &mut Client, name: &str, is_expected: bool) -> Result<Option<i32>, Failure> {
+    let deadline = client.clock().monotonic() + FIRST_CONTACT_TIMEOUT;
+    loop {
+        let found = client.metadata(Some(&[name])).and_then(|mut metadata| {
+            let topic = metadata.topics.pop().ok_or(ErrorCode::UnknownTopicOrPartition)?;
+            check(topic.error_code, None).map(|()| topic.partitions.len())
+        });
+        let error = match found {
+            Ok(count) => return Ok(i32::try_from(count).ok()),
+            Err(error) => error,
+        };
+        let is_missing = error.code() == Some(ErrorCode::UnknownTopicOrPartition);
+        let may_pass = error.may_pass() || is_missing && is_expected;
+        if !may_pass || client.clock().monotonic() >= deadline {
+            return if is_missing { Ok(None) } else { Err(explain(name, error)) };
         }
+        client.pause(RETRY_PAUSE);
+    }
+}
+
+fn explain(name: &str, error: ClientError) -> Failure {
+    match error {
+        ClientError::Unreachable { .. } => Failure::Told(format!(
+            "{error}\nStart a broker with `ottla`, or name one with --bootstrap-server or \
+             OTTLA_BOOTSTRAP_SERVER."
+        )),
+        ClientError::Refused(_) => Failure::Told(format!("Topic '{name}': {error}")),
+        error => error.into(),
     }
 }
 

@@ -257,11 +257,11 @@ impl<'t> RegistryClient<'t> {
         Ok(subjects)
     }
 
-    fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, RegistryError> {
+    pub(super) fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, RegistryError> {
         serde_json::from_slice(&self.call("GET", path, &[])?).map_err(|_| malformed())
     }
 
-    fn post(&self, path: &str, schema: &SchemaVersion) -> Result<Value, RegistryError> {
+    pub(super) fn post(&self, path: &str, schema: &impl Serialize) -> Result<Value, RegistryError> {
         let body = serde_json::to_vec(schema).map_err(|error| invalid(&error.to_string()))?;
         serde_json::from_slice(&self.call("POST", path, &body)?).map_err(|_| malformed())
     }
@@ -294,7 +294,7 @@ fn shortened(message: &str) -> String {
 }
 
 /// A subject as a part of a path.
-fn segment(subject: &str) -> Result<String, RegistryError> {
+pub(super) fn segment(subject: &str) -> Result<String, RegistryError> {
     // A proxy that decodes and simplifies the path would lead these to another route.
     if subject.is_empty() || subject == "." || subject.split(['/', '\\']).any(|part| part == "..") {
         return Err(invalid(&format!("{subject:?} cannot be used as a subject")));
@@ -303,7 +303,7 @@ fn segment(subject: &str) -> Result<String, RegistryError> {
 }
 
 /// The `:.context:` in front of a subject, or nothing.
-fn context_of(subject: &str) -> &str {
+pub(super) fn context_of(subject: &str) -> &str {
     let rest = subject.strip_prefix(":.").and_then(|rest| rest.split_once(':'));
     rest.and_then(|(_, name)| subject.strip_suffix(name)).unwrap_or_default()
 }

@@ -79,6 +79,14 @@ impl<'t> Decoder<'t> {
         Self { deadline: Some(self.clock.monotonic() + limit), ..self }
     }
 
+    /// Forgets the schemas of another topic, whose ids may count in another context.
+    pub(crate) fn set_topic(&mut self, topic: &str) {
+        if self.topic != topic {
+            self.topic = topic.to_owned();
+            (self.cache, self.order, self.cached_bytes) = Default::default();
+        }
+    }
+
     /// `None` if that part is null or names no schema.
     pub fn decode(&mut self, record: &Record<'_>, part: Part) -> Option<Decoded> {
         let bytes = if part == Part::Key { record.key } else { record.value };

@@ -6,6 +6,7 @@
 
 mod client;
 pub(crate) mod command;
+pub(crate) mod copier;
 mod decoder;
 mod encoder;
 pub(crate) mod options;

@@ -1,9 +1,11 @@
 //! The options that name a registry, and the schemas of `ottla produce`.
 
+use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, value_parser};
 
+use super::copier::Copier;
 use super::{Encoder, Part, RegistryClient, RegistryError, RemoteRegistry};
 use crate::client_config::ClientConfig;
 use crate::escape::visible;
@@ -12,6 +14,10 @@ use crate::{Failure, variables};
 const DEFAULT_URL: &str = "http://localhost:8081";
 /// Well below the session timeout of a group, whose heartbeats wait meanwhile.
 const TIMEOUT: Duration = Duration::from_secs(15);
+/// For a look-up that the user has not asked for.
+const WARNING_TIMEOUT: Duration = Duration::from_secs(1);
+
+pub type Registry = RegistryClient<'static>;
 
 #[derive(Debug, Args)]
 pub struct RegistryOption {
@@ -26,14 +32,19 @@ impl RegistryOption {
         self.schema_registry.is_some()
     }
 
-    pub fn client(&self, config: &mut ClientConfig) -> Result<RegistryClient<'static>, Failure> {
+    fn urls(&self, config: &ClientConfig) -> Option<String> {
         let setting = config.text(variables::REGISTRY_SETTING).map(str::to_owned);
-        let urls = self.schema_registry.clone().or(setting).or_else(variables::registry);
-        let registry = RemoteRegistry::new(urls.as_deref().unwrap_or(DEFAULT_URL), config)?;
-        Ok(RegistryClient::new(Box::new(move |method, path, body| {
-            registry.send(method, path, body, TIMEOUT)
-        })))
+        self.schema_registry.clone().or(setting).or_else(variables::registry)
     }
+
+    pub fn client(&self, config: &mut ClientConfig) -> Result<Registry, Failure> {
+        let urls = self.urls(config).unwrap_or_else(|| DEFAULT_URL.into());
+        Ok(client_of(RemoteRegistry::new(&urls, config)?, TIMEOUT))
+    }
+}
+
+fn client_of(registry: RemoteRegistry, timeout: Duration) -> Registry {
+    RegistryClient::new(Box::new(move |verb, path, body| registry.send(verb, path, body, timeout)))
 }
 
 impl From<RegistryError> for Failure {
@@ -74,17 +85,44 @@ pub struct EncodingOptions {
     /// A message of its Protobuf schema other than the first.
     #[arg(long, requires = "key_subject", value_name = "NAME")]
     key_message: Option<String>,
+    /// Copies the records' schemas from this registry, and gives the records the new ids.
+    #[arg(long, value_name = "URL", requires = "json")]
+    #[arg(conflicts_with_all = ["subject", "key_subject"])]
+    schemas_from: Option<String>,
+    /// A file with the login and TLS settings for that registry.
+    #[arg(long, value_name = "FILE", requires = "schemas_from")]
+    schemas_from_config: Option<PathBuf>,
+    /// Leaves this part as it is, even if it seems to have a schema's id.
+    #[arg(long, value_name = "PART", requires = "schemas_from", value_parser = ["key", "value"])]
+    raw: Option<String>,
 }
 
 impl EncodingOptions {
+    /// The registry to ask whether plain values are a mistake. That of this machine says nothing
+    /// about the topics of another cluster.
+    pub fn adviser(&self, is_local: bool, config: &mut ClientConfig) -> Option<Registry> {
+        let urls = self.registry.urls(config).or_else(|| is_local.then(|| DEFAULT_URL.into()))?;
+        Some(client_of(RemoteRegistry::new(&urls, config).ok()?, WARNING_TIMEOUT))
+    }
+
+    pub fn copier(&self, to: &str, config: &mut ClientConfig) -> Result<Option<Copier>, Failure> {
+        let Some(urls) = &self.schemas_from else { return Ok(None) };
+        let file = self.schemas_from_config.as_deref();
+        let (source, warnings) = RemoteRegistry::from_file(urls, file).map_err(Failure::Told)?;
+        config.warnings.extend(warnings);
+        let target = self.registry.client(config)?;
+        Ok(Some(Copier::new(client_of(source, TIMEOUT), target, to, self.raw.clone())))
+    }
+
     /// One for keys, one for values, both or none.
     pub fn encoders(
         &self,
         topic: &str,
         config: &mut ClientConfig,
     ) -> Result<Vec<Encoder>, Failure> {
+        let is_implied = self.registry.is_given() && self.schemas_from.is_none();
         let subject = match (&self.subject, &self.key_subject) {
-            (None, None) if self.registry.is_given() => &Some(format!("{topic}-value")),
+            (None, None) if is_implied => &Some(format!("{topic}-value")),
             (None, None) => return Ok(Vec::new()),
             (subject, _) => subject,
         };

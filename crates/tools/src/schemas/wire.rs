@@ -5,9 +5,11 @@ use std::fmt;
 
 use uuid::Uuid;
 
+use crate::client::producer::NewRecord;
+
 /// The first byte says which kind of id follows.
 pub const MAGIC_ID: u8 = 0;
-const MAGIC_GUID: u8 = 1;
+pub const MAGIC_GUID: u8 = 1;
 
 /// A part of a record that can have a schema.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -30,6 +32,13 @@ impl Part {
             Self::Key => b"__key_schema_id",
             Self::Value => b"__value_schema_id",
         }
+    }
+
+    /// [`split`] for this part of a record.
+    pub(crate) fn split<'r>(self, record: &NewRecord<'r>) -> Option<(SchemaId, Cow<'r, [u8]>)> {
+        let header = record.headers.iter().rfind(|(name, _)| *name == self.header());
+        let bytes = if self == Self::Key { record.key } else { record.value };
+        split(bytes?, header.and_then(|(_, value)| *value))
     }
 }
 
@@ -60,7 +69,7 @@ pub fn split<'b>(bytes: &'b [u8], header: Option<&[u8]>) -> Option<(SchemaId, Co
     }
 }
 
-fn take_id(bytes: &[u8]) -> Option<(SchemaId, &[u8])> {
+pub fn take_id(bytes: &[u8]) -> Option<(SchemaId, &[u8])> {
     match bytes {
         [MAGIC_ID, rest @ ..] => {
             let (id, rest) = rest.split_first_chunk()?;

@@ -1,0 +1,147 @@
+//! Registers the schemas of records in another registry, and gives the records its ids.
+
+use ottla_schemas::limits::MAX_DEPTH;
+use serde::Deserialize as _;
+use serde_json::{Value, json};
+
+use super::client::{context_of, invalid, segment};
+use super::options::Registry;
+use super::wire::{MAGIC_GUID, MAGIC_ID, take_id};
+use super::{Part, RegistryError, SchemaId, SchemaVersion};
+use crate::client::producer::NewRecord;
+use crate::escape::visible;
+use crate::types::SortedMap;
+
+/// Of one copy; references and other versions of their subjects count.
+const MAX_SCHEMAS: usize = 10_000;
+
+type Result<T, E = RegistryError> = std::result::Result<T, E>;
+
+pub struct Copier {
+    source: Registry,
+    target: Registry,
+    /// The topic that is written, and the one that the present record comes from.
+    topic: String,
+    origin: String,
+    /// The name of a part that is left as it is.
+    raw: Option<String>,
+    /// The bytes that replace an id, for each subject that it was looked up with.
+    ids: SortedMap<(String, SchemaId), Vec<u8>>,
+    /// For each subject of the source, the target's numbers of its versions.
+    versions: SortedMap<String, SortedMap<i32, i32>>,
+    count: usize,
+}
+
+impl Copier {
+    pub fn new(source: Registry, target: Registry, topic: &str, raw: Option<String>) -> Self {
+        let (origin, ids, versions) = Default::default();
+        Self { source, target, topic: topic.into(), origin, raw, ids, versions, count: 0 }
+    }
+
+    /// Replaces the ids of key and value, if they have any. `buffers` keep the new bytes.
+    pub fn rewrite<'r>(
+        &mut self,
+        origin: Option<&str>,
+        record: &mut NewRecord<'r>,
+        buffers: &'r mut [Vec<u8>; 2],
+    ) -> Result<(), String> {
+        origin.unwrap_or(&self.topic).clone_into(&mut self.origin);
+        for (part, buffer) in [Part::Key, Part::Value].into_iter().zip(buffers) {
+            let name = part.name();
+            let found = part.split(record).filter(|_| self.raw.as_deref() != Some(name));
+            let Some((id, payload)) = found else { continue };
+            let key = (format!("{}-{name}", self.origin), id);
+            if !self.ids.contains_key(&key) {
+                let bytes = self.copy_id(&key.0, id, &payload).map_err(|error| {
+                    visible(&format!("cannot copy schema {id}: {error}. --raw {name} skips that"))
+                })?;
+                self.ids.insert(key.clone(), bytes);
+            }
+            let place = match record.headers.iter_mut().rfind(|it| it.0 == part.header()) {
+                Some((_, header)) if header.and_then(take_id).is_some() => header,
+                _ if part == Part::Key => &mut record.key,
+                _ => &mut record.value,
+            };
+            let rest = place.and_then(take_id).map_or(&[][..], |(_, rest)| rest);
+            *buffer = [&self.ids[&key][..], rest].concat();
+            *place = Some(buffer);
+        }
+        Ok(())
+    }
+
+    fn copy_id(&mut self, usual: &str, id: SchemaId, payload: &[u8]) -> Result<Vec<u8>> {
+        let found: Value = self.source.get(&match id {
+            SchemaId::Number(_) => format!("/schemas/ids/{id}?subject={}", segment(usual)?),
+            SchemaId::Guid(_) => format!("/schemas/guids/{id}"),
+        })?;
+        // A number of eight bytes can begin like an id, and must not be changed.
+        let decoded = self.source.load(&typed(&found)?)?.0.decode(payload);
+        decoded.map_err(|error| invalid(&format!("the record does not fit it: {error}")))?;
+        let copy = self.register(found["subject"].as_str().unwrap_or(usual), &found, 0)?;
+        match (id, copy.guid.and_then(|it| uuid::Uuid::try_parse(&it).ok()), copy.id) {
+            (SchemaId::Guid(_), Some(guid), _) => Ok([&[MAGIC_GUID][..], guid.as_bytes()].concat()),
+            (.., Some(id)) => Ok([&[MAGIC_ID][..], &id.to_be_bytes()].concat()),
+            _ => Err(invalid("the registry has not told the new id")),
+        }
+    }
+
+    fn copy_version(&mut self, subject: &str, version: i32, depth: usize) -> Result<i32> {
+        if let Some(known) = self.versions.get(subject).and_then(|all| all.get(&version)) {
+            return Ok(*known);
+        }
+        let path = format!("/subjects/{}/versions/{version}?deleted=true", segment(subject)?);
+        let copy = self.register(subject, &self.source.get(&path)?, depth)?.version.unwrap_or(0);
+        self.versions.entry(subject.into()).or_default().insert(version, copy);
+        Ok(copy)
+    }
+
+    /// Returns the schema as the target has it.
+    fn register(&mut self, subject: &str, found: &Value, depth: usize) -> Result<SchemaVersion> {
+        self.count += 1;
+        if self.count > MAX_SCHEMAS || depth > MAX_DEPTH {
+            return Err(invalid("the schemas are too many, or their references too deep"));
+        }
+        // All versions in their order: in that of the records, an old one could become the latest.
+        if !self.versions.contains_key(subject) {
+            self.versions.insert(subject.into(), SortedMap::new());
+            let all = self.source.versions(subject);
+            // Records outlive their subjects.
+            if !matches!(all, Err(RegistryError::Refused { status: 404, .. })) {
+                all?.iter().try_for_each(|it| self.copy_version(subject, *it, depth).map(drop))?;
+            }
+        }
+        let mut schema = typed(found)?;
+        for it in schema.references.iter_mut().flatten() {
+            let context = if context_of(&it.subject).is_empty() { context_of(subject) } else { "" };
+            it.version =
+                self.copy_version(&[context, &it.subject].concat(), it.version, depth + 1)?;
+            it.subject = self.renamed(&it.subject);
+        }
+        let new = json!({
+            "schemaType": schema.schema_type, "schema": schema.schema, "references": schema.references,
+            "metadata": found["metadata"], "ruleSet": found["ruleSet"],
+        });
+        let subject = self.renamed(subject);
+        let path = format!("/subjects/{}", segment(&subject)?);
+        // Only a look-up tells the version, which references need.
+        let post = |end: &str| self.target.post(&format!("{path}{end}"), &new);
+        match post("/versions").and_then(|_| post("")) {
+            Ok(copy) if found["ruleSet"].is_null() || !copy["ruleSet"].is_null() => typed(&copy),
+            Ok(_) => Err(invalid(&format!("the target drops the ruleSet of {subject}"))),
+            Err(error) => Err(invalid(&format!("{subject} in the target: {error}"))),
+        }
+    }
+
+    /// A subject that is named after the topic follows it to its new name.
+    fn renamed(&self, subject: &str) -> String {
+        let context = context_of(subject);
+        match subject[context.len()..].strip_prefix(&self.origin) {
+            Some(end @ ("-key" | "-value")) => [context, &self.topic, end].concat(),
+            _ => subject.to_owned(),
+        }
+    }
+}
+
+fn typed(schema: &Value) -> Result<SchemaVersion> {
+    SchemaVersion::deserialize(schema).map_err(|error| invalid(&error.to_string()))
+}
