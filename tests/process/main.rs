@@ -19,6 +19,7 @@ use tempfile::TempDir;
 #[expect(dead_code, reason = "other tests use the rest")]
 mod client;
 mod cluster;
+mod records;
 mod registry;
 mod schemas;
 mod single_node;

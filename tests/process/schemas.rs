@@ -8,20 +8,20 @@ use serde_json::{Value, json};
 
 use crate::tools::{Finished, Tools, finish};
 
-const AVRO: &str = r#"{"type":"record","name":"P","fields":[{"name":"name","type":"string"}]}"#;
+pub const AVRO: &str = r#"{"type":"record","name":"P","fields":[{"name":"name","type":"string"}]}"#;
 const JSON: &str = r#"{"type":"object","properties":{"name":{"type":"string"}}}"#;
-const PROTOBUF: &str =
+pub const PROTOBUF: &str =
     r#"syntax = "proto3"; message P { string name = 1; } message Q { string city = 1; }"#;
-const ZOE: &str = "{\"name\":\"Zoë\"}\n";
+pub const ZOE: &str = "{\"name\":\"Zoë\"}\n";
 
 /// A broker with a registry, which the variables name.
-struct Registry {
-    tools: Tools,
-    url: String,
+pub struct Registry {
+    pub tools: Tools,
+    pub url: String,
 }
 
 impl Registry {
-    fn start() -> Self {
+    pub fn start() -> Self {
         let address = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
         let tools = Tools::start(&[&format!("ottla.schema.registry.listener={address}")]);
         // The broker responds when the node has started.
@@ -29,22 +29,22 @@ impl Registry {
         Self { tools, url: format!("http://{address}") }
     }
 
-    fn run(&self, line: &str, input: &str) -> Finished {
+    pub fn run(&self, line: &str, input: &str) -> Finished {
         finish(self.tools.command(line).env("OTTLA_SCHEMA_REGISTRY", &self.url), input)
     }
 
     #[track_caller]
-    fn out(&self, line: &str) -> String {
+    pub fn out(&self, line: &str) -> String {
         self.run(line, "").ok()
     }
 
     #[track_caller]
-    fn json(&self, line: &str) -> Value {
+    pub fn json(&self, line: &str) -> Value {
         serde_json::from_str(&self.out(&format!("{line} --json"))).unwrap()
     }
 }
 
-fn base64(bytes: &[u8]) -> Value {
+pub fn base64(bytes: &[u8]) -> Value {
     json!({"base64": STANDARD.encode(bytes)})
 }
 

@@ -62,7 +62,7 @@ pub fn finish(command: &mut Command, input: &str) -> Finished {
 }
 
 #[track_caller]
-fn until(is_done: &dyn Fn() -> bool) {
+pub fn until(is_done: &dyn Fn() -> bool) {
     let begun = Instant::now();
     while !is_done() {
         assert!(begun.elapsed() < PATIENCE);
@@ -79,7 +79,7 @@ impl Tools {
     }
 
     /// With the topic `t` of three partitions.
-    fn with_topic() -> Self {
+    pub fn with_topic() -> Self {
         let tools = Self::start(&[]);
         tools.out("topics --create --topic t --partitions 3");
         tools
@@ -96,12 +96,12 @@ impl Tools {
     }
 
     #[track_caller]
-    fn out(&self, line: &str) -> String {
+    pub fn out(&self, line: &str) -> String {
         self.run(line, "").ok()
     }
 
     #[track_caller]
-    fn json(&self, line: &str) -> Value {
+    pub fn json(&self, line: &str) -> Value {
         serde_json::from_str(&self.out(&format!("{line} --json"))).unwrap()
     }
 }

@@ -1,0 +1,303 @@
+//! What `ottla produce` takes for a record, what `ottla consume` selects and prints, and copies.
+
+use std::io::{BufRead as _, BufReader, Read as _};
+use std::os::unix::process::{CommandExt as _, ExitStatusExt as _};
+use std::process::Stdio;
+use std::sync::Mutex;
+
+use rustix::process::{Pid, Signal, kill_process};
+use serde_json::{Value, json};
+
+use crate::schemas::{AVRO, PROTOBUF, Registry, ZOE, base64};
+use crate::tools::{Finished, Tools, finish, until};
+
+const PRETTY: &str = "{\n  \"name\": \"Zoë\"\n}";
+
+/// Writes to a topic of its own, and returns the warnings and the values, each followed by `|`.
+#[track_caller]
+fn written(tools: &Tools, topic: &str, flags: &str, input: &str) -> (String, String) {
+    let done = tools.run(&format!("produce {topic} {flags}"), input);
+    let warnings = done.err.replace(&format!("Created topic {topic}.\n"), "");
+    done.ok();
+    (warnings, tools.out(&format!("consume {topic} -e -f %s|")))
+}
+
+#[test]
+fn a_document_is_not_cut_into_lines_silently() {
+    let tools = Tools::start(&[]);
+    for flags in ["", "--json"] {
+        for input in [PRETTY, "\u{feff}[\r\n1\r\n]", "[ {\n} ]", "{\r}\r"] {
+            tools.run(&format!("produce t {flags}"), input).fails(1, "--documents");
+        }
+    }
+    assert_eq!(tools.out("consume t -e"), "");
+    assert_eq!(written(&tools, "a", "--lines", "{\n}"), (String::new(), "{|}|".into()));
+    let (warnings, values) = written(&tools, "b", "", "{}\n{\"a\":\n[1,\n");
+    assert!(warnings.contains("line 2 is") && warnings.lines().count() == 1, "{warnings}");
+    assert_eq!(values, "{}|{\"a\":|[1,|");
+    assert_eq!(written(&tools, "c", "", "[INFO] a\n[]\n{a\n").0, "");
+}
+
+#[test]
+fn cr_ends_lines_only_in_text_without_lf() {
+    let tools = Tools::start(&[]);
+    assert_eq!(written(&tools, "a", "", "a\r\rb\r").1, "a||b|");
+    assert_eq!(written(&tools, "b", "", "a\rb\nc\rd").1, "a\rb|c\rd|");
+    assert_eq!(written(&tools, "c", "", "\x08\r\x10").1, "\x08\r\x10|");
+    tools.run("produce d -X max.request.size=200", &"a\r".repeat(200)).fails(1, "line 1");
+}
+
+#[test]
+fn each_document_is_a_record() {
+    let tools = Tools::start(&[]);
+    let input = format!("\u{feff}{PRETTY}\r\n\u{feff}[\"]\"]{{}} 1\n");
+    assert_eq!(written(&tools, "a", "--documents", &input).1, format!("{PRETTY}|[\"]\"]|{{}}|1|"));
+    assert_eq!(written(&tools, "b", "--documents --json", "{\n\"value\": \"v\"}").1, "v|");
+    tools.run("produce c --documents", "{}\n{\n").fails(1, "Document 2: it is not JSON");
+    let large = format!("[{:300}] 2", 1);
+    tools.run("produce c --documents -X max.request.size=200", &large).fails(1, "document 1");
+    assert_eq!(tools.out("consume c -e"), "{}\n2\n");
+}
+
+#[test]
+fn each_file_is_a_record() {
+    let tools = Tools::start(&[]);
+    let directory = tempfile::tempdir().unwrap();
+    let binary = b"\xff\xfe\r\n\0\n";
+    std::fs::write(directory.path().join("binary"), binary).unwrap();
+    std::fs::write(directory.path().join("empty"), "").unwrap();
+    let run = |line, input| finish(tools.command(line).current_dir(&directory), input);
+    run("produce t --file binary empty /dev/stdin", PRETTY).ok();
+    run("produce t --file missing empty", "").fails(1, "missing: ");
+    run("produce t --file /dev/zero", "").fails(1, "max.request.size");
+    let values = records(&tools, "t").into_iter().map(|record| record["value"].clone());
+    assert_eq!(Vec::from_iter(values), [base64(binary), json!(""), json!(PRETTY)]);
+}
+
+#[test]
+fn plain_values_for_a_topic_with_a_subject_get_a_warning() {
+    let registry = Registry::start();
+    registry.run("schemas register t-value - -t avro", AVRO).ok();
+    let plain = registry.run("produce t", &ZOE.repeat(2));
+    assert_eq!(plain.err.matches("--subject t-value").count(), 1, "{plain:?}");
+    plain.ok();
+    for (line, input) in [
+        ("produce t -s t-value --documents", PRETTY),
+        ("produce t -s t-value --file /dev/stdin", PRETTY),
+        ("produce t", "\0\0\0\0\x01\x08Zoë"),
+        ("produce t --json", r#"{"value": null}"#),
+        ("produce other", ZOE),
+        (&format!("produce t -X schema.registry.url=http://{}", registry.tools.0.address), ZOE),
+    ] {
+        let done = registry.run(line, input);
+        assert!(done.code == Some(0) && !done.err.contains("Warning"), "{line}: {done:?}");
+    }
+    assert_eq!(registry.out("consume t -d -n 5"), ZOE.repeat(5));
+}
+
+#[test]
+fn a_signal_ends_consume_while_its_pipe_is_full() {
+    let tools = Tools::start(&[]);
+    // One write, which no pipe has room for.
+    tools.run("produce t", &"x".repeat(1_000_000)).ok();
+    let mut consumer = tools.command("consume t -g g").stdout(Stdio::piped()).spawn().unwrap();
+    consumer.stdout.as_mut().unwrap().read_exact(&mut [0]).unwrap();
+    kill_process(Pid::from_child(&consumer), Signal::TERM).unwrap();
+    let consumer = Mutex::new(consumer);
+    until(&|| consumer.lock().unwrap().try_wait().unwrap().is_some());
+    assert_eq!(consumer.lock().unwrap().wait().unwrap().signal(), Some(Signal::TERM.as_raw()));
+    let offset = &tools.json("groups describe g")[0]["offsets"][0]["offset"];
+    assert_ne!(*offset, 1, "what was not printed is not committed");
+}
+
+#[test]
+fn a_format_string_chooses_what_is_printed() {
+    let tools = Tools::with_topic();
+    let headers = json!([{"key": "a", "value": "1"}, {"key": "b", "value": null}]);
+    let full = json!({"key": "k", "value": "ä\x1b", "timestamp": 5, "headers": headers});
+    tools.run("produce t -p 2 --json", &format!("{full}\n{{\"value\":null,\"timestamp\":6}}")).ok();
+    assert_eq!(
+        tools.out(r"consume t -e -f %t,%p,%o,%T,%k,%K,%s,%S,%h\t%%\x41\\\n"),
+        "t,2,0,5,k,1,ä\x1b,3,a=1,b=NULL\t%A\\\nt,2,1,6,,-1,,-1,\t%A\\\n"
+    );
+    tools.run("consume t -f %z", "").fails(2, "--help");
+    tools.run("consume t -f %s --json", "").fails(2, "cannot be used with");
+}
+
+#[test]
+fn reading_ends_before_an_offset_or_a_time() {
+    let tools = Tools::with_topic();
+    let old = |value, time: i64| json!({"value": value, "timestamp": time}).to_string();
+    let lines = old("a", 1_600_000_000_000) + &old("b", 1_700_000_000_000) + r#"{"value":"c"}"#;
+    tools.run("produce t -p 1 --json --documents", &lines).ok();
+    for (flags, values) in [
+        ("--until-offset 0", ""),
+        ("--until-offset 2 -o 1", "b"),
+        ("--until-offset 2 --last 1", "b"),
+        ("--until-offset 9", "abc"),
+        ("--until 1h", "ab"),
+        ("--until 1700000000000", "a"),
+        ("--until 2999-01-01T00:00Z", "abc"),
+        ("--until 1h --until-offset 1", "a"),
+        ("--until 1h --since 2021-01-01T00:00Z", "b"),
+        ("--until 2h --since 1h", ""),
+        ("--until-offset 1 -g g", "a"),
+        ("--until 1h -g g", "b"),
+        ("--until-offset 1 -g g", ""),
+    ] {
+        assert_eq!(tools.out(&format!("consume t -f %s {flags}")), values, "{flags}");
+    }
+}
+
+#[test]
+fn several_topics_are_read_by_name_or_pattern() {
+    let tools = Tools::start(&[]);
+    for topic in ["a1", "a2", "ba1"] {
+        tools.run(&format!("produce --topic {topic}"), "x\ny\n").ok();
+    }
+    for (flags, expected) in [
+        ("a1 a2 -g g", "a1x a1y a2x a2y"),
+        ("a1 a2 ba1 -g g", "ba1x ba1y"),
+        ("--topic a1 -t ba1 -t a1 --from-beginning", "a1x a1y ba1x ba1y"),
+        ("a1 a2 -p 0 -o 1", "a1y a2y"),
+        ("--include a. --last 1", "a1y a2y"),
+        ("--include .* --until-offset 1", "a1x a2x ba1x"),
+    ] {
+        let printed = tools.out(&format!(r"consume -e -f %t%s\n {flags}"));
+        let mut lines = Vec::from_iter(printed.lines());
+        lines.sort_unstable();
+        assert_eq!(lines.join(" "), expected, "{flags}");
+    }
+    assert!(tools.out("consume a1 a2 -n 1 -v").starts_with("topic=a"));
+    tools.run("consume a1 typo -e", "").fails(1, "'typo' does not exist");
+    tools.run("consume --include typo -e", "").fails(1, "No topic matches");
+    let mut reader = tools.command("consume --include ba.* -n 3 -X metadata.max.age.ms=100");
+    let mut reader = reader.stdout(Stdio::piped()).spawn().unwrap();
+    let mut lines = BufReader::new(reader.stdout.take().unwrap()).lines().map(Result::unwrap);
+    lines.next().unwrap();
+    tools.run("produce ba2", "new").ok();
+    assert_eq!(Vec::from_iter(lines), ["y", "new"]);
+    assert!(reader.wait().unwrap().success());
+}
+
+#[test]
+fn each_topic_is_decoded_in_its_own_context() {
+    let registry = Registry::start();
+    for (topic, schema, value) in [("a", "\"int\"", "1"), ("b", "\"boolean\"", "true")] {
+        registry.run(&format!("schemas register :.{topic}:{topic}-value - -t avro"), schema).ok();
+        registry.run(&format!("produce {topic} -s :.{topic}:{topic}-value"), value).ok();
+    }
+    let printed = registry.out("consume a b -e -d -f %t=%s,");
+    assert!(printed.contains("a=1,") && printed.contains("b=true,"), "{printed}");
+}
+
+#[test]
+fn words_manage_topics_and_groups() {
+    let tools = Tools::start(&[]);
+    tools.out("topics create a.b");
+    tools.out("topics create --partitions 2 a-b");
+    tools.out("topics alter a-b --partitions 3");
+    assert_eq!(tools.json("topics describe a-b")[0]["partition_count"], 3);
+    tools.out("topics delete a.b");
+    assert_eq!(tools.out("topics list"), "a-b\n");
+    tools.run("topics delete", "").fails(1, "topic");
+    tools.run("produce a-b", "x").ok();
+    tools.out("consume a-b -e -g g");
+    assert_eq!(tools.json("groups list")[0]["name"], "g");
+    assert_eq!(tools.json("groups describe g")[0]["state"], "Empty");
+    tools.out("consumer-groups reset-offsets g --topic a-b --to-earliest --execute");
+    assert_eq!(tools.out("consume a-b -e -g g"), "x\n");
+    tools.out("groups delete g");
+    assert_eq!(tools.json("groups list"), json!([]));
+    finish(tools.command("list").arg0("kafka-topics.sh"), "").fails(1, "exactly one action");
+}
+
+/// By partition, and without the topic's name.
+fn records(tools: &Tools, topic: &str) -> Vec<Value> {
+    parsed(&tools.out(&format!("consume {topic} -e --json")))
+}
+
+fn parsed(lines: &str) -> Vec<Value> {
+    let mut all = Vec::from_iter(lines.lines().map(|it| it.parse::<Value>().unwrap()));
+    all.iter_mut().for_each(|record| drop(record["topic"].take()));
+    all.sort_by_key(|record| record["partition"].as_i64());
+    all
+}
+
+fn copy(source: &Registry, topic: &str, target: &Registry, flags: &str) -> Finished {
+    let lines = source.out(&format!("consume {topic} -e --json"));
+    let registries = format!("--schemas-from {} --schema-registry {}", source.url, target.url);
+    target.tools.run(&format!("produce {flags} --json {registries}"), &lines)
+}
+
+#[test]
+fn a_copy_has_the_schemas_and_ids_of_the_target() {
+    let [source, target] = [Registry::start(), Registry::start()];
+    let with_age = AVRO.replace("}]", r#"},{"name":"age","type":"int","default":0}]"#);
+    let with_city = AVRO.replace("}]", r#"},{"name":"city","type":"string","default":""}]"#);
+    let team = r#"{"type":"record","name":"T","fields":[{"name":"lead","type":"P"}]}"#;
+    let ranked = team.replace("}]", r#"},{"name":"rank","type":"int","default":0}]"#);
+    // Ids and versions differ between the two.
+    target.run("schemas register person - -t avro", &with_city).ok();
+    source.run("schemas register person - -t avro", AVRO).ok();
+    source.run("schemas register person - -t avro", &with_age).ok();
+    source.run("schemas register t-key - -t avro", "\"long\"").ok();
+    source.run("schemas register t-value - -t avro -r P=person:1", team).ok();
+    source.run("schemas register t-value - -t avro -r P=person:2", &ranked).ok();
+    source.out("topics create t --partitions 2");
+    target.out("topics create u --partitions 2");
+    let line = format!("7={{\"lead\":{}}}", ZOE.trim());
+    for version in [2, 1] {
+        let subjects = format!("--key-subject t-key -s t-value --schema-version {version}");
+        source.run(&format!("produce t -p 1 -K = -H a=b {subjects}"), &line).ok();
+    }
+    source.run("produce t -p 0 --json", r#"{"key":"plain","value":null,"timestamp":5}"#).ok();
+    assert_eq!(copy(&source, "t", &target, "u").err, "");
+    let decoded = |of: &Registry, topic| parsed(&of.out(&format!("consume {topic} -e -d --json")));
+    assert_eq!(decoded(&target, "u"), decoded(&source, "t"));
+    assert_ne!(records(&target.tools, "u"), records(&source.tools, "t"));
+    let latest = target.json("schemas show u-value");
+    assert_eq!((&latest["version"], &latest["schema"]), (&json!(2), &json!(ranked)));
+    assert_eq!(latest["references"][0]["version"], 3);
+    assert_eq!(target.out("schemas show u-key"), "\"long\"\n");
+    copy(&source, "t", &target, "small").fails(1, "no partition 1");
+}
+
+#[test]
+fn a_copy_replaces_ids_and_guids_in_headers() {
+    let [source, target] = [Registry::start(), Registry::start()];
+    target.run("schemas register other - -t avro", AVRO).ok();
+    source.run("schemas register t-value - -t protobuf", PROTOBUF).ok();
+    let guid = source.json("schemas show t-value")["guid"].clone();
+    let guid: uuid::Uuid = guid.as_str().unwrap().parse().unwrap();
+    for id in [[&[1][..], guid.as_bytes()].concat(), vec![0, 0, 0, 0, 1]] {
+        let header =
+            json!({"key": "__value_schema_id", "value": base64(&[id, vec![2, 2]].concat())});
+        let record = json!({"value": "\x0a\x04Oslo", "headers": [header]});
+        source.run("produce t --json", &record.to_string()).ok();
+    }
+    copy(&source, "t", &target, "t").ok();
+    assert_eq!(target.out("consume t -e -d"), "{\"city\":\"Oslo\"}\n".repeat(2));
+    assert_eq!(records(&target.tools, "t")[1]["headers"][0]["value"], "\0\0\0\0\x02\x02\x02");
+}
+
+#[test]
+fn a_copy_names_what_it_cannot_keep() {
+    let [source, target] = [Registry::start(), Registry::start()];
+    source.run("schemas register t-value - -t avro", AVRO).ok();
+    for (topic, id) in [("t", 1_i64), ("unknown", 9)] {
+        let key = base64(&(id << 24 | 0x7f).to_be_bytes());
+        let record = json!({"key": key, "value": ZOE}).to_string();
+        source.run(&format!("produce {topic} --json -s t-value"), &record).ok();
+        copy(&source, topic, &target, topic).fails(1, "--raw key");
+        copy(&source, topic, &target, &format!("{topic} --raw key")).ok();
+        assert_eq!(records(&target.tools, topic), records(&source.tools, topic));
+    }
+    target.run("schemas register taken-value - -t avro", "\"int\"").ok();
+    copy(&source, "t", &target, "taken --raw key").fails(1, "taken-value in the target");
+    assert_eq!(target.out("consume taken -e"), "");
+    target.out("topics create late --config message.timestamp.type=LogAppendTime");
+    assert!(copy(&source, "t", &target, "late --raw key").err.contains("replaces timestamps"));
+    let settings = "late --schemas-from-config /missing";
+    copy(&source, "t", &target, settings).fails(1, "/missing");
+}
