@@ -113,7 +113,7 @@ class Publishing(WithResults):
         (self.results.directory / "images/performance-new.svg").write_text("<svg/>")
         self.publish(start=f"{START}\n\n![new](images/performance-new.svg)")
         self.assertEqual({f"images/{path.name}" for path in self.page.parent.glob("images/*.svg")}, {"images/performance-new.svg"})
-        self.assertTrue((self.page.parent / "images/topics.png").exists())
+        self.assertTrue((self.page.parent / "images/records.png").exists())
 
     def test_the_readme_links_to_the_tables(self):
         self.publish(start=START)

@@ -1,4 +1,4 @@
-"""Runs rustfmt, clippy and rustdoc, on scripts ruff, mypy and shellcheck, and on the test libraries gofmt, go vet, eslint, tsc and javac.
+"""Runs rustfmt, clippy and rustdoc, on scripts ruff, mypy and shellcheck, and on the test libraries and the web UI gofmt, go vet, eslint, tsc and javac.
 
 The scripts in `unlinted.txt` are left out, and mypy leaves out tests."""
 
@@ -84,18 +84,30 @@ def node_library():
     software.sh([package / "node_modules/.bin/eslint", "--max-warnings=0"], cwd=package, env=software.node_environment())
 
 
+def web_ui():
+    """The page has no build step, so its types are in comments. It is checked with the tools of the npm package."""
+    tools = libraries.node_package()
+    page = software.WORK / "page"
+    shutil.rmtree(page, ignore_errors=True)
+    shutil.copytree(software.REPOSITORY / "src/http/view/page", page)
+    (page / "node_modules").symlink_to((tools / "node_modules").resolve())
+    # tsc knows the names of the browser, and reports others.
+    for command in (["eslint", "--max-warnings=0", "--rule", "no-undef: off", "--config", shutil.copy(tools / "eslint.config.mjs", page)], ["tsc"]):
+        software.sh([page / "node_modules/.bin" / command[0], *command[1:]], cwd=page, env=software.node_environment())
+
+
 def java_library():
     libraries.java_class_path()
 
 
 def options(parser):
     parser.add_argument("--scripts", action="store_true", help="only Python and shell, which takes seconds")
-    parser.add_argument("--libraries", action="store_true", help="only the test libraries for Go, Node and Java")
+    parser.add_argument("--libraries", action="store_true", help="only the test libraries for Go, Node and Java, and the web UI")
 
 
 def run(arguments):
     of_scripts = [python_scripts, shell_scripts]
-    of_libraries = [go_library, node_library, java_library]
+    of_libraries = [go_library, node_library, web_ui, java_library]
     if arguments.scripts or arguments.libraries:
         return run_steps(of_scripts * arguments.scripts + of_libraries * arguments.libraries)
     # Cargo locks a target directory, and a large crate keeps only one core busy: the generator has its own of both.

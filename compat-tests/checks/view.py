@@ -2,212 +2,70 @@
 
 Names and records that try to be markup must stay text, and the browser must report no error. `--pictures DIRECTORY` saves screenshots."""
 
-import base64
 import json
-import os
 import re
 import shutil
 import subprocess
 import tempfile
-import time
-import urllib.error
 import urllib.parse
-import urllib.request
 from contextlib import closing
 from pathlib import Path
 
 from rig import live_groups, software, wire
 from rig.broker import Broker, free_ports
+from rig.browser import ENTER, MARKUP, SIZES, TAB, Browser, Page, wait
+from rig.view_tasks import Tasks
 
-PATIENCE = 20
-SIZES = {"desktop": (1280, 800, False), "phone": (390, 844, True)}
-MARKUP = "<img src=x onerror=alert(1)>"
 PYTHON_CLIENT = "confluent-kafka[avro,json,protobuf,schemaregistry]==2.16.1"
-ENTER, TAB, DOWN = "\ue007", "\ue004", "\ue015"
 
 
-class Browser:
-    """Chromium, through the WebDriver protocol."""
-
-    def __init__(self, directory):
-        software.need("chromedriver")
-        port = free_ports(1)[0]
-        self.log = open(Path(directory) / "chromedriver.log", "wb")
-        self.process = subprocess.Popen(["chromedriver", f"--port={port}"], stdout=self.log, stderr=self.log)
-        self.path = f"http://127.0.0.1:{port}"
-        wait("the browser's driver", lambda: self.call("GET", "/status")["ready"])
-        options = {"args": ["--headless=new", "--hide-scrollbars", "--disable-gpu", f"--user-data-dir={directory}/profile",
-                            *["--no-sandbox"] * (os.geteuid() == 0)]}
-        capabilities = {"alwaysMatch": {"browserName": "chrome", "goog:chromeOptions": options, "goog:loggingPrefs": {"browser": "ALL"}}}
-        self.path += "/session/" + self.call("POST", "/session", {"capabilities": capabilities})["sessionId"]
-
-    def call(self, method, path, body=None):
-        request = urllib.request.Request(self.path + path, method=method, data=None if body is None else json.dumps(body).encode(),
-                                         headers={"Content-Type": "application/json"})
-        try:
-            with urllib.request.urlopen(request, timeout=60) as response:
-                return json.load(response)["value"]
-        except urllib.error.HTTPError as error:
-            raise RuntimeError(json.load(error)["value"]["message"]) from None
-
-    def devtools(self, command, **parameters):
-        return self.call("POST", "/goog/cdp/execute", {"cmd": command, "params": parameters})
-
-    def show_as(self, size, scheme):
-        width, height, is_phone = SIZES[size]
-        self.devtools("Emulation.setDeviceMetricsOverride", width=width, height=height, deviceScaleFactor=1, mobile=is_phone)
-        self.devtools("Emulation.setTouchEmulationEnabled", enabled=is_phone)
-        self.devtools("Emulation.setEmulatedMedia", features=[{"name": "prefers-color-scheme", "value": scheme}])
-
-    def open(self, address):
-        self.call("POST", "/url", {"url": address})
-
-    def run(self, script):
-        """The value of a JavaScript expression."""
-        return self.call("POST", "/execute/sync", {"script": f"return {script}", "args": []})
-
-    def text(self):
-        return self.run("document.body.innerText")
-
-    def press(self, keys):
-        actions = [{"type": kind, "value": key} for key in keys for kind in ("keyDown", "keyUp")]
-        self.call("POST", "/actions", {"actions": [{"type": "key", "id": "keyboard", "actions": actions}]})
-
-    def errors(self):
-        """What the browser has reported since the last call, except for data that does not exist and records that are refused."""
-        entries = self.call("POST", "/se/log", {"type": "browser"})
-        return [entry["message"] for entry in entries if entry["level"] == "SEVERE" and not re.search("status of 404|api/produce .* 400", entry["message"])]
-
-    def picture(self, file):
-        file.parent.mkdir(parents=True, exist_ok=True)
-        file.write_bytes(base64.b64decode(self.call("GET", "/screenshot")))
-
-    def close(self):
-        try:
-            self.call("DELETE", "")
-        finally:
-            self.process.terminate()
-            self.process.wait()
-            self.log.close()
-
-
-def wait(what, condition):
-    """Waits until a condition holds; its errors count as not yet."""
-    deadline = time.monotonic() + PATIENCE
-    while True:
-        try:
-            found = condition()
-        except (OSError, RuntimeError) as error:
-            found, what = None, f"{what} ({error})"
-        if found:
-            return found
-        if time.monotonic() > deadline:
-            raise RuntimeError(f"not seen within {PATIENCE} s: {what}")
-        time.sleep(0.05)
-
-
-class Visit:
-    """The page in a browser, with the steps of the check."""
-
-    def __init__(self, browser, address):
-        self.browser, self.address = browser, address
-
-    def go(self, path, *texts):
-        """Opens a page and waits for texts that it must have."""
-        self.browser.open("about:blank")
-        self.browser.open(f"{self.address}/#/{path}")
-        for text in texts:
-            self.see(text)
-
-    def see(self, text):
-        wait(f"{text!r} in {self.browser.text()[:2000]!r}", lambda: text in self.browser.text())
+class Visit(Page):
+    """The steps on one broker with busy clients."""
 
     def click(self, selector, number=0):
         one = f"document.querySelectorAll('{selector}')[{number}]"
         wait(selector, lambda: self.browser.run(f"{one} !== undefined"))
         self.browser.run(f"{one}.click()")
 
-    def submit(self, **fields: str) -> None:
-        """Fills in the page's panel, and sends it."""
-        wait("a form", lambda: self.browser.run("document.querySelector('.panel') !== null"))
-        for name, value in fields.items():
-            self.browser.run(f"document.querySelector('.panel [name={name}]').value = {json.dumps(value)}")
-        self.browser.run("void (window.confirm = () => true)")
-        self.click(".panel button")
-
-    def expect(self, selector: str, texts: list[str]) -> None:
-        script = f"[...document.querySelectorAll('{selector}')].map(one => one.textContent.trim())"
-        wait(f"{texts} in place of {self.browser.run(script)}", lambda: self.browser.run(script) == texts)
-
-    def check_layout(self) -> None:
-        # A phone widens its window for a page that is too wide, but not the root element.
-        images, width, screen = self.browser.run("[document.images.length, document.documentElement.scrollWidth, document.documentElement.clientWidth]")
-        if images or width > screen:
-            raise RuntimeError(f"{self.browser.run('location.hash')} has {images} images, and is {width} pixels wide")
-
     def changes(self):
         """Creates a topic, produces a record, and deletes the topic."""
-        self.go("topics", "Create")
-        self.tab_to("document.activeElement.name === 'name'")
-        self.browser.press(f"notes{TAB}2{ENTER}")
-        self.see("notes")
-        self.go("topics/notes", "No records")
-        self.tab_to("document.activeElement.innerText === 'Produce…'")
-        self.browser.press(ENTER)
-        wait("the focus in the value", lambda: self.browser.run("document.activeElement.name === 'value'"))
-        self.browser.press(f"a & b{ENTER}c/d{TAB}from=a=b{ENTER}to=c")
-        self.submit(partition="1")
-        self.see("a & b c/d")
-        self.click("summary")
+        self.go("topics", "orders")
+        self.act("Create topic", name="notes", partitions="2")
+        self.use("notes")
+        self.see("No records")
+        self.act("Produce", value="a & b\nc/d", headers="from=a=b\nto=c", partition="1")
+        self.open_record()
         self.expect(".record pre", ["null", "a & b\nc/d", "a=b", "c"])
-        self.submit(mode="lines")
+        self.act("Produce", mode="lines")
         self.see("Wrote 2 records.")
-        self.submit(mode="tombstone")
-        self.expect("summary > :last-child", ["null", "c/d", "a & b", "a & b c/d"])
-        self.expect("summary > :first-child", ["1"] * 4)
-        self.expect(".headings > *", ["Partition", "Offset", "Time", "Key", "Value"])
+        self.act("Produce", mode="tombstone")
+        self.expect(".records .value", ["null", "c/d", "a & b", "a & b c/d"])
+        self.expect(".records td:nth-child(2)", ["1"] * 4)
         self.check_layout()
-        self.go("topics/notes/settings?filter=segment.ms", "Delete topic")
-        self.tab_to("document.activeElement.name === 'key'")
-        self.browser.press(f"segment.ms{TAB}7654321{ENTER}")
-        self.see("7654321")
-        self.browser.run("void (window.confirm = () => true)")
-        self.click("form button")
-        wait("the topics without notes", lambda: "orders" in (text := self.browser.text()) and "notes" not in text)
+        self.go("topics/notes/settings?filter=segment.ms", "604800000")
+        self.act("Change", "604800000 → 7654321", value="7654321")
+        self.see("7654321 topic")
+        self.act("Delete", "Up to 4 records in 2 partitions")
+        wait("the topics without notes", lambda: "orders" in (names := self.texts("td a")) and "notes" not in names)
 
     def transactions_and_offsets(self):
         """Marks of records that are not committed, and a reset of the group that has read them."""
-        self.go("topics/refunds?from=oldest", "aborted", "open", "3 records")
-        marks = self.browser.run("[...document.querySelectorAll('summary')].map(one => one.querySelector('.mark')?.innerText ?? '')")
-        if marks != ["", "aborted", "open"]:
-            raise RuntimeError(f"the marks of the records are {marks}")
+        self.go("topics/refunds?from=oldest", "3 records")
+        self.expect(".records .value", ["refund 0", "abortedrefund 1", "openrefund 2"])
         for target, lag in (("earliest", "5"), ("latest", "0")):
-            self.go("groups/audit", "Reset offsets")
-            self.browser.run(f"void (window.confirm = () => true, document.querySelector('[name=to]').value = '{target}')")
-            self.click("form button")
-            self.see(f"Lag {lag}")
+            self.go("groups/audit")
+            self.act("Reset offsets", to=target)
+            self.see(f"Lag {lag} Type")
         self.go("topics/refunds/consumers", "audit", "Empty")
-
-    def a_reset_shows_what_it_changes(self):
-        """An offset can be typed only where it counts, and the question has the old and the new one."""
-        self.go("groups/audit", "Reset offsets")
-        is_shown = "document.querySelector('[name=offset]').checkVisibility()"
-        if self.browser.run(is_shown):
-            raise RuntimeError("the offset is shown for a reset to the first record")
-        self.tab_to("document.activeElement.name === 'to'")
-        self.browser.run("void (window.confirm = text => void (window.asked = text))")
-        self.browser.press(f"{DOWN}{DOWN}{TAB}2{ENTER}")
-        wait("the question", lambda: self.browser.run("window.asked") == "Reset offsets audit? The group goes back by 3 offsets, and skips 0.\nrefunds-0: 5 → 2")
-        self.go("groups/audit", "Lag 0")
 
     def a_link_to_a_time_holds_in_each_zone(self):
         self.browser.devtools("Emulation.setTimezoneOverride", timezoneId="Asia/Tokyo")
-        self.go("topics/refunds?from=time", "Times in Asia/Tokyo")
+        self.go("topics/refunds?from=time", "Time in Asia/Tokyo")
         field = "document.querySelector('[type=datetime-local]')"
         self.browser.run(f"void ({field}.value = '2020-01-01T09:00', {field}.dispatchEvent(new Event('change')))")
         link = self.browser.run("location.hash").removeprefix("#/")
         self.browser.devtools("Emulation.setTimezoneOverride", timezoneId="America/New_York")
-        self.go(link, "Times in America/New_York", "3 records")
+        self.go(link, "Time in America/New_York", "3 records")
         shown = self.browser.run(f"{field}.value")
         self.browser.devtools("Emulation.setTimezoneOverride", timezoneId="")
         if not shown.startswith("2019-12-31T19:00"):
@@ -218,30 +76,21 @@ class Visit:
         self.go("topics", "orders", "clicks")
         self.browser.press("/ord")
         wait("only one topic", lambda: "clicks" not in self.browser.text())
-        self.tab_to("document.activeElement.innerText === 'orders'")
-        self.browser.press(ENTER)
-        self.see("Newest first")
-        self.tab_to("document.activeElement.localName === 'summary'")
-        self.browser.press(ENTER)
+        self.use("orders")
+        self.open_record()
         self.see("Header trace")
         numbers = re.findall(r'"order": (\d+)', self.browser.text())
         if not numbers or int(numbers[0]) < 2**53:
             raise RuntimeError(f"the number of the order is rounded or missing: {numbers}")
 
-    def tab_to(self, condition):
-        for _ in range(40):
-            if self.browser.run(condition):
-                return
-            self.browser.press(TAB)
-        raise RuntimeError(f"the Tab key does not lead there: {condition}")
-
     def markup_stays_text(self):
         """Group ids, keys, values and headers that would run a script."""
         self.go("topics/customers?from=oldest&text=ONERROR", MARKUP, "1 record, searched 3")
-        self.click("summary")
+        self.open_record()
         self.see(f"Header {MARKUP}")
         self.go("groups", MARKUP)
         self.browser.run("[...document.querySelectorAll('td a')].find(one => one.innerText.includes('img')).click()")
+        self.use("Members")
         self.see("clicks-1")
         if self.browser.run("document.images.length"):
             raise RuntimeError("there is an image on the page")
@@ -249,49 +98,48 @@ class Visit:
     def groups_of_each_type(self):
         """Their ids, and those of members and processes, try to be markup."""
         self.go("groups", "Classic" if self.browser.run("innerWidth") > 1000 else "billing", *(f"{kind} {MARKUP}" for kind in live_groups.KINDS))
-        for kind, *texts in [("consumer", "Consumer group", "Reconciling", "Assignor range", "payments: 0, 1, 2", "changing to payments: 0, 1"),
-                             ("share", "Share group", "Stable", "Start offset", "payments: 0, 1, 2"),
-                             ("streams", "Streams group", "Tasks", "active: 0_0, 0_1, 0_2, 1_0, 1_1, 1_2", f"process process-of-{MARKUP}")]:
-            self.go(f"groups/{urllib.parse.quote(f'{kind} {MARKUP}', safe='')}", "Assignment epoch", *texts)
-            images, forms, width, screen = self.browser.run("[document.images.length, document.forms.length, document.documentElement.scrollWidth, innerWidth]")
-            if images or forms or width > screen:
-                raise RuntimeError(f"the page of a {kind} group has {images} images and {forms} forms, and is {width} pixels wide")
+        for kind, *texts in [("consumer", "Type Consumer", "Reconciling", "Assignor range", "payments: 0, 1, 2", "changing to payments: 0, 1"),
+                             ("share", "Type Share", "Stable", "payments: 0, 1, 2"),
+                             ("streams", "Type Streams", "Tasks", "active: 0_0, 0_1, 0_2, 1_0, 1_1, 1_2", f"process process-of-{MARKUP}")]:
+            self.go(f"groups/{urllib.parse.quote(f'{kind} {MARKUP}', safe='')}/members", "Assignment epoch", *texts)
+            self.expect("main > header button:disabled", ["Reset offsets", "Delete"])
+            self.check_layout()
+        self.go("groups/idle-share", "Start offset")
         for group in ("idle-share", "idle-streams"):
             for target, lag in (("earliest", "3"), ("latest", "0")):
-                self.go(f"groups/{group}", "Reset offsets")
-                self.browser.run(f"void (window.confirm = () => true, document.querySelector('[name=to]').value = '{target}')")
-                self.click("form button")
-                self.see(f"Lag {lag}")
+                self.go(f"groups/{group}")
+                self.act("Reset offsets", to=target)
+                self.see(f"Lag {lag} Type")
 
     def records_in_each_form(self):
         self.go("topics/customers?from=oldest&as=hex", "00 01 02")
-        self.click("summary")
-        self.see("000010  10 11 12")
-        self.click("summary", 2)
-        self.click("input[value=json]")
+        self.click(".records .value")
+        self.see("000010 10 11 12")
+        self.click(".records .value", 2)
+        self.fill(**{"as": ""})
         self.see('"text": "long long')
         wait("the whole record", lambda: self.browser.text().count("long ") > 900)
 
     def all_pages(self):
         self.go("topics", "Records in / s", "Requests / s")
-        wait("a chart", lambda: self.browser.run("document.querySelector('polyline').points.length") > 3)
+        wait("a chart", lambda: self.browser.run("document.querySelector('figure .fill').getBBox().height") > 30)
+        self.go("flow", "rdkafka writes orders", "billing reads payments")
         self.go("topics/orders/partitions", "Topic id", "Partition", "In sync")
         self.go("topics/orders/settings?filter=retention.ms", "604800000", "default")
         self.go("topics/orders?from=end", "New records as they come")
-        wait("new records", lambda: self.browser.run("document.querySelectorAll('summary').length") > 20)
-        self.go("groups/billing", "Stable", "billing-1", "billing-2")
+        wait("new records", lambda: len(self.texts(".records .value")) > 20)
+        self.go("groups/billing/members", "Stable", "billing-1", "billing-2")
+        self.go("groups/billing/rebalances", "Preparing to rebalance", "Stabilized")
         self.go("brokers", "active controller")
         self.go("brokers/1?filter=log.dirs", "static")
         self.go("topics/none", "There is no topic none.")
 
     def fits(self):
         """No page is wider than the screen."""
-        for path, text in [("topics", "orders"), ("topics/orders", "Newest"), ("topics/orders/partitions", "Topic id"), ("groups/billing", "billing-1"),
-                           ("groups/audit", "Reset offsets"), ("topics/orders/settings", "Origin"), ("brokers", "PLAINTEXT"), ("brokers/1", "Origin")]:
+        for path, text in [("topics", "orders"), ("topics/orders", "Newest"), ("topics/orders/partitions", "Topic id"), ("groups/billing/members", "billing-1"),
+                           ("flow", "billing"), ("groups/audit", "Reset offsets"), ("topics/orders/settings", "Origin"), ("brokers", "PLAINTEXT"), ("brokers/1", "Origin")]:
             self.go(path, text)
-            width, screen = self.browser.run("[document.documentElement.scrollWidth, innerWidth]")
-            if width > screen:
-                raise RuntimeError(f"#/{path} is {width} pixels wide on a screen of {screen}")
+            self.check_layout()
 
 
 class Schemas:
@@ -311,22 +159,25 @@ class Schemas:
         visit = self.visit
         for topic, kind in (("shipments", "Avro"), ("invoices", "Protobuf"), ("reviews", "JSON Schema")):
             visit.go(f"""topics/{topic}?from=oldest&text={urllib.parse.quote('"ZOË"')}""", "2 records, searched")
-            visit.click("summary")
+            visit.open_record()
             for text in ('"customer": "Zoë"', kind, "Header __value_schema_id"):
                 visit.see(text)
             visit.check_layout()
         visit.go("topics/mixed?text=zo%C3%AB", '"Zoë"', "1 record, searched 2", "searched only as bytes")
         visit.go("topics/mixed", "not decoded", "of another registry")
-        visit.click("summary")
+        visit.open_record()
         visit.see("schema 999")
 
     def encoded_records(self) -> None:
         for topic, message in (("shipments", ""), ("invoices", "Invoice"), ("reviews", "")):
-            self.visit.go(f"topics/{topic}?produce=true", "12 records")
+            self.visit.go(f"topics/{topic}", "12 records")
+            self.visit.use("Produce")
             line = json.dumps({"customer": "Noor", "city": "Amman"})
-            self.visit.submit(key="order-4726", mode="lines", message=message, value=line + '\n{"customer": []}')
+            self.visit.fill(key="order-4726", value=line + '\n{"customer": []}', mode="lines", message=message)
+            self.visit.confirm()
             self.visit.see("Nothing was written: in line 2")
-            self.visit.submit(value=line)
+            self.visit.fill(value=line)
+            self.visit.confirm()
             self.visit.see("13 records")
             if "Amman" not in (record := self.client("read", topic)):
                 raise RuntimeError(f"the deserializer reads {record}")
@@ -339,7 +190,7 @@ class Schemas:
         visit.check_layout()
         visit.click("td a")
         visit.see('"type": "int"')
-        visit.go("schemas/shipments-value", "2 versions", "BACKWARD", "express")
+        visit.go("schemas/shipments-value", "Versions 2", "BACKWARD", "express")
         visit.click("main nav a", 1)
         visit.see("2 lines added, 1 removed")
         visit.expect("del", ['{"name": "grams", "type": "int", "default": 0},'])
@@ -347,27 +198,27 @@ class Schemas:
         # For all pairs of short texts, the differences contain both.
         texts = "Array.from({ length: 100 }, (_, n) => [...n.toString(3).slice(1)])"
         has_both = "[['ins', a], ['del', b]].every(([other, text]) => `${diff(a, b).filter(one => one.kind !== other).map(one => one.line)}` === `${text}`)"
-        if not visit.browser.run(f"{texts}.every((a, _, all) => all.every(b => {has_both}))"):
+        if not visit.browser.run(f"import('/schemas.js').then(({{ diff }}) => {texts}.every((a, _, all) => all.every(b => {has_both})))"):
             raise RuntimeError("a difference loses or adds a line")
 
 
 def rights(visit: Visit, directory: Path | None) -> None:
     """Adds and removes an ACL, a user and a quota, without a reload, which would log out."""
-    for tab, fields, row in [
-        ("ACLs", {"principal": f"User:{MARKUP}", "pattern": "PREFIXED", "name": "orders"}, [f"User:{MARKUP}", "Allow read", "Topic prefix orders"]),
-        ("users", {"name": MARKUP, "password": "secret"}, [MARKUP, "SCRAM-SHA-256", "4,096"]),
-        ("quotas", {"user": "<default>", "client": MARKUP, "value": "1000"}, [f"User <default>, Client id {MARKUP}", "producer_byte_rate", "1,000 bytes/s"]),
+    for tab, label, fields, row in [
+        ("ACLs", "Add ACL", {"principal": f"User:{MARKUP}", "pattern": "PREFIXED", "name": "orders"}, [f"User:{MARKUP}", "Allow read", "Topic prefix orders"]),
+        ("users", "Add user", {"name": MARKUP, "password": "secret"}, [MARKUP, "SCRAM-SHA-256", "4,096"]),
+        ("quotas", "Set quota", {"user": "<default>", "client": MARKUP, "value": "1000"}, [f"User <default>, Client id {MARKUP}", "producer_byte_rate", "1,000 bytes/s"]),
     ]:
         visit.browser.run(f"location.hash = '#/security/{tab.lower()}'")
         visit.see(f"No {tab}.")
-        visit.submit(**fields)
+        visit.act(label, **fields)
         visit.expect("td", [*row, "Remove"])
         for size, scheme in (("phone", "dark"), ("desktop", "light")):
             visit.browser.show_as(size, scheme)
             visit.check_layout()
             if directory:
                 visit.browser.picture(directory / f"{tab.lower()}-{size}-{scheme}.png")
-        visit.click("td button")
+        visit.act("Remove", "This removes")
         visit.see(f"No {tab}.")
 
 
@@ -390,18 +241,16 @@ def pictures(visit, directory):
         for scheme in ("light", "dark"):
             visit.browser.show_as(size, scheme)
             for name, path, text in [("topics", "topics", "orders"), ("records", "topics/orders", "Newest"), ("partitions", "topics/orders/partitions", "Topic id"),
-                                     ("group", "groups/billing", "billing-1"), ("groups", "groups", "billing"), ("broker", "brokers/1", "Origin"),
+                                     ("group", "groups/billing", "Committed"), ("groups", "groups", "billing"), ("broker", "brokers/1", "Origin"),
                                      ("brokers", "brokers", "PLAINTEXT"), ("decoded", "topics/shipments", "Utrecht"), ("subjects", "schemas", "Avro"),
-                                     ("produce", "topics/shipments?produce=true", "Utrecht"), ("subject", "schemas/invoices-value", "proto3"),
+                                     ("flow", "flow", "billing"), ("subject", "schemas/invoices-value", "proto3"),
                                      ("differences", "schemas/shipments-value/differences", "added")]:
                 visit.go(path, text)
-                if name == "topics":
-                    time.sleep(12)  # for the charts
                 if name == "records":
-                    visit.click("summary")
+                    visit.click(".records .value")
                     visit.see("Header trace")
                 if name == "decoded":
-                    visit.click("summary", 1)
+                    visit.click(".records .value", 1)
                     visit.see("Avro")
                 visit.browser.picture(directory / f"{name}-{size}-{scheme}.png")
 
@@ -418,9 +267,9 @@ def login(browser, directory, binary, picture_directory):
                 f"listener.name.sasl_plaintext.plain.sasl.jaas.config={users}"]
     with Broker(Path(directory) / "secured", binary=binary, ports=ports, settings=settings).format().start():
         visit = Visit(browser, f"http://localhost:{http}")
-        for password, text in (("wrong", "The credentials are not valid."), ("a:secret", "No topics.")):
+        for password, text in (("wrong", "The credentials are not valid."), ("a:secret", "No topics yet.")):
             visit.go("topics", "Log in with")
-            visit.tab_to("document.activeElement.name === 'user'")
+            visit.tab_to("[name=user]")
             browser.press(f"alice{TAB}{password}{ENTER}")
             visit.see(text)
         visit.see("User:alice")
@@ -444,6 +293,9 @@ def recent_requests(visit, directory, binary):
     with Broker(tempfile.mkdtemp(dir=directory), binary=binary, ports=ports, settings=settings).format().start() as broker:
         visit = Visit(visit.browser, f"http://localhost:{http}")
         visit.go("faults", "Failures on demand are on", "No rules.", "No requests.", "This page can only read.")
+        visit.use("Topics")
+        visit.expect("button[disabled][title*='ottla.http.view.write.enable']", ["Create topic"] * 2)
+        visit.use("Faults")
         software.sh([broker.binary, "faults", "--url", visit.address, "delay", "ApiVersions", "1", "--client-id", f"rule {MARKUP}"])
         with closing(wire.Connection(broker.address)) as connection:
             for client in ("rule", "other"):
@@ -458,6 +310,7 @@ def recent_requests(visit, directory, binary):
 
 def options(parser):
     parser.add_argument("--pictures", type=Path, help="save screenshots of all pages in this directory")
+    parser.add_argument("--only", default="", metavar="PATTERN", help="only the steps whose functions match")
     parser.add_argument("--binary", type=Path, help="this program instead of building one")
 
 
@@ -467,7 +320,7 @@ def run(arguments):
     settings = [f"ottla.http.listener=127.0.0.1:{http}", "ottla.http.view.write.enable=true", f"ottla.schema.registry.listener=127.0.0.1:{registry}",
                 *live_groups.SETTINGS]
     passed = failed = 0
-    shop = browser = None
+    shop = browser = tasks = None
     try:
         with Broker(directory, binary=arguments.binary, settings=settings).format().start() as broker:
             shop = subprocess.Popen([software.venv(PYTHON_CLIENT), software.CLIENTS / "shop.py", broker.address], stdout=subprocess.PIPE, text=True)
@@ -487,9 +340,11 @@ def run(arguments):
             def failures_on_demand():
                 recent_requests(visit, directory, arguments.binary)
 
-            steps += [("desktop", "light", step) for step in (visit.a_reset_shows_what_it_changes, visit.a_link_to_a_time_holds_in_each_zone)]
+            steps += [("desktop", "light", visit.a_link_to_a_time_holds_in_each_zone)]
             steps += [("desktop", "light", schemas.encoded_records), ("desktop", "light", failures_on_demand), ("phone", "dark", failures_on_demand)]
-            for size, scheme, step in [*steps, ("desktop", "light", login_and_logout)]:
+            tasks = Tasks(browser, arguments.binary)
+            steps += [("desktop", "light", step) for step in (login_and_logout, *tasks.steps())]
+            for size, scheme, step in [one for one in steps if re.search(arguments.only, one[2].__name__)]:
                 try:
                     browser.show_as(size, scheme)
                     step()
@@ -505,6 +360,8 @@ def run(arguments):
             # Before the broker, of which its clients would complain.
             shop.kill()
     finally:
+        if tasks:
+            tasks.close()
         if browser:
             browser.close()
         if shop:

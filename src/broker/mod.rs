@@ -13,6 +13,7 @@ pub mod faults;
 pub mod fetch_sessions;
 mod first_batches;
 pub mod hints;
+pub mod history;
 mod large_requests;
 mod log_limit;
 pub mod markers;
@@ -129,6 +130,8 @@ pub struct BrokerParts {
     pub faults: Option<Arc<FaultState>>,
     /// `None` unless hints are on.
     pub hints: Option<Arc<Hints>>,
+    /// `None` without a web UI.
+    pub history: Option<Arc<history::History>>,
     /// Limits the lines about refused requests.
     pub refusal_log: Mutex<LogLimit>,
     /// Counts and durations of requests.

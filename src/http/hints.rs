@@ -54,20 +54,7 @@ async fn respond(
     let refusals = refusals.iter().filter(|it| is_visible(it) && sees_cluster);
     Ok(json!({
         "enabled": parts.hints.is_some(),
-        "hints": hints.map(to_json).collect::<Value>(),
-        "refusals": refusals.map(to_json).collect::<Value>(),
+        "hints": hints.map(Finding::to_json).collect::<Value>(),
+        "refusals": refusals.map(Finding::to_json).collect::<Value>(),
     }))
-}
-
-fn to_json(finding: &Finding) -> Value {
-    let first = |wanted| finding.resources.iter().find(|it| it.0 == wanted).map(|it| &*it.1);
-    json!({
-        "kind": finding.kind,
-        "text": finding.text,
-        "time_ms": finding.time.0,
-        "count": finding.count,
-        "client_id": finding.client_id.as_deref(),
-        "topic": first(ResourceType::Topic),
-        "group": first(ResourceType::Group),
-    })
 }

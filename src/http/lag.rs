@@ -16,6 +16,7 @@ use crate::cluster::ClusterImage;
 use crate::coordinator::GROUP_TOPIC;
 use crate::coordinator::group::command::{FetchOffsets, FetchedOffset, List, Listing};
 use crate::network::client::NodeClients;
+use crate::protocol::Message;
 use crate::protocol::messages::list_offsets_request::{
     ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic,
 };
@@ -77,7 +78,7 @@ pub struct Groups {
     pub are_shares_complete: bool,
 }
 
-/// Connections for scrapes only, so that these never delay other requests between brokers.
+/// Connections for scrapes and the web UI only, so that these never delay other requests between brokers.
 #[derive(Debug, Default)]
 pub struct Leaders(OnceLock<Arc<NodeClients>>);
 
@@ -250,21 +251,35 @@ impl Leaders {
                 }),
             }
         }
-        let mut calls = JoinSet::new();
-        for (leader, topics) in questions {
-            let Some(endpoint) = parts.other_brokers.endpoint(image, leader) else { continue };
-            let (clients, endpoint) = (Arc::clone(self.clients(parts)), endpoint.clone());
-            let request = ListOffsetsRequest { replica_id: CONSUMER, topics, ..Default::default() };
-            calls.spawn(
-                async move { clients.call((&endpoint.host, endpoint.port), &request).await },
-            );
-        }
-        while let Some(called) = calls.join_next().await {
-            if let Ok(Ok(response)) = called {
-                add_ends(&response, &mut ends);
-            }
+        let requests = questions.into_iter().map(|(leader, topics)| {
+            (leader, ListOffsetsRequest { replica_id: CONSUMER, topics, ..Default::default() })
+        });
+        for (_, response) in self.call(parts, image, requests.collect()).await {
+            add_ends(&response, &mut ends);
         }
         ends
+    }
+
+    /// Sends each request to its broker, and returns the responses that come in time.
+    pub async fn call<Q: Message + Send + Sync + 'static, R: Message + Send + 'static>(
+        &self,
+        parts: &BrokerParts,
+        image: &ClusterImage,
+        requests: Vec<(BrokerId, Q)>,
+    ) -> Vec<(BrokerId, R)> {
+        let mut calls = JoinSet::new();
+        for (id, request) in requests {
+            let Some(endpoint) = parts.other_brokers.endpoint(image, id) else { continue };
+            let (clients, endpoint) = (Arc::clone(self.clients(parts)), endpoint.clone());
+            calls.spawn(async move {
+                Some((id, clients.call((&endpoint.host, endpoint.port), &request).await.ok()?))
+            });
+        }
+        let mut responses = Vec::new();
+        while let Some(called) = calls.join_next().await {
+            responses.extend(called.ok().flatten());
+        }
+        responses
     }
 }
 

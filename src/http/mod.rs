@@ -24,6 +24,7 @@ mod login;
 mod rates;
 mod readiness;
 pub mod registry;
+mod sampler;
 mod slots;
 #[cfg(test)]
 mod tests;
@@ -243,7 +244,8 @@ impl Http {
         let _ = node.started.set(Arc::clone(&broker));
         self.thread.first().spawn(async move {
             let samples = node.collector.samples.keep_taking(&broker);
-            tokio::join!(biased; samples, node.broker_login.keep_trying(&broker));
+            let history = sampler::run(&broker.parts, &node.view.others);
+            tokio::join!(biased; samples, history, node.broker_login.keep_trying(&broker));
         });
     }
 
@@ -416,7 +418,7 @@ impl HttpState {
             return text(StatusCode::SERVICE_UNAVAILABLE, "the broker is starting\n");
         };
         let config = broker.parts.config.current();
-        if is_unasked(&config)
+        if (is_unasked(&config) || config.get(keys::OTTLA_HTTP_METRICS_HOST_CHECK_ENABLE))
             && let Err((status, reason)) = view::access::check_host(headers, Some(&broker.parts))
         {
             return text(status, reason);

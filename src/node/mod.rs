@@ -63,6 +63,7 @@ use self::transports::SecureTransports;
 use self::zookeeper::ZooKeeper;
 use crate::broker::faults::FaultState;
 use crate::broker::hints::Hints;
+use crate::broker::history::History;
 use crate::broker::share::persister::Persister;
 use crate::broker::tiering::Tiering;
 use crate::broker::tls::Tls;
@@ -75,6 +76,7 @@ use crate::config::listeners::Endpoint;
 use crate::config::{Config, RuntimeConfig, keys};
 use crate::controller::{Controller, RegisterBroker};
 use crate::coordinator::group::GroupConfig;
+use crate::coordinator::group::command::GroupEvent;
 use crate::coordinator::transaction::{TransactionConfig, TransactionMachine};
 use crate::coordinator::{GroupCoordinator, GroupEnvironment, TransactionCoordinator};
 use crate::handlers;
@@ -414,7 +416,9 @@ fn parts(
     let applied = watch::Sender::new(Arc::new(ClusterImage::empty(store.cluster_id())));
     let partitions = partitions(node_id, settings, store, platform);
     let hints = Hints::of(settings, &platform.clock);
-    let groups = groups(node_id, settings, controller.watch(), hints.clone(), platform);
+    let history = History::of(&config);
+    let observers = (hints.clone(), history.clone());
+    let groups = groups(node_id, settings, controller.watch(), observers, platform);
     let producer_ids = Arc::new(ProducerIds::new(node_id, controller.clone(), applied.subscribe()));
     let timeout = config.millis(keys::REQUEST_TIMEOUT_MS);
     let listener = config.node().inter_broker_listener.clone();
@@ -470,6 +474,7 @@ fn parts(
         telemetry: Default::default(),
         faults: FaultState::of(&config),
         hints,
+        history,
         refusal_log: Default::default(),
         requests: RequestMetrics::default(),
         metadata_answers: MetadataAnswers::default(),
@@ -500,13 +505,14 @@ fn groups(
     node_id: BrokerId,
     settings: &RuntimeConfig,
     images: watch::Receiver<Arc<ClusterImage>>,
-    hints: Option<Arc<Hints>>,
+    (hints, history): (Option<Arc<Hints>>, Option<Arc<History>>),
     platform: &Platform,
 ) -> GroupCoordinator {
-    let observer = Box::new(move |group, change| {
-        if let Some(hints) = &hints {
-            hints.member_changed(&group, change);
-        }
+    let clock = Arc::clone(&platform.clock);
+    let observer = Box::new(move |group: Arc<str>, event| match (event, &hints, &history) {
+        (GroupEvent::Member(change), Some(hints), _) => hints.member_changed(&group, change),
+        (GroupEvent::Notice(text), _, Some(all)) => all.add_notice(clock.wall(), &group, text),
+        _ => {}
     });
     let (config, newest) = (GroupConfig::of(&settings.current()), images.clone());
     let environment =

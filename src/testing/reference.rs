@@ -89,7 +89,7 @@ const ROUTE_SECTIONS: [(&str, &str, &[&str]); 4] = [
     ),
     (
         "Changes from the web UI",
-        "These also need `ottla.http.view.write.enable=true`. Fields are sent as a URL-encoded form.",
+        "These also need [`ottla.http.view.write.enable`](monitoring.md#web-ui). Fields are sent as a URL-encoded form.",
         &["src/http/view/changes.rs"],
     ),
     (

@@ -292,7 +292,7 @@ mod tests {
     fn keys_are_unique_in_each_scope() {
         let count = |scope| table().of(scope).count();
         // 379 of Kafka's static keys, three that are only dynamic, and 28 of Ottla.
-        assert_eq!(count(Scope::Broker), 410);
+        assert_eq!(count(Scope::Broker), 411);
         assert_eq!(count(Scope::Topic), 38);
         assert_eq!(count(Scope::Group), 27);
         assert_eq!(count(Scope::ClientMetrics), 3);

@@ -1,8 +1,10 @@
 //! The settings that the flags `--port`, `--data-dir` and `--temporary` stand for, and the program's
 //! default for the web UI.
 
+use std::net::IpAddr;
 use std::path::Path;
 
+use super::listeners::parse_address;
 use super::sources::{Gathered, Given, GivenSettings, OVERRIDE};
 use super::without_file::{self, ADVERTISED, LISTENERS, entries};
 use super::{Config, ConfigError, Sources, java_options, keys};
@@ -97,7 +99,28 @@ impl Flags<'_> {
         let address = if is_free { "127.0.0.1:0" } else { "127.0.0.1:9404" };
         let key = keys::OTTLA_HTTP_LISTENER.name.to_owned();
         settings.entry(key).or_insert_with(|| without_file::implied(address));
+        if may_write_unasked(|name| Some(&settings.get(name)?.text)) {
+            let key = keys::OTTLA_HTTP_VIEW_WRITE_ENABLE.name.to_owned();
+            settings.entry(key).or_insert_with(|| without_file::implied("true"));
+        }
     }
+}
+
+/// True if changes in the web UI give nobody more than the port for clients does: only this host
+/// reaches the page, no proxy or other registry is named, and each client may do everything.
+#[doc(hidden)]
+pub fn may_write_unasked<'s>(setting: impl Fn(&str) -> Option<&'s String>) -> bool {
+    let text = |name| setting(name).map_or("", |it| it.trim());
+    let is_loopback =
+        parse_address(text(keys::OTTLA_HTTP_LISTENER.name)).is_some_and(|(host, _)| {
+            host == "localhost" || host.parse::<IpAddr>().is_ok_and(|it| it.is_loopback())
+        });
+    let others = [
+        keys::AUTHORIZER_CLASS_NAME.name,
+        keys::OTTLA_HTTP_ALLOWED_HOSTS.name,
+        keys::OTTLA_HTTP_VIEW_SCHEMA_REGISTRY_URL.name,
+    ];
+    is_loopback && others.into_iter().all(|name| text(name).is_empty())
 }
 
 fn set_port(settings: &mut GivenSettings, port: u16) -> Result<(), ConfigError> {
@@ -215,5 +238,25 @@ mod tests {
         assert_eq!(address(true, Some(0), &[]).unwrap(), "127.0.0.1:0");
         assert_eq!(address(true, Some(9404), &[]).unwrap(), "127.0.0.1:0");
         assert_eq!(address(true, None, &[("ottla.http.listener", ":80")]).unwrap(), ":80");
+    }
+
+    #[test]
+    fn the_web_ui_can_write_by_default_only_where_each_client_can() {
+        let writes = |web_ui, overrides| {
+            let config = load(Flags { web_ui, ..Flags::default() }, &[], overrides).unwrap();
+            config.get(keys::OTTLA_HTTP_VIEW_WRITE_ENABLE)
+        };
+        assert!(writes(true, &[]) && writes(true, &[("ottla.http.listener", "[::1]:80")]));
+        assert!(!writes(false, &[]));
+        for setting in &[
+            [("ottla.http.view.write.enable", "false")],
+            [("ottla.http.listener", ":9404")],
+            [("ottla.http.listener", "0.0.0.0:9404")],
+            [("ottla.http.allowed.hosts", "ui.example.com")],
+            [("ottla.http.view.schema.registry.url", "http://localhost:1")],
+            [("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer")],
+        ] {
+            assert!(!writes(true, setting), "{setting:?}");
+        }
     }
 }

@@ -266,6 +266,7 @@ keys! {
     OTTLA_HTTP_ALLOWED_HOSTS: Vec<String> = "ottla.http.allowed.hosts",
     OTTLA_HTTP_LISTENER: Option<String> = "ottla.http.listener",
     OTTLA_HTTP_LOGIN_LISTENER: Option<String> = "ottla.http.login.listener",
+    OTTLA_HTTP_METRICS_HOST_CHECK_ENABLE: bool = "ottla.http.metrics.host.check.enable",
     OTTLA_HTTP_METRICS_LOGIN_ENABLE: bool = "ottla.http.metrics.login.enable",
     OTTLA_HTTP_SSL_ENABLE: bool = "ottla.http.ssl.enable",
     OTTLA_HTTP_VIEW_ENABLE: bool = "ottla.http.view.enable",

@@ -5,7 +5,8 @@ use std::ops::Deref;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use ottla_groups::{Kind, MemberChange};
+use crate::group::command::GroupEvent;
+use ottla_groups::Kind;
 use parking_lot::Mutex;
 use uuid::Uuid;
 
@@ -46,8 +47,8 @@ pub struct GroupEnvironment {
     observer: Box<Observer>,
 }
 
-/// Is told of members that come and go, with their group. It must not block.
-type Observer = dyn Fn(Arc<str>, MemberChange) + Send + Sync;
+/// Is told what happens in a group. It must not block.
+type Observer = dyn Fn(Arc<str>, GroupEvent) + Send + Sync;
 
 impl GroupEnvironment {
     /// `image` returns the newest metadata of the node.

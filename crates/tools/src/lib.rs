@@ -46,6 +46,8 @@ use ottla_system::{properties, sys};
 use ottla_types as types;
 
 use self::client_config::ClientConfig;
+pub use self::records::internal_records::Decoder as InternalDecoder;
+pub use self::records::json_lines::JsonRecord;
 pub use self::security::scram::scram_upsertion;
 #[cfg(any(test, feature = "testing"))]
 pub use self::storage::format::format_storage;

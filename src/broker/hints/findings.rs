@@ -32,6 +32,19 @@ impl Finding {
         Self { kind, text, client_id, resources: Vec::new(), time: Timestamp::NONE, count: 1 }
     }
 
+    pub fn to_json(&self) -> serde_json::Value {
+        let first = |wanted| self.resources.iter().find(|it| it.0 == wanted).map(|it| &*it.1);
+        serde_json::json!({
+            "kind": self.kind,
+            "text": self.text,
+            "time_ms": self.time.0,
+            "count": self.count,
+            "client_id": self.client_id.as_deref(),
+            "topic": first(ResourceType::Topic),
+            "group": first(ResourceType::Group),
+        })
+    }
+
     #[must_use]
     pub fn about(mut self, kind: ResourceType, name: &Arc<str>) -> Self {
         self.resources.push((kind, Arc::clone(name)));

@@ -5,6 +5,8 @@ use std::io;
 use std::net::{Ipv4Addr, TcpListener, ToSocketAddrs as _};
 use std::path::PathBuf;
 
+use ottla_config::flags::may_write_unasked;
+
 use super::Arguments;
 use crate::command_line::CommandError;
 use crate::config::listeners::parse_address;
@@ -15,6 +17,8 @@ use crate::sys::random::Random;
 
 /// Distance between the port for clients and that for controllers.
 const CONTROLLER_PORTS: u16 = 1000;
+const USUAL_HTTP_PORT: u16 = 9404;
+const PROTOCOLS: &str = "listener.security.protocol.map";
 
 /// The beginning of the name of a temporary directory.
 pub const TEMPORARY_PREFIX: &str = "ottla-cluster-";
@@ -43,6 +47,12 @@ impl Layout {
     pub fn new(arguments: &Arguments) -> Result<Self, CommandError> {
         let control = bind_control(arguments)?;
         let needs_http = arguments.fixture.json || control.is_some();
+        // The metrics of a secured cluster would be open to all users of this host.
+        let is_unasked = !needs_http
+            && arguments.http_port.is_none()
+            && [keys::OTTLA_HTTP_LISTENER.name, keys::AUTHORIZER_CLASS_NAME.name, PROTOCOLS]
+                .into_iter()
+                .all(|name| given(arguments, name).is_none());
         let mut reserved = ReservedPorts::default();
         let mut nodes = Vec::new();
         for index in 0..arguments.nodes {
@@ -51,10 +61,15 @@ impl Layout {
                 first => Ok(format!("localhost:{}", first + distance + index)),
             };
             let (address, controller) = (address(0)?, address(CONTROLLER_PORTS)?);
-            let given = http_listener(arguments, index);
+            // Only one cluster can have the usual ports, so no two choose the same.
+            let usual = format!("127.0.0.1:{}", USUAL_HTTP_PORT + index);
+            let has_usual = is_unasked && arguments.port == 9092 && !is_taken(&usual);
+            let given = http_listener(arguments, index).or(has_usual.then_some(usual));
             let http = match given.as_deref().map_or(Some("127.0.0.1"), |it| it.strip_suffix(":0"))
             {
-                Some(host) if needs_http => Some(format!("{host}:{}", reserved.reserve()?)),
+                Some(host) if needs_http || is_unasked => {
+                    Some(format!("{host}:{}", reserved.reserve()?))
+                }
                 _ => given,
             };
             let mut registry = registry_listener(arguments, index);
@@ -73,7 +88,19 @@ impl Layout {
         } else {
             arguments.directory.clone()
         };
-        let (is_temporary, overrides) = (arguments.temporary, arguments.overrides.clone());
+        let (is_temporary, mut overrides) = (arguments.temporary, arguments.overrides.clone());
+        let writes = may_write_unasked(|name| match name == keys::OTTLA_HTTP_LISTENER.name {
+            true => nodes.first()?.http.as_ref(),
+            false => given(arguments, name),
+        });
+        for (key, is_on) in [
+            (keys::OTTLA_HTTP_VIEW_WRITE_ENABLE, writes),
+            (keys::OTTLA_HTTP_METRICS_HOST_CHECK_ENABLE, is_unasked),
+        ] {
+            if is_on && given(arguments, key.name).is_none() {
+                overrides.push((key.name.to_owned(), "true".to_owned()));
+            }
+        }
         let has_https = is_true(arguments, keys::OTTLA_HTTP_SSL_ENABLE);
         Ok(Self {
             directory,
@@ -104,7 +131,7 @@ impl Layout {
 
     /// False if clients may need TLS or a login.
     pub fn is_plaintext(&self) -> bool {
-        !self.overrides.iter().any(|(key, _)| key == "listener.security.protocol.map")
+        !self.overrides.iter().any(|(key, _)| key == PROTOCOLS)
     }
 
     pub fn properties(&self, id: u16) -> String {
@@ -195,15 +222,15 @@ fn bind_control(arguments: &Arguments) -> Result<Option<TcpListener>, CommandErr
     Ok(Some(listener))
 }
 
+fn is_taken(address: &str) -> bool {
+    let mut resolved = address.to_socket_addrs().into_iter().flatten();
+    resolved.any(|it| TcpListener::bind(it).is_err_and(|e| e.kind() == io::ErrorKind::AddrInUse))
+}
+
 /// Refuses ports that another program has, before any file is written.
 fn check_ports(nodes: &[Addresses]) -> Result<(), CommandError> {
-    let is_taken = |address: &&str| {
-        let mut resolved = address.to_socket_addrs().into_iter().flatten();
-        resolved
-            .any(|it| TcpListener::bind(it).is_err_and(|e| e.kind() == io::ErrorKind::AddrInUse))
-    };
     let addresses = nodes.iter().flat_map(|node| [&*node.address, &*node.controller]);
-    let check = || match &addresses.clone().filter(is_taken).collect::<Vec<_>>()[..] {
+    let check = || match &addresses.clone().filter(|it| is_taken(it)).collect::<Vec<_>>()[..] {
         [] => Ok(()),
         taken => Err(io::Error::new(io::ErrorKind::AddrInUse, taken.join(", "))),
     };

@@ -49,7 +49,8 @@ pub struct Arguments {
     /// Use a new temporary directory, and remove it at the end.
     #[arg(long, conflicts_with = "directory")]
     temporary: bool,
-    /// Port of the first node for metrics and the web UI. The others have the next ones.
+    /// Port of the first node for metrics and the web UI. The others have the next ones. By default
+    /// 9404, or free ports.
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..=60_000))]
     http_port: Option<u16>,
     /// Serve a schema registry on each node: from port 8081 on, or with --port=0 on free ones.

@@ -1,5 +1,7 @@
 //! DescribeCluster: the id of the cluster and its brokers or controllers (KIP-700).
 
+use crate::broker::authorizer::{CLUSTER_NAME, Operation, ResourceType};
+use crate::broker::history::{Report, TAG};
 use crate::cluster::ClusterImage;
 use crate::handlers::RequestContext;
 use crate::handlers::topics::view::{NO_LEADER, View};
@@ -8,7 +10,7 @@ use crate::protocol::messages::describe_cluster_request::DescribeClusterRequest;
 use crate::protocol::messages::describe_cluster_response::{
     DescribeClusterBroker, DescribeClusterResponse,
 };
-use crate::protocol::{ApiError, ErrorCode};
+use crate::protocol::{ApiError, ErrorCode, RawTaggedField};
 
 /// Endpoint type of brokers (KIP-919).
 const BROKERS: i8 = 1;
@@ -47,7 +49,21 @@ pub async fn handle(
     if request.include_cluster_authorized_operations {
         response.cluster_authorized_operations = context.authorized_cluster_operations();
     }
+    response.unknown_tagged_fields.extend(history(context, &request));
     response
+}
+
+/// What another node asks for its web UI.
+fn history(
+    context: &RequestContext<'_>,
+    request: &DescribeClusterRequest,
+) -> Option<RawTaggedField> {
+    let field = request.unknown_tagged_fields.iter().find(|it| it.tag == TAG)?;
+    context
+        .is_allowed(Operation::ClusterAction, ResourceType::Cluster, CLUSTER_NAME)
+        .then_some(())?;
+    let report = Report::of(context.broker, &serde_json::from_slice(&field.data).ok()?);
+    Some(RawTaggedField { tag: TAG, data: serde_json::to_vec(&report).ok()?.into() })
 }
 
 fn brokers(image: &ClusterImage, listener: &str, fenced_too: bool) -> Vec<DescribeClusterBroker> {

@@ -214,7 +214,13 @@ fn append_batch(
     acks: Acks,
 ) -> PartOutcome {
     match partition.append(batch, producer, acks) {
-        Ok(appended) => PartOutcome::appended(part, partition, appended, acks),
+        Ok(appended) => {
+            if let Some(history) = &context.broker.history {
+                let (port, topic) = (context.connection.peer.port(), &partition.name().topic);
+                history.count_write(port, topic, context.client_id, batch.header().record_count);
+            }
+            PartOutcome::appended(part, partition, appended, acks)
+        }
         Err(error) => refused(context, part, partition, &error, batch),
     }
 }

@@ -43,7 +43,7 @@ fn term<T: Copy + Display>(all: &[T], name: &str) -> Result<T, Refusal> {
     })
 }
 
-pub fn list(client: &mut Client, query: &ListQuery) -> Result<List<Acl>, Refusal> {
+pub fn list(client: &mut Client, query: &ListQuery) -> Result<List, Refusal> {
     let response: DescribeAclsResponse = client.call(&DescribeAclsRequest {
         resource_type_filter: ANY,
         resource_name_filter: None,
@@ -66,10 +66,10 @@ pub fn list(client: &mut Client, query: &ListQuery) -> Result<List<Acl>, Refusal
             name: resource.resource_name.to_string(),
         })
     });
-    Ok(query.page(acls.collect(), |acl| {
+    query.page(acls.collect(), |acl| {
         let Acl { principal, host, permission, operation, resource, pattern, name } = acl;
         format!("{principal} {resource} {name} {pattern} {operation} {permission} {host}")
-    }))
+    })
 }
 
 pub fn create(client: &mut Client, acl: Acl) -> Result<(), Refusal> {

@@ -1,21 +1,25 @@
 //! What the page can change if `ottla.http.view.write.enable` is set: topics and their settings,
-//! records, groups and their offsets, ACLs, users and quotas.
+//! records, groups and their offsets, schemas, ACLs, users and quotas.
 
 use hyper::StatusCode;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::groups::progress;
 use super::produce::produce;
-use super::topics::offsets;
-use super::{Refusal, Source, TIMEOUT, acls, parsed, quotas, users};
-use crate::broker::authorizer::ResourceType::{Cluster, Group, Topic};
+use super::records::positions;
+use super::topics::partitions;
+use super::{Refusal, Source, TIMEOUT, acls, parsed, quotas, resets, schemas, users};
+use crate::broker::authorizer::ResourceType::{Cluster, Group};
 use crate::broker::authorizer::{CLUSTER_NAME, Operation};
-use crate::client::groups::GroupType;
-use crate::client::offsets::{EARLIEST, LATEST, list_offsets};
-use crate::client::{Client, ClientError, check, groups, share_groups};
+use crate::client::offsets::delete_records;
+use crate::client::{Client, ClientError, check, groups};
 use crate::cluster::ResourceType;
 use crate::config::keys;
+use crate::protocol::ErrorCode;
+use crate::protocol::messages::create_partitions_request::{
+    CreatePartitionsRequest, CreatePartitionsTopic,
+};
+use crate::protocol::messages::create_partitions_response::CreatePartitionsResponse;
 use crate::protocol::messages::create_topics_request::{CreatableTopic, CreateTopicsRequest};
 use crate::protocol::messages::create_topics_response::CreateTopicsResponse;
 use crate::protocol::messages::delete_topics_request::{DeleteTopicState, DeleteTopicsRequest};
@@ -24,7 +28,6 @@ use crate::protocol::messages::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
 };
 use crate::protocol::messages::incremental_alter_configs_response::IncrementalAlterConfigsResponse;
-use crate::types::{SortedMap, TopicPartition};
 
 const TIMEOUT_MS: i32 = TIMEOUT.as_millis() as i32;
 /// Stands for the cluster's default number of partitions or replicas.
@@ -41,37 +44,30 @@ struct Form {
     partitions: Option<i32>,
     key: Option<String>,
     value: Option<String>,
-    /// The topic whose offsets are reset; without it, all that the group has offsets of.
-    topic: Option<String>,
-    to: Option<Target>,
-    /// The offset or time of the target.
-    at: Option<i64>,
-}
-
-/// Where offsets are reset to.
-#[derive(Clone, Copy, Deserialize)]
-#[serde(rename_all = "lowercase")]
-enum Target {
-    Earliest,
-    Latest,
-    Offset,
-    Time,
-}
-
-fn missing(field: &str) -> Refusal {
-    Refusal::new(StatusCode::BAD_REQUEST, format!("The field {field} is missing."))
+    /// `PARTITION:OFFSET,…`, before which records are deleted.
+    before: Option<String>,
 }
 
 fn forbidden(reason: &str) -> Result<(), Refusal> {
     Err(Refusal::new(StatusCode::FORBIDDEN, reason))
 }
 
-/// Makes the change with this name.
-pub fn apply(source: &mut Source<'_>, change: &str, form: &str) -> Result<(), Refusal> {
-    if !source.broker.parts.config.current().get(keys::OTTLA_HTTP_VIEW_WRITE_ENABLE) {
-        return forbidden("This page can only read: ottla.http.view.write.enable is false.");
+/// Makes the change with this name, and returns what the page needs to know of it.
+pub fn apply(source: &mut Source<'_>, change: &str, form: &str) -> Result<Value, Refusal> {
+    if change != "check-schema"
+        && !source.broker.parts.config.current().get(keys::OTTLA_HTTP_VIEW_WRITE_ENABLE)
+    {
+        forbidden("This page can only read: ottla.http.view.write.enable is false.")?;
     }
-    match change {
+    let done = match change {
+        // POST /api/check-schema name schema: tells why a subject would refuse a schema; it changes nothing, and needs no setting
+        "check-schema" => return schemas::check(source, &parsed(form)?),
+        // POST /api/register-schema name schema: adds a version to a subject; `schema` is the JSON that the registry takes
+        "register-schema" => return schemas::register(source, &parsed(form)?),
+        // POST /api/delete-schema name [version]: deletes a subject or a version; records can still be read with it
+        "delete-schema" => schemas::delete(source, &parsed(form)?),
+        // POST /api/reset-offsets name to [at] [topic] [partition]: resets a group to `earliest`, `latest`, `offset` or `time`, or by a `shift`
+        "reset-offsets" => resets::apply(source, &parsed(form)?),
         // POST /api/create-acl principal host permission operation resource pattern name: adds an ACL, with Kafka's terms such as `ALLOW`, `READ`, `TOPIC` and `LITERAL`
         "create-acl" => acls::create(&mut source.client, parsed(form)?),
         // POST /api/delete-acl principal host permission operation resource pattern name: removes exactly this ACL
@@ -83,7 +79,8 @@ pub fn apply(source: &mut Source<'_>, change: &str, form: &str) -> Result<(), Re
         // POST /api/set-quota [user] [client] [ip] key [value]: sets or removes a quota; an empty name stands for the default
         "set-quota" => quotas::set(&mut source.client, parsed(form)?),
         _ => apply_to_resource(source, change, form),
-    }
+    };
+    done.map(|()| json!({}))
 }
 
 fn apply_to_resource(source: &mut Source<'_>, change: &str, fields: &str) -> Result<(), Refusal> {
@@ -94,8 +91,6 @@ fn apply_to_resource(source: &mut Source<'_>, change: &str, fields: &str) -> Res
             source.require(Operation::Delete, Group, &form.name)?;
             groups::delete(&mut source.client, &form.name)?;
         }
-        // POST /api/reset-offsets name to [at] [topic]: resets a group to `earliest`, `latest`, `offset` or `time`
-        "reset-offsets" => reset_offsets(source, &form)?,
         // POST /api/set-broker-setting name key [value]: sets or removes a setting of the broker with this id
         "set-broker-setting" => {
             source.require(Operation::AlterConfigs, Cluster, CLUSTER_NAME)?;
@@ -104,14 +99,18 @@ fn apply_to_resource(source: &mut Source<'_>, change: &str, fields: &str) -> Res
         _ if is_internal(source, &form.name) => {
             return forbidden("Internal topics cannot be changed.");
         }
-        // These three go to this broker, which checks them.
+        // POST /api/empty-topic name before: deletes the records before these offsets, written as `PARTITION:OFFSET,…`
+        "empty-topic" => empty_topic(source, &form)?,
+        // These four go to this broker, which checks them.
         // POST /api/create-topic name [partitions]: creates a topic
         "create-topic" => create_topic(&mut source.client, form)?,
+        // POST /api/add-partitions name partitions: raises the number of a topic's partitions to this one
+        "add-partitions" => add_partitions(&mut source.client, form)?,
         // POST /api/delete-topic name: deletes a topic
         "delete-topic" => delete_topic(&mut source.client, form)?,
         // POST /api/set-topic-setting name key [value]: sets or removes a setting of a topic
         "set-topic-setting" => set(&mut source.client, ResourceType::Topic, form)?,
-        // POST /api/produce name [key] [value] [headers] [partition] [lines] [subject] [version] [message] [key-subject]: writes a record to a topic, or with `lines=true` one for each line; with a subject, it encodes JSON
+        // POST /api/produce name [key] [value] [headers] [partition] [lines] [subject] [version] [message] [key-subject] [record]: writes a record to a topic, or with `lines=true` one for each line; with a subject, it encodes JSON; `record` is a line of `ottla produce --json`
         "produce" => produce(source, &parsed(fields)?)?,
         _ => return Err(Refusal::not_found("There is no such change.")),
     }
@@ -136,6 +135,46 @@ fn create_topic(client: &mut Client, form: Form) -> Result<(), ClientError> {
     answer.topics.iter().try_for_each(|it| check(it.error_code, it.error_message.as_ref()))
 }
 
+fn add_partitions(client: &mut Client, form: Form) -> Result<(), Refusal> {
+    let count = form.partitions.ok_or_else(|| Refusal::missing("partitions"))?;
+    let topic = CreatePartitionsTopic {
+        name: form.name.into(),
+        count,
+        assignments: None,
+        ..Default::default()
+    };
+    let request = CreatePartitionsRequest {
+        topics: vec![topic],
+        timeout_ms: TIMEOUT_MS,
+        ..Default::default()
+    };
+    let response: CreatePartitionsResponse = client.call(&request)?;
+    Ok(response
+        .results
+        .iter()
+        .try_for_each(|it| check(it.error_code, it.error_message.as_ref()))?)
+}
+
+/// The offsets are those that the user has seen, so records that have come since then stay.
+fn empty_topic(source: &mut Source<'_>, form: &Form) -> Result<(), Refusal> {
+    let topic = source.topic(Operation::Delete, &form.name)?;
+    let before = form.before.as_ref().ok_or_else(|| Refusal::missing("before"))?;
+    let before = positions(before, &Vec::from_iter(partitions(&topic)))?.into_iter().collect();
+    let results = delete_records(&mut source.client, &before)?;
+    let Some((name, Err(error))) = results.iter().find(|(_, it)| it.is_err()) else {
+        return Ok(());
+    };
+    let done = results.values().filter(|it| it.is_ok()).count();
+    let reason = match error.code() {
+        Some(ErrorCode::PolicyViolation) => {
+            "Its cleanup.policy does not include delete.".to_owned()
+        }
+        _ => error.to_string(),
+    };
+    let reason = format!("{name} was not emptied, {done} of {} were. {reason}", before.len());
+    Err(Refusal::new(StatusCode::CONFLICT, reason))
+}
+
 fn delete_topic(client: &mut Client, form: Form) -> Result<(), ClientError> {
     let topics = vec![DeleteTopicState { name: Some(form.name.into()), ..Default::default() }];
     let request = DeleteTopicsRequest { topics, timeout_ms: TIMEOUT_MS, ..Default::default() };
@@ -147,7 +186,7 @@ fn delete_topic(client: &mut Client, form: Form) -> Result<(), ClientError> {
 fn set(client: &mut Client, kind: ResourceType, form: Form) -> Result<(), Refusal> {
     let broker = form.name.parse().ok().filter(|_| kind == ResourceType::Broker);
     let config = AlterableConfig {
-        name: form.key.ok_or_else(|| missing("key"))?.into(),
+        name: form.key.ok_or_else(|| Refusal::missing("key"))?.into(),
         config_operation: if form.value.is_some() { SET } else { DELETE },
         value: form.value.map(Into::into),
         ..Default::default()
@@ -165,70 +204,4 @@ fn set(client: &mut Client, kind: ResourceType, form: Form) -> Result<(), Refusa
     };
     let mut results = response.responses.iter();
     Ok(results.try_for_each(|it| check(it.error_code, it.error_message.as_ref()))?)
-}
-
-/// Moves the offsets of a group without members: all of them, or none.
-fn reset_offsets(source: &mut Source<'_>, form: &Form) -> Result<(), Refusal> {
-    let (kind, new) = new_offsets(source, form)?;
-    let store = match kind {
-        GroupType::Share => share_groups::alter_offsets,
-        _ => groups::commit,
-    };
-    Ok(store(&mut source.client, &form.name, &new)?)
-}
-
-/// What [`reset_offsets`] would change.
-pub fn preview_reset(source: &mut Source<'_>, query: &str) -> Result<Value, Refusal> {
-    let form: Form = parsed(query)?;
-    let (kind, new) = new_offsets(source, &form)?;
-    let old = progress(source, &form.name, kind)?;
-    let partitions = new.iter().map(|(name, new)| {
-        let old = old.get(name).and_then(|it| it.offset());
-        json!({"topic": &*name.topic, "index": name.partition, "old": old, "new": new})
-    });
-    Ok(json!({ "partitions": partitions.collect::<Value>() }))
-}
-
-fn new_offsets(
-    source: &mut Source<'_>,
-    form: &Form,
-) -> Result<(GroupType, SortedMap<TopicPartition, i64>), Refusal> {
-    let conflict = |reason: String| Refusal::new(StatusCode::CONFLICT, reason);
-    source.require(Operation::Read, Group, &form.name)?;
-    let target = form.to.ok_or_else(|| missing("to"))?;
-    let group = groups::describe_any(&mut source.client, &form.name)?;
-    if !group.members.is_empty() {
-        return Err(conflict("Offsets can only be reset while the group has no members.".into()));
-    }
-    let names: Vec<TopicPartition> = match &form.topic {
-        Some(topic) => {
-            let indexes = (0..).take(source.topic(Operation::Read, topic)?.partitions.len());
-            indexes.map(|index| TopicPartition::new(topic.as_str(), index)).collect()
-        }
-        None => progress(source, &form.name, group.kind)?.into_keys().collect(),
-    };
-    names.iter().try_for_each(|name| source.require(Operation::Read, Topic, &name.topic))?;
-    let (starts, ends) = (offsets(source, &names, EARLIEST)?, offsets(source, &names, LATEST)?);
-    let at = || form.at.ok_or_else(|| missing("at"));
-    let from_time = match target {
-        Target::Time => {
-            let times = names.iter().map(|name| Ok((name.clone(), at()?.max(0))));
-            list_offsets(&mut source.client, &times.collect::<Result<_, Refusal>>()?)?
-        }
-        _ => SortedMap::new(),
-    };
-    let mut new = SortedMap::new();
-    for name in names {
-        let (Some(&start), Some(&end)) = (starts.get(&name), ends.get(&name)) else {
-            return Err(conflict(format!("{name} has no leader, so no offset was changed.")));
-        };
-        let offset = match (target, from_time.get(&name).cloned().transpose()?) {
-            (Target::Earliest, _) => start,
-            (Target::Offset, _) => at()?.min(end).max(start),
-            (Target::Time, Some(offset @ 0..)) => offset,
-            (Target::Latest | Target::Time, _) => end,
-        };
-        new.insert(name, offset);
-    }
-    Ok((group.kind, new))
 }

@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
 
+use super::list::{ListQuery, too_many_to_sort};
 use super::topics::offsets;
 use super::{Refusal, Source};
 use crate::broker::authorizer::{Operation, ResourceType};
@@ -19,25 +21,10 @@ use crate::types::{SortedMap, SortedSet, TopicPartition};
 
 /// Maximum number of groups in a response. Each takes several requests to its coordinator.
 const GROUPS: usize = 50;
+/// The same to sort the list.
+const SORTED_GROUPS: usize = 2000;
 /// After this time, no further group is asked whether it reads a topic.
 const SEARCH_TIME: Duration = Duration::from_secs(2);
-
-#[derive(Deserialize)]
-pub struct ListQuery {
-    /// Part of the names.
-    #[serde(default)]
-    filter: String,
-    /// Number of groups to leave out.
-    #[serde(default)]
-    skip: usize,
-}
-
-#[derive(Serialize)]
-pub struct List {
-    /// Number of groups that match.
-    total: usize,
-    groups: Vec<Row>,
-}
 
 #[derive(Serialize)]
 struct Row {
@@ -51,6 +38,8 @@ struct Row {
     lag: i64,
     /// Partitions whose lag is unknown. `lag` leaves them out.
     unknown: usize,
+    /// Partitions whose committed offset is beyond their end.
+    beyond: usize,
 }
 
 /// How far a group has come in a partition.
@@ -147,15 +136,19 @@ fn type_of(group: &ListedGroup) -> GroupType {
     GroupType::parse(&group.group_type).unwrap_or_default()
 }
 
-/// Groups by name, a page at a time.
-pub fn list(source: &mut Source<'_>, query: &ListQuery) -> Result<List, Refusal> {
-    let filter = query.filter.to_lowercase();
+/// Groups, a page at a time.
+pub fn list(source: &mut Source<'_>, query: &ListQuery) -> Result<Value, Refusal> {
     let mut listed = visible(source)?;
-    listed.retain(|group| group.group_id.to_lowercase().contains(&filter));
-    let total = listed.len();
-    let shown = listed.into_iter().skip(query.skip).take(GROUPS);
-    let found = shown.map(|group| look_up(source, group)).collect::<Result<Vec<_>, _>>()?;
-    Ok(List { total, groups: rows(source, &found)? })
+    listed.retain(|group| query.matches(&group.group_id));
+    let list = query.cut(listed, GROUPS, |groups| {
+        if groups.len() > SORTED_GROUPS {
+            return Err(too_many_to_sort(SORTED_GROUPS, "groups"));
+        }
+        let found = groups.into_iter().map(|group| look_up(source, group));
+        let found = found.collect::<Result<Vec<_>, _>>()?;
+        rows(source, &found)
+    })?;
+    Ok(json!({ "total": list.total, "groups": list.rows }))
 }
 
 fn look_up(source: &mut Source<'_>, group: ListedGroup) -> Result<Found, Refusal> {
@@ -209,6 +202,9 @@ fn rows(source: &mut Source<'_>, found: &[Found]) -> Result<Vec<Row>, Refusal> {
         topics: progress.keys().map(|name| &name.topic).collect::<SortedSet<_>>().len(),
         lag: progress.iter().filter_map(|(name, it)| it.lag(ends.get(name))).sum(),
         unknown: progress.iter().filter(|(name, it)| it.is_unknown(ends.get(name))).count(),
+        beyond: (progress.iter())
+            .filter(|(name, it)| ends.get(name).is_some_and(|end| it.offset() > Some(*end)))
+            .count(),
     });
     Ok(groups.collect())
 }

@@ -4,7 +4,7 @@
 //! ([`access`]) and has the rights of that user; otherwise those of any client.
 //!
 //! Metadata and counters are those of this broker. For everything else the view is a client of the
-//! cluster, which costs the broker nothing while nobody looks. It calls its own broker as the user
+//! cluster, and only its [`history`] costs something while nobody looks. It calls its own broker as the user
 //! ([`local`]), but other brokers as this node. **So each route must check the user's rights** with
 //! [`Source::require`] or [`Source::allows`], for what it reads here and for what it asks a leader or
 //! coordinator.
@@ -14,13 +14,17 @@ mod acls;
 mod brokers;
 mod changes;
 mod faults;
+mod filter;
 mod groups;
+mod history;
 mod list;
 pub mod local;
 mod overview;
 mod produce;
 mod quotas;
 mod records;
+mod resets;
+mod row;
 mod schemas;
 mod search;
 #[cfg(test)]
@@ -43,6 +47,7 @@ use tokio::sync::Semaphore;
 
 use self::access::User;
 use self::local::LocalConnections;
+use super::lag::Leaders;
 use super::login::{Logins, Peer};
 use super::{Answer, HttpState, Started};
 use crate::broker::authorizer::{CLUSTER_NAME, Operation, ResourceType};
@@ -52,16 +57,36 @@ use crate::config::keys;
 use crate::protocol::ErrorCode;
 use crate::sys::tasks;
 
-/// The files of the page with their paths and types. It loads nothing else.
-const FILES: [(&str, &str, &str); 7] = [
-    ("/", "text/html; charset=utf-8", include_str!("page/index.html")),
-    ("/view.css", "text/css; charset=utf-8", include_str!("page/view.css")),
-    ("/view.js", "text/javascript; charset=utf-8", include_str!("page/view.js")),
-    ("/groups.js", "text/javascript; charset=utf-8", include_str!("page/groups.js")),
-    ("/produce.js", "text/javascript; charset=utf-8", include_str!("page/produce.js")),
-    ("/schemas.js", "text/javascript; charset=utf-8", include_str!("page/schemas.js")),
-    ("/security.js", "text/javascript; charset=utf-8", include_str!("page/security.js")),
-];
+macro_rules! files {
+    ($($name:literal),*) => { [$((concat!("/", $name), include_str!(concat!("page/", $name)))),*] };
+}
+
+/// The files of the page with their paths. It loads nothing else.
+const FILES: &[(&str, &str)] = &files!(
+    "index.html",
+    "view.css",
+    "view.js",
+    "address.js",
+    "api.js",
+    "brokers.js",
+    "charts.js",
+    "dialogs.js",
+    "elements.js",
+    "export.js",
+    "faults.js",
+    "fields.js",
+    "flow.js",
+    "groups.js",
+    "login.js",
+    "produce.js",
+    "records.js",
+    "schemas.js",
+    "security.js",
+    "settings.js",
+    "tables.js",
+    "topics.js",
+    "values.js"
+);
 
 /// Headers of every response. The page may only use its own files and data, and the browser refuses
 /// to interpret text as markup. Responses are not stored, because records may be confidential.
@@ -88,11 +113,13 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 pub struct View {
     turns: Arc<Semaphore>,
     local: Arc<LocalConnections>,
+    pub(super) others: Arc<Leaders>,
 }
 
 impl Default for View {
     fn default() -> Self {
-        Self { turns: Arc::new(Semaphore::new(TURNS)), local: Arc::default() }
+        let turns = Arc::new(Semaphore::new(TURNS));
+        Self { turns, local: Arc::default(), others: Arc::default() }
     }
 }
 
@@ -104,6 +131,9 @@ struct Source<'a> {
     image: Arc<ClusterImage>,
     /// For what only leaders and coordinators know.
     client: Client,
+    /// For requests to all other brokers at once, on `runtime`.
+    others: Arc<Leaders>,
+    runtime: Handle,
 }
 
 impl Source<'_> {
@@ -148,6 +178,10 @@ pub struct Refusal {
 }
 
 impl Refusal {
+    fn missing(field: &str) -> Self {
+        Self::new(StatusCode::BAD_REQUEST, format!("The field {field} is missing."))
+    }
+
     pub fn new(status: StatusCode, reason: impl Into<String>) -> Self {
         Self { status, reason: reason.into() }
     }
@@ -181,7 +215,13 @@ impl View {
         form: Option<String>,
     ) -> Option<Answer> {
         let path = request.uri.path();
-        if let Some((_, kind, text)) = FILES.iter().find(|(name, ..)| *name == path) {
+        let file = if path == "/" { "/index.html" } else { path };
+        if let Some((_, text)) = FILES.iter().find(|(name, _)| *name == file) {
+            let kind = match file.rsplit('.').next() {
+                Some("html") => "text/html; charset=utf-8",
+                Some("css") => "text/css; charset=utf-8",
+                _ => "text/javascript; charset=utf-8",
+            };
             return Some(answer(StatusCode::OK, kind, *text));
         }
         let name = path.strip_prefix("/api/")?;
@@ -218,13 +258,13 @@ impl View {
         let turn = turns.acquire_owned().await.map_err(|_| stopping())?;
         let (broker, name) = (Arc::clone(broker), name.to_owned());
         let query = request.uri.query().unwrap_or_default().to_owned();
-        let (local, runtime) = (Arc::clone(&self.local), Handle::current());
+        let (local, others) = (Arc::clone(&self.local), Arc::clone(&self.others));
         // The client waits for its responses in a thread. It keeps its turn if the browser leaves.
         let work = tasks::blocking(move || {
             let _turn = turn;
-            let mut source = source(&broker, user, local, runtime)?;
+            let mut source = source(&broker, user, local, others)?;
             match form {
-                Some(form) => changes::apply(&mut source, &name, &form).map(|()| b"{}".to_vec()),
+                Some(form) => json(&changes::apply(&mut source, &name, &form)?),
                 None => respond(&mut source, &name, &query),
             }
         });
@@ -236,7 +276,9 @@ fn respond(source: &mut Source<'_>, name: &str, query: &str) -> Result<Vec<u8>, 
     match name {
         // GET /api/overview: the cluster, its brokers and the load of this one
         "overview" => json(&overview::overview(source)),
-        // GET /api/topics [filter] [internal] [skip]: a page of the list of topics
+        // GET /api/history [topic] [group] [flows]: rates, lag, rebalances and hints of the last minutes, from all brokers; with `flows=true` who writes and reads each topic
+        "history" => json(&history::describe(source, &parsed(query)?)?),
+        // GET /api/topics [filter] [internal] [skip] [sort] [reverse]: a page of the list of topics; each list can be sorted by a field of its rows
         "topics" => json(&topics::list(source, &parsed(query)?)?),
         // GET /api/topic name: the partitions and settings of a topic
         "topic" => json(&topics::describe(source, &parsed(query)?)?),
@@ -244,16 +286,16 @@ fn respond(source: &mut Source<'_>, name: &str, query: &str) -> Result<Vec<u8>, 
         "groups" => json(&groups::list(source, &parsed(query)?)?),
         // GET /api/group name: the members, offsets and lag of a group
         "group" => json(&groups::describe(source, &parsed(query)?)?),
-        // GET /api/reset-offsets name to [at] [topic]: the old and new offsets of a reset, without making it
-        "reset-offsets" => json(&changes::preview_reset(source, query)?),
+        // GET /api/reset-offsets name to [at] [topic] [partition]: the old and new offsets of a reset, without making it
+        "reset-offsets" => json(&resets::preview(source, &parsed(query)?)?),
         // GET /api/consumers name: the groups that read a topic
         "consumers" => json(&groups::of_topic(source, &parsed(query)?)?),
         // GET /api/broker id: the log directories and settings of a broker
         "broker" => json(&brokers::describe(source, &parsed(query)?)?),
-        // GET /api/records topic from [at] [partition] [text] [next]: a page of records, from `newest`, `oldest`, `end`, `offset` or `time`
-        "records" => json(&records::search(source, &parsed(query)?)?),
-        // GET /api/record topic partition offset: one record
-        "record" => json(&records::whole(source, &parsed(query)?)?),
+        // GET /api/records topic from [at] [partition] [text] [key] [header] [field] [columns] [key-as] [value-as] [next]: a page of records, from `newest`, `oldest`, `end`, `offset` or `time`
+        "records" => json(&records::search(source, query)?),
+        // GET /api/record topic partition offset [columns] [key-as] [value-as]: one record
+        "record" => json(&records::whole(source, query)?),
         // GET /api/subjects [filter] [skip]: a page of the schema registry's subjects
         "subjects" => json(&schemas::list(source, &parsed(query)?)?),
         // GET /api/subject name [version]: the versions of a subject, and the schema of one
@@ -286,16 +328,18 @@ fn source(
     broker: &Started,
     user: User,
     local: Arc<LocalConnections>,
-    runtime: Handle,
+    others: Arc<Leaders>,
 ) -> Result<Source<'_>, Refusal> {
     let Some(address) = broker.address else {
         let reason = "This node is only a controller. Open the page of a broker.";
         return Err(Refusal::not_found(reason));
     };
-    let settings = local.client_settings(broker, address, &user, runtime, TIMEOUT);
+    let runtime = Handle::current();
+    let settings = local.client_settings(broker, address, &user, runtime.clone(), TIMEOUT);
     let mut client = Client::new(settings, Arc::clone(&broker.parts.clock), Box::new(|_| {}));
     client.set_address(broker.parts.node_id.0, (address.ip().to_string(), address.port()));
-    Ok(Source { broker, user, image: Arc::clone(&broker.parts.image.borrow()), client })
+    let image = Arc::clone(&broker.parts.image.borrow());
+    Ok(Source { broker, user, image, client, others, runtime })
 }
 
 pub fn json_answer(status: StatusCode, json: impl Into<hyper::body::Bytes>) -> Answer {

@@ -1,6 +1,7 @@
 //! Writes the records of the page's form.
 
 use hyper::StatusCode;
+use ottla_tools::JsonRecord;
 use ottla_tools::schemas::{Encoder, Part};
 use serde::Deserialize;
 
@@ -28,6 +29,8 @@ pub struct Form {
     /// `NAME=VALUE` on each line.
     #[serde(default)]
     headers: String,
+    /// In place of key, value and headers, which it can have as any bytes.
+    record: Option<String>,
     key_subject: Option<String>,
     subject: Option<String>,
     version: Option<i32>,
@@ -95,7 +98,12 @@ pub fn produce(source: &Source<'_>, form: &Form) -> Result<(), Refusal> {
         return Err(invalid(format!("the topic has no partition {index}")));
     }
     let encoders = form.encoders(source)?;
-    let mut records = form.records()?;
+    let json = form.record.as_ref().map(|it| JsonRecord::parse(it.as_bytes()).map_err(invalid));
+    let json = json.transpose()?;
+    let mut records = match &json {
+        Some(json) => vec![(1, json.record())],
+        None => form.records()?,
+    };
     let mut buffers = vec![[Vec::new(), Vec::new()]; records.len()];
     let mut bytes = 0;
     let clock = &source.broker.parts.clock;

@@ -24,7 +24,7 @@ pub struct Quota {
     value: Option<f64>,
 }
 
-pub fn list(client: &mut Client, query: &ListQuery) -> Result<List<Quota>, Refusal> {
+pub fn list(client: &mut Client, query: &ListQuery) -> Result<List, Refusal> {
     let response: DescribeClientQuotasResponse =
         client.call(&DescribeClientQuotasRequest::default())?;
     check(response.error_code, response.error_message.as_ref())?;
@@ -37,11 +37,11 @@ pub fn list(client: &mut Client, query: &ListQuery) -> Result<List<Quota>, Refus
             Quota { user, client, ip, key: quota.key.to_string(), value: Some(quota.value) }
         })
     });
-    Ok(query.page(quotas.collect(), |quota| {
+    query.page(quotas.collect(), |quota| {
         let names = [&quota.user, &quota.client, &quota.ip].into_iter().flatten();
         let names = names.map(|name| if name.is_empty() { "<default>" } else { name });
         Vec::from_iter(names.chain([&*quota.key])).join(" ")
-    }))
+    })
 }
 
 /// Without a value, it removes the quota.

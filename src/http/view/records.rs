@@ -10,30 +10,29 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
-use ottla_tools::schemas::{Decoded, Decoder, Part};
+use ottla_tools::schemas::Decoder;
 use serde::{Deserialize, Serialize};
 
-use super::search::SearchText;
+use super::filter::{Filter, FilterQuery};
+use super::row::{Row, RowMaker, RowQuery};
 use super::topics::{Ends, offsets, partitions};
-use super::transactions::{Status, statuses};
-use super::{Refusal, Source, StatusCode, TIMEOUT};
+use super::transactions::statuses;
+use super::{Refusal, Source, StatusCode, TIMEOUT, parsed};
 use crate::broker::authorizer::Operation;
 use crate::client::ClientError;
 use crate::client::consumer::{self, Consumer, FetchSettings, Reset};
 use crate::protocol::ErrorCode;
-use crate::records::batch::{BatchHeader, BatchView, batches};
+use crate::records::batch::{BatchView, batches};
 use crate::records::compression::{Codec, decompress};
 use crate::records::old_batches::in_format_2;
-use crate::records::record::{Record, Records};
+use crate::records::record::Records;
 use crate::types::{SortedMap, TopicPartition};
 
 /// Maximum number of records in a response.
 const RECORDS: usize = 50;
 /// Maximum number of partitions that are read at a time.
 const PARTITIONS: usize = 100;
-/// Offsets to go back at a time, without and with a text to search for.
+/// Offsets to go back at a time, without and with a filter.
 const STEP: i64 = RECORDS as i64;
 const SEARCH_STEP: i64 = 10_000;
 /// Bytes to read from a partition. A larger first batch is still returned.
@@ -43,8 +42,6 @@ const BATCH: usize = 32 << 20;
 /// Bytes of keys, values and headers in a list, and of a single record.
 const PREVIEW: usize = 1 << 10;
 const WHOLE: usize = 1 << 20;
-/// Maximum number of headers.
-const HEADERS: usize = 100;
 /// After this time no further partition is read.
 const PATIENCE: Duration = Duration::from_secs(2);
 
@@ -65,7 +62,7 @@ enum Start {
 }
 
 #[derive(Deserialize)]
-pub struct Query {
+struct Query {
     topic: String,
     /// One partition; all if it is absent.
     partition: Option<i32>,
@@ -75,9 +72,6 @@ pub struct Query {
     at: i64,
     /// Where the previous page ended; replaces `from` for all but the direction.
     next: Option<String>,
-    /// Only records that contain this text, in any case.
-    #[serde(default)]
-    text: String,
 }
 
 #[derive(Serialize)]
@@ -88,7 +82,9 @@ pub struct Page {
     /// Whether there are further records.
     more: bool,
     /// Number of offsets that were searched.
-    searched: i64,
+    searched: u64,
+    /// Number of offsets after this page.
+    left: u64,
     /// The partitions that are left out because they have no leader.
     offline: Vec<i32>,
     /// Why a record that names a schema was searched only as bytes.
@@ -96,45 +92,10 @@ pub struct Page {
     undecoded: Option<String>,
 }
 
-#[derive(Serialize)]
-pub struct Row {
-    partition: i32,
-    offset: i64,
-    /// Milliseconds since 1970.
-    time: i64,
-    key: Option<Field>,
-    value: Option<Field>,
-    headers: Vec<(Field, Option<Field>)>,
-    /// Why the batch that begins here cannot be read.
-    error: Option<String>,
-    /// What became of its transaction, if it has one.
-    transaction: Option<Status>,
-}
-
-/// A key or value, or its first part.
-#[derive(Serialize)]
-struct Field {
-    /// Length of the whole in bytes.
-    size: usize,
-    base64: String,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    schema: Option<Box<FieldSchema>>,
-}
-
-/// The schema that a key or value names, and either `json` or `error`.
-#[derive(Serialize)]
-struct FieldSchema {
-    /// A number or a GUID.
-    id: String,
-    format: Option<&'static str>,
-    /// A subject and a version of it that have this schema.
-    version: Option<(String, i32)>,
-    json: Option<Field>,
-    error: Option<String>,
-}
-
 /// One page of records, ordered by time as far as the order in each partition allows.
-pub fn search(source: &mut Source<'_>, query: &Query) -> Result<Page, Refusal> {
+pub fn search(source: &mut Source<'_>, fields: &str) -> Result<Page, Refusal> {
+    let query: &Query = &parsed(fields)?;
+    let (filter, rows) = (parsed(fields)?, parsed(fields)?);
     let topic = source.topic(Operation::Read, &query.topic)?;
     let is_wanted = |name: &TopicPartition| query.partition.is_none_or(|one| one == name.partition);
     let names: Vec<_> = partitions(&topic).filter(is_wanted).take(PARTITIONS).collect();
@@ -143,12 +104,12 @@ pub fn search(source: &mut Source<'_>, query: &Query) -> Result<Page, Refusal> {
     let offline = offline.map(|name| name.partition).collect();
     let is_backward = query.from == Start::Newest;
     let positions = match &query.next {
-        Some(text) => parsed(text, &names)?,
+        Some(text) => positions(text, &names)?,
         None => begin(source, query, names)?,
     };
-    let mut reader = Reader::new(source, &topic.name, &query.text, PREVIEW)?;
+    let mut reader = Reader::new(source, &topic.name, &filter, &rows, PREVIEW)?;
     let deadline = reader.now() + PATIENCE;
-    let (mut found, mut searched) = (Vec::new(), 0);
+    let mut found = Vec::new();
     for (name, at) in positions {
         let (Some(start), Some(end)) = (ends.start(&name), ends.end(&name)) else { continue };
         let at = at.min(end).max(start);
@@ -158,29 +119,36 @@ pub fn search(source: &mut Source<'_>, query: &Query) -> Result<Page, Refusal> {
             true => reader.before(&name, start, at)?,
             false => reader.read(&name, at, end, RECORDS)?,
         };
-        searched += next.abs_diff(at);
-        let more = if is_backward { next > start } else { next < end };
-        found.push(Found { partition: name.partition, rows: rows.into(), next, more });
+        let last = if is_backward { start } else { end };
+        found.push(Found { partition: name.partition, rows: rows.into(), first: at, next, last });
     }
     let records = merge(&mut found, is_backward);
     let next = found.iter().map(|one| format!("{}:{}", one.partition, one.next));
     let next = next.collect::<Vec<_>>().join(",");
-    let more = found.iter().any(|one| one.more);
-    let searched = searched.try_into().unwrap_or(i64::MAX);
-    Ok(Page { records, next, more, searched, offline, undecoded: reader.undecoded })
+    let searched = found.iter().map(|one| one.next.abs_diff(one.first)).sum();
+    let left = found.iter().map(|one| one.next.abs_diff(one.last)).sum();
+    let undecoded = reader.rows.undecoded;
+    Ok(Page { records, next, more: left > 0, searched, left, offline, undecoded })
 }
 
 /// A single record with more of its key and value.
-pub fn whole(source: &mut Source<'_>, query: &RecordQuery) -> Result<Row, Refusal> {
+pub fn whole(source: &mut Source<'_>, fields: &str) -> Result<Row, Refusal> {
+    let query: RecordQuery = parsed(fields)?;
+    let (filter, rows) = (FilterQuery::default(), parsed(fields)?);
     let name =
         TopicPartition::new(&*source.topic(Operation::Read, &query.topic)?.name, query.partition);
-    let mut reader = Reader::new(source, &name.topic, "", WHOLE)?;
+    let missing = || Refusal::not_found(format!("{name} has no record at this offset."));
+    let ends = Ends::of(source, [name.clone()].into_iter())?;
+    let offline = || Refusal::not_found(format!("{name} is offline, or does not exist."));
+    let (start, end) = ends.start(&name).zip(ends.end(&name)).ok_or_else(offline)?;
+    (start..end).contains(&query.offset).then_some(()).ok_or_else(missing)?;
+    let mut reader = Reader::new(source, &name.topic, &filter, &rows, WHOLE)?;
     let (rows, _) = reader.read(&name, query.offset, query.offset.saturating_add(1), 1)?;
-    rows.into_iter().next().ok_or_else(|| Refusal::not_found("The record does not exist any more."))
+    rows.into_iter().next().ok_or_else(missing)
 }
 
 #[derive(Deserialize)]
-pub struct RecordQuery {
+struct RecordQuery {
     topic: String,
     partition: i32,
     offset: i64,
@@ -206,14 +174,18 @@ fn begin(
     Ok(names.into_iter().zip(begin).collect())
 }
 
-/// Parses the end of the previous page.
-fn parsed(text: &str, names: &[TopicPartition]) -> Result<Vec<(TopicPartition, i64)>, Refusal> {
+/// Parses `PARTITION:OFFSET,…`. `names` are in the order of their partitions.
+pub fn positions(
+    text: &str,
+    names: &[TopicPartition],
+) -> Result<Vec<(TopicPartition, i64)>, Refusal> {
     let position = |one: &str| {
         let (partition, offset) = one.split_once(':')?;
         let (partition, offset) = (partition.parse::<i32>().ok()?, offset.parse().ok()?);
-        Some((names.iter().find(|name| name.partition == partition)?.clone(), offset))
+        let at = names.binary_search_by_key(&partition, |name| name.partition).ok()?;
+        (offset >= 0).then(|| (names[at].clone(), offset))
     };
-    let positions = text.split(',').take(PARTITIONS).map(position).collect::<Option<_>>();
+    let positions = text.split(',').take(names.len()).map(position).collect::<Option<_>>();
     positions.ok_or_else(|| Refusal::new(StatusCode::BAD_REQUEST, "Invalid position."))
 }
 
@@ -222,8 +194,10 @@ struct Found {
     partition: i32,
     /// In the order of the page.
     rows: VecDeque<Row>,
+    /// Where this page begins, where the next one does, and where the last one ends.
+    first: i64,
     next: i64,
-    more: bool,
+    last: i64,
 }
 
 /// Takes the first records by time. The next page begins with those that are left.
@@ -240,7 +214,6 @@ fn merge(found: &mut [Found], is_backward: bool) -> Vec<Row> {
     for one in found {
         if let Some(row) = one.rows.front() {
             one.next = row.offset + i64::from(is_backward);
-            one.more = true;
         }
     }
     merged
@@ -249,21 +222,18 @@ fn merge(found: &mut [Found], is_backward: bool) -> Vec<Row> {
 struct Reader<'r, 's> {
     source: &'r mut Source<'s>,
     consumer: Consumer,
-    text: SearchText,
-    /// `None` without a registry.
-    decoder: Option<Decoder<'s>>,
-    undecoded: Option<String>,
-    /// Bytes of each field to return.
-    room: usize,
+    rows: RowMaker<'r, 's>,
 }
 
 impl<'r, 's> Reader<'r, 's> {
     fn new(
         source: &'r mut Source<'s>,
-        topic: &str,
-        text: &str,
+        topic: &'r str,
+        filter: &'r FilterQuery,
+        query: &'r RowQuery,
         room: usize,
-    ) -> Result<Self, ClientError> {
+    ) -> Result<Self, Refusal> {
+        let filter = Filter::new(filter)?;
         let settings = FetchSettings {
             reset: Reset::None,
             max_bytes: BYTES,
@@ -277,7 +247,8 @@ impl<'r, 's> Reader<'r, 's> {
             Decoder::new(registry, topic, Arc::clone(source.client.clock()))
                 .with_time_limit(TIMEOUT)
         });
-        Ok(Self { source, consumer, text: SearchText::new(text), decoder, undecoded: None, room })
+        let rows = RowMaker { query, filter, topic, decoder, room, undecoded: None };
+        Ok(Self { source, consumer, rows })
     }
 
     fn now(&self) -> Duration {
@@ -291,7 +262,7 @@ impl<'r, 's> Reader<'r, 's> {
         start: i64,
         end: i64,
     ) -> Result<(Vec<Row>, i64), ClientError> {
-        let mut step = if self.text.is_empty() { STEP } else { SEARCH_STEP };
+        let mut step = if self.rows.filter.is_empty() { STEP } else { SEARCH_STEP };
         loop {
             let mut begin = end.saturating_sub(step).max(start);
             let (mut rows, reached) = self.read(name, begin, end, usize::MAX)?;
@@ -366,86 +337,9 @@ impl<'r, 's> Reader<'r, 's> {
         for record in Records::new(header, &plain) {
             let record = record.map_err(|error| error.to_string())?;
             if wanted.contains(&record.offset.0) && rows.len() < most {
-                rows.extend(self.row(partition, &record));
+                rows.extend(self.rows.row(partition, &record));
             }
         }
         Ok(())
-    }
-
-    /// `None` if the record does not match.
-    fn row(&mut self, partition: i32, record: &Record<'_>) -> Option<Row> {
-        let decoded = [Part::Key, Part::Value].map(|it| self.decoder.as_mut()?.decode(record, it));
-        let results = || decoded.iter().flatten().map(|decoded| &decoded.json);
-        let headers = record.headers.iter().flat_map(|(key, value)| [Some(key), value]);
-        let raw = [record.key, record.value].into_iter().chain(headers).flatten();
-        let json = results().flatten().map(String::as_bytes);
-        if !self.text.is_empty() && !json.chain(raw).any(|bytes| self.text.is_in(bytes)) {
-            if self.undecoded.is_none() {
-                self.undecoded =
-                    results().find_map(|it| it.as_ref().err()).map(|it| it.to_string());
-            }
-            return None;
-        }
-        let mut row = Row::new(partition, record, self.room);
-        for (field, decoded) in [&mut row.key, &mut row.value].into_iter().zip(&decoded) {
-            if let (Some(field), Some(decoded)) = (field, decoded) {
-                field.schema = Some(Box::new(FieldSchema::new(decoded, self.room)));
-            }
-        }
-        Some(row)
-    }
-}
-
-impl FieldSchema {
-    fn new(Decoded { id, schema, json }: &Decoded, room: usize) -> Self {
-        Self {
-            id: id.to_string(),
-            format: schema.as_ref().map(|schema| schema.format()),
-            version: schema.as_ref().and_then(|schema| schema.version.clone()),
-            json: json.as_ref().ok().map(|json| Field::new(json.as_bytes(), room)),
-            error: json.as_ref().err().map(ToString::to_string),
-        }
-    }
-}
-
-impl Row {
-    fn new(partition: i32, record: &Record<'_>, room: usize) -> Self {
-        let mut for_headers = room;
-        let mut header = |bytes: &[u8]| {
-            let field = Field::new(bytes, for_headers);
-            for_headers = for_headers.saturating_sub(bytes.len());
-            field
-        };
-        let headers = record.headers.iter().take(HEADERS);
-        Self {
-            partition,
-            offset: record.offset.0,
-            time: record.timestamp.0,
-            key: record.key.map(|key| Field::new(key, room)),
-            value: record.value.map(|value| Field::new(value, room)),
-            headers: headers.map(|(key, value)| (header(key), value.map(&mut header))).collect(),
-            error: None,
-            transaction: None,
-        }
-    }
-
-    fn unreadable(partition: i32, batch: &BatchHeader, error: String) -> Self {
-        Self {
-            partition,
-            offset: batch.base_offset.0,
-            time: batch.max_timestamp.0,
-            key: None,
-            value: None,
-            headers: Vec::new(),
-            error: Some(error),
-            transaction: None,
-        }
-    }
-}
-
-impl Field {
-    fn new(bytes: &[u8], room: usize) -> Self {
-        let shown = bytes.get(..room).unwrap_or(bytes);
-        Self { size: bytes.len(), base64: STANDARD.encode(shown), schema: None }
     }
 }

@@ -9,11 +9,13 @@ use hyper::StatusCode;
 use ottla_registry::{Right, Rights as _};
 use ottla_tools::schemas::{RegistryClient, RegistryError, SchemaVersion};
 use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
 
-use super::list::{List, ListQuery};
+use super::list::{List, ListQuery, PAGE_ROWS, too_many_to_sort};
 use super::{Refusal, Source, TIMEOUT};
 use crate::http::registry;
 use crate::http::registry::access::Sender;
+use crate::types::Sort as _;
 
 /// After this time, the other subjects of a page are listed only by name.
 const DETAILS_TIMEOUT: Duration = Duration::from_secs(2);
@@ -59,13 +61,14 @@ impl From<RegistryError> for Refusal {
                 StatusCode::FORBIDDEN
             }
             RegistryError::Refused { status: 404, .. } => StatusCode::NOT_FOUND,
+            RegistryError::Refused { status: 409, .. } => StatusCode::CONFLICT,
             RegistryError::Refused { status: 422, .. } | RegistryError::Invalid(_) => {
                 StatusCode::BAD_REQUEST
             }
             // Also its 401, which is about the node's login and must not end the user's.
             _ => StatusCode::BAD_GATEWAY,
         };
-        Self::new(status, format!("Cannot read schemas: {error}."))
+        Self::new(status, format!("The schema registry cannot do this: {error}."))
     }
 }
 
@@ -78,20 +81,29 @@ pub struct Row {
     id: Option<i32>,
 }
 
-pub fn list(source: &Source<'_>, query: &ListQuery) -> Result<List<Row>, Refusal> {
+pub fn list(source: &Source<'_>, query: &ListQuery) -> Result<List, Refusal> {
     let registry = source.registry()?;
-    let rows = registry.subjects()?.into_iter().map(|name| Row { name, ..Row::default() });
-    let mut list = query.page(rows.collect(), |row| row.name.clone());
+    let mut names = registry.subjects()?;
+    names.retain(|name| query.matches(name));
+    names.order_by_key(|name| name.to_lowercase());
     let clock = &source.broker.parts.clock;
     let deadline = clock.monotonic() + DETAILS_TIMEOUT;
-    for row in list.rows.iter_mut().take_while(|_| clock.monotonic() < deadline) {
-        if let Ok(latest) = registry.version(&row.name, None) {
-            row.format = Some(latest.schema_type);
-            row.version = latest.version;
-            row.id = latest.id;
+    query.cut(names, PAGE_ROWS, |names| {
+        let mut rows = Vec::new();
+        for name in names {
+            let is_late = clock.monotonic() >= deadline;
+            if is_late && query.sort.is_some() {
+                return Err(too_many_to_sort(rows.len(), "subjects"));
+            }
+            rows.push(match (!is_late).then(|| registry.version(&name, None)) {
+                Some(Ok(SchemaVersion { schema_type, version, id, .. })) => {
+                    Row { name, format: Some(schema_type), version, id }
+                }
+                _ => Row { name, ..Row::default() },
+            });
         }
-    }
-    Ok(list)
+        Ok(rows)
+    })
 }
 
 #[derive(Deserialize)]
@@ -115,4 +127,48 @@ pub fn describe(source: &Source<'_>, query: &Query) -> Result<Subject, Refusal> 
         versions: registry.versions(&query.name)?,
         compatibility: registry.compatibility(&query.name).ok(),
     })
+}
+
+#[derive(Deserialize)]
+pub struct Form {
+    name: String,
+    /// JSON, as the registry's own route takes it.
+    schema: String,
+}
+
+/// Another registry sees the node's login, so the user's right is checked here.
+fn require(source: &Source<'_>, right: Right<'_>) -> Result<(), Refusal> {
+    let sender = Sender::OfBroker(Arc::clone(&source.broker.parts), source.user.clone());
+    sender.check(right).map_err(|reason| Refusal::new(StatusCode::FORBIDDEN, reason + "."))
+}
+
+impl Form {
+    fn schema(&self, source: &Source<'_>) -> Result<SchemaVersion, Refusal> {
+        let SchemaVersion { schema_type, schema, references, .. } =
+            serde_json::from_str(&self.schema).map_err(|error| {
+                Refusal::new(StatusCode::BAD_REQUEST, format!("Invalid schema: {error}."))
+            })?;
+        // Errors can quote what a schema refers to.
+        let subjects = references.iter().flatten().map(|it| &it.subject).chain([&self.name]);
+        subjects.into_iter().try_for_each(|name| require(source, Right::Read(name)))?;
+        // Without an id and a version, which only an administrator may choose.
+        Ok(SchemaVersion { schema_type, schema, references, ..SchemaVersion::default() })
+    }
+}
+
+pub fn register(source: &Source<'_>, form: &Form) -> Result<Value, Refusal> {
+    require(source, Right::Register(&form.name))?;
+    Ok(json!({ "id": source.registry()?.register(&form.name, &form.schema(source)?, false)? }))
+}
+
+/// `problems` is null if the subject would take the schema.
+pub fn check(source: &Source<'_>, form: &Form) -> Result<Value, Refusal> {
+    let problems =
+        source.registry()?.incompatibilities(&form.name, &form.schema(source)?, false)?;
+    Ok(json!({ "problems": problems }))
+}
+
+pub fn delete(source: &Source<'_>, query: &Query) -> Result<(), Refusal> {
+    require(source, Right::Delete(&query.name))?;
+    Ok(source.registry()?.delete(&query.name, query.version)?)
 }

@@ -2,21 +2,37 @@
 
 use memchr::memmem::Finder;
 
-pub struct SearchText(Finder<'static>);
+pub struct SearchText {
+    text: Finder<'static>,
+    /// Without white space, if it may be copied from JSON that the page has laid out.
+    compact: Option<Finder<'static>>,
+}
 
 impl SearchText {
     pub fn new(text: &str) -> Self {
-        Self(Finder::new(&folded(text.as_bytes())).into_owned())
+        let finder = |bytes: &[u8]| Finder::new(&folded(bytes)).into_owned();
+        let is_json = text.contains(['{', '}', '[', ']', ':', ',']);
+        let compact = is_json.then(|| finder(&compact(text.as_bytes())));
+        Self { text: finder(text.as_bytes()), compact }
     }
 
     pub fn is_empty(&self) -> bool {
-        self.0.needle().is_empty()
+        self.text.needle().is_empty()
     }
 
     pub fn is_in(&self, bytes: &[u8]) -> bool {
-        let has = |bytes: &[u8]| self.0.find(&folded(bytes)).is_some();
+        let is_json = matches!(bytes.trim_ascii_start(), [b'{' | b'[', ..]);
+        let has = |bytes: &[u8]| {
+            let bytes = folded(bytes);
+            let in_json = self.compact.as_ref().filter(|_| is_json);
+            self.text.find(&bytes).or_else(|| in_json?.find(&compact(&bytes))).is_some()
+        };
         has(bytes) || bytes.contains(&b'\\') && has(&unescaped(bytes))
     }
+}
+
+fn compact(bytes: &[u8]) -> Vec<u8> {
+    bytes.iter().copied().filter(|it| !it.is_ascii_whitespace()).collect()
 }
 
 fn push(out: &mut Vec<u8>, c: char) {
@@ -77,10 +93,11 @@ mod tests {
         let record =
             r#"{"name":"Zo\u00eb \ud83d\ude00","url":"a\/b","path":"\\u0041","ΟΔΟΣ":"\ud83d"#;
         let finds = |text| SearchText::new(text).is_in(record.as_bytes());
-        for text in ["Zoë", "ZOË 😀", r"zo\u00EB", "a/b", "οδος"] {
+        for text in ["Zoë", "ZOË 😀", r"zo\u00EB", "a/b", "οδος", r#""name": "Zoë 😀",   "url""#]
+        {
             assert!(finds(text), "{text}");
         }
-        assert!(!finds("Zoe") && !finds(r"\A"));
+        assert!(!finds("Zoe") && !finds("Z oë") && !finds(r"\A"));
         crate::testing::fuzz::fuzz(500, &[record.into()], |bytes| {
             assert!(unescaped(bytes).len() <= bytes.len());
             let text = String::from_utf8_lossy(bytes);

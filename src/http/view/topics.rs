@@ -3,8 +3,10 @@
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
 
 use super::brokers::{Setting, settings, sizes};
+use super::list::{ListQuery, PAGE_ROWS, too_many_to_sort};
 use super::overview::is_under_replicated;
 use super::tiers::{self, Tiers};
 use super::{Refusal, Source};
@@ -14,30 +16,10 @@ use crate::client::offsets::{EARLIEST, LATEST, list_offsets};
 use crate::cluster::{PartitionRegistration, ResourceType, Topic};
 use crate::types::{BrokerId, SortedMap, TopicPartition, uuid_text};
 
-/// Maximum number of topics in a response.
-const TOPICS: usize = 100;
 /// Maximum number of partitions whose offsets are requested for a response.
 const PARTITIONS: usize = 5000;
-
-#[derive(Deserialize)]
-pub struct ListQuery {
-    /// Part of the names.
-    #[serde(default)]
-    filter: String,
-    /// Whether to include the topics of Kafka itself.
-    #[serde(default)]
-    internal: bool,
-    /// Number of topics to leave out.
-    #[serde(default)]
-    skip: usize,
-}
-
-#[derive(Serialize)]
-pub struct List {
-    /// Number of topics that match.
-    total: usize,
-    topics: Vec<Row>,
-}
+/// The same to sort the list.
+const SORTED_PARTITIONS: usize = 50_000;
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -53,26 +35,35 @@ struct Row {
     size: Option<i64>,
 }
 
-/// Topics by name, a page at a time.
-pub fn list(source: &mut Source<'_>, query: &ListQuery) -> Result<List, Refusal> {
-    let filter = query.filter.to_lowercase();
+/// Topics, a page at a time.
+pub fn list(source: &mut Source<'_>, query: &ListQuery) -> Result<Value, Refusal> {
     let image = Arc::clone(&source.image);
-    let is_wanted = |topic: &&Arc<Topic>| {
-        let is_internal = topic.name.starts_with("__");
-        (query.internal || !is_internal)
-            && topic.name.to_lowercase().contains(&filter)
+    let is_wanted = |topic: &&Topic| {
+        (query.internal || !topic.name.starts_with("__"))
+            && query.matches(&topic.name)
             && source.may_describe_topic(&topic.name)
     };
-    let wanted: Vec<_> = image.topics.values().filter(is_wanted).collect();
-    let mut room = PARTITIONS;
-    let shown = wanted.iter().skip(query.skip).take(TOPICS).take_while(|topic| {
+    let wanted = image.topics.values().map(|topic| &**topic).filter(is_wanted).collect();
+    let list = query.cut(wanted, PAGE_ROWS, |mut topics: Vec<&Topic>| {
+        let room = if query.sort.is_some() { SORTED_PARTITIONS } else { PARTITIONS };
+        let mut sum = 0;
+        let fitting = topics.iter().take_while(|topic| {
+            sum += topic.partitions.len();
+            sum <= room
+        });
         // The first is always shown.
-        let fits = room == PARTITIONS || topic.partitions.len() <= room;
-        room = room.saturating_sub(topic.partitions.len());
-        fits
-    });
-    let shown: Vec<&Topic> = shown.map(|topic| &***topic).collect();
-    let (sizes, has_sizes) = (sizes(source, &shown), source.may_describe_cluster());
+        let fitting = fitting.count().max(1);
+        if query.sort.is_some() && fitting < topics.len() {
+            return Err(too_many_to_sort(room, "partitions"));
+        }
+        topics.truncate(fitting);
+        rows(source, &topics)
+    })?;
+    Ok(json!({ "total": list.total, "topics": list.rows }))
+}
+
+fn rows(source: &mut Source<'_>, shown: &[&Topic]) -> Result<Vec<Row>, Refusal> {
+    let (sizes, has_sizes) = (sizes(source, shown), source.may_describe_cluster());
     let ends = Ends::of(source, shown.iter().flat_map(|topic| partitions(topic)))?;
     let topics = shown.iter().map(|topic| {
         let count = |is: fn(&PartitionRegistration) -> bool| {
@@ -88,7 +79,7 @@ pub fn list(source: &mut Source<'_>, query: &ListQuery) -> Result<List, Refusal>
             size: has_sizes.then(|| partitions(topic).filter_map(|name| sizes.get(&name)).sum()),
         }
     });
-    Ok(List { total: wanted.len(), topics: topics.collect() })
+    Ok(topics.collect())
 }
 
 /// The names of a topic's partitions, at most the first [`PARTITIONS`].

@@ -23,7 +23,7 @@ pub struct Credential {
     iterations: i32,
 }
 
-pub fn list(client: &mut Client, query: &ListQuery) -> Result<List<Credential>, Refusal> {
+pub fn list(client: &mut Client, query: &ListQuery) -> Result<List, Refusal> {
     let request =
         DescribeUserScramCredentialsRequest { users: Some(Vec::new()), ..Default::default() };
     let response: DescribeUserScramCredentialsResponse = client.call(&request)?;
@@ -35,7 +35,7 @@ pub fn list(client: &mut Client, query: &ListQuery) -> Result<List<Credential>, 
             iterations: info.iterations,
         })
     });
-    Ok(query.page(credentials.collect(), |it| format!("{} {}", it.name, it.mechanism)))
+    query.page(credentials.collect(), |it| format!("{} {}", it.name, it.mechanism))
 }
 
 #[derive(Deserialize)]

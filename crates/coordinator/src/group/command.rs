@@ -194,7 +194,15 @@ pub enum Effect {
     CheckTopics(CheckTopics),
     RunJob(RunJob),
     /// Tells of a change in this group.
-    Report(Arc<str>, MemberChange),
+    Report(Arc<str>, GroupEvent),
+}
+
+/// What an observer learns of a group.
+#[derive(Debug)]
+pub enum GroupEvent {
+    Member(MemberChange),
+    /// A line of the log about its members or its assignment.
+    Notice(String),
 }
 
 /// The effect that runs a job on another thread.

@@ -9,7 +9,7 @@ mod decoding;
 pub mod deserializer;
 pub mod formatter;
 pub mod internal_records;
-mod json_lines;
+pub mod json_lines;
 mod line_writer;
 pub mod lines;
 mod printer;

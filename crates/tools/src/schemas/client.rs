@@ -161,6 +161,12 @@ impl<'t> RegistryClient<'t> {
         self.post(&path, schema)?["id"].as_i64().ok_or_else(malformed)
     }
 
+    /// Deletes a version, or all. Records can still be read with their schemas.
+    pub fn delete(&self, subject: &str, version: Option<i32>) -> Result<(), RegistryError> {
+        let version = version.map_or(String::new(), |it| format!("/versions/{it}"));
+        self.call("DELETE", &format!("/subjects/{}{version}", segment(subject)?), &[]).map(drop)
+    }
+
     /// Why the subject's level would refuse this schema; `None` if it would not.
     pub fn incompatibilities(
         &self,

@@ -1,92 +1,147 @@
 // The list of groups, the page of one, and the reset of its offsets.
-'use strict';
+import { link } from './address.js';
+import { get, getHistory, getOnce, post } from './api.js';
+import { charts, hints } from './charts.js';
+import { action, dialog } from './dialogs.js';
+import { anchor, badge, element, empty, facts, heading, input, select, small, tabs } from './elements.js';
+import { list, table } from './tables.js';
+import { ZONE, count, millisOf, number, sum, time } from './values.js';
 
-const PREVIEWED = 12; // partitions that a question lists
+const PREVIEWED = 100; // partitions that a reset lists
 
-async function groups(_, query) {
-  const { total, groups } = await get('groups', { filter: query.get('filter'), skip: query.get('skip') });
-  return [
-    element('div', { class: 'bar' }, filter('filter', query, 'Find groups')),
-    table([
-      ['Group', group => element('a', { href: link('groups', group.name) }, group.name)],
-      ['Type', group => group.type, 'wide'],
-      ['State', group => group.state],
-      ['Members', group => number(group.members), 'number'],
-      ['Topics', group => number(group.topics), 'number wide'],
-      ['Lag', lagOf, 'number'],
-    ], groups, 'No groups.'),
-    pager(query, groups.length, total),
-  ];
+/** @type {(group: { state: string }) => HTMLElement} */
+const stateOf = ({ state }) => badge(state, { Stable: 'good', Empty: '' }[state] ?? 'warning');
+
+// If the end of some partitions is unknown, the lag is only a lower bound.
+/** @type {(lag: Lag) => Content} */
+const lagOf = ({ lag, unknown, beyond }) => [
+  unknown > 0 && badge(`${number(unknown)} offline`, 'alert'), beyond > 0 && badge('beyond the end', 'alert'), unknown ? ' ≥ ' : ' ', number(lag),
+];
+
+/** @type {Column<GroupRow>[]} */
+export const groupColumns = [
+  ['Group', 'name', '', one => anchor(link('groups', one.name), one.name)],
+  ['Type', 'type', 'wide'],
+  ['State', 'state', '', stateOf],
+  ['Members', 'members', 'number'],
+  ['Topics', 'topics', 'number wide'],
+  ['Lag', 'lag', 'number', lagOf],
+];
+
+/** @type {Page} */
+export async function groups() {
+  const [history, rows] = await Promise.all([getHistory(), list('groups', groupColumns,
+    empty('No groups yet.', ['A group appears when a consumer joins it: ', element('code', {}, 'ottla consume greetings --group readers')]))]);
+  return [heading('Groups'), hints(history && { hints: history.hints.filter(one => one.group) }), ...rows];
 }
 
-async function group([name]) {
-  const { type, state, assignor, coordinator, epochs, members, partitions } = await get('group', { name });
-  const lag = partitions.reduce((sum, one) => sum + (one.lag ?? 0), 0);
-  const clients = new Map(members.map(one => [one.id, one.instance ?? one.client]));
-  const isShare = type === 'Share';
-  const lines = all => all.map(line => element('div', {}, line));
+/** @type {Page} */
+export async function group([name, tab]) {
+  const [found, history] = await Promise.all([get('group', { name }), getHistory({ group: name })]);
+  const { type, assignor, coordinator, epochs, members, partitions } = found;
+  const obstacle = members.length > 0 && 'Stop the members of the group first.';
+  const lag = { lag: sum(partitions, one => one.lag), unknown: sum(partitions, one => one.unknown), beyond: sum(partitions, isBeyond) };
+  /** @type {Record<string, () => Content>} */
+  const content = { members: () => memberTable(found), rebalances: () => rebalances(history) };
   return [
-    element('h1', {}, name),
-    facts(`${type} group`, state, ['Lag ', lagOf({ lag, unknown: partitions.filter(one => one.unknown).length })],
-      epochs && `Epoch ${epochs[0]}`, epochs && `Assignment epoch ${epochs[1]}`, assignor && `Assignor ${assignor}`, `Coordinator ${coordinator}`),
-    element('h2', {}, 'Partitions'),
-    table([
-      ['Topic', one => element('a', { href: `${link('topics', one.topic)}?partition=${one.index}` }, one.topic)],
-      ['Partition', one => one.index, 'number'],
-      [isShare ? 'Start offset' : 'Committed', one => [
-        number(one.committed), one.end != null && one.committed > one.end && element('small', { class: 'alert' }, 'beyond the end'),
-      ], 'number'],
-      ['End', one => number(one.end), 'number wide'],
-      ['Lag', one => one.unknown ? element('span', { class: 'alert' }, 'offline') : number(one.lag), 'number'],
-      ['Read by', one => one.readers > 1 ? count(one.readers, 'member') : clients.get(one.member) ?? '', 'wide'],
-    ], partitions, isShare ? 'No start offsets.' : 'No committed offsets.'),
-    !members.length && partitions.length > 0 && resetForm(name, partitions),
-    element('h2', {}, 'Members'),
-    table([
-      ['Client', one => [
-        one.client,
-        element('small', {}, one.id),
-        one.process && element('small', {}, `process ${one.process}`),
-        one.classic && element('small', {}, 'classic protocol'),
-      ]],
-      !isShare && ['Static id', one => one.instance ?? '', 'wide'],
-      ['Host', one => one.host.replace('/', ''), 'wide'],
-      epochs && ['Epoch', one => number(one.epoch), 'number'],
-      [type === 'Streams' ? 'Tasks' : 'Partitions', one => [
-        lines(one.assignment),
-        one.target && element('small', {}, `changing to ${one.target.join('; ') || 'none'}`),
-      ]],
-    ].filter(Boolean), members, 'No members.'),
-    !members.length && change('delete-group', 'Delete group', {
-      given: { name }, back: 'groups', warning: `Its offsets in ${count(partitions.length, 'partition')} are deleted for ever.`,
+    heading([name, stateOf(found)], {
+      above: [link('groups'), 'Groups'],
+      actions: [
+        obstacle && small(`To reset or delete it, stop its ${members.length > 1 ? 'members' : 'member'}.`),
+        action('Reset offsets', () => reset(name, partitions), { obstacle }),
+        action('Delete', () => deleteGroup(name, partitions), { kind: 'danger', obstacle }),
+      ],
     }),
+    facts(['Lag', lagOf(lag)], ['Type', type], ['Members', members.length], ['Epoch', epochs?.[0]], ['Assignment epoch', epochs?.[1]], ['Assignor', assignor], ['Coordinator', coordinator]),
+    charts(history, 'lag', 'reads'),
+    hints(history),
+    tabs('Group', [['Offsets'], ['Members', 'members'], ['Rebalances', 'rebalances']].map(([title, ...path]) => [link('groups', name, ...path), title, tab === path[0]])),
+    Object.hasOwn(content, tab) ? content[tab]() : offsetTable(name, found, obstacle),
   ];
 }
 
-function resetForm(name, partitions) {
-  const target = select('to', 'Reset to', [['earliest', 'To the first record'], ['latest', 'To the end'], ['offset', 'To offset'], ['time', 'To time']]);
-  const prepare = values => {
-    const at = { offset: values.offset, time: new Date(values.time).getTime() || '' }[values.to];
-    if (at === '') throw new Error(`Enter the ${values.to}.`);
-    return { name, topic: values.topic, to: values.to, at };
-  };
-  return change('reset-offsets', 'Reset offsets', {
-    given: { name }, prepare, warning: resetPreview, layout: 'bar reset',
-    fields: [
-      select('topic', 'Topic', [['', 'All topics'], ...[...new Set(partitions.map(one => one.topic))].map(topic => [topic, topic])]),
-      target,
-      input('offset', 'Offset', { type: 'number' }),
-      input('time', 'Time', { type: 'datetime-local', step: 1 }),
-      element('small', { class: 'zone' }, ZONE),
-    ],
-  });
+/** @type {(position: Position) => boolean} */
+const isBeyond = one => one.end != null && one.committed > one.end;
+
+/** @type {(name: string, group: Group, obstacle: string | false) => Content} */
+function offsetTable(name, { type, members, partitions }, obstacle) {
+  const clients = new Map(members.map(one => [one.id, one.instance ?? one.client]));
+  /** @type {(position: Position) => string} */
+  const next = one => `${link('topics', one.topic)}?partition=${one.index}${one.committed == null ? '' : `&from=offset&at=${one.committed}`}`;
+  return table('offsets', [
+    ['Topic', 'topic', '', one => anchor(next(one), one.topic)],
+    ['Partition', 'index', 'number'],
+    [type === 'Share' ? 'Start offset' : 'Committed', 'committed', 'number'],
+    ['End', 'end', 'number wide'],
+    ['Lag', 'lag', 'number', one => one.unknown ? badge('offline', 'alert') : isBeyond(one) ? badge('beyond the end', 'alert') : number(one.lag)],
+    obstacle ? ['Read by', 'reader', 'wide'] : ['', null, 'actions wide', one => action('Reset', () => reset(name, partitions, one))],
+  ], partitions.map(one => ({ ...one, reader: one.readers > 1 ? count(one.readers, 'member') : clients.get(one.member) })),
+  empty('No offsets yet.', 'The group has neither committed nor been assigned a partition.'));
 }
 
-async function resetPreview(values) {
-  // Not with the page's signal: the page is drawn again every few seconds.
-  const { partitions } = await get('reset-offsets', values, AbortSignal.timeout(30000));
-  const sum = sign => partitions.reduce((total, one) => total + Math.max(0, sign * (one.new - (one.old ?? one.new))), 0);
-  const lines = partitions.slice(0, PREVIEWED).map(one => `${one.topic}-${one.index}: ${number(one.old)} → ${number(one.new)}`);
-  if (partitions.length > PREVIEWED) lines.push(`and ${count(partitions.length - PREVIEWED, 'further partition')}`);
-  return [`The group goes back by ${count(sum(-1), 'offset')}, and skips ${number(sum(1))}.`, ...lines].join('\n');
+/** @type {(group: Group) => Content} */
+const memberTable = ({ type, epochs, members }) => table('members', [
+  ['Client', 'client', '', one => [one.client, small(one.id), one.process && small(`process ${one.process}`), one.classic && small('classic protocol')]],
+  members.some(one => one.instance) && ['Static id', 'instance', 'wide'],
+  ['Host', 'host', 'wide', one => one.host.replace('/', '')],
+  epochs && ['Epoch', 'epoch', 'number'],
+  [type === 'Streams' ? 'Tasks' : 'Partitions', 'partitions', '', one => [
+    one.assignment.map(line => element('div', {}, line)), one.target && small(`changing to ${one.target.join('; ') || 'none'}`),
+  ]],
+], members, empty('No members.', 'No consumer of this group is running.'));
+
+/** @type {(history: Minutes) => Content} */
+const rebalances = history => table('rebalances', [[`Time in ${ZONE}`, 'at', 'line', one => time(one.at)], ['What happened', 'text', 'long']],
+  history?.notices.map(([at, text]) => ({ at, text })).sort((a, b) => b.at - a.at) ?? [],
+  history ? empty('No recent rebalances.', 'A broker remembers them until it is restarted.') : empty('This needs the right Describe on the cluster.'));
+
+/** @type {(name: string, partitions: Position[]) => void} */
+const deleteGroup = (name, partitions) => dialog(`Delete ${name}`, {
+  preview: () => `Its offsets in ${count(partitions.length, 'partition')} will be deleted for ever.`,
+  confirm: 'Delete group',
+  isDestructive: true,
+  send: async () => {
+    await post('delete-group', { name });
+    location.assign(link('groups'));
+    return `Deleted ${name}.`;
+  },
+});
+
+/** @type {(name: string, partitions: Position[], chosen?: Position) => void} */
+function reset(name, partitions, chosen) {
+  const topics = [...new Set(partitions.map(one => one.topic))];
+  /** @type {(values: Values) => Query} */
+  const asked = values => {
+    const { topic, partition, to } = values;
+    const at = values[to];
+    if (at === '') throw new Error(`Enter the ${to === 'shift' ? 'number of offsets' : to}.`);
+    return { name, topic, partition, to, at: to === 'time' ? millisOf(at) : at };
+  };
+  /** @type {(target: string) => FieldOptions} */
+  const only = target => ({ when: ({ to }) => to === target });
+  dialog(`Reset the offsets of ${name}`, {
+    fields: [
+      select('topic', 'Topic', [...(topics.length > 1 ? [['', 'All topics']] : []), ...topics], { value: chosen?.topic }),
+      input('partition', 'Partition', { type: 'number', min: 0, placeholder: 'all', value: chosen?.index, when: ({ topic }) => topic }),
+      select('to', 'Move', [['earliest', 'To the first record'], ['latest', 'To the end'], ['offset', 'To an offset'], ['time', 'To a time'], ['shift', 'By a number of offsets']]),
+      input('offset', 'Offset', { type: 'number', min: 0, ...only('offset') }),
+      input('time', `Time in ${ZONE}`, { type: 'datetime-local', step: 1, ...only('time') }),
+      input('shift', 'Offsets; below 0 goes back', { type: 'number', placeholder: '-10', ...only('shift') }),
+    ],
+    preview: async values => {
+      const { partitions: moves } = await getOnce('reset-offsets', asked(values));
+      if (!moves.length) throw new Error('The group has no offset there.');
+      /** @type {(sign: number) => number} */
+      const moved = sign => sum(moves, one => Math.max(0, sign * (one.new - (one.old ?? one.new))));
+      return [
+        element('p', {}, `The group goes back by ${count(moved(-1), 'offset')}, and skips ${number(moved(1))}.`),
+        table('preview', [['Partition', null, '', one => `${one.topic}-${one.index}`], ['Old offset', null, 'number', one => number(one.old)],
+          ['New offset', null, 'number', one => number(one.new)]], moves.slice(0, PREVIEWED)),
+        moves.length > PREVIEWED && small(`and ${count(moves.length - PREVIEWED, 'further partition')}`),
+      ];
+    },
+    confirm: 'Reset offsets',
+    isDestructive: true,
+    send: values => post('reset-offsets', asked(values)).then(() => `Reset the offsets of ${name}.`),
+  });
 }

@@ -1,95 +1,159 @@
-// Subjects, their versions, and the differences between two. It uses the elements of view.js.
-'use strict';
+// Subjects, their versions, and the differences between two.
+import { link, setQuery } from './address.js';
+import { get, getOnce, ifMissing, post, session } from './api.js';
+import { action, dialog, opener } from './dialogs.js';
+import { anchor, area, bar, element, empty, facts, heading, input, quiet, select, tabs } from './elements.js';
+import { coloured, indented } from './fields.js';
+import { list, table } from './tables.js';
+import { count, number } from './values.js';
 
+/** @type {Values} */
 const FORMATS = { AVRO: 'Avro', PROTOBUF: 'Protobuf', JSON: 'JSON Schema' };
 const MAX_DIFF_CELLS = 16e6; // lines of one text times lines of the other, without a common start and end
 const CONTEXT_LINES = 8; // unchanged lines that are shown around a change
 
-const formatName = format => FORMATS[format] ?? format ?? '–';
-const versionLink = (subject, version, text = `${subject}, version ${version}`) =>
-  element('a', { href: `${link('schemas', subject)}?version=${version}` }, visible(text));
+/** @type {(format: string) => string} */
+export const formatName = format => FORMATS[format] ?? format ?? '–';
+/** @type {(subject: string, version: number) => HTMLElement} */
+export const versionLink = (subject, version) => anchor(`${link('schemas', subject)}?version=${version}`, `${subject}, version ${version}`);
 
-async function subjects(_, query) {
-  if (overview?.schemas === false) {
-    return [element('p', { class: 'quiet' }, 'There is no schema registry. Start the broker with --schema-registry, or set ottla.http.view.schema.registry.url.')];
+/** @type {Page} */
+export async function subjects() {
+  if (session.overview?.schemas === false) {
+    return [heading('Schemas'), empty('There is no schema registry.',
+      ['Start the broker with ', element('code', {}, '--schema-registry'), ', or set ', element('code', {}, 'ottla.http.view.schema.registry.url'), '.'])];
   }
-  return listPage('subjects', query, [
-    ['Subject', one => element('a', { href: link('schemas', one.name) }, visible(one.name))],
-    ['Format', one => formatName(one.format)],
-    ['Latest version', one => one.version ?? '–', 'number'],
-    ['Schema id', one => one.id ?? '–', 'number wide'],
-  ]);
+  const register = () => action('Register schema', () => edit('Register'), { kind: 'primary' });
+  return [heading('Schemas', { actions: register() }), ...await list('subjects', /** @type {Column<SubjectRow>[]} */ ([
+    ['Subject', 'name', '', one => anchor(link('schemas', one.name), one.name)],
+    ['Format', 'format', '', one => formatName(one.format)],
+    ['Latest version', 'version', 'number'],
+    ['Schema id', 'id', 'number wide', one => one.id ?? '–'],
+  ]), empty('No subjects yet.', 'A serializer registers its schema with its first record. You can also do that here.', register()))];
 }
 
-async function subject([name, tab], query) {
-  const { versions, compatibility, shown } = await get('subject', { name, version: query.get('version') });
+/** @type {Page} */
+export async function subject([name, tab], query) {
+  const { versions, compatibility, shown } = await get('subject', { name, version: query.version });
   const others = versions.filter(one => one !== shown.version);
-  const base = others.find(one => String(one) === query.get('base')) ?? others.findLast(one => one < shown.version) ?? others[0];
+  const base = others.find(one => String(one) === query.base) ?? others.findLast(one => one < shown.version) ?? others[0];
   const compares = tab === 'differences' && base !== undefined;
-  const choose = (key, label, all, chosen) => element('label', { class: 'choice' }, label, element('select', {
-    name: key,
-    onchange: async event => {
-      setQuery({ base: '', [key]: event.target.value });
-      // A select that was used ignores its attributes, so the page is made anew.
-      await show(true);
-      main.querySelector(`[name=${key}]`)?.focus();
-    },
-  }, all.toReversed().map(one => element('option', { value: one, selected: one === chosen }, one === versions.at(-1) ? `${one}, latest` : one))));
-  const tabLink = (title, ...path) => element('a', {
-    href: `${link('schemas', name, ...path)}?version=${shown.version}`, 'aria-current': compares === path.length > 0 && 'page',
-  }, title);
+  /** @type {(key: string, label: string, all: number[], value: number) => HTMLElement} */
+  const choose = (key, label, all, value) => select(key, label, all.toReversed().map(one => [one, one === versions.at(-1) ? `${one}, latest` : one]), {
+    value, onchange: event => setQuery({ base: '', [key]: event.target.value }),
+  });
   return [
-    element('h1', {}, visible(name)),
-    facts(formatName(shown.schemaType), count(versions.length, 'version'), compatibility && `Compatibility ${compatibility}`),
-    others.length > 0 && element('nav', { 'aria-label': 'Subject' }, tabLink('Schema'), tabLink('Differences', 'differences')),
-    element('div', { class: 'bar' },
-      choose('version', 'Version', versions, shown.version),
-      compares ? choose('base', 'compared with', others, base) : facts(`Schema id ${shown.id}`, shown.guid && `GUID ${shown.guid}`)),
+    heading(name, { above: [link('schemas'), 'Schemas'], actions: [
+      action('New version', () => edit('Register', name, shown), { kind: 'primary' }),
+      opener('Check a schema', () => edit('Check', name, shown)),
+      action('Delete', () => remove(name, versions, shown.version), { kind: 'danger' }),
+    ] }),
+    facts(['Format', formatName(shown.schemaType)], ['Versions', versions.length], ['Compatibility', compatibility], ['Schema id', shown.id], ['GUID', shown.guid]),
+    others.length > 0 && tabs('Subject', [['Schema'], ['Compare versions', 'differences']]
+      .map(([title, ...path]) => [`${link('schemas', name, ...path)}?version=${shown.version}`, title, compares === path.length > 0])),
+    bar(choose('version', 'Version', versions, shown.version), compares && choose('base', 'Compared with', others, base)),
     ...(compares ? differences((await get('subject', { name, version: base })).shown, shown) : schemaAndReferences(name, shown)),
   ];
 }
 
+// Registers a schema, or only checks it. It begins as the version `from`.
+/** @type {(verb: 'Register' | 'Check', subjectName?: string, from?: Version) => void} */
+function edit(verb, subjectName, from) {
+  /** @type {(values: Values) => Values} */
+  const form = ({ name = subjectName, format, schema, references }) => ({ name, schema: JSON.stringify({
+    schemaType: format, schema, references: references.split('\n').filter(line => line.trim()).map(line => {
+      const [, reference, other, version] = line.trim().match(/^(.+?)=(.+):(\d+)$/) ?? [];
+      if (!version) throw new Error('Write each reference as name=subject:version.');
+      return { name: reference, subject: other, version: Number(version) };
+    }),
+  }) });
+  /** @type {(values: Values) => Promise<string>} */
+  const check = async values => {
+    const { problems } = await post('check-schema', form(values));
+    if (problems) throw new Error(['The subject would refuse this schema.', ...problems].join('\n'));
+    return 'The subject would take this schema.';
+  };
+  dialog(subjectName ? `${verb} a schema for ${subjectName}` : 'Register a schema', {
+    fields: [
+      !subjectName && input('name', 'Subject', { required: true, placeholder: 'orders-value' }),
+      select('format', 'Format', Object.entries(FORMATS), { value: from?.schemaType }),
+      area('schema', 'Schema', { rows: 14, required: true, autofocus: Boolean(from), value: from && schemaText(from) }),
+      area('references', 'References', { rows: 1, placeholder: 'name=subject:version, one on each line', value: from?.references?.map(one => `${one.name}=${one.subject}:${one.version}`).join('\n') }),
+    ],
+    preview: verb === 'Check' ? check : undefined,
+    confirm: verb === 'Check' ? 'Done' : verb,
+    send: async values => {
+      if (verb === 'Check') return undefined;
+      const { name } = form(values);
+      const { id } = await post('register-schema', form(values));
+      location.assign(link('schemas', name));
+      return `Registered with the id ${id}.`;
+    },
+  });
+}
+
+/** @type {(name: string, versions: number[], shown: number) => void} */
+const remove = (name, versions, shown) => dialog(`Delete from ${name}`, {
+  fields: [select('version', 'Delete', [...versions.toReversed().map(one => [one, `Version ${one}`]), ['', 'The subject, with all versions']], { value: shown })],
+  preview: ({ version }) => `${version ? `Version ${version}` : count(versions.length, 'version')} will be deleted. Records that were written with ${version ? 'it' : 'them'} can still be read.`,
+  confirm: 'Delete',
+  isDestructive: true,
+  send: async ({ version }) => {
+    await post('delete-schema', { name, version });
+    location.assign(await getOnce('subject', { name }).catch(ifMissing) ? link('schemas', name) : link('schemas'));
+    return `Deleted ${version ? `version ${version} of ` : ''}${name}.`;
+  },
+});
+
 // Small objects and lists below the second level stay on one line, as people write the fields of a schema.
+/** @type {(version: Version) => string} */
 function schemaText({ schema }) {
+  /** @type {(part: string) => string} */
   const inOneLine = part => {
     const line = part.replace(/,\n */g, ', ').replace(/\n */g, '');
     return line.length <= 100 ? line : part;
   };
   // A line of `indented` ends in a bracket only outside of strings.
+  /** @type {(text: string) => string} */
   const compact = text => text?.replace(/[{[]\n(?: {6,}[^ \]}\n].*(?<![{[])\n){1,20} *[\]}]/g, inOneLine);
-  return visible(compact(compact(indented(schema))) ?? schema.trimEnd());
+  return compact(compact(indented(schema))) ?? schema.trimEnd();
 }
 
+/** @type {(name: string, version: Version) => Content[]} */
 function schemaAndReferences(name, version) {
   const context = name.match(/^:\.[^:]*:/)?.[0] ?? '';
   return [
-    element('pre', { class: 'code', tabindex: 0 }, schemaText(version)),
-    version.references?.length > 0 && table([
-      ['Reference', one => visible(one.name)],
-      ['Subject', one => versionLink((one.subject.startsWith(':.') ? '' : context) + one.subject, one.version)],
-    ], version.references, ''),
+    element('pre', { class: 'card code', tabindex: 0 }, version.schemaType === 'PROTOBUF' ? schemaText(version) : coloured(schemaText(version))),
+    table('references', [
+      ['Reference', 'name'],
+      ['Subject', 'subject', '', one => versionLink((one.subject.startsWith(':.') ? '' : context) + one.subject, one.version)],
+    ], version.references ?? []),
   ];
 }
 
+/** @type {(before: Version, after: Version) => Content[]} */
 function differences(before, after) {
+  /** @type {(version: Version) => string[]} */
   const lines = version => [
     ...schemaText(version).split('\n'),
-    ...(version.references ?? []).map(one => visible(`reference ${one.name}: ${one.subject}, version ${one.version}`)),
+    ...(version.references ?? []).map(one => `reference ${one.name}: ${one.subject}, version ${one.version}`),
   ];
   const edits = diff(lines(before), lines(after));
+  /** @type {(kind: string) => number} */
   const total = kind => edits.filter(edit => edit.kind === kind).length;
-  if (total('span') === edits.length) return [element('p', { class: 'quiet' }, 'The texts and references of these versions are equal.')];
+  if (total('span') === edits.length) return [empty('The texts and references of these versions are equal.')];
   const isShown = edits.map((_, at) => edits.slice(Math.max(at - CONTEXT_LINES, 0), at + CONTEXT_LINES + 1).some(edit => edit.kind !== 'span'));
-  const code = element('pre', { class: 'code diff', tabindex: 0 });
+  const code = element('pre', { class: 'card code diff', tabindex: 0 });
   edits.forEach(({ kind, line }, at) => {
     if (isShown[at]) code.append(element(kind, {}, line));
-    else if (at === 0 || isShown[at - 1]) code.append(element('span', { class: 'quiet' }, '⋯'));
+    else if (at === 0 || isShown[at - 1]) code.append(quiet('⋯'));
   });
-  return [facts(`${count(total('ins'), 'line')} added, ${number(total('del'))} removed`), code];
+  return [quiet(`${count(total('ins'), 'line')} added, ${number(total('del'))} removed`), code];
 }
 
 // The lines of both texts by their longest common subsequence, each with the name of its element: del, ins, or span if it stays.
-function diff(before, after) {
+/** @type {(before: string[], after: string[]) => { kind: string, line: string }[]} */
+export function diff(before, after) {
   // JSON adds a comma to the line before a new last one, which is no change of that line.
   const [a, b] = [before, after].map(lines => lines.map(line => line.replace(/,$/, '')));
   let start = 0, endA = a.length, endB = b.length;
@@ -99,7 +163,9 @@ function diff(before, after) {
   const width = endB - start + 1;
   const cells = width * (endA - start + 1);
   const lengths = new Uint16Array(cells <= MAX_DIFF_CELLS ? cells : 0);
+  /** @type {(i: number, j: number) => number} */
   const cell = (i, j) => (i - start) * width + j - start;
+  /** @type {(i: number, j: number) => number} */
   const common = (i, j) => lengths[cell(i, j)] ?? 0;
   for (let i = endA - 1; lengths.length && i >= start; i--) {
     for (let j = endB - 1; j >= start; j--) lengths[cell(i, j)] = a[i] === b[j] ? common(i + 1, j + 1) + 1 : Math.max(common(i + 1, j), common(i, j + 1));

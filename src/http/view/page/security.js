@@ -1,101 +1,111 @@
-// ACLs, users and quotas. It uses the elements of view.js.
-'use strict';
+// ACLs, users and quotas.
+import { encoded, link } from './address.js';
+import { post, session } from './api.js';
+import { action, dialog } from './dialogs.js';
+import { anchor, badge, empty, heading, input, quiet, select, small, suggestions, tabs } from './elements.js';
+import { list } from './tables.js';
 
 const RESOURCES = ['TOPIC', 'GROUP', 'CLUSTER', 'TRANSACTIONAL_ID', 'DELEGATION_TOKEN', 'USER'];
 const OPERATIONS = ['READ', 'WRITE', 'DESCRIBE', 'CREATE', 'DELETE', 'ALTER', 'DESCRIBE_CONFIGS', 'ALTER_CONFIGS', 'CLUSTER_ACTION',
   'IDEMPOTENT_WRITE', 'CREATE_TOKENS', 'DESCRIBE_TOKENS', 'TWO_PHASE_COMMIT', 'ALL'];
+/** @type {Values} */
 const QUOTA_UNITS = {
   producer_byte_rate: 'bytes/s', consumer_byte_rate: 'bytes/s', request_percentage: '% of a thread',
   controller_mutation_rate: 'partitions/s', connection_creation_rate: 'connections/s',
 };
+const ENTITY_TYPES = [['user', 'User'], ['client', 'Client id'], ['ip', 'IP address']];
 const DEFAULT_ENTITY = '<default>';
 
+/** @type {(term: string) => string} */
 const termName = term => term[0] + term.slice(1).toLowerCase().replaceAll('_', ' ');
-const choice = (name, label, values, text = value => value) => labelled(select(name, label, values.map(value => [value, text(value)])));
+/** @type {(name: string, label: string, values: string[]) => HTMLElement} */
+const term = (name, label, values) => select(name, label, values.map(value => [value, termName(value)]));
 
-// The last column of a table. The question names the row, because rows can move while the pointer is over them.
-const removal = (path, describe, prepare) => overview?.writable && ['', row => change(path, 'Remove', {
-  given: { name: visible(describe(row)) }, warning: 'This takes effect at once.', prepare: () => prepare(row), sendsEmpty: true, layout: 'action',
-}), 'number'];
+// The last column of a table. The dialog names the row, because rows can move while the pointer is over them.
+/** @type {(path: string, describe: (row: Values) => string, form?: (row: Values) => Values) => Column<Values>} */
+const removal = (path, describe, form = row => row) => ['', null, 'actions', row => action('Remove', () => dialog('Remove', {
+  preview: () => `This removes ${describe(row)}, at once.`, confirm: 'Remove', isDestructive: true, send: () => post(path, form(row), true).then(() => 'Removed.'),
+}))];
 
-async function security([tab = 'acls'], query) {
-  const pages = [['acls', 'ACLs', acls], ['users', 'Users', users], ['quotas', 'Quotas', quotas]];
-  const page = pages.find(([path]) => path === tab);
+/** @type {Page} */
+export async function security([tab = 'acls']) {
+  /** @type {[string, string, () => Promise<Content[]>, string, () => void][]} */
+  const pages = [['acls', 'ACLs', acls, 'Add ACL', addAcl], ['users', 'Users', users, 'Add user', addUser], ['quotas', 'Quotas', quotas, 'Set quota', setQuota]];
+  const [, , page, label, add] = pages.find(([path]) => path === tab) ?? [];
   if (!page) throw new Error('There is no such page.');
-  overview ??= await get('overview');
-  const tabs = element('nav', { 'aria-label': 'Security' },
-    pages.map(([path, title]) => element('a', { href: link('security', path), 'aria-current': path === tab && 'page' }, title)));
   // The tabs need different rights, so they stay if one is refused.
-  const content = await page[2](query).catch(error => {
+  const content = await page().catch(error => {
     if (error.status !== 403) throw error;
-    return [element('p', { class: 'alert' }, `This needs the right ${tab === 'quotas' ? 'DescribeConfigs' : 'Describe'} on the cluster.`)];
+    return [empty(`This needs the right ${tab === 'quotas' ? 'DescribeConfigs' : 'Describe'} on the cluster.`)];
   });
-  return [element('h1', {}, 'Security'), tabs, ...content];
+  const obstacle = tab === 'acls' && !session.overview.authorizer && 'This broker has no authorizer.';
+  return [
+    heading('Security', { actions: action(label, add, { kind: 'primary', obstacle }) }),
+    tabs('Security', pages.map(([path, title]) => [link('security', path), title, path === tab])),
+    ...content,
+  ];
 }
 
-async function acls(query) {
-  if (!overview.authorizer) return [element('p', { class: 'quiet' }, 'This broker has no authorizer, so every client may do everything. Set authorizer.class.name to use ACLs.')];
+async function acls() {
+  if (!session.overview.authorizer) return [empty('This broker has no authorizer.', 'Every client may do everything. Set authorizer.class.name to use ACLs.')];
+  /** @type {(acl: Values) => string} */
   const resource = one => `${termName(one.resource)} ${one.pattern === 'PREFIXED' ? 'prefix ' : ''}`;
-  const prepare = values => {
-    if (!values.name && values.resource !== 'CLUSTER') throw new Error('Enter the name of the resource, or * for all.');
-    return { ...values, name: values.name || 'kafka-cluster' };
-  };
-  return [
-    change('create-acl', 'Add', { layout: 'panel', prepare, fields: [
-      labelled(input('principal', 'Principal', { required: true }), 'User:alice'),
-      choice('permission', 'Permission', ['ALLOW', 'DENY'], termName),
-      choice('operation', 'Operation', OPERATIONS, termName),
-      choice('resource', 'Resource', RESOURCES, termName),
-      choice('pattern', 'Pattern', ['LITERAL', 'PREFIXED'], termName),
-      labelled(input('name', 'Name'), '* for all'),
-      labelled(input('host', 'Host', { required: true, value: '*' })),
-    ] }),
-    ...await listPage('ACLs', query, [
-      ['Principal', one => [visible(one.principal), one.host !== '*' && element('small', {}, visible(`from ${one.host}`))]],
-      ['Permission', one => element('span', { class: one.permission === 'DENY' && 'alert' }, `${termName(one.permission)} ${termName(one.operation).toLowerCase()}`)],
-      ['Resource', one => [element('span', { class: 'quiet' }, resource(one)), visible(one.name)]],
-      removal('delete-acl', one => `${one.permission} ${one.operation} on ${resource(one)}${one.name} for ${one.principal} from ${one.host}`, one => one),
-    ]),
-  ];
+  return list('ACLs', [
+    ['Principal', 'principal', '', one => [one.principal, one.host !== '*' && small(`from ${one.host}`)]],
+    ['Permission', 'operation', '', one => badge(`${termName(one.permission)} ${termName(one.operation).toLowerCase()}`, one.permission === 'DENY' ? 'alert' : 'good')],
+    ['Resource', 'name', '', one => [quiet(resource(one)), one.name]],
+    removal('delete-acl', one => `${one.permission} ${one.operation} on ${resource(one)}${one.name} for ${one.principal} from ${one.host}`),
+  ], empty('No ACLs.'));
 }
 
-async function users(query) {
-  return [
-    change('set-user', 'Save', { layout: 'panel', warning: 'If this user exists, the password is replaced.', fields: [
-      labelled(input('name', 'User', { required: true, autocomplete: 'off' })),
-      labelled(input('password', 'Password', { type: 'password', required: true, autocomplete: 'new-password' })),
-      choice('mechanism', 'Mechanism', ['SCRAM-SHA-256', 'SCRAM-SHA-512']),
-    ] }),
-    ...await listPage('users', query, [
-      ['User', one => element('a', { href: `${link('security', 'acls')}?${encoded({ filter: `User:${one.name}` })}` }, visible(one.name))],
-      ['Mechanism', one => one.mechanism],
-      ['Iterations', one => number(one.iterations), 'number wide'],
-      removal('delete-user', one => `the ${one.mechanism} password of ${one.name}`, one => one),
-    ]),
-    element('p', { class: 'quiet' }, 'The cluster stores only SCRAM users. Those of PLAIN, OAuth and certificates are not listed.'),
-  ];
+const addAcl = () => dialog('Add an ACL', {
+  fields: [
+    input('principal', 'Principal', { required: true, placeholder: 'User:alice' }), input('host', 'From host', { required: true, value: '*' }),
+    term('permission', 'Permission', ['ALLOW', 'DENY']), term('operation', 'Operation', OPERATIONS),
+    term('resource', 'Resource', RESOURCES), term('pattern', 'Pattern', ['LITERAL', 'PREFIXED']),
+    input('name', 'Name', { required: true, placeholder: '* for all', wide: true, when: ({ resource }) => resource !== 'CLUSTER' }),
+  ],
+  confirm: 'Add',
+  send: values => post('create-acl', { name: 'kafka-cluster', ...values }).then(() => 'Added the ACL.'),
+});
+
+const users = async () => [...await list('users', [
+  ['User', 'name', '', one => anchor(`${link('security', 'acls')}?${encoded({ filter: `User:${one.name}` })}`, one.name)],
+  ['Mechanism', 'mechanism'],
+  ['Iterations', 'iterations', 'number wide'],
+  removal('delete-user', one => `the ${one.mechanism} password of ${one.name}`),
+], empty('No users.')), small('The cluster stores only SCRAM users. Those of PLAIN, OAuth and certificates are not listed.')];
+
+const addUser = () => dialog('Add a user', {
+  fields: [
+    input('name', 'User', { required: true }), input('password', 'Password', { type: 'password', required: true, autocomplete: 'new-password' }),
+    select('mechanism', 'Mechanism', ['SCRAM-SHA-256', 'SCRAM-SHA-512']), small('If this user exists, the password is replaced.'),
+  ],
+  confirm: 'Save',
+  send: values => post('set-user', values).then(() => `Saved ${values.name}.`),
+});
+
+async function quotas() {
+  /** @type {(quota: Values) => string} */
+  const entity = one => ENTITY_TYPES.filter(([type]) => one[type] !== null).map(([type, title]) => `${title} ${one[type] || DEFAULT_ENTITY}`).join(', ');
+  return [...await list('quotas', [
+    ['Applies to', 'entity', '', entity],
+    ['Quota', 'key'],
+    ['Limit', 'value', 'number', one => [Number(one.value).toLocaleString('en', { maximumFractionDigits: 20 }), quiet(` ${QUOTA_UNITS[one.key] ?? ''}`)]],
+    removal('set-quota', one => `${one.key} of ${entity(one)}`, one => ({ ...one, value: null })),
+  ], empty('No quotas.')), small(`A limit holds on each broker. ${DEFAULT_ENTITY} stands for each user, client or address without its own.`)];
 }
 
-async function quotas(query) {
-  const types = [['user', 'User'], ['client', 'Client id'], ['ip', 'IP address']];
-  const entity = one => types.filter(([type]) => one[type] !== null).map(([type, title]) => `${title} ${one[type] || DEFAULT_ENTITY}`).join(', ');
-  const prepare = values => {
-    if (!types.some(([type]) => values[type])) throw new Error(`Enter a user, a client id or an IP address, or ${DEFAULT_ENTITY} in one of these.`);
-    return Object.fromEntries(Object.entries(values).map(([name, value]) => [name, value === DEFAULT_ENTITY ? '' : value || null]));
-  };
-  return [
-    change('set-quota', 'Set', { layout: 'panel', prepare, sendsEmpty: true, fields: [
-      types.map(([type, title]) => labelled(input(type, title, { list: 'default' }))),
-      element('datalist', { id: 'default' }, element('option', { value: DEFAULT_ENTITY })),
-      choice('key', 'Quota', Object.keys(QUOTA_UNITS)),
-      labelled(input('value', 'Limit', { type: 'number', min: 0, step: 'any', required: true })),
-    ] }),
-    ...await listPage('quotas', query, [
-      ['Applies to', one => visible(entity(one))],
-      ['Quota', one => one.key],
-      ['Limit', one => [one.value?.toLocaleString('en', { maximumFractionDigits: 20 }), element('span', { class: 'quiet wide' }, ` ${QUOTA_UNITS[one.key] ?? ''}`)], 'number'],
-      removal('set-quota', one => `${one.key} of ${entity(one)}`, one => ({ ...one, value: null })),
-    ]),
-    element('p', { class: 'quiet' }, `A limit holds on each broker. ${DEFAULT_ENTITY} stands for each user, client or address without its own.`),
-  ];
-}
+const setQuota = () => dialog('Set a quota', {
+  fields: [
+    ENTITY_TYPES.map(([type, title]) => input(type, title, { list: 'default' })), suggestions('default', [DEFAULT_ENTITY]),
+    select('key', 'Quota', Object.entries(QUOTA_UNITS).map(([key, unit]) => [key, `${key}, ${unit}`])),
+    input('value', 'Limit', { type: 'number', min: 0, step: 'any', required: true }),
+  ],
+  confirm: 'Set',
+  send: async values => {
+    if (!ENTITY_TYPES.some(([type]) => values[type])) throw new Error(`Enter a user, a client id or an IP address, or ${DEFAULT_ENTITY} in one of these.`);
+    await post('set-quota', Object.fromEntries(Object.entries(values).map(([name, value]) => [name, value === DEFAULT_ENTITY ? '' : value || null])), true);
+    return 'Set the quota.';
+  },
+});

@@ -213,6 +213,16 @@ fn changes_must_be_switched_on_and_come_from_the_page() {
 }
 
 #[test]
+fn only_the_records_before_valid_offsets_are_deleted() {
+    let node = node_with(&[("ottla.http.view.write.enable", "true")]);
+    produce(&mut node.client(), "numbers", batch(Codec::None, 0..3, 0));
+    let empty = |before| post(&node, OWN, "empty-topic", &format!("name=numbers&{before}"));
+    let forms = ["", "before=0:-1", "before=1:0", "before=0:4", "before=0:2"];
+    assert_eq!(forms.map(empty), ["400", "400", "400", "409", "200"]);
+    assert_eq!(offsets(&node, "from=oldest"), [2]);
+}
+
+#[test]
 fn a_form_with_an_error_writes_no_record() {
     let node = node_with(&[("ottla.http.view.write.enable", "true")]);
     assert_eq!(post(&node, OWN, "create-topic", "name=numbers"), "200");
@@ -282,6 +292,8 @@ fn a_topic_has_its_consumers_whose_offsets_can_be_reset() {
         ("offset&at=2", 1),
         ("offset&at=99", 0),
         ("time&at=1", 3),
+        ("shift&at=2&topic=orders&partition=0", 1),
+        ("shift&at=-9", 3),
         ("time&at=2", 0),
     ] {
         assert_eq!(post(&node, OWN, "reset-offsets", &format!("name=billing&to={target}")), "200");
@@ -290,6 +302,10 @@ fn a_topic_has_its_consumers_whose_offsets_can_be_reset() {
     let preview = &data(&node, "reset-offsets?name=billing&to=earliest")["partitions"][0];
     assert_eq!((preview["old"].as_i64(), preview["new"].as_i64(), lag()), (Some(3), Some(0), 0));
     assert_eq!(post(&node, OWN, "reset-offsets", "name=billing&to=offset"), "400");
+    for (fields, status) in [("partition=0", "400"), ("topic=orders&partition=1", "404")] {
+        let form = format!("name=billing&to=latest&{fields}");
+        assert_eq!(post(&node, OWN, "reset-offsets", &form), status);
+    }
     assert_eq!(post(&node, OWN, "reset-offsets", "name=nobody&to=latest"), "404");
 }
 

@@ -82,6 +82,16 @@ fn alice_sees_only_her_schemas(cluster: &SecuredCluster, url: &str, config: &Pat
             assert_eq!(statuses, [200, hidden, hidden], "{request}");
         }
     }
+    let alice = |request: &str| plain(page, "alice:alice-secret", &format!("/api/{request}")).0;
+    let int = r#"&schema={"schema":"\"int\""}"#;
+    for change in ["check-schema", "register-schema", "delete-schema"] {
+        let subjects = ["open-key", "hidden-key", ":.:hidden-key"];
+        let statuses = subjects.map(|subject| alice(&format!("{change} name={subject}{int}")));
+        assert!(matches!(statuses, [200, 403, 403]), "{change}: {statuses:?}");
+    }
+    let reference = r#""references":[{"name":"a","subject":"hidden-key","version":1}]}"#;
+    let referring = int.replace('}', &format!(",{reference}"));
+    assert_eq!(alice(&format!("register-schema name=open-value{referring}")), 403);
 }
 
 #[test]

@@ -8,8 +8,12 @@ use base64::engine::general_purpose::STANDARD;
 use rustls::{ClientConnection, StreamOwned};
 use serde_json::Value;
 
+use crate::broker::history::TAG;
+use crate::protocol::RawTaggedField;
 use crate::protocol::messages::consumer_group_heartbeat_request::ConsumerGroupHeartbeatRequest;
 use crate::protocol::messages::consumer_group_heartbeat_response::ConsumerGroupHeartbeatResponse;
+use crate::protocol::messages::describe_cluster_request::DescribeClusterRequest;
+use crate::protocol::messages::describe_cluster_response::DescribeClusterResponse;
 use crate::security::tls::{ClientTls, server_name};
 use crate::testing::attempts;
 use crate::testing::certificates::{Authority, lookup};
@@ -96,6 +100,11 @@ fn a_user_has_only_their_own_rights_also_on_other_brokers() {
         "record?topic=listed&partition=0&offset=0",
         "consumers?name=hidden",
         "broker?id=1",
+        "history",
+        "history?topic=open",
+        "reset-offsets?name=a&topic=open&to=shift&at=1",
+        "empty-topic name=open&before=0:1",
+        "add-partitions name=open&partitions=2",
         "produce name=open&value=text",
         "create-topic name=new",
         "delete-topic name=open",
@@ -113,6 +122,36 @@ fn a_user_has_only_their_own_rights_also_on_other_brokers() {
         assert_eq!(ask("alice", &format!("reset-offsets name={group}&to=latest")).0, 403);
         data("alice", &format!("reset-offsets name={group}&topic=open&to=latest"));
     }
+    allow("Describe --cluster");
+    // Both brokers have their part, which the first sample shows.
+    let history = |user| data(user, "history?flows=true");
+    assert!(attempts().any(|()| {
+        let flows = history("admin")["flows"].take();
+        let is_of_hidden = |it: &&Value| it["topic"] == "hidden" && it["measure"] != "reads";
+        flows.as_array().unwrap().iter().filter(is_of_hidden).count() == 3
+    }));
+    let seen = history("alice").to_string();
+    assert!(seen.contains("open") && !seen.contains("hidden"), "{seen}");
+    assert_eq!(
+        ["topic=hidden", "group=c"].map(|it| ask("alice", &format!("history?{it}")).0),
+        [403; 2]
+    );
+}
+
+#[test]
+fn only_nodes_get_the_history_of_a_broker() {
+    let mut cluster = SecuredCluster::new();
+    let open = [("super.users", "User:controller"), ("allow.everyone.if.no.acl.found", "true")];
+    cluster.add(&open).unwrap();
+    let unknown_tagged_fields = vec![RawTaggedField { tag: TAG, data: "{}".into() }];
+    let request = DescribeClusterRequest { unknown_tagged_fields, ..Default::default() };
+    let has_report = || {
+        let response: DescribeClusterResponse = cluster.client().call(&request).unwrap();
+        !response.unknown_tagged_fields.is_empty()
+    };
+    assert!(has_report());
+    cluster.administer("acls --add --allow-principal User:admin --operation Alter --cluster");
+    assert!(attempts().any(|()| !has_report()));
 }
 
 #[test]

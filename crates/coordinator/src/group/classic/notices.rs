@@ -5,7 +5,7 @@ use std::fmt;
 use ottla_groups::{ChangeCause, MemberChange, Quoted};
 
 use super::{ClassicGroup, Out};
-use crate::group::command::Effect;
+use crate::group::command::{Effect, GroupEvent};
 use crate::protocol::ErrorCode;
 
 /// The length of what follows the client id in a member id: a dash and a UUID.
@@ -83,9 +83,17 @@ impl fmt::Display for Reason<'_> {
 impl ClassicGroup {
     pub(super) fn notice_rebalance(&self, reason: Reason<'_>, out: &mut Out) {
         let (group, state, generation) = (Quoted(&self.id), self.state.name(), self.generation);
-        out.notices.push(format!(
-            "Preparing to rebalance group {group} ({state}, generation {generation}): {reason}"
-        ));
+        self.notice(
+            format!(
+                "Preparing to rebalance group {group} ({state}, generation {generation}): {reason}"
+            ),
+            out,
+        );
+    }
+
+    fn notice(&self, text: String, out: &mut Out) {
+        out.effects.push(Effect::Report(self.id.clone(), GroupEvent::Notice(text.clone())));
+        out.notices.push(text);
     }
 
     /// Call it when a new member is in the group, or an old one is out of it.
@@ -104,21 +112,22 @@ impl ClassicGroup {
         let client_id = member.get(..member.len().saturating_sub(ID_SUFFIX_LEN)).unwrap_or(member);
         let has_others = self.members.len() > usize::from(cause == ChangeCause::Joined);
         let change = MemberChange { client_id: client_id.into(), cause, has_others };
-        out.effects.push(Effect::Report(self.id.clone(), change));
+        out.effects.push(Effect::Report(self.id.clone(), GroupEvent::Member(change)));
     }
 
     pub(super) fn notice_generation(&self, out: &mut Out) {
         let (group, generation) = (Quoted(&self.id), self.generation);
-        out.notices.push(match self.members.len() {
+        let text = match self.members.len() {
             0 => format!("Group {group} is empty in generation {generation}"),
             count => {
                 format!("Stabilized group {group} in generation {generation}, members: {count}")
             }
-        });
+        };
+        self.notice(text, out);
     }
 
     pub(super) fn notice_removal(&self, reason: Reason<'_>, out: &mut Out) {
-        out.notices.push(format!("Removed from group {}: {reason}", Quoted(&self.id)));
+        self.notice(format!("Removed from group {}: {reason}", Quoted(&self.id)), out);
         self.report_change(reason, out);
     }
 }

@@ -3,6 +3,7 @@
 //! A group that a decision creates is staged, and takes its place when its first record is replayed.
 //! So a refused append leaves the id as it was.
 
+use crate::group::command::GroupEvent;
 use std::any::Any;
 use std::sync::Arc;
 use std::time::Duration;
@@ -144,8 +145,10 @@ impl GroupMachine {
 
     /// Adds what a group has decided to the decision of the shard.
     fn conclude(&mut self, now: Now, id: &Arc<str>, outcome: Outcome, out: &mut Out) {
+        let notices = outcome.notices.iter().cloned().map(GroupEvent::Notice);
+        let events = notices.chain(outcome.changes.into_iter().map(GroupEvent::Member));
+        out.effects.extend(events.map(|it| Effect::Report(id.clone(), it)));
         out.notices.extend(outcome.notices);
-        out.effects.extend(outcome.changes.into_iter().map(|it| Effect::Report(id.clone(), it)));
         let staged = self.staged.as_mut().map(|(_, group)| group);
         let group = staged.or_else(|| self.groups.get_mut(id).map(|slot| &mut slot.group));
         let Some(group) = group.and_then(Group::as_modern) else { return };

@@ -1,0 +1,74 @@
+//! Takes the samples of a node's [`History`](crate::broker::history::History).
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::lag::{Groups, Leaders};
+use crate::broker::BrokerParts;
+use crate::broker::faults::recent::cut;
+use crate::broker::history::{Key, Measure, STEP, Sample};
+use crate::sys::clock::sleep;
+use crate::sys::hash::HashMap;
+use crate::types::SortedMap;
+
+/// The pause after a sample is at least so many times as long as it took. That matters only with
+/// many thousands of groups, or a leader that does not respond.
+const PAUSE_FACTOR: u32 = 10;
+const MAX_PAUSE: Duration = Duration::from_secs(60);
+
+/// Counts that only grow, with the partition if they are a group's offsets.
+type Totals = HashMap<(Key, i32), u64>;
+
+/// Runs until it is dropped.
+pub async fn run(parts: &BrokerParts, leaders: &Leaders) {
+    let Some(history) = &parts.history else { return };
+    let (mut before, mut start, mut pause) = (Totals::default(), parts.clock.monotonic(), STEP);
+    loop {
+        sleep(pause).await;
+        let (end, mut totals) = (parts.clock.monotonic(), totals(parts));
+        let mut values = SortedMap::<Key, f64>::new();
+        let seconds = end.saturating_sub(start).as_secs_f64();
+        let mut add = |key, value| *values.entry(key).or_insert(0.0) += value;
+        history.take_writes().for_each(|(key, records)| add(key, records / seconds));
+        let image = Arc::clone(&parts.image.borrow());
+        let groups = Groups::collect(parts, &image, leaders).await;
+        let offsets = groups.offsets.iter().map(|it| {
+            let lag = it.end.map(|end| end.0.saturating_sub(it.committed.0).max(0));
+            (&it.group, &it.partition, it.committed, lag)
+        });
+        let shares = groups.shares.iter();
+        let shares = shares.map(|it| (&it.group, &it.partition, it.state.start_offset, it.lag()));
+        for (group, partition, offset, lag) in offsets.chain(shares) {
+            let key = |measure| (measure, Arc::clone(&partition.topic), cut(group).into());
+            add(key(Measure::Lag), lag.map_or(f64::NAN, |lag| lag as f64));
+            totals.insert((key(Measure::Reads), partition.partition), offset.0.unsigned_abs());
+        }
+        for (counter @ (key, _), total) in &totals {
+            // Counters begin at 0, but a group can begin anywhere.
+            let first = if key.0 == Measure::Reads { *total } else { 0 };
+            let growth = total.saturating_sub(before.get(counter).copied().unwrap_or(first));
+            if growth > 0 {
+                add(key.clone(), growth as f64 / seconds);
+            }
+        }
+        history.add_sample(Sample { start, end, values: values.into_iter().collect() });
+        let took = parts.clock.monotonic().saturating_sub(end);
+        pause = STEP.saturating_sub(took).max(took * PAUSE_FACTOR).min(MAX_PAUSE);
+        (before, start) = (totals, end);
+    }
+}
+
+fn totals(parts: &BrokerParts) -> Totals {
+    let none = Arc::<str>::from("");
+    let requests = parts.requests.all().values().map(|it| it.started).sum();
+    let topics = parts.partitions.traffic().1.into_iter().flat_map(|(topic, traffic)| {
+        [
+            (Measure::RecordsIn, Arc::clone(&topic), traffic.records_in),
+            (Measure::BytesIn, Arc::clone(&topic), traffic.bytes_in),
+            (Measure::BytesOut, topic, traffic.bytes_out),
+        ]
+    });
+    let all = topics.chain([(Measure::Requests, Arc::clone(&none), requests)]);
+    let used = all.filter(|(.., total)| *total > 0);
+    used.map(|(measure, topic, total)| (((measure, topic, Arc::clone(&none)), 0), total)).collect()
+}

@@ -1,0 +1,54 @@
+//! The last minutes of the whole cluster: the reports of all brokers, added up.
+
+use serde::Serialize;
+
+use super::{Refusal, Source};
+use crate::broker::authorizer::{CLUSTER_NAME, Operation, ResourceType};
+use crate::broker::history::{Measure, Query, Report, STEP, TAG};
+use crate::protocol::RawTaggedField;
+use crate::protocol::messages::describe_cluster_request::DescribeClusterRequest;
+use crate::protocol::messages::describe_cluster_response::DescribeClusterResponse;
+
+#[derive(Serialize)]
+pub struct History {
+    #[serde(flatten)]
+    report: Report,
+    /// Seconds between two points.
+    step: u64,
+    /// The brokers that are not counted: they are down, or have no web UI.
+    missing: Vec<i32>,
+}
+
+pub fn describe(source: &Source<'_>, query: &Query) -> Result<History, Refusal> {
+    // As for the metrics. Notices and hints are any text, which can name more than their subject.
+    source.require(Operation::Describe, ResourceType::Cluster, CLUSTER_NAME)?;
+    for (kind, name) in [(ResourceType::Topic, &query.topic), (ResourceType::Group, &query.group)] {
+        name.iter().try_for_each(|name| source.require(Operation::Describe, kind, name))?;
+    }
+    let parts = &source.broker.parts;
+    let unknown_tagged_fields = vec![RawTaggedField { tag: TAG, data: super::json(query)?.into() }];
+    let request = DescribeClusterRequest { unknown_tagged_fields, ..Default::default() };
+    let others = source.image.unfenced_brokers().filter(|it| it.id != parts.node_id);
+    let requests = others.map(|it| (it.id, request.clone())).collect();
+    let responses = source.runtime.block_on(source.others.call(parts, &source.image, requests));
+    let mut report = Report::of(parts, query);
+    let mut counted = vec![parts.node_id];
+    for (id, DescribeClusterResponse { unknown_tagged_fields: fields, .. }) in responses {
+        let field = fields.iter().find(|it| it.tag == TAG);
+        let other = field.and_then(|it| serde_json::from_slice::<Report>(&it.data).ok());
+        counted.extend(other.as_ref().filter(|it| it.has_history).map(|_| id));
+        report.add(other.unwrap_or_default());
+    }
+    let may_see_group = |name: &str| source.allows(Operation::Describe, ResourceType::Group, name);
+    report.flows.retain(|it| {
+        source.image.topic(&it.topic).is_some()
+            && source.may_describe_topic(&it.topic)
+            && (it.measure == Measure::Writes || may_see_group(&it.name))
+    });
+    report.hints.retain(|it| {
+        it["topic"].as_str().is_none_or(|name| source.may_describe_topic(name))
+            && it["group"].as_str().is_none_or(may_see_group)
+    });
+    let missing = source.image.brokers.keys().filter(|id| !counted.contains(id));
+    Ok(History { report, step: STEP.as_secs(), missing: missing.map(|id| id.0).collect() })
+}

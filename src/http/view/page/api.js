@@ -1,0 +1,45 @@
+// Requests to the broker.
+import { encoded } from './address.js';
+
+/** @type {{ overview?: Overview, authorization?: string, loginProblem?: string, drawing: AbortController }} */
+export const session = {
+  overview: undefined,
+  // Sent with each request. It is stored nowhere, so a reload logs out.
+  authorization: undefined,
+  loginProblem: undefined,
+  // Ends the requests of a page that is left or drawn again.
+  drawing: new AbortController(),
+};
+
+/** @type {Get} */
+export const get = (name, query = {}, signal = session.drawing.signal) => ask(`${name}?${encoded(query)}`, { signal });
+
+// For dialogs, which outlast the drawings of their page.
+/** @type {Get} */
+export const getOnce = (name, query) => get(name, query, AbortSignal.timeout(30000));
+
+/** @type {(name: string, values: Query, keepsEmpty?: boolean) => Promise<{ id?: number, problems?: string[] }>} */
+export const post = (name, values, keepsEmpty) => ask(name, { method: 'POST', body: encoded(values, keepsEmpty) });
+
+/** @param {string} path @param {RequestInit} options */
+async function ask(path, options) {
+  const sent = session.authorization;
+  const response = await fetch(`api/${path}`, { headers: { 'ottla-view': '1', ...(sent && { authorization: sent }) }, ...options });
+  if (response.status === 413) throw new Error('The form has more than 256 kB.');
+  const data = await response.json();
+  if (response.status === 401 && sent && sent === session.authorization) {
+    Object.assign(session, { authorization: undefined, overview: undefined, loginProblem: data.error });
+  }
+  if (!response.ok) throw Object.assign(new Error(data.error), { status: response.status });
+  return data;
+}
+
+/** @type {(error: Error) => string} */
+export const explain = error => error instanceof TypeError || error.name === 'TimeoutError' ? 'The broker does not answer.' : error.message;
+
+// Without the right to describe the cluster there is none.
+/** @type {(query?: Query) => Promise<Minutes> | undefined} */
+export const getHistory = query => session.overview?.counters ? get('history', query) : undefined;
+
+/** @type {(error: Error) => Promise<undefined>} */
+export const ifMissing = error => error.status === 404 ? undefined : Promise.reject(error);

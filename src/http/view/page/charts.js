@@ -1,0 +1,48 @@
+// The last minutes: charts, and the hints that come with them.
+import { link } from './address.js';
+import { anchor, element, small } from './elements.js';
+import { count, number, rate, size, time } from './values.js';
+
+const MIN_POINTS = 24; // a short history is not stretched further
+/** @type {Record<string, [string, (value: number) => string]>} */
+const MEASURES = {
+  recordsIn: ['Records in / s', rate], bytesIn: ['Bytes in / s', size], bytesOut: ['Bytes out / s', size], requests: ['Requests / s', rate],
+  reads: ['Committed / s', rate], lag: ['Lag', number],
+};
+
+// The newest point comes first, and an unknown one leaves a gap.
+/** @type {(measure: string, history: Minutes) => HTMLElement} */
+function chart(measure, { series, step }) {
+  const [name, format] = MEASURES[measure];
+  const points = series[measure] ?? [];
+  const top = Math.max(...points, 0);
+  const width = Math.max(points.length, MIN_POINTS);
+  /** @type {(value: number) => number} */
+  const y = value => 39 - (top && value / top * 37);
+  const line = points.map((value, at) => value === null ? '' : `${points[at - 1] == null ? `M${width - at}` : `L${width - at - 0.5}`} ${y(value)}H${width - at - (points[at + 1] == null ? 1 : 0.5)}`);
+  const fill = line.join('').replace(/M(\S+) ([^M]+)/g, 'M$1 40V$2V40');
+  const seconds = points.length * step;
+  const summary = points.length ? `at most ${format(top)} in ${seconds < 120 ? `${seconds} s` : `${Math.round(seconds / 60)} min`}` : 'in a few seconds';
+  return element('figure', { class: 'card' },
+    element('figcaption', {}, small(name), element('b', {}, format(points[0])), small(summary)),
+    element('svg', { viewBox: `0 0 ${width} 40`, preserveAspectRatio: 'none', 'aria-hidden': 'true' },
+      element('path', { class: 'fill', d: fill }), element('path', { d: line.join('') })));
+}
+
+/** @type {(history: Minutes) => Content} */
+export const uncounted = ({ missing }) => missing.length > 0
+  && small(`This leaves out broker ${missing.join(', ')}, which ${missing.length > 1 ? 'are' : 'is'} down or without a web UI.`);
+
+/** @type {(history: Minutes, ...measures: string[]) => Content} */
+export const charts = (history, ...measures) => history
+  && element('section', { 'aria-label': 'The last minutes' }, element('div', { class: 'charts' }, measures.map(one => chart(one, history))), uncounted(history));
+
+/** @type {(history: { hints: Hint[] }, most?: number) => Content} */
+export function hints(history, most = 3) {
+  const all = history?.hints.toSorted((a, b) => b.time_ms - a.time_ms) ?? [];
+  return all.length > 0 && element('section', { class: 'notice warning', 'aria-label': 'Hints' },
+    all.slice(0, most).map(({ text, topic, group, time_ms: at, count: times }) => element('p', {}, element('b', {}, 'Hint: '), text, ' ', small(
+      time(at).slice(0, 19), times > 1 && `, ${number(times)} times`,
+      topic && [' · ', anchor(link('topics', topic), topic)], group && [' · ', anchor(link('groups', group), group)]))),
+    all.length > most && small(anchor(link('flow'), count(all.length - most, 'earlier hint'))));
+}

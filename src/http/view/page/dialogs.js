@@ -1,0 +1,87 @@
+// Buttons that change something, and the dialogs that they open.
+import { redraw } from './address.js';
+import { explain, session } from './api.js';
+import { bar, button, element, problem, valuesOf, visible } from './elements.js';
+
+const READ_ONLY = 'This page can only read. Set ottla.http.view.write.enable=true.';
+const TYPING = 200; // milliseconds without input before a preview is asked for
+
+/** @type {number} */
+let hiding;
+
+/** @type {(text: string) => void} */
+export function announce(text) {
+  const done = document.getElementById('done');
+  done.textContent = visible(text);
+  clearTimeout(hiding);
+  hiding = setTimeout(() => done.replaceChildren(), 6000);
+}
+
+// `obstacle` says why it cannot be used now.
+/** @type {(label: string, open: () => unknown, options?: { kind?: string, obstacle?: string | false }) => HTMLElement} */
+export function action(label, open, { kind, obstacle } = {}) {
+  const title = session.overview?.writable ? obstacle : READ_ONLY;
+  return opener(label, open, { class: kind, disabled: Boolean(title), title });
+}
+
+// `open` may have to load something first.
+/** @type {(label: string, open: () => unknown, more?: Attributes) => HTMLElement} */
+export const opener = (label, open, more) => button(label, () => Promise.resolve().then(open).catch(error => announce(explain(error))), more);
+
+// `send` gets the values of the fields, and returns the text that tells of its success. `preview` returns what will change.
+// It cannot be confirmed before that is shown for the current values, and an error in it is shown in its place.
+/** @type {(title: string, options: Dialog) => void} */
+export function dialog(title, { fields = [], preview, confirm, isDestructive, send }) {
+  if (document.querySelector('dialog[open]')) return;
+  const effect = element('div', { class: 'effect', 'aria-live': 'polite' });
+  const failure = element('div', { role: 'alert' });
+  const submit = element('button', { class: isDestructive ? 'danger primary' : 'primary' }, confirm);
+  const cancel = button('Cancel', () => box.close());
+  const form = element('form', { oninput: () => changed(TYPING), onsubmit },
+    element('h2', {}, title), element('div', { class: 'fields' }, fields), effect, failure, bar(cancel, submit));
+  /** @type {HTMLDialogElement} */
+  const box = element('dialog', { 'aria-label': title, onclose: () => box.remove() }, form);
+  const values = () => valuesOf(form);
+  /** @type {number} */
+  let waiting;
+
+  /** @type {(delay: number) => void} */
+  function changed(delay) {
+    for (const label of form.querySelectorAll('label')) {
+      if (label.when) label.control.toggleAttribute('disabled', label.hidden = !label.when(values()));
+    }
+    failure.replaceChildren();
+    if (!preview) return;
+    submit.disabled = true;
+    clearTimeout(waiting);
+    const mine = waiting = setTimeout(async () => {
+      const [nodes, isPossible] = await Promise.resolve(values()).then(preview).then(all => [all, true], error => [problem(explain(error)), false]);
+      if (mine !== waiting) return;
+      effect.replaceChildren(...element('div', {}, nodes).childNodes);
+      submit.disabled = !isPossible;
+    }, delay);
+  }
+
+  /** @type {(event: Event) => Promise<void>} */
+  async function onsubmit(event) {
+    event.preventDefault();
+    if (form.ariaBusy) return;
+    form.ariaBusy = 'true';
+    try {
+      const text = await send(values());
+      box.close();
+      if (text) announce(text);
+      redraw();
+      // The broker that describes metadata may learn of a change a moment later.
+      setTimeout(redraw, 500);
+    } catch (error) {
+      failure.replaceChildren(problem(explain(error)));
+    } finally {
+      form.ariaBusy = null;
+    }
+  }
+
+  document.body.append(box);
+  changed(0);
+  box.showModal();
+}

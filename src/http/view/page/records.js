@@ -1,0 +1,279 @@
+// The records of a topic: the controls that choose them, their list, and a single one.
+import { encoded, link, place, redraw, setQuery } from './address.js';
+import { explain, get, getOnce } from './api.js';
+import { action, dialog, opener } from './dialogs.js';
+import { anchor, badge, bar, button, element, input, problem, quiet, select, small, update } from './elements.js';
+import { exportRecords } from './export.js';
+import { isCut, line, parsed, shown, textOf, whole } from './fields.js';
+import { sendAgain } from './produce.js';
+import { formatName, versionLink } from './schemas.js';
+import { headings, sorted } from './tables.js';
+import { ZONE, count, millisOf, number, time } from './values.js';
+
+const ENOUGH = 50; // records to search for at first
+const MOST = 1000; // records that stay on the page while new ones arrive
+const MAX_PARTITIONS = 100; // that the broker reads at a time
+const MAX_COLUMNS = 12;
+const FILTERS = ['text', 'key', 'header', 'field'];
+const READINGS = [['', 'Automatic'], ['text', 'Text'], ['hex', 'Hex'], ['integer', 'Integer'], ['float', 'Float']];
+// Records that a consumer with read_committed does not get, or not yet.
+/** @type {Values} */
+const MARKS = { aborted: 'aborted', open: 'open', unknown: 'outcome unknown' };
+
+// The list on the page, which outlasts its drawings.
+/** @type {RecordList} */
+let current;
+const section = Object.assign(element('section'), { isKept: true });
+
+export function reloadRecords() {
+  current?.stop();
+  current = undefined;
+  redraw();
+}
+
+addEventListener('hashchange', () => {
+  current?.stop();
+  current = undefined;
+  section.replaceChildren();
+});
+
+/** @type {(topic: string, query: Values, asked: Query) => RecordList} */
+function listOf(topic, query, asked) {
+  /** @type {(as: string) => string} */
+  const numeric = as => ['integer', 'float'].includes(as) ? as : null;
+  const form = { topic, columns: query.columns, 'key-as': numeric(query['key-as']), 'value-as': numeric(query.as) };
+  if (JSON.stringify([form, asked]) !== JSON.stringify([current?.form, current?.asked])) {
+    current?.stop();
+    current = new RecordList(form, asked);
+    current.read();
+  }
+  current.show(query);
+  return current;
+}
+
+/** @type {(topic: string, partition: string, offset: string, query: Values) => HTMLElement} */
+export function oneRecord(topic, partition, offset, query) {
+  update(section, [bar(readings(query)), listOf(topic, query, { partition, offset }).node]);
+  return section;
+}
+
+/** @type {(event: { target: HTMLInputElement }) => void} */
+const changed = ({ target: { name, type, value } }) =>
+  setQuery({ [name]: type === 'datetime-local' && value ? millisOf(value) : value, ...(name === 'from' && { at: '' }) });
+
+/** @type {(query: Values) => Content} */
+const readings = query => [['key-as', 'Keys as'], ['as', 'Values as']].map(([name, label]) => select(name, label, READINGS, { value: query[name], onchange: changed }));
+
+/** @type {(topic: string, partitions: Partition[], query: Values) => HTMLElement} */
+export function records(topic, partitions, query) {
+  const { from = '', at, partition } = query;
+  const filters = Object.fromEntries(FILTERS.map(name => [name, query[name]]));
+  const list = listOf(topic, query, { from: from || 'newest', at: from === 'time' ? millisOf(at) : at, partition, ...filters });
+  /** @type {(name: string, label: string, placeholder: string) => HTMLElement} */
+  const filter = (name, label, placeholder) => input(name, label, { type: 'search', placeholder, value: query[name], onchange: changed });
+  update(section, [
+    element('div', { class: 'bar filters' },
+      filter('text', 'Search', 'in keys, values and headers'), filter('key', 'Key is', 'the whole key'), filter('header', 'Header', 'name or name=value'),
+      filter('field', 'JSON field', 'city=Oslo or total>100')),
+    bar(select('from', 'Begin', [['', 'Newest first'], ['oldest', 'Oldest first'], ['end', 'New records as they come'], ['offset', 'From offset'], ['time', 'From time']], { value: from, onchange: changed }),
+      from === 'offset' && input('at', 'Offset', { type: 'number', min: 0, value: at, onchange: changed }),
+      from === 'time' && input('at', `Time in ${ZONE}`, { type: 'datetime-local', step: 1, value: at && time(millisOf(at)).slice(0, 19).replace(' ', 'T'), onchange: changed }),
+      select('partition', 'Partition', [['', partitions.length > MAX_PARTITIONS ? `The first ${MAX_PARTITIONS}` : 'All'], ...partitions.map(one => one.index)], { value: partition, onchange: changed }),
+      readings(query),
+      element('div', { class: 'bar last' }, button('Refresh', reloadRecords), button('Columns', () => chooseColumns(list)),
+        opener('Export', () => exportRecords(topic, list.ordered(), list.columns, row => list.complete(row), place().query)))),
+    list.node,
+  ]);
+  return section;
+}
+
+/** @type {(list: RecordList) => void} */
+function chooseColumns(list) {
+  /** @type {(json: unknown, above: string[]) => string[]} */
+  const pathsIn = (json, above) => Array.isArray(json) ? json.flatMap(one => pathsIn(one, above))
+    : json && typeof json === 'object' ? Object.entries(json).flatMap(([name, one]) => pathsIn(one, [...above, name])) : [above.join('.')];
+  const paths = list.rows.slice(0, ENOUGH).flatMap(({ record }) => pathsIn(parsed(textOf(shown(record.value))), []));
+  const known = [...new Set([...list.columns, ...paths])].filter(path => path && !path.includes(',')).slice(0, 60);
+  dialog('Columns for JSON fields', {
+    fields: [
+      known.map(path => element('label', { class: 'check' }, element('input', { type: 'checkbox', value: path, checked: list.columns.includes(path) }), path)),
+      input('other', 'Other fields, separated by commas', { placeholder: 'customer.city, items.0.sku', wide: true }),
+    ],
+    confirm: 'Show',
+    send: ({ other }) => {
+      const chosen = [...[...document.querySelectorAll('dialog :checked')].map(one => one.getAttribute('value')), ...other.split(',').map(one => one.trim()).filter(Boolean)];
+      if (chosen.length > MAX_COLUMNS) throw new Error(`Choose at most ${MAX_COLUMNS} fields.`);
+      setQuery({ columns: chosen.join() });
+    },
+  });
+}
+
+class RecordList {
+  /** @type {RecordRow[]} */
+  rows = [];
+  searched = 0;
+  undecoded = '';
+  /** @type {Values} */
+  query = {};
+  head = element('thead');
+  table = element('table', { class: 'records' }, this.head);
+  status = element('div', { class: 'bar', role: 'status' });
+  node = Object.assign(element('div', { class: 'card' }, this.table, this.status), { isKept: true });
+
+  // `form` says how records are decoded, and `asked` which.
+  /** @param {Values} form @param {Query} asked */
+  constructor(form, asked) {
+    this.form = form;
+    this.asked = asked;
+    this.isLive = asked.from === 'end';
+    this.columns = form.columns?.split(',').slice(0, MAX_COLUMNS) ?? [];
+    // The end of a list that grows at its top is out of sight.
+    if (this.isLive) this.node.prepend(this.status);
+  }
+
+  stop() {
+    this.reading?.abort();
+  }
+
+  // Requests pages until there is enough to look at, or all the time if new records are awaited.
+  async read() {
+    const { signal } = this.reading = new AbortController();
+    const enough = Math.max(ENOUGH, 2 * this.rows.length);
+    this.failure = undefined;
+    try {
+      if (this.asked.offset) this.add([await get('record', { ...this.form, ...this.asked }, signal)], true);
+      else do {
+        this.report();
+        this.page = await get('records', { ...this.form, ...this.asked, next: this.page?.next }, signal);
+        this.searched += this.page.searched;
+        this.undecoded ||= this.page.undecoded;
+        this.add(this.page.records);
+        this.report();
+        if (this.isLive && !this.page.more) await new Promise(resolve => setTimeout(resolve, 1000));
+      } while (this.isLive || this.page.more && this.rows.length < enough);
+    } catch (error) {
+      if (!signal.aborted) this.failure = explain(error);
+    }
+    if (this.reading.signal !== signal) return;
+    this.stop();
+    this.report();
+  }
+
+  report() {
+    const { more, left = 0, offline = [] } = this.page ?? {};
+    const isBusy = !this.reading.signal.aborted;
+    const isFiltered = FILTERS.some(name => this.asked[name]);
+    const found = this.rows.length ? count(this.rows.length, 'record') : isBusy || more ? 'Nothing yet' : isFiltered ? 'No record matches' : 'No records';
+    const searched = isFiltered ? `, searched ${number(this.searched)}${left ? ` of ${number(this.searched + left)}` : ''}` : '';
+    const onclick = () => {
+      if (isBusy) this.stop();
+      else this.read();
+      this.report();
+    };
+    update(this.status, [
+      (isBusy || more || this.isLive) && button(isBusy ? 'Stop' : isFiltered || this.isLive ? 'Go on' : 'More', onclick),
+      isBusy && isFiltered && left > 0 && element('progress', { value: this.searched, max: this.searched + left, 'aria-label': 'Searched' }),
+      this.page && quiet(this.isLive && isBusy && !this.rows.length ? 'Waiting for new records.' : `${found}${searched}.`,
+        this.query.sort && more && ' Only these are sorted.', !this.rows.length && !isFiltered && !isBusy && this.asked.from === 'newest' && ' “Produce” writes one.'),
+      this.asked.offset && anchor(`${link('topics', this.form.topic)}?${encoded({ partition: this.asked.partition, from: 'offset', at: this.asked.offset })}`, 'The records from here on'),
+      offline.length > 0 && problem(`Offline and left out: partition ${offline.join(', ')}.`),
+      this.undecoded && problem(`Some records were searched only as bytes: ${this.undecoded}.`),
+      this.failure && problem(this.failure),
+    ]);
+  }
+
+  /** @type {(records: TopicRecord[], isOpen?: boolean) => void} */
+  add(records, isOpen = false) {
+    const rows = records.map(record => ({ record, isOpen, isWhole: isOpen, node: element('tbody') }));
+    rows.forEach(row => this.draw(row));
+    this.rows = this.isLive ? [...rows.reverse(), ...this.rows] : [...this.rows, ...rows];
+    if (this.isLive) this.rows.splice(MOST).forEach(row => row.node.remove());
+    this.arrange();
+  }
+
+  ordered() {
+    return sorted(this.rows, this.query.sort, ({ record }, field) => field === 'key' || field === 'value' ? textOf(shown(record[field]))
+      : field.startsWith('.') ? textOf(record.columns[this.columns.indexOf(field.slice(1))]) : Reflect.get(record, field));
+  }
+
+  // Rows that are in their place are not moved, which would take the focus from them.
+  arrange() {
+    /** @type {Element} */
+    let previous = this.head;
+    for (const { node } of this.ordered()) {
+      if (previous.nextSibling !== node) previous.after(node);
+      previous = node;
+    }
+  }
+
+  /** @type {(query: Values) => void} */
+  show(query) {
+    const before = this.query;
+    this.query = query;
+    /** @type {Column<never>[]} */
+    const columns = [['Offset', 'offset', 'number'], ['Partition', 'partition', 'number wide'], [`Time in ${ZONE}`, 'time', 'wide'], ['Key', 'key'],
+      ...this.columns.map(/** @returns {Column<never>} */ path => [path, `.${path}`]), ['Value', 'value']];
+    update(this.head, [...headings(columns, query.sort, sort => setQuery({ sort })).childNodes]);
+    if (before.as !== query.as || before['key-as'] !== query['key-as']) this.rows.forEach(row => this.draw(row));
+    if (before.sort === query.sort) return;
+    this.arrange();
+    this.report();
+  }
+
+  // Loads what the list has left out of a record.
+  /** @type {(row: RecordRow) => Promise<TopicRecord>} */
+  async complete(row) {
+    const { partition, offset, error } = row.record;
+    if (!row.isWhole && !error && isCut(row.record)) row.record = await getOnce('record', { ...this.form, partition, offset });
+    row.isWhole = true;
+    return row.record;
+  }
+
+  /** @type {(row: RecordRow) => Promise<void>} */
+  async toggle(row) {
+    row.isOpen = !row.isOpen;
+    this.draw(row);
+    if (row.isOpen) row.failure = await this.complete(row).then(() => '', explain);
+    this.draw(row);
+  }
+
+  /** @type {(row: RecordRow) => void} */
+  draw(row) {
+    const { partition, offset, time: at, key, value, columns, error, transaction } = row.record;
+    /** @type {(field: Field, as: string) => Content} */
+    const brief = (field, as) => field ? [!as && field.schema?.error && badge('not decoded', 'warning'), line(field, as)] : quiet('null');
+    /** @type {(kind: string, ...content: Content[]) => HTMLElement} */
+    const cell = (kind, ...content) => element('td', { class: kind }, content);
+    update(row.node, [
+      element('tr', { onclick: () => getSelection().isCollapsed && this.toggle(row) },
+        cell('number', button(offset, event => { event.stopPropagation(); this.toggle(row); }, { 'aria-expanded': String(row.isOpen), 'aria-label': `Offset ${offset} of partition ${partition}` })),
+        cell('number wide', partition), cell('quiet wide', time(at)), cell('key', !error && brief(key, this.query['key-as'])),
+        this.columns.map((_, index) => cell('key', columns[index] && line(columns[index], 'text'))),
+        cell('value', MARKS[transaction] && badge(MARKS[transaction], 'alert'), error ? badge(`This batch cannot be read: ${error}`, 'alert') : brief(value, this.query.as))),
+      row.isOpen && !error && element('tr', {}, element('td', { class: 'record', colspan: 5 + this.columns.length }, this.details(row))),
+    ]);
+  }
+
+  /** @type {(row: RecordRow) => Content} */
+  details(row) {
+    const { partition, offset, time: at, key, value, headers, header_count: all } = row.record;
+    const { topic } = this.form;
+    /** @type {(name: Content, field: Field, as: string) => Content} */
+    const part = (name, field, as) => [
+      element('h3', {}, name, field && small(` ${count(field.size, 'byte')}`, field.schema && schemaNote(field.schema), shown(field, as) === field.decoded?.[1] && ` · as ${field.decoded[0]}`)),
+      field?.schema?.error && problem(`Not decoded: ${field.schema.error}.`),
+      element('pre', { class: as === 'hex' && 'hex', tabindex: 0 }, field ? whole(field, as) : quiet('null')),
+    ];
+    return [
+      bar(quiet(`Partition ${partition} · ${time(at)}`), anchor(link('topics', topic, 'record', partition, offset), 'Link to this record'),
+        action('Send again', async () => sendAgain(topic, await this.complete(row)))),
+      row.failure && problem(row.failure),
+      part('Key', key, this.query['key-as']), part('Value', value, this.query.as),
+      headers.map(([name, field]) => part(['Header ', line(name, 'text')], field, this.query.as === 'hex' ? 'hex' : '')),
+      headers.length < all && problem(`${count(all - headers.length, 'further header')} are not shown.`),
+    ];
+  }
+}
+
+/** @type {(schema: FieldSchema) => Content} */
+const schemaNote = ({ id, format, version }) => [format && ` · ${formatName(format)}`, ` · schema ${id}`, version && [' · ', versionLink(...version)]];

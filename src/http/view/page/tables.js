@@ -1,0 +1,77 @@
+// Tables that can be sorted. A column is a title, the field that it is sorted by, its classes, and a function from a row to the
+// content. By default the content is the field.
+import { place, setQuery } from './address.js';
+import { get } from './api.js';
+import { bar, button, element, empty, quiet } from './elements.js';
+import { number } from './values.js';
+
+const COLLATOR = new Intl.Collator('en', { numeric: true });
+
+/** @param {unknown} row @param {string} field */
+const fieldOf = (row, field) => Object(row)[field];
+
+// A descending order is written as -field.
+/** @type {<Row>(columns: Column<Row>[], order: string, setOrder: (order: string) => void) => HTMLElement} */
+export function headings(columns, order, setOrder) {
+  return element('thead', {}, element('tr', {}, columns.map(([title, field, kind]) => {
+    const direction = { [field]: 'ascending', [`-${field}`]: 'descending' }[order];
+    const isDown = direction ? direction === 'ascending' : kind?.includes('number');
+    return element('th', { class: kind, scope: 'col', 'aria-sort': direction }, field ? button(title, () => setOrder(isDown ? `-${field}` : field)) : title);
+  })));
+}
+
+/** @type {<Row>(rows: Row[], order: string, valueOf?: (row: Row, field: string) => string | number) => Row[]} */
+export function sorted(rows, order, valueOf = fieldOf) {
+  if (!order) return rows;
+  const sign = order.startsWith('-') ? -1 : 1;
+  const keyed = rows.map(row => ({ key: valueOf(row, order.replace(/^-/, '')), row }));
+  // Text has numbers that are too long to subtract, and the collator reads neither signs nor fractions.
+  /** @type {(a: string | number, b: string | number) => number} */
+  const compare = (a, b) => Number(b == null) - Number(a == null) || Number(a) - Number(b) || COLLATOR.compare(String(a), String(b));
+  return keyed.sort((a, b) => sign * compare(a.key, b.key)).map(one => one.row);
+}
+
+/** @type {<Row>(all: Column<Row>[], rows: Row[], order: string, setOrder: (order: string) => void) => HTMLElement} */
+function draw(all, rows, order, setOrder) {
+  const columns = all.filter(Boolean);
+  /** @type {(row: typeof rows[0], column: typeof all[0]) => HTMLElement} */
+  const cell = (row, [, field, kind, content]) => element('td', { class: kind },
+    element('div', {}, content ? content(row) : kind?.includes('number') ? number(fieldOf(row, field)) : fieldOf(row, field)));
+  return element('div', { class: 'card' }, element('table', {}, headings(columns, order, setOrder),
+    element('tbody', {}, rows.map(row => element('tr', {}, columns.map(column => cell(row, column)))))));
+}
+
+// A table with all its rows. Its order is kept in the address, under `name`.
+/** @type {<Row>(name: string, columns: Column<NoInfer<Row>>[], rows: Row[], ifEmpty?: Content) => Content} */
+export function table(name, columns, rows, ifEmpty) {
+  const order = place().query[`sort-${name}`];
+  return rows.length ? draw(columns, sorted(rows, order), order, to => setQuery({ [`sort-${name}`]: to })) : ifEmpty;
+}
+
+/** @type {(label: string, value: string) => HTMLElement} */
+export const search = (label, value) => element('input', {
+  type: 'search', 'aria-label': label, placeholder: label, value, oninput: event => setQuery({ filter: event.target.value, skip: '' }),
+});
+
+// A list that the broker filters, sorts and cuts into pages. It is in the order of its first column unless told otherwise.
+/** @type {<Row = Values>(name: string, columns: Column<Row>[], ifEmpty: Content, options?: { more?: Query, controls?: Content }) => Promise<Content[]>} */
+export async function list(name, columns, ifEmpty, { more, controls } = {}) {
+  const { filter, skip = 0, sort = columns[0][1] } = place().query;
+  const field = sort.replace(/^-/, '');
+  const asked = { filter, skip, sort: field === columns[0][1] ? null : field, reverse: field !== sort, ...more };
+  const { total, [name]: named, rows = named ?? [], error } = Object(await get(/** @type {never} */ (name.toLowerCase()), asked).catch(failure => {
+    if (failure.status !== 400) throw failure;
+    return { total: 0, error: failure.message };
+  }));
+  const first = Number(skip);
+  /** @type {(label: string, to: number, isPossible: boolean) => HTMLElement} */
+  const step = (label, to, isPossible) => button(label, () => setQuery({ skip: to || '' }), { disabled: !isPossible });
+  const nothing = error ? empty(error, button('Sort by name', () => setQuery({ sort: '', skip: '' })))
+    : total ? empty('The list ends before this page.', step('First page', 0, true)) : filter ? empty(`No ${name} match “${filter}”.`) : ifEmpty;
+  return [
+    bar(search(`Find ${name}`, filter), controls, rows.length > 0 && rows.length < total && element('div', { class: 'bar last' },
+      quiet(`${number(first + 1)} to ${number(first + rows.length)} of ${number(total)}`),
+      step('Previous', Math.max(0, first - (name === 'groups' ? 50 : 100)), first > 0), step('Next', first + rows.length, first + rows.length < total))),
+    rows.length ? draw(columns, rows, sort, to => setQuery({ sort: to, skip: '' })) : nothing,
+  ];
+}

@@ -1,0 +1,153 @@
+// The list of topics, and the page of one.
+import { link, setQuery } from './address.js';
+import { get, getHistory, getOnce, post, session } from './api.js';
+import { charts, hints } from './charts.js';
+import { action, dialog } from './dialogs.js';
+import { anchor, badge, element, empty, facts, heading, input, problem, small, tabs } from './elements.js';
+import { groupColumns } from './groups.js';
+import { produce } from './produce.js';
+import { oneRecord, records, reloadRecords } from './records.js';
+import { settingsTable } from './settings.js';
+import { list, table } from './tables.js';
+import { count, number, size, sum } from './values.js';
+
+/** @type {Page} */
+export async function topics(_, { internal }) {
+  const create = () => action('Create topic', createTopic, { kind: 'primary' });
+  const [history, rows] = await Promise.all([getHistory(), list('topics', /** @type {Column<TopicRow>[]} */ ([
+    ['Topic', 'name', '', one => [anchor(link('topics', one.name), one.name), health(one)]],
+    ['Partitions', 'partitions', 'number'],
+    ['Replicas', 'replicas', 'number wide'],
+    ['Records', 'records', 'number', one => one.offline ? `≥ ${number(one.records)}` : number(one.records)],
+    ['Size', 'size', 'number', one => size(one.size)],
+  ]), empty('No topics yet.', ['Create one here, or write a first record: ', element('code', {}, 'echo hello | ottla produce greetings')], create()), {
+    more: { internal },
+    controls: element('label', { class: 'check' }, element('input', {
+      type: 'checkbox', checked: Boolean(internal), onchange: event => setQuery({ internal: event.target.checked ? 'true' : '', skip: '' }),
+    }), 'Internal topics'),
+  })]);
+  return [heading('Topics', { actions: create() }), charts(history, 'recordsIn', 'bytesIn', 'bytesOut', 'requests'), hints(history), ...rows];
+}
+
+/** @type {(topic: Pick<TopicRow, 'offline' | 'underReplicated'>) => Content} */
+const health = ({ offline, underReplicated }) => offline > 0 ? badge(`${number(offline)} offline`, 'alert')
+  : underReplicated > 0 && badge(`${number(underReplicated)} out of sync`, 'warning');
+
+const createTopic = () => dialog('Create a topic', {
+  fields: [input('name', 'Name', { required: true, wide: true }), input('partitions', 'Partitions', { type: 'number', min: 1, placeholder: "the broker's default" })],
+  confirm: 'Create',
+  send: values => post('create-topic', values).then(() => `Created ${values.name}.`),
+});
+
+/** @type {Page} */
+export async function topic([name, tab, partition, offset], query) {
+  const [{ id, partitions, settings }, history, readers] = await Promise.all([
+    get('topic', { name }), getHistory({ topic: name }), tab === 'consumers' && get('consumers', { name }),
+  ]);
+  /** @type {Record<string, () => Content[]>} */
+  const pages = {
+    undefined: () => [records(name, partitions, query)],
+    record: () => [oneRecord(name, partition, offset, query)],
+    partitions: () => [partitionTable(name, partitions), ...tiers(partitions.filter(one => one.tiers)), small(`Topic id ${id}`)],
+    consumers: () => [
+      table('groups', groupColumns, readers.groups, empty('No group reads this topic.', 'A group appears here when it has joined or committed an offset.')),
+      readers.unsearched > 0 && problem(`Not searched: ${count(readers.unsearched, 'further group')}.`),
+    ],
+    settings: () => settingsTable('topic', name, settings, query),
+  };
+  if (!Object.hasOwn(pages, tab)) throw new Error('There is no such page.');
+  const obstacle = name.startsWith('__') && 'Internal topics cannot be changed.';
+  const offline = partitions.filter(one => one.leader === null).length;
+  return [
+    heading([name, health({ offline, underReplicated: partitions.filter(one => one.isr.length < one.replicas.length).length })], {
+      above: [link('topics'), 'Topics'],
+      actions: [
+        action('Produce', () => produce(name, partitions), { kind: 'primary', obstacle }),
+        action('Add partitions', () => addPartitions(name, partitions.length), { obstacle }),
+        action('Empty', () => emptyTopic(name), { kind: 'danger', obstacle }),
+        action('Delete', () => deleteTopic(name), { kind: 'danger', obstacle }),
+      ],
+    }),
+    facts(['Records', (offline ? '≥ ' : '') + number(recordsIn(partitions))], ['Size', session.overview?.counters && size(sum(partitions, one => one.size))],
+      ['Partitions', number(partitions.length)], ['Replicas', partitions[0].replicas.length], ['Cleanup', settings.find(one => one.name === 'cleanup.policy')?.value]),
+    charts(history, 'recordsIn', 'bytesIn', 'bytesOut'),
+    hints(history),
+    tabs('Topic', [['Records'], ['Partitions', 'partitions'], ['Consumers', 'consumers'], ['Settings', 'settings']]
+      .map(([title, ...path]) => [link('topics', name, ...path), title, tab === path[0]])),
+    ...pages[tab](),
+  ];
+}
+
+/** @type {(partitions: Partition[]) => number} */
+const recordsIn = partitions => sum(partitions, one => one.end - one.start);
+
+/** @type {(name: string, partitions: Partition[]) => Content} */
+const partitionTable = (name, partitions) => table('partitions', [
+  ['Partition', 'index', '', one => anchor(`${link('topics', name)}?partition=${one.index}`, one.index)],
+  ['Leader', 'leader', '', one => one.leader ?? badge('none', 'alert')],
+  ['Replicas', 'replicas', 'wide', one => one.replicas.join(', ')],
+  ['In sync', 'isr', '', one => one.isr.length < one.replicas.length ? badge(one.isr.join(', ') || 'none', 'warning') : one.isr.join(', ')],
+  ['First offset', 'start', 'number wide'],
+  ['Next offset', 'end', 'number'],
+  ['Size', 'size', 'number', one => size(one.size)],
+], partitions);
+
+/** @type {(partitions: Partition[]) => Content[]} */
+function tiers(partitions) {
+  /** @type {(first: number, last: number) => string} */
+  const range = (first, last) => first != null && last != null && first <= last ? `${number(first)} to ${number(last)}` : '–';
+  return !partitions.length ? [] : [element('h2', {}, 'Tiered storage'), table('tiers', [
+    ['Partition', 'index', '', one => [one.index, element('small', { class: 'alert' }, one.error)]],
+    ['Offsets in the store', 'last_remote', 'number', one => range(one.start, one.last_remote)],
+    ['Size in the store', 'remote_size', 'number', one => size(one.remote_size)],
+    ["Offsets on the leader's disk", 'first_local', 'number', one => range(one.first_local, one.end - 1)],
+  ], partitions.map(one => ({ ...one, ...one.tiers })))];
+}
+
+/** @type {(name: string, old: number) => void} */
+const addPartitions = (name, old) => dialog(`Add partitions to ${name}`, {
+  fields: [input('partitions', 'Partitions in all', { type: 'number', min: old + 1, value: old + 1, required: true })],
+  preview: ({ partitions }) => {
+    if (!(Number(partitions) > old)) throw new Error(`The topic has ${count(old, 'partition')}. Enter a higher number.`);
+    return `${number(old)} → ${number(Number(partitions))} partitions. This cannot be undone. New records can then go to another partition than earlier ones with their key.`;
+  },
+  confirm: 'Add partitions',
+  send: values => post('add-partitions', { name, ...values }).then(() => `${name} has ${values.partitions} partitions.`),
+});
+
+// Compaction and transactions leave offsets without a record.
+/** @type {(partitions: Partition[]) => string} */
+const loss = partitions => `Up to ${count(recordsIn(partitions), 'record')} in ${count(partitions.length, 'partition')}`;
+
+/** @type {(name: string) => Promise<void>} */
+async function emptyTopic(name) {
+  const { partitions } = await getOnce('topic', { name });
+  dialog(`Empty ${name}`, {
+    preview: () => {
+      const offline = partitions.find(one => one.end == null);
+      if (offline) throw new Error(`Partition ${offline.index} is offline.`);
+      return `${loss(partitions)} will be deleted for ever. Those that are written from now on stay, and so do the topic and its settings.`;
+    },
+    confirm: 'Delete records',
+    isDestructive: true,
+    send: async () => {
+      await post('empty-topic', { name, before: partitions.map(one => `${one.index}:${one.end}`).join() }).finally(reloadRecords);
+      return `Emptied ${name}.`;
+    },
+  });
+}
+
+/** @type {(name: string) => void} */
+const deleteTopic = name => dialog(`Delete ${name}`, {
+  preview: async () => {
+    const { partitions } = await getOnce('topic', { name });
+    return `${partitions.some(one => one.end == null) ? 'All its records' : loss(partitions)} will be deleted for ever, with the offsets that groups have in the topic.`;
+  },
+  confirm: 'Delete topic',
+  isDestructive: true,
+  send: async () => {
+    await post('delete-topic', { name });
+    location.assign(link('topics'));
+    return `Deleted ${name}.`;
+  },
+});

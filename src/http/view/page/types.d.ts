@@ -1,0 +1,71 @@
+// The types that the comments of the modules name. Those of responses follow the Rust files above this directory.
+
+type Content = Node | string | number | boolean | null | undefined | Content[];
+type Attributes = Record<string, string | number | boolean | ((event: Event & { target: HTMLInputElement & HTMLFormElement }) => unknown)>;
+type Values = Record<string, string>;
+type Query = Record<string, string | number | boolean>;
+type Page = (path: string[], query: Values) => Promise<Content[]>;
+type Column<Row> = [title: string, field: string | null, kind?: string, content?: (row: Row) => Content];
+type FieldOptions = Partial<Record<'type' | 'value' | 'placeholder' | 'list' | 'pattern' | 'autocomplete' | 'min' | 'step' | 'rows' | 'required' | 'autofocus' | 'onchange', Attributes[string]>>
+  & { when?: (values: Values) => unknown; wide?: boolean };
+type Dialog = {
+  fields?: Content[]; preview?: (values: Values) => Content | Promise<Content>; confirm: string; isDestructive?: boolean;
+  send: (values: Values) => void | Promise<string>;
+};
+
+interface Node { isKept?: boolean }
+interface HTMLLabelElement { when?: FieldOptions['when'] }
+interface Error { status?: number }
+
+type Overview = {
+  clusterId: string; version: string; nodeId: number; state: string; controllerId: number; topics: number; partitions: number; offline: number;
+  underReplicated: number; counters: { connections: number }; user: string; writable: boolean; faults: boolean; schemas: boolean; authorizer: boolean;
+  brokers: { id: number; listeners: string[]; rack: string; fenced: boolean; leads: number }[];
+};
+type Flow = { measure: string; topic: string; name: string; value: number };
+type Edge = { id: string; topic: string; name: string; reads: boolean; rate: number; lag: number };
+type Hint = { text: string; topic: string; group: string; time_ms: number; count: number };
+type Minutes = {
+  series: Record<string, number[]>; step: number; missing: number[]; flows: Flow[]; omitted_flows: number; notices: [number, string][]; hints: Hint[];
+};
+type Setting = { name: string; value: string; secret: boolean; origin: string; description: string };
+type TopicRow = { name: string; records: number; size: number; offline: number; underReplicated: number };
+type Partition = {
+  index: number; leader: number; replicas: number[]; isr: number[]; start: number; end: number; size: number;
+  tiers?: { error: string; first_local: number; last_remote: number; remote_size: number };
+};
+type Lag = { lag: number; unknown: number; beyond: number };
+type GroupRow = Lag & { name: string; state: string };
+type Position = { topic: string; index: number; committed: number; end: number; lag: number; unknown: boolean; member: string; readers: number };
+type Group = {
+  type: string; state: string; assignor: string; coordinator: number; epochs: number[]; partitions: Position[];
+  members: { id: string; instance: string; client: string; host: string; process: string; classic: boolean; assignment: string[]; target: string[] }[];
+};
+type FieldSchema = { id: string; format: string; version: [string, number]; json: Field; error: string };
+type Field = { size: number; base64: string; schema?: FieldSchema; decoded?: [string, Field] };
+type TopicRecord = {
+  partition: number; offset: number; time: number; key: Field; value: Field; headers: [Field, Field][]; header_count: number; columns: Field[];
+  error: string; transaction: string;
+};
+type RecordRow = { record: TopicRecord; node: HTMLElement; isOpen: boolean; isWhole: boolean; failure?: string };
+type Version = { id: number; guid: string; version: number; schemaType: string; schema: string; references?: { name: string; subject: string; version: number }[] };
+type SubjectRow = { name: string; format: string; id: number };
+
+type Responses = {
+  overview: Overview;
+  history: Minutes;
+  topics: { topics: TopicRow[] };
+  topic: { id: string; partitions: Partition[]; settings: Setting[] };
+  consumers: { groups: GroupRow[]; unsearched: number };
+  group: Group;
+  'reset-offsets': { partitions: { topic: string; index: number; old: number; new: number }[] };
+  record: TopicRecord;
+  records: { records: TopicRecord[]; next: string; more: boolean; searched: number; left: number; offline: number[]; undecoded?: string };
+  subject: { versions: number[]; compatibility: string; shown: Version };
+  broker: { settings: Setting[]; directories: { path: string; failed: boolean; size: number; free: number }[] };
+  faults: {
+    rules: (Values & { delay_ms: number; hits: number; times: number })[];
+    requests: (Values & { time_ms: number; duration_ms: number; topics: string[] })[];
+  };
+};
+type Get = <Name extends keyof Responses>(name: Name, query?: Query, signal?: AbortSignal) => Promise<Responses[Name]>;

@@ -1,0 +1,112 @@
+//! Resets the offsets of a group, and tells beforehand what that would change.
+
+use hyper::StatusCode;
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use super::groups::progress;
+use super::topics::offsets;
+use super::{Refusal, Source};
+use crate::broker::authorizer::Operation;
+use crate::broker::authorizer::ResourceType::{Group, Topic};
+use crate::client::groups::{self, GroupType};
+use crate::client::offsets::{EARLIEST, LATEST, list_offsets};
+use crate::client::share_groups;
+use crate::types::{SortedMap, TopicPartition};
+
+#[derive(Deserialize)]
+pub struct Form {
+    /// The group.
+    name: String,
+    /// Without it, all that the group has offsets of.
+    topic: Option<String>,
+    partition: Option<i32>,
+    to: Target,
+    /// The offset, time or distance of the target.
+    at: Option<i64>,
+}
+
+#[derive(Clone, Copy, Deserialize)]
+#[serde(rename_all = "lowercase")]
+enum Target {
+    Earliest,
+    Latest,
+    Offset,
+    Time,
+    Shift,
+}
+
+/// Moves the offsets of a group without members: all of them, or none.
+pub fn apply(source: &mut Source<'_>, form: &Form) -> Result<(), Refusal> {
+    let (kind, new) = new_offsets(source, form)?;
+    let store = match kind {
+        GroupType::Share => share_groups::alter_offsets,
+        _ => groups::commit,
+    };
+    Ok(store(&mut source.client, &form.name, &new)?)
+}
+
+/// What [`apply`] would change.
+pub fn preview(source: &mut Source<'_>, form: &Form) -> Result<Value, Refusal> {
+    let (kind, new) = new_offsets(source, form)?;
+    let old = progress(source, &form.name, kind)?;
+    let partitions = new.iter().map(|(name, new)| {
+        let old = old.get(name).and_then(|it| it.offset());
+        json!({"topic": &*name.topic, "index": name.partition, "old": old, "new": new})
+    });
+    Ok(json!({ "partitions": partitions.collect::<Value>() }))
+}
+
+fn new_offsets(
+    source: &mut Source<'_>,
+    form: &Form,
+) -> Result<(GroupType, SortedMap<TopicPartition, i64>), Refusal> {
+    let conflict = |reason: String| Refusal::new(StatusCode::CONFLICT, reason);
+    source.require(Operation::Read, Group, &form.name)?;
+    let target = form.to;
+    let group = groups::describe_any(&mut source.client, &form.name)?;
+    if !group.members.is_empty() {
+        return Err(conflict("Offsets can only be reset while the group has no members.".into()));
+    }
+    let old = progress(source, &form.name, group.kind)?;
+    let mut names: Vec<TopicPartition> = match &form.topic {
+        Some(topic) => {
+            let indexes = (0..).take(source.topic(Operation::Read, topic)?.partitions.len());
+            indexes.map(|index| TopicPartition::new(topic.as_str(), index)).collect()
+        }
+        None => old.keys().cloned().collect(),
+    };
+    if let Some(index) = form.partition {
+        let topic = form.topic.as_ref().ok_or_else(|| Refusal::missing("topic"))?;
+        names.retain(|name| name.partition == index);
+        names.first().ok_or_else(|| Refusal::not_found(format!("There is no {topic}-{index}.")))?;
+    }
+    names.iter().try_for_each(|name| source.require(Operation::Read, Topic, &name.topic))?;
+    let (starts, ends) = (offsets(source, &names, EARLIEST)?, offsets(source, &names, LATEST)?);
+    let at = || form.at.ok_or_else(|| Refusal::missing("at"));
+    let from_time = match target {
+        Target::Time => {
+            let times = names.iter().map(|name| Ok((name.clone(), at()?.max(0))));
+            list_offsets(&mut source.client, &times.collect::<Result<_, Refusal>>()?)?
+        }
+        _ => SortedMap::new(),
+    };
+    let mut new = SortedMap::new();
+    for name in names {
+        let (Some(&start), Some(&end)) = (starts.get(&name), ends.get(&name)) else {
+            return Err(conflict(format!("{name} has no leader, so no offset was changed.")));
+        };
+        let offset = match (target, from_time.get(&name).cloned().transpose()?) {
+            (Target::Earliest, _) => start,
+            (Target::Offset, _) => at()?.min(end).max(start),
+            (Target::Shift, _) => match old.get(&name).and_then(|it| it.offset()) {
+                Some(old) => old.saturating_add(at()?).min(end).max(start),
+                None => continue,
+            },
+            (Target::Time, Some(offset @ 0..)) => offset,
+            (Target::Latest | Target::Time, _) => end,
+        };
+        new.insert(name, offset);
+    }
+    Ok((group.kind, new))
+}
