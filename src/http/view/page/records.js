@@ -213,7 +213,7 @@ class RecordList {
     /** @type {Column<never>[]} */
     const columns = [['Offset', 'offset', 'number'], ['Partition', 'partition', 'number wide'], [`Time in ${ZONE}`, 'time', 'wide'], ['Key', 'key'],
       ...this.columns.map(/** @returns {Column<never>} */ path => [path, `.${path}`]), ['Value', 'value']];
-    update(this.head, [...headings(columns, query.sort, sort => setQuery({ sort })).childNodes]);
+    update(this.head, [...headings(columns, 'sort').childNodes]);
     if (before.as !== query.as || before['key-as'] !== query['key-as']) this.rows.forEach(row => this.draw(row));
     if (before.sort === query.sort) return;
     this.arrange();

@@ -10,13 +10,14 @@ const COLLATOR = new Intl.Collator('en', { numeric: true });
 /** @param {unknown} row @param {string} field */
 const fieldOf = (row, field) => Object(row)[field];
 
-// A descending order is written as -field.
-/** @type {<Row>(columns: Column<Row>[], order: string, setOrder: (order: string) => void) => HTMLElement} */
-export function headings(columns, order, setOrder) {
+// The order is kept in the address, under `name`. A descending one is written as -field.
+/** @type {<Row>(columns: Column<Row>[], name: string, usual?: string) => HTMLElement} */
+export function headings(columns, name, usual) {
   return element('thead', {}, element('tr', {}, columns.map(([title, field, kind]) => {
-    const direction = { [field]: 'ascending', [`-${field}`]: 'descending' }[order];
-    const isDown = direction ? direction === 'ascending' : kind?.includes('number');
-    return element('th', { class: kind, scope: 'col', 'aria-sort': direction }, field ? button(title, () => setOrder(isDown ? `-${field}` : field)) : title);
+    const direction = () => new Map([[field, 'ascending'], [`-${field}`, 'descending']]).get(place().query[name] ?? usual);
+    const isDown = () => direction() ? direction() === 'ascending' : kind?.includes('number');
+    const sort = () => setQuery({ [name]: isDown() ? `-${field}` : field, skip: '' });
+    return element('th', { class: kind, scope: 'col', 'aria-sort': direction() }, field ? button(title, sort) : title);
   })));
 }
 
@@ -31,21 +32,20 @@ export function sorted(rows, order, valueOf = fieldOf) {
   return keyed.sort((a, b) => sign * compare(a.key, b.key)).map(one => one.row);
 }
 
-/** @type {<Row>(all: Column<Row>[], rows: Row[], order: string, setOrder: (order: string) => void) => HTMLElement} */
-function draw(all, rows, order, setOrder) {
+/** @type {<Row>(all: Column<Row>[], rows: Row[], name: string, usual?: string) => HTMLElement} */
+function draw(all, rows, name, usual) {
   const columns = all.filter(Boolean);
   /** @type {(row: typeof rows[0], column: typeof all[0]) => HTMLElement} */
   const cell = (row, [, field, kind, content]) => element('td', { class: kind },
     element('div', {}, content ? content(row) : kind?.includes('number') ? number(fieldOf(row, field)) : fieldOf(row, field)));
-  return element('div', { class: 'card' }, element('table', {}, headings(columns, order, setOrder),
+  return element('div', { class: 'card' }, element('table', {}, headings(columns, name, usual),
     element('tbody', {}, rows.map(row => element('tr', {}, columns.map(column => cell(row, column)))))));
 }
 
-// A table with all its rows. Its order is kept in the address, under `name`.
+// A table with all its rows.
 /** @type {<Row>(name: string, columns: Column<NoInfer<Row>>[], rows: Row[], ifEmpty?: Content) => Content} */
 export function table(name, columns, rows, ifEmpty) {
-  const order = place().query[`sort-${name}`];
-  return rows.length ? draw(columns, sorted(rows, order), order, to => setQuery({ [`sort-${name}`]: to })) : ifEmpty;
+  return rows.length ? draw(columns, sorted(rows, place().query[`sort-${name}`]), `sort-${name}`) : ifEmpty;
 }
 
 /** @type {(label: string, value: string) => HTMLElement} */
@@ -72,6 +72,6 @@ export async function list(name, columns, ifEmpty, { more, controls } = {}) {
     bar(search(`Find ${name}`, filter), controls, rows.length > 0 && rows.length < total && element('div', { class: 'bar last' },
       quiet(`${number(first + 1)} to ${number(first + rows.length)} of ${number(total)}`),
       step('Previous', Math.max(0, first - (name === 'groups' ? 50 : 100)), first > 0), step('Next', first + rows.length, first + rows.length < total))),
-    rows.length ? draw(columns, rows, sort, to => setQuery({ sort: to, skip: '' })) : nothing,
+    rows.length ? draw(columns, rows, 'sort', columns[0][1]) : nothing,
   ];
 }
