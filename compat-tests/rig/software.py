@@ -50,6 +50,11 @@ DEBIAN = {
     "timeout": "coreutils",
     "dpkg-deb": "dpkg",
     "git": "git",
+    "sshd": "openssh-server",
+    "ip": "iproute2",
+    "iptables": "iptables",
+    "nc": "netcat-openbsd",
+    "ps": "procps",
 }
 # The same for macOS, as arguments of `brew install`. Checks that use other commands need Linux.
 HOMEBREW = {
