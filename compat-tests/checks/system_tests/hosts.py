@@ -24,10 +24,11 @@ OPT = WORK / "opt"
 DUCKTAPE = ("ducktape==0.14.0", "setuptools")
 # Where kafka-run-class.sh looks in a source tree.
 LIBRARIES = "tools/build/dependant-libs-2.13"
-# Trogdor and the connectors are not published for 4.4.
 DEV = (*software.KAFKA_COORDINATES, "org.junit.jupiter:junit-jupiter-api:5.14.4", *(f"org.apache.kafka:{artifact}" for artifact in (
-    "kafka-clients:4.4.0", "kafka-clients:4.4.0:test-fixtures", "connect-runtime:4.4.0",
-    "kafka-streams:4.4.0", "kafka-streams:4.4.0:test", "kafka-streams:4.4.0:test-fixtures", "trogdor:4.3.1")))
+    "kafka-clients:4.4.0", "kafka-clients:4.4.0:test-fixtures", "kafka-streams:4.4.0", "kafka-streams:4.4.0:test", "kafka-streams:4.4.0:test-fixtures")))
+# Trogdor and the connectors are not published for 4.4, and those of 4.3 do not link with it. So Trogdor and Connect are 4.3.1 as a whole.
+WORKERS = (*software.KAFKA_COORDINATES[2:], "com.fasterxml.jackson.dataformat:jackson-dataformat-yaml:2.21.7",
+           *(f"org.apache.kafka:{artifact}:4.3.1" for artifact in ("kafka-tools", "connect-runtime", "trogdor")))
 CONNECTORS = {"file": "connect-file:4.3.1", "test-plugins": "connect-test-plugins:4.3.1"}
 
 
@@ -72,6 +73,9 @@ class Suite:
 
     def install_dev(self, home: Path) -> None:
         self.install_files(home, software.jars(*DEV).glob("*.jar"))
+        self.install_files(home / "workers", software.jars(*WORKERS).glob("*.jar"))
+        for script in [home / "bin/trogdor.sh", *home.glob("bin/connect-*.sh")]:
+            script.write_text(f'#!/bin/sh\nexec /opt/kafka-dev/workers/bin/{script.name} "$@"\n')
         # The tests look for these names.
         link(jar("kafka-tools:4.4.0"), home / f"tools/build/libs/kafka-tools-{self.version}.jar")
         for module, artifact in CONNECTORS.items():
