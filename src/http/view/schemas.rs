@@ -136,10 +136,20 @@ pub struct Form {
     schema: String,
 }
 
-/// Another registry sees the node's login, so the user's right is checked here.
-fn require(source: &Source<'_>, right: Right<'_>) -> Result<(), Refusal> {
+/// Another registry sees the node's login, so the user's right is checked here: on the subject, and
+/// on the one that it may be an alias of.
+fn require(source: &Source<'_>, right: fn(&str) -> Right<'_>, name: &str) -> Result<(), Refusal> {
+    if source.broker.security.other_registry.is_none() || !source.has_authorizer() {
+        return Ok(());
+    }
+    let real = match source.registry()?.version(name, None) {
+        Err(RegistryError::Refused { status: 404, .. }) => None,
+        found => found?.subject,
+    };
     let sender = Sender::OfBroker(Arc::clone(&source.broker.parts), source.user.clone());
-    sender.check(right).map_err(|reason| Refusal::new(StatusCode::FORBIDDEN, reason + "."))
+    let mut names = real.as_deref().into_iter().chain([name.trim_start_matches(":.:")]);
+    let checked = names.try_for_each(|name| sender.check(right(name)));
+    checked.map_err(|reason| Refusal::new(StatusCode::FORBIDDEN, reason + "."))
 }
 
 impl Form {
@@ -150,14 +160,14 @@ impl Form {
             })?;
         // Errors can quote what a schema refers to.
         let subjects = references.iter().flatten().map(|it| &it.subject).chain([&self.name]);
-        subjects.into_iter().try_for_each(|name| require(source, Right::Read(name)))?;
+        subjects.into_iter().try_for_each(|name| require(source, |it| Right::Read(it), name))?;
         // Without an id and a version, which only an administrator may choose.
         Ok(SchemaVersion { schema_type, schema, references, ..SchemaVersion::default() })
     }
 }
 
 pub fn register(source: &Source<'_>, form: &Form) -> Result<Value, Refusal> {
-    require(source, Right::Register(&form.name))?;
+    require(source, |it| Right::Register(it), &form.name)?;
     Ok(json!({ "id": source.registry()?.register(&form.name, &form.schema(source)?, false)? }))
 }
 
@@ -169,6 +179,6 @@ pub fn check(source: &Source<'_>, form: &Form) -> Result<Value, Refusal> {
 }
 
 pub fn delete(source: &Source<'_>, query: &Query) -> Result<(), Refusal> {
-    require(source, Right::Delete(&query.name))?;
+    require(source, |it| Right::Delete(it), &query.name)?;
     Ok(source.registry()?.delete(&query.name, query.version)?)
 }
