@@ -10,7 +10,7 @@ use bytes::Bytes;
 use tracing::{error, warn};
 
 use super::Examination;
-use super::segments::{controls, may_follow};
+use super::segments::{begins_with_data, controls, late_leader_change, may_follow};
 use crate::log::damage::check::{self, are_sound};
 use crate::log::{Log, LogError, ReadError};
 use crate::raft::metadata_log::{OpenError, newest_snapshot, open_log};
@@ -161,10 +161,15 @@ impl Shared {
 pub(in crate::raft) fn sound_prefix(log: &Log, bytes: &[u8]) -> usize {
     let mut next = log.log_end_offset();
     let mut epoch = log.epochs().latest().map(|entry| entry.epoch);
+    let (mut rest, mut late) = (bytes, None);
     check::sound_prefix(bytes, |batch| {
         let (header, own) = (batch.header(), batch.header().leader_epoch);
+        if begins_with_data(epoch, header) {
+            late = late_leader_change(rest);
+        }
+        rest = &rest[batch.bytes().len()..];
         header.magic == MAGIC_V2
             && header.base_offset == std::mem::replace(&mut next, header.next_offset())
-            && epoch.replace(own).is_none_or(|before| may_follow(before, own, &controls(batch)))
+            && epoch.replace(own).is_none_or(|it| may_follow(it, header, &controls(batch), late))
     })
 }

@@ -2,7 +2,7 @@
 //!
 //! Checksums cover neither the base offset of a batch nor its epoch. But this log is never compacted,
 //! so each batch begins where the previous one ends, and its epoch changes exactly with a record of
-//! a new leader.
+//! a new leader. Only older releases of Kafka have an exception: see [`late_leader_change`].
 
 use std::io;
 use std::path::Path;
@@ -15,9 +15,12 @@ use crate::log::file_names::{FileKind, LEADER_EPOCH_CHECKPOINT, segment_file};
 use crate::raft::VoterSet;
 use crate::raft::control::Control;
 use crate::raft::sync_mark::live_files;
-use crate::records::batch::{BatchHeader, BatchView};
+use crate::records::batch::{BatchHeader, BatchView, batches};
 use crate::sys::disk::{Disk, DiskFile, Entry, Open};
 use crate::types::{BrokerId, LeaderEpoch, Offset};
+
+/// How far a [`late_leader_change`] is looked for: what a controller writes in a moment.
+const LATE_WITHIN_BYTES: usize = 8 << 20;
 
 /// A byte of the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -78,6 +81,8 @@ pub(super) struct Survey {
     previous: Option<Previous>,
     /// The contents of `leader-epoch-checkpoint`.
     epochs: Epochs,
+    /// The result of [`late_leader_change`] for the current epoch.
+    late: Option<Offset>,
     snapshot_end: Offset,
     synced: Offset,
 }
@@ -133,6 +138,10 @@ impl Survey {
             end.position = start.position + header.total_len as u64;
             if header.base_offset == self.end || (self.is_in_gap() && header.base_offset > self.end)
             {
+                if begins_with_data(self.previous.map(|it| it.epoch), header) {
+                    let rest = file.read_to_end_at(batch.position, LATE_WITHIN_BYTES)?;
+                    self.late = late_leader_change(&rest);
+                }
                 self.add(start, header, read_controls(&**file, &batch)?);
             } else {
                 self.unsound(&**file, start, end.position)?;
@@ -155,7 +164,8 @@ impl Survey {
     /// Adds a batch with a sound checksum and offset.
     fn add(&mut self, place: Place, header: &BatchHeader, controls: Vec<Control>) {
         let (base_offset, epoch) = (header.base_offset, header.leader_epoch);
-        if let Some(previous) = self.previous.filter(|it| !may_follow(it.epoch, epoch, &controls)) {
+        let is_wrong = |it: &Previous| !may_follow(it.epoch, header, &controls, self.late);
+        if let Some(previous) = self.previous.filter(is_wrong) {
             if previous.is_alone {
                 self.end = previous.base_offset;
             }
@@ -218,12 +228,40 @@ impl Survey {
     }
 }
 
-/// True if a batch of `epoch` with these control records can follow one of the epoch `previous`.
-pub(super) fn may_follow(previous: LeaderEpoch, epoch: LeaderEpoch, controls: &[Control]) -> bool {
+/// True if a batch with these control records can follow one of the epoch `previous`. `late` is the
+/// latest result of [`late_leader_change`].
+pub(super) fn may_follow(
+    previous: LeaderEpoch,
+    header: &BatchHeader,
+    controls: &[Control],
+    late: Option<Offset>,
+) -> bool {
+    let (epoch, offset) = (header.leader_epoch, Some(header.base_offset));
     match controls.first() {
-        Some(Control::LeaderChange(..)) => epoch > previous,
-        _ => epoch == previous,
+        Some(Control::LeaderChange(..)) => epoch > previous || epoch == previous && late == offset,
+        _ => epoch == previous || epoch > previous && late > offset,
     }
+}
+
+/// True for data that seem to be the first batch of an epoch.
+pub(super) fn begins_with_data(previous: Option<LeaderEpoch>, header: &BatchHeader) -> bool {
+    !header.attributes.is_control()
+        && previous.map_or(header.base_offset == Offset::ZERO, |it| it < header.leader_epoch)
+}
+
+/// The offset of the leader's record, if it has been overtaken by the first of these batches. Kafka 3.5
+/// lets its controller write while the leader still prepares that record.
+///
+/// Damage that raises the epoch of a former leader's last batch looks alike. But that batch is older
+/// than the record, and checksums cover the times.
+pub(super) fn late_leader_change(bytes: &[u8]) -> Option<Offset> {
+    let mut all = batches(bytes).map_while(Result::ok);
+    let first = *all.next()?.header();
+    let mut of_epoch = all.take_while(|it| it.header().leader_epoch == first.leader_epoch);
+    let control = of_epoch.find(|it| it.header().attributes.is_control())?;
+    let is_late = matches!(controls(&control).first(), Some(Control::LeaderChange(..)))
+        && control.header().max_timestamp < first.max_timestamp;
+    is_late.then_some(control.header().base_offset)
 }
 
 /// The control records of a batch.

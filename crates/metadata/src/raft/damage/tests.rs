@@ -197,6 +197,31 @@ async fn the_epoch_of_a_last_leader_without_records_is_checked() {
     assert!(findings[0].contains("offsets from 29 on: the epoch differs"), "{findings:?}");
 }
 
+/// As Kafka 3.5.2 has written it, in the first epoch or a later one. Data that are older than the
+/// leader's record have got their epoch by damage.
+#[test]
+fn data_may_overtake_the_record_of_their_leader() {
+    for (late_epoch, data_time, is_sound) in [(1, 11, true), (2, 21, true), (2, 19, false)] {
+        let mut bytes = Vec::new();
+        for epoch in 1..=2 {
+            let (first, is_late) = (i64::from(epoch - 1) * 2, epoch == late_epoch);
+            let [leader_at, data_at] = [is_late, !is_late].map(|it| Offset(first + i64::from(it)));
+            let (now, epoch) = (Timestamp(i64::from(epoch) * 10), LeaderEpoch(epoch));
+            let leader =
+                control_batch(leader_at, epoch, now, &[Control::LeaderChange(SOLE, vec![])]);
+            let data = data_batch(data_at, epoch, Timestamp(data_time), &values(&["a"]));
+            let mut both = [leader.unwrap(), data.unwrap()];
+            both.rotate_left(usize::from(is_late));
+            bytes.extend(both.concat());
+        }
+        let rig = Rig::of(&[(segments::name(Offset::ZERO), bytes.clone())].into());
+        let findings = verify(&rig.disk, Path::new(DIR)).unwrap();
+        let empty = MetadataLog::open(Rig::new().options()).unwrap().log;
+        let is_fetched = sound_prefix(&empty, &bytes) == bytes.len();
+        assert_eq!([findings.is_empty(), is_fetched], [is_sound; 2], "{findings:?}");
+    }
+}
+
 #[tokio::test]
 async fn a_power_failure_is_never_damage() {
     let sound = history(true).await;
