@@ -268,7 +268,8 @@ impl ControllerMachine {
         let mut records = Vec::new();
         if current != next {
             records = match next {
-                BrokerControlState::Fenced | BrokerControlState::ShutdownNow => self.fence(id),
+                BrokerControlState::Fenced => self.fence(id),
+                BrokerControlState::ShutdownNow => self.end_shutdown(&broker),
                 BrokerControlState::Unfenced => self.unfence(&broker),
                 BrokerControlState::ControlledShutdown => self.begin_shutdown(&broker),
             };
@@ -375,6 +376,21 @@ impl ControllerMachine {
         let change = BrokerRegistrationChangeRecord { fenced: UNFENCE, ..change(broker) };
         let mut records = vec![change.into()];
         records.extend(self.partition_changes(Cause { add: Some(broker.id), ..Cause::default() }));
+        records
+    }
+
+    /// Unlike Kafka, this also marks a broker that may go at once, because it leads nothing. Otherwise
+    /// a heartbeat that was delayed would unfence it after its end.
+    fn end_shutdown(&self, broker: &BrokerRegistration) -> Vec<MetadataRecord> {
+        let mut records =
+            self.partition_changes(Cause { remove: Some(broker.id), ..Cause::default() });
+        let in_controlled_shutdown = i8::from(!broker.in_controlled_shutdown);
+        let change = BrokerRegistrationChangeRecord {
+            fenced: FENCE,
+            in_controlled_shutdown,
+            ..change(broker)
+        };
+        records.push(change.into());
         records
     }
 

@@ -587,6 +587,18 @@ fn a_broker_stops_after_its_partitions_have_new_leaders() {
 }
 
 #[test]
+fn a_late_heartbeat_does_not_unfence_a_stopped_broker_that_led_nothing() {
+    let mut rig = Rig::new();
+    rig.start(1, 7);
+    let (epoch, offset) = (rig.epoch(1), rig.machine.image().offset);
+    rig.beat(1, epoch, |beat| beat.want_shut_down = true);
+    rig.beat(1, epoch, |beat| beat.metadata_offset = offset);
+    assert!(rig.machine.image().broker(BrokerId(1)).unwrap().fenced);
+    rig.start(1, 8);
+    assert!(rig.machine.image().broker(BrokerId(1)).unwrap().is_active());
+}
+
+#[test]
 fn partitions_move_between_two_stopping_brokers() {
     let mut rig = Rig::new();
     rig.start(1, 7);
