@@ -224,8 +224,7 @@ impl Log {
     fn write_rest(&mut self) -> io::Result<()> {
         self.note_topic_id()?;
         if self.never_had_a_record() {
-            // There are no records.
-            return Ok(());
+            return self.active.create_offset_index();
         }
         self.epochs.write()?;
         self.producers.take_snapshot()?;

@@ -249,7 +249,9 @@ fn load_epochs(
     options: &LogOptions,
     has_records: bool,
 ) -> io::Result<Option<EpochFile>> {
-    let loaded = if lists(entries, LEADER_EPOCH_CHECKPOINT) {
+    // Kafka creates an empty file, and fills it with the first epoch.
+    let is_unused = |it: &Entry| it.name == LEADER_EPOCH_CHECKPOINT && it.len == 0 && !has_records;
+    let loaded = if lists(entries, LEADER_EPOCH_CHECKPOINT) && !entries.iter().any(is_unused) {
         let end = options.recovery_point.filter(|end| options.clean && *end > Offset::ZERO);
         EpochFile::load(folder).and_then(|file| file.within(end))
     } else if has_records {

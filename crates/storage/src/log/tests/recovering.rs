@@ -28,6 +28,17 @@ fn after_a_clean_stop_nothing_is_checked() {
 }
 
 #[test]
+fn an_unused_log_has_the_index_that_kafka_expects_and_may_have_its_empty_epochs() {
+    let bench = Bench::small();
+    bench.open().0.close_clean().unwrap();
+    assert!(bench.names().contains(&format!("{:020}.index", 0)));
+    bench.disk.open(&bench.path("leader-epoch-checkpoint"), Open::Create).unwrap();
+    let operations = bench.disk.operations();
+    assert_eq!(bench.open_clean().1, RecoveryReport::default());
+    assert_eq!(bench.disk.operations(), operations, "nothing is rebuilt");
+}
+
+#[test]
 fn recovery_of_an_empty_log_writes_nothing() {
     let bench = Bench::small();
     drop(bench.open());
