@@ -1,7 +1,9 @@
 """Compaction, tiering and the background check run without pause on three nodes that are killed: they raise no alarm and lose nothing.
 
 In each round, a node is away for longer than `delete.retention.ms`. Then it leads all partitions, and must serve what the clients
-(clients/keyed.py) have written. No file is damaged, so each finding is a false one."""
+(clients/keyed.py) have written. No file is damaged, so each finding is a false one.
+The load has transactions and tombstones. No node may set anything aside, and each must serve the last value of each key and exactly the committed
+records."""
 
 import contextlib
 import json

@@ -1,7 +1,8 @@
 """Links the program for macOS on arm64, and runs the one for Linux on arm64 under qemu.
 
 The program for macOS is not run, and its tests are only type-checked. Zig compiles the C libraries and links, so no SDK is needed.
-The standard libraries come from rustup if it has them, otherwise from conda-forge."""
+The standard libraries come from rustup if it has them, otherwise from conda-forge.
+On Linux, records of all codecs must survive kill -9. The check needs rustup's targets or micromamba."""
 
 import functools
 import os

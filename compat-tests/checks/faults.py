@@ -1,6 +1,8 @@
 """Tests the libraries for Python, Java, Go and Node and `ottla faults`, and runs the examples of docs/testing.md with correct and naive applications.
 
-A naive application has to fail for the reason that its example is about."""
+A naive application has to fail for the reason that its example is about.
+The page must show the code that runs, and each framework must show the reports of failing tests. The frozen examples/junit/OttlaExtension.java
+must still work. `ottla faults` is refused by default, for other sites and without a super user."""
 
 import hashlib
 import http.client

@@ -1,7 +1,8 @@
 """Moves the coordinators and leaders of live consumer, share and streams groups from a node of Kafka to one of Ottla, and back.
 
 The clients are Kafka's (clients/java/LiveGroups.java). After each move the groups have the same members, epochs and assignments, process all
-records, and can rebalance. No consumer reads a record twice, and no share consumer gets one whose acceptance was confirmed."""
+records, and can rebalance. No consumer reads a record twice, and no share consumer gets one whose acceptance was confirmed.
+The moves are repeated after compaction and pruning."""
 
 import contextlib
 import subprocess

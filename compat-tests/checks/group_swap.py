@@ -2,7 +2,8 @@
 
 Each broker must describe all groups as the one before it did, and their members go on with their epochs and assignments (rig/group_lives.py).
 Each also gets logs that the other has compacted past delete.retention.ms, and pruned. At last, Ottla loads the logs of an earlier version,
-which took over, and deleted, groups without tombstones for their records."""
+which took over, and deleted, groups without tombstones for their records.
+Records in flight are kept, and converted, deleted and expired groups stay so."""
 
 import contextlib
 import re

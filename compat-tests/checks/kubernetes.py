@@ -1,6 +1,7 @@
 """Installs the Helm chart on a real API server, and takes its pods through upgrades, scaling and lost volumes under load.
 
-The controllers of Kubernetes decide when a pod restarts, from the chart's own probes. rig/kubelet.py runs the pods in Docker. Needs root."""
+The controllers of Kubernetes decide when a pod restarts, from the chart's own probes. rig/kubelet.py runs the pods in Docker. Needs root.
+It also needs micromamba. No record may be lost; docs/kubernetes.md says what is tested."""
 
 import argparse
 import base64

@@ -1,6 +1,7 @@
 """Compares the metrics of a cluster with known input, added up over all nodes as dashboards do.
 
-Three brokers run first with a controller in each of them, and then with a separate one. Node 1 coordinates the group."""
+Three brokers run first with a controller in each of them, and then with a separate one. Node 1 coordinates the group.
+The sums must also be right while a node is paused or dead."""
 
 import contextlib
 import math

@@ -1,4 +1,7 @@
-"""Holds real clients to quotas of each kind, with 1 and 100 connections, and finds the metrics that they push in /metrics."""
+"""Holds real clients to quotas of each kind, with 1 and 100 connections, and finds the metrics that they push in /metrics.
+
+Byte and connection rates must stay within a tenth of their quota over 30 s. Request time and mutations are throttled, the latter also through
+forwarding."""
 
 import contextlib
 import re

@@ -1,4 +1,7 @@
-"""Compares the schema registry with recorded responses of Confluent's, and lets it continue a topic that Confluent's wrote."""
+"""Compares the schema registry with recorded responses of Confluent's, and lets it continue a topic that Confluent's wrote.
+
+The responses in expected/registry/ are those of version 8.3.1. The topic is continued in the broker and by a registry that runs alone. A missing
+topic gets a warning only beside other topics."""
 
 import argparse
 import contextlib

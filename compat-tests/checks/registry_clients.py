@@ -110,7 +110,8 @@ def own_tests_of_the_python_client(binary: Path, clone: Path) -> None:
 def options(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--row", action="append", choices=ROWS, help="run only this client; can be repeated")
     parser.add_argument("--python-tests", type=Path, metavar="CLONE",
-                        help="also run the registry tests in this clone of confluent-kafka-python 2.15.0; its packages lack them")
+                        help="also run the registry tests in this clone of confluent-kafka-python 2.15.0; its packages lack them. "
+                             "They need root, for a network namespace")
 
 
 def prepare(arguments: argparse.Namespace) -> None:

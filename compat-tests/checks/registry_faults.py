@@ -1,6 +1,7 @@
 """Kills and pauses three nodes while clients register schemas at all of them: none is lost, and no id has two meanings.
 
-The responses are judged together with every record of `_schemas`, since another registry may continue that topic."""
+The responses are judged together with every record of `_schemas`, since another registry may continue that topic.
+Clients also delete schemas. No version may have two meanings, and no incompatible schema may get in."""
 
 import argparse
 import itertools

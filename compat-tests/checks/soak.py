@@ -1,5 +1,7 @@
 """Topics, groups of all kinds, transactions, producers, fetch sessions and connections come and go on three nodes, under ever new names.
-After a warm-up, the allocated memory, descriptors, threads and files of each node stay flat."""
+After a warm-up, the allocated memory, descriptors, threads and files of each node stay flat.
+
+The check needs Linux with glibc."""
 
 import collections
 import contextlib

@@ -1,6 +1,7 @@
 """Runs tests with `@EmbeddedKafka` on Ottla, with Spring Boot 3 and 4, and with and without Kafka's server on the class path.
 
-The project is examples/spring-embedded-kafka, with the tests of packages/spring-kafka added."""
+The project is examples/spring-embedded-kafka, with the tests of packages/spring-kafka added.
+A test that fails must have the broker's report."""
 
 import os
 import re

@@ -1,5 +1,7 @@
-"""Ottla's console producer and consumers lose nothing and do not hang: with records that are refused, with partitions that have no leader, and in
-a group with Kafka's consumer. Also `ottla cluster`, and the lag in the web UI while a partition is offline."""
+"""Ottla's console producer and consumers lose nothing and do not hang.
+
+They meet records that are refused, partitions that have no leader, and a cooperative group with Kafka's consumer. The share consumer acknowledges
+only what it has printed. The check also covers the settings of `ottla cluster`, and the lag in the web UI while a partition is offline."""
 
 import contextlib
 import json

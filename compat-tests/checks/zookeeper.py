@@ -1,7 +1,9 @@
 """Replaces Kafka 2.4, 2.8 and 3.9 in stacks with ZooKeeper, and compares what clients see before and after.
 
 This file has the steps with old data; zookeeper_cluster.py those on empty volumes, and zookeeper_docker.py those in Docker.
-A step that fails keeps its directory. The ports are fixed, so only one run fits on a host."""
+A step that fails keeps its directory. The ports are fixed, so only one run fits on a host.
+Old files and ZooKeeper's old nodes must stay unchanged, and Kafka must start on them again. Kills, a full disk or a missing ZooKeeper lose nothing,
+and late starts and lost volumes make no second cluster."""
 
 import argparse
 import os

@@ -1,6 +1,7 @@
 """Tiered storage: Ottla reads and writes the objects of Kafka with Aiven's plugin, and loses no record when the store or nodes fail.
 
-The steps with "sample" in their names use a directory as the store, most others MinIO. The files of a failed step are kept."""
+The steps with "sample" in their names use a directory as the store, most others MinIO. The files of a failed step are kept.
+MinIO needs micromamba. Its steps cover retention, deletion, new replicas, unclean elections, a failing store, damaged objects and kills."""
 
 import argparse
 import random
