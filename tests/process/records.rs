@@ -44,6 +44,7 @@ fn cr_ends_lines_only_in_text_without_lf() {
     assert_eq!(written(&tools, "a", "", "a\r\rb\r").1, "a||b|");
     assert_eq!(written(&tools, "b", "", "a\rb\nc\rd").1, "a\rb|c\rd|");
     assert_eq!(written(&tools, "c", "", "\x08\r\x10").1, "\x08\r\x10|");
+    assert_eq!(written(&tools, "e", "", "a\rb").1, "a\rb|");
     tools.run("produce d -X max.request.size=200", &"a\r".repeat(200)).fails(1, "line 1");
 }
 
@@ -264,6 +265,22 @@ fn a_copy_has_the_schemas_and_ids_of_the_target() {
 }
 
 #[test]
+fn a_deleted_version_does_not_become_the_latest_of_a_copy() {
+    let [source, target] = [Registry::start(), Registry::start()];
+    let with_age = AVRO.replace("}]", r#"},{"name":"age","type":"int","default":0}]"#);
+    source.run("schemas register t-value - -t avro", AVRO).ok();
+    source.run("produce t -s t-value", ZOE).ok();
+    source.run("schemas register t-value - -t avro", &with_age).ok();
+    let mut http = std::net::TcpStream::connect(source.url.trim_start_matches("http://")).unwrap();
+    std::io::Write::write_all(&mut http, b"DELETE /subjects/t-value/versions/1 HTTP/1.0\r\n\r\n")
+        .unwrap();
+    assert!(std::io::read_to_string(http).unwrap().contains(" 200 "));
+    copy(&source, "t", &target, "t").ok();
+    assert_eq!(target.json("schemas show t-value")["schema"], json!(with_age));
+    assert_eq!(target.out("consume t -e -d"), source.out("consume t -e -d"));
+}
+
+#[test]
 fn a_copy_replaces_ids_and_guids_in_headers() {
     let [source, target] = [Registry::start(), Registry::start()];
     target.run("schemas register other - -t avro", AVRO).ok();
@@ -294,7 +311,7 @@ fn a_copy_names_what_it_cannot_keep() {
         assert_eq!(records(&target.tools, topic), records(&source.tools, topic));
     }
     target.run("schemas register taken-value - -t avro", "\"int\"").ok();
-    copy(&source, "t", &target, "taken --raw key").fails(1, "taken-value in the target");
+    copy(&source, "t", &target, "taken --raw key").fails(1, "compatibility level in the target");
     assert_eq!(target.out("consume taken -e"), "");
     target.out("topics create late --config message.timestamp.type=LogAppendTime");
     assert!(copy(&source, "t", &target, "late --raw key").err.contains("replaces timestamps"));

@@ -210,6 +210,12 @@ impl Schema {
         }
     }
 
+    /// The name of a record's Protobuf message.
+    pub fn message_of(&self, payload: &[u8]) -> Option<String> {
+        let Parsed::Protobuf(schema) = &self.0 else { return None };
+        schema.message_of(payload)
+    }
+
     /// The reverse of [`decode`](Self::decode). `message` selects a Protobuf message other than the first.
     pub fn encode(&self, json: &str, message: Option<&str>) -> Result<Vec<u8>> {
         limits::check_record_size(json.len())?;

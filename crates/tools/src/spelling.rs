@@ -95,7 +95,9 @@ pub fn of_options(command: &Command, arguments: Vec<OsString>) -> Rewritten {
 /// Rewrites `topics create orders` as `topics --create --topic orders`, and likewise for groups.
 /// Arguments that have an action as an option keep the meaning that they have in Kafka.
 pub fn of_words(tool: &str, command: &Command, arguments: Vec<OsString>) -> Vec<OsString> {
-    let Rewritten { arguments: options, ignored } = of_options(command, arguments.clone());
+    let long = |it: &OsString| if it == "-b" { "--bootstrap-server".into() } else { it.clone() };
+    let Rewritten { arguments: options, ignored } =
+        of_options(command, arguments.iter().map(long).collect());
     let Some((action, names)) = ignored.split_first() else { return arguments };
     let has_action = ACTIONS.iter().any(|it| options.contains(&format!("--{it}").into()));
     let has_words = tool == "topics" || tool.ends_with("groups");

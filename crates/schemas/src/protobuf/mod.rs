@@ -105,6 +105,10 @@ impl Schema {
         record::decode(self, payload)
     }
 
+    pub fn message_of(&self, payload: &[u8]) -> Option<String> {
+        Some(record::split(self, payload).ok()?.0.name.to_string())
+    }
+
     pub fn encode(&self, json: &str, message: Option<&str>) -> Result<Vec<u8>> {
         record::encode(self, json, message)
     }

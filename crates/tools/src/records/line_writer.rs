@@ -80,6 +80,13 @@ pub fn write_lines(
     done
 }
 
+/// For input without LF. CR can be data, so this must be text with several, or one at its end.
+fn has_cr_lines(all: &[u8]) -> bool {
+    let Ok(text) = str::from_utf8(all) else { return false };
+    text.chars().all(|it| matches!(it, '\t' | '\r' | ' '..))
+        && (text.ends_with('\r') || text.matches('\r').nth(1).is_some())
+}
+
 /// Produces the lines of the standard input. Each record is tagged with the number of its line.
 struct LineWriter<'w> {
     producer: Producer<usize>,
@@ -135,10 +142,9 @@ impl LineWriter<'_> {
                 Err(RecvTimeoutError::Timeout) if self.number == 0 => {}
                 Err(RecvTimeoutError::Timeout) => self.producer.poll(Duration::MAX)?,
                 Err(RecvTimeoutError::Disconnected) => {
-                    // CR can be data, so it ends lines only in text that has no LF.
                     if let Some(Ok(all)) = splitter.rest()
                         && (self.number, self.input.unit) == (0, Unit::Line)
-                        && all.iter().all(|byte| matches!(byte, b'\t' | b'\r' | b' '..))
+                        && has_cr_lines(all)
                     {
                         let is_cr = |byte: &u8| *byte == b'\r';
                         let all = all.strip_suffix(b"\r").unwrap_or(all);

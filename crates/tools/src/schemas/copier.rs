@@ -30,12 +30,24 @@ pub struct Copier {
     /// For each subject of the source, the target's numbers of its versions.
     versions: SortedMap<String, SortedMap<i32, i32>>,
     count: usize,
+    /// The schema that was registered last was new to its subject.
+    is_added: bool,
 }
 
 impl Copier {
     pub fn new(source: Registry, target: Registry, topic: &str, raw: Option<String>) -> Self {
         let (origin, ids, versions) = Default::default();
-        Self { source, target, topic: topic.into(), origin, raw, ids, versions, count: 0 }
+        Self {
+            source,
+            target,
+            topic: topic.into(),
+            origin,
+            raw,
+            ids,
+            versions,
+            count: 0,
+            is_added: false,
+        }
     }
 
     /// Replaces the ids of key and value, if they have any. `buffers` keep the new bytes.
@@ -53,7 +65,13 @@ impl Copier {
             let key = (format!("{}-{name}", self.origin), id);
             if !self.ids.contains_key(&key) {
                 let bytes = self.copy_id(&key.0, id, &payload).map_err(|error| {
-                    visible(&format!("cannot copy schema {id}: {error}. --raw {name} skips that"))
+                    let advice = match error {
+                        RegistryError::Refused { status: 409, .. } => {
+                            "Lower the subject's compatibility level in the target".to_owned()
+                        }
+                        _ => format!("If the {name} only seems to have a schema, use --raw {name}"),
+                    };
+                    visible(&format!("cannot copy schema {id}: {error}. {advice}"))
                 })?;
                 self.ids.insert(key.clone(), bytes);
             }
@@ -77,7 +95,12 @@ impl Copier {
         // A number of eight bytes can begin like an id, and must not be changed.
         let decoded = self.source.load(&typed(&found)?)?.0.decode(payload);
         decoded.map_err(|error| invalid(&format!("the record does not fit it: {error}")))?;
-        let copy = self.register(found["subject"].as_str().unwrap_or(usual), &found, 0)?;
+        let subject = found["subject"].as_str().unwrap_or(usual);
+        let copy = self.register(subject, &found, 0)?;
+        // It is none of the source's versions, so it was deleted there, and must not be the latest.
+        if self.is_added && !self.versions[subject].is_empty() && copy.version.is_some() {
+            self.target.delete(&self.renamed(subject), copy.version)?;
+        }
         match (id, copy.guid.and_then(|it| uuid::Uuid::try_parse(&it).ok()), copy.id) {
             (SchemaId::Guid(_), Some(guid), _) => Ok([&[MAGIC_GUID][..], guid.as_bytes()].concat()),
             (.., Some(id)) => Ok([&[MAGIC_ID][..], &id.to_be_bytes()].concat()),
@@ -125,9 +148,14 @@ impl Copier {
         let path = format!("/subjects/{}", segment(&subject)?);
         // Only a look-up tells the version, which references need.
         let post = |end: &str| self.target.post(&format!("{path}{end}"), &new);
+        self.is_added = matches!(post(""), Err(RegistryError::Refused { status: 404, .. }));
         match post("/versions").and_then(|_| post("")) {
             Ok(copy) if found["ruleSet"].is_null() || !copy["ruleSet"].is_null() => typed(&copy),
             Ok(_) => Err(invalid(&format!("the target drops the ruleSet of {subject}"))),
+            Err(RegistryError::Refused { status, message }) => {
+                let message = format!("{subject} in the target: {message}");
+                Err(RegistryError::Refused { status, message })
+            }
             Err(error) => Err(invalid(&format!("{subject} in the target: {error}"))),
         }
     }

@@ -38,6 +38,8 @@ pub struct Decoded {
     pub id: SchemaId,
     pub schema: Option<Rc<WriterSchema>>,
     pub json: Result<String, RegistryError>,
+    /// Only with Protobuf.
+    pub message: Option<String>,
 }
 
 #[derive(Clone)]
@@ -96,7 +98,8 @@ impl<'t> Decoder<'t> {
         let json = schema.clone().and_then(|writer| {
             writer.schema.decode(&payload).map_err(|error| invalid(&error.to_string()))
         });
-        Some(Decoded { id, schema: schema.ok(), json })
+        let message = schema.as_ref().ok().and_then(|it| it.schema.message_of(&payload));
+        Some(Decoded { id, schema: schema.ok(), json, message })
     }
 
     fn schema(&mut self, part: Part, id: SchemaId) -> Result<Rc<WriterSchema>, RegistryError> {

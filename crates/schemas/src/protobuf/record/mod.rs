@@ -16,13 +16,19 @@ use crate::{Result, bail, json};
 
 pub fn decode(schema: &Schema, payload: &[u8]) -> Result<String> {
     check_record_size(payload.len())?;
+    let (message, rest) = split(schema, payload)?;
+    decode::to_json(&schema.types, message, rest)
+}
+
+/// The message that the indexes at the start name, and the bytes after them.
+pub fn split<'s, 'p>(schema: &'s Schema, payload: &'p [u8]) -> Result<(&'s Type, &'p [u8])> {
     let mut reader = Reader(payload);
     let count = unzigzag(reader.varint()?);
     if !(0..=super::MAX_NESTING as i64).contains(&count) {
         bail!("the record does not begin with message indexes");
     }
     let path = (0..count).map(|_| reader.varint().map(unzigzag)).collect::<Result<Vec<_>>>()?;
-    decode::to_json(&schema.types, message_at(schema, &path)?, reader.0)
+    Ok((message_at(schema, &path)?, reader.0))
 }
 
 /// The name of the message can lack the package.
