@@ -224,7 +224,8 @@ impl Log {
     fn write_rest(&mut self) -> io::Result<()> {
         self.note_topic_id()?;
         if self.never_had_a_record() {
-            return self.active.create_offset_index();
+            // This creates empty indexes. Kafka logs an error if it finds none after a clean stop.
+            return self.active.seal();
         }
         self.epochs.write()?;
         self.producers.take_snapshot()?;

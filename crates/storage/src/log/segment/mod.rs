@@ -415,11 +415,6 @@ impl Segment {
         self.times.write_out()
     }
 
-    /// For an empty segment. After a clean stop, Kafka logs an error if this file is missing.
-    pub fn create_offset_index(&mut self) -> io::Result<()> {
-        self.offsets.write_out()
-    }
-
     /// Seals and syncs a segment that is not used yet.
     pub fn seal_durably(&mut self) -> io::Result<()> {
         self.seal()?;
