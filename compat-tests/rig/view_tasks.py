@@ -35,7 +35,8 @@ class Tasks:
 
     def steps(self):
         return [self.sorts_and_columns, self.filters, self.a_long_search_can_be_stopped, self.numbers_and_internal_topics, self.exports, self.a_record_again,
-                self.emptying_and_partitions, self.resets, self.schemas, self.history_of_all_nodes, self.a_dead_node]
+                self.emptying_and_partitions, self.resets, self.schemas, self.an_edited_record_keeps_its_protobuf_message,
+                self.history_of_all_nodes, self.a_dead_node]
 
     def ottla(self, command, text=""):
         name, *words = command.split()
@@ -184,6 +185,12 @@ class Tasks:
         page.see("Lag 10")
         page.act("Reset offsets", "goes back by 5 offsets", "shifted-0 8 5 shifted-1 2 0", to="shift", shift="-3")
         page.see("Lag 15")
+        page.use("Reset offsets")
+        page.fill(to="latest")
+        page.see("skips 15")
+        self.write("shifted", [{"value": "after the preview", "partition": 1}])
+        page.confirm()
+        page.see("Lag 1 Type")
         groups = live_groups.LiveGroups(self.coordinator("ahead"))
         groups.epochs["ahead", ""] = -1
         groups.commit("ahead", "", "shifted", {0: 11})
@@ -224,6 +231,16 @@ class Tasks:
         page.see("Versions 1")
         page.act("Delete", "1 version will be deleted", version="")
         page.see("No subjects yet")
+
+    def an_edited_record_keeps_its_protobuf_message(self):
+        self.write("events", [])
+        self.page.go("schemas")
+        self.page.act("Register schema", name="events-value", format="PROTOBUF", schema='syntax = "proto3"; message A { int64 n = 1; } message B { int64 n = 1; }')
+        self.page.go("topics/events?field=n<100")
+        self.page.act("Produce", value='{"n": 25}', message="B")
+        self.page.open_record()
+        self.page.act("Send again", value='{"n": 26}')
+        same([one["value"][5:] for one in self.read("events")], ["\x02\x02\x08\x19", "\x02\x02\x08\x1a"])
 
     def history_of_all_nodes(self):
         """All of it happens on other nodes than the page's, and before the page is opened."""

@@ -1,4 +1,4 @@
-//! What has happened on this node in the last minutes, for the web UI. `[P]`
+//! What has happened on this node in the last minutes, for the web UI.
 //!
 //! ```text
 //! Produce ──▶ writes ──┐ every 5 s                              ┌─ this node's page
@@ -22,7 +22,7 @@ use super::authorizer::ResourceType;
 use super::faults::recent::cut;
 use super::hints::Finding;
 use crate::config::{Config, keys};
-use crate::sys::hash::HashMap;
+use crate::sys::hash::{HashMap, HashSet};
 use crate::types::{Sort as _, SortedMap, Timestamp};
 
 /// The tagged field of DescribeCluster with a [`Query`] or a [`Report`] as JSON. Kafka ignores it.
@@ -30,7 +30,7 @@ pub const TAG: u32 = 10_000;
 /// The time between two points of a series, and their number.
 pub const STEP: Duration = Duration::from_secs(5);
 const STEPS: u32 = 120;
-/// With more values than these, the oldest samples go.
+/// With more values than these, the oldest samples go. A long name counts as several.
 const MAX_VALUES: usize = 100_000;
 /// The rate of a flow is the average of this time.
 const RATE_WINDOW: Duration = Duration::from_secs(30);
@@ -67,7 +67,7 @@ pub struct Sample {
     /// It covers the monotonic time from `start` to `end`.
     pub start: Duration,
     pub end: Duration,
-    /// NaN is unknown, and what is missing is 0.
+    /// NaN is unknown. A missing rate is 0.
     pub values: Vec<(Key, f64)>,
 }
 
@@ -94,7 +94,7 @@ pub struct Flow {
 pub struct Report {
     /// False for a node without a web UI, which has only hints.
     pub has_history: bool,
-    /// The newest point first.
+    /// The newest point first. The lag means something only for a group.
     pub series: HashMap<Measure, Vec<Option<f64>>>,
     /// Several nodes can have a part of the same flow.
     pub flows: Vec<Flow>,
@@ -146,28 +146,33 @@ impl History {
 
     pub fn add_sample(&self, mut sample: Sample) {
         let mut samples = self.samples.lock();
-        // Only in the newest does a lag of 0 say something: that the group reads the topic.
+        // For a chart, one lag of 0 is enough to say that a group is known here.
         if let Some(previous) = samples.front_mut() {
-            previous.values.retain(|(_, value)| *value != 0.0);
+            let mut known = HashSet::default();
+            previous
+                .values
+                .retain(|(key, value)| *value != 0.0 || known.insert(Arc::clone(&key.2)));
             previous.values.shrink_to_fit();
         }
         sample.values.truncate(MAX_VALUES);
         let (oldest, mut values) = (sample.end.saturating_sub(STEP * STEPS), 0);
         samples.push_front(sample);
         samples.retain(|it| {
-            values += it.values.len();
-            it.end > oldest && values <= MAX_VALUES
+            let is_newest = values == 0;
+            values += it.values.iter().map(|(key, _)| 1 + key.2.len() / 256).sum::<usize>();
+            it.end > oldest && (is_newest || values <= MAX_VALUES)
         });
     }
 
     fn report(&self, query: &Query) -> Report {
-        let group = query.group.as_deref().map(cut);
+        let group = query.group.as_deref();
         let is_wanted = |((measure, topic, name), _): &&(Key, f64)| {
             query.topic.as_ref().is_none_or(|it| it == &**topic)
                 && group.is_none_or(|it| it == &**name && *measure >= Measure::Reads)
         };
         let notices = self.notices.lock();
-        let of_group = notices.iter().filter(|it| group == Some(&*it.1)).take(REPORTED_NOTICES);
+        let of_group =
+            notices.iter().filter(|it| group.map(cut) == Some(&*it.1)).take(REPORTED_NOTICES);
         let of_group = of_group.map(|(time, _, text)| (time.0, text.clone())).collect();
         drop(notices);
         let mut report = Report { has_history: true, notices: of_group, ..Report::default() };
@@ -178,9 +183,9 @@ impl History {
         let window: f64 = samples.iter().filter(|it| is_recent(it)).map(seconds).sum();
         let (mut flows, mut points) = (SortedMap::<&Key, f64>::new(), 0);
         for sample in samples.iter() {
-            let mut sums = [0.0; MEASURES.len()];
+            let mut sums = MEASURES.map(|it| (it != Measure::Lag).then_some(0.0));
             for (key, value) in sample.values.iter().filter(is_wanted) {
-                sums[key.0 as usize] += value;
+                *sums[key.0 as usize].get_or_insert(0.0) += value;
                 let share = match key.0 {
                     _ if !query.flows => continue,
                     Measure::Lag if sample.end == now => 1.0,
@@ -192,11 +197,12 @@ impl History {
                 };
                 *flows.entry(key).or_insert(0.0) += value * share;
             }
-            // A sample that came late stands for several points.
+            // A sample that came late stands for several points, but its lag only for the last.
             while points < STEPS && now.saturating_sub(sample.start) > STEP * points + STEP / 2 {
                 for (measure, sum) in MEASURES.into_iter().zip(sums) {
-                    report.series.entry(measure).or_default().push(known(sum));
+                    report.series.entry(measure).or_default().push(sum.and_then(known));
                 }
+                sums[Measure::Lag as usize] = None;
                 points += 1;
             }
         }
@@ -241,9 +247,11 @@ impl Report {
     pub fn add(&mut self, other: Self) {
         for (measure, points) in other.series {
             let sums = self.series.entry(measure).or_default();
-            sums.resize(sums.len().max(points.len()), Some(0.0));
+            sums.resize(sums.len().max(points.len()), None);
             for (sum, point) in sums.iter_mut().zip(points) {
-                *sum = sum.zip(point).map(|(a, b)| a + b);
+                // While a group moves, two coordinators can tell its lag.
+                let both = |a: f64, b| if measure == Measure::Lag { a.max(b) } else { a + b };
+                *sum = sum.iter().copied().chain(point).reduce(both);
             }
         }
         self.flows.extend(other.flows);
@@ -267,12 +275,13 @@ mod tests {
     #[test]
     fn series_have_a_point_for_each_step_and_add_up() {
         let history = History::default();
-        add(&history, [0, 5], &[(RecordsIn, "a", "", 1.0), (Lag, "a", "g", f64::NAN)]);
-        add(&history, [5, 16], &[(RecordsIn, "a", "", 2.0), (RecordsIn, "b", "", 4.0)]);
+        add(&history, [0, 5], &[(RecordsIn, "a", "", 1.0), (Lag, "a", "g", 0.0)]);
+        let late = [(RecordsIn, "a", "", 2.0), (RecordsIn, "b", "", 4.0), (Lag, "a", "g", 9.0)];
+        add(&history, [5, 16], &late);
         let mut all = history.report(&Query::default());
-        assert_eq!(all.series[&Lag], [Some(0.0), Some(0.0), None]);
         all.add(history.report(&Query { topic: Some("a".into()), ..Query::default() }));
         assert_eq!(all.series[&RecordsIn], [8.0, 8.0, 2.0].map(Some));
+        assert_eq!(all.series[&Lag], [Some(9.0), None, Some(0.0)]);
     }
 
     #[test]

@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use super::lag::{Groups, Leaders};
 use crate::broker::BrokerParts;
-use crate::broker::faults::recent::cut;
 use crate::broker::history::{Key, Measure, STEP, Sample};
 use crate::sys::clock::sleep;
 use crate::sys::hash::HashMap;
@@ -39,7 +38,7 @@ pub async fn run(parts: &BrokerParts, leaders: &Leaders) {
         let shares = groups.shares.iter();
         let shares = shares.map(|it| (&it.group, &it.partition, it.state.start_offset, it.lag()));
         for (group, partition, offset, lag) in offsets.chain(shares) {
-            let key = |measure| (measure, Arc::clone(&partition.topic), cut(group).into());
+            let key = |measure| (measure, Arc::clone(&partition.topic), Arc::clone(group));
             add(key(Measure::Lag), lag.map_or(f64::NAN, |lag| lag as f64));
             totals.insert((key(Measure::Reads), partition.partition), offset.0.unsigned_abs());
         }

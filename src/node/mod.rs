@@ -417,8 +417,7 @@ fn parts(
     let partitions = partitions(node_id, settings, store, platform);
     let hints = Hints::of(settings, &platform.clock);
     let history = History::of(&config);
-    let observers = (hints.clone(), history.clone());
-    let groups = groups(node_id, settings, controller.watch(), observers, platform);
+    let groups = groups(node_id, settings, controller.watch(), (&hints, &history), platform);
     let producer_ids = Arc::new(ProducerIds::new(node_id, controller.clone(), applied.subscribe()));
     let timeout = config.millis(keys::REQUEST_TIMEOUT_MS);
     let listener = config.node().inter_broker_listener.clone();
@@ -505,10 +504,10 @@ fn groups(
     node_id: BrokerId,
     settings: &RuntimeConfig,
     images: watch::Receiver<Arc<ClusterImage>>,
-    (hints, history): (Option<Arc<Hints>>, Option<Arc<History>>),
+    (hints, history): (&Option<Arc<Hints>>, &Option<Arc<History>>),
     platform: &Platform,
 ) -> GroupCoordinator {
-    let clock = Arc::clone(&platform.clock);
+    let (hints, history, clock) = (hints.clone(), history.clone(), Arc::clone(&platform.clock));
     let observer = Box::new(move |group: Arc<str>, event| match (event, &hints, &history) {
         (GroupEvent::Member(change), Some(hints), _) => hints.member_changed(&group, change),
         (GroupEvent::Notice(text), _, Some(all)) => all.add_notice(clock.wall(), &group, text),

@@ -64,7 +64,7 @@ impl Layout {
             // Only one cluster can have the usual ports, so no two choose the same.
             let usual = format!("127.0.0.1:{}", USUAL_HTTP_PORT + index);
             let has_usual = is_unasked && arguments.port == 9092 && !is_taken(&usual);
-            let given = http_listener(arguments, index).or(has_usual.then_some(usual));
+            let given = http_listener(arguments, index).or_else(|| has_usual.then_some(usual));
             let http = match given.as_deref().map_or(Some("127.0.0.1"), |it| it.strip_suffix(":0"))
             {
                 Some(host) if needs_http || is_unasked => {

@@ -28,6 +28,7 @@ use crate::protocol::messages::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
 };
 use crate::protocol::messages::incremental_alter_configs_response::IncrementalAlterConfigsResponse;
+use crate::types::uuid_text;
 
 const TIMEOUT_MS: i32 = TIMEOUT.as_millis() as i32;
 /// Stands for the cluster's default number of partitions or replicas.
@@ -41,6 +42,8 @@ const DELETE: i8 = 1;
 struct Form {
     /// The topic, group or broker.
     name: String,
+    /// The id of the topic that the user has seen.
+    id: Option<String>,
     partitions: Option<i32>,
     key: Option<String>,
     value: Option<String>,
@@ -66,7 +69,7 @@ pub fn apply(source: &mut Source<'_>, change: &str, form: &str) -> Result<Value,
         "register-schema" => return schemas::register(source, &parsed(form)?),
         // POST /api/delete-schema name [version]: deletes a subject or a version; records can still be read with it
         "delete-schema" => schemas::delete(source, &parsed(form)?),
-        // POST /api/reset-offsets name to [at] [topic] [partition]: resets a group to `earliest`, `latest`, `offset` or `time`, or by a `shift`
+        // POST /api/reset-offsets name to [at] [topic] [partition] [offsets]: resets a group to `earliest`, `latest`, `offset` or `time`, by a `shift`, or to `offsets` written as `TOPIC:PARTITION:OFFSET,…`
         "reset-offsets" => resets::apply(source, &parsed(form)?),
         // POST /api/create-acl principal host permission operation resource pattern name: adds an ACL, with Kafka's terms such as `ALLOW`, `READ`, `TOPIC` and `LITERAL`
         "create-acl" => acls::create(&mut source.client, parsed(form)?),
@@ -85,6 +88,12 @@ pub fn apply(source: &mut Source<'_>, change: &str, form: &str) -> Result<Value,
 
 fn apply_to_resource(source: &mut Source<'_>, change: &str, fields: &str) -> Result<(), Refusal> {
     let form: Form = parsed(fields)?;
+    if let Some(id) = &form.id
+        && *id != uuid_text(source.topic(Operation::Describe, &form.name)?.id)
+    {
+        let reason = "The topic was deleted and created again meanwhile. Nothing was changed.";
+        return Err(Refusal::new(StatusCode::CONFLICT, reason));
+    }
     match change {
         // POST /api/delete-group name: deletes a group
         "delete-group" => {
@@ -99,14 +108,14 @@ fn apply_to_resource(source: &mut Source<'_>, change: &str, fields: &str) -> Res
         _ if is_internal(source, &form.name) => {
             return forbidden("Internal topics cannot be changed.");
         }
-        // POST /api/empty-topic name before: deletes the records before these offsets, written as `PARTITION:OFFSET,…`
+        // POST /api/empty-topic name before [id]: deletes the records before these offsets, written as `PARTITION:OFFSET,…`
         "empty-topic" => empty_topic(source, &form)?,
         // These four go to this broker, which checks them.
         // POST /api/create-topic name [partitions]: creates a topic
         "create-topic" => create_topic(&mut source.client, form)?,
         // POST /api/add-partitions name partitions: raises the number of a topic's partitions to this one
         "add-partitions" => add_partitions(&mut source.client, form)?,
-        // POST /api/delete-topic name: deletes a topic
+        // POST /api/delete-topic name [id]: deletes a topic, with `id` only if it has this one
         "delete-topic" => delete_topic(&mut source.client, form)?,
         // POST /api/set-topic-setting name key [value]: sets or removes a setting of a topic
         "set-topic-setting" => set(&mut source.client, ResourceType::Topic, form)?,

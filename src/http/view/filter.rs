@@ -3,7 +3,7 @@
 use std::cmp::Ordering;
 
 use serde::Deserialize;
-use serde_json::Value;
+use serde::de::IgnoredAny;
 
 use super::search::SearchText;
 use super::{Refusal, StatusCode};
@@ -11,6 +11,10 @@ use crate::records::record::Record;
 
 /// Longer ones first, as `<=` begins with `<`.
 const OPERATORS: [&str; 6] = ["!=", "<=", ">=", "=", "<", ">"];
+/// Levels of objects and lists in which a field is looked for.
+const MAX_DEPTH: usize = 32;
+/// Avro's JSON has the value of a union under the name of its type.
+const AVRO_TYPES: [&str; 7] = ["string", "int", "long", "float", "double", "boolean", "bytes"];
 
 /// A record must meet all of these that are given.
 #[derive(Default, Deserialize)]
@@ -70,9 +74,8 @@ impl<'q> Filter<'q> {
             record.headers.iter().any(|it| it.0 == name.as_bytes() && is_value(it.1))
         };
         let has_field = |(path, operator, wanted)| {
-            let json = decoded[1].or(record.value).and_then(|it| serde_json::from_slice(it).ok());
-            let json: Value = json.unwrap_or_default();
-            fields(&json, path).into_iter().any(|it| holds(it, operator, wanted))
+            let json = decoded[1].or(record.value).unwrap_or_default();
+            fields(json, path).into_iter().any(|it| holds(it, operator, wanted))
         };
         let headers = record.headers.iter().flat_map(|(key, value)| [Some(key), value]);
         let mut all =
@@ -84,46 +87,79 @@ impl<'q> Filter<'q> {
     }
 }
 
-/// The values at a path such as `items.sku` or `items.0.sku`. A name may have dots of its own.
-pub fn fields<'j>(json: &'j Value, path: &str) -> Vec<&'j Value> {
+/// The JSON texts at a path such as `items.sku` or `items.0.sku`. A name may have dots of its own.
+pub fn fields<'j>(json: &'j [u8], path: &str) -> Vec<&'j str> {
+    let mut found = Vec::new();
+    if let Ok(json) = str::from_utf8(json)
+        && serde_json::from_str::<IgnoredAny>(json).is_ok()
+    {
+        find(json.trim(), path, MAX_DEPTH, &mut found);
+    }
+    found
+}
+
+/// The items of a list, or the names and values of an object, as they are written. Parsing would round
+/// their numbers.
+fn parts(json: &str) -> Vec<&str> {
+    let mut rest = json.strip_prefix(['[', '{']).unwrap_or_default();
+    let next = || {
+        rest = rest.trim_start_matches([' ', '\t', '\r', '\n', ',', ':']);
+        // An error of the parser is slow.
+        (rest.len() > 1).then_some(())?;
+        let mut values = serde_json::Deserializer::from_str(rest).into_iter::<IgnoredAny>();
+        values.next()?.ok()?;
+        rest.split_at_checked(values.byte_offset()).map(|(part, after)| {
+            rest = after;
+            part
+        })
+    };
+    std::iter::from_fn(next).collect()
+}
+
+fn find<'j>(json: &'j str, path: &str, depth: usize, found: &mut Vec<&'j str>) {
+    let Some(depth) = depth.checked_sub(1) else { return };
     let after = |name: &str| match path.strip_prefix(name)? {
         "" => Some(""),
         rest => rest.strip_prefix('.'),
     };
-    match json {
-        Value::Array(items) => {
-            let first = path.split('.').next().unwrap_or_default();
-            match first.parse::<usize>().ok().zip(after(first)) {
-                Some((index, rest)) => items.get(index).map_or(Vec::new(), |it| fields(it, rest)),
-                None => items.iter().flat_map(|it| fields(it, path)).collect(),
+    let first = path.split('.').next().unwrap_or_default();
+    match (json.starts_with('['), &parts(json)[..]) {
+        (true, items) if let Some((at, rest)) = first.parse::<usize>().ok().zip(after(first)) => {
+            items.iter().skip(at).take(1).for_each(|it| find(it, rest, depth, found));
+        }
+        (true, items @ [_, ..]) => items.iter().for_each(|it| find(it, path, depth, found)),
+        (_, [name, value]) if path.is_empty() && AVRO_TYPES.contains(&name.trim_matches('"')) => {
+            found.push(value);
+        }
+        _ if path.is_empty() => found.push(json),
+        (_, object) => {
+            for [name, value] in object.as_chunks().0 {
+                let rest = serde_json::from_str::<String>(name).ok().and_then(|name| after(&name));
+                rest.into_iter().for_each(|rest| find(value, rest, depth, found));
             }
         }
-        _ if path.is_empty() => vec![json],
-        Value::Object(object) => {
-            let found = object.iter().filter_map(|(name, it)| Some(fields(it, after(name)?)));
-            found.flatten().collect()
-        }
-        _ => Vec::new(),
     }
 }
 
-fn holds(found: &Value, operator: &str, wanted: &str) -> bool {
-    let order = match found {
-        // Avro's JSON has the value of a union under the name of its type.
-        Value::Object(union) if union.len() == 1 => {
-            return union.values().any(|it| holds(it, operator, wanted));
-        }
-        Value::Number(number) => match (number.as_i128(), wanted.parse::<i128>()) {
-            (Some(number), Ok(wanted)) => Some(number.cmp(&wanted)),
-            _ => number.as_f64().zip(wanted.parse().ok()).and_then(|(a, b)| a.partial_cmp(&b)),
-        },
-        Value::String(text) => {
+/// Exact for integers of up to 38 digits.
+fn compare_numbers(a: &str, b: &str) -> Option<Ordering> {
+    match (a.parse::<i128>(), b.parse::<i128>()) {
+        (Ok(a), Ok(b)) => Some(a.cmp(&b)),
+        _ => a.parse::<f64>().ok()?.partial_cmp(&b.parse().ok()?),
+    }
+}
+
+fn holds(found: &str, operator: &str, wanted: &str) -> bool {
+    let order = match serde_json::from_str::<String>(found) {
+        Ok(text) => {
             let unquoted = wanted.strip_prefix('"').and_then(|it| it.strip_suffix('"'));
-            Some(text.as_str().cmp(unquoted.unwrap_or(wanted)))
+            // Protobuf's JSON has long integers as strings.
+            let as_number =
+                compare_numbers(&text, wanted).filter(|_| operator.contains(['<', '>']));
+            as_number.or_else(|| Some(text.as_str().cmp(unquoted.unwrap_or(wanted))))
         }
-        other => serde_json::from_str::<Value>(wanted)
-            .is_ok_and(|it| it == *other)
-            .then_some(Ordering::Equal),
+        Err(_) if found == wanted => Some(Ordering::Equal),
+        Err(_) => compare_numbers(found, wanted),
     };
     match (operator, order) {
         ("", _) => true,
@@ -139,27 +175,30 @@ fn holds(found: &Value, operator: &str, wanted: &str) -> bool {
 mod tests {
     use super::*;
 
-    const ORDER: &str = r#"{"id":9007199254740993,"total":12.5,"a.b":true,"note":{"string":"x y"},
+    const ORDER: &str = r#"{"id":9007199254740993,"total":12.5,"a.b":true,"long":"25","e":[],"f":94.52706955539223,"note":{"string":"x y"},
         "day":"2026-03-01","none":null,"items":[{"sku":"B-1"},{"sku":"B-2","tags":["new"]}]}"#;
 
     fn is_met(condition: &str) -> Option<bool> {
         let query = FilterQuery { field: Some(condition.into()), ..FilterQuery::default() };
         let (path, operator, wanted) = Filter::new(&query).ok()?.field?;
-        let json = serde_json::from_str(ORDER).unwrap();
-        Some(fields(&json, path).into_iter().any(|it| holds(it, operator, wanted)))
+        Some(fields(ORDER.as_bytes(), path).into_iter().any(|it| holds(it, operator, wanted)))
     }
 
     #[test]
     fn fields_are_compared_by_their_type() {
         let met = "id=9007199254740993;total > 9;total<=12.50;a.b==true;note=x y;day>=2026-02;\
-                   none=null;items.sku=\"B-2\";items.0.sku!=B-2;items.tags=new;total;total!=x";
+                   none=null;items.sku=\"B-2\";items.0.sku!=B-2;items.tags=new;total;total!=x;\
+                   long<100;e;f=94.52706955539223";
         met.split(';').for_each(|it| assert_eq!(is_met(it), Some(true), "{it}"));
-        let unmet =
-            "id=9007199254740992;total<12.5;total>x;items.1.sku=B-1;items.2.sku;tot;a;no!=1";
+        let unmet = "id=9007199254740992;total<12.5;total>x;items.1.sku=B-1;items.2.sku;tot;a;no!=1;long=025";
         unmet.split(';').for_each(|it| assert_eq!(is_met(it), Some(false), "{it}"));
         assert_eq!(["=1", "a!b", ""].map(is_met), [None; 3]);
         crate::testing::fuzz::fuzz(500, &[met.into()], |bytes| {
             String::from_utf8_lossy(bytes).split(';').for_each(|it| _ = is_met(it));
         });
+        crate::testing::fuzz::fuzz(500, &[ORDER.into()], |bytes| drop(fields(bytes, "items.sku")));
+        assert!(
+            fields(["[", "]"].map(|it| it.repeat(100_000)).join("1").as_bytes(), "").is_empty()
+        );
     }
 }

@@ -103,15 +103,29 @@ pub fn search(source: &mut Source<'_>, fields: &str) -> Result<Page, Refusal> {
     let offline = names.iter().filter(|name| ends.end(name).is_none());
     let offline = offline.map(|name| name.partition).collect();
     let is_backward = query.from == Start::Newest;
-    let positions = match &query.next {
-        Some(text) => positions(text, &names)?,
-        None => begin(source, query, names)?,
-    };
+    let mut positions = query.next.as_ref().map_or(Ok(Vec::new()), |it| positions(it, &names))?;
+    // Also those that were added, or were offline, since the first page.
+    let is_new = |name: &TopicPartition| positions.iter().all(|(known, _)| known != name);
+    let new = names.into_iter().filter(is_new).collect();
+    positions.extend(begin(source, query, new)?);
     let mut reader = Reader::new(source, &topic.name, &filter, &rows, PREVIEW)?;
     let deadline = reader.now() + PATIENCE;
     let mut found = Vec::new();
     for (name, at) in positions {
-        let (Some(start), Some(end)) = (ends.start(&name), ends.end(&name)) else { continue };
+        let (Some(start), Some(end)) = (ends.start(&name), ends.end(&name)) else {
+            // It keeps its place, unless only its leader could have told that.
+            if query.from != Start::Time || at != i64::MAX {
+                let rows = VecDeque::new();
+                found.push(Found {
+                    partition: name.partition,
+                    rows,
+                    first: at,
+                    next: at,
+                    last: at,
+                });
+            }
+            continue;
+        };
         let at = at.min(end).max(start);
         let is_at_end = if is_backward { at <= start } else { at >= end };
         let (rows, next) = match is_backward {
@@ -165,9 +179,10 @@ fn begin(
         _ => SortedMap::new(),
     };
     let at = |name: &TopicPartition| match query.from {
+        Start::End if query.next.is_some() => 0,
         Start::Newest | Start::End => i64::MAX,
         Start::Oldest => 0,
-        Start::Offset => query.at,
+        Start::Offset => query.at.max(0),
         Start::Time => from_time.get(name).copied().unwrap_or(i64::MAX),
     };
     let begin = names.iter().map(at).collect::<Vec<_>>();

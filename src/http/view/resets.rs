@@ -24,6 +24,9 @@ pub struct Form {
     to: Target,
     /// The offset, time or distance of the target.
     at: Option<i64>,
+    /// For [`Target::Offsets`]: `TOPIC:PARTITION:OFFSET,…`.
+    #[serde(default)]
+    offsets: String,
 }
 
 #[derive(Clone, Copy, Deserialize)]
@@ -34,6 +37,16 @@ enum Target {
     Offset,
     Time,
     Shift,
+    /// Those of a preview. The end of a partition may have moved since.
+    Offsets,
+}
+
+fn listed(offsets: &str) -> Option<SortedMap<TopicPartition, i64>> {
+    let one = |text: &str| {
+        let [topic, index, offset] = Vec::from_iter(text.split(':'))[..] else { return None };
+        Some((TopicPartition::new(topic, index.parse().ok()?), offset.parse().ok()?))
+    };
+    offsets.split_terminator(',').map(one).collect()
 }
 
 /// Moves the offsets of a group without members: all of them, or none.
@@ -69,7 +82,9 @@ fn new_offsets(
         return Err(conflict("Offsets can only be reset while the group has no members.".into()));
     }
     let old = progress(source, &form.name, group.kind)?;
+    let listed = listed(&form.offsets).ok_or_else(|| Refusal::missing("offsets"))?;
     let mut names: Vec<TopicPartition> = match &form.topic {
+        _ if matches!(target, Target::Offsets) => listed.keys().cloned().collect(),
         Some(topic) => {
             let indexes = (0..).take(source.topic(Operation::Read, topic)?.partitions.len());
             indexes.map(|index| TopicPartition::new(topic.as_str(), index)).collect()
@@ -99,6 +114,7 @@ fn new_offsets(
         let offset = match (target, from_time.get(&name).cloned().transpose()?) {
             (Target::Earliest, _) => start,
             (Target::Offset, _) => at()?.min(end).max(start),
+            (Target::Offsets, _) => listed[&name].min(end).max(start),
             (Target::Shift, _) => match old.get(&name).and_then(|it| it.offset()) {
                 Some(old) => old.saturating_add(at()?).min(end).max(start),
                 None => continue,

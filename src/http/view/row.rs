@@ -5,7 +5,6 @@ use base64::engine::general_purpose::STANDARD;
 use ottla_tools::InternalDecoder;
 use ottla_tools::schemas::{Decoded, Decoder, Part};
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 
 use super::filter::{Filter, fields};
 use super::transactions::Status;
@@ -89,6 +88,7 @@ struct FieldSchema {
     /// A number or a GUID.
     id: String,
     format: Option<&'static str>,
+    message: Option<String>,
     /// A subject and a version of it that have this schema.
     version: Option<(String, i32)>,
     json: Option<Field>,
@@ -143,7 +143,7 @@ impl RowMaker<'_, '_> {
         });
         let shown = parts.each_ref().map(|(by_schema, other)| {
             let json = by_schema.as_ref().and_then(|it| it.json.as_ref().ok());
-            json.or(other.as_ref().map(|it| &it.1)).map(String::as_bytes)
+            json.or_else(|| Some(&other.as_ref()?.1)).map(String::as_bytes)
         });
         if !self.filter.matches(record, shown) {
             let mut errors = parts.iter().filter_map(|it| it.0.as_ref()?.json.as_ref().err());
@@ -158,19 +158,17 @@ impl RowMaker<'_, '_> {
                 .map(|(kind, text)| Box::new((*kind, Field::new(text.as_bytes(), self.room))));
         }
         if !self.query.columns.is_empty() {
-            let json = shown[1].or(record.value).and_then(|it| serde_json::from_slice(it).ok());
-            row.columns = self.columns(&json.unwrap_or_default());
+            row.columns = self.columns(shown[1].or(record.value).unwrap_or_default());
         }
         Some(row)
     }
 
-    fn columns(&self, json: &Value) -> Vec<Option<Field>> {
+    fn columns(&self, json: &[u8]) -> Vec<Option<Field>> {
         let columns = self.query.columns.split(',').take(COLUMNS).map(|path| {
             let text = match fields(json, path.trim())[..] {
-                [] | [Value::Null] => return None,
-                [Value::String(text)] => text.clone(),
-                [one] => one.to_string(),
-                ref several => serde_json::to_string(several).ok()?,
+                [] | ["null"] => return None,
+                [one] => serde_json::from_str(one).unwrap_or_else(|_| one.to_owned()),
+                ref several => format!("[{}]", several.join(",")),
             };
             Some(Field::new(text.as_bytes(), self.room))
         });
@@ -179,9 +177,10 @@ impl RowMaker<'_, '_> {
 }
 
 impl FieldSchema {
-    fn new(Decoded { id, schema, json }: &Decoded, room: usize) -> Self {
+    fn new(Decoded { id, schema, json, message }: &Decoded, room: usize) -> Self {
         Self {
             id: id.to_string(),
+            message: message.clone(),
             format: schema.as_ref().map(|schema| schema.format()),
             version: schema.as_ref().and_then(|schema| schema.version.clone()),
             json: json.as_ref().ok().map(|json| Field::new(json.as_bytes(), room)),

@@ -29,7 +29,8 @@ export function action(label, open, { kind, obstacle } = {}) {
 export const opener = (label, open, more) => button(label, () => Promise.resolve().then(open).catch(error => announce(explain(error))), more);
 
 // `send` gets the values of the fields, and returns the text that tells of its success. `preview` returns what will change.
-// It cannot be confirmed before that is shown for the current values, and an error in it is shown in its place.
+// It cannot be confirmed before that is shown for the current values, and an error in it is shown in its place. It can note
+// in `shown` what it has promised, which `send` then gets.
 /** @type {(title: string, options: Dialog) => void} */
 export function dialog(title, { fields = [], preview, confirm, isDestructive, send }) {
   if (document.querySelector('dialog[open]')) return;
@@ -44,6 +45,8 @@ export function dialog(title, { fields = [], preview, confirm, isDestructive, se
   const values = () => valuesOf(form);
   /** @type {number} */
   let waiting;
+  /** @type {Values} */
+  let promised;
 
   /** @type {(delay: number) => void} */
   function changed(delay) {
@@ -55,8 +58,11 @@ export function dialog(title, { fields = [], preview, confirm, isDestructive, se
     submit.disabled = true;
     clearTimeout(waiting);
     const mine = waiting = setTimeout(async () => {
-      const [nodes, isPossible] = await Promise.resolve(values()).then(preview).then(all => [all, true], error => [problem(explain(error)), false]);
+      /** @type {Values} */
+      const shown = {};
+      const [nodes, isPossible] = await Promise.resolve().then(() => preview(values(), shown)).then(all => [all, true], error => [problem(explain(error)), false]);
       if (mine !== waiting) return;
+      promised = shown;
       effect.replaceChildren(...element('div', {}, nodes).childNodes);
       submit.disabled = !isPossible;
     }, delay);
@@ -68,14 +74,15 @@ export function dialog(title, { fields = [], preview, confirm, isDestructive, se
     if (form.ariaBusy) return;
     form.ariaBusy = 'true';
     try {
-      const text = await send(values());
+      const text = await send(values(), promised);
       box.close();
       if (text) announce(text);
       redraw();
       // The broker that describes metadata may learn of a change a moment later.
       setTimeout(redraw, 500);
     } catch (error) {
-      failure.replaceChildren(problem(explain(error)));
+      if (box.open) failure.replaceChildren(problem(explain(error)));
+      else announce(explain(error));
     } finally {
       form.ariaBusy = null;
     }

@@ -43,7 +43,10 @@ export function update(parent, children) {
     for (const { name } of [...old.attributes]) if (!child.hasAttribute(name)) old.removeAttribute(name);
     for (const { name, value } of child.attributes) if (old.getAttribute(name) !== value) old.setAttribute(name, value);
     for (const name of ['onclick', 'oninput', 'onchange', 'onsubmit']) Reflect.set(old, name, Reflect.get(child, name));
+    const chosen = child instanceof HTMLSelectElement && child.value;
     update(old, [...child.childNodes]);
+    // A select that was used ignores its attributes.
+    if (old instanceof HTMLSelectElement && old.value !== chosen) old.value = String(chosen);
   });
   present.slice(children.length).forEach(node => node.remove());
 }

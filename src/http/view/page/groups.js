@@ -128,13 +128,15 @@ function reset(name, partitions, chosen) {
       input('time', `Time in ${ZONE}`, { type: 'datetime-local', step: 1, ...only('time') }),
       input('shift', 'Offsets; below 0 goes back', { type: 'number', placeholder: '-10', ...only('shift') }),
     ],
-    preview: async values => {
+    preview: async (values, shown) => {
       const { partitions: moves } = await getOnce('reset-offsets', asked(values));
       if (!moves.length) throw new Error('The group has no offset there.');
+      shown.offsets = moves.map(one => `${one.topic}:${one.index}:${one.new}`).join();
+      const first = sum(moves, one => one.old === null);
       /** @type {(sign: number) => number} */
       const moved = sign => sum(moves, one => Math.max(0, sign * (one.new - (one.old ?? one.new))));
       return [
-        element('p', {}, `The group goes back by ${count(moved(-1), 'offset')}, and skips ${number(moved(1))}.`),
+        element('p', {}, `The group goes back by ${count(moved(-1), 'offset')}, and skips ${number(moved(1))}.`, first > 0 && ` It has no offset yet in ${count(first, 'partition')}.`),
         table('preview', [['Partition', null, '', one => `${one.topic}-${one.index}`], ['Old offset', null, 'number', one => number(one.old)],
           ['New offset', null, 'number', one => number(one.new)]], moves.slice(0, PREVIEWED)),
         moves.length > PREVIEWED && small(`and ${count(moves.length - PREVIEWED, 'further partition')}`),
@@ -142,6 +144,6 @@ function reset(name, partitions, chosen) {
     },
     confirm: 'Reset offsets',
     isDestructive: true,
-    send: values => post('reset-offsets', asked(values)).then(() => `Reset the offsets of ${name}.`),
+    send: (_, { offsets }) => post('reset-offsets', { name, to: 'offsets', offsets }).then(() => `Reset the offsets of ${name}.`),
   });
 }

@@ -3,10 +3,11 @@ import { getOnce, ifMissing, post, session } from './api.js';
 import { dialog } from './dialogs.js';
 import { area, input, problem, select, small, suggestions, visible } from './elements.js';
 import { jsonField, jsonHeaders } from './export.js';
-import { exactText, indented, isCut, line } from './fields.js';
+import { exactText, indented, isCut } from './fields.js';
 import { reloadRecords } from './records.js';
 import { count } from './values.js';
 
+const MAX_BYTES = 256 << 10; // of a form
 const HEADERS = 'name=value, one on each line';
 
 // What was last written to each topic, as the start of the next record.
@@ -72,7 +73,7 @@ function headerLines(text) {
 // What is not edited is sent as the same bytes.
 /** @type {(topic: string, record: TopicRecord) => Promise<void>} */
 export async function sendAgain(topic, record) {
-  if (isCut(record)) throw new Error('This record is too large to be sent from here. Use ottla consume --json.');
+  if (isCut(record) || record.value?.size > MAX_BYTES) throw new Error('This record is too large to be sent from here. Use ottla consume --json.');
   const { topics } = await getOnce('topics');
   /** @type {(header: [Field, Field]) => unknown} */
   const isPlain = ([name, value]) => editable(name)?.includes('=') === false && editable(value);
@@ -86,7 +87,8 @@ export async function sendAgain(topic, record) {
   const isEdited = (values, part) => values[part] !== old[part];
   /** @type {(part: 'key' | 'value', label: string, rows: number) => HTMLElement} */
   const field = (part, label, rows) => area(part, label, {
-    rows, value: old[part], placeholder: !record[part] ? 'null' : !old[part] && `${count(record[part].size, 'byte')}, sent as they are: ${line(record[part], 'hex')}`,
+    rows, value: old[part],
+    placeholder: !record[part] ? 'null' : !old[part] && `${record[part].decoded?.[0] ?? count(record[part].size, 'byte')}, sent unchanged. What you type replaces that as text.`,
   });
   const [subject, version] = record.value?.schema?.version ?? [];
   dialog('Send this record again', {
@@ -95,7 +97,7 @@ export async function sendAgain(topic, record) {
       input('partition', 'Partition', { type: 'number', min: 0, placeholder: 'by key' }),
       field('key', 'Key', 1), field('value', 'Value', 9), area('headers', 'Headers', { rows: 2, value: old.headers, placeholder: HEADERS }),
       others.length > 0 && small(`Also sent: ${count(others.length, 'header')} that cannot be edited as text.`),
-      session.overview.schemas && subjectFields({ 'key-subject': record.key?.schema?.version?.[0], subject, version }, isEdited),
+      session.overview.schemas && subjectFields({ 'key-subject': record.key?.schema?.version?.[0], subject, version, message: record.value?.schema?.message }, isEdited),
     ],
     confirm: 'Send',
     send: async values => {
@@ -104,6 +106,7 @@ export async function sendAgain(topic, record) {
       const part = (name, text, given) => {
         if (!isEdited(values, name)) return jsonField(record[name]);
         const { schema } = record[name] ?? {};
+        if (text && name === 'key' && schema?.message) throw new Error('A key in Protobuf cannot be edited here. Use ottla produce --key-message.');
         if (text && schema?.json && !schema.version && !given) throw new Error(`The ${name} has a schema. Enter its subject.`);
         return text || null;
       };

@@ -70,7 +70,9 @@ export function records(topic, partitions, query) {
   const filters = Object.fromEntries(FILTERS.map(name => [name, query[name]]));
   const list = listOf(topic, query, { from: from || 'newest', at: from === 'time' ? millisOf(at) : at, partition, ...filters });
   /** @type {(name: string, label: string, placeholder: string) => HTMLElement} */
-  const filter = (name, label, placeholder) => input(name, label, { type: 'search', placeholder, value: query[name], onchange: changed });
+  const filter = (name, label, placeholder) => input(name, label, { type: 'search', placeholder, value: query[name], onchange: changed,
+    // The button that clears a search causes no change.
+    oninput: event => event.target.value || changed(event) });
   update(section, [
     element('div', { class: 'bar filters' },
       filter('text', 'Search', 'in keys, values and headers'), filter('key', 'Key is', 'the whole key'), filter('header', 'Header', 'name or name=value'),
@@ -82,6 +84,7 @@ export function records(topic, partitions, query) {
       readings(query),
       element('div', { class: 'bar last' }, button('Refresh', reloadRecords), button('Columns', () => chooseColumns(list)),
         opener('Export', () => exportRecords(topic, list.ordered(), list.columns, row => list.complete(row), place().query)))),
+    partitions.length > MAX_PARTITIONS && !partition && problem(`Only the first ${MAX_PARTITIONS} partitions are read. Choose another one above to see its records.`),
     list.node,
   ]);
   return section;

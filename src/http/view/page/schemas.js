@@ -95,7 +95,8 @@ function edit(verb, subjectName, from) {
 /** @type {(name: string, versions: number[], shown: number) => void} */
 const remove = (name, versions, shown) => dialog(`Delete from ${name}`, {
   fields: [select('version', 'Delete', [...versions.toReversed().map(one => [one, `Version ${one}`]), ['', 'The subject, with all versions']], { value: shown })],
-  preview: ({ version }) => `${version ? `Version ${version}` : count(versions.length, 'version')} will be deleted. Records that were written with ${version ? 'it' : 'them'} can still be read.`,
+  preview: async ({ version }) => `${version ? `Version ${version}` : count((await getOnce('subject', { name })).versions.length, 'version')} will be deleted. `
+    + `Records that were written with ${version ? 'it' : 'them'} can still be read.`,
   confirm: 'Delete',
   isDestructive: true,
   send: async ({ version }) => {

@@ -11,6 +11,8 @@ import { settingsTable } from './settings.js';
 import { list, table } from './tables.js';
 import { count, number, size, sum } from './values.js';
 
+const MAX_PARTITIONS = 5000; // that the broker describes
+
 /** @type {Page} */
 export async function topics(_, { internal }) {
   const create = () => action('Create topic', createTopic, { kind: 'primary' });
@@ -119,34 +121,33 @@ const addPartitions = (name, old) => dialog(`Add partitions to ${name}`, {
 /** @type {(partitions: Partition[]) => string} */
 const loss = partitions => `Up to ${count(recordsIn(partitions), 'record')} in ${count(partitions.length, 'partition')}`;
 
-/** @type {(name: string) => Promise<void>} */
-async function emptyTopic(name) {
-  const { partitions } = await getOnce('topic', { name });
-  dialog(`Empty ${name}`, {
-    preview: () => {
-      const offline = partitions.find(one => one.end == null);
-      if (offline) throw new Error(`Partition ${offline.index} is offline.`);
-      return `${loss(partitions)} will be deleted for ever. Those that are written from now on stay, and so do the topic and its settings.`;
-    },
-    confirm: 'Delete records',
-    isDestructive: true,
-    send: async () => {
-      await post('empty-topic', { name, before: partitions.map(one => `${one.index}:${one.end}`).join() }).finally(reloadRecords);
-      return `Emptied ${name}.`;
-    },
-  });
-}
+/** @type {(name: string) => void} */
+const emptyTopic = name => dialog(`Empty ${name}`, {
+  preview: async (_, shown) => {
+    const { id, partitions, settings } = await getOnce('topic', { name });
+    const offline = partitions.find(one => one.end == null);
+    if (offline) throw new Error(`Partition ${offline.index} is offline.`);
+    if (partitions.length >= MAX_PARTITIONS) throw new Error('The topic has too many partitions for this page. Use ottla delete-records.');
+    if (settings.some(one => one.name === 'cleanup.policy' && one.value === 'compact')) throw new Error('Its records can be deleted only with cleanup.policy=compact,delete.');
+    Object.assign(shown, { id, before: partitions.map(one => `${one.index}:${one.end}`).join() });
+    return `${loss(partitions)} will be deleted for ever. Those that are written from now on stay, and so do the topic and its settings.`;
+  },
+  confirm: 'Delete records',
+  isDestructive: true,
+  send: (_, shown) => post('empty-topic', { name, ...shown }).finally(reloadRecords).then(() => `Emptied ${name}.`),
+});
 
 /** @type {(name: string) => void} */
 const deleteTopic = name => dialog(`Delete ${name}`, {
-  preview: async () => {
-    const { partitions } = await getOnce('topic', { name });
+  preview: async (_, shown) => {
+    const { id, partitions } = await getOnce('topic', { name });
+    shown.id = id;
     return `${partitions.some(one => one.end == null) ? 'All its records' : loss(partitions)} will be deleted for ever, with the offsets that groups have in the topic.`;
   },
   confirm: 'Delete topic',
   isDestructive: true,
-  send: async () => {
-    await post('delete-topic', { name });
+  send: async (_, { id }) => {
+    await post('delete-topic', { name, id });
     location.assign(link('topics'));
     return `Deleted ${name}.`;
   },

@@ -6,11 +6,11 @@ type Values = Record<string, string>;
 type Query = Record<string, string | number | boolean>;
 type Page = (path: string[], query: Values) => Promise<Content[]>;
 type Column<Row> = [title: string, field: string | null, kind?: string, content?: (row: Row) => Content];
-type FieldOptions = Partial<Record<'type' | 'value' | 'placeholder' | 'list' | 'pattern' | 'autocomplete' | 'min' | 'step' | 'rows' | 'required' | 'autofocus' | 'onchange', Attributes[string]>>
+type FieldOptions = Partial<Record<'type' | 'value' | 'placeholder' | 'list' | 'pattern' | 'autocomplete' | 'min' | 'step' | 'rows' | 'required' | 'autofocus' | 'onchange' | 'oninput', Attributes[string]>>
   & { when?: (values: Values) => unknown; wide?: boolean };
 type Dialog = {
-  fields?: Content[]; preview?: (values: Values) => Content | Promise<Content>; confirm: string; isDestructive?: boolean;
-  send: (values: Values) => void | Promise<string>;
+  fields?: Content[]; preview?: (values: Values, shown: Values) => Content | Promise<Content>; confirm: string; isDestructive?: boolean;
+  send: (values: Values, shown: Values) => void | Promise<string>;
 };
 
 interface Node { isKept?: boolean }
@@ -41,7 +41,7 @@ type Group = {
   type: string; state: string; assignor: string; coordinator: number; epochs: number[]; partitions: Position[];
   members: { id: string; instance: string; client: string; host: string; process: string; classic: boolean; assignment: string[]; target: string[] }[];
 };
-type FieldSchema = { id: string; format: string; version: [string, number]; json: Field; error: string };
+type FieldSchema = { id: string; format: string; message: string; version: [string, number]; json: Field; error: string };
 type Field = { size: number; base64: string; schema?: FieldSchema; decoded?: [string, Field] };
 type TopicRecord = {
   partition: number; offset: number; time: number; key: Field; value: Field; headers: [Field, Field][]; header_count: number; columns: Field[];

@@ -217,9 +217,19 @@ fn only_the_records_before_valid_offsets_are_deleted() {
     let node = node_with(&[("ottla.http.view.write.enable", "true")]);
     produce(&mut node.client(), "numbers", batch(Codec::None, 0..3, 0));
     let empty = |before| post(&node, OWN, "empty-topic", &format!("name=numbers&{before}"));
-    let forms = ["", "before=0:-1", "before=1:0", "before=0:4", "before=0:2"];
-    assert_eq!(forms.map(empty), ["400", "400", "400", "409", "200"]);
+    let forms =
+        ["", "before=0:-1", "before=1:0", "before=0:4", "before=0:3&id=other", "before=0:2"];
+    assert_eq!(forms.map(empty), ["400", "400", "400", "409", "409", "200"]);
     assert_eq!(offsets(&node, "from=oldest"), [2]);
+}
+
+#[test]
+fn new_records_include_those_of_a_new_partition() {
+    let node = node_with(&[("ottla.http.view.write.enable", "true")]);
+    produce(&mut node.client(), "numbers", batch(Codec::None, 0..3, 0));
+    assert_eq!(post(&node, OWN, "add-partitions", "name=numbers&partitions=2"), "200");
+    assert!(attempts().any(|()| post(&node, OWN, "produce", "name=numbers&partition=1") == "200"));
+    assert_eq!(offsets(&node, "from=end&next=0:3"), [0]);
 }
 
 #[test]
@@ -294,6 +304,7 @@ fn a_topic_has_its_consumers_whose_offsets_can_be_reset() {
         ("time&at=1", 3),
         ("shift&at=2&topic=orders&partition=0", 1),
         ("shift&at=-9", 3),
+        ("offsets&offsets=orders:0:1", 2),
         ("time&at=2", 0),
     ] {
         assert_eq!(post(&node, OWN, "reset-offsets", &format!("name=billing&to={target}")), "200");

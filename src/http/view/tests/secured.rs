@@ -122,9 +122,28 @@ fn a_user_has_only_their_own_rights_also_on_other_brokers() {
         assert_eq!(ask("alice", &format!("reset-offsets name={group}&to=latest")).0, 403);
         data("alice", &format!("reset-offsets name={group}&topic=open&to=latest"));
     }
-    allow("Describe --cluster");
+}
+
+#[test]
+fn the_history_of_all_brokers_has_only_what_the_user_may_describe() {
+    let cluster = SecuredCluster::start(&[]);
+    let page = cluster.node(2).http_address().unwrap();
+    let ask = |user: &str, request: &str| {
+        plain(page, &format!("{user}:{user}-secret"), &format!("/api/{request}"))
+    };
+    for topic in ["open", "hidden"] {
+        cluster.administer(&format!("topics --create --topic {topic} --replica-assignment 1"));
+        assert!(attempts().any(|()| ask("admin", &format!("produce name={topic}")).0 == 200));
+        for group in ["a", "b"] {
+            let reset = "--reset-offsets --to-earliest --execute";
+            cluster.administer(&format!("consumer-groups --group {group} --topic {topic} {reset}"));
+        }
+    }
+    let rights = "--operation Describe --cluster --topic open --group a --group b";
+    cluster.administer(&format!("acls --add --allow-principal User:alice {rights}"));
     // Both brokers have their part, which the first sample shows.
-    let history = |user| data(user, "history?flows=true");
+    let history =
+        |user| -> Value { serde_json::from_str(&ask(user, "history?flows=true").1).unwrap() };
     assert!(attempts().any(|()| {
         let flows = history("admin")["flows"].take();
         let is_of_hidden = |it: &&Value| it["topic"] == "hidden" && it["measure"] != "reads";
