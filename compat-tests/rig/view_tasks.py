@@ -24,7 +24,7 @@ class Tasks:
     def __init__(self, browser, binary):
         self.binary = binary or software.ottla()
         overrides = [f"--override={setting}" for setting in (*live_groups.SETTINGS, "offsets.topic.num.partitions=3")]
-        self.process = subprocess.Popen([self.binary, *"cluster --temporary --port 0 --schema-registry --json --stop-with-stdin".split(), *overrides],
+        self.process = subprocess.Popen([self.binary, "cluster", "--temporary", "--port=0", "--schema-registry", "--json", "--stop-with-stdin", *overrides],
                                         stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
         self.nodes = json.loads(self.process.stdout.readline())["nodes"]
         self.page = Page(browser, f"http://{self.nodes[0]['http']}")
