@@ -93,9 +93,9 @@ def setting_facts(binary):
     def printed(*file):
         return re.findall(r"(?m)^(\w\S*=.*?) *#", software.sh([binary, "config", "--print", *file], env={}))
 
-    # A start without a file has an HTTP listener, so that setting shows its default only with one.
+    # A start without a file has a web UI that can write, so those settings show their defaults only with one.
     with_file = printed(software.REPOSITORY / "config/server.properties")
-    return printed() + [fact for fact in with_file if fact.startswith("ottla.http.listener=")]
+    return printed() + [fact for fact in with_file if fact.startswith(("ottla.http.listener=", "ottla.http.view.write.enable="))]
 
 
 def json_facts(value, path=""):
