@@ -276,7 +276,7 @@ def variables_take_precedence_over_a_replaced_file() -> None:
 
 
 def licences_are_included() -> None:
-    expect("(?s)Apache License.*Copyright 2008 Google", job("cd /usr/share/doc/ottla; cat LICENSE NOTICE"))
+    expect("(?s)Apache License.*Copyright 2008 Google.*Tokio Contributors", job("cd /usr/share/doc/ottla; cat LICENSE NOTICE THIRD-PARTY-LICENSES"))
 
 
 def metrics_are_on_the_port_of_the_jmx_exporter() -> None:

@@ -66,6 +66,7 @@ def git(directory, profile):
 def archive(directory, profile):
     sh(["tar", "-xzf", build("archive", "*.tar.gz", profile)], cwd=directory)
     expect("Copyright 2008 Google", (directory / "NOTICE").read_text())
+    expect("Tokio Contributors", (directory / "THIRD-PARTY-LICENSES").read_text())
     serves(directory / "ottla", directory)
 
 
