@@ -16,7 +16,11 @@ permissions:
 jobs:
   check:
     runs-on: ubuntu-24.04
-    # Each night, and when started by hand, all checks run instead of the quick ones.
+    # Each night, and when started by hand, all checks run instead of the quick ones. They take hours, so they are split.
+    strategy:
+      fail-fast: false
+      matrix:
+        shard: ${{ fromJSON((github.event_name == 'schedule' || github.event_name == 'workflow_dispatch') && '[1, 2, 3, 4, 5, 6, 7, 8]' || '[1]') }}
     timeout-minutes: ${{ (github.event_name == 'schedule' || github.event_name == 'workflow_dispatch') && 120 || 45 }}
     steps:
       - uses: actions/checkout@v4
@@ -38,7 +42,7 @@ jobs:
         run: |
           sudo apt-get install -y -q --no-install-recommends busybox-static docker-compose prometheus qemu-user libgcc-s1-arm64-cross
           rustup target add aarch64-apple-darwin aarch64-unknown-linux-gnu
-      - run: .ci/run ${{ (github.event_name == 'schedule' || github.event_name == 'workflow_dispatch') && '--full' || '' }}
+      - run: .ci/run ${{ (github.event_name == 'schedule' || github.event_name == 'workflow_dispatch') && format('--full --shard {0}/8', matrix.shard) || '' }}
 
   # docker/build creates the image for the processor that it runs on. Here it compiles as on a Mac.
   image-arm64:
