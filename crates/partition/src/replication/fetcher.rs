@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::fetch_plan::{FetchContents, FetchPlan, PartitionId, pause_after};
-use super::outcome::{self, Outcome, Reason};
+use super::outcome::{self, Outcome};
 use super::throttle::{ThrottledBytes, Throttles};
 use crate::cluster::Endpoint;
 use crate::follower::{Fetched, LogRange};
@@ -432,7 +432,7 @@ impl Fetcher {
                 }
                 self.plan.pause(id, self.now());
             }
-            Outcome::Stop(reason @ Reason::Leader(ErrorCode::FencedLeaderEpoch)) => {
+            Outcome::Stop(reason) if reason.is_leader_change() => {
                 tracing::info!(partition = name(), leader = %self.leader, %reason, "stopped fetching until the metadata arrive");
                 self.plan.fail(id);
             }

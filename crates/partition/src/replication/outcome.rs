@@ -31,6 +31,16 @@ pub enum Reason {
 }
 
 impl Reason {
+    /// True if the leader or this replica knows a newer epoch than the fetch, as in any restart.
+    pub fn is_leader_change(&self) -> bool {
+        use PartitionError::{FencedLeaderEpoch, NotLeaderOrFollower};
+        matches!(
+            self,
+            Self::Leader(ErrorCode::FencedLeaderEpoch)
+                | Self::Replica(FencedLeaderEpoch | NotLeaderOrFollower)
+        )
+    }
+
     /// True if the leader's batches are damaged.
     pub fn is_damage(&self) -> bool {
         use AppendError::{Invalid, UnexpectedOffset};
