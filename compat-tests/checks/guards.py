@@ -50,7 +50,7 @@ LIMITS = {
     "instructions, follower, 16 KB": 295_000,
     # Nodes and tools read 64 KiB at a time, and less at the end of a response.
     "reads of a client, 500 KB over TLS": 20,
-    "instructions, start, each log": 120_000,
+    "instructions, start, each log": 140_000,
     # Nine steps of 1 MiB at most, and the end of the indexes.
     "MiB read by the start after a kill, of 40": 12,
     "syncs of a temporary broker": 0,

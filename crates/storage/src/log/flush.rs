@@ -8,7 +8,8 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use super::files::Folder;
+use super::file_names::FileKind;
+use super::files::{FileSlot, Folder};
 use super::side_files::{self, TopicIdFile};
 use super::{Log, LogConfig, LogError, LogKind, Ticket};
 use crate::sys::disk::DiskFile;
@@ -224,8 +225,9 @@ impl Log {
     fn write_rest(&mut self) -> io::Result<()> {
         self.note_topic_id()?;
         if self.never_had_a_record() {
-            // This creates empty indexes. Kafka logs an error if it finds none after a clean stop.
-            return self.active.seal();
+            // Kafka logs an error if this one is missing after a clean stop. Each file slows a start.
+            let index = FileSlot::new(&self.folder, Offset::ZERO, FileKind::OffsetIndex);
+            return index.created().map(drop);
         }
         self.epochs.write()?;
         self.producers.take_snapshot()?;
