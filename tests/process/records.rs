@@ -1,6 +1,6 @@
 //! What `ottla produce` takes for a record, what `ottla consume` selects and prints, and copies.
 
-use std::io::{BufRead as _, BufReader, Read as _};
+use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::os::unix::process::{CommandExt as _, ExitStatusExt as _};
 use std::process::Stdio;
 use std::sync::Mutex;
@@ -272,12 +272,30 @@ fn a_deleted_version_does_not_become_the_latest_of_a_copy() {
     source.run("produce t -s t-value", ZOE).ok();
     source.run("schemas register t-value - -t avro", &with_age).ok();
     let mut http = std::net::TcpStream::connect(source.url.trim_start_matches("http://")).unwrap();
-    std::io::Write::write_all(&mut http, b"DELETE /subjects/t-value/versions/1 HTTP/1.0\r\n\r\n")
-        .unwrap();
+    http.write_all(b"DELETE /subjects/t-value/versions/1 HTTP/1.0\r\n\r\n").unwrap();
     assert!(std::io::read_to_string(http).unwrap().contains(" 200 "));
     copy(&source, "t", &target, "t").ok();
     assert_eq!(target.json("schemas show t-value")["schema"], json!(with_age));
     assert_eq!(target.out("consume t -e -d"), source.out("consume t -e -d"));
+}
+
+#[test]
+fn a_version_that_is_registered_during_a_copy_stays() {
+    let [source, target] = [Registry::start(), Registry::start()];
+    target.out("topics create t");
+    let registries = format!("--schemas-from {} --schema-registry {}", source.url, target.url);
+    let mut command = target.tools.command(&format!("produce t --json {registries}"));
+    let mut producer = command.stdin(Stdio::piped()).spawn().unwrap();
+    let with_age = AVRO.replace("}]", r#"},{"name":"age","type":"int","default":0}]"#);
+    for (offset, schema) in [AVRO, &with_age].into_iter().enumerate() {
+        source.run("schemas register t-value - -t avro", schema).ok();
+        source.run("produce t -s t-value", ZOE).ok();
+        let line = source.out(&format!("consume t -e --json -o {offset}"));
+        producer.stdin.as_ref().unwrap().write_all(line.as_bytes()).unwrap();
+        target.out(&format!("consume t -n {}", offset + 1));
+    }
+    assert!(producer.wait().unwrap().success());
+    assert_eq!(target.json("schemas show t-value")["schema"], json!(with_age));
 }
 
 #[test]

@@ -97,8 +97,8 @@ impl Copier {
         decoded.map_err(|error| invalid(&format!("the record does not fit it: {error}")))?;
         let subject = found["subject"].as_str().unwrap_or(usual);
         let copy = self.register(subject, &found, 0)?;
-        // It is none of the source's versions, so it was deleted there, and must not be the latest.
-        if self.is_added && !self.versions[subject].is_empty() && copy.version.is_some() {
+        // A version that the source has deleted must not be the latest in the target.
+        if self.is_added && copy.version.is_some() && self.is_deleted(subject, &found)? {
             self.target.delete(&self.renamed(subject), copy.version)?;
         }
         match (id, copy.guid.and_then(|it| uuid::Uuid::try_parse(&it).ok()), copy.id) {
@@ -106,6 +106,21 @@ impl Copier {
             (.., Some(id)) => Ok([&[MAGIC_ID][..], &id.to_be_bytes()].concat()),
             _ => Err(invalid("the registry has not told the new id")),
         }
+    }
+
+    /// True if the source has this schema in the subject, but only as a deleted version.
+    fn is_deleted(&self, subject: &str, found: &Value) -> Result<bool> {
+        let schema = json!({
+            "schemaType": typed(found)?.schema_type, "schema": found["schema"],
+            "references": found["references"], "metadata": found["metadata"],
+            "ruleSet": found["ruleSet"],
+        });
+        let path = format!("/subjects/{}", segment(subject)?);
+        let has = |query: &str| match self.source.post(&format!("{path}{query}"), &schema) {
+            Err(RegistryError::Refused { status: 404, .. }) => Ok(false),
+            other => other.map(|_| true),
+        };
+        Ok(!has("")? && has("?deleted=true")?)
     }
 
     fn copy_version(&mut self, subject: &str, version: i32, depth: usize) -> Result<i32> {
