@@ -116,7 +116,7 @@ fn apply_to_resource(source: &mut Source<'_>, change: &str, fields: &str) -> Res
         // POST /api/add-partitions name partitions: raises the number of a topic's partitions to this one
         "add-partitions" => add_partitions(&mut source.client, form)?,
         // POST /api/delete-topic name [id]: deletes a topic, with `id` only if it has this one
-        "delete-topic" => delete_topic(&mut source.client, form)?,
+        "delete-topic" => delete_topic(source, form)?,
         // POST /api/set-topic-setting name key [value]: sets or removes a setting of a topic
         "set-topic-setting" => set(&mut source.client, ResourceType::Topic, form)?,
         // POST /api/produce name [key] [value] [headers] [partition] [lines] [subject] [version] [message] [key-subject] [record]: writes a record to a topic, or with `lines=true` one for each line; with a subject, it encodes JSON; `record` is a line of `ottla produce --json`
@@ -184,8 +184,13 @@ fn empty_topic(source: &mut Source<'_>, form: &Form) -> Result<(), Refusal> {
     Err(Refusal::new(StatusCode::CONFLICT, reason))
 }
 
-fn delete_topic(client: &mut Client, form: Form) -> Result<(), ClientError> {
-    let topics = vec![DeleteTopicState { name: Some(form.name.into()), ..Default::default() }];
+/// By its id if the user has seen one: the controller may already know a new topic of that name.
+fn delete_topic(source: &mut Source<'_>, form: Form) -> Result<(), ClientError> {
+    let (client, seen) = (&mut source.client, form.id.and_then(|_| source.image.topic(&form.name)));
+    let topics = vec![match seen {
+        Some(topic) => DeleteTopicState { name: None, topic_id: topic.id, ..Default::default() },
+        None => DeleteTopicState { name: Some(form.name.into()), ..Default::default() },
+    }];
     let request = DeleteTopicsRequest { topics, timeout_ms: TIMEOUT_MS, ..Default::default() };
     let answer: DeleteTopicsResponse = client.call(&request)?;
     answer.responses.iter().try_for_each(|it| check(it.error_code, it.error_message.as_ref()))

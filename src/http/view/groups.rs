@@ -139,7 +139,7 @@ fn type_of(group: &ListedGroup) -> GroupType {
 /// Groups, a page at a time.
 pub fn list(source: &mut Source<'_>, query: &ListQuery) -> Result<Value, Refusal> {
     let mut listed = visible(source)?;
-    listed.retain(|group| query.matches(&group.group_id));
+    listed.retain(|group| query.is_part_of(&group.group_id));
     let list = query.cut(listed, GROUPS, |groups| {
         if groups.len() > SORTED_GROUPS {
             return Err(too_many_to_sort(SORTED_GROUPS, "groups"));

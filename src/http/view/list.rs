@@ -37,6 +37,11 @@ pub fn too_many_to_sort(most: usize, what: &str) -> Refusal {
 }
 
 impl ListQuery {
+    /// For topics and groups, the filter is one part of the name, with its blanks.
+    pub fn is_part_of(&self, name: &str) -> bool {
+        name.to_lowercase().contains(&self.filter.to_lowercase())
+    }
+
     pub fn matches(&self, text: &str) -> bool {
         let text = text.to_lowercase();
         self.filter.split_whitespace().all(|word| text.contains(&word.to_lowercase()))

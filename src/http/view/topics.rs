@@ -40,7 +40,7 @@ pub fn list(source: &mut Source<'_>, query: &ListQuery) -> Result<Value, Refusal
     let image = Arc::clone(&source.image);
     let is_wanted = |topic: &&Topic| {
         (query.internal || !topic.name.starts_with("__"))
-            && query.matches(&topic.name)
+            && query.is_part_of(&topic.name)
             && source.may_describe_topic(&topic.name)
     };
     let wanted = image.topics.values().map(|topic| &**topic).filter(is_wanted).collect();

@@ -79,6 +79,7 @@ fn topics_groups_brokers_and_their_settings_are_shown() {
         (&retention["value"], &retention["origin"]),
         (&"604800000".into(), &"default".into())
     );
+    assert_eq!(data(&node, "groups?filter=group+b")["total"], 0);
     let groups = data(&node, "groups");
     assert_eq!(
         (&groups["groups"][0]["name"], &groups["groups"][0]["lag"]),
@@ -221,6 +222,10 @@ fn only_the_records_before_valid_offsets_are_deleted() {
         ["", "before=0:-1", "before=1:0", "before=0:4", "before=0:3&id=other", "before=0:2"];
     assert_eq!(forms.map(empty), ["400", "400", "400", "409", "409", "200"]);
     assert_eq!(offsets(&node, "from=oldest"), [2]);
+    let id = data(&node, "topic?name=numbers")["id"].take();
+    let delete = |id| post(&node, OWN, "delete-topic", &format!("name=numbers&id={id}"));
+    assert_eq!(["other", id.as_str().unwrap()].map(delete), ["409", "200"]);
+    assert!(attempts().any(|()| data(&node, "topics")["total"] == 0));
 }
 
 #[test]
