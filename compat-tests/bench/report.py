@@ -30,7 +30,7 @@ OMITTED = re.compile(r"""
     | classic-groups:\ (heartbeat|1000\ members|join|1000000|.*a\ stop|memory,\ MiB).* | group-protocols:\ (.*p50|1,000\ groups,).*
     | cluster:.*(is\ both|kafka-clients).* | scale:\ (write|connect).* | tiering:\ (start|look-up).*
     | crash-recovery:\ unflushed.*                                # the size of the load
-    | replication:.*(,\ times|full\ speed.*CPU\ s/GB)             # these follow from the rows beside them
+    | replication:.*full\ speed.*CPU\ s/GB                        # these follow from the rows beside them
     | scale:.*,\ CPU\ s
     """, re.VERBOSE)
 PLOT = re.compile(r"\n\n!(\[[^]]*\]\([^)]*\))")
