@@ -29,6 +29,9 @@ class Case:
     kerberos_defaults: list[str] = field(default_factory=list)
     hosts: int = 1
     disabled: bool = False
+    id: str = ""
+    # Its index among the cases of its method, and their number. ducktape cannot select by parameters if one is a tuple.
+    subset: tuple[int, int] = (0, 1)
     # Parameters that are not the suite's own.
     overrides: dict[str, str] = field(default_factory=dict)
 

@@ -121,7 +121,7 @@ class Suite:
         (directory / "kafkatest").symlink_to(self.source / "tests/kafkatest")
         (directory / "connect").symlink_to(OPT / "kafka-dev/connect")
         symbol = f"{case.file}::{case.method}"
-        selection = [f"{symbol}@{json.dumps(case.parameters)}" if case.parameters else symbol]
+        selection = [symbol, f"--subset={case.subset[0]}", f"--subsets={case.subset[1]}"]
         if case.overrides:
             selection = [symbol, "--parameters", json.dumps(case.parameters | case.overrides)]
         command = [f"{HERE}/on-hosts", str(case.hosts), *self.env, "JAVA_TOOL_OPTIONS=-XX:TieredStopAtLevel=1", f"{self.python.parent}/ducktape",
@@ -137,7 +137,7 @@ class Suite:
                     return f"not finished in {seconds} s"
         report = directory / "results/latest/report.json"
         results = json.loads(report.read_text())["results"] if report.exists() else []
-        if len(results) != 1:
+        if len(results) != 1 or not (case.overrides or results[0]["test_id"] == case.id):
             raise RuntimeError(f"ducktape has not run the case: see {directory}/ducktape.log")
         return None if results[0]["test_status"] == "PASS" else (results[0]["summary"] or results[0]["test_status"]).split("\n")[0][:300]
 
