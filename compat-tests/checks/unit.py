@@ -33,11 +33,12 @@ def tests_of(crate: str) -> list[str]:
 
 
 def options(parser):
+    parser.add_argument("--rest", action="store_true", help="leave out what `cargo test` runs")
     parser.add_argument("--all-portable", action="store_true", help="run all tests a second time, with the portable system calls")
 
 
 def run(arguments):
-    counts = [cargo_test()]
+    counts = [] if arguments.rest else [cargo_test()]
     if sys.platform == "linux":
         selections = [[]] if arguments.all_portable else [*PORTABLE, tests_of("ottla_network")]
         counts += [cargo_test(*selection, OTTLA_PORTABLE="1") for selection in selections]
