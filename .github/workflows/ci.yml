@@ -21,7 +21,7 @@ jobs:
       fail-fast: false
       matrix:
         shard: ${{ fromJSON((github.event_name == 'schedule' || github.event_name == 'workflow_dispatch') && '[1, 2, 3, 4, 5, 6, 7, 8]' || '[1]') }}
-    timeout-minutes: ${{ (github.event_name == 'schedule' || github.event_name == 'workflow_dispatch') && 120 || 45 }}
+    timeout-minutes: ${{ (github.event_name == 'schedule' || github.event_name == 'workflow_dispatch') && 120 || 90 }}
     steps:
       - uses: actions/checkout@v4
         with:
@@ -62,83 +62,94 @@ jobs:
       - run: compat-tests/run unit baseline
       - run: compat-tests/run packages --profile dev --step wheel
 
-  # The other jobs run for a tag such as v1.2.3. Each platform builds and tries its own packages.
-  release-build:
+  # The other jobs run for a tag such as v1.2.3: see RELEASING.md. Each platform builds and tries its own packages.
+  build-linux:
     if: github.event_name == 'push' && github.ref_type == 'tag'
     strategy:
       matrix:
-        runner: [ubuntu-24.04, ubuntu-24.04-arm, macos-15, macos-15-intel]
+        runner: [ubuntu-24.04, ubuntu-24.04-arm]
     runs-on: ${{ matrix.runner }}
-    timeout-minutes: 90
-    steps:
+    timeout-minutes: 120
+    steps: &build
       - uses: actions/checkout@v4
-      - name: Compare the tag with the version
-        run: grep -Fx "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml
+      - run: packages/release check "$GITHUB_REF_NAME"
       - run: rustup toolchain install 1.95 --profile minimal && rustup default 1.95
-      - name: Build and try the packages
+      - run: compat-tests/run packages --step archive --step wheel --step npm --step maven --step go
+      - if: runner.os == 'Linux'
         run: |
-          mkdir -p release/packages release/images release/jars
-          for package in archive wheel npm maven go; do
-            compat-tests/run packages --step "$package"
-            case $package in
-              archive | wheel) cp target/packages/* release/packages/ ;;
-              npm) cp target/packages/*.tgz "release/packages/ottla-npm-${GITHUB_REF_NAME#v}-$(rustc --print host-tuple).tgz" ;;
-              maven) cp -R target/packages/maven/ottla/ottla-binary-* release/jars/ ;;
-            esac
-          done
-      - name: Build the image
-        if: runner.os == 'Linux'
-        run: |
-          sudo apt-get update -q
-          sudo apt-get install -y -q busybox-static
-          docker/build
-          docker compose -f docker/compose.yaml up --wait
-          docker save --output "release/images/$(dpkg --print-architecture).tar" ottla
+          sudo apt-get update -q && sudo apt-get install -y -q busybox-static
+          docker/build && docker compose -f docker/compose.yaml up --wait
+      - run: packages/release build
       - uses: actions/upload-artifact@v4
         with:
           name: ${{ matrix.runner }}
-          path: release
+          path: target/publish
+          overwrite: true
 
-  release:
-    needs: [check, macos, release-build]
+  build-macos:
+    if: github.event_name == 'push' && github.ref_type == 'tag'
+    strategy:
+      fail-fast: false
+      matrix:
+        runner: [macos-15, macos-15-intel]
+    runs-on: ${{ matrix.runner }}
+    timeout-minutes: 120
+    steps: *build
+
+  publish-linux:
+    needs: [check, build-linux]
     runs-on: ubuntu-24.04
-    timeout-minutes: 15
-    permissions:
+    timeout-minutes: 30
+    permissions: &publisher
       contents: write
       packages: write
     env:
-      GH_TOKEN: ${{ github.token }}
-    steps:
-      - uses: actions/download-artifact@v4
-        with:
-          merge-multiple: true
+      RUNNERS: ubuntu-*
+      CHANNELS: github go homebrew image pypi npm
+    steps: &publish
       - uses: actions/checkout@v4
         with:
-          path: source
           persist-credentials: false
-      - name: Build the Go module, and the Java library with the jars of all platforms
-        working-directory: source
+      - uses: actions/download-artifact@v4
+        with:
+          pattern: ${{ env.RUNNERS }}
+          path: target/publish
+          merge-multiple: true
+      - run: sudo apt-get update -q && sudo apt-get install -y -q buildah skopeo
+      # It runs the plugins of Maven and npm, so it gets no secret.
+      - run: packages/release assemble
+      - run: xargs packages/release publish <<< "$CHANNELS"
         env:
-          GH_TOKEN: ""
-        run: |
-          mkdir -p target/packages/maven
-          mv ../jars target/packages/maven/ottla
-          packages/build maven-library
-          packages/build go
-          tar -C target/packages -czf "../packages/ottla-maven-${GITHUB_REF_NAME#v}.tar.gz" maven
-          cp target/packages/ottla-go-* ../packages/
-      - name: Push one image for both architectures
-        run: |
-          image="ghcr.io/${GITHUB_REPOSITORY,,}:${GITHUB_REF_NAME#v}"
-          docker login ghcr.io --username "$GITHUB_ACTOR" --password-stdin <<< "$GH_TOKEN"
-          for architecture in amd64 arm64; do
-            docker load --input "images/$architecture.tar"
-            docker tag ottla "$image-$architecture"
-            docker push "$image-$architecture"
-          done
-          docker buildx imagetools create --tag "$image" "$image-amd64" "$image-arm64"
-      - name: Draft the release
-        working-directory: packages
-        run: |
-          sha256sum ottla-* > SHA256SUMS
-          gh release create "$GITHUB_REF_NAME" --repo "$GITHUB_REPOSITORY" --draft --verify-tag --generate-notes ./*
+          GITHUB_TOKEN: ${{ github.token }}
+          HOMEBREW_TOKEN: ${{ secrets.HOMEBREW_TOKEN }}
+          IMAGE_USER: ${{ secrets.IMAGE_USER }}
+          IMAGE_TOKEN: ${{ secrets.IMAGE_TOKEN }}
+          PYPI_TOKEN: ${{ secrets.PYPI_TOKEN }}
+          NPM_TOKEN: ${{ secrets.NPM_TOKEN }}
+          MAVEN_USER: ${{ secrets.MAVEN_USER }}
+          MAVEN_PASSWORD: ${{ secrets.MAVEN_PASSWORD }}
+          MAVEN_SIGNING_KEY: ${{ secrets.MAVEN_SIGNING_KEY }}
+
+  # It also runs if macOS or a channel has failed.
+  publish-all:
+    needs: [check, macos, build-linux, build-macos, publish-linux]
+    if: ${{ !cancelled() && needs.check.result == 'success' && needs.build-linux.result == 'success' }}
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
+    permissions: *publisher
+    env:
+      RUNNERS: ${{ needs.macos.result == 'success' && '*' || 'ubuntu-*' }}
+      CHANNELS: github go homebrew image pypi npm maven
+    steps: *publish
+
+  publish-crates:
+    needs: [check, build-linux]
+    runs-on: ubuntu-24.04
+    timeout-minutes: 300
+    steps:
+      - uses: actions/checkout@v4
+      - run: rustup toolchain install 1.95 --profile minimal && rustup default 1.95
+      - run: packages/build crate
+      - run: packages/release publish crates
+        env:
+          CRATES_TOKEN: ${{ secrets.CRATES_TOKEN }}

@@ -55,6 +55,11 @@ DEBIAN = {
     "iptables": "iptables",
     "nc": "netcat-openbsd",
     "ps": "procps",
+    "gpg": "gnupg",
+    "htpasswd": "apache2-utils",
+    "buildah": "buildah",
+    "skopeo": "skopeo",
+    "docker-registry": "docker-registry",
 }
 # The same for macOS, as arguments of `brew install`. Checks that use other commands need Linux.
 HOMEBREW = {

@@ -6,7 +6,8 @@
 //
 // A test that fails logs what the broker saw. For one broker in all tests of a package, see [New].
 //
-// It runs the program that OTTLA_BINARY names, or else ottla from the path.
+// It runs the program that OTTLA_BINARY names, or else that of its own release, which it downloads once.
+// A copy of the sources that is not a release runs ottla from the path.
 // Whatever takes a [testing.TB] reports errors with Fatal, so call it from that test's goroutine.
 package ottlatest
 

@@ -48,7 +48,11 @@ type process struct {
 }
 
 func run(subcommand []string, settings map[string]string, timeout time.Duration) (_ *process, err error) {
-	cmd := exec.Command(binary(), append(subcommand, "--port=0", "--temporary", "--json", "--stop-with-stdin")...)
+	program, err := findBinary()
+	if err != nil {
+		return nil, err
+	}
+	cmd := exec.Command(program, append(subcommand, "--port=0", "--temporary", "--json", "--stop-with-stdin")...)
 	for key, value := range settings {
 		cmd.Args = append(cmd.Args, "--override="+key+"="+value)
 	}

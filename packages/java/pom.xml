@@ -3,6 +3,7 @@
   <groupId>ottla</groupId>
   <artifactId>ottla-test</artifactId>
   <version>VERSION</version>
+  <name>Ottla for tests</name>
   <description>A broker that speaks the Kafka protocol, for tests with JUnit and Spring Boot</description>
   <licenses>
     <license>

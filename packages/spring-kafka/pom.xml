@@ -3,6 +3,7 @@
   <groupId>ottla</groupId>
   <artifactId>ottla-spring-kafka</artifactId>
   <version>VERSION</version>
+  <name>Ottla for Spring Kafka</name>
   <description>Runs Ottla in place of the embedded Kafka of spring-kafka-test</description>
   <licenses>
     <license>

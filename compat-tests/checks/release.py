@@ -1,0 +1,292 @@
+"""Rehearses a release against registries on this machine, and installs it by name in a new project of each language, without Rust on the path.
+
+The commands for installing are those that `packages/release names` writes into the manual. Stand-ins are packed for the other platforms."""
+
+import contextlib
+import gzip
+import importlib
+import io
+import json
+import os
+import re
+import shutil
+import subprocess
+import sys
+import tempfile
+import tomllib
+import urllib.request
+import zipfile
+from pathlib import Path
+
+from checks.docker import Engine, NoEngine, docker, wait_until_healthy
+from checks.packages import maven_test, new_project, replace_in, serves
+from rig import libraries, registries, software
+from rig.registries import USER, token_of
+from rig.software import REPOSITORY, need, sh
+from rig.steps import expect, run_steps
+
+VERSION = tomllib.loads((REPOSITORY / "Cargo.toml").read_text())["workspace"]["package"]["version"]
+# None is the name in the sources, so each must be applied.
+NAMES = {"repository": "rehearsal/broker", "pypi": "rehearsal-broker", "npm": "@rehearsal/broker", "npm_scope": "@rehearsal", "crate": "rehearsal-broker",
+         "maven_group": "test.rehearsal", "go_module": "github.com/rehearsal/broker/ottlatest", "homebrew_tap": "rehearsal/homebrew-tap"}
+DOWNLOADS = f"/rehearsal/broker/releases/download/v{VERSION}"
+# What the workflow publishes when Linux is built.
+EARLY = ("github", "go", "homebrew", "image", "pypi", "npm")
+
+
+class Rehearsal:
+    def __init__(self, stack, profile):
+        self.profile = profile
+        self.directory = directory = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="ottla-release-")))
+        self.files = directory / "files"
+        self.site = stack.enter_context(registries.Imitations(directory))
+        stack.callback(self.site.shutdown)
+        self.pypi, self.npm, self.images = (stack.enter_context(start(directory)) for start in (registries.pypi, registries.npm, registries.images))
+        self.names = NAMES | {"image": f"{self.images}/rehearsal/broker"}
+        (directory / "names.toml").write_text("".join(f'{key} = "{name}"\n' for key, name in self.names.items()))
+        self.origin, self.tap = (directory / f"{NAMES[key]}.git" for key in ("repository", "homebrew_tap"))
+        sh(["git", "clone", "--quiet", "--bare", "--no-tags", REPOSITORY, self.origin])
+        sh(["git", "tag", f"v{VERSION}", sh(["git", "rev-parse", "HEAD"], cwd=REPOSITORY).strip()], cwd=self.origin)
+        sh(["git", "init", "--quiet", "--bare", self.tap])
+        self.addresses = {"GITHUB_SERVER_URL": self.site.url, "GITHUB_API_URL": f"{self.site.url}/api", "MAVEN_CENTRAL_URL": self.site.url,
+                          "PYPI_UPLOAD_URL": f"http://{self.pypi}", "PYPI_INDEX_URL": f"http://{self.pypi}/simple", "NPM_REGISTRY_URL": f"http://{self.npm}",
+                          "CARGO_REGISTRY_DEFAULT": "rehearsal", "CARGO_REGISTRIES_REHEARSAL_INDEX": f"sparse+{self.site.url}/index/",
+                          "NEW_CRATE_SECONDS": "0", "GITHUB_ACTIONS": ""}
+        self.secrets = {f"{channel.upper()}_TOKEN": token_of(channel) for channel in ("github", "homebrew", "image", "pypi", "crates")}
+        self.secrets |= {"IMAGE_USER": USER, "MAVEN_USER": USER, "MAVEN_PASSWORD": token_of("maven"), "NPM_TOKEN": self.npm_token(),
+                         "MAVEN_SIGNING_KEY": self.signing_key(stack)}
+
+    def npm_token(self):
+        account = json.dumps({"name": USER, "password": token_of("npm")}).encode()
+        request = urllib.request.Request(f"http://{self.npm}/-/user/org.couchdb.user:{USER}", account, {"Content-Type": "application/json"}, method="PUT")
+        with urllib.request.urlopen(request) as response:
+            return json.load(response)["token"]
+
+    def signing_key(self, stack):
+        keys = self.directory / "keys"
+        keys.mkdir(mode=0o700)
+        stack.callback(sh, ["gpgconf", "--homedir", keys, "--kill", "all"])
+        gpg = ["gpg", "--homedir", keys, "--quiet", "--batch", "--passphrase="]
+        sh([*gpg, "--quick-generate-key", USER])
+        return sh([*gpg, "--armor", "--export-secret-keys"])
+
+    def release(self, *words, secrets=None, status=0):
+        command = [REPOSITORY / "packages/release", "--names", self.directory / "names.toml", "--directory", self.files, *words]
+        environment = software.node_environment() | self.addresses | dict.fromkeys(self.secrets, "") | (secrets or {})
+        done = subprocess.run(command, env=environment, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, check=False)
+        if done.returncode != status or any(secret in done.stdout for secret in self.secrets.values() if secret != USER):
+            raise RuntimeError(f"packages/release {' '.join(words)} ended with {done.returncode}, or has printed a secret\n{done.stdout}")
+        return done.stdout
+
+    def instruction(self, start):
+        """The command in the manual that begins so."""
+        sys.path.append(str(REPOSITORY / "packages"))
+        names = importlib.import_module("publishing.names")
+        pages = "".join(names.applied((REPOSITORY / page).read_text(), names.Names(**self.names), VERSION) for page in ("README.md", "docs/installation.md"))
+        return next(command for command in re.findall(rf"[`\n]({re.escape(start)}[^`\n]*)", pages) if USER in command)
+
+    def as_user(self, project, command, **variables):
+        path = [each for each in software.node_environment()["PATH"].split(":") if not any(Path(each, name).is_file() for name in ("ottla", "cargo", "rustc"))]
+        environment = os.environ | {"PATH": ":".join(path), "OTTLA_BINARY": "", "XDG_CACHE_HOME": str(project / ".cache")} | variables
+        return sh(["bash", "-o", "pipefail", "-ec", command], cwd=project, env=environment, timeout=1800)
+
+    def published(self):
+        stored = {file: file.stat().st_size for folder in ("wheels", "npm", "images") for file in (self.directory / folder).rglob("*") if file.is_file()}
+        refs = [sh(["git", "for-each-ref"], cwd=repository) for repository in (self.origin, self.tap)]
+        return dict(self.site.files), {file: size for file, size in stored.items() if not file.name.startswith(".")}, refs
+
+    @contextlib.contextmanager
+    def wrong_archive(self):
+        """A valid archive, but not the one of the checksum."""
+        path = next(path for path in self.site.files if path.startswith(DOWNLOADS) and path.endswith(f"{os.uname().machine}-unknown-linux-gnu.tar.gz"))
+        right = self.site.files[path]
+        self.site.files[path] = right + gzip.compress(b"")
+        try:
+            yield
+        finally:
+            self.site.files[path] = right
+
+
+def same(what, actual, expected):
+    if actual != expected:
+        raise RuntimeError(f"{what}: {str(actual)[:1000]} is not {str(expected)[:1000]}")
+
+
+def the_workflow_is_valid(_):
+    sh([software.conda("actionlint=1.7.12") / "actionlint"], cwd=REPOSITORY)
+
+
+def linux_is_built(it):
+    it.release("build", "--profile", it.profile)
+    docker("import", "--platform=linux/s390x", next(it.files.glob("*.tar.gz")), "ottla-stand-in")
+    docker("save", "--output", it.files / f"image-{VERSION}-s390x.tar", "ottla-stand-in")
+    docker("rmi", "ottla-stand-in")
+    it.release("assemble")
+
+
+def channels_without_credentials_are_skipped(it):
+    before = it.published()
+    same("notices", it.release("publish").count(" is skipped: it needs "), 8)
+    same("published", it.published(), before)
+
+
+def a_second_run_finishes_a_failed_one(it):
+    it.site.breaks_at = ".tar.gz.sha256"
+    wrong = dict.fromkeys(("IMAGE_TOKEN", "NPM_TOKEN", "MAVEN_PASSWORD"), "wrong")
+    output = it.release("publish", *EARLY, "maven", secrets=it.secrets | wrong, status=1)
+    expect("(?s)pypi is up to date.*github, go, homebrew, image, npm, maven failed", output)
+    it.site.breaks_at = None
+    # A second build has other bytes.
+    for file in [*it.files.glob("*.tar.gz"), *it.files.glob("*.whl")]:
+        file.write_bytes(file.read_bytes() + gzip.compress(b""))
+    same("channels", it.release("publish", *EARLY, secrets=it.secrets).count(" is up to date"), len(EARLY))
+
+
+def the_script_installs(it):
+    home = it.directory / "a home"
+    home.mkdir()
+    command = it.instruction("curl ").replace("https://github.com", it.site.url)
+    with it.wrong_archive():
+        expect("checksum of .* is wrong", it.as_user(home, f"! {command}", HOME=str(home)))
+    same("left", os.listdir(home / ".local/bin"), [])
+    it.as_user(home, command, HOME=str(home))
+    serves(home / ".local/bin/ottla", home)
+
+
+def pip_installs(it):
+    same("wheels that PyPI would refuse", [file.name for file in it.files.glob("*.whl") if "manylinux" not in file.name], [])
+    project = new_project("pytest", it.directory)
+    expect(r"\d passed", it.as_user(project, f"""python3 -m venv .venv; .venv/bin/pip install -q pytest confluent-kafka==2.16.1
+        .venv/bin/{it.instruction("pip install")} --index-url http://{it.pypi}/simple; .venv/bin/pytest -q
+        grep -rq 'Tokio Contributors' .venv/lib/*/site-packages/rehearsal_broker-*"""))
+
+
+def npm_installs(it):
+    project = new_project("vitest", it.directory)
+    (project / ".npmrc").write_text(f"@rehearsal:registry=http://{it.npm}\n")
+    expect("1 passed", it.as_user(project, f"{it.instruction('npm install')}; node_modules/.bin/vitest run", NO_COLOR="1"))
+    [binary] = (project / "node_modules/@rehearsal").iterdir()
+    expect("Tokio Contributors", (binary / "THIRD-PARTY-LICENSES").read_text())
+    os.environ["PATH"] = software.node_environment()["PATH"]
+    serves(project / "node_modules/.bin/ottla", project)
+    shutil.rmtree(binary)
+    expect("is not installed. Install again with optional", it.as_user(project, "! node_modules/.bin/ottla --version"))
+
+
+def go_gets(it):
+    project = new_project("go", it.directory)
+    for file in project.glob("*.go"):
+        replace_in(file, "ottla/ottlatest", NAMES["go_module"])
+    libraries.go("mod", "edit", "-dropreplace=ottla/ottlatest", "-droprequire=ottla/ottlatest", cwd=project)
+    # The module's cache must not keep a version that the next rehearsal makes anew.
+    variables = {"GOPRIVATE": "github.com/rehearsal", "GOMODCACHE": f"{project}/.modules", "GOFLAGS": "-modcacherw", "CGO_ENABLED": "0",
+                 "GOCACHE": libraries.go("env", "GOCACHE").strip(), "GIT_CONFIG_COUNT": "1",
+                 "GIT_CONFIG_KEY_0": f"url.{it.site.url}/rehearsal/broker.git.insteadOf", "GIT_CONFIG_VALUE_0": "https://github.com/rehearsal/broker"}
+    go = f"{software.go_compiler()} "
+    expect(f"added {NAMES['go_module']} v{VERSION}", it.as_user(project, it.instruction("go get").replace("go ", go), **variables))
+    it.as_user(project, f"{go} test -c -vet=off", **variables)
+    with it.wrong_archive():
+        expect("checksum of .* is wrong", it.as_user(project, "! ./shop.test"))
+    it.as_user(project, "./shop.test & ./shop.test; wait $!")
+    with it.wrong_archive():
+        expect("--- PASS", it.as_user(project, "./shop.test -test.v"))
+
+
+def the_image_runs(it):
+    name, environment = it.names["image"], os.environ | {"DOCKER_CONFIG": str(it.directory / "docker")}
+    docker("login", "--username", USER, "--password", token_of("image"), it.images, env=environment)
+    for tag in (VERSION, "latest"):
+        listed = json.loads(sh(["skopeo", "inspect", "--raw", "--tls-verify=false", f"--creds={USER}:{token_of('image')}", f"docker://{name}:{tag}"]))
+        same("processors", len({each["platform"]["architecture"] for each in listed["manifests"]}), 2)
+    container = docker("run", "--detach", "--network=none", it.instruction("docker run").split()[-1], env=environment).split()[-1]
+    try:
+        wait_until_healthy(container)
+        docker("exec", container, "grep", "-q", "Tokio Contributors", "/usr/share/doc/ottla/THIRD-PARTY-LICENSES")
+    finally:
+        docker("rm", "--force", "--volumes", container)
+        docker("rmi", name)
+
+
+def macos_comes_later(it):
+    def formula():
+        return sh(["git", "show", "HEAD:Formula/ottla.rb"], cwd=it.tap)
+
+    same("systems", re.findall("on_(macos|linux)", formula()), ["linux"])
+    variables = {"OTTLA_PACKAGES": str(it.files), "OTTLA_HOME_PAGE": it.site.url, "OTTLA_NPM_NAME": NAMES["npm"], "OTTLA_NPM_SCOPE": NAMES["npm_scope"],
+                 "OTTLA_MAVEN_GROUP": NAMES["maven_group"]}
+    for kind in ("archive", "npm-binary", "maven-binary"):
+        sh([REPOSITORY / "packages/build", "--prebuilt", "aarch64-apple-darwin", shutil.which("false"), kind], env=software.node_environment() | variables)
+    it.release("assemble")
+    it.release("publish", *EARLY, "maven", secrets=it.secrets)
+    archives = re.findall(r'url "(.*)"\n *sha256 "(.*)"', formula())
+    same("archives", len(archives), 2)
+    for url, checksum in archives:
+        same(url, sh(f"curl -fsS {url} | sha256sum", shell=True).split()[0], checksum)
+    project = it.directory / "mac"
+    project.mkdir()
+    it.as_user(project, f"npm init -y; {it.instruction('npm install')} --registry=http://{it.npm} --os=darwin --cpu=arm64")
+    same("binaries", os.listdir(project / "node_modules/@rehearsal"), ["ottla-darwin-arm64"])
+
+
+def maven_resolves(it):
+    repository = software.WORK / "maven"
+    shutil.rmtree(repository / "test/rehearsal", ignore_errors=True)
+    for example, artifact in (("junit", "ottla-test"), ("spring-embedded-kafka", "ottla-spring-kafka")):
+        project = new_project(example, it.directory)
+        group = it.instruction(f"test.rehearsal:{artifact}:").split(":")[0]
+        replace_in(project / "pom.xml", "<groupId>ottla<", f"<groupId>{group}<")
+        replace_in(project / "pom.xml", "</project>",
+                   f"<repositories><repository><id>rehearsal</id><url>{it.site.url}/maven</url></repository></repositories></project>")
+        path = it.as_user(project, "echo $PATH").strip()
+        expect("Tests run: [1-9]", maven_test(project, repository, PATH=path, XDG_CACHE_HOME=project / ".cache"))
+    for suffix, entry in (("javadoc", "ottla/OttlaBroker.html"), ("sources", "ottla/OttlaBroker.java")):
+        with zipfile.ZipFile(io.BytesIO(it.site.files[f"/maven/test/rehearsal/ottla-test/{VERSION}/ottla-test-{VERSION}-{suffix}.jar"])) as jar:
+            expect(entry, " ".join(name for name in jar.namelist() if "OttlaBroker." in name))
+    same("binaries", len(list(repository.glob("test/rehearsal/ottla-binary-*"))), 2)
+
+
+def the_crates_wait_for_the_limit(it):
+    expect("(?s)limits new crates.*crates is up to date", it.release("publish", "crates", secrets=it.secrets))
+
+
+def a_further_run_changes_nothing(it):
+    before = it.published()
+    same("channels", it.release("publish", secrets=it.secrets).count(" is up to date"), 8)
+    same("published", it.published(), before)
+
+
+def an_earlier_version_does_not_become_the_latest(it):
+    sh(["git", "tag", "v1000.0.0", f"v{VERSION}"], cwd=it.origin)
+    sh(["git", "update-ref", "HEAD", "HEAD~"], cwd=it.tap)
+    shutil.rmtree(next((it.directory / "images").rglob("tags/latest")))
+    before = it.published()
+    it.release("publish", "homebrew", "image", secrets=it.secrets)
+    same("published", it.published(), before)
+
+
+def cargo_adds(it):
+    project = new_project("rust", it.directory)
+    (project / "Cargo.toml").write_text(re.sub(r"(?m)^ottla = .*\n", "", (project / "Cargo.toml").read_text()))
+    environment = os.environ | {key: value for key, value in it.addresses.items() if key.startswith("CARGO_REGISTRIES_")}
+    sh([*it.instruction("cargo add").split(), "--registry=rehearsal"], cwd=project, env=environment)
+    expect("1 passed", sh(["cargo", "test", "--config", "profile.dev.debug=false", "--target-dir", software.WORK / "rust-example"], cwd=project, env=environment))
+
+
+STEPS = [the_workflow_is_valid, linux_is_built, channels_without_credentials_are_skipped, a_second_run_finishes_a_failed_one, the_script_installs,
+         pip_installs, npm_installs, go_gets, the_image_runs, macos_comes_later, maven_resolves, the_crates_wait_for_the_limit,
+         a_further_run_changes_nothing, an_earlier_version_does_not_become_the_latest, cargo_adds]
+
+
+def options(parser):
+    parser.add_argument("--profile", default="dist", help="Cargo's profile of the binary (default dist; dev is built sooner)")
+
+
+def run(arguments):
+    software.need_linux("images and a package for Debian")
+    need("git", "curl", "gpg", "mvn", "javac", "busybox", "buildah", "skopeo", "dpkg-deb")
+    with contextlib.ExitStack() as stack:
+        try:
+            stack.enter_context(Engine())
+        except NoEngine as error:
+            raise software.Missing(f"needs Docker's engine: {error}") from None
+        return run_steps(STEPS, Rehearsal(stack, arguments.profile))

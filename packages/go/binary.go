@@ -1,0 +1,116 @@
+package ottlatest
+
+import (
+	"archive/tar"
+	"bytes"
+	"compress/gzip"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"os"
+	"path/filepath"
+	"runtime"
+	"sync"
+	"syscall"
+	"time"
+)
+
+// archives is the URL of this version's archives, up to the platform. Only the published module has one.
+const archives = ""
+
+const (
+	downloadTimeout = 5 * time.Minute
+	maxDownload     = 256 << 20
+)
+
+var downloading sync.Mutex
+
+func findBinary() (string, error) {
+	if archives == "" || os.Getenv("OTTLA_BINARY") != "" {
+		return binary(), nil
+	}
+	system := map[string]string{"linux": "unknown-linux-gnu", "darwin": "apple-darwin"}[runtime.GOOS]
+	processor := map[string]string{"amd64": "x86_64", "arm64": "aarch64"}[runtime.GOARCH]
+	if system == "" || processor == "" {
+		return "", fmt.Errorf("no binary is published for %s/%s; name one in OTTLA_BINARY", runtime.GOOS, runtime.GOARCH)
+	}
+	path, err := cachedBinary(fmt.Sprintf("%s-%s-%s.tar.gz", archives, processor, system))
+	if err != nil {
+		return "", fmt.Errorf("%w; to do without the download, name a binary in OTTLA_BINARY", err)
+	}
+	return path, nil
+}
+
+// cachedBinary returns the path of the binary in an archive, which it downloads once.
+func cachedBinary(url string) (string, error) {
+	downloading.Lock()
+	defer downloading.Unlock()
+	cache, err := os.UserCacheDir()
+	if err != nil {
+		return "", err
+	}
+	path := filepath.Join(cache, "ottla", fmt.Sprintf("ottla-%x", sha256.Sum256([]byte(url))))
+	if _, err := os.Stat(path); err == nil {
+		return path, nil
+	}
+	archive, err := download(url)
+	if err != nil {
+		return "", err
+	}
+	checksum, err := download(url + ".sha256")
+	if err != nil {
+		return "", err
+	}
+	if !bytes.HasPrefix(checksum, fmt.Appendf(nil, "%x", sha256.Sum256(archive))) {
+		return "", fmt.Errorf("the checksum of %s is wrong", url)
+	}
+	unpacked, err := gzip.NewReader(bytes.NewReader(archive))
+	if err != nil {
+		return "", err
+	}
+	for files := tar.NewReader(unpacked); ; {
+		file, err := files.Next()
+		if err != nil {
+			return "", fmt.Errorf("no binary in %s: %w", url, err)
+		}
+		if file.Name == "ottla" {
+			return path, writeProgram(path, files)
+		}
+	}
+}
+
+func download(url string) ([]byte, error) {
+	// A test may have replaced the default transport, and a leak detector would report the goroutines of an idle connection.
+	client := http.Client{Timeout: downloadTimeout, Transport: &http.Transport{Proxy: http.ProxyFromEnvironment, DisableKeepAlives: true}}
+	response, err := client.Get(url)
+	if err != nil {
+		return nil, err
+	}
+	defer response.Body.Close()
+	if response.StatusCode != http.StatusOK {
+		return nil, fmt.Errorf("%s: %s", url, response.Status)
+	}
+	return io.ReadAll(io.LimitReader(response.Body, maxDownload))
+}
+
+// writeProgram can run in the tests of several packages at once. None of them sees half a file.
+func writeProgram(path string, content io.Reader) error {
+	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
+		return err
+	}
+	// A process that started now would hold the file open for writing, and then Linux refuses to run it.
+	syscall.ForkLock.RLock()
+	defer syscall.ForkLock.RUnlock()
+	file, err := os.CreateTemp(filepath.Dir(path), "partial")
+	if err != nil {
+		return err
+	}
+	defer os.Remove(file.Name())
+	_, err = io.Copy(file, content)
+	if err := errors.Join(err, file.Chmod(0o700), file.Sync(), file.Close()); err != nil {
+		return err
+	}
+	return os.Rename(file.Name(), path)
+}

@@ -1,0 +1,134 @@
+"""The channels that are registries. Each uploads only what its registry lacks, since none takes a version twice."""
+
+import hashlib
+import json
+import os
+import re
+import sys
+import tarfile
+import time
+import uuid
+import zipfile
+from pathlib import Path
+from urllib.parse import urlencode
+
+from .github import is_newest
+from .release import VERSION, Release
+from .system import Failure, NotFound, call, login, notice, run, succeeds
+
+PYPI_UPLOAD = os.environ.get("PYPI_UPLOAD_URL", "https://upload.pypi.org/legacy/")
+PYPI_INDEX = os.environ.get("PYPI_INDEX_URL", "https://pypi.org/simple")
+NPM = os.environ.get("NPM_REGISTRY_URL", "https://registry.npmjs.org")
+CENTRAL = os.environ.get("MAVEN_CENTRAL_URL", "https://central.sonatype.com") + "/api/v1/publisher"
+CRATES = os.environ.get("CARGO_REGISTRY_DEFAULT", "crates-io")
+TWINE = "twine==7.0.0"
+CENTRAL_TIMEOUT_SECONDS = 3600
+# After the first five, crates.io takes one new name in this time.
+NEW_CRATE_SECONDS = int(os.environ.get("NEW_CRATE_SECONDS", "600"))
+
+
+def image(release: Release, work: Path, user: str, token: str) -> None:
+    name = release.names.image
+    buildah = ["buildah", f"--root={work}/root", f"--runroot={work}/run", "--storage-driver=vfs"]
+    env = {"REGISTRY_AUTH_FILE": f"{work}/auth.json"}
+    (work / "auth.json").write_text(json.dumps({"auths": {name.split("/")[0]: {"auth": login(user, token)}}}))
+    # As in Docker, a registry on this machine needs no TLS.
+    tls = "tls-verify=false" if re.match(r"127\.0\.0\.1[:/]", name) else "tls-verify=true"
+    # An error here must not pass for absence, because a registry lets a tag be replaced.
+    try:
+        run("skopeo", "inspect", f"--{tls}", "--raw", f"docker://{name}:{VERSION}", env=env)
+    except Failure as error:
+        if not any(words in str(error) for words in ("manifest unknown", "name unknown", "access to the resource is denied")):
+            raise
+        run(*buildah, "manifest", "create", "localhost/all")
+        for file in release.files(f"image-{VERSION}-*.tar"):
+            run(*buildah, "manifest", "add", "localhost/all", f"docker-archive:{file}")
+        # OCI's format would lose the health check.
+        run(*buildah, "manifest", "push", f"--{tls}", "--all", "--format=v2s2", "localhost/all", f"docker://{name}:{VERSION}", env=env)
+    if is_newest(release):
+        run("skopeo", "copy", f"--src-{tls}", f"--dest-{tls}", "--all", f"docker://{name}:{VERSION}", f"docker://{name}:latest", env=env)
+
+
+def pypi(release: Release, work: Path, token: str) -> None:
+    try:
+        index = call("GET", f"{PYPI_INDEX}/{release.names.pypi}/").decode()
+    except NotFound:
+        index = ""
+    if wheels := [file for file in release.files(f"*-{VERSION}-*.whl") if file.name not in index]:
+        run(sys.executable, "-m", "venv", work)
+        run(work / "bin/pip", "install", TWINE)
+        run(work / "bin/twine", "upload", "--non-interactive", "--repository-url", PYPI_UPLOAD, *wheels,
+            env={"TWINE_USERNAME": "__token__", "TWINE_PASSWORD": token})
+
+
+def npm(release: Release, work: Path, token: str) -> None:
+    (work / "npmrc").write_text(f"registry={NPM}\n{NPM.partition(':')[2]}/:_authToken=${{NPM_TOKEN}}\n")
+    env = {"npm_config_userconfig": f"{work}/npmrc", "npm_config_registry": NPM, "NPM_TOKEN": token}
+    tag = "latest" if is_newest(release) else "earlier"
+    # The library comes last, so that nobody installs it without a binary.
+    for file in [*release.files(f"npm-binaries/*-{VERSION}.tgz"), *release.files(f"npm-library/*-{VERSION}.tgz")]:
+        with tarfile.open(file) as archive:
+            archive.extract("package/package.json", work, filter="data")
+        name = json.loads((work / "package/package.json").read_text())["name"]
+        if not succeeds("npm", "view", "--prefer-online", f"{name}@{VERSION}", "version", cwd=work, env=env):
+            run("npm", "publish", "--access=public", f"--tag={tag}", file, cwd=work, env=env)
+
+
+def signed_bundle(files: list[Path], repository: Path, work: Path, key: str) -> bytes:
+    gpg = ["gpg", "--homedir", str(work), "--batch", "--pinentry-mode=loopback"]
+    try:
+        run(*gpg, "--import", stdin=key)
+        with zipfile.ZipFile(work / "bundle.zip", "w") as bundle:
+            for file in files:
+                name, content = str(file.relative_to(repository)), file.read_bytes()
+                bundle.writestr(name, content)
+                bundle.writestr(f"{name}.asc", run(*gpg, "--passphrase=", "--armor", "--output=-", "--detach-sign", file))
+                for digest in ("md5", "sha1"):
+                    bundle.writestr(f"{name}.{digest}", hashlib.new(digest, content).hexdigest())
+    finally:
+        run("gpgconf", "--homedir", work, "--kill", "all")
+    return (work / "bundle.zip").read_bytes()
+
+
+def maven(release: Release, work: Path, user: str, password: str, key: str) -> None:
+    bearer, group = f"Bearer {login(user, password)}", release.names.maven_group
+    folder = f"maven/{group.replace('.', '/')}"
+    files: list[Path] = []
+    for artifact in [*release.files(f"{folder}/ottla-binary-*/{VERSION}"), *release.files(f"{folder}/ottla-[st]*/{VERSION}")]:
+        query = urlencode({"namespace": group, "name": artifact.parent.name, "version": VERSION})
+        if not json.loads(call("GET", f"{CENTRAL}/published?{query}", bearer))["published"]:
+            files += [*artifact.glob("*.jar"), *artifact.glob("*.pom")]
+    if not files:
+        return
+    if not any(file.name.startswith("ottla-test") for file in files):
+        notice(f"ottla-test {VERSION} was published without some binaries. Users of those platforms must add theirs as a second dependency.", "warning")
+    boundary = uuid.uuid4().hex
+    head = f'--{boundary}\r\nContent-Disposition: form-data; name="bundle"; filename="ottla-{VERSION}.zip"\r\nContent-Type: application/octet-stream\r\n\r\n'
+    form = head.encode() + signed_bundle(files, release.directory / "maven", work, key) + f"\r\n--{boundary}--\r\n".encode()
+    deployment = call("POST", f"{CENTRAL}/upload?publishingType=AUTOMATIC", bearer, form, f"multipart/form-data; boundary={boundary}").decode().strip()
+    deadline = time.monotonic() + CENTRAL_TIMEOUT_SECONDS
+    while (status := json.loads(call("POST", f"{CENTRAL}/status?id={deployment}", bearer)))["deploymentState"] != "PUBLISHED":
+        if status["deploymentState"] == "FAILED" or time.monotonic() > deadline:
+            raise Failure(f"Maven Central has not published the bundle: {status}")
+        time.sleep(5)
+
+
+def crates(release: Release, work: Path, token: str) -> None:
+    workspace = work / "workspace"
+    missing = release.write_crates(workspace, CRATES)
+    env = {"CARGO_REGISTRY_TOKEN": token, f"CARGO_REGISTRIES_{CRATES.upper().replace('-', '_')}_TOKEN": token}
+    for _ in range(len(missing) + 1):
+        # In the workspace, Cargo would describe the local crate.
+        missing = [name for name in missing if not succeeds("cargo", "info", "--registry", CRATES, f"{name}@{VERSION}", cwd=work)]
+        if not missing:
+            return
+        try:
+            # No build script runs beside the token. `packages/build crate` compiles what is uploaded.
+            run("cargo", "publish", "--no-verify", "--registry", CRATES, *(f"--package={name}" for name in missing), cwd=workspace, env=env)
+            return
+        except Failure as error:
+            if "status 429" not in str(error):
+                raise
+            print(f"crates.io limits new crates; going on in {NEW_CRATE_SECONDS} s", flush=True)
+            time.sleep(NEW_CRATE_SECONDS)
+    raise Failure("crates.io keeps refusing new crates")

@@ -1,0 +1,100 @@
+"""A version with its names, and how its files are made. Nothing here needs credentials."""
+
+import os
+import re
+import shutil
+import subprocess
+import sys
+import tomllib
+from dataclasses import dataclass
+from pathlib import Path
+
+from .names import Names
+from .system import ROOT, Failure, run
+
+# Actions sets both.
+GITHUB = os.environ.get("GITHUB_SERVER_URL", "https://github.com")
+GITHUB_API = os.environ.get("GITHUB_API_URL", "https://api.github.com")
+VERSION: str = tomllib.loads((ROOT / "Cargo.toml").read_text())["workspace"]["package"]["version"]
+
+
+@dataclass(frozen=True)
+class Release:
+    names: Names
+    directory: Path
+
+    @property
+    def home(self) -> str:
+        return f"{GITHUB}/{self.names.repository}"
+
+    @property
+    def downloads(self) -> str:
+        return f"{self.home}/releases/download/v{VERSION}"
+
+    def files(self, *patterns: str) -> list[Path]:
+        found = [file for pattern in patterns for file in sorted(self.directory.glob(pattern))]
+        if not found:
+            raise Failure(f"{self.directory} has no {' or '.join(patterns)}: run packages/release build, and then assemble")
+        return found
+
+    def package(self, *words: str) -> None:
+        names = self.names
+        variables = {"PACKAGES": str(self.directory), "HOME_PAGE": self.home, "PYPI_NAME": names.pypi, "NPM_NAME": names.npm,
+                     "NPM_SCOPE": names.npm_scope, "MAVEN_GROUP": names.maven_group}
+        subprocess.run([ROOT / "packages/build", *words], env=os.environ | {f"OTTLA_{key}": value for key, value in variables.items()}, check=True)
+
+    def build(self, profile: str) -> None:
+        """Makes what contains this platform's binary."""
+        shutil.rmtree(self.directory, ignore_errors=True)
+        is_linux = sys.platform == "linux"
+        for kind, is_wanted in {"archive": True, "deb": is_linux, "wheel": True, "npm-binary": self.names.npm, "maven-binary": self.names.maven_group}.items():
+            if is_wanted:
+                self.package("--profile", profile, kind)
+        if is_linux and self.names.image:
+            subprocess.run([ROOT / "docker/build", "--profile", profile], check=True)
+            run("docker", "save", "--output", self.directory / f"image-{VERSION}-{os.uname().machine}.tar", "ottla")
+
+    def assemble(self) -> None:
+        """Adds what is the same for all platforms, to the files of those that have been built."""
+        shutil.copy(ROOT / "packages/install.sh", self.directory)
+        replace(self.directory / "install.sh", "^archives=$", f"archives={self.downloads}/ottla-{VERSION}")
+        if self.names.npm:
+            self.package("npm-library")
+        if self.names.maven_group:
+            self.package("maven-library")
+
+    def write_go_module(self, directory: Path) -> None:
+        shutil.copytree(ROOT / "packages/go", directory, ignore=shutil.ignore_patterns("*_test.go"))
+        shutil.copy(ROOT / "LICENSE", directory)
+        replace(directory / "go.mod", r"^module .*", f"module {self.names.go_module}")
+        replace(directory / "binary.go", r'^const archives = ""', f'const archives = "{self.downloads}/ottla-{VERSION}"')
+
+    def write_crates(self, directory: Path, registry: str) -> list[str]:
+        """Copies the workspace and renames its packages, but not their libraries. Returns the new names."""
+        for name in run("git", "ls-files", "-z", ":!.*", ":!compat-tests", ":!config/packages", ":!docker", ":!packages").split("\0")[:-1]:
+            (directory / name).parent.mkdir(parents=True, exist_ok=True)
+            shutil.copy(ROOT / name, directory / name)
+        crate, root = self.names.crate, directory / "Cargo.toml"
+        source = "" if registry == "crates-io" else f' registry = "{registry}",'
+        replace(root, r"^(ottla(-\w+) = \{)(?= path)", rf'\1 package = "{crate}\2",{source}')
+        replace(root, r"^ottla(?=(-\w+)?\.(opt-level|strip))", crate)
+        replace(directory / "Cargo.lock", r'"ottla(?=(-\w+)?")', f'"{crate}')
+        renamed = []
+        for manifest in [root, *directory.glob("crates/*/Cargo.toml")]:
+            text = manifest.read_text()
+            name = tomllib.loads(text)["package"]["name"]
+            renamed.append(name.replace("ottla", crate))
+            manifest.write_text(text if "\n[lib]\n" in text else f"{text}\n[lib]\n")
+            replace(manifest, r"^\[package\]\nname = .*", f'[package]\nname = "{renamed[-1]}"\nrepository = "{self.home}"')
+            replace(manifest, r"^\[lib\]$", f'[lib]\nname = "{name.replace("-", "_")}"')
+            if manifest != root:
+                shutil.copy(ROOT / "LICENSE", manifest.parent)
+                shutil.copy(ROOT / "NOTICE", manifest.parent)
+        return renamed
+
+
+def replace(file: Path, pattern: str, replacement: str) -> None:
+    text, count = re.subn(pattern, replacement, file.read_text(), flags=re.MULTILINE)
+    if not count:
+        raise Failure(f"{file} does not contain {pattern}")
+    file.write_text(text)
