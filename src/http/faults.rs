@@ -12,8 +12,9 @@ use hyper::http::request;
 use hyper::{Method, StatusCode};
 use serde_json::{Value, json};
 
+use super::access;
 use super::login::Peer;
-use super::view::{Refusal, access, json_answer};
+use super::responses::{Refusal, json_answer};
 use super::{Answer, HttpState};
 use crate::broker::BrokerParts;
 use crate::broker::faults::json::{self as format, Fields};

@@ -7,8 +7,9 @@ use hyper::StatusCode;
 use hyper::http::request;
 use serde_json::{Value, json};
 
+use super::access;
 use super::login::Peer;
-use super::view::{Refusal, access, json_answer};
+use super::responses::{Refusal, json_answer};
 use super::{Answer, HttpState, faults};
 use crate::broker::authorizer::{CLUSTER_NAME, Operation, ResourceType};
 use crate::broker::hints::Finding;

@@ -11,6 +11,7 @@
 //! Requests for metrics and for data of the page can need much time and memory. They move to
 //! [`Slots`] of their own, so that they and the probes of a supervisor cannot displace each other.
 
+mod access;
 mod clients;
 mod exporter;
 mod exposition;
@@ -20,10 +21,12 @@ mod figures;
 mod groups;
 mod hints;
 mod lag;
+mod local;
 mod login;
 mod rates;
 mod readiness;
 pub mod registry;
+mod responses;
 mod sampler;
 mod slots;
 #[cfg(test)]
@@ -52,13 +55,13 @@ use tokio::sync::Notify;
 use tokio_rustls::TlsAcceptor;
 use tracing::{debug, info};
 
+pub use self::access::needs_credentials;
 use self::figures::Collector;
 pub use self::login::HttpSecurity;
 use self::login::{LoginFailure, Logins, Peer};
 use self::readiness::BrokerLogin;
 use self::slots::{Slot, Slots};
 use self::view::View;
-pub use self::view::access::needs_credentials;
 use crate::broker::BrokerParts;
 use crate::broker::authorizer::{CLUSTER_NAME, Operation, ResourceType};
 use crate::config::{Config, keys};
@@ -419,7 +422,7 @@ impl HttpState {
         };
         let config = broker.parts.config.current();
         if (is_unasked(&config) || config.get(keys::OTTLA_HTTP_METRICS_HOST_CHECK_ENABLE))
-            && let Err((status, reason)) = view::access::check_host(headers, Some(&broker.parts))
+            && let Err((status, reason)) = access::check_host(headers, Some(&broker.parts))
         {
             return text(status, reason);
         }

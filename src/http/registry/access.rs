@@ -13,8 +13,8 @@ use super::{Cors, PasswordFile};
 use crate::broker::BrokerParts;
 use crate::broker::authorizer::{CLUSTER_NAME, Operation, ResourceType};
 use crate::http::Started;
+use crate::http::access::{self, User};
 use crate::http::login::{Credentials, Logins, Peer};
-use crate::http::view::access::{self, User};
 use crate::network::Principal;
 
 pub enum Access {

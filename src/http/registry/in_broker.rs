@@ -9,8 +9,8 @@ use super::{Access, BROKER_TIMEOUT, CLIENT_ID, Server};
 use crate::client::ClientSettings;
 use crate::config::keys;
 use crate::http::Started;
-use crate::http::view::access::{User, super_users};
-use crate::http::view::local::LocalConnections;
+use crate::http::access::{User, super_users};
+use crate::http::local::LocalConnections;
 use crate::network::{Listener, Principal};
 
 /// The running registry of a broker.

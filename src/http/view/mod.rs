@@ -5,11 +5,10 @@
 //!
 //! Metadata and counters are those of this broker. For everything else the view is a client of the
 //! cluster, and only its [`history`] costs something while nobody looks. It calls its own broker as the user
-//! ([`local`]), but other brokers as this node. **So each route must check the user's rights** with
+//! ([`super::local`]), but other brokers as this node. **So each route must check the user's rights** with
 //! [`Source::require`] or [`Source::allows`], for what it reads here and for what it asks a leader or
 //! coordinator.
 
-pub mod access;
 mod acls;
 mod brokers;
 mod changes;
@@ -18,7 +17,6 @@ mod filter;
 mod groups;
 mod history;
 mod list;
-pub mod local;
 mod overview;
 mod produce;
 mod quotas;
@@ -37,18 +35,18 @@ mod users;
 use std::sync::Arc;
 use std::time::Duration;
 
-use hyper::header::{CACHE_CONTROL, CONTENT_TYPE, HeaderName, HeaderValue, WWW_AUTHENTICATE};
+use hyper::StatusCode;
 use hyper::http::request;
-use hyper::{Response, StatusCode};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 
-use self::access::User;
-use self::local::LocalConnections;
+use super::access::{self, User};
 use super::lag::Leaders;
+use super::local::LocalConnections;
 use super::login::{Logins, Peer};
+use super::responses::{Refusal, answer, json_answer};
 use super::{Answer, HttpState, Started};
 use crate::broker::authorizer::{CLUSTER_NAME, Operation, ResourceType};
 use crate::client::{Client, ClientError};
@@ -87,22 +85,6 @@ const FILES: &[(&str, &str)] = &files!(
     "topics.js",
     "values.js"
 );
-
-/// Headers of every response. The page may only use its own files and data, and the browser refuses
-/// to interpret text as markup. Responses are not stored, because records may be confidential.
-const HEADERS: [(HeaderName, &str); 6] = [
-    (CACHE_CONTROL, "no-store"),
-    (
-        hyper::header::CONTENT_SECURITY_POLICY,
-        "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src data:; \
-         base-uri 'none'; form-action 'none'; frame-ancestors 'none'; \
-         require-trusted-types-for 'script'; trusted-types 'none'",
-    ),
-    (HeaderName::from_static("cross-origin-resource-policy"), "same-origin"),
-    (HeaderName::from_static("cross-origin-opener-policy"), "same-origin"),
-    (hyper::header::REFERRER_POLICY, "no-referrer"),
-    (hyper::header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
-];
 
 /// Maximum number of responses in progress; further requests wait.
 const TURNS: usize = 4;
@@ -167,27 +149,6 @@ impl Source<'_> {
         self.require(operation, ResourceType::Topic, name)?;
         let topic = self.image.topic(name).map(Arc::clone);
         topic.ok_or_else(|| Refusal::not_found(format!("There is no topic {name}.")))
-    }
-}
-
-/// An error response.
-#[derive(Debug)]
-pub struct Refusal {
-    pub status: StatusCode,
-    pub reason: String,
-}
-
-impl Refusal {
-    fn missing(field: &str) -> Self {
-        Self::new(StatusCode::BAD_REQUEST, format!("The field {field} is missing."))
-    }
-
-    pub fn new(status: StatusCode, reason: impl Into<String>) -> Self {
-        Self { status, reason: reason.into() }
-    }
-
-    fn not_found(reason: impl Into<String>) -> Self {
-        Self::new(StatusCode::NOT_FOUND, reason)
     }
 }
 
@@ -340,22 +301,4 @@ fn source(
     client.set_address(broker.parts.node_id.0, (address.ip().to_string(), address.port()));
     let image = Arc::clone(&broker.parts.image.borrow());
     Ok(Source { broker, user, image, client, others, runtime })
-}
-
-pub fn json_answer(status: StatusCode, json: impl Into<hyper::body::Bytes>) -> Answer {
-    let mut answer = answer(status, "application/json", json);
-    if status == StatusCode::UNAUTHORIZED {
-        // With Basic, browsers would show a dialog of their own, and keep the password.
-        answer.headers_mut().insert(WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"));
-    }
-    answer
-}
-
-fn answer(status: StatusCode, kind: &'static str, body: impl Into<hyper::body::Bytes>) -> Answer {
-    let mut answer = Response::new(http_body_util::Full::new(body.into()));
-    *answer.status_mut() = status;
-    let headers = answer.headers_mut();
-    headers.insert(CONTENT_TYPE, HeaderValue::from_static(kind));
-    headers.extend(HEADERS.map(|(name, value)| (name, HeaderValue::from_static(value))));
-    answer
 }

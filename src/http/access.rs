@@ -14,9 +14,9 @@ use hyper::StatusCode;
 use hyper::header::{HOST, HeaderMap, ORIGIN};
 use hyper::http::uri::Authority;
 
-use super::super::Started;
-use super::super::login::{Logins, Peer};
-use super::Refusal;
+use super::Started;
+use super::login::{Logins, Peer};
+use super::responses::Refusal;
 use crate::broker::BrokerParts;
 use crate::cluster::ClusterImage;
 use crate::config::ignored::SUPER_USERS;
