@@ -14,12 +14,22 @@
 //!
 //! [`faults`] makes the broker fail on demand, to test what an application does then.
 //!
+//! With `default-features = false`, the crate builds sooner. The features `schema-registry` and
+//! `tiered-storage` add those, and `program` adds both, the command line and the web UI.
+//!
 //! The other modules are the parts of the program. How the broker works is described in
 //! `docs/architecture.md`, for those who want to change it.
 
+#![cfg_attr(
+    not(feature = "program"),
+    allow(dead_code, unused_imports, reason = "the full build finds what nothing uses")
+)]
+
+#[cfg(feature = "program")]
 pub mod command_line;
 pub mod config;
 pub mod logging;
+#[cfg(feature = "program")]
 pub mod server;
 
 mod node;

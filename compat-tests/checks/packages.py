@@ -138,8 +138,16 @@ def rust(directory, _profile):
     replace_in(project / "Cargo.toml", "../..", REPOSITORY)
     shutil.copy(REPOSITORY / "Cargo.lock", project)
     test = [shutil.which("cargo"), "test", "--config", "profile.dev.debug=false", "--target-dir", software.WORK / "rust-example"]
+    shutil.copy(software.CLIENTS / "without_features.rs", project / "tests")
     sh([*test, "--no-run"], cwd=project)
-    expect("1 passed", passes([*test, "--offline"], project))
+    expect("(?s)1 passed.*1 passed", passes([*test, "--offline"], project))
+
+
+def features(_directory, _profile):
+    """The check `lint` sees the crate only with all of them."""
+    software.need_rust_component("clippy", "clippy")
+    for enabled in "", "schema-registry", "tiered-storage":
+        sh(["cargo", "clippy", "--package=ottla", "--no-default-features", f"--features={enabled}", "--", "-D", "warnings"], cwd=REPOSITORY)
 
 
 def deb(directory, profile):
@@ -149,7 +157,7 @@ def deb(directory, profile):
     serves(directory / "usr/bin/ottla", directory)
 
 
-STEPS = {step.__name__: step for step in (crate, git, archive, wheel, npm, maven, go, rust, deb)}
+STEPS = {step.__name__: step for step in (crate, git, archive, wheel, npm, maven, go, rust, features, deb)}
 
 
 def options(parser):

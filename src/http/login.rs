@@ -11,6 +11,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use hyper::StatusCode;
 use hyper::header::{AUTHORIZATION, HeaderMap};
+#[cfg(feature = "program")]
 use ottla_tools::schemas::RemoteRegistry;
 use parking_lot::Mutex;
 
@@ -40,6 +41,7 @@ pub struct HttpSecurity {
     /// For the page's requests to other brokers.
     pub node: Security,
     /// The schema registry that the page uses in place of the node's own, with the login for it.
+    #[cfg(feature = "program")]
     pub other_registry: Option<RemoteRegistry>,
     /// The listener whose users can log in.
     pub users: Option<Arc<Authenticator>>,

@@ -25,6 +25,7 @@ mod local;
 mod login;
 mod rates;
 mod readiness;
+#[cfg_attr(not(feature = "schema-registry"), path = "no_registry.rs")]
 pub mod registry;
 mod responses;
 mod sampler;
@@ -32,6 +33,7 @@ mod slots;
 #[cfg(test)]
 mod tests;
 mod tiering;
+#[cfg_attr(not(feature = "program"), path = "no_view.rs")]
 mod view;
 
 use std::convert::Infallible;
@@ -111,6 +113,7 @@ pub struct Started {
     /// The runtimes that serve its connections, with one thread each.
     pub request_threads: Vec<Handle>,
     /// Its schema registry, if it has one.
+    #[cfg(feature = "schema-registry")]
     pub registry: OnceLock<Arc<ottla_registry::Registry>>,
 }
 

@@ -3,6 +3,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
+#[cfg(feature = "program")]
 use ottla_tools::schemas::RemoteRegistry;
 use tracing::warn;
 
@@ -71,6 +72,7 @@ pub fn configure(
     }
     Ok(HttpSecurity {
         node: platform.secure.broker_security(),
+        #[cfg(feature = "program")]
         other_registry: other_registry(config)?,
         users: users.map(Arc::clone),
         certificates,
@@ -78,6 +80,7 @@ pub fn configure(
     })
 }
 
+#[cfg(feature = "program")]
 fn other_registry(config: &Config) -> Result<Option<RemoteRegistry>, StartError> {
     let url_key = keys::OTTLA_HTTP_VIEW_SCHEMA_REGISTRY_URL;
     let file_key = keys::OTTLA_HTTP_VIEW_SCHEMA_REGISTRY_CONFIG;

@@ -27,7 +27,7 @@ pub fn node_started(config: &Config, clients: &[Serving]) {
         info!(target: "kafka.coordinator.group.GroupCoordinator", "[GroupCoordinator {id}]: Startup complete.");
         info!(target: "kafka.server.BrokerServer", "[BrokerServer id={id}] Transition from STARTING to STARTED");
     }
-    info!(target: APP_INFO, "Kafka version: {}", ottla_tools::KAFKA_VERSION);
+    info!(target: APP_INFO, "Kafka version: {}", crate::types::KAFKA_VERSION);
     info!(target: APP_INFO, "Kafka commitId: unknown");
     info!(target: APP_INFO, "Kafka startTimeMs: {}", wall_now().0);
     info!(target: "kafka.server.KafkaServer", "[KafkaServer id={id}] started");

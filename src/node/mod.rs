@@ -10,6 +10,7 @@ mod aliases;
 mod authorizer;
 pub mod background;
 mod banner;
+mod cargo_features;
 mod cleaner;
 pub mod core;
 mod directories;
@@ -137,6 +138,7 @@ impl Broker {
     }
 
     async fn start_on(mut config: Config, platform: &Platform) -> Result<Self, StartError> {
+        cargo_features::check(&config)?;
         if config.container().is_some() {
             placeholders::remove(&config.node().log_dirs, "/".as_ref());
         }
@@ -540,6 +542,7 @@ fn for_http(
         to_controllers: secure.controllers.clone(),
         state: Box::new(move || state.borrow().name()),
         request_threads: runtimes.handles(),
+        #[cfg(feature = "schema-registry")]
         registry: Default::default(),
     }
 }

@@ -3,7 +3,6 @@
 use std::io;
 use std::sync::Arc;
 
-use ottla_stores::StoreSettings;
 use tracing::{info, warn};
 
 use super::StartError;
@@ -17,16 +16,26 @@ pub fn open_store(config: &Config) -> Result<Option<RemoteStore>, StartError> {
     if !tiering::is_on(config) || !config.node().is_broker {
         return Ok(None);
     }
+    open(config).map(Some)
+}
+
+#[cfg(not(feature = "tiered-storage"))]
+fn open(_: &Config) -> Result<RemoteStore, StartError> {
+    Err(StartError::Storage("this build has no remote storage".to_owned()))
+}
+
+#[cfg(feature = "tiered-storage")]
+fn open(config: &Config) -> Result<RemoteStore, StartError> {
     let refusal = |reason| StartError::Storage(format!("cannot use remote storage: {reason}"));
     let (prefix, plugin) = tiering::store_settings(config);
-    let settings =
-        StoreSettings::parse(tiering::url(config).as_deref(), &plugin).map_err(refusal)?;
+    let settings = ottla_stores::StoreSettings::parse(tiering::url(config).as_deref(), &plugin)
+        .map_err(refusal)?;
     for key in settings.ignored() {
         warn!("{prefix}{} has no effect", key.escape_debug());
     }
     let objects = settings.open().map_err(refusal)?;
     info!("Remote storage is {settings}");
-    Ok(Some(RemoteStore { objects, chunk_size: settings.chunk_size() }))
+    Ok(RemoteStore { objects, chunk_size: settings.chunk_size() })
 }
 
 /// Starts the thread of tiered storage; `None` if that is off. Its stop cancels uploads in progress, and

@@ -55,10 +55,7 @@ use self::syntax::{Entry, Given, Syntax, entry, run};
 use crate::client::{Client, ClientError};
 use crate::config::listeners::SecurityProtocol;
 use crate::network::client::Security;
-use crate::types::JavaTrim as _;
-
-/// The release of Kafka whose tools are reimplemented.
-pub const KAFKA_VERSION: &str = "4.4.0";
+use crate::types::{JavaTrim as _, KAFKA_VERSION};
 
 const TOOLS: &[Entry] = &[
     entry::<security::acls::Options>("acls"),

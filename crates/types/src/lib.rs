@@ -18,6 +18,9 @@ use uuid::Uuid;
 pub use self::date::Date;
 pub use self::sorted::{Sort, SortedMap, SortedSet};
 
+/// The release of Kafka that Ottla follows.
+pub const KAFKA_VERSION: &str = "4.4.0";
+
 macro_rules! number {
     ($(#[$doc:meta])* $name:ident($inner:ty)) => {
         $(#[$doc])*
