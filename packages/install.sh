@@ -9,7 +9,8 @@ fail() {
 }
 
 download() {
-    if command -v curl > /dev/null; then curl -fsSL -o "$2" "$1"; else wget -q -O "$2" "$1"; fi || fail "could not download $1"
+    if command -v curl > /dev/null; then curl -fsSL -o "$2" "$1"; else wget -q -O "$2" "$1"; fi ||
+        fail "could not download $1. If this release lacks your platform, use the install.sh of an earlier one"
 }
 
 # A function, so that half of this script does nothing.

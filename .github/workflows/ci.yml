@@ -62,9 +62,9 @@ jobs:
       - run: compat-tests/run unit baseline
       - run: compat-tests/run packages --profile dev --step wheel
 
-  # The other jobs run for a tag such as v1.2.3: see RELEASING.md. Each platform builds and tries its own packages.
+  # The other jobs run for a tag such as v1.2.3: see RELEASING.md. Each platform builds and tries its own packages, also in a run by hand.
   build-linux:
-    if: github.event_name == 'push' && github.ref_type == 'tag'
+    if: github.ref_type == 'tag' || github.event_name == 'workflow_dispatch'
     strategy:
       matrix:
         runner: [ubuntu-24.04, ubuntu-24.04-arm]
@@ -72,7 +72,8 @@ jobs:
     timeout-minutes: 120
     steps: &build
       - uses: actions/checkout@v4
-      - run: packages/release check "$GITHUB_REF_NAME"
+      - if: github.ref_type == 'tag'
+        run: packages/release check "$GITHUB_REF_NAME"
       - run: rustup toolchain install 1.95 --profile minimal && rustup default 1.95
       - run: compat-tests/run packages --step archive --step wheel --step npm --step maven --step go
       - if: runner.os == 'Linux'
@@ -87,7 +88,7 @@ jobs:
           overwrite: true
 
   build-macos:
-    if: github.event_name == 'push' && github.ref_type == 'tag'
+    if: github.ref_type == 'tag' || github.event_name == 'workflow_dispatch'
     strategy:
       fail-fast: false
       matrix:
@@ -98,14 +99,15 @@ jobs:
 
   publish-linux:
     needs: [check, build-linux]
+    if: github.event_name == 'push'
     runs-on: ubuntu-24.04
     timeout-minutes: 30
-    permissions: &publisher
+    permissions:
       contents: write
       packages: write
     env:
       RUNNERS: ubuntu-*
-      CHANNELS: github go homebrew image pypi npm
+      CHANNELS: github go image pypi
     steps: &publish
       - uses: actions/checkout@v4
         with:
@@ -115,6 +117,9 @@ jobs:
           pattern: ${{ env.RUNNERS }}
           path: target/publish
           merge-multiple: true
+      - uses: actions/setup-node@v4
+        with:
+          node-version: 24
       - run: sudo apt-get update -q && sudo apt-get install -y -q buildah skopeo
       # It runs the plugins of Maven and npm, so it gets no secret.
       - run: packages/release assemble
@@ -133,10 +138,14 @@ jobs:
   # It also runs if macOS or a channel has failed.
   publish-all:
     needs: [check, macos, build-linux, build-macos, publish-linux]
-    if: ${{ !cancelled() && needs.check.result == 'success' && needs.build-linux.result == 'success' }}
+    if: ${{ !cancelled() && github.event_name == 'push' && needs.check.result == 'success' && needs.build-linux.result == 'success' }}
     runs-on: ubuntu-24.04
     timeout-minutes: 90
-    permissions: *publisher
+    permissions:
+      contents: write
+      packages: write
+      # For npm's trusted publishing.
+      id-token: write
     env:
       RUNNERS: ${{ needs.macos.result == 'success' && '*' || 'ubuntu-*' }}
       CHANNELS: github go homebrew image pypi npm maven
@@ -144,6 +153,7 @@ jobs:
 
   publish-crates:
     needs: [check, build-linux]
+    if: github.event_name == 'push'
     runs-on: ubuntu-24.04
     timeout-minutes: 300
     steps:

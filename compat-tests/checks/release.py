@@ -17,6 +17,7 @@ import tomllib
 import urllib.request
 import zipfile
 from pathlib import Path
+from unittest import mock
 
 from checks.docker import Engine, NoEngine, docker, wait_until_healthy
 from checks.packages import maven_test, new_project, replace_in, serves
@@ -31,7 +32,8 @@ NAMES = {"repository": "rehearsal/broker", "pypi": "rehearsal-broker", "npm": "@
          "maven_group": "test.rehearsal", "go_module": "github.com/rehearsal/broker/ottlatest", "homebrew_tap": "rehearsal/homebrew-tap"}
 DOWNLOADS = f"/rehearsal/broker/releases/download/v{VERSION}"
 # What the workflow publishes when Linux is built.
-EARLY = ("github", "go", "homebrew", "image", "pypi", "npm")
+EARLY = ("github", "go", "image", "pypi")
+LATE = ("homebrew", "npm", "maven")
 
 
 class Rehearsal:
@@ -82,8 +84,8 @@ class Rehearsal:
         """The command in the manual that begins so."""
         sys.path.append(str(REPOSITORY / "packages"))
         names = importlib.import_module("publishing.names")
-        pages = "".join(names.applied((REPOSITORY / page).read_text(), names.Names(**self.names), VERSION) for page in ("README.md", "docs/installation.md"))
-        return next(command for command in re.findall(rf"[`\n]({re.escape(start)}[^`\n]*)", pages) if USER in command)
+        pages = "".join(names.applied((REPOSITORY / page).read_text(), names.Names(**self.names), VERSION) for page in ("docs/installation.md", "docs/switch-your-tests.md"))
+        return next(command for command in re.findall(rf'["\n]({re.escape(start)}[^"\n]*)', pages) if USER in command)
 
     def as_user(self, project, command, **variables):
         path = [each for each in software.node_environment()["PATH"].split(":") if not any(Path(each, name).is_file() for name in ("ottla", "cargo", "rustc"))]
@@ -118,9 +120,10 @@ def the_workflow_is_valid(_):
 
 def linux_is_built(it):
     it.release("build", "--profile", it.profile)
-    docker("import", "--platform=linux/s390x", next(it.files.glob("*.tar.gz")), "ottla-stand-in")
-    docker("save", "--output", it.files / f"image-{VERSION}-s390x.tar", "ottla-stand-in")
-    docker("rmi", "ottla-stand-in")
+    buildah = ["buildah", f"--root={it.directory}/root", f"--runroot={it.directory}/run", "--storage-driver=vfs"]
+    sh([*buildah, "from", "--name=stand-in", "scratch"])
+    sh([*buildah, "config", "--arch=s390x", "stand-in"])
+    sh([*buildah, "commit", "stand-in", f"docker-archive:{it.files}/image-{VERSION}-s390x.tar"])
     it.release("assemble")
 
 
@@ -133,13 +136,14 @@ def channels_without_credentials_are_skipped(it):
 def a_second_run_finishes_a_failed_one(it):
     it.site.breaks_at = ".tar.gz.sha256"
     wrong = dict.fromkeys(("IMAGE_TOKEN", "NPM_TOKEN", "MAVEN_PASSWORD"), "wrong")
-    output = it.release("publish", *EARLY, "maven", secrets=it.secrets | wrong, status=1)
+    output = it.release("publish", *EARLY, *LATE, secrets=it.secrets | wrong, status=1)
     expect("(?s)pypi is up to date.*github, go, homebrew, image, npm, maven failed", output)
     it.site.breaks_at = None
     # A second build has other bytes.
     for file in [*it.files.glob("*.tar.gz"), *it.files.glob("*.whl")]:
         file.write_bytes(file.read_bytes() + gzip.compress(b""))
     same("channels", it.release("publish", *EARLY, secrets=it.secrets).count(" is up to date"), len(EARLY))
+    expect("homebrew is skipped: .* lacks a platform", it.release("publish", "homebrew", secrets=it.secrets))
 
 
 def the_script_installs(it):
@@ -164,13 +168,19 @@ def pip_installs(it):
 def npm_installs(it):
     project = new_project("vitest", it.directory)
     (project / ".npmrc").write_text(f"@rehearsal:registry=http://{it.npm}\n")
-    expect("1 passed", it.as_user(project, f"{it.instruction('npm install')}; node_modules/.bin/vitest run", NO_COLOR="1"))
+    expect("1 passed", it.as_user(project, f"{it.instruction('npm install')}; npm ci; node_modules/.bin/vitest run", NO_COLOR="1"))
     [binary] = (project / "node_modules/@rehearsal").iterdir()
     expect("Tokio Contributors", (binary / "THIRD-PARTY-LICENSES").read_text())
     os.environ["PATH"] = software.node_environment()["PATH"]
     serves(project / "node_modules/.bin/ottla", project)
+    # This way it starts a child, as it does before Node 22.15.
+    with mock.patch.dict(os.environ, OTTLA_BINARY=str(binary / "ottla")):
+        serves(project / "node_modules/.bin/ottla", Path(tempfile.mkdtemp(dir=project)))
     shutil.rmtree(binary)
     expect("is not installed. Install again with optional", it.as_user(project, "! node_modules/.bin/ottla --version"))
+    # The lock file that was written on Linux serves on a Mac.
+    it.as_user(project, "npm ci --os=darwin --cpu=arm64 --ignore-scripts")
+    same("binaries", os.listdir(project / "node_modules/@rehearsal"), ["ottla-darwin-arm64"])
 
 
 def go_gets(it):
@@ -202,30 +212,25 @@ def the_image_runs(it):
     try:
         wait_until_healthy(container)
         docker("exec", container, "grep", "-q", "Tokio Contributors", "/usr/share/doc/ottla/THIRD-PARTY-LICENSES")
+        expect("source package bash", docker("exec", container, "cat", "/usr/share/doc/bash/source"))
     finally:
         docker("rm", "--force", "--volumes", container)
         docker("rmi", name)
 
 
-def macos_comes_later(it):
-    def formula():
-        return sh(["git", "show", "HEAD:Formula/ottla.rb"], cwd=it.tap)
-
-    same("systems", re.findall("on_(macos|linux)", formula()), ["linux"])
-    variables = {"OTTLA_PACKAGES": str(it.files), "OTTLA_HOME_PAGE": it.site.url, "OTTLA_NPM_NAME": NAMES["npm"], "OTTLA_NPM_SCOPE": NAMES["npm_scope"],
-                 "OTTLA_MAVEN_GROUP": NAMES["maven_group"]}
-    for kind in ("archive", "npm-binary", "maven-binary"):
-        sh([REPOSITORY / "packages/build", "--prebuilt", "aarch64-apple-darwin", shutil.which("false"), kind], env=software.node_environment() | variables)
+def other_platforms_come_later(it):
+    variables = {"OTTLA_PACKAGES": str(it.files), "OTTLA_HOME_PAGE": f"{it.site.url}/{NAMES['repository']}", "OTTLA_NPM_NAME": NAMES["npm"],
+                 "OTTLA_NPM_SCOPE": NAMES["npm_scope"], "OTTLA_MAVEN_GROUP": NAMES["maven_group"]}
+    platforms = {f"{processor}-{system}" for processor in ("x86_64", "aarch64") for system in ("apple-darwin", "unknown-linux-gnu")}
+    for platform in platforms - {f"{os.uname().machine}-unknown-linux-gnu"}:
+        for kind in ("archive", "npm-binary", "maven-binary"):
+            sh([REPOSITORY / "packages/build", "--prebuilt", platform, shutil.which("false"), kind], env=software.node_environment() | variables)
     it.release("assemble")
-    it.release("publish", *EARLY, "maven", secrets=it.secrets)
-    archives = re.findall(r'url "(.*)"\n *sha256 "(.*)"', formula())
-    same("archives", len(archives), 2)
+    it.release("publish", *EARLY, *LATE, secrets=it.secrets)
+    archives = re.findall(r'url "(.*)"\n *sha256 "(.*)"', sh(["git", "show", "HEAD:Formula/ottla.rb"], cwd=it.tap))
+    same("archives", len(archives), 4)
     for url, checksum in archives:
         same(url, sh(f"curl -fsS {url} | sha256sum", shell=True).split()[0], checksum)
-    project = it.directory / "mac"
-    project.mkdir()
-    it.as_user(project, f"npm init -y; {it.instruction('npm install')} --registry=http://{it.npm} --os=darwin --cpu=arm64")
-    same("binaries", os.listdir(project / "node_modules/@rehearsal"), ["ottla-darwin-arm64"])
 
 
 def maven_resolves(it):
@@ -242,7 +247,7 @@ def maven_resolves(it):
     for suffix, entry in (("javadoc", "ottla/OttlaBroker.html"), ("sources", "ottla/OttlaBroker.java")):
         with zipfile.ZipFile(io.BytesIO(it.site.files[f"/maven/test/rehearsal/ottla-test/{VERSION}/ottla-test-{VERSION}-{suffix}.jar"])) as jar:
             expect(entry, " ".join(name for name in jar.namelist() if "OttlaBroker." in name))
-    same("binaries", len(list(repository.glob("test/rehearsal/ottla-binary-*"))), 2)
+    same("binaries", len(list(repository.glob("test/rehearsal/ottla-binary-*"))), 4)
 
 
 def the_crates_wait_for_the_limit(it):
@@ -257,11 +262,17 @@ def a_further_run_changes_nothing(it):
 
 def an_earlier_version_does_not_become_the_latest(it):
     sh(["git", "tag", "v1000.0.0", f"v{VERSION}"], cwd=it.origin)
-    sh(["git", "update-ref", "HEAD", "HEAD~"], cwd=it.tap)
+    sh(["git", "update-ref", "-d", "HEAD"], cwd=it.tap)
     shutil.rmtree(next((it.directory / "images").rglob("tags/latest")))
+    newer = f"/{NAMES['repository']}/releases/download/v1000.0.0/install.sh"
+    it.site.files[newer] = b""
     before = it.published()
-    it.release("publish", "homebrew", "image", secrets=it.secrets)
+    expect("v1000.0.0 stays the latest", it.release("publish", "homebrew", "image", secrets=it.secrets))
     same("published", it.published(), before)
+    # A tag that was never released does not count.
+    del it.site.files[newer]
+    it.release("publish", "homebrew", secrets=it.secrets)
+    sh(["git", "show", "HEAD:Formula/ottla.rb"], cwd=it.tap)
 
 
 def cargo_adds(it):
@@ -273,7 +284,7 @@ def cargo_adds(it):
 
 
 STEPS = [the_workflow_is_valid, linux_is_built, channels_without_credentials_are_skipped, a_second_run_finishes_a_failed_one, the_script_installs,
-         pip_installs, npm_installs, go_gets, the_image_runs, macos_comes_later, maven_resolves, the_crates_wait_for_the_limit,
+         pip_installs, go_gets, the_image_runs, other_platforms_come_later, npm_installs, maven_resolves, the_crates_wait_for_the_limit,
          a_further_run_changes_nothing, an_earlier_version_does_not_become_the_latest, cargo_adds]
 
 

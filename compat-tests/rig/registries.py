@@ -149,8 +149,9 @@ class Imitations(ThreadingHTTPServer):
         self.new_crates += 1
         if self.new_crates == 6:
             raise Refused(429, "You have published too many new crates in a short period of time")
-        dependencies = [each | {"req": each["version_req"], "name": each.get("explicit_name_in_toml") or each["name"], "package": each["name"]}
-                        for each in about["deps"]]
+        dependencies = [each | {"req": each["version_req"]} for each in about["deps"]]
+        for renamed in (each for each in dependencies if each.get("explicit_name_in_toml")):
+            renamed |= {"name": renamed["explicit_name_in_toml"], "package": renamed["name"]}
         name = about["name"]
         entry = {"name": name, "vers": about["vers"], "deps": dependencies, "cksum": hashlib.sha256(content).hexdigest(), "features": about["features"]}
         self.files |= {f"/crates/{name}": content, f"/index/{name[:2]}/{name[2:4]}/{name}": json.dumps(entry).encode() + b"\n"}

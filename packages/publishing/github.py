@@ -1,12 +1,13 @@
 """The channels on GitHub: the release with its files, the tag of the Go module, and the Homebrew tap."""
 
+import contextlib
 import hashlib
 import json
 import re
 from pathlib import Path
 
-from .release import GITHUB, GITHUB_API, VERSION, Release
-from .system import Failure, NotFound, call, login, run
+from .release import GITHUB, GITHUB_API, PLATFORMS, VERSION, Release
+from .system import Failure, NotFound, Skipped, call, login, notice, run
 
 # The account of Actions.
 AUTHOR = ("-c", "user.name=github-actions[bot]", "-c", "user.email=41898282+github-actions[bot]@users.noreply.github.com")
@@ -22,9 +23,17 @@ def tags(release: Release) -> dict[str, str]:
 
 
 def is_newest(release: Release) -> bool:
-    """Only then may `latest` move: the run of an earlier tag can be repeated at any time."""
-    versions = [tag[1:] for tag in tags(release) if re.fullmatch(r"v\d+\.\d+\.\d+", tag)]
-    return max(versions, key=lambda version: tuple(map(int, version.split(".")))) == VERSION
+    """Only then may `latest` move: the run of an earlier tag can be repeated at any time. A tag without a release does not count."""
+    def numbers(version: str) -> list[int]:
+        return list(map(int, version.split(".")))
+
+    for tag in tags(release):
+        if re.fullmatch(r"v\d+\.\d+\.\d+", tag) and numbers(tag[1:]) > numbers(VERSION):
+            with contextlib.suppress(NotFound):
+                call("GET", f"{release.home}/releases/download/{tag}/install.sh")
+                notice(f"{tag} stays the latest version")
+                return False
+    return True
 
 
 def git(directory: Path, token: str, *words: str) -> str:
@@ -87,12 +96,14 @@ def go(release: Release, work: Path, token: str) -> None:
 
 def formula(release: Release) -> str:
     sums = checksums(release)
+    if len(sums) < PLATFORMS:
+        raise Skipped(f"Homebrew refuses a tap whose formula lacks a platform, and the release has only {', '.join(sums)}")
     platforms = ""
     for system, suffix in HOMEBREW_PLATFORMS.items():
         archives = "".join(f'    on_{processor} do\n      url "{release.downloads}/ottla-{VERSION}-{platform}.tar.gz"\n'
                            f'      sha256 "{sums[platform]}"\n    end\n'
-                           for processor, prefix in HOMEBREW_PROCESSORS.items() if (platform := f"{prefix}-{suffix}") in sums)
-        platforms += f"  on_{system} do\n{archives}  end\n\n" * bool(archives)
+                           for processor, prefix in HOMEBREW_PROCESSORS.items() for platform in [f"{prefix}-{suffix}"])
+        platforms += f"  on_{system} do\n{archives}  end\n\n"
     return f'''class Ottla < Formula
   desc "Kafka-compatible broker in one small binary"
   homepage "{release.home}"

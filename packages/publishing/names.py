@@ -7,7 +7,7 @@ from pathlib import Path
 
 from .system import Failure
 
-ON_GITHUB = r"[A-Za-z0-9][\w-]*/[\w.-]+"
+ON_GITHUB = r"[A-Za-z0-9][\w-]*/[\w.-]+(?<!\.git)"
 FORMS = {
     "repository": (ON_GITHUB, "OWNER/NAME"),
     "image": (r"[a-z0-9-]+(\.[a-z0-9-]+)+(:\d+)?(/[a-z0-9][a-z0-9._-]*)+", "ghcr.io/OWNER/NAME, in lower case and without a tag"),
@@ -56,30 +56,31 @@ def load(path: Path) -> Names:
 
 
 def passages(names: Names, version: str) -> dict[str, str]:
-    """The text between each pair of marks in the manual."""
-    if not names.repository:
-        return {"install": "Ottla is not published yet, so you build it from this repository.", "packages": ""}
-    script = f"curl -fsSL https://github.com/{names.repository}/releases/latest/download/install.sh | sh"
+    """The text between each pair of marks in the manual. It is empty while a channel has no name."""
+    def block(name: str, command: str, after: str = "From a clone:", language: str = "sh") -> str:
+        return f"```{language}\n{command}\n```\n\n{after}".strip() if name else ""
+
+    releases = f"https://github.com/{names.repository}/releases"
+    script = f"curl -fsSL {releases}/latest/download/install.sh | sh"
+    others = [f"brew install {names.homebrew_tap.replace('/homebrew-', '/')}/ottla" * bool(names.homebrew_tap),
+              f"docker run -p 9092:9092 {names.image}" * bool(names.image)]
     # An alias keeps `import "ottla"` valid.
     npm = "ottla" if names.npm == "ottla" else f"ottla@npm:{names.npm}"
-    commands = [
-        (names.homebrew_tap, "Homebrew", f"brew install {names.homebrew_tap.replace('/homebrew-', '/')}/ottla"),
-        (names.image, "a container", f"docker run -p 9092:9092 {names.image}"),
-        (names.pypi, "Python", f"pip install {names.pypi}"),
-        (names.npm, "Node", f"npm install --save-dev {npm}"),
-        (names.maven_group, "Maven, Gradle", f"{names.maven_group}:ottla-test:{version}"),
-        (names.maven_group, "`@EmbeddedKafka`", f"{names.maven_group}:ottla-spring-kafka:{version}"),
-        (names.go_module, "Go", f"go get {names.go_module}"),
-        (names.crate, "Rust", f"cargo add --dev {names.crate} --no-default-features"),
-    ]
-    notes = [
-        (f"The script checks the archive's checksum and writes `ottla` to `~/.local/bin`, or to `OTTLA_INSTALL_DIR`. "
-         f"Each [release](https://github.com/{names.repository}/releases) also has archives and packages for Debian."),
-        "The Go module downloads the binary of its version once, to the user's cache directory, unless `OTTLA_BINARY` names one." * bool(names.go_module),
-    ]
-    rows = "".join(f"\n| {purpose} | `{command}` |" for name, purpose, command in commands if name)
-    table = f"\n\n| for | install |\n|---|---|{rows}" if rows else ""
-    return {"install": f"```sh\n{script}\n~/.local/bin/ottla\n```", "packages": "\n".join(filter(None, notes)) + table}
+    unpublished = "Ottla is not published yet, so you build it from this repository."
+    return {
+        "start": block(names.repository, f"{script}\n~/.local/bin/ottla", "The commands below have `target/release/ottla` for that program.") or unpublished,
+        "install": block(names.repository, "\n".join(filter(None, [script, *others])),
+                         "Choose one. " * any(others) + "The script checks the archive's checksum, and writes `ottla` to `~/.local/bin` or to "
+                         f"`OTTLA_INSTALL_DIR`.\nEach [release]({releases}) also has archives, and packages for Debian.") or unpublished,
+        "python": block(names.pypi, f"pip install {names.pypi}"),
+        "java": block(names.maven_group, f'testImplementation "{names.maven_group}:ottla-test:{version}"',
+                      "Maven has the same coordinates. A build from a clone has the group `ottla`.", "groovy"),
+        "spring": block("ottla", f'testImplementation "{names.maven_group or "ottla"}:ottla-spring-kafka:{version}"', "", "groovy"),
+        "go": block(names.go_module, f"go get {names.go_module}", "Import that path. The first test downloads the binary to the user's cache "
+                    "directory, unless `OTTLA_BINARY` names one."),
+        "node": block(names.npm, f"npm install --save-dev {npm}"),
+        "rust": block(names.crate, f"cargo add --dev {names.crate} --no-default-features"),
+    }
 
 
 def applied(page: str, names: Names, version: str) -> str:

@@ -13,8 +13,8 @@ from pathlib import Path
 from urllib.parse import urlencode
 
 from .github import is_newest
-from .release import VERSION, Release
-from .system import Failure, NotFound, call, login, notice, run, succeeds
+from .release import PLATFORMS, VERSION, Release
+from .system import Failure, NotFound, call, login, notice, run
 
 PYPI_UPLOAD = os.environ.get("PYPI_UPLOAD_URL", "https://upload.pypi.org/legacy/")
 PYPI_INDEX = os.environ.get("PYPI_INDEX_URL", "https://pypi.org/simple")
@@ -25,6 +25,22 @@ TWINE = "twine==7.0.0"
 CENTRAL_TIMEOUT_SECONDS = 3600
 # After the first five, crates.io takes one new name in this time.
 NEW_CRATE_SECONDS = int(os.environ.get("NEW_CRATE_SECONDS", "600"))
+
+
+def is_published(release: Release, *describe: str, cwd: Path, env: dict[str, str] | None = None) -> bool:
+    """The command prints the repository of a version. If it fails for another reason than absence, the registry refuses the upload."""
+    try:
+        description = run(*describe, cwd=cwd, env=env)
+    except Failure:
+        return False
+    if release.home.lower() not in description.lower():
+        raise Failure(f"{' '.join(describe)} shows a package of another project")
+    return True
+
+
+def warn_of_missing_platforms(library: str, binaries: list[Path]) -> None:
+    if len(binaries) < PLATFORMS:
+        notice(f"{library} {VERSION} has the binaries of only {len(binaries)} of {PLATFORMS} platforms, and cannot be changed afterwards", "warning")
 
 
 def image(release: Release, work: Path, user: str, token: str) -> None:
@@ -62,15 +78,19 @@ def pypi(release: Release, work: Path, token: str) -> None:
 
 
 def npm(release: Release, work: Path, token: str) -> None:
-    (work / "npmrc").write_text(f"registry={NPM}\n{NPM.partition(':')[2]}/:_authToken=${{NPM_TOKEN}}\n")
+    # Without a token, npm asks Actions to vouch for the workflow.
+    authorization = "" if token == "trusted" else f"{NPM.partition(':')[2]}/:_authToken=${{NPM_TOKEN}}\n"
+    (work / "npmrc").write_text(f"registry={NPM}\n{authorization}")
     env = {"npm_config_userconfig": f"{work}/npmrc", "npm_config_registry": NPM, "NPM_TOKEN": token}
     tag = "latest" if is_newest(release) else "earlier"
-    # The library comes last, so that nobody installs it without a binary.
-    for file in [*release.files(f"npm-binaries/*-{VERSION}.tgz"), *release.files(f"npm-library/*-{VERSION}.tgz")]:
+    binaries = release.files(f"npm-binaries/*-{VERSION}.tgz")
+    warn_of_missing_platforms(release.names.npm, binaries)
+    # The library comes last: a lock file that is written while one of its binaries is absent stays broken.
+    for file in [*binaries, *release.files(f"npm-library/*-{VERSION}.tgz")]:
         with tarfile.open(file) as archive:
             archive.extract("package/package.json", work, filter="data")
         name = json.loads((work / "package/package.json").read_text())["name"]
-        if not succeeds("npm", "view", "--prefer-online", f"{name}@{VERSION}", "version", cwd=work, env=env):
+        if not is_published(release, "npm", "view", "--prefer-online", f"{name}@{VERSION}", "repository.url", cwd=work, env=env):
             run("npm", "publish", "--access=public", f"--tag={tag}", file, cwd=work, env=env)
 
 
@@ -94,7 +114,9 @@ def maven(release: Release, work: Path, user: str, password: str, key: str) -> N
     bearer, group = f"Bearer {login(user, password)}", release.names.maven_group
     folder = f"maven/{group.replace('.', '/')}"
     files: list[Path] = []
-    for artifact in [*release.files(f"{folder}/ottla-binary-*/{VERSION}"), *release.files(f"{folder}/ottla-[st]*/{VERSION}")]:
+    binaries = release.files(f"{folder}/ottla-binary-*/{VERSION}")
+    warn_of_missing_platforms("ottla-test", binaries)
+    for artifact in [*binaries, *release.files(f"{folder}/ottla-[st]*/{VERSION}")]:
         query = urlencode({"namespace": group, "name": artifact.parent.name, "version": VERSION})
         if not json.loads(call("GET", f"{CENTRAL}/published?{query}", bearer))["published"]:
             files += [*artifact.glob("*.jar"), *artifact.glob("*.pom")]
@@ -119,7 +141,7 @@ def crates(release: Release, work: Path, token: str) -> None:
     env = {"CARGO_REGISTRY_TOKEN": token, f"CARGO_REGISTRIES_{CRATES.upper().replace('-', '_')}_TOKEN": token}
     for _ in range(len(missing) + 1):
         # In the workspace, Cargo would describe the local crate.
-        missing = [name for name in missing if not succeeds("cargo", "info", "--registry", CRATES, f"{name}@{VERSION}", cwd=work)]
+        missing = [name for name in missing if not is_published(release, "cargo", "info", "--registry", CRATES, f"{name}@{VERSION}", cwd=work)]
         if not missing:
             return
         try:

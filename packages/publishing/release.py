@@ -15,6 +15,8 @@ from .system import ROOT, Failure, run
 # Actions sets both.
 GITHUB = os.environ.get("GITHUB_SERVER_URL", "https://github.com")
 GITHUB_API = os.environ.get("GITHUB_API_URL", "https://api.github.com")
+# Linux and macOS, on x86-64 and arm64.
+PLATFORMS = 4
 VERSION: str = tomllib.loads((ROOT / "Cargo.toml").read_text())["workspace"]["package"]["version"]
 
 

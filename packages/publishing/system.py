@@ -16,6 +16,10 @@ class Failure(Exception):
     pass
 
 
+class Skipped(Exception):
+    pass
+
+
 class NotFound(Failure):
     pass
 
@@ -26,14 +30,6 @@ def run(*command: str | Path, cwd: Path = ROOT, env: dict[str, str] | None = Non
     if done.returncode:
         raise Failure(f"{' '.join(map(str, command))} ended with {done.returncode}\n{done.stdout}{done.stderr}")
     return done.stdout
-
-
-def succeeds(*command: str | Path, cwd: Path = ROOT, env: dict[str, str] | None = None) -> bool:
-    try:
-        run(*command, cwd=cwd, env=env)
-    except Failure:
-        return False
-    return True
 
 
 def call(method: str, url: str, authorization: str = "", body: bytes | None = None, content_type: str = "application/json") -> bytes:
