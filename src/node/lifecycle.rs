@@ -265,6 +265,8 @@ impl Lifecycle {
     /// Sends heartbeats until the controller allows the broker to stop, or the handle is dropped.
     pub async fn run(mut self) {
         let mut retry = SHORT_INTERVAL;
+        // Each cause is logged once, since a broker that is stopping asks very often.
+        let mut logged = None;
         loop {
             self.register_directories().await;
             let (request, leader) =
@@ -277,12 +279,19 @@ impl Lifecycle {
                     self.answered(request, reply);
                     self.register_endpoints(&offline).await;
                     retry = SHORT_INTERVAL;
+                    if logged.take().is_some() {
+                        info!("[BrokerLifecycleManager id={}] Heartbeats succeed again", self.node);
+                    }
                 }
                 // A new leader becomes the active controller in a moment.
                 Err(error) if error.code == ErrorCode::NotController && retry < interval => {
                     (interval, retry) = (retry, retry * 2);
                 }
-                Err(error) => warn!("[BrokerLifecycleManager id={}] {error}", self.node),
+                Err(error) if logged.replace(error.code) == Some(error.code) => {}
+                Err(error) => warn!(
+                    "[BrokerLifecycleManager id={}] Heartbeats to the active controller fail: {error}",
+                    self.node
+                ),
             }
             if *self.state.borrow() == BrokerState::ShuttingDown {
                 return;

@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::fetch_plan::{FetchContents, FetchPlan, PartitionId, pause_after};
-use super::outcome::{self, Outcome};
+use super::outcome::{self, Outcome, Reason};
 use super::throttle::{ThrottledBytes, Throttles};
 use crate::cluster::Endpoint;
 use crate::follower::{Fetched, LogRange};
@@ -299,13 +299,14 @@ impl Fetcher {
                     self.plan.leave(id);
                 }
                 Change::Follow { id, partition, epoch, in_sync } => {
-                    match partition.begin_to_follow(epoch) {
+                    match partition.begin_to_follow(epoch).map_err(Reason::Replica) {
                         Ok(position) => {
                             self.partitions.insert(id, partition);
                             self.plan.follow(id, position);
                             self.set_lagging(id, !in_sync);
                         }
-                        // There is a newer epoch, with an order of its own; or the disk has failed.
+                        // There is a newer epoch, with an order of its own.
+                        Err(reason) if reason.is_leader_change() => {}
                         Err(error) => {
                             tracing::warn!(partition = %partition.name(), %error, "cannot follow");
                         }

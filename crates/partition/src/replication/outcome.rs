@@ -31,13 +31,13 @@ pub enum Reason {
 }
 
 impl Reason {
-    /// True if the leader or this replica knows a newer epoch than the fetch, as in any restart.
+    /// True if the leader or this replica knows newer metadata than the fetch, as in any restart or move.
     pub fn is_leader_change(&self) -> bool {
-        use PartitionError::{FencedLeaderEpoch, NotLeaderOrFollower};
+        use PartitionError::{FencedLeaderEpoch, Gone, NotLeaderOrFollower};
         matches!(
             self,
             Self::Leader(ErrorCode::FencedLeaderEpoch)
-                | Self::Replica(FencedLeaderEpoch | NotLeaderOrFollower)
+                | Self::Replica(FencedLeaderEpoch | Gone | NotLeaderOrFollower)
         )
     }
 

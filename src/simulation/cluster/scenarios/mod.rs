@@ -9,6 +9,7 @@ mod replicas;
 mod throttles;
 mod tombstones;
 mod waits;
+mod warnings;
 
 use super::host::{NODES, QUANTUM};
 use super::*;
