@@ -13,7 +13,7 @@ FAILS_ALONE = "fails on Ottla alone"
 FAILS_TOO = "fails on Kafka too"
 CANNOT_JUDGE = "cannot judge"
 # No test damages a file. "Truncated a damaged segment" is no alarm: a kill leaves a torn write, and other damage is also set aside.
-ALARM = re.compile(r"panicked|Damage in |(is|are) damaged|removing damaged|a damaged batch|Repaired |No replica has |[Ss]et aside|records before it are missing")
+ALARM = re.compile(r"panicked|Cannot encode the|Damage in |(is|are) damaged|removing damaged|a damaged batch|Repaired |No replica has |[Ss]et aside|records before it are missing")
 WARNING = re.compile(r"\] ((?:WARN|ERROR|FATAL) .*)")
 # Paths, ids, partitions and numbers.
 VARIABLE = re.compile(r"/[\w./-]+|(?<![\w-])(?=[\w-]*[a-z])(?=[\w-]*[A-Z])(?![A-Z]?[a-z]+(?:[A-Z][a-z]+)+\b)[\w-]{22}(?![\w-])|[\w.-]*\d[\w.-]*")

@@ -3,3 +3,4 @@
 pub mod answers;
 pub mod data;
 pub mod limits;
+pub mod quorum;

@@ -99,7 +99,8 @@ impl Raft {
             high_watermark: Offset::NONE,
             max_wait: Duration::ZERO,
         };
-        let response = client.call(None, &wire::fetch_request(cluster_id, &fetch, 1)).await.ok()?;
+        let request = wire::fetch_request(cluster_id, &fetch, 1);
+        let response = super::peers::fetch_from(&mut client, request).await.ok()?;
         let response = wire::read_fetch_response(response, fetch.offset).response;
         let leader = response.leader.filter(|_| response.error == ErrorCode::FencedLeaderEpoch)?;
         let described = client.call(None, &wire::describe_request()).await.ok()?;

@@ -13,12 +13,14 @@ use tracing::debug;
 
 use super::absence::Absence;
 use super::driver::Input;
-use super::node::{CallId, Request, Response};
+use super::node::{Body, CallId, Request, Response};
 use super::rival::is_rival;
 use super::wire::{self, Address, Answer};
 use super::{ReplicaKey, VoterEndpoint};
 use crate::network::client::{CallError, NodeClient, Transport};
-use crate::protocol::ErrorCode;
+use crate::protocol::messages::fetch_request::FetchRequest;
+use crate::protocol::messages::fetch_response::FetchResponse;
+use crate::protocol::{EncodeError, ErrorCode};
 use crate::types::{BrokerId, LeaderEpoch, SortedMap};
 
 /// What requests to other nodes contain, and how they are sent.
@@ -180,7 +182,14 @@ async fn exchange(
     Ok(match request {
         Request::Vote(vote) => {
             let request = wire::vote_request(cluster_id, vote);
-            wire::read_vote_response(&client.call(None, &request).await?)
+            match client.call(None, &request).await {
+                // Kafka 3 knows no pre-votes. Its real vote decides, which only a candidate gets.
+                Err(CallError::Request(EncodeError::NotInVersion { .. })) if vote.pre_vote => {
+                    let (error, body) = (ErrorCode::None, Body::Vote(true));
+                    Answer::bare(Response { error, epoch: vote.epoch, leader: None, body })
+                }
+                response => wire::read_vote_response(&response?),
+            }
         }
         Request::BeginEpoch { leader, epoch, voter } => {
             let request = wire::begin_request(cluster_id, (*leader, *epoch), *voter, endpoints);
@@ -192,7 +201,7 @@ async fn exchange(
         }
         Request::Fetch(fetch) => {
             let request = wire::fetch_request(cluster_id, fetch, *fetch_bytes);
-            wire::read_fetch_response(client.call(None, &request).await?, fetch.offset)
+            wire::read_fetch_response(fetch_from(client, request).await?, fetch.offset)
         }
         Request::FetchSnapshot { replica, epoch, id, position } => {
             let part = (*id, *position);
@@ -201,4 +210,125 @@ async fn exchange(
             wire::read_snapshot_response(client.call(None, &request).await?)
         }
     })
+}
+
+/// Sends a Fetch, in which the replica's id has had another field since version 15.
+pub(super) async fn fetch_from(
+    client: &mut NodeClient,
+    mut request: FetchRequest,
+) -> Result<FetchResponse, CallError> {
+    let swap = |it: &mut FetchRequest| {
+        std::mem::swap(&mut it.replica_id, &mut it.replica_state.replica_id);
+    };
+    if client.version::<FetchRequest>().is_some_and(|version| version < 15) {
+        swap(&mut request);
+    }
+    match client.call(None, &request).await {
+        // The version is known only with a connection.
+        Err(CallError::Request(EncodeError::NotInVersion { .. })) => {
+            swap(&mut request);
+            client.call(None, &request).await
+        }
+        result => result,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use parking_lot::Mutex;
+
+    use super::*;
+    use crate::network::client::mock::MockNode;
+    use crate::protocol::apis::Api;
+    use crate::protocol::messages::end_quorum_epoch_request::EndQuorumEpochRequest;
+    use crate::protocol::messages::end_quorum_epoch_response::EndQuorumEpochResponse;
+    use crate::protocol::messages::{vote_request, vote_response};
+    use crate::raft::node;
+    use crate::types::Offset;
+
+    const ME: ReplicaKey = ReplicaKey { id: BrokerId(1), directory: None };
+    const OTHER: ReplicaKey = ReplicaKey { id: BrokerId(2), directory: None };
+    const EPOCH: LeaderEpoch = LeaderEpoch(6);
+
+    /// Sends a request three times to a node with this newest version. Returns the last answer.
+    async fn ask(node: &MockNode, version: i16, request: Request) -> Answer {
+        let settings = PeerSettings {
+            transport: node.up_to_version(version),
+            runtime: Handle::current(),
+            cluster_id: "cluster".into(),
+            listener: "CONTROLLER".to_owned(),
+            endpoints: Vec::new(),
+            timeout: Duration::from_secs(1),
+            fetch_bytes: 1,
+            snapshot_bytes: 1,
+        };
+        let transport = Arc::clone(&settings.transport);
+        let mut client =
+            NodeClient::new(transport, "id".into(), "host".into(), 1, settings.timeout);
+        for _ in 0..2 {
+            exchange(&mut client, &request, &settings).await.unwrap();
+        }
+        exchange(&mut client, &request, &settings).await.unwrap()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_leader_of_any_version_learns_who_fetches_over_one_connection() {
+        for version in 12..=*Api::Fetch.versions().end() {
+            let leader = MockNode::new(|request: FetchRequest| async move {
+                assert_eq!(request.replica_id.max(request.replica_state.replica_id), ME.id.0);
+                Some(FetchResponse::default())
+            });
+            let fetch = node::FetchRequest {
+                replica: ME,
+                epoch: EPOCH,
+                offset: Offset(7),
+                last_epoch: EPOCH,
+                high_watermark: Offset(7),
+                max_wait: Duration::ZERO,
+            };
+            ask(&leader, version, Request::Fetch(fetch)).await;
+            assert_eq!(
+                (leader.requests(), leader.connections()),
+                (3, 1 + usize::from(version < 15))
+            );
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_a_pre_vote_that_a_voter_cannot_be_asked_for_counts_as_granted() {
+        for (version, pre_vote) in Api::Vote.versions().flat_map(|it| [(it, true), (it, false)]) {
+            let voter = MockNode::new(|_: vote_request::VoteRequest| async {
+                Some(vote_response::VoteResponse::default())
+            });
+            let vote = node::VoteRequest {
+                candidate: ME,
+                epoch: EPOCH,
+                last_epoch: LeaderEpoch(5),
+                log_end: Offset(7),
+                pre_vote,
+                voter: OTHER,
+            };
+            let is_granted =
+                ask(&voter, version, Request::Vote(vote)).await.response.body == Body::Vote(true);
+            assert_eq!((is_granted, voter.requests() == 0), (pre_vote && version < 2, is_granted));
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_voter_of_any_version_learns_the_successors() {
+        for version in Api::EndQuorumEpoch.versions() {
+            let heard = Arc::new(Mutex::new(None));
+            let voter = MockNode::new({
+                let heard = Arc::clone(&heard);
+                move |request: EndQuorumEpochRequest| {
+                    *heard.lock() = wire::read_end_request(&request, "cluster").ok();
+                    async { Some(EndQuorumEpochResponse::default()) }
+                }
+            });
+            let request =
+                || Request::EndEpoch { leader: ME.id, epoch: EPOCH, successors: vec![OTHER] };
+            ask(&voter, version, request()).await;
+            assert_eq!(*heard.lock(), Some(request()));
+        }
+    }
 }

@@ -20,6 +20,7 @@ type Handler = dyn Fn(RequestHeader, Reader) -> Pending<'static, Bytes> + Send +
 #[derive(Clone)]
 pub struct MockNode {
     api: Api,
+    max_version: i16,
     handler: Arc<Handler>,
     counts: Arc<Mutex<Counts>>,
 }
@@ -56,7 +57,12 @@ impl MockNode {
             })
         });
         let api = Q::KEY.and_then(Api::from_key).unwrap();
-        Arc::new(Self { api, handler, counts: Arc::default() })
+        Arc::new(Self { api, max_version: *api.versions().end(), handler, counts: Arc::default() })
+    }
+
+    /// The same node in an older release.
+    pub fn up_to_version(&self, max_version: i16) -> Arc<Self> {
+        Arc::new(Self { max_version, ..self.clone() })
     }
 
     pub fn connections(&self) -> usize {
@@ -102,14 +108,14 @@ struct Connection {
 impl Channel for Connection {
     fn exchange(&mut self, request: Bytes) -> Pending<'_, Bytes> {
         Box::pin(async move {
-            let MockNode { api, handler, counts } = &self.node;
+            let MockNode { api, max_version, handler, counts } = &self.node;
             if self.number < counts.lock().ended {
                 return Err(ErrorKind::ConnectionReset.into());
             }
             let mut body = Reader::new(request.slice(4..));
             let header = RequestHeader::decode(&mut body).unwrap();
             if header.api == Api::ApiVersions {
-                let (api_key, max_version) = (api.key(), *api.versions().end());
+                let (api_key, max_version) = (api.key(), *max_version);
                 let api_keys = vec![ApiVersion { api_key, max_version, ..Default::default() }];
                 return Ok(frame(&header, &ApiVersionsResponse { api_keys, ..Default::default() }));
             }

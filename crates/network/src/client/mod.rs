@@ -227,6 +227,11 @@ impl NodeClient {
         self.connections
     }
 
+    /// The version that a request would have on the open connection.
+    pub fn version<Q: Message>(&self) -> Option<i16> {
+        self.open.as_ref()?.exchange.version::<Q>()
+    }
+
     /// Sends a request in the newest version that both sides support, but at most `newest`, and
     /// returns the response. The next request after an error opens a new connection.
     pub async fn call<Q: Message, R: Message>(

@@ -3,7 +3,8 @@
 //! Kafka's voters become candidates only when a timer expires. Here a voter also sends pre-votes when
 //! it starts without a leader, when its leader has ended or says that it no longer leads, and when it
 //! has refused a pre-vote because its own log is longer. That cannot unseat a leader: pre-votes
-//! change nothing, and the leader and those who fetch from it refuse them.
+//! change nothing, and the leader and those who fetch from it refuse them. Only among voters of Kafka 3,
+//! which know no pre-votes, can it cost one election.
 //!
 //! The same event often reaches several voters at once, and a split vote would cost a timeout after
 //! all. So a voter that has granted a pre-vote to a preferred one lets it go first.

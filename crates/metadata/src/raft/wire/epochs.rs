@@ -111,6 +111,8 @@ pub fn end_request(
     let partition = end::PartitionData {
         leader_id: leader.0,
         leader_epoch: epoch.0,
+        // Each version has only one of the two.
+        preferred_successors: successors.iter().map(|successor| successor.id.0).collect(),
         preferred_candidates: successors.iter().map(candidate).collect(),
         ..Default::default()
     };
@@ -132,6 +134,7 @@ pub fn read_end_request(
         |partition| partition.partition_index,
     )?;
     let by_id = partition.preferred_successors.iter();
+    let by_id = by_id.filter(|_| partition.preferred_candidates.is_empty());
     let by_id = by_id.map(|id| ReplicaKey { id: BrokerId(*id), directory: None });
     let by_key = partition.preferred_candidates.iter().map(|candidate| ReplicaKey {
         id: BrokerId(candidate.candidate_id),

@@ -35,7 +35,6 @@ pub fn fetch_request(
     let replica_id = fetch.replica.id.0;
     fetch_request::FetchRequest {
         cluster_id: Some(cluster_id.into()),
-        // Before version 15 it was another field; a quorum of Kafka 4 has newer versions.
         replica_state: fetch_request::ReplicaState { replica_id, ..Default::default() },
         max_wait_ms: i32::try_from(fetch.max_wait.as_millis()).unwrap_or(i32::MAX),
         max_bytes,
