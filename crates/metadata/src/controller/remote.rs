@@ -28,7 +28,7 @@ use crate::protocol::messages::{
     create_topics_response::CreateTopicsResponse, envelope_request::EnvelopeRequest,
     envelope_response::EnvelopeResponse,
 };
-use crate::protocol::{ApiError, ErrorCode, Message};
+use crate::protocol::{ApiError, EncodeError, ErrorCode, Message};
 use crate::raft::{Raft, Standing};
 use crate::types::{BrokerId, LeaderEpoch, ProducerId, SortedMap};
 
@@ -89,6 +89,9 @@ impl RemoteController {
         response.map_err(|error| match error {
             CallError::TimedOut => ApiError::from(ErrorCode::RequestTimedOut),
             CallError::Unsupported(_) => ApiError::from(ErrorCode::UnsupportedVersion),
+            CallError::Request(error @ EncodeError::NotInVersion { .. }) => {
+                ApiError::new(ErrorCode::UnsupportedVersion, error.to_string())
+            }
             error => ApiError::new(ErrorCode::NotController, error.to_string()),
         })
     }
@@ -130,7 +133,12 @@ impl RemoteController {
             }
             Command::AlterPartitions(AlterPartitions { broker, epoch, changes }) => {
                 let request = partition_changes(broker, epoch, &changes);
-                let response: AlterPartitionResponse = self.call(&request).await?;
+                let response: AlterPartitionResponse = match self.call(&request).await {
+                    Err(error) if error.code == ErrorCode::UnsupportedVersion => {
+                        self.call(&without_broker_epochs(request)).await?
+                    }
+                    response => response?,
+                };
                 ApiError::check(response.error_code, None)?;
                 Ok(Answer::AlteredPartitions(altered(&changes, &response)))
             }
@@ -285,6 +293,17 @@ fn partition_changes(
     }
 }
 
+/// For a controller of Kafka 3.4. No newer one can get this, since its version lacks the field.
+fn without_broker_epochs(
+    mut request: alter_partition_request::AlterPartitionRequest,
+) -> alter_partition_request::AlterPartitionRequest {
+    for partition in request.topics.iter_mut().flat_map(|topic| &mut topic.partitions) {
+        partition.new_isr = partition.new_isr_with_epochs.iter().map(|it| it.broker_id).collect();
+        partition.new_isr_with_epochs.clear();
+    }
+    request
+}
+
 /// The results in the order of the changes.
 fn altered(
     changes: &[AlterPartition],
@@ -395,7 +414,27 @@ fn created(response: CreateTopicsResponse) -> Results<CreatedTopic> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::cluster::LeaderRecoveryState;
+    use crate::protocol::Writer;
     use crate::sys::clock::sleep;
+    use crate::types::TopicId;
+
+    #[test]
+    fn only_a_controller_that_knows_no_broker_epochs_gets_an_isr_without_them() {
+        let change = AlterPartition {
+            topic_id: TopicId::from_u128(7),
+            partition: 0,
+            leader_epoch: LeaderEpoch(1),
+            partition_epoch: 2,
+            isr: vec![(BrokerId(1), 10), (BrokerId(3), 30)],
+            recovery: LeaderRecoveryState::Recovered,
+        };
+        let new = partition_changes(BrokerId(1), 10, &[change]);
+        let old = without_broker_epochs(new.clone());
+        assert_eq!(old.topics[0].partitions[0].new_isr, [1, 3]);
+        let fits = [&old, &new].map(|it| [2, 3].map(|v| it.encode(&mut Writer::new(), v).is_ok()));
+        assert_eq!(fits, [[true, false], [false, true]]);
+    }
 
     #[tokio::test(start_paused = true)]
     async fn a_forwarded_request_ends_when_another_node_leads() {
