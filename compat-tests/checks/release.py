@@ -171,7 +171,9 @@ def npm_installs(it):
     expect("1 passed", it.as_user(project, f"{it.instruction('npm install')}; npm ci; node_modules/.bin/vitest run", NO_COLOR="1"))
     [binary] = (project / "node_modules/@rehearsal").iterdir()
     expect("Tokio Contributors", (binary / "THIRD-PARTY-LICENSES").read_text())
-    os.environ["PATH"] = software.node_environment()["PATH"]
+    # The wheel's command `node` is a wrapper, which passes no signal on.
+    node = Path(sh(["node", "-p", "process.execPath"], env=software.node_environment()).strip())
+    os.environ["PATH"] = f"{node.parent}:{os.environ['PATH']}"
     serves(project / "node_modules/.bin/ottla", project)
     # This way it starts a child, as it does before Node 22.15.
     with mock.patch.dict(os.environ, OTTLA_BINARY=str(binary / "ottla")):
