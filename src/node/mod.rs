@@ -125,6 +125,7 @@ impl Broker {
             warn!("{warning}");
         }
         // Before anything is written or bound.
+        cargo_features::check(&config)?;
         authorizer::check_settings(&config)?;
         let remote_store = tiering::open_store(&config)?;
         let steps = keys::OTTLA_LOG_FLUSH_INTERVAL_BYTES;
@@ -138,7 +139,6 @@ impl Broker {
     }
 
     async fn start_on(mut config: Config, platform: &Platform) -> Result<Self, StartError> {
-        cargo_features::check(&config)?;
         if config.container().is_some() {
             placeholders::remove(&config.node().log_dirs, "/".as_ref());
         }
