@@ -10,6 +10,7 @@ import io
 import json
 import os
 import re
+import signal
 import socket
 import subprocess
 import threading
@@ -193,12 +194,14 @@ def server(directory, name, command, **variables):
 
     environment = software.node_environment() | {key: re.sub(r"\bPORT\b", str(port), str(value)) for key, value in variables.items()}
     with (directory / f"{name}.log").open("w") as log, subprocess.Popen(
-            [re.sub(r"\bPORT\b", str(port), str(word)) for word in command], cwd=directory, env=environment, stdout=log, stderr=log) as process:
+            [re.sub(r"\bPORT\b", str(port), str(word)) for word in command], cwd=directory, env=environment, stdout=log, stderr=log,
+            start_new_session=True) as process:
         try:
             until(f"{name} listens", is_listening, seconds=180)
             yield f"127.0.0.1:{port}"
         finally:
-            process.terminate()
+            # The command `node` is a wrapper, which passes no signal on.
+            os.killpg(process.pid, signal.SIGTERM)
 
 
 def password_file(directory, user, channel, hashing):
