@@ -85,6 +85,7 @@ def npm(release: Release, work: Path, token: str) -> None:
     tag = "latest" if is_newest(release) else "earlier"
     binaries = release.files(f"npm-binaries/*-{VERSION}.tgz")
     warn_of_missing_platforms(release.names.npm, binaries)
+    uploaded = []
     # The library comes last: a lock file that is written while one of its binaries is absent stays broken.
     for file in [*binaries, *release.files(f"npm-library/*-{VERSION}.tgz")]:
         with tarfile.open(file) as archive:
@@ -92,6 +93,9 @@ def npm(release: Release, work: Path, token: str) -> None:
         name = json.loads((work / "package/package.json").read_text())["name"]
         if not is_published(release, "npm", "view", "--prefer-online", f"{name}@{VERSION}", "repository.url", cwd=work, env=env):
             run("npm", "publish", "--access=public", f"--tag={tag}", file, cwd=work, env=env)
+            uploaded.append(name)
+    if uploaded and release.names.npm not in uploaded:
+        notice(f"{release.names.npm} {VERSION} was published without {', '.join(uploaded)}, and does not use them before the next version", "warning")
 
 
 def signed_bundle(files: list[Path], repository: Path, work: Path, key: str) -> bytes:
