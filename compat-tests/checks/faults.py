@@ -107,7 +107,8 @@ def go_library_has_only_portable_files_for_windows(_directory):
     listing = [software.go_compiler(), "list", "-f", '{{join .GoFiles " "}}']
     files = software.sh(listing, cwd=libraries.GO, env={**os.environ, "GOOS": "windows"}).split()
     libraries.go("build", *files)
-    same("names of syscall", {"SIGTERM"}, set(re.findall(r"syscall\.(\w+)", "".join((libraries.GO / name).read_text() for name in files))))
+    # Windows has both of these.
+    same("names of syscall", {"SIGTERM", "ForkLock"}, set(re.findall(r"syscall\.(\w+)", "".join((libraries.GO / name).read_text() for name in files))))
 
 
 def node_library(_directory):
