@@ -46,6 +46,20 @@ def environment(ottla: Path | None) -> dict[str, str]:
     return {**os.environ, "OPT": str(OPT), "JDK": str(jdk), "OTTLA": str(ottla or "")}
 
 
+def make_on_host(file: Path, command: str) -> None:
+    """The command leaves a file of that name in its /tmp."""
+    with tempfile.TemporaryDirectory() as directory:
+        software.sh([HERE / "on-hosts", "1", "ssh", "-F", "/run/ssh_config", "host1", command], cwd=directory, env=environment(None))
+        shutil.move(Path(directory, "hosts/host1/tmp", file.name), file)
+
+
+def archive_classes(home: Path) -> None:
+    """Halves the cost of a short JVM. The list is that of 4.4; other releases have most of its classes."""
+    # Of the two names for the archive, the last counts.
+    flags = "-Xshare:dump -XX:SharedClassListFile=/opt/kafka-dev/classes -XX:SharedArchiveFile=/tmp/classes.jsa"
+    make_on_host(home / "classes.jsa", f"KAFKA_OPTS='{flags}' /opt/{home.relative_to(OPT)}/bin/kafka-run-class.sh none")
+
+
 class Suite:
     def __init__(self, source: Path):
         self.source = source.resolve()
@@ -70,6 +84,12 @@ class Suite:
             script.chmod(0o755)
         for file in jars:
             link(file, home / LIBRARIES / file.name)
+        # Most CPU time of a case goes into starting JVMs. An archive fits only the jars that it was made from, and the JMX agent is rarely asked.
+        launcher = home / "bin/kafka-run-class.sh"
+        launcher.write_text(launcher.read_text().replace("\n", f"""
+KAFKA_JVM_PERFORMANCE_OPTS="$KAFKA_JVM_PERFORMANCE_OPTS -XX:SharedArchiveFile=/opt/{home.relative_to(OPT)}/classes.jsa"
+[ "$JMX_PORT" ] || KAFKA_JMX_OPTS=' '
+""", 1))
 
     def install_dev(self, home: Path) -> None:
         self.install_files(home, software.jars(*DEV).glob("*.jar"))
@@ -86,9 +106,9 @@ class Suite:
         with tempfile.TemporaryDirectory() as directory:
             software.sh(["javac", "-d", directory, HERE / "MiniKdc.java"])
             software.sh(["jar", "cf", home / LIBRARIES / "minikdc.jar", "-C", directory, "."])
-            # An archive of classes halves the cost of the many short JVMs.
-            software.sh([HERE / "on-hosts", "1", "ssh", "-F", "/run/ssh_config", "host1", "/opt/rig/archive-classes"], cwd=directory, env=environment(None))
-            shutil.move(Path(directory, "hosts/host1/tmp/classes.jsa"), home)
+        make_on_host(home / "classes", "/opt/rig/list-classes")
+        archive_classes(home)
+        archive_classes(home / "workers")
 
     def install_release(self, home: Path, release: str) -> None:
         version = tuple(map(int, release.split(".")))
@@ -110,6 +130,7 @@ class Suite:
                             for name in archive.namelist() if re.match(r"kafka/(admin|tools)/|org/apache/kafka/tools/", name)}
         for script in home.glob("bin/kafka-*.sh"):
             script.write_text(re.sub(r"org\.apache\.kafka\.tools\.[\w.]*?(\w+) ", lambda main: classes.get(main[1], main[0]) + " ", script.read_text()))
+        archive_classes(home)
 
     def play(self, case: Case, ottla: Path | None, directory: Path, seconds: int, stop: threading.Event) -> str | None:
         """Runs a case in a new directory, until it ends or `stop` is set. Returns its error, or None if it passes."""
