@@ -14,6 +14,7 @@ fn a_setting_whose_feature_is_off_is_refused() {
             builder().setting("ottla.http.view.schema.registry.url", "http://127.0.0.1:1"),
             "`program`",
         ),
+        (builder().setting("ottla.http.view.write.enable", "true"), "`program`"),
     ] {
         let error = builder.clone().start().unwrap_err().to_string();
         assert!(error.contains(feature), "{error}");
