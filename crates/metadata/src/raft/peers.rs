@@ -183,9 +183,8 @@ async fn exchange(
         Request::Vote(vote) => {
             let request = wire::vote_request(cluster_id, vote);
             match client.call(None, &request).await {
-                // Kafka 3 knows no pre-votes. Its real vote decides, which only a candidate gets.
                 Err(CallError::Request(EncodeError::NotInVersion { .. })) if vote.pre_vote => {
-                    let (error, body) = (ErrorCode::None, Body::Vote(true));
+                    let (error, body) = (ErrorCode::None, Body::NoPreVotes);
                     Answer::bare(Response { error, epoch: vote.epoch, leader: None, body })
                 }
                 response => wire::read_vote_response(&response?),
@@ -295,7 +294,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn only_a_pre_vote_that_a_voter_cannot_be_asked_for_counts_as_granted() {
+    async fn a_voter_without_pre_votes_is_asked_only_for_real_ones() {
         for (version, pre_vote) in Api::Vote.versions().flat_map(|it| [(it, true), (it, false)]) {
             let voter = MockNode::new(|_: vote_request::VoteRequest| async {
                 Some(vote_response::VoteResponse::default())
@@ -308,9 +307,9 @@ mod tests {
                 pre_vote,
                 voter: OTHER,
             };
-            let is_granted =
-                ask(&voter, version, Request::Vote(vote)).await.response.body == Body::Vote(true);
-            assert_eq!((is_granted, voter.requests() == 0), (pre_vote && version < 2, is_granted));
+            let body = ask(&voter, version, Request::Vote(vote)).await.response.body;
+            let is_unsent = pre_vote && version < 2;
+            assert_eq!((body == Body::NoPreVotes, voter.requests() == 0), (is_unsent, is_unsent));
         }
     }
 

@@ -98,6 +98,8 @@ pub enum Body {
     Empty,
     /// Whether the vote is granted.
     Vote(bool),
+    /// Nothing was sent: the voter is of Kafka 3, which knows no pre-votes.
+    NoPreVotes,
     /// To Fetch.
     Fetch {
         /// The leader's high watermark; -1 until a record of its epoch is committed.

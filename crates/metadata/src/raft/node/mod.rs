@@ -579,6 +579,8 @@ impl Node {
         }
         match body {
             Body::Vote(granted) => self.count_vote(from, granted, turn),
+            // Its real vote decides. But a candidate votes for itself, which would end a recovery.
+            Body::NoPreVotes => self.count_vote(from, self.recovery.is_none(), turn),
             Body::Fetch { high_watermark, found } if self.leader == Some(from) => {
                 self.fetched(high_watermark, found, turn);
             }

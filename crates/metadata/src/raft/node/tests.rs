@@ -404,6 +404,24 @@ fn grant((from, call): (BrokerId, CallId), epoch: i32) -> Event {
 }
 
 #[test]
+fn among_voters_without_pre_votes_a_node_that_has_lost_its_log_looks_for_the_leader() {
+    let log = log(&[1, 2, 3], &[]);
+    for (stored, stands) in [(ElectionState::NONE, false), (state(3, None, None), true)] {
+        let mut node = start(&log, stored);
+        let (error, epoch) = (ErrorCode::None, node.epoch());
+        let mut outputs = Vec::new();
+        for (from, call) in asked(&node.step(at(NOW), Event::Started, &log)) {
+            let unsent = Response { error, epoch, leader: None, body: Body::NoPreVotes };
+            outputs.extend(node.step(at(NOW), Event::Response(from, call, unsent), &log));
+        }
+        let fetches = outputs.iter().any(|it| matches!(it, Output::Send(_, _, Request::Fetch(_))));
+        assert_eq!((matches!(node.role(), Role::Candidate(_)), fetches), (stands, !stands));
+        let outputs = node.step(at(NOW), vote(2, 50, 1, 5, false), &log);
+        assert_eq!(response(&outputs).body, Body::Vote(stands));
+    }
+}
+
+#[test]
 fn a_new_quorum_begins_early_only_with_all_voters() {
     let log = log(&[1, 2, 3], &[]);
     let mut node = start(&log, ElectionState::NONE);

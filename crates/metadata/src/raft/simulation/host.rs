@@ -273,7 +273,7 @@ impl Host {
                     response.body = Body::Empty;
                 }
             },
-            Body::Empty | Body::Vote(_) => {}
+            Body::Empty | Body::Vote(_) | Body::NoPreVotes => {}
         }
         (response, attached)
     }
