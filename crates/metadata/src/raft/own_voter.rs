@@ -13,10 +13,10 @@ use super::replica::{Shared, Standing};
 use super::voters::{ReplicaKey, Voter};
 use super::wire::{self, Address};
 use crate::network::client::{CallError, NodeClient};
-use crate::protocol::ErrorCode;
 use crate::protocol::messages::add_raft_voter_response::AddRaftVoterResponse;
 use crate::protocol::messages::remove_raft_voter_response::RemoveRaftVoterResponse;
 use crate::protocol::messages::update_raft_voter_response::UpdateRaftVoterResponse;
+use crate::protocol::{EncodeError, ErrorCode};
 use crate::sys::clock::within;
 use crate::types::LeaderEpoch;
 
@@ -105,8 +105,16 @@ async fn send(
             client.call::<_, UpdateRaftVoterResponse>(None, &request).await?.error_code
         }
         Wish::Join => {
-            let request = wire::add_voter_request(cluster_id, me, *timeout);
-            client.call::<_, AddRaftVoterResponse>(None, &request).await?.error_code
+            let mut request = wire::add_voter_request(cluster_id, me, *timeout);
+            let response: AddRaftVoterResponse = match client.call(None, &request).await {
+                // Up to Kafka 4.1, a leader always waits for the commit.
+                Err(CallError::Request(EncodeError::NotInVersion { .. })) => {
+                    request.ack_when_committed = true;
+                    client.call(None, &request).await?
+                }
+                response => response?,
+            };
+            response.error_code
         }
         Wish::Remove(old) => {
             let request = wire::remove_voter_request(cluster_id, old);
