@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
-use tracing::debug;
+use tracing::{debug, warn};
 
 use crate::cluster::Endpoint;
 use crate::network::client::{CallError, NodeClients};
@@ -111,6 +111,10 @@ impl<E: Entry> Batcher<E> {
     async fn exchange(self: Arc<Self>, to: Address, batch: Batch<E>) {
         let outcomes = match E::exchange(&self.clients, (&to.0, to.1), &batch.entries).await {
             Ok(outcomes) => outcomes,
+            Err(CallError::Request(error)) => {
+                warn!("Cannot encode the request to {}:{}: {error}", to.0, to.1);
+                Vec::new()
+            }
             Err(error) => {
                 debug!(address = ?to, %error, "no response of a broker");
                 Vec::new()

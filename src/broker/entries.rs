@@ -1,12 +1,13 @@
 //! Markers and verifications as entries of requests to other brokers.
 
-use std::sync::Arc;
+use std::sync::{Arc, Once};
+
+use tracing::warn;
 
 use super::batcher::Entry;
 use super::markers::Marker;
 use crate::coordinator::transaction::command::TransactionalProducer;
 use crate::network::client::{CallError, NodeClients};
-use crate::protocol::ErrorCode;
 use crate::protocol::messages::add_partitions_to_txn_request::{
     AddPartitionsToTxnRequest, AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction,
 };
@@ -15,6 +16,7 @@ use crate::protocol::messages::write_txn_markers_request::{
     WritableTxnMarker, WritableTxnMarkerTopic, WriteTxnMarkersRequest,
 };
 use crate::protocol::messages::write_txn_markers_response::WriteTxnMarkersResponse;
+use crate::protocol::{EncodeError, ErrorCode};
 use crate::sys::hash::HashMap;
 use crate::types::{ProducerId, Sort as _, SortedMap, TopicPartition};
 
@@ -132,7 +134,19 @@ impl Entry for VerificationEntry {
         to: (&str, u16),
         entries: &[Self],
     ) -> Result<Vec<Vec<ErrorCode>>, CallError> {
-        Ok(Self::outcomes(entries, &clients.call(to, &Self::request(entries)).await?))
+        static WARNED: Once = Once::new();
+        match clients.call(to, &Self::request(entries)).await {
+            // Kafka's brokers, too, go on without it.
+            Err(CallError::Request(EncodeError::NotInVersion { .. }))
+                if entries.iter().all(|entry| entry.verify_only) =>
+            {
+                WARNED.call_once(|| {
+                    warn!("Transactions are not verified at coordinators older than Kafka 3.6");
+                });
+                Ok(entries.iter().map(|it| vec![ErrorCode::None; it.partitions.len()]).collect())
+            }
+            response => Ok(Self::outcomes(entries, &response?)),
+        }
     }
 
     fn has_stalled(outcome: &Vec<ErrorCode>) -> bool {
