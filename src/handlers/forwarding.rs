@@ -5,14 +5,17 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
-use tracing::warn;
+use tracing::{info, warn};
 
 use super::quotas::Meter;
 use super::table::{self, Forwarding, Row};
 use super::{Call, RequestContext};
 use crate::broker::BrokerParts;
+use crate::controller::Controller;
 use crate::network::exchange::Exchange;
 use crate::network::{ConnectionInfo, Principal, Reply};
+use crate::protocol::apis::{Api, ListenerKind};
+use crate::protocol::messages::api_versions_response::ApiVersion;
 use crate::protocol::messages::default_principal_data::DefaultPrincipalData;
 use crate::protocol::messages::envelope_request::EnvelopeRequest;
 use crate::protocol::messages::envelope_response::EnvelopeResponse;
@@ -32,13 +35,36 @@ pub(super) async fn forward(row: &Row, call: Call, mut body: Reader) -> Reply {
     let whole = body.take(body.remaining()).unwrap_or_default();
     body.restart(start, None);
     match call.parts.controller.forward(&envelope(&call.connection, whole)).await {
-        Some(EnvelopeResponse { error_code: 0, response_data: Some(response), .. }) => {
+        Ok(EnvelopeResponse { response_data: Some(response), .. }) => {
             let size = u32::try_from(response.len()).unwrap_or(u32::MAX).to_be_bytes();
             let size = Bytes::copy_from_slice(&size);
             Reply::Answer(vec![Chunk::Bytes(size), Chunk::Bytes(response)])
         }
+        // On its next connection the client is offered only what the controller supports.
+        Err(error) if error.code == ErrorCode::UnsupportedVersion => {
+            let RequestHeader { api, api_version, .. } = &call.header;
+            let peer = call.connection.peer;
+            info!(
+                "Closing {peer}: the active controller is too old for {api} version {api_version}"
+            );
+            Reply::Close
+        }
         _ => (row.run)(call, body).await,
     }
+}
+
+/// Leaves of a broker's offer what it can forward to an active controller of an older release.
+pub(super) fn limit_offer(controller: &Controller, offer: &mut Vec<ApiVersion>) {
+    let Some(older) = controller.older_versions() else { return };
+    offer.retain_mut(|ours| {
+        let row =
+            Api::from_key(ours.api_key).and_then(|it| table::served(it, ListenerKind::Broker));
+        if row.is_some_and(|row| row.forwarding != Forwarding::Local) {
+            let theirs = older.api_keys.iter().find(|theirs| theirs.api_key == ours.api_key);
+            ours.max_version = ours.max_version.min(theirs.map_or(-1, |it| it.max_version));
+        }
+        ours.min_version <= ours.max_version
+    });
 }
 
 /// Asks the active controller on another node on behalf of the client, for the part of a request
@@ -66,11 +92,12 @@ pub async fn ask_for<Q: Request>(
     let mut frame = exchange.request(version, request).map_err(|error| failed(&error))?;
     let envelope = envelope(client, frame.split_off(SIZE_BYTES));
     match broker.controller.forward(&envelope).await {
-        Some(EnvelopeResponse { error_code: 0, response_data: Some(response), .. }) => {
+        Ok(EnvelopeResponse { response_data: Some(response), .. }) => {
             let body = exchange.response::<Q>(version, response);
             let mut body = body.map_err(|error| failed(&error))?;
             Q::Response::decode(&mut body, version).map_err(|error| failed(&error))
         }
+        Err(error) if error.code == ErrorCode::UnsupportedVersion => Err(error),
         _ => Err(ErrorCode::NotController.into()),
     }
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use crate::cluster::features::KRAFT_VERSION;
 use crate::cluster::{ClusterImage, VersionRange, features};
 use crate::config::keys;
-use crate::handlers::{RequestContext, is_served};
+use crate::handlers::{RequestContext, forwarding, is_served};
 use crate::network::ClientSoftware;
 use crate::protocol::ErrorCode;
 use crate::protocol::apis::{Api, ListenerKind};
@@ -50,6 +50,9 @@ pub async fn handle(
             let unstable = Api::from_key(offer.api_key).and_then(Api::unstable_version);
             offer.max_version = unstable.unwrap_or(offer.max_version);
         }
+    }
+    if context.connection.listener.kind == ListenerKind::Broker {
+        forwarding::limit_offer(&context.broker.controller, &mut answer.api_keys);
     }
     answer
 }

@@ -58,6 +58,7 @@ pub use self::tokens::{Hmac, MAX_PRINCIPAL_BYTES, TokenChange, TokenSettings};
 pub use self::topics::invalid_name;
 use crate::cluster::ClusterImage;
 use crate::cluster::features::KRAFT_VERSION;
+use crate::protocol::messages::api_versions_response::ApiVersionsResponse;
 use crate::protocol::messages::envelope_request::EnvelopeRequest;
 use crate::protocol::messages::envelope_response::EnvelopeResponse;
 use crate::protocol::{ApiError, ErrorCode};
@@ -170,18 +171,23 @@ impl Controller {
     }
 
     /// Forwards a client's request to the active controller on another node, and waits for an
-    /// election if necessary; `None` if no active controller can be reached.
-    pub async fn forward(&self, request: &EnvelopeRequest) -> Option<EnvelopeResponse> {
+    /// election if necessary.
+    pub async fn forward(&self, request: &EnvelopeRequest) -> Result<EnvelopeResponse, ApiError> {
         for _ in 0..FORWARD_ATTEMPTS {
             let is_last = self.is_active() || self.is_closed();
             match self.remote.forward(request).await {
                 Err(error) if error.code == ErrorCode::NotController && !is_last => {
                     sleep(FORWARD_PAUSE).await;
                 }
-                response => return response.ok(),
+                response => return response,
             }
         }
-        None
+        Err(not_controller())
+    }
+
+    /// What the active controller supports, if it has refused the version of a forwarded request.
+    pub fn older_versions(&self) -> Option<Arc<ApiVersionsResponse>> {
+        self.remote.older_versions()
     }
 
     /// Submits a command to the active controller, and returns its answer when its records are

@@ -7,6 +7,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use crate::sys::watch;
+use parking_lot::Mutex;
 
 use super::command::{
     AlterPartition, AlterPartitions, AlteredPartition, Answer, AssignReplicas, BrokerHeartbeat,
@@ -19,7 +20,8 @@ use crate::network::client::{CallError, NodeClients, Transport};
 use crate::protocol::messages::{
     allocate_producer_ids_request::AllocateProducerIdsRequest,
     allocate_producer_ids_response::AllocateProducerIdsResponse, alter_partition_request,
-    alter_partition_response::AlterPartitionResponse, assign_replicas_to_dirs_request,
+    alter_partition_response::AlterPartitionResponse, api_versions_request::ApiVersionsRequest,
+    api_versions_response::ApiVersionsResponse, assign_replicas_to_dirs_request,
     assign_replicas_to_dirs_response::AssignReplicasToDirsResponse,
     broker_heartbeat_request::BrokerHeartbeatRequest,
     broker_heartbeat_response::BrokerHeartbeatResponse, broker_registration_request,
@@ -42,6 +44,8 @@ pub struct RemoteController {
     forwarding: NodeClients,
     /// Clients can cause any number of creations, behind which heartbeats must not wait.
     creations: NodeClients,
+    /// What the leader of an epoch supports. It is asked only when it has refused a version.
+    versions: Mutex<Option<(LeaderEpoch, Arc<ApiVersionsResponse>)>>,
 }
 
 impl RemoteController {
@@ -58,13 +62,39 @@ impl RemoteController {
         let clients = NodeClients::new(Arc::clone(&transport), client_id.clone(), timeout);
         let creations = NodeClients::new(Arc::clone(&transport), client_id.clone(), timeout);
         let forwarding = NodeClients::new(transport, client_id, forward_timeout);
-        Self { raft, node, clients, timeout, forwarding, creations }
+        Self { raft, node, clients, timeout, forwarding, creations, versions: Mutex::default() }
     }
 
     /// Forwards a client's request. NOT_CONTROLLER means that another attempt may succeed.
     pub async fn forward(&self, request: &EnvelopeRequest) -> Result<EnvelopeResponse, ApiError> {
         let response: EnvelopeResponse = self.call_with(&self.forwarding, request).await?;
+        if response.error_code == ErrorCode::UnsupportedVersion.code() {
+            self.ask_versions().await?;
+        }
         ApiError::check(response.error_code, None).map(|()| response)
+    }
+
+    async fn ask_versions(&self) -> Result<(), ApiError> {
+        let epoch = self.epoch().ok_or_else(not_controller)?;
+        let request = ApiVersionsRequest {
+            client_software_name: "ottla".into(),
+            client_software_version: env!("CARGO_PKG_VERSION").into(),
+            ..Default::default()
+        };
+        let response: ApiVersionsResponse = self.call_with(&self.forwarding, &request).await?;
+        ApiError::check(response.error_code, None)?;
+        *self.versions.lock() = Some((epoch, Arc::new(response)));
+        Ok(())
+    }
+
+    /// See [`super::Controller::older_versions`].
+    pub fn older_versions(&self) -> Option<Arc<ApiVersionsResponse>> {
+        let (epoch, versions) = self.versions.lock().clone()?;
+        (self.epoch() == Some(epoch)).then_some(versions)
+    }
+
+    fn epoch(&self) -> Option<LeaderEpoch> {
+        Some(self.raft.upgrade()?.standing().borrow().epoch)
     }
 
     async fn call<Q: Message, R: Message>(&self, request: &Q) -> Result<R, ApiError> {
