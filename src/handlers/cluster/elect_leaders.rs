@@ -20,6 +20,15 @@ pub async fn handle(
     context: &RequestContext<'_>,
     request: ElectLeadersRequest,
 ) -> ElectLeadersResponse {
+    let mut response = elect(context, request).await;
+    // Version 0 has errors only for partitions.
+    if context.api_version == 0 && !response.replica_election_results.is_empty() {
+        response.error_code = 0;
+    }
+    response
+}
+
+async fn elect(context: &RequestContext<'_>, request: ElectLeadersRequest) -> ElectLeadersResponse {
     let all = request.topic_partitions.is_none();
     let named = request.topic_partitions.unwrap_or_default();
     if let Err(error) = check_count(named.iter().map(|topic| topic.partitions.len()).sum()) {
