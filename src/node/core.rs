@@ -209,6 +209,7 @@ impl Core {
         if !lifecycle.reaches(BrokerState::Recovery, lifecycle.timeout()).await {
             return Err(StartError::StaysFenced);
         }
+        control.spawn(failure.clone().require_known_directories(parts.controller.clone()));
         clients.iter().try_for_each(Listener::listen)?;
         lifecycle.request(Request::Serve);
         if !lifecycle.reaches(BrokerState::Running, lifecycle.timeout()).await {

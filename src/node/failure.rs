@@ -6,6 +6,8 @@ use std::sync::Arc;
 use crate::sys::watch;
 use tracing::error;
 
+use crate::cluster::records::level;
+use crate::controller::Controller;
 use crate::log_manager::LogStore;
 use crate::types::DirectoryId;
 
@@ -41,6 +43,17 @@ impl Failure {
     /// Log directories that have failed, for reports to the controller.
     pub fn directories(&self) -> watch::Receiver<Vec<DirectoryId>> {
         self.directories.subscribe()
+    }
+
+    /// Makes the failure of any directory fatal while the metadata cannot say which replicas it had.
+    /// The broker would go on leading them.
+    pub async fn require_known_directories(self, controller: Controller) {
+        let _ = self.directories().wait_for(|failed| !failed.is_empty()).await;
+        if controller.image().metadata_version() < level::DIRECTORY_ASSIGNMENT {
+            let reason = "a log directory has failed, and with a metadata.version before 3.7-IV2 \
+                          a broker needs all of them";
+            self.report(reason.to_owned());
+        }
     }
 
     /// Observes the directories of `store`.

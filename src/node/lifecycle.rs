@@ -265,7 +265,7 @@ impl Lifecycle {
     /// Sends heartbeats until the controller allows the broker to stop, or the handle is dropped.
     pub async fn run(mut self) {
         let mut retry = SHORT_INTERVAL;
-        // Each cause is logged once, since a broker that is stopping asks very often.
+        // Each error code is logged once, since a broker that is stopping asks very often.
         let mut logged = None;
         loop {
             self.register_directories().await;
