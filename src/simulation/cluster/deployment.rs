@@ -70,6 +70,8 @@ pub struct Deployment {
     pub settings: Settings,
     /// The cluster is formatted with eligible leader replicas (KIP-966).
     pub has_eligible_replicas: bool,
+    /// The `--release-version` of a static quorum, if it is not the newest.
+    pub release: Option<String>,
     pub planted: Planted,
     pub hazards: Hazards,
     /// How far the processes run before they exchange messages: the least latency of the network.
@@ -91,6 +93,7 @@ impl Deployment {
             uses_format_tool: true,
             settings: Settings::new(),
             has_eligible_replicas: true,
+            release: None,
             planted: Planted::Nothing,
             hazards: Hazards::default(),
             quantum: QUANTUM,
@@ -228,7 +231,8 @@ impl Deployment {
             Quorum::Static => "--ignore-formatted",
             _ => "--ignore-formatted --no-initial-controllers",
         };
-        self.uses_format_tool.then(|| flags.to_owned())
+        let release = self.release.as_ref().map(|it| format!(" --release-version {it}"));
+        self.uses_format_tool.then(|| flags.to_owned() + &release.unwrap_or_default())
     }
 
     fn list_controllers(&self, entry: impl Fn(i32, &str) -> String) -> String {

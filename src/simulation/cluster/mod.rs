@@ -42,6 +42,7 @@ mod operator;
 mod outages;
 mod planted;
 mod progress;
+mod releases;
 mod replication;
 mod scale;
 mod scenarios;

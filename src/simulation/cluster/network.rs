@@ -15,6 +15,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
+use super::releases::Release;
 use crate::network::client::{Channel, Pending, Transport};
 use crate::sys::clock::sleep;
 use crate::sys::random::Random;
@@ -131,6 +132,8 @@ struct State {
     share_fetches: Vec<Bytes>,
     /// What controllers have answered, by the calling computer and the key of the API.
     controller_traffic: BTreeMap<(i32, i16), Traffic>,
+    /// The release as which nodes appear to each other.
+    release: Option<Release>,
 }
 
 /// The network, shared by all processes.
@@ -161,6 +164,7 @@ impl Network {
             late: 0,
             share_fetches: Vec::new(),
             controller_traffic: BTreeMap::new(),
+            release: None,
         };
         Self { state: Arc::new(Mutex::new(state)) }
     }
@@ -201,6 +205,11 @@ impl Network {
     /// Connections to this computer are refused from now on, although its process runs.
     pub fn reject(&self, host: i32) {
         self.state.lock().rejecting = Some(host);
+    }
+
+    /// On new connections, nodes take each other for an older release of Kafka.
+    pub fn pose_as(&self, release: Option<Release>) {
+        self.state.lock().release = release;
     }
 
     /// Resets the connections to a port and refuses new ones until then, as a proxy that restarts.
@@ -447,7 +456,11 @@ impl Drop for Connection {
 impl Channel for Connection {
     fn exchange(&mut self, frame: Bytes) -> Pending<'_, Bytes> {
         let Self { network, from, to, port, link, .. } = self;
+        let release = network.state.lock().release.filter(|_| *from != CLIENTS);
         Box::pin(async move {
+            if let Some(refusal) = release.and_then(|it| it.refusal(&frame)) {
+                return Ok(refusal);
+            }
             let answering = {
                 let mut state = network.state.lock();
                 let (call, answering) = state.call(*from, Some(*to));
@@ -486,7 +499,7 @@ impl Channel for Connection {
                         traffic.requests += 1;
                         traffic.bytes += frame.len() + response.len();
                     }
-                    Ok(response)
+                    Ok(release.and_then(|it| it.offer(&frame, &response)).unwrap_or(response))
                 }
                 Answer::Connected(_) => unreachable!(),
             }

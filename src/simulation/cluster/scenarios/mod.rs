@@ -4,6 +4,7 @@ mod crashes;
 mod damage;
 mod damaged_metadata;
 mod lost_replicas;
+mod older_nodes;
 mod proxies;
 mod replicas;
 mod throttles;

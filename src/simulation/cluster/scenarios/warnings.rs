@@ -26,7 +26,7 @@ impl io::Write for &Lines {
     }
 }
 
-fn warnings_of(work: impl FnOnce()) -> Vec<String> {
+pub fn warnings_of(work: impl FnOnce()) -> Vec<String> {
     let lines = Arc::<Lines>::default();
     // With only one subscriber, tracing lets the thread of another test decide which events exist.
     let _second = Dispatch::new(NoSubscriber::new());
