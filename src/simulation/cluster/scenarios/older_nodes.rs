@@ -19,6 +19,8 @@ impl World {
         let mut deployment = Deployment::small(Planted::Nothing);
         deployment.quorum = Quorum::Static;
         deployment.release = Some(version.to_owned());
+        // These releases have no eligible leader replicas, without which no higher minimum is kept.
+        deployment.settings.insert("min.insync.replicas".into(), "1".into());
         deployment.nodes.iter_mut().for_each(|node| node.log_dirs.push("/second".to_owned()));
         let mut world = Self::deploy(0, deployment);
         world.start_nodes();
