@@ -28,3 +28,16 @@ fn asks_for_web_ui(config: &Config) -> Option<&'static str> {
     let is_asked = |name| config.is_set(name) && !config.is_implied(name);
     switches.into_iter().chain(texts).find(|&(name, on)| on && is_asked(name)).map(|it| it.0)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_setting_that_turns_something_on_asks_for_the_web_ui() {
+        let asks = |given: &[_]| asks_for_web_ui(&Config::from_overrides(given).unwrap());
+        let write = keys::OTTLA_HTTP_VIEW_WRITE_ENABLE.name;
+        assert_eq!((asks(&[]), asks(&[(write, "false")])), (None, None));
+        assert_eq!(asks(&[(write, "true")]), Some(write));
+    }
+}
