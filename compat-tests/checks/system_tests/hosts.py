@@ -84,7 +84,7 @@ class Suite:
             script.chmod(0o755)
         for file in jars:
             link(file, home / LIBRARIES / file.name)
-        # Most CPU time of a case goes into starting JVMs. An archive fits only the jars that it was made from, and the JMX agent is rarely asked.
+        # Much CPU time of a case goes into starting JVMs. An archive fits only the jars that it was made from, and the JMX agent is rarely asked.
         launcher = home / "bin/kafka-run-class.sh"
         launcher.write_text(launcher.read_text().replace("\n", f"""
 KAFKA_JVM_PERFORMANCE_OPTS="$KAFKA_JVM_PERFORMANCE_OPTS -XX:SharedArchiveFile=/opt/{home.relative_to(OPT)}/classes.jsa"
