@@ -1,7 +1,7 @@
 #!/bin/sh
 # Tests delete a node's log when they clean it. A second name keeps it, to be searched for alarms.
 log=/mnt/kafka/server-start-stdout-stderr.log
-# Where the upgrade tests search for errors. They fail if it has no file.
+# The upgrade tests fail if this has no file. They search it for Java's exceptions, so that step judges only Kafka's nodes.
 debug=/mnt/kafka/kafka-operational-logs/debug
 mkdir -p /mnt/ottla-logs $debug
 ln -f $log "/mnt/ottla-logs/$(stat -c %i $log).log"
