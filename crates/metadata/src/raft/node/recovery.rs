@@ -22,11 +22,14 @@ const MAX_CANDIDATES: usize = 100;
 #[derive(Clone, Debug, Default)]
 pub(super) struct Recovery {
     positions: SortedMap<BrokerId, Position>,
+    /// A candidate with records has asked, perhaps without a pre-vote, as those of Kafka 3 do.
+    was_asked: bool,
 }
 
 impl Recovery {
     /// Only pre-votes count: their sender has given up any vote that this node has forgotten.
     pub(super) fn note(&mut self, request: &VoteRequest) {
+        self.was_asked |= request.log_end > Offset::ZERO;
         let id = request.candidate.id;
         let fits = self.positions.len() < MAX_CANDIDATES || self.positions.contains_key(&id);
         if request.pre_vote && fits {
@@ -78,8 +81,7 @@ impl Node {
     pub fn withholds_vote(&self, log: &dyn LogView) -> bool {
         self.recovery.as_ref().is_some_and(|recovery| {
             let is_waiting_alone = self.is_sole_voter(log) && log.end() > Offset::ZERO;
-            (is_waiting_alone || recovery.positions.values().any(|(_, end)| *end > Offset::ZERO))
-                && !recovery.knows_all(self.me.id, log)
+            (is_waiting_alone || recovery.was_asked) && !recovery.knows_all(self.me.id, log)
         })
     }
 }

@@ -418,6 +418,7 @@ fn among_voters_without_pre_votes_a_node_that_has_lost_its_log_looks_for_the_lea
         assert_eq!((matches!(node.role(), Role::Candidate(_)), fetches), (stands, !stands));
         let outputs = node.step(at(NOW), vote(2, 50, 1, 5, false), &log);
         assert_eq!(response(&outputs).body, Body::Vote(stands));
+        assert_eq!(node.withholds_vote(&log), !stands, "the operator is told");
     }
 }
 
