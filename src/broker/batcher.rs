@@ -111,8 +111,8 @@ impl<E: Entry> Batcher<E> {
     async fn exchange(self: Arc<Self>, to: Address, batch: Batch<E>) {
         let outcomes = match E::exchange(&self.clients, (&to.0, to.1), &batch.entries).await {
             Ok(outcomes) => outcomes,
-            Err(CallError::Request(error)) => {
-                warn!("Cannot encode the request to {}:{}: {error}", to.0, to.1);
+            Err(error @ CallError::Request(_)) => {
+                warn!(address = ?to, "{error}");
                 Vec::new()
             }
             Err(error) => {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::sys::watch;
-use tracing::{debug, info};
+use tracing::{debug, info, warn};
 
 use super::membership::Membership;
 use super::peers::PeerSettings;
@@ -71,6 +71,7 @@ pub(super) async fn keep_voter(
             Ok(error) => {
                 info!("The leader of the metadata quorum refuses {wish:?}: {}", error.name());
             }
+            Err(error @ CallError::Request(_)) => warn!(?wish, "{error}"),
             Err(error) => debug!(%error, "no answer to {wish:?} from the metadata quorum's leader"),
         }
     }

@@ -9,7 +9,7 @@ use std::time::Duration;
 use crate::sys::watch;
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
-use tracing::debug;
+use tracing::{debug, warn};
 
 use super::absence::Absence;
 use super::driver::Input;
@@ -99,6 +99,7 @@ async fn carry_requests(
     let mut client: Option<(Address, NodeClient)> = None;
     let mut absence = Absence::default();
     let mut verified = None;
+    let mut has_warned = false;
     while calls.changed().await.is_ok() {
         let Some(call) = calls.borrow_and_update().clone() else {
             continue;
@@ -130,6 +131,10 @@ async fn carry_requests(
             Ok(input) => input,
             Err(CallError::Handshake(cause)) => Input::Unauthenticated(to, call.id, cause.0),
             Err(error) => {
+                if matches!(error, CallError::Request(_)) && !has_warned {
+                    has_warned = true;
+                    warn!(node = to.0, "{error}");
+                }
                 debug!(node = to.0, %error, "no response of a node of the metadata quorum");
                 Input::Lost(to, call.id, is_absent)
             }

@@ -99,7 +99,7 @@ pub enum CallError {
     #[error("the node does not support {0}")]
     Unsupported(&'static str),
     /// The request cannot be encoded in the node's version.
-    #[error(transparent)]
+    #[error("Cannot encode the request: {0}")]
     Request(#[from] EncodeError),
     /// The response is invalid.
     #[error(transparent)]
