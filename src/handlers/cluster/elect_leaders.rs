@@ -22,7 +22,7 @@ pub async fn handle(
 ) -> ElectLeadersResponse {
     let mut response = elect(context, request).await;
     // Version 0 has errors only for partitions.
-    if context.api_version == 0 && !response.replica_election_results.is_empty() {
+    if context.api_version == 0 {
         response.error_code = 0;
     }
     response

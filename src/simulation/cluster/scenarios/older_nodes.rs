@@ -114,4 +114,7 @@ fn the_first_version_of_an_election_has_its_error_in_each_partition() {
     let response: ElectLeadersResponse = world.ask(id, 0, request).unwrap();
     let first = &response.replica_election_results[0].partition_result[0];
     assert_eq!(first.error_code, ErrorCode::NotController.code());
+    let nothing = ElectLeadersRequest { topic_partitions: Some(Vec::new()), ..Default::default() };
+    let response: ElectLeadersResponse = world.ask(id, 0, nothing).unwrap();
+    assert!(response.replica_election_results.is_empty());
 }
