@@ -1,6 +1,6 @@
 """Runs Kafka's own system tests, unmodified, with Ottla as brokers and controllers.
 
-Each case has hosts of its own, in namespaces that reach nothing else. It also fails if a node logs a panic or damage, or sets data aside.
+Each case has hosts of its own, in namespaces that reach nothing else. It also fails if a node logs a panic, an error or damage, or sets data aside.
 Repeat a failure with one job before you compare it with Kafka: some cases give a JVM only five seconds to start."""
 
 import argparse
@@ -20,7 +20,7 @@ from rig.steps import skip_lines, total
 
 from . import hosts
 from .cases import WITH_PLAIN, Case, in_order, matching
-from .results import CANNOT_JUDGE, FAILS, FAILS_ALONE, PASSES, Result, Results, Warnings
+from .results import ALARMED, CANNOT_JUDGE, FAILS, FAILS_ALONE, PASSES, Result, Results, Warnings
 
 MIN_FREE_BYTES = 4 << 30
 BROKER_SOURCES = ("src", "crates", "Cargo.toml", "Cargo.lock")
@@ -133,7 +133,7 @@ class Run:
             if self.ottla and not logs:
                 error = error or "no node was Ottla"
             verdict = FAILS_ALONE if alarm else FAILS if error else PASSES
-            note = re.sub(r"^\[.*?\] ", "", alarm)[:300] if alarm else error or ""
+            note = ALARMED + re.sub(r"^\[.*?\] ", "", alarm)[:300] if alarm else error or ""
             result = Result(verdict, self.commit, seconds, note.replace(f"{directory}/", ""))
             (self.results.add if self.ottla or not self.results.path else self.results.add_of_kafka)(case.name, result)
         return result

@@ -13,7 +13,16 @@ FAILS_ALONE = "fails on Ottla alone"
 FAILS_TOO = "fails on Kafka too"
 CANNOT_JUDGE = "cannot judge"
 # No test damages a file. "Truncated a damaged segment" is no alarm: a kill leaves a torn write, and other damage is also set aside.
-ALARM = re.compile(r"panicked|Cannot encode the|Damage in |(is|are) damaged|removing damaged|a damaged batch|Repaired |No replica has |[Ss]et aside|records before it are missing")
+ALARMS = ("Cannot encode the", "Damage in ", "is damaged", "are damaged", "removing damaged", "a damaged batch", "Repaired ", "No replica has ",
+          "Set aside", "set aside", "records before it are missing", "emptying it", "truncating below the high watermark", "are given up",
+          "corrected leader epochs", "the end of a segment is missing", "reads as sound now", "metadata log are rebuilt", "unreadable records",
+          "has lost records")
+CRASH = re.compile(r"panicked|has overflowed its stack|fatal runtime error|memory allocation of \d+ bytes failed")
+# In a cluster of both kinds, Kafka's lines end with a Java logger.
+OUR_ERROR = re.compile(r"(ERROR|FATAL) .*\((?!org\.|kafka\.|state\.change)[a-z_.]+\)$")
+# What a test causes on purpose.
+EXPECTED = {"core/log_dir_failure_test": re.compile(r"Permission denied|log directory (that )?is offline")}
+ALARMED = "alarm: "
 WARNING = re.compile(r"\] ((?:WARN|ERROR|FATAL) .*)")
 # Paths, ids, partitions and numbers.
 VARIABLE = re.compile(r"/[\w./-]+|(?<![\w-])(?=[\w-]*[a-z])(?=[\w-]*[A-Z])(?![A-Z]?[a-z]+(?:[A-Z][a-z]+)+\b)[\w-]{22}(?![\w-])|[\w.-]*\d[\w.-]*")
@@ -41,11 +50,16 @@ class Results:
         return self.of[name].verdict if name in self.of else None
 
     def add(self, name: str, result: Result) -> None:
+        """A repeat must not hide a fault that shows only sometimes: failures stay in the note, and only other code ends an alarm."""
         earlier = self.of.get(name)
-        if result.verdict == PASSES and earlier:
-            # A pass must not hide a fault that shows only sometimes.
-            failed = earlier.verdict.startswith(FAILS)
-            result = result._replace(note=f"failed on {earlier.commit}: {earlier.note}" if failed else earlier.note * (earlier.verdict == PASSES))
+        if earlier and earlier.verdict != CANNOT_JUDGE:
+            if earlier.note.startswith(ALARMED) and earlier.commit == result.commit:
+                return
+            history = earlier.note if earlier.verdict == PASSES else f"failed on {earlier.commit}: {earlier.note}"
+            result = result._replace(note="; ".join(filter(None, [result.note, history])))
+        self.put(name, result)
+
+    def put(self, name: str, result: Result) -> None:
         self.of[name] = result._replace(note=" ".join(result.note.split()))
         if self.path:
             with self.path.open("a") as file:
@@ -55,7 +69,7 @@ class Results:
         if self.verdict(name) == FAILS:
             ours = self.of[name]
             too = ours._replace(verdict=FAILS_TOO, note=f"{ours.note}; Kafka: {result.note}")
-            self.add(name, ours._replace(verdict=FAILS_ALONE) if result.verdict == PASSES else too)
+            self.put(name, ours._replace(verdict=FAILS_ALONE) if result.verdict == PASSES else too)
 
     def line(self, name: str) -> str:
         return "\t".join([name, *self.of[name]]).rstrip("\t") + "\n"
@@ -66,6 +80,13 @@ class Results:
             new = self.path.with_suffix(".new")
             new.write_text(self.HEADER + "".join(map(self.line, sorted(self.of))))
             new.replace(self.path)
+
+
+def is_alarm(case: str, warning: str) -> bool:
+    expected = EXPECTED.get(case.split(".")[0])
+    if expected and expected.search(warning):
+        return False
+    return bool(OUR_ERROR.match(warning)) or any(phrase in warning for phrase in ALARMS)
 
 
 class Warnings:
@@ -84,7 +105,7 @@ class Warnings:
             with log.open(errors="replace") as lines:
                 for line in lines:
                     warning = WARNING.search(line)
-                    if (warning or "panicked" in line) and ALARM.search(line):
+                    if CRASH.search(line) or (warning and is_alarm(name, warning[1])):
                         alarm = alarm or line.strip()
                     if warning:
                         pattern = VARIABLE.sub("_", warning[1][:300])

@@ -5,9 +5,11 @@ import tempfile
 import unittest
 from pathlib import Path
 
+from rig import software
+
 from . import is_due, shard
 from .cases import Case, in_order
-from .results import CANNOT_JUDGE, FAILS, FAILS_ALONE, FAILS_TOO, PASSES, Result, Results, Warnings
+from .results import ALARMED, ALARMS, CANNOT_JUDGE, FAILS, FAILS_ALONE, FAILS_TOO, PASSES, Result, Results, Warnings
 
 
 class SystemTests(unittest.TestCase):
@@ -51,9 +53,32 @@ class SystemTests(unittest.TestCase):
             "[t] WARN Set aside data of /data/a-0 as /data/a-0.1-stray, because the cluster metadata do not have it": True,
             "[t] WARN truncated a damaged segment dir=/data/a-0 base=0 (storage)": False,
             "[t] INFO Nothing is set aside": False,
+            "fatal runtime error: stack overflow, aborting": True,
+            "[t] WARN log ends before its start; emptying it (log.recovery)": True,
+            "[t] ERROR the metadata log has failed; this node leaves the quorum (raft.driver)": True,
+            "[t] ERROR [RaftManager id=3] Graceful shutdown of RaftClient failed (org.apache.kafka.raft.KafkaRaftClientDriver)": False,
         }.items():
             self.path.write_text(line + "\n")
             self.assertEqual(Warnings().read("a", [self.path]), line if is_alarm else None)
+
+    def test_an_error_is_expected_only_in_the_test_that_causes_it(self) -> None:
+        self.path.write_text("[t] ERROR log directory failed error=Permission denied (os error 13) (log.error)\n")
+        self.assertIsNone(Warnings().read("core/log_dir_failure_test.test_it n=1", [self.path]))
+        self.assertIsNotNone(Warnings().read("core/replication_test.test_it", [self.path]))
+
+    def test_the_broker_has_the_words_of_each_alarm(self) -> None:
+        source = "".join(file.read_text() for folder in ("src", "crates") for file in (software.REPOSITORY / folder).rglob("*.rs"))
+        self.assertEqual([phrase for phrase in ALARMS if phrase not in source], [])
+
+    def test_only_other_code_ends_an_alarm_and_no_failure_is_forgotten(self) -> None:
+        results = Results(None)
+        alarm = Result(FAILS_ALONE, "c1", "5", f"{ALARMED}panicked")
+        for result in (alarm, Result(FAILS, "c1", "5", "late"), Result(PASSES, "c1")):
+            results.add("a", result)
+            self.assertEqual(results.of["a"], alarm)
+        results.add("a", Result(FAILS, "c2", "5", "late"))
+        results.add("a", Result(PASSES, "c2", "4"))
+        self.assertEqual(results.of["a"], Result(PASSES, "c2", "4", "failed on c2: late; failed on c1: alarm: panicked"))
 
     def test_warnings_that_differ_in_ids_and_numbers_are_one_pattern(self) -> None:
         self.path.write_text("[t] WARN a-0 of I2eXt9rvSnyhct8BYmW6-w lags by 5\n[u] WARN b-1 of nXeZtrvSnyhctBYmWQQ_wA lags by 70\n[v] WARN Other\n")
