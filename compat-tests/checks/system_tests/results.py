@@ -19,7 +19,7 @@ ALARMS = ("Cannot encode the", "Damage in ", "is damaged", "are damaged", "remov
           "has lost records")
 CRASH = re.compile(r"panicked|has overflowed its stack|fatal runtime error|memory allocation of \d+ bytes failed")
 # In a cluster of both kinds, Kafka's lines end with a Java logger.
-OUR_ERROR = re.compile(r"(ERROR|FATAL) .*\((?!org\.|kafka\.|state\.change)[a-z_.]+\)$")
+OUR_ERROR = re.compile(r"(ERROR|FATAL) .*\((?!org\.|kafka\.|state\.change)[a-z0-9_.]+\)$")
 # What a test causes on purpose: a broken directory, and an unclean election.
 EXPECTED = {"core/log_dir_failure_test": re.compile(r"Permission denied|log directory (that )?is offline"),
             "client/truncation_test": re.compile("truncating below the high watermark")}

@@ -56,6 +56,7 @@ class SystemTests(unittest.TestCase):
             "fatal runtime error: stack overflow, aborting": True,
             "[t] WARN log ends before its start; emptying it (log.recovery)": True,
             "[t] ERROR the metadata log has failed; this node leaves the quorum (raft.driver)": True,
+            "[t] ERROR cannot upload (stores.s3)": True,
             "[t] ERROR [RaftManager id=3] Graceful shutdown of RaftClient failed (org.apache.kafka.raft.KafkaRaftClientDriver)": False,
         }.items():
             self.path.write_text(line + "\n")
