@@ -427,7 +427,7 @@ impl Config {
     fn take_other(&mut self, name: String, given: Given) -> Result<(), ConfigError> {
         // Each line of a private key that was pasted without backslashes is read as a key.
         if !name.contains('.') && given.text.trim_matches('=').is_empty() {
-            let warning = format!("{}: a line without a value is ignored", given.origin);
+            let warning = format!("{}: a name without a value is ignored", given.origin);
             if self.warnings.last() != Some(&warning) {
                 self.warnings.push(warning);
             }
