@@ -9,6 +9,15 @@ use crate::protocol::{ApiError, ErrorCode, Str};
 use crate::replicated::TypedCommand;
 use crate::sys::clock;
 
+/// Refuses a request that addresses a standby controller, as Kafka does. Passed on to the active
+/// one, it would seem to come from this node, and its sender would go on depending on both.
+pub fn check_active(context: &RequestContext<'_>) -> Result<(), ApiError> {
+    if context.is_for_controller() && !context.broker.controller.is_active() {
+        return Err(ErrorCode::NotController.into());
+    }
+    Ok(())
+}
+
 /// Waits for the controller's answer, and until the change has taken effect on this broker; at most
 /// `timeout_ms`. Without a timeout the request is an error and changes nothing, as in Kafka.
 pub async fn within<T>(

@@ -113,7 +113,12 @@ pub async fn answer(
 impl Connection {
     /// Connects the client with that number to the only broker.
     pub fn new(parts: &Arc<BrokerParts>, client: u16) -> Self {
-        let info = info(ListenerKind::Broker, client);
+        Self::to(ListenerKind::Broker, parts, client)
+    }
+
+    /// Connects it to a listener of that kind.
+    pub fn to(kind: ListenerKind, parts: &Arc<BrokerParts>, client: u16) -> Self {
+        let info = info(kind, client);
         Self::on(Arc::new(Direct { parts: parts.clone(), info }), parts.clock.clone())
     }
 

@@ -3,6 +3,7 @@
 use crate::cluster::LeaderRecoveryState;
 use crate::controller::{AlterPartition, AlteredPartition};
 use crate::handlers::RequestContext;
+use crate::handlers::controller_call::check_active;
 use crate::protocol::ApiError;
 use crate::protocol::messages::alter_partition_request::{
     AlterPartitionRequest, PartitionData as Wanted,
@@ -20,6 +21,9 @@ pub async fn handle(
     context: &RequestContext<'_>,
     request: AlterPartitionRequest,
 ) -> AlterPartitionResponse {
+    if let Err(error) = check_active(context) {
+        return error.into();
+    }
     let changes = request.topics.iter().flat_map(|topic| {
         let partitions = topic.partitions.iter();
         partitions.map(|partition| change(topic.topic_id, partition, context.api_version))

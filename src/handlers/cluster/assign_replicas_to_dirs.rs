@@ -2,6 +2,7 @@
 
 use crate::controller::{AssignReplicas, DirectoryAssignment};
 use crate::handlers::RequestContext;
+use crate::handlers::controller_call::check_active;
 use crate::protocol::messages::assign_replicas_to_dirs_request::AssignReplicasToDirsRequest;
 use crate::protocol::messages::assign_replicas_to_dirs_response::{
     AssignReplicasToDirsResponse, DirectoryData, PartitionData, TopicData,
@@ -13,6 +14,9 @@ pub async fn handle(
     context: &RequestContext<'_>,
     request: AssignReplicasToDirsRequest,
 ) -> AssignReplicasToDirsResponse {
+    if let Err(error) = check_active(context) {
+        return error.into();
+    }
     let assignments = request.directories.iter().flat_map(|directory| {
         directory.topics.iter().flat_map(|topic| {
             topic.partitions.iter().map(|part| DirectoryAssignment {

@@ -2,6 +2,7 @@
 
 use crate::controller::BrokerHeartbeat;
 use crate::handlers::RequestContext;
+use crate::handlers::controller_call::check_active;
 use crate::protocol::messages::broker_heartbeat_request::BrokerHeartbeatRequest;
 use crate::protocol::messages::broker_heartbeat_response::BrokerHeartbeatResponse;
 use crate::types::{BrokerId, Offset};
@@ -11,6 +12,9 @@ pub async fn handle(
     context: &RequestContext<'_>,
     request: BrokerHeartbeatRequest,
 ) -> BrokerHeartbeatResponse {
+    if let Err(error) = check_active(context) {
+        return error.into();
+    }
     let heartbeat = BrokerHeartbeat {
         id: BrokerId(request.broker_id),
         epoch: request.broker_epoch,

@@ -3,6 +3,7 @@
 use crate::cluster::{Endpoint, SecurityProtocol, VersionRange};
 use crate::controller::RegisterBroker;
 use crate::handlers::RequestContext;
+use crate::handlers::controller_call::check_active;
 use crate::protocol::ErrorCode;
 use crate::protocol::messages::broker_registration_request::{BrokerRegistrationRequest, Listener};
 use crate::protocol::messages::broker_registration_response::BrokerRegistrationResponse;
@@ -13,9 +14,8 @@ pub async fn handle(
     context: &RequestContext<'_>,
     request: BrokerRegistrationRequest,
 ) -> BrokerRegistrationResponse {
-    // Passed on to the active controller, the request would seem to come from this computer.
-    if !context.broker.controller.is_active() {
-        return ErrorCode::NotController.into();
+    if let Err(error) = check_active(context) {
+        return error.into();
     }
     if request.is_migrating_zk_broker {
         return ErrorCode::BrokerIdNotRegistered.into();

@@ -3,7 +3,7 @@
 use crate::cluster::{Endpoint, SecurityProtocol, VersionRange};
 use crate::controller::RegisterController;
 use crate::handlers::RequestContext;
-use crate::handlers::controller_call::code_and_text;
+use crate::handlers::controller_call::{check_active, code_and_text};
 use crate::protocol::ErrorCode;
 use crate::protocol::messages::controller_registration_request::{
     ControllerRegistrationRequest, Listener,
@@ -16,6 +16,9 @@ pub async fn handle(
     context: &RequestContext<'_>,
     request: ControllerRegistrationRequest,
 ) -> ControllerRegistrationResponse {
+    if let Err(error) = check_active(context) {
+        return error.into();
+    }
     let Some(endpoints) = request.listeners.iter().map(endpoint).collect() else {
         let error_code = ErrorCode::InvalidRequest.code();
         return ControllerRegistrationResponse { error_code, ..Default::default() };

@@ -13,6 +13,7 @@ use crate::controller::{
     NewPartitions, Results, TopicRef,
 };
 use crate::handlers::RequestContext;
+use crate::handlers::controller_call::check_active;
 use crate::protocol::apis::Api;
 use crate::protocol::{ApiError, ErrorCode};
 use crate::security::quota::QuotaKind;
@@ -25,6 +26,7 @@ pub async fn create_topics(
     topics: Vec<CreateTopic>,
     validate_only: bool,
 ) -> Result<Results<CreatedTopic>, ApiError> {
+    check_active(context)?;
     let controller = &context.broker.controller;
     let submit = |topics, validate_only| controller.submit(CreateTopics { topics, validate_only });
     let Some(meter) = limiting(context) else { return submit(topics, validate_only).await };

@@ -2,6 +2,7 @@
 
 use crate::controller::AllocateProducerIds;
 use crate::handlers::RequestContext;
+use crate::handlers::controller_call::check_active;
 use crate::protocol::messages::allocate_producer_ids_request::AllocateProducerIdsRequest;
 use crate::protocol::messages::allocate_producer_ids_response::AllocateProducerIdsResponse;
 use crate::types::BrokerId;
@@ -11,6 +12,9 @@ pub async fn handle(
     context: &RequestContext<'_>,
     request: AllocateProducerIdsRequest,
 ) -> AllocateProducerIdsResponse {
+    if let Err(error) = check_active(context) {
+        return error.into();
+    }
     let (broker, epoch) = (BrokerId(request.broker_id), request.broker_epoch);
     match context.broker.controller.submit(AllocateProducerIds { broker, epoch }).await {
         Ok(block) => AllocateProducerIdsResponse {

@@ -7,6 +7,7 @@ mod lost_replicas;
 mod older_nodes;
 mod proxies;
 mod replicas;
+mod standby;
 mod throttles;
 mod tombstones;
 mod waits;

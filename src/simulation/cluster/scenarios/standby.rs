@@ -1,0 +1,41 @@
+//! Requests that arrive at a controller which is not the active one.
+
+use super::*;
+use crate::protocol::apis::ListenerKind;
+use crate::protocol::messages::allocate_producer_ids_request::AllocateProducerIdsRequest;
+use crate::protocol::messages::alter_partition_request::AlterPartitionRequest;
+use crate::protocol::messages::assign_replicas_to_dirs_request::AssignReplicasToDirsRequest;
+use crate::protocol::messages::broker_heartbeat_request::BrokerHeartbeatRequest;
+use crate::protocol::messages::broker_registration_request::BrokerRegistrationRequest;
+use crate::protocol::messages::controller_registration_request::ControllerRegistrationRequest;
+use crate::protocol::messages::create_topics_request::{CreatableTopic, CreateTopicsRequest};
+use crate::protocol::{ErrorCode, Request};
+
+impl World {
+    fn ask_standby<Q>(&mut self, version: i16, request: Q) -> Q::Response
+    where
+        Q: Request + Send + Sync + 'static,
+        Q::Response: Send + 'static,
+    {
+        let id = self.standby();
+        let connection = Connection::to(ListenerKind::Controller, &self.parts(id), 1);
+        self.on(id, async move { connection.call(version, &request).await }).unwrap()
+    }
+}
+
+#[test]
+fn a_standby_passes_no_request_on() {
+    let mut world = World::idle();
+    let topic = CreatableTopic { name: "new".into(), ..Default::default() };
+    let creation = CreateTopicsRequest { topics: vec![topic], ..Default::default() };
+    let errors = [
+        world.ask_standby(0, AllocateProducerIdsRequest::default()).error_code,
+        world.ask_standby(3, AlterPartitionRequest::default()).error_code,
+        world.ask_standby(0, AssignReplicasToDirsRequest::default()).error_code,
+        world.ask_standby(1, BrokerHeartbeatRequest::default()).error_code,
+        world.ask_standby(3, BrokerRegistrationRequest::default()).error_code,
+        world.ask_standby(0, ControllerRegistrationRequest::default()).error_code,
+        world.ask_standby(7, creation).topics[0].error_code,
+    ];
+    assert_eq!(errors, [ErrorCode::NotController.code(); 7]);
+}
