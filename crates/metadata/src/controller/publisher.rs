@@ -3,7 +3,6 @@
 use std::collections::VecDeque;
 use std::convert::Infallible;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use crate::sys::watch;
@@ -15,8 +14,6 @@ use crate::protocol::EncodeError;
 use crate::raft::{Raft, SnapshotError, SnapshotId};
 use crate::replicated::Observer;
 use crate::sys::clock::Clock;
-use crate::sys::tasks::DiskTask;
-use crate::sys::thread::Priority;
 use crate::types::{LeaderEpoch, Offset};
 
 /// When a snapshot is due.
@@ -55,8 +52,6 @@ pub struct MetadataPublisher {
     /// Images that are not committed yet, with the offset that must be.
     pending: VecDeque<(Offset, ClusterImage)>,
     last_snapshot: Duration,
-    /// A snapshot is being written.
-    busy: Arc<AtomicBool>,
 }
 
 impl MetadataPublisher {
@@ -74,7 +69,6 @@ impl MetadataPublisher {
             inherited: Offset::NONE,
             pending: VecDeque::new(),
             last_snapshot: clock.monotonic(),
-            busy: Arc::default(),
             clock,
         }
     }
@@ -108,22 +102,20 @@ impl MetadataPublisher {
         let interval = self.rules.max_interval;
         let by_time = !interval.is_zero() && now.saturating_sub(self.last_snapshot) >= interval;
         let by_size = self.raft.unsnapshotted_bytes() >= self.rules.max_bytes;
-        if !(by_time || by_size) || self.busy.swap(true, Ordering::AcqRel) {
+        if !(by_time || by_size) {
             return;
         }
-        self.last_snapshot = now;
-        let (raft, busy) = (Arc::clone(&self.raft), Arc::clone(&self.busy));
-        let image = Arc::clone(image);
-        let writing = DiskTask::start("metadata-snapshot", Priority::Background, async move {
+        let (raft, image) = (Arc::clone(&self.raft), Arc::clone(image));
+        let started = self.raft.start_snapshot_task(async move {
             match write_snapshot(&raft, &image) {
                 Ok(id) => tracing::info!("[SnapshotGenerator] Created snapshot {}", id.file_name()),
                 Err(error) => tracing::error!(%error, "cannot write a snapshot of the metadata"),
             }
-            busy.store(false, Ordering::Release);
         });
-        if let Err(error) = writing {
-            tracing::error!(%error, "cannot start a thread that writes a snapshot");
-            self.busy.store(false, Ordering::Release);
+        match started {
+            Ok(true) => self.last_snapshot = now,
+            Ok(false) => {}
+            Err(error) => tracing::error!(%error, "cannot start a thread that writes a snapshot"),
         }
     }
 }

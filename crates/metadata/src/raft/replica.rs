@@ -175,6 +175,7 @@ pub struct Raft {
     standing: watch::Receiver<Standing>,
     committed: watch::Receiver<Offset>,
     driving: Mutex<Option<DiskTask>>,
+    snapshotting: Mutex<Option<DiskTask>>,
     /// Locked during a change of the voters.
     pub(super) changing: tokio::sync::Mutex<()>,
 }
@@ -383,7 +384,8 @@ impl Raft {
             let keeping = keep_voter(Arc::clone(&shared), standing.clone(), period, auto_join);
             shared.peers.runtime.spawn(keeping);
         }
-        Ok(Self { shared, inputs, standing, committed, driving, changing: <_>::default() })
+        let (snapshotting, changing) = <_>::default();
+        Ok(Self { shared, inputs, standing, committed, driving, snapshotting, changing })
     }
 
     /// The leadership of the quorum. The channel closes when the log fails or is closed.
@@ -584,6 +586,20 @@ impl Raft {
         self.shared.unsnapshotted_bytes.load(Ordering::Relaxed)
     }
 
+    /// Runs a task that writes a snapshot. False if one still runs, or the log closes.
+    pub(crate) fn start_snapshot_task(
+        &self,
+        task: impl Future<Output = ()> + Send + 'static,
+    ) -> std::io::Result<bool> {
+        let mut running = self.snapshotting.lock();
+        if running.as_ref().is_some_and(|it| !it.is_finished()) || self.shared.state.lock().closing
+        {
+            return Ok(false);
+        }
+        *running = Some(DiskTask::start("metadata-snapshot", Priority::Background, task)?);
+        Ok(true)
+    }
+
     /// Starts a snapshot of all records before `id.end_offset`. The caller writes and finishes it,
     /// and passes the result to [`Raft::snapshot_written`].
     pub fn begin_snapshot(
@@ -732,6 +748,11 @@ impl Raft {
     /// other voters.
     pub fn close(&self) {
         self.stop_driving();
+        // It deletes older files, and the next start may follow in this process.
+        let snapshotting = self.snapshotting.lock().take();
+        if snapshotting.is_some_and(|task| task.join().is_err()) {
+            tracing::error!("the thread that writes a snapshot has panicked");
+        }
         let mut state = self.shared.state.lock();
         let State { log, mark, .. } = &mut *state;
         if log.check_online().is_ok() {

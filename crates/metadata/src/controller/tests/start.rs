@@ -213,6 +213,18 @@ async fn a_snapshot_is_written_when_the_log_has_grown_and_loaded_on_start() {
     node.stop().await;
 }
 
+#[tokio::test]
+async fn no_snapshot_is_written_after_the_stop() {
+    let disk = formatted();
+    let rules = SnapshotRules { max_bytes: 20_000, max_interval: Duration::ZERO };
+    let node = start_with(&disk, rules).unwrap();
+    node.broker().await.unwrap();
+    node.create("large", 5000).await.unwrap();
+    let end = format!("{:020}-", node.stop().await.offset.0 + 1);
+    let files = disk.list(&Path::new(DIR).join("__cluster_metadata-0")).unwrap();
+    assert!(files.iter().any(|it| it.name.starts_with(&end) && it.name.ends_with(".checkpoint")));
+}
+
 /// Creates topics until the disk fails, and returns the acknowledged ones.
 async fn create_until_broken(disk: &MemoryDisk) -> Vec<String> {
     let mut done = Vec::new();
