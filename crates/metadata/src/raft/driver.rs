@@ -544,6 +544,8 @@ impl Driver {
         part: &Bytes,
     ) -> Result<(), RaftError> {
         if position == 0 {
+            // The previous copy deletes its file, which can have the same name.
+            self.copy = None;
             let Shared { options, dir, .. } = &*self.shared;
             self.copy = Some(SnapshotCopy::create(options.files.disk(), dir, id)?);
         }
@@ -593,13 +595,8 @@ impl Driver {
             _ => Ok(Bytes::new()),
         };
         let data = data.unwrap_or_else(|error| {
+            response.error = self.unreadable(&response.body, &error);
             response.body = Body::Empty;
-            // Damage is logged when it has been examined, and the other node need only try again.
-            response.error = ErrorCode::BrokerNotAvailable;
-            if error.kind() != io::ErrorKind::InvalidData {
-                warn!(%error, "cannot read the metadata log for another node");
-                response.error = ErrorCode::UnknownServerError;
-            }
             Bytes::new()
         });
         if let Body::Snapshot { position, size, .. } = response.body
@@ -609,6 +606,23 @@ impl Driver {
         }
         let leader_address = response.leader.and_then(|leader| self.shared.address(leader));
         Answer { response, data, leader_address }
+    }
+
+    /// The error for a node whose data cannot be read.
+    fn unreadable(&self, wanted: &Body, error: &io::Error) -> ErrorCode {
+        let (code, is_unexplained) = match (wanted, error.kind()) {
+            // Damage is logged when it has been examined, and the other node need only try again.
+            (_, io::ErrorKind::InvalidData) => (ErrorCode::BrokerNotAvailable, false),
+            // A newer snapshot may just have replaced it.
+            (Body::Snapshot { id, .. }, io::ErrorKind::NotFound) => {
+                (ErrorCode::SnapshotNotFound, self.shared.state.lock().snapshots.contains_key(id))
+            }
+            _ => (ErrorCode::UnknownServerError, true),
+        };
+        if is_unexplained {
+            warn!(%error, "cannot read the metadata log for another node");
+        }
+        code
     }
 
     fn records(&self, from: Offset, max_bytes: usize) -> io::Result<Bytes> {

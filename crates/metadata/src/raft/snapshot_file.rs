@@ -260,6 +260,13 @@ impl SnapshotCopy {
     }
 }
 
+impl Drop for SnapshotCopy {
+    fn drop(&mut self) {
+        // A finished copy has another name, and the next start removes what is left.
+        let _ = self.disk.delete_file(&self.partial, Order::Derived);
+    }
+}
+
 /// The contents of a snapshot's control records.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct SnapshotControl {

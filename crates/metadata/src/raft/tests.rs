@@ -545,3 +545,28 @@ fn a_damaged_copy_of_a_snapshot_is_not_kept() {
     assert!(copy.finish().is_err());
     assert_eq!(rig.open().1, "");
 }
+
+#[test]
+fn an_abandoned_copy_of_a_snapshot_leaves_no_file() {
+    let rig = Rig::new();
+    let dir = Path::new(DIR).join("__cluster_metadata-0");
+    let before = rig.disk.files(&dir);
+    let id = SnapshotId { end_offset: Offset(5), epoch: LeaderEpoch(1) };
+    drop(super::snapshot_file::SnapshotCopy::create(&rig.disk.shared(), &dir, id).unwrap());
+    assert_eq!(rig.disk.files(&dir), before);
+}
+
+#[tokio::test]
+async fn a_snapshot_whose_file_has_gone_is_not_found() {
+    let rig = Rig::new();
+    let leader = rig.lead().await;
+    leader.append(&values(&["a", "b"]), Timestamp(5)).unwrap();
+    committed(&leader, 5).await;
+    let id = snapshot(&leader, 5, &["a and b"]);
+    let dir = Path::new(DIR).join("__cluster_metadata-0");
+    rig.disk().rename(&dir.join(id.file_name()), &dir.join(id.deleted_name())).unwrap();
+    let other = ReplicaKey { id: BrokerId(2), directory: None };
+    let request = wire::snapshot_request("cluster", other, leader.epoch, (id, 0), 1000);
+    let answer = wire::read_snapshot_response(leader.fetch_snapshot(&request, "CONTROLLER").await);
+    assert_eq!(answer.response.error, ErrorCode::SnapshotNotFound);
+}
