@@ -215,9 +215,16 @@ impl Core {
         if !lifecycle.reaches(BrokerState::Running, lifecycle.timeout()).await {
             return Err(StartError::StaysFenced);
         }
+        // The first client must find this broker in the cluster: some remember for minutes that
+        // there was none. The heartbeat's answer can arrive before the record.
+        let mut images = parts.controller.watch();
+        let is_listed =
+            |image: &Arc<ClusterImage>| image.broker(parts.node_id).is_some_and(|own| !own.fenced);
+        let listed = async { images.wait_for(is_listed).await.is_ok() };
+        if within(lifecycle.timeout(), listed).await != Some(true) {
+            return Err(StartError::StaysFenced);
+        }
         topics_at_start::create(&parts.controller, wanted).await?;
-        // The first client must find this broker in the cluster: some remember for
-        // minutes that there was none.
         let running = parts.controller.image().offset;
         let _ = applied.clone().wait_for(|applied| *applied >= running).await;
         let mut jobs = storage::jobs(&parts.config, store);

@@ -84,6 +84,21 @@ fn new_nodes_are_ready_without_an_election_timeout() {
 }
 
 #[test]
+fn a_broker_that_is_ready_finds_itself_in_its_metadata() {
+    for (seed, nodes) in (0..8).zip(COMBINED_AND_SEPARATE.repeat(4)) {
+        let mut world = World::formatted(seed, nodes);
+        world.start_all();
+        world.expect_within(700, |world| {
+            for parts in world.processes().filter(|it| it.is_running()).map(|it| &it.parts) {
+                let image = parts.controller.image();
+                assert!(image.broker(parts.node_id).is_none_or(|own| !own.fenced), "{seed}");
+            }
+            world.check_health().is_ok()
+        });
+    }
+}
+
+#[test]
 fn a_cluster_is_whole_soon_after_all_nodes_were_killed() {
     for (seed, nodes) in (0..4).zip(COMBINED_AND_SEPARATE.repeat(2)) {
         let mut world = World::healthy(seed, nodes);
