@@ -4,6 +4,7 @@ import contextlib
 import re
 import tempfile
 import uuid
+from concurrent import futures
 
 from rig import software, wire
 from rig.broker import CLUSTER_ID, free_ports
@@ -70,10 +71,14 @@ def reassignment_to_an_unknown_broker(cluster):
 def quorum_lost_and_regained(cluster):
     for node in cluster.nodes[1:]:
         node.kill()
-    if wire.created(cluster.ask(wire.create_topics("without", 1))) == 0:
-        raise RuntimeError("a topic was created without a majority")
-    for node in cluster.nodes[1:]:
-        node.start()
+    with futures.ThreadPoolExecutor(1) as pool:
+        # A broker holds the request. One that was the active controller refuses it.
+        creation = pool.submit(cluster.ask, wire.create_topics("without", 1))
+        if futures.wait([creation], timeout=5).done and wire.created(creation.result()) == 0:
+            raise RuntimeError("a topic was created without a majority")
+        for node in cluster.nodes[1:]:
+            node.start()
+    creation.result()
     until("all replicas are in sync", lambda: wire.leaders(cluster.ask(wire.metadata([TOPIC])))[TOPIC, 0][1] == 3)
 
 

@@ -3,10 +3,12 @@
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use tracing::{info, warn};
 
+use super::controller_call::check_active;
 use super::quotas::Meter;
 use super::table::{self, Forwarding, Row};
 use super::{Call, RequestContext};
@@ -27,14 +29,26 @@ use crate::protocol::{
 /// Length of the size field in front of a response.
 const SIZE_BYTES: usize = 4;
 
+/// How long a client's change waits for an active controller, as in Kafka. Clients do not repeat
+/// every kind of request after NOT_CONTROLLER.
+const CHANGE_PATIENCE: Duration = Duration::from_secs(60);
+
+/// The same for what only reads, and for what no client waits for. An election after a timeout
+/// takes less.
+const SHORT_PATIENCE: Duration = Duration::from_secs(5);
+
 /// Forwards a request whose header has been read. If the active controller cannot be reached, this
-/// node answers, with the error that clients retry.
+/// node answers.
 pub(super) async fn forward(row: &Row, call: Call, mut body: Reader) -> Reply {
     let start = body.position();
     body.restart(0, None);
     let whole = body.take(body.remaining()).unwrap_or_default();
     body.restart(start, None);
-    match call.parts.controller.forward(&envelope(&call.connection, whole)).await {
+    let patience = match call.header.api {
+        Api::DescribeQuorum | Api::ListPartitionReassignments => SHORT_PATIENCE,
+        _ => CHANGE_PATIENCE,
+    };
+    match call.parts.controller.forward(&envelope(&call.connection, whole), patience).await {
         Ok(EnvelopeResponse { response_data: Some(response), .. }) => {
             let size = u32::try_from(response.len()).unwrap_or(u32::MAX).to_be_bytes();
             let size = Bytes::copy_from_slice(&size);
@@ -73,16 +87,27 @@ pub async fn ask<Q: Request>(
     context: &RequestContext<'_>,
     request: &Q,
 ) -> Result<Q::Response, ApiError> {
-    ask_for(context.broker, (context.connection, context.client_id), context.api_version, request)
-        .await
+    check_active(context)?;
+    let client = (context.connection, context.client_id);
+    exchange(context.broker, client, context.api_version, request, CHANGE_PATIENCE).await
 }
 
 /// Like [`ask`], for another request than the one that the client with this id has sent.
 pub async fn ask_for<Q: Request>(
     broker: &BrokerParts,
+    client: (&ConnectionInfo, &str),
+    version: i16,
+    request: &Q,
+) -> Result<Q::Response, ApiError> {
+    exchange(broker, client, version, request, SHORT_PATIENCE).await
+}
+
+async fn exchange<Q: Request>(
+    broker: &BrokerParts,
     (client, client_id): (&ConnectionInfo, &str),
     version: i16,
     request: &Q,
+    patience: Duration,
 ) -> Result<Q::Response, ApiError> {
     let failed = |error: &dyn std::fmt::Display| {
         warn!("Cannot ask the controller: {error}");
@@ -91,7 +116,7 @@ pub async fn ask_for<Q: Request>(
     let mut exchange = Exchange::new(client_id.into());
     let mut frame = exchange.request(version, request).map_err(|error| failed(&error))?;
     let envelope = envelope(client, frame.split_off(SIZE_BYTES));
-    match broker.controller.forward(&envelope).await {
+    match broker.controller.forward(&envelope, patience).await {
         Ok(EnvelopeResponse { response_data: Some(response), .. }) => {
             let body = exchange.response::<Q>(version, response);
             let mut body = body.map_err(|error| failed(&error))?;

@@ -68,9 +68,7 @@ use crate::replicated::TypedCommand;
 use crate::sys::clock::sleep;
 use crate::types::{BrokerId, LeaderEpoch};
 
-/// A request is forwarded so often, with these pauses, while there is no active controller. That
-/// is longer than an election after a timeout takes.
-const FORWARD_ATTEMPTS: u32 = 250;
+/// The pause between attempts to forward a request while there is no active controller.
 const FORWARD_PAUSE: Duration = Duration::from_millis(20);
 
 /// A broker can lead so many partitions that one command for all would exceed the limits of a
@@ -170,10 +168,14 @@ impl Controller {
         self.active.has_changed().is_err()
     }
 
-    /// Forwards a client's request to the active controller on another node, and waits for an
-    /// election if necessary.
-    pub async fn forward(&self, request: &EnvelopeRequest) -> Result<EnvelopeResponse, ApiError> {
-        for _ in 0..FORWARD_ATTEMPTS {
+    /// Forwards a client's request to the active controller on another node. If there is none, it
+    /// tries again until its pauses add up to `patience`.
+    pub async fn forward(
+        &self,
+        request: &EnvelopeRequest,
+        patience: Duration,
+    ) -> Result<EnvelopeResponse, ApiError> {
+        for _ in 0..patience.as_millis() / FORWARD_PAUSE.as_millis() {
             let is_last = self.is_active() || self.is_closed();
             match self.remote.forward(request).await {
                 Err(error) if error.code == ErrorCode::NotController && !is_last => {

@@ -114,6 +114,21 @@ fn a_request_for_the_controller_waits_for_its_successor() {
 }
 
 #[test]
+fn a_change_waits_until_a_lost_quorum_is_back() {
+    let mut world = World::idle();
+    let id = world.standby();
+    let others = || (1..=NODES).filter(|other| *other != id);
+    others().for_each(|other| world.end(other));
+    let connection = Connection::new(&world.parts(id), 1);
+    let deletion = async move { brokers::delete(&connection, "kept").await };
+    let deletion = world.host(id).process.as_ref().unwrap().timeline.runtime.spawn(deletion);
+    world.run(Duration::from_secs(20));
+    others().for_each(|other| world.start(other));
+    world.expect_within(5000, |_| deletion.is_finished());
+    assert!(world.clients.runtime.block_on(deletion).unwrap().unwrap().is_ok());
+}
+
+#[test]
 fn a_process_that_was_replaced_while_it_stood_still_ends() {
     let mut world = World::idle();
     let (active, id) = (world.controller(), world.standby());

@@ -108,13 +108,11 @@ fn a_broker_stops_if_the_controller_cannot_learn_of_a_failed_directory() {
 #[test]
 fn the_first_version_of_an_election_has_its_error_in_each_partition() {
     let mut world = World::idle();
-    let id = world.standby();
-    (1..=NODES).filter(|other| *other != id).for_each(|other| world.kill(other));
     let request = ElectLeadersRequest { topic_partitions: None, ..Default::default() };
-    let response: ElectLeadersResponse = world.ask(id, 0, request).unwrap();
+    let response: ElectLeadersResponse = world.ask_standby(0, request);
     let first = &response.replica_election_results[0].partition_result[0];
     assert_eq!(first.error_code, ErrorCode::NotController.code());
     let nothing = ElectLeadersRequest { topic_partitions: Some(Vec::new()), ..Default::default() };
-    let response: ElectLeadersResponse = world.ask(id, 0, nothing).unwrap();
+    let response: ElectLeadersResponse = world.ask_standby(0, nothing);
     assert!(response.replica_election_results.is_empty());
 }

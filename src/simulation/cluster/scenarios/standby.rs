@@ -3,16 +3,18 @@
 use super::*;
 use crate::protocol::apis::ListenerKind;
 use crate::protocol::messages::allocate_producer_ids_request::AllocateProducerIdsRequest;
+use crate::protocol::messages::alter_configs_request::{AlterConfigsRequest, AlterConfigsResource};
 use crate::protocol::messages::alter_partition_request::AlterPartitionRequest;
 use crate::protocol::messages::assign_replicas_to_dirs_request::AssignReplicasToDirsRequest;
 use crate::protocol::messages::broker_heartbeat_request::BrokerHeartbeatRequest;
 use crate::protocol::messages::broker_registration_request::BrokerRegistrationRequest;
 use crate::protocol::messages::controller_registration_request::ControllerRegistrationRequest;
 use crate::protocol::messages::create_topics_request::{CreatableTopic, CreateTopicsRequest};
+use crate::protocol::messages::incremental_alter_configs_request as incremental;
 use crate::protocol::{ErrorCode, Request};
 
 impl World {
-    fn ask_standby<Q>(&mut self, version: i16, request: Q) -> Q::Response
+    pub(super) fn ask_standby<Q>(&mut self, version: i16, request: Q) -> Q::Response
     where
         Q: Request + Send + Sync + 'static,
         Q::Response: Send + 'static,
@@ -38,4 +40,25 @@ fn a_standby_passes_no_request_on() {
         world.ask_standby(7, creation).topics[0].error_code,
     ];
     assert_eq!(errors, [ErrorCode::NotController.code(); 7]);
+}
+
+#[test]
+fn a_standby_passes_no_change_of_settings_on() {
+    const TOPIC: i8 = 2;
+    let mut world = World::idle();
+    let (resource_type, name) = (TOPIC, || "kept".into());
+    let resources =
+        vec![AlterConfigsResource { resource_type, resource_name: name(), ..Default::default() }];
+    let whole = AlterConfigsRequest { resources, ..Default::default() };
+    let resources = vec![incremental::AlterConfigsResource {
+        resource_type,
+        resource_name: name(),
+        ..Default::default()
+    }];
+    let part = incremental::IncrementalAlterConfigsRequest { resources, ..Default::default() };
+    let errors = [
+        world.ask_standby(2, whole).responses[0].error_code,
+        world.ask_standby(1, part).responses[0].error_code,
+    ];
+    assert_eq!(errors, [ErrorCode::NotController.code(); 2]);
 }
