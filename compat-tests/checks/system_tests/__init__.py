@@ -61,7 +61,7 @@ def is_due(verdict: str | None, arguments: argparse.Namespace) -> bool:
     if not arguments.results or arguments.repeat == "all":
         return True
     if arguments.repeat == "failures":
-        return (verdict or "").startswith(FAILS)
+        return verdict in (FAILS, FAILS_ALONE)
     return verdict == FAILS if arguments.broker == "kafka" else verdict in (None, CANNOT_JUDGE)
 
 

@@ -40,7 +40,7 @@ class SystemTests(unittest.TestCase):
     def test_what_is_due(self) -> None:
         def due(broker: str, repeat: str | None) -> list[str | None]:
             arguments = argparse.Namespace(results=self.path, broker=broker, repeat=repeat)
-            return [verdict for verdict in (None, CANNOT_JUDGE, PASSES, FAILS, FAILS_ALONE) if is_due(verdict, arguments)]
+            return [verdict for verdict in (None, CANNOT_JUDGE, PASSES, FAILS, FAILS_ALONE, FAILS_TOO) if is_due(verdict, arguments)]
 
         self.assertEqual(due("ottla", None), [None, CANNOT_JUDGE])
         self.assertEqual(due("ottla", "failures"), [FAILS, FAILS_ALONE])
