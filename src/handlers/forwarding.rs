@@ -82,14 +82,21 @@ pub(super) fn limit_offer(controller: &Controller, offer: &mut Vec<ApiVersion>) 
 }
 
 /// Asks the active controller on another node on behalf of the client, for the part of a request
-/// that this broker has not answered itself.
+/// that this broker has not answered itself. `None` if this node is that controller, or becomes it.
 pub async fn ask<Q: Request>(
     context: &RequestContext<'_>,
     request: &Q,
-) -> Result<Q::Response, ApiError> {
+) -> Result<Option<Q::Response>, ApiError> {
+    let controller = &context.broker.controller;
+    if controller.is_active() {
+        return Ok(None);
+    }
     check_active(context)?;
     let client = (context.connection, context.client_id);
-    exchange(context.broker, client, context.api_version, request, CHANGE_PATIENCE).await
+    match exchange(context.broker, client, context.api_version, request, CHANGE_PATIENCE).await {
+        Err(_) if controller.is_active() => Ok(None),
+        response => response.map(Some),
+    }
 }
 
 /// Like [`ask`], for another request than the one that the client with this id has sent.

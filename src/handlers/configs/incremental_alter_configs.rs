@@ -60,13 +60,12 @@ async fn ask(
 ) -> Result<Results<()>, ApiError> {
     let controller = &context.broker.controller;
     let (commands, resources): (Vec<_>, Vec<_>) = wanted.into_iter().unzip();
-    if controller.is_active() {
+    let request = IncrementalAlterConfigsRequest { resources, validate_only, ..Default::default() };
+    let Some(response) = forwarding::ask(context, &request).await? else {
         return controller
             .submit(IncrementalAlterConfigs { resources: commands, validate_only })
             .await;
-    }
-    let request = IncrementalAlterConfigsRequest { resources, validate_only, ..Default::default() };
-    let response = forwarding::ask(context, &request).await?;
+    };
     let named = request.resources.into_iter().map(|one| (one.resource_type, one.resource_name));
     let answers = response.responses.into_iter();
     let answers = answers

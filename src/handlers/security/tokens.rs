@@ -29,10 +29,7 @@ pub fn requester(context: &RequestContext<'_>) -> Result<Str, ErrorCode> {
 
 /// The response of the active controller, if that is on another node and can be reached.
 pub async fn forward<Q: Request>(context: &RequestContext<'_>, request: &Q) -> Option<Q::Response> {
-    if context.is_for_controller() || context.broker.controller.is_active() {
-        return None;
-    }
-    forwarding::ask(context, request).await.ok()
+    forwarding::ask(context, request).await.ok()?
 }
 
 /// Asks the controller of this node, and waits until logins here know the result.

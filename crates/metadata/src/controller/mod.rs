@@ -33,6 +33,7 @@ mod tests;
 mod tokens;
 mod topics;
 
+use std::future::poll_fn;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
@@ -65,7 +66,7 @@ use crate::protocol::{ApiError, ErrorCode};
 use crate::raft::Raft;
 pub use crate::raft::{METADATA_TOPIC, QuorumView, ReplicaProgress, Voter};
 use crate::replicated::TypedCommand;
-use crate::sys::clock::sleep;
+use crate::sys::clock::{IdleTimer, within};
 use crate::types::{BrokerId, LeaderEpoch};
 
 /// The pause between attempts to forward a request while there is no active controller.
@@ -168,23 +169,27 @@ impl Controller {
         self.active.has_changed().is_err()
     }
 
-    /// Forwards a client's request to the active controller on another node. If there is none, it
-    /// tries again until its pauses add up to `patience`.
+    /// Forwards a client's request to the active controller on another node. If there is none, or
+    /// it does not respond, it tries again for `patience`, or until this node is active.
     pub async fn forward(
         &self,
         request: &EnvelopeRequest,
         patience: Duration,
     ) -> Result<EnvelopeResponse, ApiError> {
-        for _ in 0..patience.as_millis() / FORWARD_PAUSE.as_millis() {
+        const PASSING: [ErrorCode; 2] = [ErrorCode::NotController, ErrorCode::RequestTimedOut];
+        let mut deadline = IdleTimer::default();
+        deadline.extend(patience);
+        loop {
             let is_last = self.is_active() || self.is_closed();
             match self.remote.forward(request).await {
-                Err(error) if error.code == ErrorCode::NotController && !is_last => {
-                    sleep(FORWARD_PAUSE).await;
+                Err(error) if PASSING.contains(&error.code) && !is_last => {
+                    if within(FORWARD_PAUSE, poll_fn(|cx| deadline.poll(cx))).await.is_some() {
+                        return Err(error);
+                    }
                 }
                 response => return response,
             }
         }
-        Err(not_controller())
     }
 
     /// What the active controller supports, if it has refused the version of a forwarded request.

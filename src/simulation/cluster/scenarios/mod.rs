@@ -3,6 +3,7 @@
 mod crashes;
 mod damage;
 mod damaged_metadata;
+mod held_changes;
 mod lost_replicas;
 mod older_nodes;
 mod proxies;
@@ -111,21 +112,6 @@ fn a_request_for_the_controller_waits_for_its_successor() {
     let answer = world.on(id, async move { brokers::delete(&connection, "kept").await });
     assert!(answer.unwrap().is_ok());
     assert!(world.now < begun + Duration::from_millis(500));
-}
-
-#[test]
-fn a_change_waits_until_a_lost_quorum_is_back() {
-    let mut world = World::idle();
-    let id = world.standby();
-    let others = || (1..=NODES).filter(|other| *other != id);
-    others().for_each(|other| world.end(other));
-    let connection = Connection::new(&world.parts(id), 1);
-    let deletion = async move { brokers::delete(&connection, "kept").await };
-    let deletion = world.host(id).process.as_ref().unwrap().timeline.runtime.spawn(deletion);
-    world.run(Duration::from_secs(20));
-    others().for_each(|other| world.start(other));
-    world.expect_within(5000, |_| deletion.is_finished());
-    assert!(world.clients.runtime.block_on(deletion).unwrap().unwrap().is_ok());
 }
 
 #[test]
