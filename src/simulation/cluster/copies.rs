@@ -113,7 +113,7 @@ impl World {
             let has_flips = self.flips.lock().are_in_file(id, &segment);
             let contents = self.disk(id).bytes(&segment);
             for (header, bytes) in sound_batches(&contents, has_flips) {
-                if !self.flips.lock().has_forged(&contents[bytes.clone()]) {
+                if !self.flips.lock().has_forged(folder_name(&segment), &contents[bytes.clone()]) {
                     found.push((header, Stored { segment: segment.clone(), bytes }));
                 }
             }

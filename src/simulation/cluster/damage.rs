@@ -149,8 +149,10 @@ impl Flips {
     }
 
     /// Whether a batch with the right checksum has a wrong base offset or leader epoch.
-    pub fn has_forged(&self, batch: &[u8]) -> bool {
-        self.0.iter().any(|it| it.is_forgery && batch.starts_with(&it.bytes))
+    /// The log counts, since the markers of a transaction can differ in nothing but their offsets.
+    pub fn has_forged(&self, log: &str, batch: &[u8]) -> bool {
+        let is_of_log = |file| folder_name(file).split('.').next() == log.split('.').next();
+        self.0.iter().any(|it| it.is_forgery && is_of_log(&it.file) && batch.starts_with(&it.bytes))
     }
 
     /// Whether a node can send wrong records of a partition without a client noticing.
