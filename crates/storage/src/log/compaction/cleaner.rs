@@ -202,6 +202,7 @@ impl Work<'_> {
             high_watermark: job.high_watermark,
             now: job.now,
             expiry_time: job.expiry_time,
+            follows: job.follows,
             replicated_end: job.replicated_end,
             delete_retention_ms: config.delete_retention_ms,
             counts: FilterCounts::default(),

@@ -72,6 +72,8 @@ pub struct Filter<'m> {
     pub now: Timestamp,
     /// Tombstones and markers whose horizon is before it are removed.
     pub expiry_time: Timestamp,
+    /// The log is that of a follower, whose clock can be behind.
+    pub follows: bool,
     /// See [`crate::log::LogMarks::replicated_end`].
     pub replicated_end: Offset,
     /// `delete.retention.ms`
@@ -145,7 +147,8 @@ impl Filter<'_> {
         if kept == stays.len() && !sets_horizon {
             return Ok(Fate::Whole);
         }
-        let new_horizon = || Timestamp(self.now.0.saturating_add(self.delete_retention_ms));
+        let now = if self.follows { self.now.max(header.max_timestamp) } else { self.now };
+        let new_horizon = || Timestamp(now.0.saturating_add(self.delete_retention_ms));
         let horizon = header.delete_horizon().or_else(|| sets_horizon.then(new_horizon));
         let records = Records::new(header, &plain).zip(&stays);
         let records = records.filter_map(|(record, stays)| record.ok().filter(|_| *stays));
@@ -283,6 +286,7 @@ mod tests {
             high_watermark: Offset(9),
             now: Timestamp(1),
             expiry_time: Timestamp(9),
+            follows: false,
             replicated_end: Offset(9),
             delete_retention_ms: 1,
             counts: FilterCounts::default(),

@@ -43,6 +43,8 @@ pub struct CleaningJob {
     pub(super) now: Timestamp,
     /// See [`Log::expiry_time`].
     pub(super) expiry_time: Timestamp,
+    /// The log is that of a follower.
+    pub(super) follows: bool,
     /// See [`LogMarks::replicated_end`].
     pub(super) replicated_end: Offset,
 }
@@ -137,6 +139,7 @@ impl Log {
             high_watermark: self.marks.high_watermark(),
             now,
             expiry_time: self.expiry_time(),
+            follows: self.following.is_some(),
             replicated_end: self.marks.replicated_end().min(until),
         }
     }

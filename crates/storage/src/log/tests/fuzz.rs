@@ -126,6 +126,7 @@ fn compact(batch: &BatchView<'_>) {
         high_watermark: batch.header().next_offset(),
         now: NOW,
         expiry_time: NOW,
+        follows: false,
         replicated_end: Offset(i64::MAX),
         delete_retention_ms: 1000,
         counts: FilterCounts::default(),

@@ -252,6 +252,19 @@ fn compressed_batches_are_rebuilt_with_their_codec() {
 }
 
 #[test]
+fn a_follower_whose_clock_is_behind_does_not_shorten_the_life_of_a_tombstone() {
+    let bench = bench();
+    let (mut log, _) = bench.open();
+    let written = Timestamp(START.0 + 60_000);
+    append(&mut log, pairs(BatchOptions::default(), written, &[("a", None)])).unwrap();
+    commit(&mut log);
+    roll(&mut log);
+    log.set_following(true);
+    compact(&bench, &mut log);
+    assert_eq!(batch_headers(&log)[0].delete_horizon(), Some(Timestamp(written.0 + 1000)));
+}
+
+#[test]
 fn a_tombstone_is_kept_until_its_delete_horizon() {
     let bench = bench();
     let (mut log, _) = bench.open();
