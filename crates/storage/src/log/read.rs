@@ -160,6 +160,11 @@ impl Log {
             skips_to = Some(first.map_or(next_base, |at| at.base_offset)).filter(|it| *it > from);
             // After compaction, the next batch can be in a later segment.
             let Some(first) = first else { continue };
+            // No checksum covers an offset, and no compaction leaves such a gap.
+            if first.base_offset > from && first.last_offset >= next_base {
+                let text = format!("batch at byte {} ends after its segment", first.position);
+                return Err(io::Error::new(io::ErrorKind::InvalidData, text));
+            }
             let (size, next_base) = hole.map_or_else(
                 || (segment.size(), next_base),
                 |it| (it.bytes.start, it.offsets.start),

@@ -407,6 +407,19 @@ fn a_followers_clock_deletes_nothing() {
     assert_eq!(log.size(), 0);
 }
 
+#[test]
+fn a_batch_whose_offset_lies_beyond_its_segment_is_not_read_as_one_after_a_gap() {
+    let bench = Bench::new(LogConfig::default());
+    let (mut log, _) = bench.open();
+    fill(&mut log, 1);
+    log.roll_to(Offset(1)).unwrap();
+    fill(&mut log, 2);
+    log.close_clean().unwrap();
+    bench.disk.tamper(&bench.path(&format!("{:020}.log", 0)), |bytes| bytes[7] ^= 4);
+    let (log, _) = bench.open_clean();
+    assert!(log.read(Offset::ZERO, Offset(2), 1000, true).is_err());
+}
+
 fn remove_second_segment(bench: &Bench) -> Offset {
     let segments = files(bench, ".log");
     let stem = segments[1].0.file_stem().unwrap().to_str().unwrap();
