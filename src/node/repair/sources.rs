@@ -101,10 +101,14 @@ impl Sources<'_, '_> {
         // Compaction or a crash can have taken an epoch from this log. Two logs with the same batch
         // after the hole, or with the same epoch at its end, have the same ones in it.
         let end = search.anchor;
+        // The epoch shows that even if the other one has compacted that batch away.
+        if let Some(epoch) = search.epoch_at(end)
+            && self.reaches(broker, end + 1, epoch).await?
+        {
+            return Some(all);
+        }
         if let Some(epoch) = search.last_epoch_of_whole() {
-            let data = self.call(broker, end, epoch, 1).await?;
-            let is_same = data.error_code == 0 && data.diverging_epoch.end_offset < 0;
-            return Some(if is_same { all } else { known });
+            return Some(if self.reaches(broker, end, epoch).await? { all } else { known });
         }
         let after = first_header(&self.read(broker, end, 1).await?);
         let mut is_same = after.is_some_and(|it| it.base_offset == end && search.has_epoch_of(&it));
@@ -117,6 +121,12 @@ impl Sources<'_, '_> {
             });
         }
         Some(if is_same { all } else { known })
+    }
+
+    /// True if a replica's records of `epoch` go on to `end`.
+    async fn reaches(&mut self, broker: BrokerId, end: Offset, epoch: LeaderEpoch) -> Option<bool> {
+        let data = self.call(broker, end, epoch, 1).await?;
+        Some(data.error_code == 0 && data.diverging_epoch.end_offset < 0)
     }
 
     /// Empty if the replica does not have the offset, or is damaged there itself.

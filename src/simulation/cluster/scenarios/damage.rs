@@ -555,3 +555,53 @@ fn no_follower_is_truncated_to_a_batch_that_its_leader_cannot_read() {
     world.start(2);
     world.expect_within(40_000, |world| [1, 2].map(|id| world.readable(id)) == [4, 4]);
 }
+
+/// A new leader epoch begins in the last two batches of the segment that a power failure empties.
+#[test]
+fn a_compacted_log_is_repaired_where_its_hole_has_taken_the_start_of_an_epoch() {
+    let mut world = World::idle();
+    world.create_copied(1, &[2, 1, 3], 1);
+    let write = |world: &mut World, keys: &[u8], rolls: bool| {
+        let id = world.copied(0).leader.unwrap().0;
+        for key in keys {
+            let mut builder = BatchBuilder::new(BatchOptions::default());
+            builder.append(world.clients.clock.wall(), Some(&[*key]), Some(b"123456789"));
+            let leader = world.parts(id).partitions.get(TOPIC, 0).unwrap();
+            world.expect_within(1000, |_| leader.is_leader());
+            world.on(id, async move {
+                let (origin, records) =
+                    (ProducerContext::of(AppendOrigin::Client), builder.build().unwrap());
+                let appended = leader.append_in(LeaderEpoch::NONE, &records, &origin, Acks::All);
+                leader.committed(appended.unwrap().required).await.unwrap();
+            });
+        }
+        for id in ALL.into_iter().filter(|_| rolls) {
+            let replica = world.parts(id).partitions.get(TOPIC, 0).unwrap();
+            replica.with_log(&mut |log| log.roll_to(log.log_end_offset()).unwrap());
+        }
+    };
+    world.set_copied(&[("min.cleanable.dirty.ratio", "1"), ("cleanup.policy", "compact")]);
+    write(&mut world, b"a", true);
+    write(&mut world, b"b", false);
+    world.stop_and_wait(2);
+    world.start(2);
+    world.expect_within(15_000, |world| world.copied(0).isr.len() == 3);
+    write(&mut world, b"cx", true);
+    write(&mut world, b"xx", true);
+    world.kill(3);
+    world.history.may_have_lost_records(3);
+    world.disk(3).tamper(&file(1, ".log"), Vec::clear);
+    world.disk(3).tamper(format!("/data/{TOPIC}-0/leader-epoch-checkpoint").as_ref(), Vec::clear);
+    let limits = CleanerLimits { map_bytes: 1 << 20, load_factor: 0.9, buffer_bytes: 1000 };
+    world.run(Duration::from_secs(1));
+    for id in [1, 2] {
+        let name = world.parts(id).partitions.get(TOPIC, 0).unwrap().name().clone();
+        world.parts(id).log_store.compact_now(&name, &limits).unwrap();
+    }
+    world.expect_within(15_000, |world| world.is_fenced(3));
+    world.start(3);
+    world.run(Duration::from_secs(70));
+    let mut found = keys(&mut world, 3);
+    found.dedup();
+    assert_eq!(found, b"abcx".map(|key| (key, true)));
+}
