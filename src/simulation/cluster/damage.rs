@@ -277,6 +277,8 @@ impl World {
             }
             Damage::NoSegment if is_down => self.remove_any_segment(id)?,
             Damage::NoRecoveryPoints if is_down => {
+                // Without them, what a later power failure tears is damage, perhaps of the only copy.
+                self.disk(id).write_back(Path::new("/"));
                 self.remove_files(id, self.checkpoints(id, RECOVERY_POINT_CHECKPOINT));
             }
             Damage::NoSegment | Damage::NoRecoveryPoints => return None,
