@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use super::BrokerParts;
 use crate::cluster::ClusterImage;
+use crate::log::epochs::Epochs;
 use crate::network::client::NodeClient;
 use crate::partition::{Partition, Position};
 use crate::protocol::messages::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
@@ -14,6 +15,11 @@ use crate::types::{BrokerId, LeaderEpoch, SortedMap};
 /// The replica id with which followers can be read, too.
 pub const DEBUGGING_REPLICA: i32 = -2;
 pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+/// The tagged field of a partition in ListOffsets that asks for [`last_epochs`], and returns them as in
+/// `leader-epoch-checkpoint`. Kafka ignores it.
+pub const EPOCHS_TAG: u32 = 10_000;
+/// Maximum number of these epochs.
+const LAST_EPOCHS: usize = 16;
 /// The first version of Fetch with topic ids. By name, a deleted topic could be taken for its successor.
 const FETCH_BY_ID: i16 = 13;
 /// A broker that has not responded is left alone for so long.
@@ -29,6 +35,15 @@ pub fn client(parts: &BrokerParts, image: &ClusterImage, broker: BrokerId) -> Op
         endpoint.port,
         REQUEST_TIMEOUT,
     ))
+}
+
+/// The newest leader epochs of a replica, for a comparison of logs.
+pub fn last_epochs(partition: &Partition) -> Epochs {
+    let mut epochs = partition.in_log(|log| log.compared_epochs());
+    if let Some(first) = epochs.entries().iter().nth_back(LAST_EPOCHS - 1).copied() {
+        epochs.truncate_from_start(first.start_offset);
+    }
+    epochs
 }
 
 /// The other brokers, for one round of compactions or repairs.

@@ -6,6 +6,7 @@ use super::legacy::segment_offsets::offsets_before;
 use crate::broker::authorizer::Operation;
 use crate::broker::error_code::partition_error;
 use crate::broker::hints::Event;
+use crate::broker::other_replicas::{EPOCHS_TAG, last_epochs};
 use crate::config::keys;
 use crate::handlers::RequestContext;
 use crate::handlers::access::AuthorizedTopic;
@@ -13,11 +14,11 @@ use crate::handlers::duplicates::{Named, merge_topics};
 use crate::log::OffsetSpec;
 use crate::partition::waiters::Isolation;
 use crate::partition::{LookupError, OffsetQuestion};
-use crate::protocol::ErrorCode;
 use crate::protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsRequest};
 use crate::protocol::messages::list_offsets_response::{
     ListOffsetsPartitionResponse, ListOffsetsResponse, ListOffsetsTopicResponse,
 };
+use crate::protocol::{ErrorCode, RawTaggedField};
 use crate::sys::clock::within;
 use crate::types::LeaderEpoch;
 
@@ -129,6 +130,10 @@ async fn look_up(
         if context.api_version >= TELLS_EPOCH {
             answer.leader_epoch = found.leader_epoch.unwrap_or(LeaderEpoch::NONE).0;
         }
+    }
+    if !leader_only && part.unknown_tagged_fields.iter().any(|it| it.tag == EPOCHS_TAG) {
+        let data = last_epochs(&partition).encode().into();
+        answer.unknown_tagged_fields.push(RawTaggedField { tag: EPOCHS_TAG, data });
     }
     Ok(answer)
 }

@@ -145,7 +145,7 @@ impl Case<'_> {
         let (mut ends, mut without) = (Vec::new(), self.replicas(image, false).first().copied());
         for id in self.replicas(image, true) {
             match answers.get(&id).and_then(|ends| ends.get(&self.replica.name)) {
-                Some(end) => ends.push((id, *end)),
+                Some(end) => ends.push((id, end.clone())),
                 // An active broker may just be a moment behind with its metadata.
                 None if self.is_overdue(REQUEST_TIMEOUT) => without = Some(id),
                 None => return Err(Obstacle::Silent(id)),

@@ -2,10 +2,14 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
+
 use crate::broker::BrokerParts;
-use crate::broker::other_replicas::DEBUGGING_REPLICA;
+use crate::broker::other_replicas::{self, DEBUGGING_REPLICA, EPOCHS_TAG};
 pub use crate::broker::other_replicas::{REQUEST_TIMEOUT, client};
+use crate::log::epochs::Epochs;
 use crate::network::client::{CallError, NodeClient};
+use crate::protocol::RawTaggedField;
 use crate::protocol::messages::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
 use crate::protocol::messages::fetch_response::FetchResponse;
 use crate::protocol::messages::list_offsets_request::{
@@ -24,11 +28,23 @@ const FETCH_BYTES: i32 = 4 << 20;
 /// Maximum number of partitions in one request.
 const AT_ONCE: usize = 2_000;
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub struct LogEnd {
     offset: Offset,
     /// The newest leader epoch in the log; `None` if it is not known.
     epoch: Option<LeaderEpoch>,
+    /// Where the last epochs begin. Kafka and older versions of Ottla do not tell that.
+    last: Epochs,
+}
+
+impl LogEnd {
+    /// True if this log has all records of `other`, and more.
+    fn continues(&self, other: &Self) -> bool {
+        let at = other.offset + -1;
+        let has = |epoch| [self.last.epoch_for_offset(at), self.epoch].contains(&Some(epoch));
+        self.offset > other.offset
+            && (other.offset == Offset::ZERO || other.last.epoch_for_offset(at).is_some_and(has))
+    }
 }
 
 /// A partition and its leader epoch, which has no leader. A replica that knows this epoch no longer
@@ -50,10 +66,11 @@ pub async fn ask(mut client: NodeClient, questions: Vec<Question>) -> LogEnds {
 /// The same for this broker.
 pub fn own(parts: &BrokerParts, questions: Vec<Question>) -> LogEnds {
     let end = |(name, current): Question| {
-        let found =
-            parts.partitions.get(&name.topic, name.partition).ok()?.compared_end(current)?;
+        let partition = parts.partitions.get(&name.topic, name.partition).ok()?;
+        let found = partition.compared_end(current)?;
         let epoch = found.leader_epoch.filter(|epoch| (0..current.0).contains(&epoch.0));
-        Some((name, LogEnd { offset: found.offset, epoch }))
+        let last = other_replicas::last_epochs(&partition);
+        Some((name, LogEnd { offset: found.offset, epoch, last }))
     };
     questions.into_iter().filter_map(end).collect()
 }
@@ -93,6 +110,7 @@ async fn list_offsets(
         partition_index: name.partition,
         current_leader_epoch: epoch.0,
         timestamp: LATEST,
+        unknown_tagged_fields: vec![RawTaggedField { tag: EPOCHS_TAG, data: Bytes::new() }],
         ..Default::default()
     };
     let topics = questions.chunk_by(|a, b| a.0.topic == b.0.topic).map(|same| ListOffsetsTopic {
@@ -109,7 +127,9 @@ async fn list_offsets(
         for listed in topic.partitions.iter().filter(|listed| listed.error_code == 0) {
             let (offset, epoch) = (Offset(listed.offset), Some(LeaderEpoch(listed.leader_epoch)));
             let name = TopicPartition::new(Arc::clone(&name), listed.partition_index);
-            ends.insert(name, LogEnd { offset, epoch });
+            let field = listed.unknown_tagged_fields.iter().find(|it| it.tag == EPOCHS_TAG);
+            let last = field.and_then(|it| Epochs::decode(str::from_utf8(&it.data).ok()?).ok());
+            ends.insert(name, LogEnd { offset, epoch, last: last.unwrap_or_default() });
         }
     }
     Ok(ends)
@@ -154,11 +174,20 @@ async fn last_epochs(
 
 /// All with the longest log, in their order, without those that end in an older epoch than another
 /// (KIP-966): what they have in addition was replaced by a later leader.
+///
+/// A leader that wrote nothing has replaced nothing, though. So a log that continues the winner's is better.
 pub fn most_complete(ends: &[(BrokerId, LogEnd)]) -> Vec<BrokerId> {
     let newest = ends.iter().filter_map(|(_, end)| end.epoch).max();
     let current = ends.iter().filter(|(_, end)| end.epoch.is_none() || end.epoch == newest);
     let longest = current.clone().map(|(_, end)| end.offset).max();
-    current.filter(|(_, end)| Some(end.offset) == longest).map(|(broker, _)| *broker).collect()
+    let best = current.filter(|(_, end)| Some(end.offset) == longest);
+    let continues = |end: &LogEnd| best.clone().any(|(_, best)| end.continues(best));
+    let longer: Vec<_> = ends.iter().filter(|(_, end)| continues(end)).cloned().collect();
+    if longer.is_empty() {
+        best.map(|(broker, _)| *broker).collect()
+    } else {
+        most_complete(&longer)
+    }
 }
 
 #[cfg(test)]
@@ -168,7 +197,11 @@ mod tests {
     #[test]
     fn the_newest_epoch_counts_before_the_length() {
         let best = |ends: [(Option<i32>, i64); 3]| -> Vec<_> {
-            let ends = ends.map(|it| LogEnd { epoch: it.0.map(LeaderEpoch), offset: Offset(it.1) });
+            let ends = ends.map(|(epoch, end)| LogEnd {
+                epoch: epoch.map(LeaderEpoch),
+                offset: Offset(end),
+                last: Epochs::default(),
+            });
             let best = most_complete(&(1..).map(BrokerId).zip(ends).collect::<Vec<_>>());
             best.iter().map(|id| id.0).collect()
         };
@@ -177,5 +210,24 @@ mod tests {
         assert_eq!(best([(None, 0), (Some(1), 9), (Some(1), 9)]), [2, 3]);
         assert_eq!(best([(None, 0), (Some(1), 5), (None, 9)]), [3], "retention has emptied it");
         assert_eq!(best([(None, 0); 3]), [1, 2, 3]);
+    }
+
+    #[test]
+    fn an_epoch_without_records_beats_only_logs_that_diverge() {
+        let end = |starts: &[(i32, i64)], offset| {
+            let mut last = Epochs::default();
+            for (epoch, start) in starts {
+                last.assign(LeaderEpoch(*epoch), Offset(*start));
+            }
+            LogEnd { offset: Offset(offset), epoch: last.latest().map(|it| it.epoch), last }
+        };
+        let best = |other| {
+            most_complete(&[(BrokerId(1), end(&[(2, 0), (7, 8)], 8)), (BrokerId(2), other)])[0].0
+        };
+        assert_eq!(best(end(&[(2, 0)], 10)), 2);
+        assert_eq!(best(end(&[(2, 0), (5, 8)], 10)), 2);
+        assert_eq!(best(LogEnd { last: Epochs::default(), ..end(&[(2, 0)], 10) }), 2, "Kafka");
+        assert_eq!(best(end(&[(2, 0), (5, 7)], 10)), 1);
+        assert_eq!(best(end(&[(1, 0)], 10)), 1);
     }
 }

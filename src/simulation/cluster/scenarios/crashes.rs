@@ -16,7 +16,7 @@ const SEGMENT: &str = "/data/copied-0/00000000000000000000.log";
 const TIMEOUT: &str = "ottla.unclean.recovery.timeout.ms";
 
 /// Brokers 1 to 3 with ten committed records, led by the first. The controllers are apart, or not.
-fn cluster(nodes: i32, (minimum, has_elr): (usize, bool)) -> World {
+pub(super) fn cluster(nodes: i32, (minimum, has_elr): (usize, bool)) -> World {
     let planted = if has_elr { Planted::Nothing } else { Planted::NoEligibleReplicas };
     let nodes = Deployment::shipped(nodes).nodes;
     let mut world = World::deploy(0, Deployment { nodes, ..Deployment::small(planted) });
@@ -75,7 +75,7 @@ impl World {
 
     /// All of these replicas get in sync, with so many records.
     #[track_caller]
-    fn expect_records(&mut self, ids: &[i32], records: i64) {
+    pub(super) fn expect_records(&mut self, ids: &[i32], records: i64) {
         self.expect_within(30_000, |world| {
             let (image, partition) = (world.brokers.image(), world.copied(0));
             ids.iter().all(|id| {

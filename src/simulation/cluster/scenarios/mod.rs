@@ -3,6 +3,7 @@
 mod crashes;
 mod damage;
 mod damaged_metadata;
+mod empty_epochs;
 mod held_changes;
 mod lost_replicas;
 mod older_nodes;

@@ -10,7 +10,7 @@ mod lying_headers;
 mod recovering;
 mod tiers;
 mod timestamps;
-mod transactions;
+pub(crate) mod transactions;
 mod write_back;
 
 use std::path::{Path, PathBuf};

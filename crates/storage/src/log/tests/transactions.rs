@@ -9,7 +9,7 @@ use crate::sys::random::Random;
 
 /// A producer with transactions.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Producer {
+pub(crate) struct Producer {
     epoch: i16,
     sequence: i32,
     pub(super) is_open: bool,
@@ -19,7 +19,7 @@ fn bench() -> Bench {
     Bench::new(LogConfig { segment_bytes: 900, index_interval_bytes: 100, ..LogConfig::default() })
 }
 
-pub(super) fn produce(
+pub(crate) fn produce(
     log: &mut Log,
     id: usize,
     producer: &mut Producer,
@@ -44,7 +44,7 @@ pub(super) fn produce(
 }
 
 /// Ends a transaction in version 2 (the marker has the next epoch) or before.
-pub(super) fn end(
+pub(crate) fn end(
     log: &mut Log,
     id: usize,
     producer: &mut Producer,

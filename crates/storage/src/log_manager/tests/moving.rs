@@ -100,6 +100,30 @@ fn a_transaction_that_is_being_verified_goes_on_in_the_copy() {
 }
 
 #[test]
+fn a_transaction_whose_first_records_are_gone_does_not_look_like_damage_after_a_move() {
+    use crate::log::damage::check::check_segment;
+    use crate::log::tests::transactions::{Producer, end, produce};
+    let site = Site::new(&[A, B]);
+    let (store, _) = site.loaded();
+    let (held, mut producer) = (take(&store, 0), Producer::default());
+    let mut log = held.0.lock();
+    produce(&mut log, 0, &mut producer).unwrap();
+    fill(&mut log, 30);
+    produce(&mut log, 0, &mut producer).unwrap();
+    let future = store.create_future(&name(0), &log, &store.directories()[1]).unwrap();
+    future.lock().truncate_fully_and_start_at(Offset(1), Order::Derived).unwrap();
+    copy(&log, &future);
+    let mut new = store.promote(&name(0), &mut log, &future).unwrap();
+    end(&mut new, 0, &mut producer, false, 2).unwrap();
+    let bases: Vec<_> = new.segments().map(|it| it.base()).collect();
+    let new = Mutex::new(new);
+    for base in bases {
+        check_segment(&|act| act(&mut new.lock()), base, |_| true).unwrap();
+    }
+    assert_eq!(new.lock().health().damage_found(), 0);
+}
+
+#[test]
 fn a_move_with_a_wrong_clock_forgets_no_producer() {
     use crate::log::tests::{append, produced};
     let site = Site::new(&[A, B]);
