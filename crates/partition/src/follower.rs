@@ -148,18 +148,27 @@ impl Partition {
     }
 }
 
-/// The length of the batches that continue a log at `next` without a gap; of all, if they begin with
-/// one. No checksum covers their offsets, and a leader checks only a gap at the start of a response.
-fn until_gap(records: &[u8], mut next: Offset) -> usize {
-    let mut len = 0;
-    for batch in batches(records).map_while(Result::ok) {
-        let header = batch.header();
+/// The length of the batches that may continue a log at `next`, and whether they are in order.
+///
+/// No checksum covers their offsets, and a leader checks only a gap at the start of a response. So they
+/// end before any other gap. In a compacted part, which begins with one, that would take a fetch for
+/// each batch. There they end before a batch after a gap that no successor confirms.
+fn until_gap(records: &[u8], mut next: Offset) -> (usize, bool) {
+    let (mut len, mut is_sparse) = (0, false);
+    let mut headers = batches(records).map_while(Result::ok).map(|it| *it.header()).peekable();
+    while let Some(header) = headers.next() {
         if header.base_offset != next {
-            return if len == 0 { records.len() } else { len };
+            let in_order = headers.peek().map(|after| after.base_offset >= header.next_offset());
+            match len {
+                0 if in_order == Some(false) => return (records.len(), false),
+                0 => is_sparse = true,
+                _ if is_sparse && in_order == Some(true) => {}
+                _ => return (len, true),
+            }
         }
         (next, len) = (header.next_offset(), len + header.total_len);
     }
-    records.len()
+    (records.len(), true)
 }
 
 impl PartitionState {
@@ -262,11 +271,12 @@ impl PartitionState {
         epoch: LeaderEpoch,
     ) -> Result<(), PartitionError> {
         let limit = usize::try_from(self.log.config().segment_bytes).unwrap_or(usize::MAX);
-        let records = &records.slice(..until_gap(records, self.log.log_end_offset()));
-        if records.len() <= limit {
+        let (len, is_in_order) = until_gap(records, self.log.log_end_offset());
+        let records = &records.slice(..len);
+        if records.len() <= limit || !is_in_order {
             match self.append_together(records, epoch) {
                 // The next fetch then begins at the damaged batch, and shows the leader where it is.
-                Err(PartitionError::Append(AppendError::Invalid(_))) => {}
+                Err(PartitionError::Append(AppendError::Invalid(_))) if is_in_order => {}
                 appended => return appended,
             }
         }

@@ -372,11 +372,6 @@ impl PartitionState {
             None => self.log.assign_epoch(leadership.leader_epoch, end)?,
         }
         let high = self.high_watermark;
-        if high < end && leadership.assignment.replicas.len() > 1 {
-            // It may commit these records and crash before it writes any. Then only its epoch shows
-            // that they count more than those of the leaders in between.
-            self.log.write_epochs()?;
-        }
         let replicas =
             Replicas::new(local, &leadership.assignment, end, high, leadership.max_lag, now);
         self.role = Role::Leader(replicas);

@@ -336,6 +336,33 @@ fn a_follower_notes_a_gap_before_the_last_committed_batch_of_a_compacted_log() {
 }
 
 #[test]
+fn a_follower_takes_no_batch_after_a_gap_whose_offset_is_in_doubt() {
+    let cases: [(&[i64], Option<i64>); 5] = [
+        (&[2, 5, 9, 10], Some(11)),
+        (&[2, 5, 900], Some(6)),
+        (&[2, 5, 900, 10], Some(6)),
+        (&[900, 10], None),
+        (&[0, 1, 5, 6], Some(2)),
+    ];
+    for (offsets, expected) in cases {
+        let replicas = [1, 2].map(|id| replica(id, LogConfig::default()));
+        lead(replicas.each_ref(), 1, 0);
+        let batch = |offset: &i64| {
+            let (base_offset, leader_epoch) = (Offset(*offset), LeaderEpoch(0));
+            let options = BatchOptions { base_offset, leader_epoch, ..BatchOptions::default() };
+            let mut builder = BatchBuilder::new(options);
+            builder.append(Timestamp(1_000), Some(b"key"), None);
+            builder.build().unwrap()
+        };
+        let (high_watermark, records) = (Offset(20), offsets.iter().flat_map(batch).collect());
+        let fetched = Fetched { high_watermark, log_start: Offset::ZERO, diverging: None, records };
+        let asked = replicas[1].begin_to_follow(LeaderEpoch(0)).unwrap();
+        let next = replicas[1].replicate(&asked, &fetched).ok().map(|it| it.fetch_offset.0);
+        assert_eq!(next, expected, "{offsets:?}");
+    }
+}
+
+#[test]
 fn a_leader_with_older_metadata_than_its_log_keeps_its_epochs() {
     for count in [1, 2] {
         let replica = replica(1, LogConfig::default());

@@ -138,7 +138,6 @@ impl Loader {
             unconfirmed_epoch: LeaderEpoch::NONE,
             gaps,
         };
-        let stored = loader.epochs.get().clone();
         loader.rebuild_epochs()?;
         let mut log_end = loader.recover()?;
         if let Some(from) =
@@ -154,9 +153,6 @@ impl Loader {
             loader.marker = Some(marker);
             log_end = loader.recover()?;
         }
-        // A file that the batches have corrected can be about another end of the log.
-        let has_own_end = *loader.epochs.get() == stored && log_end > loader.options.log_start;
-        loader.epochs.end_at(log_end, |epoch| has_own_end && epoch <= leader_epoch);
         loader.producers.expiration_ms = None;
         loader.report.lacks_end = reached > Some(log_end);
         let disputed = std::mem::take(&mut loader.disputed);
@@ -177,6 +173,7 @@ impl Loader {
         let LogOptions { config, kind, clock, health, rewound, clean, .. } = self.options;
         let LogOptions { recovery_point, cleaned_to, .. } = self.options;
         let now = clock.wall();
+        self.epochs.truncate_from_end(log_end);
         let Some((base, active)) = self.segments.pop_last() else {
             return Err(io::ErrorKind::NotFound.into());
         };

@@ -242,15 +242,9 @@ impl Log {
         self.epochs.get()
     }
 
-    /// The same, with a last one without records from before the restart.
-    pub fn compared_epochs(&self) -> Epochs {
-        self.epochs.with_unused()
-    }
-
     /// The newest epoch by which this log may win a comparison with others.
     pub fn confirmed_epoch(&self) -> LeaderEpoch {
-        let all = self.compared_epochs();
-        let mut epochs = all.entries().iter().rev().map(|entry| entry.epoch);
+        let mut epochs = self.epochs().entries().iter().rev().map(|entry| entry.epoch);
         epochs.find(|epoch| *epoch != self.unconfirmed_epoch).unwrap_or(LeaderEpoch::NONE)
     }
 
@@ -266,15 +260,6 @@ impl Log {
         self.check_online()?;
         self.epochs.note(epoch, start);
         Ok(())
-    }
-
-    /// Writes the epochs now, and syncs them if every record is synced.
-    pub fn write_epochs(&mut self) -> Result<(), LogError> {
-        let written = match self.config.flush_messages {
-            1 => self.collect_flush(self.log_end).and_then(|flush| flush.run()),
-            _ => self.epochs.write(),
-        };
-        written.map_err(|error| self.explain(error))
     }
 
     /// Notes the leader epoch of its partition.
