@@ -103,7 +103,7 @@ impl Sources<'_, '_> {
         let end = search.anchor;
         // The epoch shows that even if the other one has compacted that batch away.
         if let Some(epoch) = search.epoch_at(end)
-            && self.reaches(broker, end + 1, epoch).await?
+            && self.reaches(broker, end + 1, epoch).await == Some(true)
         {
             return Some(all);
         }

@@ -14,6 +14,7 @@ use super::file_names::{
     FileKind, LEADER_EPOCH_CHECKPOINT, PARTITION_METADATA, Phase, SegmentFile,
 };
 use super::files::Folder;
+use super::inherited::{INHERITED_COMMIT, InheritedCommit};
 use super::producer_files::ProducerFiles;
 use super::recovery::RecoveryReport;
 use super::segment::{Segment, SegmentFiles};
@@ -157,6 +158,9 @@ impl Loader {
         loader.report.lacks_end = reached > Some(log_end);
         let disputed = std::mem::take(&mut loader.disputed);
         let (mut log, report) = loader.into_log(log_end, topic_id)?;
+        if lists(entries, INHERITED_COMMIT) {
+            log.inherited = InheritedCommit::read(&log.folder, log.epochs())?;
+        }
         disputed
             .into_iter()
             .try_for_each(|base| log.examine_epochs(base))
@@ -223,6 +227,7 @@ impl Loader {
             suspect: Offset::NONE,
             leader_epoch: self.leader_epoch,
             unconfirmed_epoch: self.unconfirmed_epoch,
+            inherited: None,
             following: None,
             tiered: Default::default(),
         };

@@ -61,6 +61,7 @@ mod expiry;
 pub mod file_names;
 pub mod files;
 pub mod flush;
+mod inherited;
 mod loading;
 mod marks;
 pub mod offset_index;
@@ -216,6 +217,7 @@ pub struct Log {
     leader_epoch: LeaderEpoch,
     /// An epoch that only the header of the last batch has, which no checksum covers; else -1.
     unconfirmed_epoch: LeaderEpoch,
+    inherited: Option<inherited::InheritedCommit>,
     /// `None` unless its replica follows.
     following: Option<expiry::LastSeen>,
     tiered: tiered::TieredMarks,
@@ -240,12 +242,6 @@ impl Log {
     /// The start offsets of leader epochs.
     pub fn epochs(&self) -> &Epochs {
         self.epochs.get()
-    }
-
-    /// The newest epoch by which this log may win a comparison with others.
-    pub fn confirmed_epoch(&self) -> LeaderEpoch {
-        let mut epochs = self.epochs().entries().iter().rev().map(|entry| entry.epoch);
-        epochs.find(|epoch| *epoch != self.unconfirmed_epoch).unwrap_or(LeaderEpoch::NONE)
     }
 
     /// The newest epoch with records here that is not above `epoch`, and its end; `None` if unknown

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::checkpoint_text::{decode_partition_metadata, encode_partition_metadata};
-use super::epochs::{EpochEntry, Epochs};
+use super::epochs::Epochs;
 use super::file_names::{FileKind, LEADER_EPOCH_CHECKPOINT, PARTITION_METADATA, segment_file};
 use super::files::Folder;
 use super::{Log, snapshot};
@@ -44,9 +44,6 @@ pub(super) fn read_text(folder: &Folder, name: &str) -> io::Result<Option<String
 pub struct EpochFile {
     folder: Arc<Folder>,
     epochs: Epochs,
-    /// The epoch without records at the end of the loaded file, until the log changes. No batch confirms
-    /// it, so only a comparison of lost replicas uses it.
-    unused: Option<EpochEntry>,
     /// The file is not up to date.
     stale: bool,
     /// Number of writes, and how many of them are synced.
@@ -58,7 +55,7 @@ impl EpochFile {
     /// No entries and no file.
     pub fn new(folder: &Arc<Folder>) -> Self {
         let epochs = Epochs::default();
-        Self { folder: folder.clone(), epochs, unused: None, stale: false, written: 0, synced: 0 }
+        Self { folder: folder.clone(), epochs, stale: false, written: 0, synced: 0 }
     }
 
     /// Reads the file; `InvalidData` if it is damaged. The previous process may not have synced it.
@@ -110,29 +107,12 @@ impl EpochFile {
 
     /// Adds the start of `epoch`. [`Self::write`] writes the file later.
     pub fn note(&mut self, epoch: LeaderEpoch, start: Offset) {
-        self.stale |= self.epochs.assign(epoch, start) | self.unused.take().is_some();
+        self.stale |= self.epochs.assign(epoch, start);
     }
 
     /// Removes entries from `end` on.
     pub fn truncate_from_end(&mut self, end: Offset) {
-        self.stale |= self.epochs.truncate_from_end(end) | self.unused.take().is_some();
-    }
-
-    /// The same for a log that was just loaded. An epoch that begins at `end` stays in the file if
-    /// `may_stay` accepts it.
-    pub fn end_at(&mut self, end: Offset, may_stay: impl Fn(LeaderEpoch) -> bool) {
-        let last = self.epochs.entries().iter().find(|it| it.start_offset == end).copied();
-        self.truncate_from_end(end);
-        self.unused = last.filter(|last| may_stay(last.epoch));
-    }
-
-    /// The epochs as the file has them.
-    pub fn with_unused(&self) -> Epochs {
-        let mut all = self.epochs.clone();
-        if let Some(unused) = self.unused {
-            all.assign(unused.epoch, unused.start_offset);
-        }
-        all
+        self.stale |= self.epochs.truncate_from_end(end);
     }
 
     /// Removes entries before `start`.
@@ -142,20 +122,20 @@ impl EpochFile {
 
     /// Replaces all entries.
     pub fn replace(&mut self, epochs: &Epochs) {
-        self.stale |= (self.epochs != *epochs) | self.unused.take().is_some();
+        self.stale |= self.epochs != *epochs;
         self.epochs.clone_from(epochs);
     }
 
     /// Removes all entries.
     pub fn clear(&mut self) {
-        self.stale |= !self.epochs.is_empty() | self.unused.take().is_some();
+        self.stale |= !self.epochs.is_empty();
         self.epochs.clear();
     }
 
     /// Writes the file if it is not up to date.
     pub fn write(&mut self) -> io::Result<()> {
         if self.stale {
-            let text = self.with_unused().encode();
+            let text = self.epochs.encode();
             let disk = self.folder.files.disk();
             let written = replace_file_unsynced(&**disk, &self.path(), text.as_bytes());
             self.folder.changed(written)?;
@@ -248,7 +228,8 @@ pub fn topic_id_file(folder: &Folder) -> io::Result<Arc<dyn DiskFile>> {
 /// Writes what cannot be rebuilt from the batches of a copy: epochs without records, known gaps, and
 /// producers whose batches were deleted. Nothing is synced.
 pub fn copy_side_files(source: &Log, copy: &Log) -> io::Result<()> {
-    note_epochs(&copy.folder, &source.compared_epochs())?;
+    note_epochs(&copy.folder, source.epochs())?;
+    source.inherited.map_or(Ok(()), |it| it.write(&copy.folder))?;
     source.gaps.copy_to(&copy.folder)?;
     let snapshot = segment_file(copy.log_end_offset(), FileKind::ProducerSnapshot);
     // The copy's older snapshots know a transaction only by the records that are left of it. An index

@@ -420,6 +420,30 @@ fn a_batch_whose_offset_lies_beyond_its_segment_is_not_read_as_one_after_a_gap()
     assert!(log.read(Offset::ZERO, Offset(2), 1000, true).is_err());
 }
 
+#[test]
+fn an_epoch_without_records_counts_only_if_the_log_was_committed_in_it() {
+    let bench = Bench::new(LogConfig::default());
+    let (mut log, _) = bench.open();
+    fill(&mut log, 3);
+    log.assign_epoch(LeaderEpoch(4), Offset(3)).unwrap();
+    assert_eq!(log.confirmed_epoch(), LeaderEpoch(0));
+    log.close_clean().unwrap();
+    let (mut log, _) = bench.open_clean();
+    assert_eq!(log.confirmed_epoch(), LeaderEpoch(0));
+    log.commit_inherited(LeaderEpoch(5), Offset(3));
+    // As the follower of a later leader with the same records.
+    log.truncate_to(Offset(3), Order::LeaderDiverges).unwrap();
+    drop(log);
+    let (mut log, _) = bench.open();
+    assert_eq!(log.confirmed_epoch(), LeaderEpoch(5));
+    log.truncate_to(Offset(2), Order::LeaderDiverges).unwrap();
+    assert_eq!(log.confirmed_epoch(), LeaderEpoch(0));
+    append_in(&mut log, batch(&["x"]), LeaderEpoch(6)).unwrap();
+    drop(log);
+    assert_eq!(bench.open().0.confirmed_epoch(), LeaderEpoch(6));
+    assert!(!bench.names().contains(&"inherited-commit".to_owned()));
+}
+
 fn remove_second_segment(bench: &Bench) -> Offset {
     let segments = files(bench, ".log");
     let stem = segments[1].0.file_stem().unwrap().to_str().unwrap();
