@@ -154,7 +154,10 @@ impl Log {
                 && let Some(at) = unless_damaged(segment.find(offset, on_miss))?.flatten()
                 && is_disputed(self.epochs(), &at.header)
             {
-                return Ok(Some(dispute(segment.base(), at.position, &at.header)));
+                // Its offset can be what is wrong, and the check must find the segment.
+                let mut found = dispute(segment.base(), at.position, &at.header);
+                found.offsets.start = found.offsets.start.min(offset);
+                return Ok(Some(found));
             }
         }
         Ok(None)

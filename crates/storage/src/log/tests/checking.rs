@@ -413,10 +413,12 @@ fn a_batch_whose_offset_lies_beyond_its_segment_is_not_read_as_one_after_a_gap()
     let (mut log, _) = bench.open();
     fill(&mut log, 1);
     log.roll_to(Offset(1)).unwrap();
-    fill(&mut log, 2);
+    append_in(&mut log, batch(&["x"]), LeaderEpoch(1)).unwrap();
     log.close_clean().unwrap();
     bench.disk.tamper(&bench.path(&format!("{:020}.log", 0)), |bytes| bytes[7] ^= 4);
     let (log, _) = bench.open_clean();
+    let suspect = log.contradicted_epoch(&[Offset::ZERO], OnMiss::Wait).unwrap().unwrap();
+    assert_eq!(suspect.offsets.start, Offset::ZERO);
     assert!(log.read(Offset::ZERO, Offset(2), 1000, true).is_err());
 }
 
