@@ -82,12 +82,14 @@ pub struct TransactionIndex {
     slot: FileSlot,
     /// Size of the complete entries in the file.
     len: u64,
+    /// Entries were removed, which a power failure would bring back without a sync.
+    was_cut: bool,
 }
 
 impl TransactionIndex {
     /// The index of the segment at `base`, its file `len` bytes long (0 when missing).
     pub fn new(folder: &Arc<Folder>, base: Offset, len: u64) -> Self {
-        Self { slot: FileSlot::new(folder, base, FileKind::TxnIndex), len }
+        Self { slot: FileSlot::new(folder, base, FileKind::TxnIndex), len, was_cut: false }
     }
 
     /// The file.
@@ -180,14 +182,14 @@ impl TransactionIndex {
     fn cut(&mut self, len: u64) -> io::Result<()> {
         if len < self.len {
             self.slot.existing()?.resize(len, Order::Derived)?;
-            self.len = len;
+            (self.len, self.was_cut) = (len, true);
         }
         Ok(())
     }
 
-    /// The open file; `None` without entries.
+    /// The file to sync; `None` if it has never had entries.
     pub fn file(&self) -> io::Result<Option<Arc<dyn DiskFile>>> {
-        if self.len == 0 { Ok(None) } else { self.slot.existing().map(Some) }
+        if self.len == 0 && !self.was_cut { Ok(None) } else { self.slot.existing().map(Some) }
     }
 
     /// Passes the entries with their positions to `more`, until it returns false.

@@ -104,6 +104,29 @@ fn aborted_transactions_survive_a_power_failure_if_their_segment_was_synced_whil
     }
 }
 
+#[test]
+fn an_abort_that_was_truncated_does_not_return_after_a_power_failure() {
+    for seed in 0..20 {
+        let bench = bench();
+        let (mut log, _) = bench.open();
+        let mut producer = Producer::default();
+        produce(&mut log, 1, &mut producer).unwrap();
+        end(&mut log, 1, &mut { producer }, false, 2).unwrap();
+        log.flush(log.log_end_offset()).unwrap();
+        log.truncate_to(Offset(1), Order::LeaderDiverges).unwrap();
+        end(&mut log, 1, &mut producer, true, 2).unwrap();
+        for _ in 0..2 {
+            log.roll_to(log.log_end_offset()).unwrap();
+            append(&mut log, batch(&["plain"])).unwrap();
+        }
+        log.flush(log.log_end_offset()).unwrap();
+        bench.checkpoint.write();
+        drop(log);
+        bench.disk.power_lost(&Random::from_seed(seed));
+        check(&bench.open().0, &format!("seed {seed}"));
+    }
+}
+
 /// Otherwise retention would take the segment for an old one.
 #[test]
 fn a_segment_keeps_its_timestamp_after_a_power_failure_if_it_was_synced_while_active() {
