@@ -9,7 +9,7 @@
 //! majority that forgets. No volume is rolled back where tombstones expire within seconds: an older copy
 //! would bring back what they have deleted, as `docs/durability.md` says.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use super::World;
@@ -71,7 +71,24 @@ impl World {
             self.disk(id).restore(backup, Path::new(&volume));
             self.history.may_have_lost_records(id);
             // The copy can have logs that the node has deleted since.
+            let folders = |volume: &str| -> BTreeSet<_> {
+                let files = self.disk(id).files(Path::new(volume));
+                files
+                    .iter()
+                    .filter_map(|it| Some(it.parent()?.file_name()?.to_str()?.to_owned()))
+                    .collect()
+            };
+            // Or logs that it has created again in another directory.
+            let others = self
+                .deployment
+                .node(id)
+                .log_dirs
+                .iter()
+                .filter(|dir| volume != "/" && **dir != volume);
+            let twice =
+                &others.flat_map(|dir| folders(dir)).collect::<BTreeSet<_>>() & &folders(&volume);
             let alarms = &mut self.host(id).alarms;
+            alarms.moved.extend(twice);
             alarms.missed.extend(alarms.removed.clone());
             alarms.has_lost_power |= alarms.backup_is_torn;
             self.voters_are_sound = false;
