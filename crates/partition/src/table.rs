@@ -171,6 +171,9 @@ impl PartitionTable {
             *active = active_brokers(image);
         }
         let mut topics = Topics::clone(&self.topics.load());
+        if topics.by_name.is_empty() {
+            self.leave_unassigned(image);
+        }
         self.delete_topics(&mut topics, &delta.deleted_topics);
         self.delete_moved_away(&topics, &delta.changed_partitions);
         for of_topic in delta.changed_partitions.chunk_by(|a, b| a.topic_id == b.topic_id) {
@@ -203,6 +206,19 @@ impl PartitionTable {
             }
         }
         self.reconfigure(delta, image);
+    }
+
+    /// The logs were loaded by older metadata than the first that are applied.
+    fn leave_unassigned(&self, image: &ClusterImage) {
+        let Surroundings { local, store, .. } = &self.surroundings;
+        let is_assigned = |name: &TopicPartition| {
+            image
+                .partition(&name.topic, name.partition)
+                .is_some_and(|it| it.replicas.contains(local))
+        };
+        if let Err(error) = store.set_aside_untaken(is_assigned) {
+            tracing::error!(%error, "cannot set aside logs of removed partitions");
+        }
     }
 
     fn delete_topics(&self, topics: &mut Topics, deleted: &[Arc<Topic>]) {

@@ -553,6 +553,16 @@ impl LogStore {
         result
     }
 
+    /// Sets aside the loaded logs that nobody has taken and that are not `wanted`, as the next start would.
+    pub fn set_aside_untaken(
+        &self,
+        wanted: impl Fn(&TopicPartition) -> bool,
+    ) -> Result<(), LogError> {
+        let names: Vec<_> = self.hosted.lock().keys().filter(|it| !wanted(it)).cloned().collect();
+        let mut untaken = names.iter().filter_map(|name| Some((name, self.take_loaded(name)?)));
+        untaken.try_for_each(|(name, log)| self.make_stray(name, log))
+    }
+
     /// Ends the use of a log, and returns its `file.delete.delay.ms`.
     fn retire(&self, hosted: Hosted) -> i64 {
         let mut delay = LogConfig::default().file_delete_delay_ms;

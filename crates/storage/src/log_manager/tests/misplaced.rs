@@ -214,3 +214,18 @@ fn the_folder_of_a_deleted_topic_never_replaces_the_log() {
     assert_eq!(read_all(&take(&store, 0).0.lock()), values(0..30));
     assert!(!store.may_be_incomplete(&name(0)));
 }
+
+#[test]
+fn a_log_that_is_unassigned_before_anybody_takes_it_is_set_aside() {
+    let site = Site::new(&["/a"]);
+    let (store, _) = site.loaded();
+    (0..3).for_each(|partition| fill(&mut take(&store, partition).0.lock(), 1));
+    drop(store);
+    site.disk.process_killed();
+    let (store, _) = site.loaded();
+    let _taken = take(&store, 2);
+    store.set_aside_untaken(|it| *it == name(0)).unwrap();
+    let logs = site.entries("/a").into_iter().filter(|it| it.starts_with("t-"));
+    let strays: Vec<_> = logs.map(|it| it.ends_with("-stray")).collect();
+    assert_eq!(strays, [false, true, false]);
+}
