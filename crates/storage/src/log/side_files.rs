@@ -239,7 +239,8 @@ pub fn copy_side_files(source: &Log, copy: &Log) -> io::Result<()> {
     let starts: SortedMap<_, _> =
         own.iter().filter_map(|it| Some((it.producer_id, it.transaction_start?))).collect();
     for it in &mut producers {
-        it.transaction_start = it.transaction_start.and(starts.get(&it.producer_id).copied());
+        it.transaction_start =
+            it.transaction_start.and_then(|_| starts.get(&it.producer_id).copied());
     }
     let producers = snapshot::encode(&producers);
     replace_file_unsynced(&**copy.folder.files.disk(), &copy.dir().join(snapshot), &producers)
