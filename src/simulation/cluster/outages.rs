@@ -70,7 +70,6 @@ impl World {
             let backup = self.host(id).backup.take().unwrap();
             self.disk(id).restore(backup, Path::new(&volume));
             self.history.may_have_lost_records(id);
-            // The copy can have logs that the node has deleted since.
             let folders = |volume: &str| -> BTreeSet<_> {
                 let files = self.disk(id).files(Path::new(volume));
                 files
@@ -78,7 +77,7 @@ impl World {
                     .filter_map(|it| Some(it.parent()?.file_name()?.to_str()?.to_owned()))
                     .collect()
             };
-            // Or logs that it has created again in another directory.
+            // The copy can have logs that the node has since deleted, or created in another directory.
             let others = self
                 .deployment
                 .node(id)

@@ -145,6 +145,23 @@ fn a_follower_stores_the_leaders_batches_unchanged() {
 }
 
 #[test]
+fn the_commit_of_inherited_records_outlasts_the_leaders_own_uncommitted_ones() {
+    let [one, two] = pair();
+    lead([&one, &two], 1, 0);
+    append(&one, &["inherited"]);
+    let asked = two.begin_to_follow(LeaderEpoch(0)).unwrap();
+    two.replicate(&asked, &fetch(&one, &asked).unwrap()).unwrap();
+    lead([&one, &two], 2, 5);
+    append(&two, &["own"]);
+    fetch(&two, &one.begin_to_follow(LeaderEpoch(5)).unwrap()).unwrap();
+    assert_eq!(two.offsets().high_watermark, Offset(1));
+    lead([&one, &two], 1, 6);
+    replicate(&one, &two);
+    assert_eq!(epochs(&two), [(0, 0)]);
+    assert_eq!(two.state.lock().log.confirmed_epoch(), LeaderEpoch(5));
+}
+
+#[test]
 fn a_follower_truncates_what_its_new_leader_does_not_have() {
     let [one, two] = pair();
     lead([&one, &two], 1, 3);

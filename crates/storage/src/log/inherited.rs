@@ -1,6 +1,6 @@
 //! The newest leader epoch by which a log may win a comparison of lost replicas.
 //!
-//! A leader can commit records of an earlier epoch, and crash before it writes any of its own. A replica
+//! A leader can commit records of an earlier epoch, and crash before it commits any of its own. A replica
 //! that has diverged may then end in a newer epoch than the committed records (figure 8 of the Raft paper).
 //! So that leader notes the commit in a file, on one line: its epoch, the offset of the last of these
 //! records, and the epoch of that record. The file counts while the log has that record, and is not synced.
@@ -8,7 +8,6 @@
 use std::io;
 
 use super::damage::check::unless_damaged;
-use super::epochs::Epochs;
 use super::files::Folder;
 use super::{Log, side_files};
 use crate::sys::disk::replace_file_unsynced;
@@ -25,8 +24,9 @@ pub(super) struct InheritedCommit {
 }
 
 impl InheritedCommit {
-    /// Removes the file once the log has records of a later leader.
-    pub(super) fn read(folder: &Folder, epochs: &Epochs) -> io::Result<Option<Self>> {
+    /// Removes the file once the log has committed records of that epoch or a later one.
+    pub(super) fn read(log: &Log) -> io::Result<Option<Self>> {
+        let folder = &log.folder;
         let text = unless_damaged(side_files::read_text(folder, INHERITED_COMMIT))?.flatten();
         let parsed = text.and_then(|text| {
             let mut words = text.strip_suffix('\n')?.split(' ');
@@ -36,8 +36,8 @@ impl InheritedCommit {
                 written_in: LeaderEpoch(words.next()?.parse().ok()?),
             })
         });
-        let needed =
-            parsed.filter(|it| epochs.latest().is_some_and(|last| last.epoch < it.committed_in));
+        let committed = log.epochs().epoch_for_offset(log.marks.high_watermark() + -1);
+        let needed = parsed.filter(|it| committed < Some(it.committed_in));
         if needed.is_none() {
             folder.delete_derived(INHERITED_COMMIT)?;
         }
@@ -52,7 +52,7 @@ impl InheritedCommit {
 }
 
 impl Log {
-    /// Notes that the leader of `epoch`, which has no records yet, commits those before `end`.
+    /// Notes that the leader of `epoch` commits the records of earlier ones before `end`.
     pub fn commit_inherited(&mut self, epoch: LeaderEpoch, end: Offset) {
         let offset = end + -1;
         let Some(written_in) = self.epochs().epoch_for_offset(offset) else { return };

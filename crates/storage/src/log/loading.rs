@@ -159,7 +159,7 @@ impl Loader {
         let disputed = std::mem::take(&mut loader.disputed);
         let (mut log, report) = loader.into_log(log_end, topic_id)?;
         if lists(entries, INHERITED_COMMIT) {
-            log.inherited = InheritedCommit::read(&log.folder, log.epochs())?;
+            log.inherited = InheritedCommit::read(&log)?;
         }
         disputed
             .into_iter()

@@ -443,6 +443,8 @@ fn an_epoch_without_records_counts_only_if_the_log_was_committed_in_it() {
     append_in(&mut log, batch(&["x"]), LeaderEpoch(6)).unwrap();
     drop(log);
     assert_eq!(bench.open().0.confirmed_epoch(), LeaderEpoch(6));
+    assert!(bench.names().contains(&"inherited-commit".to_owned()));
+    bench.open_with(LogOptions { high_watermark: Offset(3), ..bench.options() }).unwrap();
     assert!(!bench.names().contains(&"inherited-commit".to_owned()));
 }
 
