@@ -17,6 +17,7 @@ use super::brokers::places;
 use super::copies::folder_name;
 use crate::simulation::excuses::Excuse;
 use crate::simulation::host::End;
+use crate::simulation::model::Kind;
 use crate::testing::fuzz::pick;
 use crate::types::Offset;
 
@@ -154,6 +155,13 @@ impl World {
                 first_lost.entry(log.clone()).or_insert(*offset);
             }
             self.excuse(&first_lost);
+            // Expired batches are no copies, so only the start shows where a log without others ends.
+            for (_, number) in places().filter(|place| place.0 == Kind::Expiring) {
+                let topic = Kind::Expiring.topic();
+                if !after.iter().any(|(log, _)| *log == format!("{topic}-{number}")) {
+                    self.history.forget_from(&self.brokers.image(), topic, number, Offset::ZERO);
+                }
+            }
             self.network.heal();
             self.start_in_any_order();
             self.wait_until(Self::check_health);
