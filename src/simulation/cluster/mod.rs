@@ -336,6 +336,7 @@ impl World {
         let (now, ahead) = (self.now, self.ahead);
         let (network, random) = (self.network.clone(), self.random.clone());
         if self.host(id).process.is_none() {
+            self.remove_outdated_logs(id);
             self.note(format!("{id} starts"));
             if self.flips.lock().cost_records(id) {
                 self.history.may_have_lost_records(id);

@@ -10,6 +10,7 @@ use std::time::Duration;
 use super::World;
 use super::admin::{add_voter, remove_voter};
 use super::brokers::places;
+use super::copies::is_compacted;
 use super::deployment::Quorum;
 use super::host::NODES;
 use crate::raft::{QuorumView, ReplicaKey};
@@ -111,6 +112,30 @@ impl World {
         self.note(format!("the metadata log of {id} is removed"));
         let log = Path::new(&self.deployment.node(id).metadata_dir).join("__cluster_metadata-0");
         self.host(id).disk.shared().remove_dir_all(&log).unwrap();
+    }
+
+    /// Compacted logs that were assigned elsewhere and back while their broker was down can lack tombstones
+    /// that are gone by now. `docs/durability.md` says to delete them.
+    pub(super) fn remove_outdated_logs(&mut self, id: i32) {
+        if !self.deployment.hazards.busy_jobs {
+            return;
+        }
+        let (image, broker) = (self.brokers.image(), BrokerId(id));
+        let missed = self.host(id).alarms.missed.clone();
+        for log in missed.iter().filter(|log| is_compacted(log)) {
+            let (topic, number) = log.rsplit_once('-').unwrap();
+            let is_back = image.partition(topic, number.parse().unwrap()).is_some_and(|it| {
+                it.adding_replicas.contains(&broker)
+                    && !it.isr.iter().chain(&it.elr).any(|other| *other == broker)
+            });
+            for dir in self.deployment.node(id).log_dirs.clone().iter().filter(|_| is_back) {
+                let disk = self.disk(id).shared();
+                if disk.remove_dir_all(&Path::new(dir).join(log)).is_ok() {
+                    self.note(format!("the outdated {log} of {id} is removed"));
+                    self.disk(id).write_back(Path::new(dir));
+                }
+            }
+        }
     }
 
     fn add_log_dir(&mut self, id: i32) {
