@@ -1,6 +1,7 @@
 //! Finds batches by offset.
 
 use std::io;
+use std::ops::{ControlFlow, Range};
 use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
@@ -158,13 +159,11 @@ impl Log {
                 return Err(unreadable(hole));
             }
             skips_to = Some(first.map_or(next_base, |at| at.base_offset)).filter(|it| *it > from);
+            if skips_to.is_some() {
+                check_gap(segment, from..next_base, on_miss)?;
+            }
             // After compaction, the next batch can be in a later segment.
             let Some(first) = first else { continue };
-            // No checksum covers an offset, and no compaction leaves such a gap.
-            if first.base_offset > from && first.last_offset >= next_base {
-                let text = format!("batch at byte {} ends after its segment", first.position);
-                return Err(io::Error::new(io::ErrorKind::InvalidData, text));
-            }
             let (size, next_base) = hole.map_or_else(
                 || (segment.size(), next_base),
                 |it| (it.bytes.start, it.offsets.start),
@@ -260,4 +259,21 @@ impl Log {
     ) -> Result<Result<Vec<AbortedTransaction>, CacheMiss>, LogError> {
         self.find_aborted((from, upper), on_miss, &mut None)
     }
+}
+
+/// Checks the batches around a gap at the start of `rest`, which ends with the segment. No checksum covers
+/// an offset, so a damaged one looks like compaction, unless it is out of order or outside its segment.
+fn check_gap(segment: &Segment, rest: Range<Offset>, on_miss: OnMiss) -> io::Result<()> {
+    let (mut next, mut misplaced) = (segment.base(), None);
+    segment.scan(segment.start_for(rest.start + -1, on_miss)?, on_miss, |at| {
+        if !(next..rest.end).contains(&at.header.last_offset()) {
+            misplaced = Some(at.position);
+        }
+        next = at.header.next_offset();
+        let is_done = misplaced.is_some() || next > rest.start;
+        if is_done { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+    })?;
+    let Some(position) = misplaced else { return Ok(()) };
+    let text = format!("the offset of the batch at byte {position} does not fit its place");
+    Err(io::Error::new(io::ErrorKind::InvalidData, text))
 }
