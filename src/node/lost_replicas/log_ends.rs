@@ -41,7 +41,7 @@ impl LogEnd {
     /// True if this log has all records of `other`, and more.
     fn continues(&self, other: &Self) -> bool {
         let at = other.offset + -1;
-        let has = |epoch| [self.last.epoch_for_offset(at), self.epoch].contains(&Some(epoch));
+        let has = |epoch| self.last.epoch_for_offset(at).or(self.epoch) == Some(epoch);
         self.offset > other.offset
             && (other.offset == Offset::ZERO || other.last.epoch_for_offset(at).is_some_and(has))
     }
@@ -229,5 +229,7 @@ mod tests {
         assert_eq!(best(LogEnd { last: Epochs::default(), ..end(&[(2, 0)], 10) }), 2, "Kafka");
         assert_eq!(best(end(&[(2, 0), (5, 7)], 10)), 1);
         assert_eq!(best(end(&[(1, 0)], 10)), 1);
+        let noted = LogEnd { epoch: Some(LeaderEpoch(2)), ..end(&[(1, 0)], 10) };
+        assert_eq!(best(noted), 1, "it has committed in that epoch, but written in another");
     }
 }
