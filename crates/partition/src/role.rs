@@ -162,8 +162,7 @@ impl PartitionState {
         // Records that must be synced first do not count before.
         let held = self.log.acknowledgeable_end().max(before);
         if let Some(high_watermark) = replicas.advance(held, min_in_sync, now) {
-            let is_inherited = before < high_watermark && high_watermark <= replicas.epoch_start();
-            if is_inherited && replicas.assigned() > 1 {
+            if before < high_watermark && high_watermark <= replicas.epoch_start() {
                 self.log.commit_inherited(self.leader_epoch, high_watermark);
             }
             self.high_watermark = high_watermark;

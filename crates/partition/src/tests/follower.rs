@@ -18,6 +18,7 @@ use crate::records::batch_builder::{BatchBuilder, BatchOptions};
 use crate::records::validate::AppendRules;
 use crate::sys::clock::ManualClock;
 use crate::sys::memory_disk::MemoryDisk;
+use crate::sys::removal::Order;
 use crate::types::{LeaderEpoch, Offset, Timestamp, TopicId};
 
 pub(crate) fn replica(id: i32, config: LogConfig) -> Arc<Partition> {
@@ -44,9 +45,15 @@ pub(crate) fn replica(id: i32, config: LogConfig) -> Arc<Partition> {
 
 /// Two replicas, of which `leader` leads in `epoch`. The other one is in sync.
 pub(crate) fn lead(replicas: [&Arc<Partition>; 2], leader: i32, epoch: i32) {
-    let brokers = vec![BrokerId(1), BrokerId(2)];
+    let leadership = leadership(vec![BrokerId(1), BrokerId(2)], leader, epoch);
+    for replica in replicas {
+        replica.lead_or_follow(&leadership).unwrap();
+    }
+}
+
+fn leadership(brokers: Vec<BrokerId>, leader: i32, epoch: i32) -> Leadership {
     let active = brokers.iter().map(|id| (*id, 100)).collect();
-    let leadership = Leadership {
+    Leadership {
         leader: Some(BrokerId(leader)),
         leader_epoch: LeaderEpoch(epoch),
         partition_epoch: epoch,
@@ -57,9 +64,6 @@ pub(crate) fn lead(replicas: [&Arc<Partition>; 2], leader: i32, epoch: i32) {
         },
         max_lag: Duration::from_secs(30),
         is_unclean: false,
-    };
-    for replica in replicas {
-        replica.lead_or_follow(&leadership).unwrap();
     }
 }
 
@@ -159,6 +163,20 @@ fn the_commit_of_inherited_records_outlasts_the_leaders_own_uncommitted_ones() {
     replicate(&one, &two);
     assert_eq!(epochs(&two), [(0, 0)]);
     assert_eq!(two.state.lock().log.confirmed_epoch(), LeaderEpoch(5));
+}
+
+/// A replica that has diverged can be assigned again.
+#[test]
+fn a_sole_replica_notes_the_commit_of_inherited_records_too() {
+    let [one, two] = pair();
+    lead([&one, &two], 1, 0);
+    append(&one, &["inherited"]);
+    one.lead_or_follow(&leadership(vec![BrokerId(1)], 1, 5)).unwrap();
+    assert_eq!(one.offsets().high_watermark, Offset(1));
+    let log = &mut one.state.lock().log;
+    // As a restart does, this removes the epoch without records.
+    log.truncate_to(Offset(1), Order::LeaderDiverges).unwrap();
+    assert_eq!(log.confirmed_epoch(), LeaderEpoch(5));
 }
 
 #[test]
