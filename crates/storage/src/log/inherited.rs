@@ -64,10 +64,10 @@ impl Log {
     }
 
     /// The newest epoch by which this log may win. One without records counts only if the log was
-    /// committed in it.
+    /// committed in it, and is not empty: then no other log could show that it continues this one.
     pub fn confirmed_epoch(&self) -> LeaderEpoch {
         let (epochs, end) = (self.epochs(), self.log_end);
-        let is_committed = self.marks.high_watermark() >= end;
+        let is_committed = self.log_start < end && self.marks.high_watermark() >= end;
         let used = epochs.entries().iter().rev().find(|it| {
             it.epoch != self.unconfirmed_epoch && (it.start_offset < end || is_committed)
         });

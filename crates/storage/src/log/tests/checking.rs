@@ -423,6 +423,40 @@ fn a_batch_whose_offset_lies_beyond_its_segment_is_not_read_as_one_after_a_gap()
 }
 
 #[test]
+fn a_batch_whose_offset_is_too_low_is_not_skipped_as_a_gap() {
+    for (damaged, bit) in [(4, 4), (6, 2), (7, 1)] {
+        let bench = Bench::new(LogConfig::default());
+        let (mut log, _) = bench.open();
+        for offset in 0..9 {
+            if offset == 4 || offset == 8 {
+                log.roll_to(Offset(offset)).unwrap();
+            }
+            append_in(&mut log, batch(&["x"]), LeaderEpoch(0)).unwrap();
+        }
+        log.close_clean().unwrap();
+        bench.disk.tamper(&bench.path(&format!("{:020}.log", 4)), |bytes| {
+            let size = bytes.len() / 4;
+            bytes[(damaged - 4) * size + 7] ^= bit;
+        });
+        let (log, _) = bench.open_clean();
+        assert!(log.read(Offset(damaged as i64), Offset(9), 1000, true).is_err(), "{damaged}");
+    }
+}
+
+/// No other log could show that it continues this one.
+#[test]
+fn a_log_without_records_claims_no_epoch() {
+    let bench = Bench::new(LogConfig::default());
+    let (mut log, _) = bench.open();
+    fill(&mut log, 3);
+    log.assign_epoch(LeaderEpoch(4), Offset(3)).unwrap();
+    log.high_watermark_advanced(Offset(3));
+    assert_eq!(log.confirmed_epoch(), LeaderEpoch(4));
+    log.delete_records_before(Offset(3)).unwrap();
+    assert_eq!(log.confirmed_epoch(), LeaderEpoch::NONE);
+}
+
+#[test]
 fn an_epoch_without_records_counts_only_if_the_log_was_committed_in_it() {
     let bench = Bench::new(LogConfig::default());
     let (mut log, _) = bench.open();
