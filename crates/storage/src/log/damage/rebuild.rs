@@ -67,7 +67,7 @@ impl Log {
     }
 
     /// Writes the marker for the present holes, of which one is in the segment at `base`.
-    fn mark_incomplete(&mut self, base: Offset) -> io::Result<()> {
+    pub(super) fn mark_incomplete(&mut self, base: Offset) -> io::Result<()> {
         let known = self.incomplete.as_deref();
         let marker = RepairMarker {
             from: known.map_or(base, |known| known.from.min(base)),

@@ -293,6 +293,10 @@ impl Log {
             !(rewrite.is_whole || rewrite.replaced.contains(it) || rewrite.shortened.contains(it))
         });
         let has_dispute = left.extract_if(.., |it| !it.is_unreadable()).count() > 0;
+        // Recovery takes a gap in such a log for compaction, so all later state can lack these batches.
+        if rewrite.is_compacted && rewrite.damage.iter().any(|it| it.bytes.is_empty()) {
+            self.mark_incomplete(first)?;
+        }
         let aside = rewrite.is_whole.then(|| self.stray_folder()).transpose()?;
         if rewrite.is_whole {
             // The source may have compacted less than this replica, or more.

@@ -348,6 +348,29 @@ fn a_missing_segment_is_found_and_restored() {
     assert_eq!((files(&bench, ".log"), derived(&log, &sound)), (segments, expected));
 }
 
+/// Recovery cannot tell such a gap from compaction, and derives the state without its batches.
+#[test]
+fn the_state_after_a_gap_in_a_compacted_log_is_derived_again_when_it_is_filled() {
+    let mut config = LogConfig::default();
+    config.cleanup_policy.compact = true;
+    let (bench, mut producer) = (Bench::new(config), Producer::default());
+    let (mut log, _) = bench.open();
+    produce(&mut log, 0, &mut producer).unwrap();
+    log.roll_to(log.log_end_offset()).unwrap();
+    end(&mut log, 0, &mut producer, false, 2).unwrap();
+    log.roll_to(log.log_end_offset()).unwrap();
+    append(&mut log, batch(&["later"])).unwrap();
+    let sound = all_batches(&bench);
+    let expected = derived(&log, &sound);
+    drop(log);
+    bench.disk.tamper(&files(&bench, ".log")[1].0, Vec::clear);
+    files(&bench, ".snapshot").iter().for_each(|(path, _)| bench.disk.lose(path));
+    let options = LogOptions { recovery_point: None, ..bench.options() };
+    let mut log = checked(Log::open_replica(&bench.dir(), options, true).unwrap().0);
+    repair(&mut log, &sound).unwrap();
+    assert_eq!(derived(&log, &sound), expected);
+}
+
 #[test]
 fn a_repair_can_be_interrupted_anywhere() {
     for point in 0.. {
