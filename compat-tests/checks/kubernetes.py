@@ -179,7 +179,8 @@ def other_values_reach_the_api_server(release: Release) -> None:
     placement = {"nodeSelector": {"disk": "ssd"}, "tolerations": [{"key": "kafka", "operator": "Exists"}], "imagePullSecrets": [{"name": "pull"}],
                  "affinity": {"nodeAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": {"nodeSelectorTerms": [term]}}},
                  "priorityClassName": "high",
-                 "topologySpreadConstraints": [{"maxSkew": 1, "topologyKey": "zone", "whenUnsatisfiable": "DoNotSchedule"}]}
+                 "topologySpreadConstraints": [{"maxSkew": 1, "topologyKey": "zone", "whenUnsatisfiable": "DoNotSchedule",
+                                                "labelSelector": {"matchLabels": {"team": "a"}}}]}
     volume, mount = {"name": "more", "emptyDir": {}}, {"name": "more", "mountPath": "/more"}
     manifests = release.render(**placement, enabled=True, extraVolumes=[volume], extraVolumeMounts=[mount], service={"type": "NodePort"},
                                serviceAccount={"create": True}, config={"ottla.schema.registry.listener": ":8081"},
