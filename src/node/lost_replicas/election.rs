@@ -280,7 +280,8 @@ fn report(elected: &[Choice<'_>]) {
             None => info!("Broker {leader} has the most complete log of {names}, and leads now"),
             Some(absent) => warn!(
                 "Broker {leader} has the most complete available log of {names}, and leads now. \
-                 Records that only broker {absent} or another absent one has are given up"
+                 Records that only broker {absent} or another absent one has, or knows to be \
+                 committed, are given up"
             ),
         }
     }

@@ -3,13 +3,18 @@
 //! A leader can commit records of an earlier epoch, and crash before it commits any of its own. A replica
 //! that has diverged may then end in a newer epoch than the committed records (figure 8 of the Raft paper).
 //! So that leader notes the commit in a file, on one line: its epoch, the offset of the last of these
-//! records, and the epoch of that record. The file counts while the log has that record, and is not synced.
+//! records, the epoch of that record, and a checksum, which may be absent. The file is not synced.
+//!
+//! It counts while the log has that record, or is empty and begins right after it. So a log that deletes its
+//! last record writes the file too, as a snapshot in Raft keeps the term of its last entry.
 
 use std::io;
 
 use super::damage::check::unless_damaged;
+use super::epochs::Epochs;
 use super::files::Folder;
-use super::{Log, side_files};
+use super::{Log, LogKind, side_files};
+use crate::records::crc::crc32c;
 use crate::sys::disk::replace_file_unsynced;
 use crate::types::{LeaderEpoch, Offset};
 
@@ -30,11 +35,12 @@ impl InheritedCommit {
         let text = unless_damaged(side_files::read_text(folder, INHERITED_COMMIT))?.flatten();
         let parsed = text.and_then(|text| {
             let mut words = text.strip_suffix('\n')?.split(' ');
-            Some(Self {
+            let commit = Self {
                 committed_in: LeaderEpoch(words.next()?.parse().ok()?),
                 offset: Offset(words.next()?.parse().ok()?),
                 written_in: LeaderEpoch(words.next()?.parse().ok()?),
-            })
+            };
+            (words.next().is_none() || text == commit.line()).then_some(commit)
         });
         let committed = log.epochs().epoch_for_offset(log.marks.high_watermark() + -1);
         let needed = parsed.filter(|it| committed < Some(it.committed_in));
@@ -44,8 +50,13 @@ impl InheritedCommit {
         Ok(needed)
     }
 
+    fn line(self) -> String {
+        let fields = format!("{} {} {}", self.committed_in, self.offset, self.written_in);
+        format!("{fields} crc={:08x}\n", crc32c(fields.as_bytes()))
+    }
+
     pub(super) fn write(self, folder: &Folder) -> io::Result<()> {
-        let text = format!("{} {} {}\n", self.committed_in, self.offset, self.written_in);
+        let text = self.line();
         let path = folder.path.join(INHERITED_COMMIT);
         folder.changed(replace_file_unsynced(&**folder.files.disk(), &path, text.as_bytes()))
     }
@@ -63,18 +74,46 @@ impl Log {
         }
     }
 
+    /// Must be called before the last record is deleted. Without its epoch, the log would lose against any
+    /// longer one that has diverged, and win against any shorter one.
+    pub(super) fn note_last_record(&mut self) {
+        let written_in = self.epochs().epoch_for_offset(self.log_end + -1);
+        if self.kind == LogKind::Partition
+            && let Some(epoch) = written_in.filter(|it| *it != self.unconfirmed_epoch)
+        {
+            let newest = self.valid_note().map_or(epoch, |it| it.committed_in.max(epoch));
+            self.commit_inherited(newest, self.log_end);
+        }
+    }
+
+    fn valid_note(&self) -> Option<InheritedCommit> {
+        self.inherited.filter(|it| match self.log_start < self.log_end {
+            true => {
+                it.offset < self.log_end
+                    && self.epochs().epoch_for_offset(it.offset) == Some(it.written_in)
+            }
+            false => it.offset == self.log_end + -1,
+        })
+    }
+
+    /// The epochs that show whether another log continues this one. An empty log has that of its last record.
+    pub fn compared_epochs(&self) -> Epochs {
+        let mut epochs = self.epochs().clone();
+        if let Some(last) = self.valid_note().filter(|_| self.log_start == self.log_end) {
+            epochs.assign(last.written_in, last.offset);
+        }
+        epochs
+    }
+
     /// The newest epoch by which this log may win. One without records counts only if the log was
-    /// committed in it, and is not empty: then no other log could show that it continues this one.
+    /// committed in it, and is not empty: then other logs may be unable to show that they continue this one.
     pub fn confirmed_epoch(&self) -> LeaderEpoch {
         let (epochs, end) = (self.epochs(), self.log_end);
         let is_committed = self.log_start < end && self.marks.high_watermark() >= end;
         let used = epochs.entries().iter().rev().find(|it| {
             it.epoch != self.unconfirmed_epoch && (it.start_offset < end || is_committed)
         });
-        let inherited = self.inherited.filter(|it| {
-            it.offset < end && epochs.epoch_for_offset(it.offset) == Some(it.written_in)
-        });
-        let newest = used.map(|it| it.epoch).max(inherited.map(|it| it.committed_in));
+        let newest = used.map(|it| it.epoch).max(self.valid_note().map(|it| it.committed_in));
         newest.unwrap_or(LeaderEpoch::NONE)
     }
 }

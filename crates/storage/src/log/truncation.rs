@@ -149,6 +149,9 @@ impl Log {
 
     pub(super) fn move_log_start(&mut self, offset: Offset) {
         if offset > self.log_start {
+            if offset == self.log_end {
+                self.note_last_record();
+            }
             self.log_start = offset;
             self.settled = false;
             self.epochs.truncate_from_start(offset);

@@ -98,3 +98,19 @@ fn a_leader_that_wrote_nothing_keeps_what_it_committed_through_restarts() {
     (1..=3).for_each(|id| world.start(id));
     world.expect_records(&[1, 2, 3], 12);
 }
+
+#[test]
+fn an_emptied_log_beats_a_longer_one_that_has_diverged() {
+    let mut world = with_a_short_leader(false);
+    world.append_uncommitted(2, 5);
+    world.kill(2);
+    world.expect_commit_by_third();
+    let replica = world.parts(3).partitions.get(TOPIC, 0).unwrap();
+    world.on(3, async move { replica.delete_records(None) }).unwrap();
+    // Until the log start is in its checkpoint.
+    world.run(Duration::from_secs(70));
+    world.kill(3);
+    world.network.heal();
+    (1..=3).for_each(|id| world.start(id));
+    world.expect_records(&[1, 2, 3], 12);
+}

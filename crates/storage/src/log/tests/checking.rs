@@ -36,7 +36,7 @@ fn written(seed: u64) -> Bench {
     bench
 }
 
-fn checked(log: Log) -> Log {
+pub(super) fn checked(log: Log) -> Log {
     let bases: Vec<_> = log.segments().map(Segment::base).collect();
     let log = RefCell::new(log);
     for base in bases {
@@ -464,45 +464,6 @@ fn a_batch_whose_offset_is_too_low_is_not_skipped_as_a_gap() {
         let (log, _) = bench.open_clean();
         assert!(log.read(Offset(damaged as i64), Offset(9), 1000, true).is_err(), "{damaged}");
     }
-}
-
-/// No other log could show that it continues this one.
-#[test]
-fn a_log_without_records_claims_no_epoch() {
-    let bench = Bench::new(LogConfig::default());
-    let (mut log, _) = bench.open();
-    fill(&mut log, 3);
-    log.assign_epoch(LeaderEpoch(4), Offset(3)).unwrap();
-    log.high_watermark_advanced(Offset(3));
-    assert_eq!(log.confirmed_epoch(), LeaderEpoch(4));
-    log.delete_records_before(Offset(3)).unwrap();
-    assert_eq!(log.confirmed_epoch(), LeaderEpoch::NONE);
-}
-
-#[test]
-fn an_epoch_without_records_counts_only_if_the_log_was_committed_in_it() {
-    let bench = Bench::new(LogConfig::default());
-    let (mut log, _) = bench.open();
-    fill(&mut log, 3);
-    log.assign_epoch(LeaderEpoch(4), Offset(3)).unwrap();
-    assert_eq!(log.confirmed_epoch(), LeaderEpoch(0));
-    log.close_clean().unwrap();
-    let (mut log, _) = bench.open_clean();
-    assert_eq!(log.confirmed_epoch(), LeaderEpoch(0));
-    log.commit_inherited(LeaderEpoch(5), Offset(3));
-    // As the follower of a later leader with the same records.
-    log.truncate_to(Offset(3), Order::LeaderDiverges).unwrap();
-    drop(log);
-    let (mut log, _) = bench.open();
-    assert_eq!(log.confirmed_epoch(), LeaderEpoch(5));
-    log.truncate_to(Offset(2), Order::LeaderDiverges).unwrap();
-    assert_eq!(log.confirmed_epoch(), LeaderEpoch(0));
-    append_in(&mut log, batch(&["x"]), LeaderEpoch(6)).unwrap();
-    drop(log);
-    assert_eq!(bench.open().0.confirmed_epoch(), LeaderEpoch(6));
-    assert!(bench.names().contains(&"inherited-commit".to_owned()));
-    bench.open_with(LogOptions { high_watermark: Offset(3), ..bench.options() }).unwrap();
-    assert!(!bench.names().contains(&"inherited-commit".to_owned()));
 }
 
 fn remove_second_segment(bench: &Bench) -> Offset {

@@ -3,6 +3,7 @@
 mod basics;
 mod checking;
 pub(crate) mod compacting;
+mod compared_epochs;
 mod crashes;
 mod damage;
 pub mod fuzz;
