@@ -266,11 +266,12 @@ impl Log {
 fn check_gap(segment: &Segment, rest: Range<Offset>, on_miss: OnMiss) -> io::Result<()> {
     let (mut next, mut misplaced) = (segment.base(), None);
     segment.scan(segment.start_for(rest.start + -1, on_miss)?, on_miss, |at| {
-        if !(next..rest.end).contains(&at.header.last_offset()) {
+        if at.header.base_offset < next || !(next..rest.end).contains(&at.header.last_offset()) {
             misplaced = Some(at.position);
         }
-        next = at.header.next_offset();
+        // Only its successor confirms the batch after the gap, and the response may lack that one.
         let is_done = misplaced.is_some() || next > rest.start;
+        next = at.header.next_offset();
         if is_done { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
     })?;
     let Some(position) = misplaced else { return Ok(()) };

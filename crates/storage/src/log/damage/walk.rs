@@ -104,7 +104,7 @@ impl SegmentWalk {
             let sound = match self.batch_at(position)? {
                 Some(batch) => {
                     self.position = batch.end();
-                    self.judge(batch)
+                    self.judge(batch)?
                 }
                 None => {
                     let sound = self.accept_held();
@@ -129,14 +129,20 @@ impl SegmentWalk {
     }
 
     /// Compares a batch with the one before it, which is returned if it is sound.
-    fn judge(&mut self, batch: WalkedBatch) -> Option<WalkedBatch> {
+    fn judge(&mut self, batch: WalkedBatch) -> io::Result<Option<WalkedBatch>> {
         let header = batch.facts.header;
         let mut fits = self.fits(&header);
         if let Some(held) = self.held.as_ref().map(|held| held.facts.header).filter(|_| fits) {
             let is_overlapping = header.base_offset < held.next_offset();
             if is_overlapping && self.has_gap() {
-                // Unless this batch is exactly where it would be without the gap, either can be wrong.
-                fits = header.base_offset - self.reached == held.next_offset() - held.base_offset;
+                // Either can be wrong, unless this batch is exactly where it would be without the gap,
+                // and has no room after the other one.
+                let after = self.batch_at(batch.end())?.map(|it| it.facts.header.base_offset);
+                let room = after
+                    .or(self.following)
+                    .map_or(0, |it| it.max(self.reached) - held.next_offset());
+                fits = header.base_offset - self.reached == held.next_offset() - held.base_offset
+                    && room < header.next_offset() - header.base_offset;
                 self.reject_held();
             } else if is_overlapping {
                 fits = false;
@@ -148,7 +154,7 @@ impl SegmentWalk {
         } else {
             self.broken_at.get_or_insert(batch.position);
         }
-        sound
+        Ok(sound)
     }
 
     fn has_gap(&self) -> bool {

@@ -13,6 +13,7 @@ mod tiers;
 mod timestamps;
 pub(crate) mod transactions;
 mod write_back;
+mod wrong_offsets;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
