@@ -38,6 +38,14 @@ def self_signed(directory: Path, names: str) -> tuple[Path, Path]:
     return certificate, key
 
 
+def output_of(command: list[str | Path], environment: dict[str, str]) -> str:
+    """Standard output alone, since warnings would break its JSON or YAML. An error has both streams."""
+    done = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, text=True, env=environment, timeout=300)
+    if done.returncode != 0:
+        raise RuntimeError(f"{' '.join(map(str, command))} ended with {done.returncode}\n{done.stdout}{done.stderr}")
+    return done.stdout
+
+
 class Api:
     """The clients of one API server. They never use the caller's own cluster."""
 
@@ -67,10 +75,10 @@ class Api:
         return {pod["metadata"]["name"]: pod for pod in self.request("GET", f"{CORE}/pods")["items"]}
 
     def helm(self, *arguments: str | Path) -> str:
-        return sh(["helm", *arguments], env=self.environment, timeout=300)
+        return output_of(["helm", *arguments], self.environment)
 
     def kubectl(self, *arguments: str | Path) -> str:
-        return sh(["kubectl", *arguments], env=self.environment, timeout=300)
+        return output_of(["kubectl", *arguments], self.environment)
 
 
 @contextlib.contextmanager
