@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use crate::broker::BrokerParts;
-use crate::broker::other_replicas::{self, DEBUGGING_REPLICA, EPOCHS_TAG};
+use crate::broker::other_replicas::{self, DEBUGGING_REPLICA, EPOCHS_TAG, LAST_EPOCHS};
 pub use crate::broker::other_replicas::{REQUEST_TIMEOUT, client};
 use crate::log::epochs::Epochs;
 use crate::network::client::{CallError, NodeClient};
@@ -38,10 +38,15 @@ pub struct LogEnd {
 }
 
 impl LogEnd {
-    /// True if this log has all records of `other`, and more.
+    /// True if this log has all records of `other`, or has deleted them, and goes further.
     fn continues(&self, other: &Self) -> bool {
         let at = other.offset + -1;
-        let has = |epoch| self.last.epoch_for_offset(at).or(self.epoch) == Some(epoch);
+        // A list that is not cut begins at the log start.
+        let first = self.last.entries().first().filter(|_| self.last.entries().len() < LAST_EPOCHS);
+        let has = |epoch| match first.filter(|first| first.start_offset > at) {
+            Some(first) => first.epoch >= epoch,
+            None => self.last.epoch_for_offset(at).or(self.epoch) == Some(epoch),
+        };
         self.offset > other.offset
             && (other.offset == Offset::ZERO || other.last.epoch_for_offset(at).is_some_and(has))
     }
@@ -229,6 +234,9 @@ mod tests {
         assert_eq!(best(LogEnd { last: Epochs::default(), ..end(&[(2, 0)], 10) }), 2, "Kafka");
         assert_eq!(best(end(&[(2, 0), (5, 7)], 10)), 1);
         assert_eq!(best(end(&[(1, 0)], 10)), 1);
+        assert_eq!(best(end(&[(5, 8)], 10)), 2, "it has deleted what both had");
+        assert_eq!(best(end(&[(2, 9), (5, 10)], 11)), 2);
+        assert_eq!(best(end(&[(1, 8)], 10)), 1, "an unclean election has replaced it");
         let noted = LogEnd { epoch: Some(LeaderEpoch(2)), ..end(&[(1, 0)], 10) };
         assert_eq!(best(noted), 1, "it has committed in that epoch, but written in another");
     }
