@@ -63,6 +63,8 @@ def run(arguments):
             programs = {name: pool.submit(ROWS[name]) for name in rows}
             need("busybox")
             sh([software.REPOSITORY / "docker" / "build", "--profile", arguments.profile, IMAGE], quiet=False)
+            # Rows have timeouts, so none runs beside the compilers of the others.
+            concurrent.futures.wait(programs.values())
             counts = [run_row(name, ready) for name, ready in programs.items()]
             docker("rmi", IMAGE)
     except NoEngine as reason:
