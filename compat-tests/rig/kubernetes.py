@@ -40,7 +40,7 @@ def self_signed(directory: Path, names: str) -> tuple[Path, Path]:
 
 def output_of(command: list[str | Path], environment: dict[str, str]) -> str:
     """Standard output alone, since warnings would break its JSON or YAML. An error has both streams."""
-    done = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, text=True, env=environment, timeout=300)
+    done = subprocess.run(command, check=False, stdin=subprocess.DEVNULL, capture_output=True, text=True, env=environment, timeout=300)
     if done.returncode != 0:
         raise RuntimeError(f"{' '.join(map(str, command))} ended with {done.returncode}\n{done.stdout}{done.stderr}")
     return done.stdout
