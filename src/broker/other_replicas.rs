@@ -19,7 +19,7 @@ pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// `leader-epoch-checkpoint`. Kafka ignores it.
 pub const EPOCHS_TAG: u32 = 10_000;
 /// Maximum number of these epochs.
-pub const LAST_EPOCHS: usize = 16;
+const LAST_EPOCHS: usize = 16;
 /// The first version of Fetch with topic ids. By name, a deleted topic could be taken for its successor.
 const FETCH_BY_ID: i16 = 13;
 /// A broker that has not responded is left alone for so long.

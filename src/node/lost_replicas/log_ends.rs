@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use crate::broker::BrokerParts;
-use crate::broker::other_replicas::{self, DEBUGGING_REPLICA, EPOCHS_TAG, LAST_EPOCHS};
+use crate::broker::other_replicas::{self, DEBUGGING_REPLICA, EPOCHS_TAG};
 pub use crate::broker::other_replicas::{REQUEST_TIMEOUT, client};
 use crate::log::epochs::Epochs;
 use crate::network::client::{CallError, NodeClient};
@@ -41,12 +41,10 @@ impl LogEnd {
     /// True if this log has all records of `other`, or has deleted them, and goes further.
     fn continues(&self, other: &Self) -> bool {
         let at = other.offset + -1;
-        // A list that is not cut begins at the log start.
-        let first = self.last.entries().first().filter(|_| self.last.entries().len() < LAST_EPOCHS);
-        let has = |epoch| match first.filter(|first| first.start_offset > at) {
-            Some(first) => first.epoch >= epoch,
-            None => self.last.epoch_for_offset(at).or(self.epoch) == Some(epoch),
-        };
+        // If that record is deleted here, only a later one of the same leader proves that it was
+        // equal. A newer epoch may have begun before it.
+        let first = self.last.entries().first().map(|first| first.epoch);
+        let has = |epoch| self.last.epoch_for_offset(at).or(first).or(self.epoch) == Some(epoch);
         self.offset > other.offset
             && (other.offset == Offset::ZERO || other.last.epoch_for_offset(at).is_some_and(has))
     }
@@ -234,8 +232,10 @@ mod tests {
         assert_eq!(best(LogEnd { last: Epochs::default(), ..end(&[(2, 0)], 10) }), 2, "Kafka");
         assert_eq!(best(end(&[(2, 0), (5, 7)], 10)), 1);
         assert_eq!(best(end(&[(1, 0)], 10)), 1);
-        assert_eq!(best(end(&[(5, 8)], 10)), 2, "it has deleted what both had");
-        assert_eq!(best(end(&[(2, 9), (5, 10)], 11)), 2);
+        assert_eq!(best(end(&[(5, 8)], 10)), 1, "it may have diverged in what it has deleted");
+        assert_eq!(best(end(&[(2, 9), (5, 10)], 11)), 2, "it has a later record of that leader");
+        let many: Vec<_> = (2..18).zip(9..).collect();
+        assert!(end(&many, 30).continues(&end(&[(2, 0), (20, 8)], 8)));
         assert_eq!(best(end(&[(1, 8)], 10)), 1, "an unclean election has replaced it");
         let noted = LogEnd { epoch: Some(LeaderEpoch(2)), ..end(&[(1, 0)], 10) };
         assert_eq!(best(noted), 1, "it has committed in that epoch, but written in another");
