@@ -42,6 +42,9 @@ impl InheritedCommit {
             };
             (words.next().is_none() || text == commit.line()).then_some(commit)
         });
+        if parsed.is_none() {
+            tracing::warn!(dir = %folder.path.display(), "removing {INHERITED_COMMIT}, which is unreadable");
+        }
         let committed = log.epochs().epoch_for_offset(log.marks.high_watermark() + -1);
         let needed = parsed.filter(|it| committed < Some(it.committed_in));
         if needed.is_none() {

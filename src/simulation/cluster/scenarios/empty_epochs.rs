@@ -3,6 +3,7 @@
 
 use super::crashes::cluster;
 use super::replicas::TOPIC;
+use super::warnings::warnings_of;
 use super::*;
 use crate::log::ProducerContext;
 use crate::partition::Acks;
@@ -113,4 +114,23 @@ fn an_emptied_log_beats_a_longer_one_that_has_diverged() {
     world.network.heal();
     (1..=3).for_each(|id| world.start(id));
     world.expect_records(&[1, 2, 3], 12);
+}
+
+#[test]
+fn a_damaged_note_of_an_inherited_commit_is_reported_once() {
+    let mut world = with_a_short_leader(false);
+    world.kill(2);
+    world.expect_commit_by_third();
+    let reports = [false, true, false].map(|is_damaged| {
+        world.kill(3);
+        if is_damaged {
+            world.disk(3).tamper("/data/copied-0/inherited-commit".as_ref(), |text| text[0] ^= 1);
+        }
+        let warnings = warnings_of(|| {
+            world.start(3);
+            world.run(Duration::from_secs(15));
+        });
+        warnings.iter().filter(|line| line.contains("inherited-commit")).count()
+    });
+    assert_eq!(reports, [0, 1, 0]);
 }
