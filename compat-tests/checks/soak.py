@@ -22,7 +22,8 @@ from rig.messages import Client, Messages
 from rig.steps import run_steps
 
 LASTING, PARTITIONS = "lasting", 2
-SAMPLE_SECONDS = 5
+# The number of files swings by four times its tolerance within seconds, so a median needs many samples.
+SAMPLE_SECONDS = 1
 # Committed offsets last a minute at least, and the segments of the metadata log are deleted a minute late.
 WARM_UP_SECONDS = 150
 # Scrapes keep the request times of five minutes, so only a run with a longer warm-up has any.
@@ -219,7 +220,7 @@ class Site:
             if now >= next_report:
                 if seconds >= SCRAPE_FROM_SECONDS:
                     self.scrape()
-                last = {name: [min(figure for _, figure in self.samples[name, node][-12:]) for node in (1, 2, 3)] for name in TOLERANCE}
+                last = {name: [min(figure for _, figure in self.samples[name, node][-60 // SAMPLE_SECONDS:]) for node in (1, 2, 3)] for name in TOLERANCE}
                 print(f"      {now:4.0f} s: {last}, applications: {dict(self.outcomes)}", flush=True)
                 next_report += 60
             time.sleep(max(0, begun + now + pause - time.monotonic()))
@@ -234,7 +235,7 @@ def resources_stay_flat(site, warm_up):
     grown = []
     for (name, node), samples in sorted(site.samples.items()):
         figures = [figure for seconds, figure in samples if seconds >= warm_up]
-        require(len(figures) >= 6, "the run is too short")
+        require(len(figures) >= 30 // SAMPLE_SECONDS, "the run is too short")
         first, last = (statistics.median_low(third) for third in (figures[:len(figures) // 3], figures[-(len(figures) // 3):]))
         print(f"      {name} of node {node}: {first}, then {last}")
         if last > first + TOLERANCE[name]:
