@@ -239,6 +239,7 @@ impl Log {
         self.settled = false;
         self.unconfirmed_epoch = LeaderEpoch::NONE;
         self.log_end = outline.last_offset + 1;
+        self.may_end_in_gap = false;
         self.marks.appended(self.log_end, outline.len as u64);
         self.count_for_write_back(outline.len as u64);
         self.producers.apply(update, self.log_end, self.active.aborted_mut())?;
@@ -278,7 +279,11 @@ impl Log {
     /// Starts a new segment where the last one ends, even if the leader's log has a gap there: by
     /// that, recovery recognizes whether records are missing.
     fn roll(&mut self, outline: &Outline) -> io::Result<()> {
-        let end = unless_damaged(self.active.read_next_offset())?.unwrap_or(self.log_end);
+        // No checksum covers the offsets in the file, so they are read only if they must be.
+        let mut end = self.log_end;
+        if self.may_end_in_gap {
+            end = unless_damaged(self.active.read_next_offset())?.map_or(end, |read| read.min(end));
+        }
         if outline.last_offset - end <= i64::from(i32::MAX) {
             return self.roll_to(end);
         }

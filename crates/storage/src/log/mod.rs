@@ -196,6 +196,8 @@ pub struct Log {
     write_back: write_back::Appended,
     /// How much earlier than `segment.ms` the next segment rolls.
     roll_jitter: i64,
+    /// A truncation has set the end, which may thus be past the last batch.
+    may_end_in_gap: bool,
     epochs: EpochFile,
     producers: ProducerFiles,
     deleted: Vec<DeletedSegment>,

@@ -67,6 +67,7 @@ impl Log {
         let now = self.clock.wall();
         self.active.truncate_to(offset, now, why)?;
         self.log_end = offset;
+        self.may_end_in_gap = true;
         // Otherwise a power failure could bring removed batches or index entries back between later ones.
         self.active.seal_durably()?;
         self.sync_names()?;

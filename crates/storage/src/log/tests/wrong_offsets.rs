@@ -62,3 +62,23 @@ fn the_batch_with_the_wrong_offset_is_among_the_damaged_ones() {
         assert!(log.damage().any(|it| it.offsets.contains(&Offset(right))), "{right} as {wrong}");
     }
 }
+
+#[test]
+fn a_wrong_offset_in_the_last_batch_does_not_name_the_next_segment() {
+    let cases = [2, 3, 5, 1_i64 << 44].map(|wrong| (wrong, false));
+    for (wrong, is_truncated) in cases.into_iter().chain([(5, true), (1 << 44, true)]) {
+        let bench = Bench::new(LogConfig { segment_bytes: 1000, ..LogConfig::default() });
+        let (mut log, _) = bench.open();
+        fill(&mut log, 5 + i64::from(is_truncated));
+        drop(log);
+        let (mut log, _) = bench.open_clean();
+        log.truncate_to(Offset(5), Order::Replaced).unwrap();
+        bench.disk.tamper(&bench.path(&format!("{:020}.log", 0)), |bytes| {
+            let position: usize = headers(bytes)[..4].iter().map(|it| it.total_len).sum();
+            bytes[position..][..8].copy_from_slice(&wrong.to_be_bytes());
+        });
+        append(&mut log, batch(&[&"x".repeat(800)])).unwrap();
+        let bases: Vec<_> = log.segments().map(|it| it.base().0).collect();
+        assert_eq!(bases, [0, 5], "4 as {wrong}");
+    }
+}
