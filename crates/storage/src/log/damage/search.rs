@@ -110,7 +110,12 @@ impl<'a> Search<'a> {
             let has_epoch = self.has_epoch_of(header)
                 || self.had_with_epoch(&batch, len)
                 || trusts_epochs && possible.contains(&Some(header.leader_epoch));
-            if next >= offsets.end || !(is_in_order && fits && has_epoch) {
+            // A batch after the hole is not stored, and can have an epoch that this log has yet to fetch.
+            // The gap before it calls for a whole copy, and only that needs a source that has not diverged.
+            let shows_gap = self.rewrite.is_compacted
+                && first >= offsets.end
+                && (trusts_epochs || !self.rewrite.is_whole);
+            if next >= offsets.end || !(is_in_order && fits && (has_epoch || shows_gap)) {
                 break;
             }
             (next, len) = (header.next_offset(), len + header.total_len);
