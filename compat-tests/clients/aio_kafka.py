@@ -95,7 +95,7 @@ class Transactional:
 
 class Client:
     def __init__(self, address):
-        self.address = address
+        self.address, self.instances = address, set()
         self.admin = AIOKafkaAdminClient(loop=loop, bootstrap_servers=address)
         wait(self.admin.start())
 
@@ -138,7 +138,10 @@ class Client:
     def member(self, group, topics, strategy="range", instance=None):
         if strategy != "range":
             raise Skip("no incremental rebalance")
-        return Member(topics, {"bootstrap_servers": self.address, "group_id": group, "group_instance_id": instance, "heartbeat_interval_ms": 200,
+        # Its heartbeats lack the instance id. So a replaced member is not fenced, and would take its place back at the next one.
+        interval = 15_000 if instance and instance in self.instances else 200
+        self.instances.add(instance)
+        return Member(topics, {"bootstrap_servers": self.address, "group_id": group, "group_instance_id": instance, "heartbeat_interval_ms": interval,
                                "session_timeout_ms": 20_000, "enable_auto_commit": False, "auto_offset_reset": "earliest",
                                "partition_assignment_strategy": [RangePartitionAssignor]})
 
