@@ -153,7 +153,7 @@ impl Partition {
 /// No checksum covers their offsets, and a leader checks only a gap at the start of a response. So they
 /// end before any other gap. In a compacted part, which begins with one, that would take a fetch for
 /// each batch. There they end before a batch after a gap that no successor confirms.
-fn until_gap(records: &[u8], mut next: Offset) -> (usize, bool) {
+pub fn until_gap(records: &[u8], mut next: Offset) -> (usize, bool) {
     let (mut len, mut is_sparse) = (0, false);
     let mut headers = batches(records).map_while(Result::ok).map(|it| *it.header()).peekable();
     while let Some(header) = headers.next() {

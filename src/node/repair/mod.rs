@@ -191,7 +191,7 @@ impl Repair<'_, '_> {
         if !different.is_empty() && self.copy_whole(&rewrite.ticket, &different).await? {
             return Ok(());
         }
-        // A gap is not accepted while another replica has records in it.
+        // A gap is not accepted while another replica differs.
         missing.extend(different.into_iter().filter(|damage| damage.kind != DamageKind::Gap));
         let Some(damage) = missing.iter().find(|it| it.is_pending()) else { return Ok(()) };
         let Sources { partition, image, .. } = self.sources;

@@ -9,6 +9,7 @@ use crate::cluster::{ClusterImage, PartitionRegistration};
 use crate::log::damage::rewrite::Rewrite;
 use crate::log::damage::search::{Found, Search};
 use crate::log::damage::{Damage, DamageKind};
+use crate::partition::follower::until_gap;
 use crate::partition::{Partition, Position};
 use crate::protocol::ErrorCode;
 use crate::protocol::messages::fetch_response::PartitionData;
@@ -132,7 +133,10 @@ impl Sources<'_, '_> {
     /// Empty if the replica does not have the offset, or is damaged there itself.
     async fn read(&mut self, broker: BrokerId, from: Offset, max_bytes: i32) -> Option<Bytes> {
         let data = self.call(broker, from, LeaderEpoch::NONE, max_bytes).await?;
-        Some(data.records.and_then(|records| records.bytes().cloned()).unwrap_or_default())
+        let records = data.records.and_then(|records| records.bytes().cloned()).unwrap_or_default();
+        // A wrong offset would look like a gap, and the records behind it like compacted ones.
+        let (len, is_in_order) = until_gap(&records, from);
+        Some(if is_in_order { records.slice(..len) } else { Bytes::new() })
     }
 
     /// A fetch at an offset, after a batch of an epoch.

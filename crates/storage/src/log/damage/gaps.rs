@@ -7,7 +7,7 @@ use std::ops::Range;
 
 use super::Damage;
 use super::check::unless_damaged;
-use crate::log::file_names::{FileKind, Phase};
+use crate::log::file_names::{FileKind, Phase, SegmentFile};
 use crate::log::files::Folder;
 use crate::log::loading::segment_files;
 use crate::log::side_files::read_text;
@@ -106,6 +106,13 @@ fn text(all: &[Range<Offset>]) -> String {
     all.iter().map(|gap| format!("{} {}\n", gap.start, gap.end)).collect()
 }
 
+/// The index files for these base offsets.
+pub(super) fn indexes(folder: &Folder, bases: &Range<Offset>) -> io::Result<Vec<SegmentFile>> {
+    let files = segment_files(&folder.files.disk().list(&folder.path)?).into_keys();
+    let indexes = files.filter(|it| !matches!(it.kind, FileKind::Log | FileKind::ProducerSnapshot));
+    Ok(indexes.filter(|it| it.phase == Phase::Live && bases.contains(&it.offset)).collect())
+}
+
 impl Log {
     /// Before a compaction up to `end`.
     pub fn expect_gaps_before(&mut self, end: Offset) -> Result<(), LogError> {
@@ -138,11 +145,8 @@ impl Log {
     /// Removes the indexes of missing segments with these base offsets. If the segments there are
     /// `all_new`, they have none of their own yet.
     pub(super) fn remove_orphans(&self, bases: Range<Offset>, all_new: bool) -> io::Result<()> {
-        let disk = self.folder.files.disk();
-        for file in segment_files(&disk.list(&self.folder.path)?).into_keys() {
-            let is_index = !matches!(file.kind, FileKind::Log | FileKind::ProducerSnapshot);
-            let is_orphan = all_new || self.segment(file.offset).is_none();
-            if is_index && is_orphan && file.phase == Phase::Live && bases.contains(&file.offset) {
+        for file in indexes(&self.folder, &bases)? {
+            if all_new || self.segment(file.offset).is_none() {
                 self.folder.delete_derived(&file.name())?;
             }
         }

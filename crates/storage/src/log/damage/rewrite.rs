@@ -12,6 +12,7 @@ use std::sync::Arc;
 use tracing::{error, warn};
 
 use super::check::SegmentCheck;
+use super::gaps::indexes;
 use super::{Damage, DamageKind, Stage, Trust};
 use crate::log::file_names::{DirectoryState, PartitionDirectory};
 use crate::log::files::Folder;
@@ -141,6 +142,11 @@ impl Rewrite {
 
     pub fn base(&self) -> Offset {
         self.offsets.start
+    }
+
+    /// True if the index of a missing segment shows that a gap is not one of compaction.
+    pub(super) fn has_orphan(&self, gap: &Range<Offset>) -> io::Result<bool> {
+        Ok(indexes(&self.folder, gap)?.iter().any(|index| index.offset != self.base()))
     }
 
     fn copy_until(&mut self, end: u64) -> io::Result<()> {

@@ -149,7 +149,7 @@ impl<'a> Search<'a> {
 
     /// Commits or drops what was taken. `failure` is why no more was found, if it is still open.
     pub fn finish(self, failure: Option<Found>) -> io::Result<Found> {
-        let found = self.judge(failure);
+        let found = self.judge(failure)?;
         if self.is_identified() {
             // The source can also have batches in the gaps around them.
             self.rewrite.undo_patch()?;
@@ -166,7 +166,7 @@ impl<'a> Search<'a> {
         Ok(found)
     }
 
-    fn judge(&self, failure: Option<Found>) -> Found {
+    fn judge(&self, failure: Option<Found>) -> io::Result<Found> {
         let Damage { kind, bytes, offsets, .. } = self.damage;
         let is_prefix = self.bytes > 0 && !self.has_gaps && !self.rewrite.is_compacted;
         // What a crash has taken was not compacted here.
@@ -174,13 +174,17 @@ impl<'a> Search<'a> {
             || *kind == DamageKind::Torn
             || *kind == DamageKind::Gap && self.rewrite.check.around.cleaned_to <= offsets.start;
         let is_same = self.is_identified() || was_whole && !self.has_gaps;
-        match failure {
+        Ok(match failure {
             Some(Found::Nowhere) if is_prefix && *kind != DamageKind::Torn => Found::Partly,
             Some(failure) => failure,
-            None if self.bytes == 0 && *kind == DamageKind::Gap => Found::Nowhere,
+            None if self.bytes == 0 && *kind == DamageKind::Gap => {
+                // A lost segment can have had a tombstone, whose key the others have removed with it.
+                let may_differ = self.rewrite.is_compacted && self.rewrite.has_orphan(offsets)?;
+                if may_differ { Found::Different } else { Found::Nowhere }
+            }
             None if is_same || !self.rewrite.is_compacted || self.rewrite.is_whole => Found::All,
             None => Found::Different,
-        }
+        })
     }
 
     fn is_identified(&self) -> bool {

@@ -1,13 +1,13 @@
 //! Damaged files of partitions, and their repair from other replicas.
 
+mod compacted;
+
 use std::path::PathBuf;
 
 use super::replicas::TOPIC;
 use super::*;
-use crate::broker::other_replicas::OtherReplicas;
 use crate::controller::AlterReassignments;
-use crate::log::compaction::cleaner::CleanerLimits;
-use crate::log::{CleanupPolicy, LogConfig, ProducerContext};
+use crate::log::ProducerContext;
 use crate::log_manager::LogHolder;
 use crate::partition::waiters::Isolation;
 use crate::partition::{Acks, Limits, Position, Reader};
@@ -15,7 +15,6 @@ use crate::records::append_plan::AppendOrigin;
 use crate::records::batch::batches;
 use crate::records::batch_builder::{BatchBuilder, BatchOptions};
 use crate::sys::clock::Clock as _;
-use crate::sys::memory_disk::Capacity;
 use crate::types::{LeaderEpoch, Offset};
 
 const RECORDS: i64 = 70;
@@ -456,68 +455,6 @@ fn a_broker_that_cannot_reach_itself_compares_logs() {
     world.expect_all_readable(10_000);
 }
 
-/// The keys in the closed segments of a replica, each with whether it has a value.
-fn keys(world: &mut World, id: i32) -> Vec<(u8, bool)> {
-    let mut keys = Vec::new();
-    world.parts(id).partitions.get(TOPIC, 0).unwrap().with_log(&mut |log| {
-        for segment in log.segments() {
-            let bytes = segment.file().unwrap().read_to_end_at(0, usize::MAX).unwrap();
-            for batch in batches(&bytes).map(Result::unwrap) {
-                batch.check_crc().unwrap();
-                let records = batch.records().unwrap().map(Result::unwrap);
-                keys.extend(records.map(|it| (it.key.unwrap()[0], it.value.is_some())));
-            }
-        }
-    });
-    keys
-}
-
-#[test]
-fn replicas_that_have_compacted_differently_are_not_mixed() {
-    // Node 1 has removed the value of `x` and its tombstone, and node 2 has both.
-    for (damaged, batch) in [(1, 1), (2, 3)] {
-        let mut world = World::idle();
-        world.create_copied(1, &[1, 2], 2);
-        let replicas = [1, 2].map(|id| world.parts(id).partitions.get(TOPIC, 0).unwrap());
-        world.expect_within(1000, |_| replicas[0].is_leader());
-        for (key, has_value) in
-            [(b'a', true), (b'x', true), (b'b', true), (b'x', false), (b'c', true)]
-        {
-            let mut builder = BatchBuilder::new(BatchOptions::default());
-            builder.append(
-                world.clients.clock.wall(),
-                Some(&[key]),
-                has_value.then_some(b"123456789"),
-            );
-            let (leader, records) = (replicas[0].clone(), builder.build().unwrap());
-            world.on(1, async move {
-                let origin = ProducerContext::of(AppendOrigin::Client);
-                let appended = leader.append_in(LeaderEpoch::NONE, &records, &origin, Acks::All);
-                leader.committed(appended.unwrap().required).await.unwrap();
-            });
-        }
-        let compacted = LogConfig {
-            cleanup_policy: CleanupPolicy { delete: false, compact: true },
-            delete_retention_ms: 0,
-            min_cleanable_dirty_ratio: 1.0,
-            ..LogConfig::default()
-        };
-        replicas.iter().for_each(|replica| replica.set_config(Arc::new(compacted.clone())));
-        let limits = CleanerLimits { map_bytes: 1 << 20, load_factor: 0.9, buffer_bytes: 1000 };
-        for _ in 0..2 {
-            world.run(Duration::from_secs(1));
-            let (parts, leader) = (world.parts(1), replicas[0].clone());
-            assert!(world.on(1, async move { OtherReplicas::new(&parts).confirm(&leader).await }));
-            world.parts(1).log_store.compact_now(replicas[0].name(), &limits).unwrap();
-        }
-        let live = [(b'a', true), (b'b', true), (b'c', true)];
-        assert_eq!(keys(&mut world, 1), live);
-        world.host(damaged).disk.tamper(&file(0, ".log"), |bytes| bytes[batch * 78 + 65] ^= 1);
-        world.run(Duration::from_secs(70));
-        assert_eq!((keys(&mut world, damaged), world.damage_found(damaged)), (live.into(), 1));
-    }
-}
-
 #[test]
 fn a_torn_hole_is_filled_from_a_replica_that_lacks_what_follows() {
     let mut world = filled(&[1, 2]);
@@ -555,88 +492,4 @@ fn no_follower_is_truncated_to_a_batch_that_its_leader_cannot_read() {
     world.fill_copied(0, 3, 10);
     world.start(2);
     world.expect_within(40_000, |world| [1, 2].map(|id| world.readable(id)) == [4, 4]);
-}
-
-/// Commits a batch for each key.
-fn write(world: &mut World, keys: &[u8], rolls: bool) {
-    let id = world.copied(0).leader.unwrap().0;
-    for key in keys {
-        let mut builder = BatchBuilder::new(BatchOptions::default());
-        builder.append(world.clients.clock.wall(), Some(&[*key]), Some(b"123456789"));
-        let leader = world.parts(id).partitions.get(TOPIC, 0).unwrap();
-        world.expect_within(1000, |_| leader.is_leader());
-        world.on(id, async move {
-            let (origin, records) =
-                (ProducerContext::of(AppendOrigin::Client), builder.build().unwrap());
-            let appended = leader.append_in(LeaderEpoch::NONE, &records, &origin, Acks::All);
-            leader.committed(appended.unwrap().required).await.unwrap();
-        });
-    }
-    for id in ALL.into_iter().filter(|_| rolls) {
-        let replica = world.parts(id).partitions.get(TOPIC, 0).unwrap();
-        replica.with_log(&mut |log| log.roll_to(log.log_end_offset()).unwrap());
-    }
-}
-
-fn compact(world: &mut World, nodes: &[i32]) {
-    let limits = CleanerLimits { map_bytes: 1 << 20, load_factor: 0.9, buffer_bytes: 1000 };
-    world.run(Duration::from_secs(1));
-    for &id in nodes {
-        let name = world.parts(id).partitions.get(TOPIC, 0).unwrap().name().clone();
-        world.parts(id).log_store.compact_now(&name, &limits).unwrap();
-    }
-}
-
-/// A new leader epoch begins in the last two batches of the segment that a power failure empties.
-#[test]
-fn a_compacted_log_is_repaired_where_its_hole_has_taken_the_start_of_an_epoch() {
-    let mut world = World::idle();
-    world.create_copied(1, &[2, 1, 3], 1);
-    world.set_copied(&[("min.cleanable.dirty.ratio", "1"), ("cleanup.policy", "compact")]);
-    write(&mut world, b"a", true);
-    write(&mut world, b"b", false);
-    world.stop_and_wait(2);
-    world.start(2);
-    world.expect_within(15_000, |world| world.copied(0).isr.len() == 3);
-    write(&mut world, b"cx", true);
-    write(&mut world, b"xx", true);
-    world.kill(3);
-    world.history.may_have_lost_records(3);
-    world.disk(3).tamper(&file(1, ".log"), Vec::clear);
-    world.disk(3).tamper(format!("/data/{TOPIC}-0/leader-epoch-checkpoint").as_ref(), Vec::clear);
-    compact(&mut world, &[1, 2]);
-    world.expect_within(15_000, |world| world.is_fenced(3));
-    world.start(3);
-    world.run(Duration::from_secs(70));
-    let mut found = keys(&mut world, 3);
-    found.dedup();
-    assert_eq!(found, b"abcx".map(|key| (key, true)));
-}
-
-/// Node 3 fetches nothing while it lacks space, so it does not know the epoch of what the others keep.
-#[test]
-fn a_hole_that_a_later_leader_has_compacted_away_is_repaired_before_its_replica_is_in_sync() {
-    for after_hole in [&b"x"[..], b""] {
-        let mut world = World::idle();
-        world.create_copied(1, &[2, 1, 3], 1);
-        world.set_copied(&[("min.cleanable.dirty.ratio", "1"), ("cleanup.policy", "compact")]);
-        write(&mut world, b"ax", true);
-        write(&mut world, after_hole, false);
-        let counts = |path: &std::path::Path| path.extension().is_some_and(|it| it == "cleaned");
-        world.disk(3).set_capacity(Some(Capacity { bytes: 0, counts }));
-        world.flip_value(3, 0, 1);
-        world.expect_within(70_000, |world| world.copied(0).isr.len() == 2);
-        world.stop_and_wait(2);
-        world.start(2);
-        world.run(Duration::from_secs(5));
-        write(&mut world, b"xb", false);
-        compact(&mut world, &[1, 2]);
-        let live = b"axb".map(|key| (key, true));
-        assert_eq!([1, 2].map(|id| keys(&mut world, id)), [live; 2]);
-        world.disk(3).set_capacity(None);
-        world.expect_within(40_000, |world| world.copied(0).isr.len() == 3);
-        let mut found = keys(&mut world, 3);
-        found.dedup();
-        assert_eq!(found, live);
-    }
 }
