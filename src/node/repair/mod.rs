@@ -181,6 +181,11 @@ impl Repair<'_, '_> {
             match self.sources.fetch(&damage, rewrite).await? {
                 Found::Nowhere => missing.push(damage),
                 Found::Different => different.push(damage),
+                Found::SameGap => {
+                    // It is accepted only if no replica can give a whole copy.
+                    different.push(damage.clone());
+                    missing.push(damage);
+                }
                 Found::All | Found::Partly | Found::Unanswered => {}
             }
         }
@@ -191,7 +196,7 @@ impl Repair<'_, '_> {
         if !different.is_empty() && self.copy_whole(&rewrite.ticket, &different).await? {
             return Ok(());
         }
-        // A gap is not accepted while another replica differs.
+        // A gap is not accepted while another replica has records in it.
         missing.extend(different.into_iter().filter(|damage| damage.kind != DamageKind::Gap));
         let Some(damage) = missing.iter().find(|it| it.is_pending()) else { return Ok(()) };
         let Sources { partition, image, .. } = self.sources;

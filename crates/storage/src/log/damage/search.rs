@@ -27,6 +27,8 @@ pub enum Found {
     Partly,
     /// The others have batches there, but may have compacted them differently.
     Different,
+    /// The others have nothing in place of a lost segment. They have compacted it away, or lost it too.
+    SameGap,
     /// A replica that may have it is not available.
     Unanswered,
 }
@@ -180,7 +182,7 @@ impl<'a> Search<'a> {
             None if self.bytes == 0 && *kind == DamageKind::Gap => {
                 // A lost segment can have had a tombstone, whose key the others have removed with it.
                 let may_differ = self.rewrite.is_compacted && self.rewrite.has_orphan(offsets)?;
-                if may_differ { Found::Different } else { Found::Nowhere }
+                if may_differ { Found::SameGap } else { Found::Nowhere }
             }
             None if is_same || !self.rewrite.is_compacted || self.rewrite.is_whole => Found::All,
             None => Found::Different,

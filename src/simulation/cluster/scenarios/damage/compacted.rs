@@ -198,3 +198,23 @@ fn a_missing_segment_brings_no_key_back_whose_tombstone_the_others_have_removed(
     world.run(Duration::from_secs(10));
     assert_eq!((keys(&mut world, 3), world.copied(0).isr.len()), (live.into(), 3));
 }
+
+#[test]
+fn a_gap_on_all_replicas_is_accepted_even_if_none_can_give_a_whole_copy() {
+    let mut world = compacted_on_demand();
+    [&b"ab"[..], b"c", b"d", b"e"].into_iter().for_each(|keys| write(&mut world, keys, true));
+    world.run(Duration::from_secs(6));
+    ALL.into_iter().for_each(|id| world.stop_and_wait(id));
+    world.history = History::new(1);
+    for id in ALL {
+        world.flip_value(id, 0, 0);
+        world.disk(id).shared().remove_file(&file(3, ".log")).unwrap();
+        world.start(id);
+    }
+    world.run(Duration::from_secs(70));
+    for id in ALL {
+        let replica = world.parts(id).partitions.get(TOPIC, 0).unwrap();
+        assert!(!replica.in_log(|log| log.is_under_repair()), "{id}");
+    }
+    assert_eq!(world.copied(0).isr.len(), 3);
+}
