@@ -26,6 +26,10 @@ LASTING, PARTITIONS = "lasting", 2
 SAMPLE_SECONDS = 1
 # Committed offsets last a minute at least, and the segments of the metadata log are deleted a minute late.
 WARM_UP_SECONDS = 150
+# The history of the web UI grows for so long, by about 60 KiB a minute. Shorter runs judge only their end.
+HISTORY_SECONDS, JUDGED_SECONDS = 900, 150
+# Each node remembers the latest deleted topics. The samples leave those bytes out.
+REMEMBERED_TOPICS, BYTES_PER_TOPIC = 100_000, 133
 # Scrapes keep the request times of five minutes, so only a run with a longer warm-up has any.
 SCRAPE_FROM_SECONDS = 3000
 # By how much the last third of the samples after the warm-up may exceed the first third.
@@ -157,7 +161,8 @@ def life(application, number):
         member.leave()
     yield
     topics = [name] * has_topic + [f"{name}-repartition", f"{name}-changelog"] * (kind is StreamsMember)
-    application.call("DeleteTopics", 5, allowed=[3], TopicNames=topics, TimeoutMs=30_000)
+    deleted = application.call("DeleteTopics", 5, allowed=[3], TopicNames=topics, TimeoutMs=30_000)["Responses"]
+    application.site.deleted_topics += sum(each["ErrorCode"] == 0 for each in deleted)
     # Share groups never expire.
     while (is_tidy or kind is ShareMember) and NON_EMPTY_GROUP in errors(application.call(
             "DeleteGroups", 2, allowed=[NON_EMPTY_GROUP, GROUP_ID_NOT_FOUND], node=application.coordinator(name), GroupsNames=[name])):
@@ -172,7 +177,7 @@ class Site:
         self.messages = Messages(software.jars(*software.KAFKA_COORDINATES))
         self.cluster = stack.enter_context(Cluster(directory, binary, settings=SETTINGS))
         self.http_ports, self.lives, self.outcomes = free_ports(3), {}, collections.Counter()
-        self.samples = collections.defaultdict(list)
+        self.samples, self.deleted_topics = collections.defaultdict(list), 0
         library = allocated.build(directory)
         for node, port in zip(self.cluster.nodes, self.http_ports):
             node.configure(f"ottla.http.listener=127.0.0.1:{port}")
@@ -197,9 +202,10 @@ class Site:
             application.close()
 
     def sample(self, seconds):
+        remembered = min(self.deleted_topics, REMEMBERED_TOPICS) * BYTES_PER_TOPIC
         for node in self.cluster.nodes:
             require(node.process.poll() is None, f"node {node.number} has ended:\n{node.tail()}")
-            figures = [int((node.directory / "allocated").read_text()) // 1024, node.descriptors(),
+            figures = [(int((node.directory / "allocated").read_text()) - remembered) // 1024, node.descriptors(),
                        len(os.listdir(f"/proc/{node.process.pid}/task")), sum(len(files) + 1 for _, _, files in os.walk(node.data))]
             for name, figure in zip(TOLERANCE, figures):
                 self.samples[name, node.number].append((seconds, figure))
@@ -256,4 +262,5 @@ def run(arguments):
     with contextlib.ExitStack() as stack:
         site = Site(stack, arguments.binary)
         site.run(arguments.seconds, 1 / arguments.rate)
-        return run_steps([applications_complete, resources_stay_flat], site, max(WARM_UP_SECONDS, arguments.seconds / 6))
+        warm_up = max(WARM_UP_SECONDS, arguments.seconds / 6, min(HISTORY_SECONDS, arguments.seconds - JUDGED_SECONDS))
+        return run_steps([applications_complete, resources_stay_flat], site, warm_up)
