@@ -113,6 +113,14 @@ def harass(broker, everybody, seconds, chance, pause_seconds=(0.3, 4)):
     return kills
 
 
+def reading_fails(address: str) -> bool:
+    """Whether the clients' last read fails without a broker. Otherwise, two topics that nobody could read would count as equal."""
+    script = "import sys, transactions; transactions.PATIENCE_SECONDS = 1; transactions.read(sys.argv[1], 'input')"
+    done = subprocess.run([software.venv(CONFLUENT_KAFKA), "-c", script, address], cwd=software.CLIENTS, capture_output=True, text=True)
+    print(f"without a broker: {done.stdout.strip() or done.stderr or 'the read passed'}", flush=True)
+    return done.returncode == 1 and "not read to its end" in done.stdout
+
+
 def run(arguments):
     chance = random.Random(arguments.seed)
     program, random_program = (software.python(name, CONFLUENT_KAFKA)() for name in ("transactions.py", "random_transactions.py"))
@@ -144,4 +152,5 @@ def run(arguments):
             for process in [*clients_alone, *(process for each in everybody for process in each.processes)]:
                 process.kill()
         broker.stop()
-    return len(clients) - failed, failed
+        failed += not reading_fails(broker.address)
+    return len(clients) + 1 - failed, failed

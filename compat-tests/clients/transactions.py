@@ -131,6 +131,10 @@ def read(address, topic, decode=lambda message: int(message.value()), count=PART
             seen += [(message.offset(), decode(message)) for message in messages if not message.error()]
             if messages and messages[-1].error() and messages[-1].error().code() == KafkaError._PARTITION_EOF:
                 break
+        else:
+            print(f"{topic}-{partition.partition}: not read to its end; after {len(seen)} records, nothing came for {PATIENCE_SECONDS} s", flush=True)
+            # A producer that hangs would prevent a regular end.
+            os._exit(1)
         values.append(seen)
     reader.close()
     return values
