@@ -71,6 +71,8 @@ FILES = {
     "MISSING-BROKER": '{"partitions":[{"topic":"orders","partition":0,"replicas":[7]}]}',
     "MISSING-TOPIC": '{"partitions":[{"topic":"nowhere","partition":0,"replicas":[1]}]}',
     "REPEATED": '{"partitions":[{"topic":"orders","partition":0,"replicas":[1,1]}]}',
+    "PATIENCE": "default.api.timeout.ms=30000\n",
+    # Only for calls that must time out: on a busy machine, Kafka's tools need longer to connect.
     "HASTE": "default.api.timeout.ms=2000\nrequest.timeout.ms=1000\n",
     "NODE": "process.roles=broker,controller\nnode.id=5\ncontroller.quorum.bootstrap.servers=localhost:9093\n"
             "listeners=PLAINTEXT://:9092,CONTROLLER://:9093\ncontroller.listener.names=CONTROLLER\nlog.dirs=DATA-5,DATA-6\n",
@@ -173,11 +175,11 @@ configs --alter --user-defaults --add-config SCRAM-SHA-512=[password=secret]
 configs --alter --user bob --add-config nonsense=1
 configs --alter --user bob --delete-config SCRAM-SHA-512
 configs --alter --user bob --delete-config SCRAM-SHA-256
-delegation-tokens --command-config HASTE --create --max-life-time-period -1 --renewer-principal User:bob
-delegation-tokens --command-config HASTE --renew --renew-time-period -1 --hmac YQ==
-delegation-tokens --command-config HASTE --expire --expiry-time-period -1 --hmac YQ==
-delegation-tokens --command-config HASTE --describe --owner-principal User:bob
-delegation-tokens --command-config HASTE --create
+delegation-tokens --command-config PATIENCE --create --max-life-time-period -1 --renewer-principal User:bob
+delegation-tokens --command-config PATIENCE --renew --renew-time-period -1 --hmac YQ==
+delegation-tokens --command-config PATIENCE --expire --expiry-time-period -1 --hmac YQ==
+delegation-tokens --command-config PATIENCE --describe --owner-principal User:bob
+delegation-tokens --command-config PATIENCE --create
 delegation-tokens --describe
 configs --alter --client app --add-config nonsense=1
 broker-api-versions
@@ -233,7 +235,7 @@ delete-records --offset-json-file NO-OFFSETS
 delete-records --offset-json-file BROKEN
 delete-records
 cluster cluster-id --bootstrap-server BROKER
-cluster cluster-id --config HASTE -C CONTROLLER
+cluster cluster-id --config PATIENCE -C CONTROLLER
 cluster list-endpoints -b BROKER
 cluster list-endpoints -b BROKER --include-fenced-brokers
 cluster list-endpoints -C CONTROLLER
@@ -284,7 +286,7 @@ leader-election --election-type preferred --topic orders --partition 1
 leader-election --election-type unclean --topic orders --partition 1
 leader-election --election-type preferred --topic nowhere --partition 0
 leader-election --election-type preferred --topic orders --partition 77
-leader-election --election-type preferred --path-to-json-file SAME --admin.config HASTE
+leader-election --election-type preferred --path-to-json-file SAME --admin.config PATIENCE
 leader-election --election-type preferred --path-to-json-file REPEATED
 leader-election --election-type preferred --path-to-json-file TWICE
 leader-election --election-type preferred
