@@ -3,14 +3,21 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
+
 use super::BrokerParts;
 use crate::cluster::ClusterImage;
 use crate::log::epochs::Epochs;
 use crate::network::client::NodeClient;
 use crate::partition::{Partition, Position};
+use crate::protocol::RawTaggedField;
 use crate::protocol::messages::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
 use crate::protocol::messages::fetch_response::{FetchResponse, PartitionData};
-use crate::types::{BrokerId, LeaderEpoch, SortedMap};
+use crate::protocol::messages::list_offsets_request::{
+    ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic,
+};
+use crate::protocol::messages::list_offsets_response::ListOffsetsResponse;
+use crate::types::{BrokerId, LeaderEpoch, Offset, SortedMap};
 
 /// The replica id with which followers can be read, too.
 pub const DEBUGGING_REPLICA: i32 = -2;
@@ -20,6 +27,10 @@ pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 pub const EPOCHS_TAG: u32 = 10_000;
 /// Maximum number of these epochs.
 const LAST_EPOCHS: usize = 16;
+/// The tagged field of a partition in ListOffsets that asks for [`damage_ends`], and returns them.
+pub(crate) const DAMAGE_TAG: u32 = 10_001;
+/// The timestamp in ListOffsets for the start of a log.
+const EARLIEST: i64 = -2;
 /// The first version of Fetch with topic ids. By name, a deleted topic could be taken for its successor.
 const FETCH_BY_ID: i16 = 13;
 /// A broker that has not responded is left alone for so long.
@@ -44,6 +55,11 @@ pub fn last_epochs(partition: &Partition) -> Epochs {
         epochs.truncate_from_start(first.start_offset);
     }
     epochs
+}
+
+/// The offset after each known damage of a replica, as 64-bit integers.
+pub(crate) fn damage_ends(partition: &Partition) -> Bytes {
+    partition.in_log(|log| log.damage().flat_map(|it| it.offsets.end.0.to_be_bytes()).collect())
 }
 
 /// The other brokers, for one round of compactions or repairs.
@@ -114,12 +130,45 @@ impl<'a> OtherReplicas<'a> {
         let topics = vec![FetchTopic { topic_id, partitions, ..Default::default() }];
         let request =
             FetchRequest { replica_id: DEBUGGING_REPLICA, topics, max_bytes, ..Default::default() };
-        let connect = || client(self.parts, image, broker);
-        let known =
-            self.clients.entry((broker, image.broker(broker)?.epoch)).or_insert_with(connect);
+        let known = self.client(image, broker)?;
         let response = known.as_mut()?.call(Some(FETCH_BY_ID), &request).await;
         let response: FetchResponse = response.inspect_err(|_| *known = None).ok()?;
         response.responses.into_iter().next()?.partitions.into_iter().next()
+    }
+
+    /// The [`damage_ends`] of another replica. Kafka and earlier releases report none.
+    pub(crate) async fn damage_ends(
+        &mut self,
+        image: &ClusterImage,
+        broker: BrokerId,
+        partition: &Partition,
+    ) -> Option<Vec<Offset>> {
+        let partitions = vec![ListOffsetsPartition {
+            partition_index: partition.name().partition,
+            timestamp: EARLIEST,
+            unknown_tagged_fields: vec![RawTaggedField { tag: DAMAGE_TAG, data: Bytes::new() }],
+            ..Default::default()
+        }];
+        let name = (&partition.name().topic).into();
+        let topics = vec![ListOffsetsTopic { name, partitions, ..Default::default() }];
+        let request =
+            ListOffsetsRequest { replica_id: DEBUGGING_REPLICA, topics, ..Default::default() };
+        let known = self.client(image, broker)?;
+        let response = known.as_mut()?.call(None, &request).await;
+        let response: ListOffsetsResponse = response.inspect_err(|_| *known = None).ok()?;
+        let listed = response.topics.first()?.partitions.first().filter(|it| it.error_code == 0)?;
+        let field = listed.unknown_tagged_fields.iter().filter(|it| it.tag == DAMAGE_TAG);
+        let ends = field.flat_map(|it| it.data.as_chunks().0);
+        Some(ends.map(|end| Offset(i64::from_be_bytes(*end))).collect())
+    }
+
+    fn client(
+        &mut self,
+        image: &ClusterImage,
+        broker: BrokerId,
+    ) -> Option<&mut Option<NodeClient>> {
+        let connect = || client(self.parts, image, broker);
+        Some(self.clients.entry((broker, image.broker(broker)?.epoch)).or_insert_with(connect))
     }
 }
 

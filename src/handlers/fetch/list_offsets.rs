@@ -6,7 +6,7 @@ use super::legacy::segment_offsets::offsets_before;
 use crate::broker::authorizer::Operation;
 use crate::broker::error_code::partition_error;
 use crate::broker::hints::Event;
-use crate::broker::other_replicas::{EPOCHS_TAG, last_epochs};
+use crate::broker::other_replicas::{DAMAGE_TAG, EPOCHS_TAG, damage_ends, last_epochs};
 use crate::config::keys;
 use crate::handlers::RequestContext;
 use crate::handlers::access::AuthorizedTopic;
@@ -131,9 +131,14 @@ async fn look_up(
             answer.leader_epoch = found.leader_epoch.unwrap_or(LeaderEpoch::NONE).0;
         }
     }
-    if !leader_only && part.unknown_tagged_fields.iter().any(|it| it.tag == EPOCHS_TAG) {
+    let asks_for = |tag| !leader_only && part.unknown_tagged_fields.iter().any(|it| it.tag == tag);
+    if asks_for(EPOCHS_TAG) {
         let data = last_epochs(&partition).encode().into();
         answer.unknown_tagged_fields.push(RawTaggedField { tag: EPOCHS_TAG, data });
+    }
+    if asks_for(DAMAGE_TAG) {
+        let data = damage_ends(&partition);
+        answer.unknown_tagged_fields.push(RawTaggedField { tag: DAMAGE_TAG, data });
     }
     Ok(answer)
 }

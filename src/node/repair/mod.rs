@@ -178,15 +178,16 @@ impl Repair<'_, '_> {
         }
         let (mut missing, mut different) = (Vec::new(), Vec::new());
         for damage in rewrite.damage.clone() {
-            match self.sources.fetch(&damage, rewrite).await? {
-                Found::Nowhere => missing.push(damage),
-                Found::Different => different.push(damage),
-                Found::SameGap => {
-                    // It is accepted only if no replica can give a whole copy.
-                    different.push(damage.clone());
-                    missing.push(damage);
-                }
-                Found::All | Found::Partly | Found::Unanswered => {}
+            let found = self.sources.fetch(&damage, rewrite).await?;
+            // The same gap is accepted only if no replica can give a whole copy.
+            if matches!(found, Found::Different | Found::SameGap) {
+                different.push(damage.clone());
+            }
+            if matches!(found, Found::Nowhere | Found::SameGap)
+                && (damage.kind != DamageKind::Gap
+                    || self.sources.all_lack(&damage, rewrite).await?)
+            {
+                missing.push(damage);
             }
         }
         if !(rewrite.replaced.is_empty() && rewrite.shortened.is_empty()) {

@@ -56,6 +56,33 @@ impl Sources<'_, '_> {
         search.finish(None)
     }
 
+    /// True if no broker has a batch anywhere in a gap. A search does not show that, since it ends at the
+    /// first offset that all of them lack.
+    pub async fn all_lack(&mut self, gap: &Damage, rewrite: &mut Rewrite) -> io::Result<bool> {
+        let search = Search::new(rewrite, gap)?;
+        for broker in self.brokers.clone() {
+            if self.lacks(broker, &search).await != Some(true) {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    /// Reads at the start of a gap, and after each of the broker's own holes in it.
+    async fn lacks(&mut self, broker: BrokerId, search: &Search<'_>) -> Option<bool> {
+        let gap = &search.damage.offsets;
+        let ends = self.others.damage_ends(self.image, broker, self.partition).await?;
+        let starts = std::iter::once(&search.next).chain(&ends);
+        for at in starts.filter(|at| (search.next..gap.end).contains(at)) {
+            let first = first_header(&self.read(broker, *at, 1).await?);
+            if first.is_some_and(|it| gap.contains(&it.base_offset) && search.has_epoch_of(&it)) {
+                return Some(false);
+            }
+        }
+        // These reads can have met a hole that the broker did not know before.
+        Some(self.others.damage_ends(self.image, broker, self.partition).await? == ends)
+    }
+
     /// The batch that each broker has at an offset, and whether all have responded.
     pub async fn headers(&mut self, at: Offset) -> (Vec<BatchHeader>, bool) {
         let (mut headers, mut has_all) = (Vec::new(), true);

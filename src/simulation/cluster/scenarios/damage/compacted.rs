@@ -218,3 +218,62 @@ fn a_gap_on_all_replicas_is_accepted_even_if_none_can_give_a_whole_copy() {
     }
     assert_eq!(world.copied(0).isr.len(), 3);
 }
+
+/// Stopped nodes with the keys `a` to `j`, two in each segment.
+fn stopped_with_pairs(policy: &'static str) -> World {
+    let mut world = compacted_on_demand();
+    world.set_copied(&[("cleanup.policy", policy)]);
+    b"abcdefghij".chunks(2).for_each(|keys| write(&mut world, keys, true));
+    world.run(Duration::from_secs(6));
+    ALL.into_iter().for_each(|id| world.stop_and_wait(id));
+    world.history = History::new(1);
+    world
+}
+
+fn start_without(world: &mut World, id: i32, segments: &[i64]) {
+    world.history.may_have_lost_records(id);
+    for base in segments {
+        world.disk(id).shared().remove_file(&file(*base, ".log")).unwrap();
+    }
+    world.start(id);
+}
+
+#[track_caller]
+fn expect_keys_everywhere(world: &mut World, wanted: &str, case: &str) {
+    world.run(Duration::from_secs(70));
+    let found: [String; 3] =
+        ALL.map(|id| keys(world, id).into_iter().map(|(key, _)| char::from(key)).collect());
+    assert_eq!(found, [wanted; 3], "{case}");
+    assert_eq!(world.copied(0).isr.len(), 3, "{case}");
+}
+
+#[test]
+fn gaps_of_unequal_width_cost_only_what_no_replica_has() {
+    for policy in ["delete", "compact"] {
+        for widest in ALL {
+            let mut world = stopped_with_pairs(policy);
+            for id in ALL {
+                start_without(&mut world, id, if id == widest { &[2, 4, 6] } else { &[2, 6] });
+            }
+            expect_keys_everywhere(&mut world, "abefij", &format!("{policy} {widest}"));
+        }
+    }
+}
+
+#[test]
+fn a_damaged_batch_in_the_last_copy_of_a_segment_does_not_cost_the_others() {
+    for (policy, batch) in [("delete", 0), ("compact", 0), ("compact", 1)] {
+        let mut world = stopped_with_pairs(policy);
+        world.flip_value(3, 2, batch);
+        for id in ALL {
+            start_without(&mut world, id, if id == 3 { &[] } else { &[2] });
+        }
+        world.run(Duration::from_secs(70));
+        assert_eq!((world.readable(1), world.readable(2)), (2, 2), "{policy} {batch}");
+        // The operator restores the file.
+        world.stop_and_wait(3);
+        world.flip_value(3, 2, batch);
+        world.start(3);
+        expect_keys_everywhere(&mut world, "abcdefghij", &format!("{policy} {batch}"));
+    }
+}
