@@ -287,7 +287,7 @@ class Client:
             groups.fill(self, topic, 1, 10)
         member = self.member(group, topics)
         groups.settle([member], 2)
-        member.commit({("admin.one", 0): 3, ("admin.two", 0): 4}, "a note")
+        expect("commit", member.commit({("admin.one", 0): 3, ("admin.two", 0): 4}, "a note"), "NO_ERROR")
 
         def described(name):
             answer = wait(self.admin.describe_consumer_groups([name]))[0].groups[0]
