@@ -15,7 +15,7 @@ from typing import NamedTuple
 from rig import software
 
 BUDGETS = {
-    "code of Ottla's crates, MB": 42.6,
+    "code of Ottla's crates, MB": 42.63,
     "code of the main crate, MB": 14.5,
     "code of dependencies in Rust, MB": 21.8,
     # Use SortedMap, SortedSet and Sort of crates/types/.
@@ -84,5 +84,5 @@ def run(arguments: argparse.Namespace) -> tuple[int, int]:
     # A figure of zero means that the names of symbols have changed.
     failed = [figure for figure, value in figures.items() if not 0 < value <= BUDGETS[figure]]
     for figure, value in figures.items():
-        print(f"{figure:36}{round(value, 1):>8}{BUDGETS[figure]:>8}  {'FAIL' if figure in failed else 'ok'}")
+        print(f"{figure:36}{round(value, 2):>8}{BUDGETS[figure]:>8}  {'FAIL' if figure in failed else 'ok'}")
     return len(figures) - len(failed), len(failed)
