@@ -1,6 +1,6 @@
 """Runs random transactions with librdkafka, and checks what they and a reader have seen, for the check `transactions`.
 
-    random_transactions.py ADDRESS TOPIC SECONDS FILE       if there are violations, the whole history is written to FILE"""
+    random_transactions.py ADDRESS TOPIC SECONDS FILE       if there are violations or the last read fails, the history is written to FILE"""
 
 import os
 import random
@@ -134,6 +134,8 @@ def run(address, topic, seconds, file):
     for thread in (*workers, follower):
         thread.join()
     transactions = [transaction for worker in workers for transaction in worker.transactions]
+    # A read that times out ends the process.
+    Path(file).write_text(repr(History(transactions, {}, {"a reader": reading})))
     history = History(transactions, dict(enumerate(read(address, topic))), {"a reader": reading})
     found = violations(history)
     outcomes = [transaction.outcome for transaction in transactions]
@@ -143,6 +145,8 @@ def run(address, topic, seconds, file):
         print(f"  {kind}: {description[:300]}")
     if found:
         Path(file).write_text(repr(history))
+    else:
+        Path(file).unlink()
     sys.stdout.flush()
     # Producers that hang would prevent a regular end.
     os._exit(1 if found else 0)

@@ -127,8 +127,9 @@ def read(address, topic, decode=lambda message: int(message.value()), count=PART
         seen, until = [], time.monotonic() + PATIENCE_SECONDS
         while time.monotonic() < until:
             messages = reader.consume(10_000, 0.2)
-            until = time.monotonic() + PATIENCE_SECONDS if messages else until
-            seen += [(message.offset(), decode(message)) for message in messages if not message.error()]
+            records = [(message.offset(), decode(message)) for message in messages if not message.error()]
+            until = time.monotonic() + PATIENCE_SECONDS if records else until
+            seen += records
             if messages and messages[-1].error() and messages[-1].error().code() == KafkaError._PARTITION_EOF:
                 break
         else:
