@@ -97,6 +97,19 @@ def all_replicas_crash_with_damage_that_was_not_synced(binary: str) -> None:
         expect_records(cluster, RECORDS)
 
 
+def a_waiting_repair_names_the_replica_with_records(binary: str) -> None:
+    with with_segments(binary) as cluster:
+        *others, last = cluster.nodes
+        cluster.stop()
+        flip(segments(last)[1], 100)
+        for node in others:
+            segments(node)[1].unlink()
+        restart(cluster)
+        # That broker has not found its damage, and logs nothing.
+        line = rf"The repair of {TOPIC}-0 waits.* Broker 3 has records from offset 20 "
+        until("both name it", lambda: all(re.search(line, node.tail(200)) for node in others), 45, 0.1)
+
+
 def expect_epochs_restored(binary: str, *damaged: int) -> None:
     for crashes in (True, False):
         with with_records(binary, 10, "ottla.log.verify.interval.ms=200", "min.insync.replicas=2") as cluster:
@@ -223,5 +236,6 @@ def prepare(_arguments: Namespace) -> None:
 def run(arguments: Namespace) -> tuple[int, ...]:
     return tuple(run_steps([each_replica_is_damaged_in_another_place, all_replicas_crash_with_damage_that_was_not_synced, a_coordinator_meets_a_damaged_offset,
                             an_index_of_aborted_transactions_is_damaged, the_last_batch_of_all_replicas_has_a_future_epoch,
-                            adjacent_batches_of_all_replicas_have_the_same_future_epoch, the_only_copy_is_damaged, a_stray_log_is_put_back],
+                            adjacent_batches_of_all_replicas_have_the_same_future_epoch, the_only_copy_is_damaged, a_stray_log_is_put_back,
+                            a_waiting_repair_names_the_replica_with_records],
                            arguments.binary or software.ottla()))

@@ -6,6 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::BrokerParts;
+use crate::client::offsets::EARLIEST;
 use crate::cluster::ClusterImage;
 use crate::log::epochs::Epochs;
 use crate::network::client::NodeClient;
@@ -29,8 +30,6 @@ pub const EPOCHS_TAG: u32 = 10_000;
 const LAST_EPOCHS: usize = 16;
 /// The tagged field of a partition in ListOffsets that asks for [`damage_ends`], and returns them.
 pub(crate) const DAMAGE_TAG: u32 = 10_001;
-/// The timestamp in ListOffsets for the start of a log.
-const EARLIEST: i64 = -2;
 /// The first version of Fetch with topic ids. By name, a deleted topic could be taken for its successor.
 const FETCH_BY_ID: i16 = 13;
 /// A broker that has not responded is left alone for so long.
@@ -136,8 +135,9 @@ impl<'a> OtherReplicas<'a> {
         response.responses.into_iter().next()?.partitions.into_iter().next()
     }
 
-    /// The [`damage_ends`] of another replica. Kafka and earlier releases report none.
-    pub(crate) async fn damage_ends(
+    /// Where reads of another replica begin to succeed: at its log start, and at its [`damage_ends`].
+    /// Kafka and earlier releases report only the first.
+    pub(crate) async fn readable_starts(
         &mut self,
         image: &ClusterImage,
         broker: BrokerId,
@@ -159,7 +159,11 @@ impl<'a> OtherReplicas<'a> {
         let listed = response.topics.first()?.partitions.first().filter(|it| it.error_code == 0)?;
         let field = listed.unknown_tagged_fields.iter().filter(|it| it.tag == DAMAGE_TAG);
         let ends = field.flat_map(|it| it.data.as_chunks().0);
-        Some(ends.map(|end| Offset(i64::from_be_bytes(*end))).collect())
+        let mut starts = vec![Offset(listed.offset)];
+        for end in ends {
+            starts.push(Offset(i64::from_be_bytes(*end)));
+        }
+        Some(starts)
     }
 
     fn client(

@@ -14,7 +14,7 @@ use std::time::Duration;
 use tokio::sync::Notify;
 use tracing::warn;
 
-use self::sources::{Sources, ranked, registration};
+use self::sources::{InGap, Sources, ranked, registration};
 use super::background::Background;
 use super::directories::assign;
 use crate::broker::BrokerParts;
@@ -29,7 +29,7 @@ use crate::log::{Log, LogError, Ticket};
 use crate::partition::Partition;
 use crate::sys::clock::within;
 use crate::sys::removal::Order;
-use crate::types::{Offset, SortedMap};
+use crate::types::{BrokerId, Offset, SortedMap};
 
 /// The first pause before a repair is tried again. It doubles up to the longest.
 const FIRST_PAUSE: Duration = Duration::from_millis(20);
@@ -40,6 +40,8 @@ const SEARCH_INTERVAL: Duration = Duration::from_secs(30);
 const WASTED_BYTES_PER_SECOND: u64 = 8 << 20;
 /// A repair that takes less is not worth a warning.
 const FIRST_WARNING: Duration = Duration::from_secs(5);
+/// Maximum number of waiting repairs that are logged at once.
+const MAX_WARNINGS: usize = 20;
 /// A repair does not wait longer for the controller.
 const MARK_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -55,7 +57,7 @@ async fn repair_all(parts: &BrokerParts) {
     parts.log_store.directories().iter().for_each(|it| it.health().report_repairs(&wanted));
     let (mut damaged, mut is_new, mut pause) = (Vec::new(), true, FIRST_PAUSE);
     let mut next_warning = parts.clock.monotonic() + FIRST_WARNING;
-    let mut resting = SortedMap::new();
+    let mut resting = SortedMap::<_, Attempt>::new();
     loop {
         if is_new {
             if damaged.is_empty() {
@@ -74,35 +76,29 @@ async fn repair_all(parts: &BrokerParts) {
             Box::pin(step_aside(parts, &damaged)).await;
         }
         let (mut others, image) = (OtherReplicas::new(parts), parts.controller.image());
-        let mut is_pending = false;
-        resting.retain(|_, (until, _)| *until > parts.clock.monotonic());
+        let (mut pending, warns) = (0, parts.clock.monotonic() >= next_warning);
+        resting.retain(|_, last| last.retry_at > parts.clock.monotonic());
         for partition in &damaged {
             let state = registration(&image, partition);
             if let Some(state) = state.filter(|_| !resting.contains_key(partition.name())) {
                 let brokers = ranked(&image, state, parts.node_id);
                 let sources = Sources { partition, brokers, image: &image, others: &mut others };
-                let (rest, lacks_space) = Box::pin(attempt(parts, sources)).await;
-                let until = parts.clock.monotonic() + rest;
-                resting.insert(partition.name().clone(), (until, lacks_space));
+                resting.insert(partition.name().clone(), Box::pin(attempt(parts, sources)).await);
             }
-            let lacks_space = resting.get(partition.name()).is_some_and(|it| it.1);
+            let last = resting.get(partition.name()).copied().unwrap_or_default();
             let is_lost = state.is_some_and(|it| it.is_lost(parts.node_id));
-            partition.set_waits_for_space(lacks_space && is_lost);
-            is_pending |= partition
+            partition.set_waits_for_space(last.lacks_space && is_lost);
+            let is_pending = partition
                 .in_log(|log| log.check_online().is_ok() && log.damage().any(Damage::is_pending));
+            pending += usize::from(is_pending);
+            if is_pending && warns && pending <= MAX_WARNINGS {
+                next_warning = parts.clock.monotonic() + SEARCH_INTERVAL;
+                warn_of_wait(partition, &last);
+            }
         }
         drop((others, image));
-        let now = parts.clock.monotonic();
-        if let Some(first) = damaged.first().filter(|_| is_pending && now >= next_warning) {
-            next_warning = now + SEARCH_INTERVAL;
-            warn!(
-                "The repair of {} waits for other replicas that have the records, or for space. See \
-                 \"Damaged files\" in docs/storage.md",
-                first.name()
-            );
-        }
         damaged.retain(|it| it.needs_repair() && it.topic_id_if_usable().is_some());
-        let wait = if is_pending { pause } else { SEARCH_INTERVAL };
+        let wait = if pending > 0 { pause } else { SEARCH_INTERVAL };
         pause = (pause * 2).min(LONGEST_PAUSE);
         is_new = within(wait, wanted.notified()).await.is_some();
     }
@@ -127,15 +123,39 @@ async fn step_aside(parts: &BrokerParts, damaged: &[Arc<Partition>]) {
     }
 }
 
-/// Asks the other replicas once for all that is damaged in a log. Returns the time to wait at least
-/// before the next attempt, and whether the disk was too full.
-async fn attempt(parts: &BrokerParts, sources: Sources<'_, '_>) -> (Duration, bool) {
-    let mut repair = Repair { parts, sources, wasted: 0 };
+/// The result of an [`attempt`].
+#[derive(Clone, Copy, Default)]
+struct Attempt {
+    retry_at: Duration,
+    lacks_space: bool,
+    holder: Option<(BrokerId, Offset)>,
+}
+
+/// Asks the other replicas once for all that is damaged in a log.
+async fn attempt(parts: &BrokerParts, sources: Sources<'_, '_>) -> Attempt {
+    let mut repair = Repair { parts, sources, wasted: 0, holder: None };
     let done = repair.run().await;
-    let rest = Duration::from_secs(repair.wasted / WASTED_BYTES_PER_SECOND);
-    let Err(error) = done else { return (rest, false) };
-    warn!("Cannot repair {} now: {error}", repair.sources.partition.name());
-    (rest.max(SEARCH_INTERVAL), error.kind() == io::ErrorKind::StorageFull)
+    let mut rest = Duration::from_secs(repair.wasted / WASTED_BYTES_PER_SECOND);
+    if let Err(error) = &done {
+        warn!("Cannot repair {} now: {error}", repair.sources.partition.name());
+        rest = rest.max(SEARCH_INTERVAL);
+    }
+    let lacks_space = done.is_err_and(|error| error.kind() == io::ErrorKind::StorageFull);
+    Attempt { retry_at: parts.clock.monotonic() + rest, lacks_space, holder: repair.holder }
+}
+
+fn warn_of_wait(partition: &Partition, last: &Attempt) {
+    let holder = match last.holder {
+        Some((broker, offset)) => format!(
+            " Broker {broker} has records from offset {offset} that a discard on this node would give up."
+        ),
+        None => String::new(),
+    };
+    warn!(
+        "The repair of {} waits for other replicas that have the records, or for space.{holder} See \
+         \"Damaged files\" in docs/storage.md",
+        partition.name()
+    );
 }
 
 struct Repair<'a, 's> {
@@ -143,6 +163,8 @@ struct Repair<'a, 's> {
     sources: Sources<'a, 's>,
     /// Number of bytes in rewrites that have replaced nothing.
     wasted: u64,
+    /// A broker that has a part of a gap that stays open, and the start of that part.
+    holder: Option<(BrokerId, Offset)>,
 }
 
 impl Repair<'_, '_> {
@@ -184,8 +206,7 @@ impl Repair<'_, '_> {
                 different.push(damage.clone());
             }
             if matches!(found, Found::Nowhere | Found::SameGap)
-                && (damage.kind != DamageKind::Gap
-                    || self.sources.all_lack(&damage, rewrite).await?)
+                && (damage.kind != DamageKind::Gap || self.all_lack(&damage, rewrite).await?)
             {
                 missing.push(damage);
             }
@@ -203,6 +224,14 @@ impl Repair<'_, '_> {
         let Sources { partition, image, .. } = self.sources;
         let has_leader = registration(image, partition).is_none_or(|state| state.leader.is_some());
         partition.give_up(&rewrite.ticket, damage, has_leader).map_err(io::Error::other)
+    }
+
+    async fn all_lack(&mut self, gap: &Damage, rewrite: &mut Rewrite) -> io::Result<bool> {
+        let found = self.sources.probe(gap, rewrite).await?;
+        if let InGap::Records(broker, offset) = found {
+            self.holder = Some((broker, offset));
+        }
+        Ok(matches!(found, InGap::Nothing))
     }
 
     /// Replaces a compacted log up to its damage by the batches of one other replica; false if all have

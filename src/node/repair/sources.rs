@@ -28,6 +28,15 @@ pub struct Sources<'a, 'b> {
     pub others: &'a mut OtherReplicas<'b>,
 }
 
+/// What the other replicas have in a gap.
+#[derive(Clone, Copy)]
+pub enum InGap {
+    Nothing,
+    /// At least this broker has records there, from this offset.
+    Records(BrokerId, Offset),
+    Unknown,
+}
+
 pub fn registration<'a>(
     image: &'a ClusterImage,
     of: &Partition,
@@ -56,31 +65,33 @@ impl Sources<'_, '_> {
         search.finish(None)
     }
 
-    /// True if no broker has a batch anywhere in a gap. A search does not show that, since it ends at the
-    /// first offset that all of them lack.
-    pub async fn all_lack(&mut self, gap: &Damage, rewrite: &mut Rewrite) -> io::Result<bool> {
-        let search = Search::new(rewrite, gap)?;
+    /// Asks the brokers for a batch anywhere in a gap. A search does not show that there is none, since it
+    /// ends at the first offset that all of them lack.
+    pub async fn probe(&mut self, gap: &Damage, rewrite: &mut Rewrite) -> io::Result<InGap> {
         for broker in self.brokers.clone() {
-            if self.lacks(broker, &search).await != Some(true) {
-                return Ok(false);
+            match self.probe_one(broker, &mut Search::new(rewrite, gap)?).await {
+                Some(InGap::Nothing) => {}
+                found => return Ok(found.unwrap_or(InGap::Unknown)),
             }
         }
-        Ok(true)
+        Ok(InGap::Nothing)
     }
 
-    /// Reads at the start of a gap, and after each of the broker's own holes in it.
-    async fn lacks(&mut self, broker: BrokerId, search: &Search<'_>) -> Option<bool> {
-        let gap = &search.damage.offsets;
-        let ends = self.others.damage_ends(self.image, broker, self.partition).await?;
-        let starts = std::iter::once(&search.next).chain(&ends);
-        for at in starts.filter(|at| (search.next..gap.end).contains(at)) {
-            let first = first_header(&self.read(broker, *at, 1).await?);
-            if first.is_some_and(|it| gap.contains(&it.base_offset) && search.has_epoch_of(&it)) {
-                return Some(false);
+    /// Reads at the start of a gap, and after each part of it that the broker lacks too.
+    async fn probe_one(&mut self, broker: BrokerId, search: &mut Search<'_>) -> Option<InGap> {
+        let (gap, from) = (&search.damage.offsets, search.next);
+        let starts = self.others.readable_starts(self.image, broker, self.partition).await?;
+        for &at in std::iter::once(&from).chain(&starts).filter(|at| (from..gap.end).contains(at)) {
+            let first = first_header(&self.read(broker, at, 1).await?);
+            let Some(first) = first.filter(|it| gap.contains(&it.base_offset)) else { continue };
+            search.next = at;
+            if search.has_epoch_of(&first) || !self.usable(broker, search).await?.is_empty() {
+                return Some(InGap::Records(broker, first.base_offset.max(at)));
             }
         }
-        // These reads can have met a hole that the broker did not know before.
-        Some(self.others.damage_ends(self.image, broker, self.partition).await? == ends)
+        // These reads can have met a hole that the broker did not know before, or a new log start.
+        let after = self.others.readable_starts(self.image, broker, self.partition).await?;
+        (after == starts).then_some(InGap::Nothing)
     }
 
     /// The batch that each broker has at an offset, and whether all have responded.

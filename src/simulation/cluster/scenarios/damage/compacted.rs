@@ -224,10 +224,14 @@ fn stopped_with_pairs(policy: &'static str) -> World {
     let mut world = compacted_on_demand();
     world.set_copied(&[("cleanup.policy", policy)]);
     b"abcdefghij".chunks(2).for_each(|keys| write(&mut world, keys, true));
+    stop_all(&mut world);
+    world
+}
+
+fn stop_all(world: &mut World) {
     world.run(Duration::from_secs(6));
     ALL.into_iter().for_each(|id| world.stop_and_wait(id));
     world.history = History::new(1);
-    world
 }
 
 fn start_without(world: &mut World, id: i32, segments: &[i64]) {
@@ -275,5 +279,45 @@ fn a_damaged_batch_in_the_last_copy_of_a_segment_does_not_cost_the_others() {
         world.flip_value(3, 2, batch);
         world.start(3);
         expect_keys_everywhere(&mut world, "abcdefghij", &format!("{policy} {batch}"));
+    }
+}
+
+#[test]
+fn a_gap_is_filled_from_logs_that_start_in_it() {
+    for damaged in ALL {
+        let mut world = stopped_with_pairs("delete");
+        for id in ALL {
+            // Each replica applies retention at its own time.
+            for base in [0, 2].into_iter().filter(|_| id != damaged) {
+                for suffix in [".log", ".index", ".timeindex"] {
+                    world.disk(id).shared().remove_file(&file(base, suffix)).unwrap();
+                }
+            }
+            start_without(&mut world, id, if id == damaged { &[2, 4] } else { &[] });
+        }
+        world.run(Duration::from_secs(70));
+        let found: String = keys(&mut world, damaged).iter().map(|it| char::from(it.0)).collect();
+        assert!(found.ends_with("efghij"), "{found} on {damaged}");
+        assert_eq!(world.copied(0).isr.len(), 3);
+    }
+}
+
+#[test]
+fn a_gap_is_filled_with_batches_whose_epoch_began_in_it() {
+    for policy in ["delete", "compact"] {
+        let mut world = compacted_on_demand();
+        world.set_copied(&[("cleanup.policy", policy)]);
+        b"abcd".chunks(2).for_each(|keys| write(&mut world, keys, true));
+        world.stop_and_wait(2);
+        world.start(2);
+        world.run(Duration::from_secs(20));
+        b"efghij".chunks(2).for_each(|keys| write(&mut world, keys, true));
+        stop_all(&mut world);
+        let epochs = file(0, "").with_file_name("leader-epoch-checkpoint");
+        world.disk(1).shared().remove_file(&epochs).unwrap();
+        for id in ALL {
+            start_without(&mut world, id, if id == 1 { &[2, 4] } else { &[2] });
+        }
+        expect_keys_everywhere(&mut world, "abefghij", policy);
     }
 }
