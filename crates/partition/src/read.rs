@@ -344,15 +344,21 @@ impl Partition {
             misses.add(miss);
             return Ok(None);
         }
-        if let Some((_, end)) = diverging {
+        if let Some((epoch, end)) = diverging {
             // No batch confirms the epoch of a hole, and the follower may have the last copy of it.
-            let is_local =
-                (offsets.log_start..offsets.log_end).contains(&end) && !state.is_remote(end);
-            if reader.follower.is_some()
-                && is_local
-                && self.find_batches(&state, (end, offsets.log_end), (1, true), misses)?.is_none()
-            {
-                return Ok(None);
+            // An epoch that this log does not know can have been in a hole before `end`.
+            let before = if epoch == position.last_fetched_epoch { end } else { end + -1 };
+            for at in (before.0..=end.0).map(Offset) {
+                let is_local =
+                    (offsets.log_start..offsets.log_end).contains(&at) && !state.is_remote(at);
+                if reader.follower.is_some()
+                    && is_local
+                    && self
+                        .find_batches(&state, (at, offsets.log_end), (1, true), misses)?
+                        .is_none()
+                {
+                    return Ok(None);
+                }
             }
             return Ok(Some(Readable { diverging, ..nothing }));
         }

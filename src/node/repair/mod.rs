@@ -29,7 +29,7 @@ use crate::log::{Log, LogError, Ticket};
 use crate::partition::Partition;
 use crate::sys::clock::within;
 use crate::sys::removal::Order;
-use crate::types::{BrokerId, Offset, SortedMap};
+use crate::types::{BrokerId, Offset, SortedMap, TopicPartition};
 
 /// The first pause before a repair is tried again. It doubles up to the longest.
 const FIRST_PAUSE: Duration = Duration::from_millis(20);
@@ -57,7 +57,7 @@ async fn repair_all(parts: &BrokerParts) {
     parts.log_store.directories().iter().for_each(|it| it.health().report_repairs(&wanted));
     let (mut damaged, mut is_new, mut pause) = (Vec::new(), true, FIRST_PAUSE);
     let mut next_warning = parts.clock.monotonic() + FIRST_WARNING;
-    let mut resting = SortedMap::<_, Attempt>::new();
+    let mut resting = SortedMap::new();
     loop {
         if is_new {
             if damaged.is_empty() {
@@ -73,7 +73,7 @@ async fn repair_all(parts: &BrokerParts) {
         }
         // In boxes, so that an idle broker has no memory for these large futures.
         if !damaged.is_empty() {
-            Box::pin(step_aside(parts, &damaged)).await;
+            Box::pin(step_aside(parts, &damaged, &resting)).await;
         }
         let (mut others, image) = (OtherReplicas::new(parts), parts.controller.image());
         let (mut pending, warns) = (0, parts.clock.monotonic() >= next_warning);
@@ -105,11 +105,17 @@ async fn repair_all(parts: &BrokerParts) {
 }
 
 /// Has damaged replicas leave the ISR and give up their leadership, where another one is in sync.
-async fn step_aside(parts: &BrokerParts, damaged: &[Arc<Partition>]) {
+async fn step_aside(
+    parts: &BrokerParts,
+    damaged: &[Arc<Partition>],
+    attempts: &SortedMap<TopicPartition, Attempt>,
+) {
     let (node, image) = (parts.node_id, parts.controller.image());
     let marks = damaged.iter().filter_map(|partition| {
-        let is_sure =
-            |log: &mut Log| log.is_under_repair() && log.damage().any(|it| log.is_loss(it));
+        let has_holder = attempts.get(partition.name()).is_some_and(|last| last.holder.is_some());
+        let is_sure = |log: &mut Log| {
+            log.is_under_repair() && (has_holder || log.damage().any(|it| log.is_loss(it)))
+        };
         let state = registration(&image, partition).filter(|_| partition.in_log(is_sure))?;
         let (topic_id, number) = (partition.topic_id_if_usable()?, partition.name().partition);
         // A follower stays if producers need it.

@@ -68,8 +68,9 @@ impl Sources<'_, '_> {
     /// Asks the brokers for a batch anywhere in a gap. A search does not show that there is none, since it
     /// ends at the first offset that all of them lack.
     pub async fn probe(&mut self, gap: &Damage, rewrite: &mut Rewrite) -> io::Result<InGap> {
+        let search = Search::new(rewrite, gap)?;
         for broker in self.brokers.clone() {
-            match self.probe_one(broker, &mut Search::new(rewrite, gap)?).await {
+            match self.probe_one(broker, &search).await {
                 Some(InGap::Nothing) => {}
                 found => return Ok(found.unwrap_or(InGap::Unknown)),
             }
@@ -78,14 +79,15 @@ impl Sources<'_, '_> {
     }
 
     /// Reads at the start of a gap, and after each part of it that the broker lacks too.
-    async fn probe_one(&mut self, broker: BrokerId, search: &mut Search<'_>) -> Option<InGap> {
+    async fn probe_one(&mut self, broker: BrokerId, search: &Search<'_>) -> Option<InGap> {
         let (gap, from) = (&search.damage.offsets, search.next);
         let starts = self.others.readable_starts(self.image, broker, self.partition).await?;
         for &at in std::iter::once(&from).chain(&starts).filter(|at| (from..gap.end).contains(at)) {
             let first = first_header(&self.read(broker, at, 1).await?);
             let Some(first) = first.filter(|it| gap.contains(&it.base_offset)) else { continue };
-            search.next = at;
-            if search.has_epoch_of(&first) || !self.usable(broker, search).await?.is_empty() {
+            // Only an older epoch shows that it has diverged. A newer one can have been lost with the gap.
+            let is_newer = Some(first.leader_epoch) > search.epoch_at(first.base_offset);
+            if is_newer || search.has_epoch_of(&first) {
                 return Some(InGap::Records(broker, first.base_offset.max(at)));
             }
         }

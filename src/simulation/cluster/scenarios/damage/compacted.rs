@@ -242,12 +242,22 @@ fn start_without(world: &mut World, id: i32, segments: &[i64]) {
     world.start(id);
 }
 
+fn remove_with_indexes(world: &mut World, id: i32, segments: &[i64]) {
+    for base in segments {
+        for suffix in [".log", ".index", ".timeindex"] {
+            world.disk(id).shared().remove_file(&file(*base, suffix)).unwrap();
+        }
+    }
+}
+
+fn key_names(world: &mut World, id: i32) -> String {
+    keys(world, id).into_iter().map(|(key, _)| char::from(key)).collect()
+}
+
 #[track_caller]
 fn expect_keys_everywhere(world: &mut World, wanted: &str, case: &str) {
     world.run(Duration::from_secs(70));
-    let found: [String; 3] =
-        ALL.map(|id| keys(world, id).into_iter().map(|(key, _)| char::from(key)).collect());
-    assert_eq!(found, [wanted; 3], "{case}");
+    assert_eq!(ALL.map(|id| key_names(world, id)), [wanted; 3], "{case}");
     assert_eq!(world.copied(0).isr.len(), 3, "{case}");
 }
 
@@ -284,40 +294,72 @@ fn a_damaged_batch_in_the_last_copy_of_a_segment_does_not_cost_the_others() {
 
 #[test]
 fn a_gap_is_filled_from_logs_that_start_in_it() {
-    for damaged in ALL {
-        let mut world = stopped_with_pairs("delete");
+    // Node 3 will lead.
+    for (policy, damaged) in [("delete", 1), ("delete", 3), ("compact,delete", 3)] {
+        let mut world = stopped_with_pairs(policy);
         for id in ALL {
             // Each replica applies retention at its own time.
-            for base in [0, 2].into_iter().filter(|_| id != damaged) {
-                for suffix in [".log", ".index", ".timeindex"] {
-                    world.disk(id).shared().remove_file(&file(base, suffix)).unwrap();
-                }
-            }
+            remove_with_indexes(&mut world, id, if id == damaged { &[] } else { &[0, 2] });
             start_without(&mut world, id, if id == damaged { &[2, 4] } else { &[] });
         }
         world.run(Duration::from_secs(70));
-        let found: String = keys(&mut world, damaged).iter().map(|it| char::from(it.0)).collect();
-        assert!(found.ends_with("efghij"), "{found} on {damaged}");
+        let found = key_names(&mut world, damaged);
+        assert!(found.ends_with("efghij"), "{policy}: {found} on {damaged}");
         assert_eq!(world.copied(0).isr.len(), 3);
     }
+}
+
+/// As [`stopped_with_pairs`], with a leader epoch for each segment. Some nodes lose their list of epochs.
+fn stopped_without_epochs(policy: &'static str, nodes: &[i32]) -> World {
+    let mut world = compacted_on_demand();
+    world.set_copied(&[("cleanup.policy", policy)]);
+    for keys in b"abcdefghij".chunks(2) {
+        let leader = world.copied(0).leader.unwrap().0;
+        world.stop_and_wait(leader);
+        world.start(leader);
+        world.run(Duration::from_secs(3));
+        write(&mut world, keys, true);
+    }
+    if policy == "compact" {
+        // So small that the segments are not merged.
+        world.set_copied(&[("internal.segment.bytes", "200")]);
+        compact(&mut world, &ALL);
+    }
+    stop_all(&mut world);
+    let epochs = file(0, "").with_file_name("leader-epoch-checkpoint");
+    nodes.iter().for_each(|id| world.disk(*id).shared().remove_file(&epochs).unwrap());
+    world
 }
 
 #[test]
 fn a_gap_is_filled_with_batches_whose_epoch_began_in_it() {
     for policy in ["delete", "compact"] {
-        let mut world = compacted_on_demand();
-        world.set_copied(&[("cleanup.policy", policy)]);
-        b"abcd".chunks(2).for_each(|keys| write(&mut world, keys, true));
-        world.stop_and_wait(2);
-        world.start(2);
-        world.run(Duration::from_secs(20));
-        b"efghij".chunks(2).for_each(|keys| write(&mut world, keys, true));
-        stop_all(&mut world);
-        let epochs = file(0, "").with_file_name("leader-epoch-checkpoint");
-        world.disk(1).shared().remove_file(&epochs).unwrap();
+        let mut world = stopped_without_epochs(policy, &[1]);
         for id in ALL {
             start_without(&mut world, id, if id == 1 { &[2, 4] } else { &[2] });
         }
         expect_keys_everywhere(&mut world, "abefghij", policy);
     }
+}
+
+#[test]
+fn a_gap_stays_open_while_others_have_batches_that_may_belong_in_it() {
+    let mut world = stopped_without_epochs("compact", &ALL);
+    for id in ALL {
+        start_without(&mut world, id, if id == 3 { &[2, 4] } else { &[6] });
+    }
+    world.run(Duration::from_secs(70));
+    assert_eq!(world.readable(3), 2);
+    assert!(key_names(&mut world, 1).starts_with("abcdef"));
+}
+
+#[test]
+fn followers_keep_an_epoch_that_the_leader_has_lost_in_a_gap() {
+    let mut world = stopped_without_epochs("delete", &[3]);
+    for id in ALL {
+        remove_with_indexes(&mut world, id, if id == 3 { &[] } else { &[4, 6, 8, 10] });
+        start_without(&mut world, id, if id == 3 { &[2, 4] } else { &[] });
+    }
+    world.run(Duration::from_secs(70));
+    assert_eq!([1, 2].map(|id| key_names(&mut world, id)), ["abcd"; 2]);
 }
