@@ -79,7 +79,12 @@ func (c *client) transactionsOffsets(ctx context.Context) string {
 		ended, err := session.End(ctx, commit)
 		must(err)
 		expect("committed", ended, commit)
-		committed = append(committed, c.committed(ctx, "copy"))
+		offsets := c.committed(ctx, "copy")
+		// The admin client does not wait for the markers of a commit, which follow its response.
+		for commit == kgo.TryCommit && offsets == "[]" {
+			offsets = c.committed(ctx, "copy")
+		}
+		committed = append(committed, offsets)
 	}
 	return fmt.Sprintf("offset after a commit %s, after an abort %s, %s", committed[0], committed[1], c.isolated(ctx, target, "read_committed"))
 }
