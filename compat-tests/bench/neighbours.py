@@ -50,6 +50,16 @@ class Neighbours:
     def __init__(self) -> None:
         self.begun, self.before = time.monotonic(), others()
 
+    def used(self) -> dict[str, float]:
+        return {process: max(0, seconds - self.before.get(process, 0)) for process, seconds in others().items()}
+
+    def advice(self) -> str:
+        """What to do about a disturbed measurement. Ending processes does not help against the host."""
+        used = self.used()
+        if (largest := max(used, key=used.__getitem__)) == "host":
+            return "this virtual machine's host took the most (steal time): use a machine with dedicated cores"
+        return f"process {largest} or its children used the most: try again when they are idle"
+
     def share(self) -> float:
         """The part of a core that others have used since the beginning."""
-        return sum(max(0, seconds - self.before.get(process, 0)) for process, seconds in others().items()) / (time.monotonic() - self.begun)
+        return sum(self.used().values()) / (time.monotonic() - self.begun)

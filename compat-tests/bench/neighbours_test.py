@@ -21,3 +21,8 @@ class Others(unittest.TestCase):
     def test_the_share_has_new_processes_and_only_the_growth_of_old_ones(self):
         with patch.object(neighbours, "others", side_effect=[{"1": 50, "2": 9}, {"1": 51, "3": 2}]), patch("time.monotonic", side_effect=[0, 10]):
             self.assertAlmostEqual(neighbours.Neighbours().share(), 0.3)
+
+    def test_the_advice_names_who_used_the_most_meanwhile(self):
+        for after, named in (({"host": 53, "7": 91}, "host"), ({"host": 51, "7": 93}, "process 7")):
+            with self.subTest(named), patch.object(neighbours, "others", side_effect=[{"host": 50, "7": 90}, after]):
+                self.assertIn(named, neighbours.Neighbours().advice())
