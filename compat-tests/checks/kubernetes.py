@@ -70,7 +70,8 @@ class Release:
         return self._file("manifests.yaml", self.api.helm("template", *self._arguments(changes)))
 
     def uninstall(self) -> None:
-        self.api.helm("uninstall", "ottla", "--ignore-not-found", "--cascade", "foreground", "--wait")
+        # The default waiter of Helm 4.2 counts a resource that it has not seen yet as deleted, and so can end early.
+        self.api.helm("uninstall", "ottla", "--ignore-not-found", "--cascade", "foreground", "--wait=legacy")
         self.api.kubectl("delete", "statefulset,service,pdb", "--all")
         until("all pods end", lambda: not self.api.pods(), 120)
         self.kubelet.pods.clear()
