@@ -358,6 +358,8 @@ def with_arguments(step, *arguments):
 
 def ottla(release=False, profile=None):
     """Builds Ottla; returns the path of its binary. Benchmarks use the profile `dist`, as packages do."""
+    if prebuilt := os.environ.get("CHECKED_BINARY"):
+        return Path(prebuilt).resolve()
     profile = profile or ("release" if release else "dev")
     with _locks["cargo"]:
         sh(["cargo", "build", "--bin", "ottla", "--profile", profile], cwd=REPOSITORY, quiet=False)
