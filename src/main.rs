@@ -7,6 +7,8 @@ use ottla::command_line::{self, Action};
 use ottla::{logging, server};
 
 fn main() -> ExitCode {
+    #[cfg(all(target_os = "linux", target_env = "gnu", target_feature = "crt-static"))]
+    ottla_system::sys::resolver::static_glibc::avoid_modules();
     ottla_system::sys::hash::use_random_keys();
     match command_line::run(std::env::args_os(), &mut stdout(), &mut stderr()) {
         Action::Exit(code) => ExitCode::from(code),

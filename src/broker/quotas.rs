@@ -1,6 +1,5 @@
 //! The quotas in force on this node, taken from the cluster's metadata.
 
-use std::net::ToSocketAddrs as _;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::time::Duration;
@@ -15,6 +14,7 @@ use crate::network::{Admissions, RateLimits};
 use crate::security::quota::{
     AddressLimits, ClientLimits, ClientQuota, EntityName, QuotaKind, Window,
 };
+use crate::sys::resolver;
 
 /// Quotas by entity and key, as the metadata have them.
 type Stored = SharedMap<(QuotaEntity, Arc<str>), f64>;
@@ -115,9 +115,9 @@ fn address_limits(stored: &Stored) -> AddressLimits {
     {
         let rate = *rate as u32;
         match entity_name(entity, IP) {
-            EntityName::Exact(host) => match (host.trim_matches(['[', ']']), 0).to_socket_addrs() {
+            EntityName::Exact(host) => match resolver::resolve(host, 0) {
                 Ok(found) => {
-                    limits.addresses.extend(found.map(|one| (one.ip().to_canonical(), rate)))
+                    limits.addresses.extend(found.iter().map(|one| (one.ip().to_canonical(), rate)))
                 }
                 Err(error) => {
                     warn!("Ignoring the quota of host {host:?}, which cannot be resolved: {error}")

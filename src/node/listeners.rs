@@ -1,6 +1,6 @@
 //! Binds listeners, and derives the limits of connections from the settings.
 
-use std::net::{IpAddr, Ipv4Addr, SocketAddr, ToSocketAddrs as _};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -21,6 +21,7 @@ use crate::network::{
 };
 use crate::protocol::apis::ListenerKind;
 use crate::sys::hash::HashMap;
+use crate::sys::resolver;
 
 /// Memory for large requests if `queued.max.request.bytes` sets no limit. Kafka has no limit then
 /// and can run out of memory.
@@ -235,10 +236,10 @@ fn of_listeners(config: &Config) -> HashMap<String, usize> {
 fn resolved(overrides: &[(String, i32)]) -> HashMap<IpAddr, usize> {
     let mut limits = HashMap::default();
     for (host, limit) in overrides {
-        match (host.as_str(), 0).to_socket_addrs() {
+        match resolver::resolve(host, 0) {
             Ok(addresses) => {
                 let limit = unsigned(*limit);
-                limits.extend(addresses.map(|address| (address.ip().to_canonical(), limit)));
+                limits.extend(addresses.iter().map(|address| (address.ip().to_canonical(), limit)));
             }
             Err(error) => {
                 let key = keys::MAX_CONNECTIONS_PER_IP_OVERRIDES.name;

@@ -15,6 +15,7 @@
 mod admission;
 mod aliases;
 mod authenticator;
+mod binding;
 mod budget;
 pub mod client;
 mod connection;
@@ -60,6 +61,7 @@ use crate::protocol::apis::ListenerKind;
 pub use self::admission::{Admissions, ConnectionLimits};
 pub use self::aliases::{Aliases, Origins};
 pub use self::authenticator::{Authenticator, LoginCounts, LoginSettings, StoredUsers};
+pub use self::binding::is_port_taken;
 pub use self::budget::Budget;
 pub use self::connection::ConnectionSettings;
 pub use self::connection_rates::RateLimits;

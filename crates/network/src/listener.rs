@@ -1,14 +1,14 @@
 //! A listening socket and the connections that it accepts.
 
 use std::io;
-use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs as _};
+use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use crate::sys::watch;
 use rustix::io::Errno;
-use socket2::{Domain, Protocol, SockRef, Socket, Type};
+use socket2::SockRef;
 use thiserror::Error;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime::Handle;
@@ -18,6 +18,7 @@ use tracing::{debug, error, info, warn};
 use super::admission::{Activity, Admission, Admissions, Slot};
 use super::aliases::Aliases;
 use super::authenticator::Authenticator;
+use super::binding::{self, ANY_IPV4};
 use super::budget::Budget;
 use super::connection::{Connection, ConnectionSettings};
 use super::stream::{self, Stream};
@@ -30,8 +31,6 @@ use crate::sys::predecessor::once_free;
 /// Pause after the first failed attempt to accept while descriptors or memory are exhausted.
 const FIRST_PAUSE: Duration = Duration::from_millis(50);
 const LONGEST_PAUSE: Duration = Duration::from_secs(1);
-
-const ANY_IPV4: &str = "0.0.0.0";
 
 /// Settings of listening sockets and their connections.
 #[derive(Clone, Debug, Default)]
@@ -100,7 +99,7 @@ impl Listener {
             let (name, host) = (info.name.clone(), host.to_owned());
             BindError { name, host, port, reason }
         };
-        let bind = || bind_first(host, port, &settings);
+        let bind = || binding::bind(host, port, &settings);
         let socket = if settings.is_optional { bind() } else { once_free(bind) }.map_err(failed)?;
         let mut address = socket.local_addr().map_err(failed)?;
         if host == ANY_IPV4 {
@@ -388,47 +387,4 @@ fn log_panic(info: &ListenerInfo, ended: Result<(), JoinError>) {
     {
         warn!("A request on listener {} panicked; its connection was closed", info.name);
     }
-}
-
-/// Binds to the first of the host's addresses that is available.
-fn bind_first(
-    host: &str,
-    port: u16,
-    settings: &SocketSettings,
-) -> io::Result<std::net::TcpListener> {
-    let is_dual_stack = host.is_empty() || (host == ANY_IPV4 && !settings.ipv4_only);
-    let addresses: Vec<SocketAddr> = if is_dual_stack {
-        vec![(Ipv6Addr::UNSPECIFIED, port).into(), (Ipv4Addr::UNSPECIFIED, port).into()]
-    } else {
-        (host.trim_matches(['[', ']']), port).to_socket_addrs()?.collect()
-    };
-    let mut failure = io::Error::new(io::ErrorKind::NotFound, "the name has no address");
-    for address in addresses {
-        match bind_one(address, settings) {
-            Ok(socket) => return Ok(socket),
-            Err(error) => failure = error,
-        }
-        // Binding IPv4 alone could succeed, and take the clients of the broker that has the port.
-        let is_taken = is_dual_stack && failure.kind() == io::ErrorKind::AddrInUse;
-        if is_taken && !os::refuses_overlapping_binds() {
-            break;
-        }
-    }
-    Err(failure)
-}
-
-fn bind_one(address: SocketAddr, settings: &SocketSettings) -> io::Result<std::net::TcpListener> {
-    let socket = Socket::new(Domain::for_address(address), Type::STREAM, Some(Protocol::TCP))?;
-    if address.is_ipv6() {
-        // All addresses include IPv4.
-        socket.set_only_v6(!address.ip().is_unspecified())?;
-    }
-    socket.set_reuse_address(true)?;
-    if let Some(bytes) = settings.receive_buffer {
-        // Before `listen`, so that accepted sockets have the size during the handshake.
-        os::set_buffer_size(bytes, |bytes| socket.set_recv_buffer_size(bytes))?;
-    }
-    socket.set_nonblocking(true)?;
-    socket.bind(&address.into())?;
-    Ok(socket.into())
 }

@@ -1,11 +1,13 @@
 //! Whether a name stands for this computer.
 
 use std::io;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs as _, UdpSocket};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
+
+use crate::sys::resolver;
 
 /// The addresses of a host, if all of them belong to this computer. Blocks for the name lookup.
 pub fn addresses(host: &str) -> Option<Vec<IpAddr>> {
-    let found: Vec<_> = (host, 1).to_socket_addrs().ok()?.map(|address| address.ip()).collect();
+    let found: Vec<_> = resolver::resolve(host, 1).ok()?.iter().map(SocketAddr::ip).collect();
     (!found.is_empty() && found.iter().copied().all(is_local)).then_some(found)
 }
 

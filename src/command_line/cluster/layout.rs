@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 use std::io;
-use std::net::{Ipv4Addr, TcpListener, ToSocketAddrs as _};
+use std::net::{Ipv4Addr, TcpListener};
 use std::path::PathBuf;
 
 use ottla_config::flags::may_write_unasked;
@@ -11,6 +11,7 @@ use super::Arguments;
 use crate::command_line::CommandError;
 use crate::config::listeners::parse_address;
 use crate::config::{Key, keys};
+use crate::network::is_port_taken;
 use crate::node::local::{ReservedPorts, replication_settings};
 use crate::sys::predecessor::once_free;
 use crate::sys::random::Random;
@@ -223,8 +224,7 @@ fn bind_control(arguments: &Arguments) -> Result<Option<TcpListener>, CommandErr
 }
 
 fn is_taken(address: &str) -> bool {
-    let mut resolved = address.to_socket_addrs().into_iter().flatten();
-    resolved.any(|it| TcpListener::bind(it).is_err_and(|e| e.kind() == io::ErrorKind::AddrInUse))
+    parse_address(address).is_some_and(|(host, port)| is_port_taken(host, port))
 }
 
 /// Refuses ports that another program has, before any file is written.

@@ -7,11 +7,10 @@ use bytes::Bytes;
 use hyper::header::{AUTHORIZATION, CONTENT_TYPE, HOST, HeaderValue};
 use hyper::{Method, Request, StatusCode};
 use serde_json::{Value, json};
-use tokio::net::TcpStream;
 
 use super::layout::Layout;
 use crate::config::listeners::parse_address;
-use crate::network::client::{NodeClient, Tcp};
+use crate::network::client::{NodeClient, Tcp, connect};
 use crate::network::{HttpClient, HttpError};
 use crate::protocol::messages::metadata_request::MetadataRequest;
 use crate::protocol::messages::metadata_response::MetadataResponse;
@@ -123,7 +122,7 @@ pub async fn is_ready(layout: &Layout, node: u16, others: &[u16]) -> bool {
                 http.send(head, Bytes::new()).await.ok()?.0.is_success()
             }
             // A node of a cluster listens only when it has started.
-            None => TcpStream::connect((host, port)).await.is_ok(),
+            None => connect(host, port, Duration::MAX).await.is_ok(),
         };
         if !serves || !layout.is_plaintext() {
             return Some(serves);

@@ -1,7 +1,5 @@
 //! AlterClientQuotas: sets and removes quotas (KIP-546).
 
-use std::net::IpAddr;
-
 use indexmap::IndexMap;
 
 use crate::cluster::QuotaEntity;
@@ -13,6 +11,7 @@ use crate::protocol::messages::alter_client_quotas_request::{AlterClientQuotasRe
 use crate::protocol::messages::alter_client_quotas_response::{
     AlterClientQuotasResponse, EntityData as AnsweredEntity, EntryData as Answered,
 };
+use crate::sys::resolver;
 
 /// Changes quotas, or only validates the request. An entity that occurs twice gets one result, that
 /// of its last change.
@@ -58,6 +57,5 @@ async fn command(entry: &EntryData) -> AlterQuota {
 }
 
 async fn is_host(name: &str) -> bool {
-    name.parse::<IpAddr>().is_ok()
-        || tokio::net::lookup_host((name, 0)).await.is_ok_and(|mut found| found.next().is_some())
+    resolver::lookup(name, 0).await.is_ok_and(|found| !found.is_empty())
 }

@@ -3,14 +3,16 @@
 use std::io;
 use std::time::Duration;
 
+use rustix::io::Errno;
 use tokio::io::{AsyncRead, AsyncWrite, BufReader, DuplexStream};
-use tokio::net::{TcpStream, lookup_host};
+use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
 use super::Pending;
 use crate::security::tls::{self, ClientTls};
 use crate::sys::clock::within;
+use crate::sys::resolver::lookup;
 
 /// Number of bytes for one read from a socket with TLS. rustls alone reads at most one record.
 const TLS_READ_BYTES: usize = 64 * 1024;
@@ -40,16 +42,28 @@ impl Socket for TlsStream<BufReader<TcpStream>> {
 /// Connects to the first address of the host that accepts. `timeout` limits the name lookup, which
 /// fails with `NotFound`, and the attempt at each address.
 pub async fn connect(host: &str, port: u16, timeout: Duration) -> io::Result<TcpStream> {
-    let found = within(timeout, lookup_host((host, port))).await.ok_or(io::ErrorKind::TimedOut)?;
-    let mut failure = io::Error::new(io::ErrorKind::NotFound, "the host has no address");
+    let found = within(timeout, lookup(host, port)).await.ok_or(io::ErrorKind::TimedOut)?;
+    let mut failure = None;
     for address in found.map_err(|error| io::Error::new(io::ErrorKind::NotFound, error))? {
-        match within(timeout, TcpStream::connect(address)).await {
+        let error = match within(timeout, TcpStream::connect(address)).await {
             Some(Ok(socket)) => return socket.set_nodelay(true).map(|()| socket),
-            Some(Err(error)) => failure = error,
-            None => failure = io::ErrorKind::TimedOut.into(),
+            Some(Err(error)) => error,
+            None => io::ErrorKind::TimedOut.into(),
+        };
+        // A listener binds the first address of its name. So only the error there tells whether its
+        // process has ended: `::1` refuses in any case, or does not exist.
+        if failure.as_ref().is_none_or(lacks_address_family) {
+            failure = Some(error);
         }
     }
-    Err(failure)
+    Err(failure
+        .unwrap_or_else(|| io::Error::new(io::ErrorKind::NotFound, "the host has no address")))
+}
+
+/// True if this computer has no IPv4, or no IPv6, to connect with.
+fn lacks_address_family(error: &io::Error) -> bool {
+    let code = Errno::from_io_error(error);
+    matches!(code, Some(Errno::AFNOSUPPORT | Errno::ADDRNOTAVAIL | Errno::NETUNREACH))
 }
 
 /// Adds TLS if there are settings for it. Errors of TLS itself are `InvalidData`.

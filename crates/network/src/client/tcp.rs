@@ -4,6 +4,7 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use super::{Channel, Framed, Pending, Transport, connect};
+use crate::sys::resolver;
 
 /// Connections over TCP.
 #[derive(Clone, Copy, Debug)]
@@ -16,8 +17,8 @@ impl Transport for Tcp {
 
     fn leads_to(&self, host: String, peer: IpAddr) -> Pending<'static, bool> {
         Box::pin(async move {
-            let found = tokio::net::lookup_host((host, 1)).await?;
-            let found: Vec<_> = found.map(|address| address.ip()).collect();
+            let found = resolver::lookup(&host, 1).await?;
+            let found: Vec<_> = found.iter().map(|address| address.ip()).collect();
             Ok(crate::local::is_same_computer(&found, peer))
         })
     }

@@ -20,6 +20,7 @@ pub mod random;
 pub mod real_disk;
 mod recent_pages;
 pub mod removal;
+pub mod resolver;
 pub mod signals;
 pub mod tasks;
 pub mod thread;

@@ -1,0 +1,126 @@
+//! Binds a socket to the address of a listener, unless another program has its port.
+
+use std::io;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener};
+
+use socket2::{Domain, Protocol, Socket, Type};
+
+use super::listener::SocketSettings;
+use crate::sys::{os, resolver};
+
+pub(super) const ANY_IPV4: &str = "0.0.0.0";
+
+/// True if a listener on `host:port` would fail because the port is in use.
+pub fn is_port_taken(host: &str, port: u16) -> bool {
+    bind(host, port, &SocketSettings::default()).is_err_and(|error| is_in_use(&error))
+}
+
+/// Binds to the first of the host's addresses that this computer has.
+pub(super) fn bind(host: &str, port: u16, settings: &SocketSettings) -> io::Result<TcpListener> {
+    let is_dual_stack = host.is_empty() || (host == ANY_IPV4 && !settings.ipv4_only);
+    let addresses: Vec<SocketAddr> = if is_dual_stack {
+        vec![(Ipv6Addr::UNSPECIFIED, port).into(), (Ipv4Addr::UNSPECIFIED, port).into()]
+    } else {
+        resolver::resolve(host, port)?
+    };
+    bind_first(&addresses, os::refuses_overlapping_binds(), |address| bind_one(address, settings))
+}
+
+fn bind_first<S>(
+    addresses: &[SocketAddr],
+    system_refuses_overlaps: bool,
+    bind: impl Fn(SocketAddr) -> io::Result<S>,
+) -> io::Result<S> {
+    let mut failure = io::Error::new(io::ErrorKind::NotFound, "the name has no address");
+    for &address in addresses {
+        if !system_refuses_overlaps && address.port() != 0 {
+            // Only equal addresses conflict there, so each of the others is bound for a moment.
+            let others = overlapping(address.ip()).iter();
+            let mut errors = others.filter_map(|ip| bind((*ip, address.port()).into()).err());
+            errors.find(is_in_use).map_or(Ok(()), Err)?;
+        }
+        match bind(address) {
+            Ok(socket) => return Ok(socket),
+            Err(error) => failure = error,
+        }
+        // On the next address of a name, the listener would share its clients with the other
+        // program. But if that has only IPv6, a listener for all addresses can still have IPv4.
+        let can_leave_ipv6 = address.ip().is_unspecified() && system_refuses_overlaps;
+        if is_in_use(&failure) && !can_leave_ipv6 {
+            break;
+        }
+    }
+    Err(failure)
+}
+
+/// The other addresses whose listeners compete with one on `ip` for the clients of `localhost`.
+fn overlapping(ip: IpAddr) -> &'static [IpAddr] {
+    const ALL: IpAddr = IpAddr::V6(Ipv6Addr::UNSPECIFIED);
+    const ALL_IPV4: IpAddr = IpAddr::V4(Ipv4Addr::UNSPECIFIED);
+    const LOOPBACK_IPV4: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
+    const LOOPBACK_IPV6: IpAddr = IpAddr::V6(Ipv6Addr::LOCALHOST);
+    match ip {
+        ALL => &[ALL_IPV4, LOOPBACK_IPV4, LOOPBACK_IPV6],
+        ALL_IPV4 => &[LOOPBACK_IPV4],
+        LOOPBACK_IPV4 => &[ALL_IPV4, ALL],
+        LOOPBACK_IPV6 => &[ALL],
+        _ => &[],
+    }
+}
+
+fn is_in_use(error: &io::Error) -> bool {
+    error.kind() == io::ErrorKind::AddrInUse
+}
+
+fn bind_one(address: SocketAddr, settings: &SocketSettings) -> io::Result<TcpListener> {
+    let socket = Socket::new(Domain::for_address(address), Type::STREAM, Some(Protocol::TCP))?;
+    if address.is_ipv6() {
+        // All addresses include IPv4.
+        socket.set_only_v6(!address.ip().is_unspecified())?;
+    }
+    socket.set_reuse_address(true)?;
+    if let Some(bytes) = settings.receive_buffer {
+        // Before `listen`, so that accepted sockets have the size during the handshake.
+        os::set_buffer_size(bytes, |bytes| socket.set_recv_buffer_size(bytes))?;
+    }
+    socket.set_nonblocking(true)?;
+    socket.bind(&address.into())?;
+    Ok(socket.into())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const EVERYWHERE: &[&str] = &["::", "0.0.0.0"];
+    const LOCALHOST: &[&str] = &["127.0.0.1", "::1"];
+
+    /// The address that is bound beside another program's, where only equal ones conflict.
+    fn beside(other: &str, wanted: &[&str], system_refuses_overlaps: bool) -> Option<String> {
+        let at = |ip: &str| SocketAddr::new(ip.parse().unwrap(), 9092);
+        let bind = |address: SocketAddr| match address == at(other) {
+            true => Err(io::ErrorKind::AddrInUse.into()),
+            false => Ok(address.ip().to_string()),
+        };
+        let addresses: Vec<_> = wanted.iter().copied().map(at).collect();
+        bind_first(&addresses, system_refuses_overlaps, bind).ok()
+    }
+
+    #[test]
+    fn on_macos_a_port_is_taken_by_whoever_gets_the_clients_of_localhost() {
+        for other in ["127.0.0.1", "::1", "0.0.0.0", "::"] {
+            assert_eq!(beside(other, EVERYWHERE, false), None, "{other}");
+        }
+        for other in ["127.0.0.1", "0.0.0.0", "::"] {
+            assert_eq!(beside(other, LOCALHOST, false), None, "{other}");
+        }
+        assert_eq!(beside("127.0.0.2", LOCALHOST, false).unwrap(), "127.0.0.1");
+        assert_eq!(beside("::1", &["0.0.0.0"], false).unwrap(), "0.0.0.0");
+    }
+
+    #[test]
+    fn a_taken_name_does_not_move_to_its_other_address() {
+        assert_eq!(beside("127.0.0.1", LOCALHOST, true), None);
+        assert_eq!(beside("::", EVERYWHERE, true).unwrap(), "0.0.0.0");
+    }
+}
