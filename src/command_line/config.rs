@@ -58,7 +58,8 @@ fn explain(name: &str, out: &mut dyn Write) -> Result<u8, CommandError> {
 }
 
 fn print_all(settings: Settings, out: &mut dyn Write) -> Result<u8, CommandError> {
-    let config = Flags { web_ui: true, ..settings.flags() }.load(&settings.sources())?;
+    let config =
+        Flags { web_ui: true, skips_lookup: true, ..settings.flags() }.load(&settings.sources())?;
     for key in table().of(Scope::Broker) {
         let Some((_, value)) = config.lookup(key.name) else { continue };
         let origin = config.origin(key.name);

@@ -94,7 +94,7 @@ fn key_and_value(text: &str) -> Result<(String, String), String> {
 
 impl Settings {
     fn load(self) -> Result<Config, crate::config::ConfigError> {
-        self.flags().load(&self.sources())
+        Flags { skips_lookup: true, ..self.flags() }.load(&self.sources())
     }
 
     fn sources(&self) -> Sources {

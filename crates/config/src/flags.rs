@@ -25,6 +25,8 @@ pub struct Flags<'a> {
     pub web_ui: bool,
     /// Serve the schema registry, on port 8081 unless a setting or a free `port` says otherwise.
     pub schema_registry: bool,
+    /// For a command that advertises nothing: do not check that the computer's name resolves.
+    pub skips_lookup: bool,
 }
 
 impl Flags<'_> {

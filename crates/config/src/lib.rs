@@ -59,6 +59,7 @@ use ottla_types as types;
 use crate::sys::hash::HashMap;
 use crate::types::JavaTrim;
 use std::borrow::Cow;
+use std::cell::LazyCell;
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
@@ -216,12 +217,19 @@ impl Config {
             }
         }
         let advertised = config.get(keys::ADVERTISED_LISTENERS).unwrap_or_default();
-        let host_name = match &config.container {
-            Some(container) => container.host_name.clone(),
-            None if has_file || advertised.iter().any(|one| one.contains("://:")) => host_name(),
-            None => "localhost".to_owned(),
-        };
-        config.node = NodeConfig::read(&config, &host_name)?;
+        let host_name = LazyCell::new(|| {
+            let name = match &config.container {
+                Some(container) => container.host_name.clone(),
+                None if has_file || advertised.iter().any(|one| one.contains("://:")) => {
+                    host_name()
+                }
+                None => return "localhost".to_owned(),
+            };
+            let is_usable = flags.skips_lookup || sys::resolver::resolve(&name, 0).is_ok();
+            if is_usable { name } else { "localhost".to_owned() }
+        });
+        let node = NodeConfig::read_lazily(&config, &|| String::clone(&host_name))?;
+        config.node = node;
         if config.container.is_some() {
             images::security::complete(&mut config, variables, root)?;
         }
@@ -489,14 +497,10 @@ impl Config {
     }
 }
 
-/// The computer's name if it can be resolved, otherwise `localhost`.
-fn host_name() -> String {
-    use std::net::ToSocketAddrs as _;
-    let system = rustix::system::uname();
-    let name = system.nodename().to_string_lossy();
-    let resolves =
-        (name.as_ref(), 0).to_socket_addrs().is_ok_and(|mut found| found.next().is_some());
-    if resolves { name.into_owned() } else { "localhost".to_owned() }
+/// The computer's name, which may not resolve.
+#[doc(hidden)]
+pub fn host_name() -> String {
+    rustix::system::uname().nodename().to_string_lossy().into_owned()
 }
 
 #[cfg(test)]

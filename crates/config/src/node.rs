@@ -53,6 +53,14 @@ const NONROUTABLE: &str = "advertised.listeners cannot use the nonroutable meta-
 impl NodeConfig {
     /// Derives the identity from the keys. `host_name` is advertised if no host is set.
     pub fn read(config: &Config, host_name: &str) -> Result<Self, ConfigError> {
+        Self::read_lazily(config, &|| host_name.to_owned())
+    }
+
+    /// As [`Self::read`], but asks for the name only if it is advertised: its lookup can take seconds.
+    pub(crate) fn read_lazily(
+        config: &Config,
+        host_name: &dyn Fn() -> String,
+    ) -> Result<Self, ConfigError> {
         let roles = config.get(keys::PROCESS_ROLES);
         let names = config.get(keys::CONTROLLER_LISTENER_NAMES);
         let controller_listener_names: Vec<String> =
@@ -114,7 +122,11 @@ impl NodeConfig {
 
     /// The controller's addresses for other nodes: the advertised ones, or those of the voters, or
     /// the bound ones.
-    fn advertise_controllers(&self, told: &[Endpoint], host_name: &str) -> Vec<Endpoint> {
+    fn advertise_controllers(
+        &self,
+        told: &[Endpoint],
+        host_name: &dyn Fn() -> String,
+    ) -> Vec<Endpoint> {
         let names = self.controller_listener_names.iter().enumerate();
         names
             .filter_map(|(index, name)| {
@@ -245,8 +257,8 @@ fn conflict<T>(message: impl Into<String>) -> Result<T, ConfigError> {
     Err(ConfigError::Conflict(message.into()))
 }
 
-fn with_host(mut endpoint: Endpoint, host_name: &str) -> Endpoint {
-    endpoint.host.get_or_insert_with(|| host_name.to_owned());
+fn with_host(mut endpoint: Endpoint, host_name: &dyn Fn() -> String) -> Endpoint {
+    endpoint.host.get_or_insert_with(host_name);
     endpoint
 }
 

@@ -9,6 +9,7 @@ use clap::{Parser, Subcommand};
 use super::format::{self, Platform, directories};
 use super::set_aside;
 use crate::cluster::features::{print_dependencies, print_mapping};
+use crate::config::flags::Flags;
 use crate::config::{Config, Sources, images};
 use crate::log::file_names::{DirectoryState, PartitionDirectory};
 use crate::log_manager::meta_properties::MetaProperties;
@@ -77,7 +78,7 @@ impl Tool for Options {
             Command::Format(arguments) => {
                 let mut sources = Sources::from_process(arguments.config.clone(), Vec::new());
                 let is_for_launch = images::read_as_launch(&mut sources);
-                let config = Config::load(sources).map_err(|it| Failure::Told(it.to_string()))?;
+                let config = load_for_format(sources)?;
                 let platform = Platform {
                     disk: RealDisk::shared(),
                     random: Random::from_system(),
@@ -109,8 +110,22 @@ impl Tool for Options {
 }
 
 fn load(file: Option<PathBuf>) -> Result<Config, Failure> {
-    let config = Config::load(Sources::from_process(file, Vec::new()));
+    load_without_lookup(&Sources::from_process(file, Vec::new()))
+}
+
+fn load_without_lookup(sources: &Sources) -> Result<Config, Failure> {
+    let config = Flags { skips_lookup: true, ..Flags::default() }.load(sources);
     config.map_err(|error| Failure::Told(error.to_string()))
+}
+
+/// The controller's address can be stored. If that has the computer's name, the name must resolve.
+fn load_for_format(sources: Sources) -> Result<Config, Failure> {
+    let config = load_without_lookup(&sources)?;
+    let controller = config.node().advertised_controller_listeners.first();
+    if controller.is_some_and(|endpoint| endpoint.host == Some(crate::config::host_name())) {
+        return Config::load(sources).map_err(|error| Failure::Told(error.to_string()));
+    }
+    Ok(config)
 }
 
 fn info(config: &Config, disk: &dyn Disk, out: &mut dyn Write) -> Result<(), Failure> {
