@@ -59,6 +59,7 @@ const ALIASES: &[(&str, &str)] = &[
     ("broker.faults.actions", "broker.actions"),
     ("broker.faults.handle", "faults"),
     ("broker.share.persister", "broker.share_state"),
+    ("log_manager.deleting", "log_manager"),
 ];
 
 /// How much a logger logs, with Kafka's names.
