@@ -92,7 +92,9 @@ pub fn producer_error(error: &ProducerError) -> ErrorCode {
 /// For a log that cannot be read or written.
 pub fn log_error(error: &LogError) -> ErrorCode {
     match error {
-        LogError::Storage { .. } | LogError::Offline { .. } => ErrorCode::KafkaStorageError,
+        LogError::Storage { .. } | LogError::Offline { .. } | LogError::NameTaken { .. } => {
+            ErrorCode::KafkaStorageError
+        }
         LogError::Corrupt { .. } => ErrorCode::CorruptMessage,
         LogError::InconsistentTopicId { .. } => ErrorCode::InconsistentTopicId,
     }

@@ -36,10 +36,13 @@ pub struct Follower {
 impl Follower {
     /// Applies `images` one after another, from the first one on for which `begins` is true. That
     /// one counts as a change of everything. Nothing is applied before the signal `ready`.
-    pub fn start(
+    ///
+    /// In between, it applies the deltas that `next_retry` returns for the last image.
+    pub fn start<F: Future<Output = ClusterDelta> + Send>(
         mut images: watch::Receiver<Arc<ClusterImage>>,
         ready: Option<oneshot::Receiver<()>>,
         begins: impl Fn(&ClusterImage) -> bool + Send + 'static,
+        next_retry: impl Fn(Arc<ClusterImage>) -> F + Send + 'static,
         mut apply: Box<Apply>,
     ) -> io::Result<Self> {
         let (progress, applied) = watch::channel(Offset::NONE);
@@ -60,6 +63,10 @@ impl Follower {
                     biased;
                     _ = stopped.wait_for(|stop| *stop) => false,
                     changed = images.changed() => changed.is_ok(),
+                    delta = next_retry(Arc::clone(&before)), if has_begun => {
+                        apply(&delta, &before);
+                        continue;
+                    }
                 };
                 if !changed {
                     return;
@@ -123,7 +130,8 @@ mod tests {
             Box::new(move |_: &ClusterDelta, image: &ClusterImage| seen.lock().push(image.offset))
         };
         let begins = |image: &ClusterImage| image.offset == Offset(3);
-        let follower = Follower::start(receiver, None, begins, apply).unwrap();
+        let follower =
+            Follower::start(receiver, None, begins, |_| std::future::pending(), apply).unwrap();
         let mut applied = follower.applied.clone();
         tokio::task::yield_now().await;
         images.send_replace(image(3));

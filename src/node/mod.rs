@@ -671,19 +671,26 @@ fn follow(
         following.groups.apply(image, &following.partitions);
         following.transactions.apply(image, &following.partitions);
         following.share_state.coordinator.apply(image, &following.partitions);
-        if !delta.deleted_topics.is_empty() {
-            let ids = delta.deleted_topics.iter().map(|topic| topic.id).collect();
-            let share_state = following.share_state.coordinator.clone();
-            runtime.spawn(async move { share_state.topics_deleted(ids).await });
-            let deleted = delta.deleted_topics.iter();
-            let deleted = deleted.map(|topic| (topic.name.clone(), topic.id)).collect();
-            let groups = following.groups.clone();
-            runtime.spawn(async move { groups.topics_deleted(deleted).await });
-        }
+        delete_group_state(&following, delta, &runtime);
         following.image.send_replace(Arc::new(image.clone()));
     };
-    Follower::start(parts.controller.watch(), ready, is_registered, Box::new(apply))
+    let partitions = parts.partitions.clone();
+    let next_retry = move |image| partitions.clone().next_retry(image);
+    Follower::start(parts.controller.watch(), ready, is_registered, next_retry, Box::new(apply))
         .map_err(StartError::Thread)
+}
+
+/// Removes the offsets and the share state of deleted topics.
+fn delete_group_state(parts: &BrokerParts, delta: &ClusterDelta, runtime: &Handle) {
+    if !delta.deleted_topics.is_empty() {
+        let ids = delta.deleted_topics.iter().map(|topic| topic.id).collect();
+        let share_state = parts.share_state.coordinator.clone();
+        runtime.spawn(async move { share_state.topics_deleted(ids).await });
+        let deleted = delta.deleted_topics.iter();
+        let deleted = deleted.map(|topic| (topic.name.clone(), topic.id)).collect();
+        let groups = parts.groups.clone();
+        runtime.spawn(async move { groups.topics_deleted(deleted).await });
+    }
 }
 
 /// Registers the broker, which is fenced until its heartbeats ask for more.

@@ -79,6 +79,8 @@ enum Hosted {
     Online(Arc<Partition>),
     /// On this broker, but its log cannot be used.
     Offline,
+    /// The same, until another log gives up its folder.
+    Waiting,
 }
 
 /// Why this broker has no usable replica.
@@ -128,7 +130,7 @@ impl PartitionTable {
             match hosted {
                 Hosted::Elsewhere => {}
                 Hosted::Online(_) => online += 1,
-                Hosted::Offline => offline += 1,
+                Hosted::Offline | Hosted::Waiting => offline += 1,
             }
         }
         (online, offline)
@@ -208,6 +210,29 @@ impl PartitionTable {
         self.reconfigure(delta, image);
     }
 
+    /// Waits until a log has given up its folder. Returns a delta that tries again to create the
+    /// replicas that wait for one. `image` is the one that was applied last.
+    pub async fn next_retry(self: Arc<Self>, image: Arc<ClusterImage>) -> ClusterDelta {
+        self.surroundings.store.name_freed().await;
+        let mut delta = ClusterDelta::default();
+        for topic in self.topics.load().by_name.values() {
+            for (partition, hosted) in (0..).zip(&topic.partitions) {
+                if matches!(hosted, Hosted::Waiting)
+                    && let Some(registration) = image.partition(&topic.name, partition)
+                {
+                    delta.changed_partitions.push(ChangedPartition {
+                        topic: Arc::clone(&topic.name),
+                        topic_id: topic.id,
+                        partition,
+                        before: None,
+                        after: Arc::new(PartitionRegistration::clone(registration)),
+                    });
+                }
+            }
+        }
+        delta
+    }
+
     /// The logs were loaded by older metadata than the first that are applied.
     fn leave_unassigned(&self, image: &ClusterImage) {
         let Surroundings { local, store, .. } = &self.surroundings;
@@ -261,6 +286,12 @@ impl PartitionTable {
                      directory, or give up its logs by removing it from log.dirs, and restart"
                 );
                 Hosted::Offline
+            }
+            Err(error @ LogError::NameTaken { .. }) => {
+                if !matches!(topics.hosted(change), Some(Hosted::Waiting)) {
+                    tracing::warn!(partition = %name, %error, "cannot open the partition's log yet");
+                }
+                Hosted::Waiting
             }
             Err(error) => {
                 tracing::error!(partition = %name, %error, "cannot open the partition's log");
@@ -346,7 +377,7 @@ impl Hosted {
     fn online(&self) -> Option<&Arc<Partition>> {
         match self {
             Self::Online(partition) => Some(partition),
-            Self::Elsewhere | Self::Offline => None,
+            Self::Elsewhere | Self::Offline | Self::Waiting => None,
         }
     }
 }
@@ -368,7 +399,11 @@ impl Replicas {
 
 impl Topics {
     fn online(&self, change: &ChangedPartition) -> Option<&Arc<Partition>> {
-        self.by_id.get(&change.topic_id)?.at(change.partition)?.online()
+        self.hosted(change)?.online()
+    }
+
+    fn hosted(&self, change: &ChangedPartition) -> Option<&Hosted> {
+        self.by_id.get(&change.topic_id)?.at(change.partition)
     }
 
     fn put(&mut self, name: &Arc<str>, id: TopicId, changed: Vec<(i32, Hosted)>) {
@@ -411,7 +446,7 @@ impl Topics {
 fn find(topic: Option<&Arc<Replicas>>, partition: i32) -> Result<Arc<Partition>, Missing> {
     match topic.and_then(|topic| topic.at(partition)) {
         Some(Hosted::Online(partition)) => Ok(Arc::clone(partition)),
-        Some(Hosted::Offline) => Err(Missing::Offline),
+        Some(Hosted::Offline | Hosted::Waiting) => Err(Missing::Offline),
         Some(Hosted::Elsewhere) | None => Err(Missing::NotHere),
     }
 }

@@ -37,6 +37,14 @@ pub enum LogError {
         /// The log's directory.
         path: PathBuf,
     },
+    /// Another log has the directory for now. The disk has not failed.
+    #[error("{path}: {reason}")]
+    NameTaken {
+        /// The log's directory.
+        path: PathBuf,
+        /// Which log that is.
+        reason: String,
+    },
     /// The directory belongs to another topic of the same name.
     #[error("{path}: holds topic id {found}, expected {expected}")]
     InconsistentTopicId {

@@ -7,7 +7,7 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 
 use parking_lot::{Mutex, MutexGuard};
@@ -93,6 +93,7 @@ pub struct Folder {
     generations: AtomicU64,
     /// Shared with each job that writes `.cleaned` files in it. Two would use the same names.
     writers: Arc<()>,
+    is_retired: AtomicBool,
 }
 
 impl Folder {
@@ -104,7 +105,14 @@ impl Folder {
             changes: AtomicU64::new(1),
             generations: AtomicU64::new(0),
             writers: Arc::default(),
+            is_retired: AtomicBool::new(false),
         })
+    }
+
+    /// From now on, a file that a late job opens is not kept open. It would keep its space, and on
+    /// some file systems the directory from being renamed.
+    pub fn retire(&self) {
+        self.is_retired.store(true, Ordering::Release);
     }
 
     /// For a job that writes `.cleaned` files, until it has removed or renamed them.
@@ -251,6 +259,9 @@ impl FileSlot {
             }
             other => other?,
         };
+        if self.folder.is_retired.load(Ordering::Acquire) {
+            return Ok(file);
+        }
         let (number, oldest) = self.folder.files.keep(file.clone());
         state.open = Some((number, Arc::downgrade(&file)));
         drop(state);

@@ -360,6 +360,7 @@ impl Log {
     /// fail from now on, and no file is opened again.
     pub fn retire(&mut self) {
         self.retired = true;
+        self.folder.retire();
         // The sessions of clients can keep the log itself for long.
         let closed = self.closed.values_mut().map(|segment| &mut **segment);
         let deleted = self.deleted.iter_mut().map(|deleted| &mut deleted.segment);

@@ -7,6 +7,8 @@ use super::directory::LogDirectory;
 use super::{DeletedDirectory, Hosted, LogStore, Owner};
 use crate::log::file_names::{DirectoryState, PartitionDirectory};
 use crate::log::{Log, LogConfig, LogError};
+use crate::sys::disk::is_busy;
+use crate::sys::predecessor::retry_while;
 use crate::sys::removal::{self, Finding, Order};
 use crate::types::{Timestamp, TopicPartition};
 
@@ -113,12 +115,11 @@ impl LogStore {
         why: Order,
     ) -> Result<(), LogError> {
         let to = self.unique_path(directory, name, DirectoryState::Deleted);
-        let renamed = directory.attempt(|| self.options.disk.rename(path, &to));
-        renamed.map_err(|error| directory.health().explain(path, error))?;
         tracing::debug!(partition = %name, ?why, "deleting a log");
         let due = Timestamp(self.options.clock.wall().0.saturating_add(delay));
-        self.deleted.lock().push(DeletedDirectory { directory: directory.clone(), path: to, due });
-        Ok(())
+        let deleted = DeletedDirectory { directory: directory.clone(), path: to, due };
+        let renamed = self.rename_deleted(path.to_owned(), deleted);
+        renamed.map_err(|error| directory.health().explain(path, error))
     }
 
     /// Renames a log that the metadata does not contain.
@@ -147,7 +148,8 @@ impl LogStore {
         why: Finding,
     ) -> Result<(), LogError> {
         let to = self.unique_path(directory, name, DirectoryState::Stray);
-        let renamed = directory.attempt(|| removal::set_aside(&*self.options.disk, path, &to, why));
+        let rename = || removal::set_aside(&*self.options.disk, path, &to, why);
+        let renamed = directory.attempt(|| retry_while(is_busy, rename));
         renamed.map_err(|error| directory.health().explain(path, error))?;
         directory.mark_checkpoints_stale();
         self.sync_names(directory)

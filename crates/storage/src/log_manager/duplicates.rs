@@ -11,7 +11,8 @@ use super::directory::LogDirectory;
 use super::loading::{DirectoryContents, DirectoryOf, TopicOf};
 use crate::log::checkpoint_text::decode_partition_metadata;
 use crate::log::file_names::{FileKind, PARTITION_METADATA, Phase, SegmentFile};
-use crate::sys::disk::{Disk, read_small_file};
+use crate::sys::disk::{Disk, is_busy, read_small_file};
+use crate::sys::predecessor::retry_while;
 use crate::sys::removal::Finding;
 use crate::types::directory::{LOST, UNASSIGNED, is_reserved};
 use crate::types::{DirectoryId, Offset, SortedMap, TopicId, TopicPartition};
@@ -118,7 +119,7 @@ impl LogStore {
         tracing::warn!("Recovering abandoned future log for {name} at {}", from.display());
         found.futures.retain(|(_, known)| known != folder);
         let renamed = directory.attempt(|| {
-            self.options.disk.rename(&from, &to)?;
+            retry_while(is_busy, || self.options.disk.rename(&from, &to))?;
             self.options.disk.sync_dir(directory.path())
         });
         if renamed.is_ok() {

@@ -1,7 +1,5 @@
 //! Topics whose names differ only in case, on a file system that ignores case, as macOS's does by
-//! default. Their logs would share a directory, so the second one is refused.
-
-use std::io;
+//! default. Their logs would share a directory, so the second one is refused until the first is gone.
 
 use super::LogStore;
 use super::directory::LogDirectory;
@@ -33,9 +31,6 @@ impl LogStore {
              on a case-sensitive volume",
             other.name
         );
-        Err(LogError::Storage {
-            path,
-            source: io::Error::new(io::ErrorKind::AlreadyExists, reason),
-        })
+        Err(LogError::NameTaken { path, reason })
     }
 }

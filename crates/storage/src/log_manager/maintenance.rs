@@ -158,6 +158,7 @@ impl LogStore {
 
     /// Removes the directories of deleted logs whose delay is over at this time.
     pub(super) fn remove_deleted_logs(&self, now: Timestamp) {
+        self.retry_busy_folders();
         let due = {
             let mut deleted = self.deleted.lock();
             let (due, waiting) = std::mem::take(&mut *deleted)
@@ -209,6 +210,7 @@ impl LogStore {
         *self.maintenance.lock() = true;
         let written = self.close_unsynced();
         self.close_futures();
+        self.leave_busy_folders();
         for directory in self.online() {
             let here = written.iter().filter(|(_, of)| Arc::ptr_eq(of, directory));
             self.sync_closed(directory, &here.map(|(name, _)| name).collect::<Vec<_>>());

@@ -11,6 +11,7 @@
 //! Except for `maintenance`, the store's own locks are always the innermost ones, and are not held
 //! while an owner is asked for its log.
 
+mod busy_folders;
 mod cleaning;
 mod deleting;
 mod directory;
@@ -31,10 +32,13 @@ pub mod verify;
 use crate::sys::hash::{HashMap, HashSet};
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock, Weak};
 
 use parking_lot::Mutex;
+use tokio::sync::Notify;
 
+use self::busy_folders::BusyFolder;
 use self::directory::LogDirectory;
 pub use self::loading::Known;
 use self::meta_properties::{MetaProperties, MetaPropertiesError};
@@ -185,6 +189,7 @@ pub(super) enum Owner {
 }
 
 /// A partition directory that was renamed and will be removed.
+#[derive(Clone)]
 pub(super) struct DeletedDirectory {
     pub(super) directory: Arc<LogDirectory>,
     pub(super) path: PathBuf,
@@ -211,6 +216,11 @@ pub struct LogStore {
     /// See [`Self::may_be_incomplete`].
     pub(super) incomplete: Mutex<HashSet<TopicPartition>>,
     pub(super) deleted: Mutex<Vec<DeletedDirectory>>,
+    /// Locked before `deleted`.
+    busy_folders: Mutex<Vec<BusyFolder>>,
+    /// A log has been refused because another one had its folder.
+    has_refused_name: AtomicBool,
+    freed_name: Notify,
     /// Held during a compaction and during maintenance on demand. True when the logs are closed.
     pub(super) maintenance: Mutex<bool>,
     /// Where the next run of the flush job begins, among the logs that may be due.
@@ -253,6 +263,9 @@ impl LogStore {
             unusable: Mutex::default(),
             incomplete: Mutex::default(),
             deleted: Mutex::default(),
+            busy_folders: Mutex::default(),
+            has_refused_name: AtomicBool::new(false),
+            freed_name: Notify::new(),
             maintenance: Mutex::default(),
             flush_turn: Default::default(),
             loaded: OnceLock::new(),
@@ -397,7 +410,7 @@ impl LogStore {
         place: DirectoryChoice,
     ) -> Result<Log, LogError> {
         let directory = self.place(name, place)?;
-        self.check_case_collision(&directory, name)?;
+        self.check_name_is_free(&directory, name)?;
         let path = directory.path().join(name.to_string());
         let written = directory.attempt(|| directory.drop_stale_checkpoints());
         written.map_err(|error| directory.health().explain(&path, error))?;

@@ -25,6 +25,8 @@ use super::directory::LogDirectory;
 use super::loading::TopicOf;
 use crate::log::file_names::{DirectoryState, PartitionDirectory};
 use crate::log::{Log, LogError, LogOptions, copy_side_files};
+use crate::sys::disk::is_busy;
+use crate::sys::predecessor::retry_while;
 use crate::sys::removal::{Finding, Order};
 use crate::types::{DirectoryId, Offset, TopicPartition};
 
@@ -97,7 +99,7 @@ impl LogStore {
         if let Some(offline) = self.directories.iter().find(|dir| !dir.health().is_online()) {
             return Err(LogError::Offline { path: offline.path().to_owned() });
         }
-        self.check_case_collision(directory, name)?;
+        self.check_name_is_free(directory, name)?;
         let path = self.unique_path(directory, name, DirectoryState::Future);
         let options = LogOptions {
             topic_id: source.topic_id(),
@@ -184,18 +186,21 @@ impl LogStore {
         let directory = &future.directory;
         let mut copy = future.lock();
         copy.close_unsynced()?;
-        self.check_case_collision(directory, name)?;
+        self.check_name_is_free(directory, name)?;
         let synced = copy.recovery_point();
         copy.high_watermark_advanced(source.marks().high_watermark());
         if let Some(offset) = source.marks().cleaned_to() {
             copy.marks().set_cleaned_to(offset);
         }
         let path = directory.path().join(name.to_string());
-        let named = directory.attempt(|| {
-            copy_side_files(source, &copy)?;
-            self.options.disk.rename(copy.dir(), &path)
-        });
-        named.map_err(|error| directory.health().explain(&path, error))?;
+        let written = directory.attempt(|| copy_side_files(source, &copy));
+        written.map_err(|error| directory.health().explain(&path, error))?;
+        // Closes its files: see `busy_folders.rs`.
+        copy.retire();
+        match retry_while(is_busy, || self.options.disk.rename(copy.dir(), &path)) {
+            Err(error) if is_busy(&error) => return Err(LogError::Storage { path, source: error }),
+            renamed => renamed.map_err(|error| directory.health().explain(&path, error))?,
+        }
         let options = LogOptions {
             topic_id: source.topic_id(),
             leader_epoch: source.leader_epoch(),

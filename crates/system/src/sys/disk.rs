@@ -147,6 +147,14 @@ pub fn is_exhaustion(error: &io::Error) -> bool {
     error.raw_os_error().is_some_and(|code| out_of.iter().any(|e| e.raw_os_error() == code))
 }
 
+/// True if a rename may have failed only because a file is open. Windows' sharing violations reach
+/// Linux under several codes. If rights are really missing, the next write shows it.
+pub fn is_busy(error: &io::Error) -> bool {
+    use rustix::io::Errno;
+    let code = Errno::from_io_error(error);
+    matches!(code, Some(Errno::ACCESS | Errno::PERM | Errno::BUSY | Errno::TXTBSY))
+}
+
 /// Replaces a small file atomically, so that a crash leaves either the old contents or the new:
 /// writes and syncs `<path>.tmp`, renames it, and syncs the directory. Removes the temporary file
 /// on an error.

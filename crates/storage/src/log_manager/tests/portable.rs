@@ -1,13 +1,17 @@
-//! Logs on a disk like that of macOS: names ignore case, and a volume cannot be synced as a whole.
+//! Logs on a disk like those of macOS and Windows: names ignore case, a volume cannot be synced as a
+//! whole, and a folder with open files cannot be renamed.
 
 use super::*;
 use crate::sys::disk::{DiskFile, DiskLock, Entry};
 use crate::sys::removal::Order;
 
-#[derive(Debug)]
-struct MacDisk(MemoryDisk);
+const EACCES: i32 = 13;
+const NEW_TOPIC: TopicId = TopicId::from_u128(9999);
 
-impl MacDisk {
+#[derive(Debug)]
+struct DesktopDisk(MemoryDisk, Mutex<Vec<(PathBuf, Weak<dyn DiskFile>)>>);
+
+impl DesktopDisk {
     /// The path in the spelling of the entries that exist.
     fn resolve(&self, path: &Path) -> PathBuf {
         path.iter().fold(PathBuf::new(), |parent, part| {
@@ -18,9 +22,11 @@ impl MacDisk {
     }
 }
 
-impl Disk for MacDisk {
+impl Disk for DesktopDisk {
     fn open(&self, path: &Path, how: Open) -> io::Result<Arc<dyn DiskFile>> {
-        self.0.open(&self.resolve(path), how)
+        let file = self.0.open(&self.resolve(path), how)?;
+        self.1.lock().push((self.resolve(path), Arc::downgrade(&file)));
+        Ok(file)
     }
     fn create_dir_all(&self, path: &Path) -> io::Result<()> {
         self.0.create_dir_all(&self.resolve(path))
@@ -32,6 +38,11 @@ impl Disk for MacDisk {
         self.0.exists(&self.resolve(path))
     }
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
+        let mut open = self.1.lock();
+        open.retain(|(_, file)| file.strong_count() > 0);
+        if open.iter().any(|(path, _)| path.parent() == Some(from)) {
+            return Err(io::Error::from_raw_os_error(EACCES));
+        }
         self.0.rename(&self.resolve(from), &self.resolve(to))
     }
     fn delete_file(&self, path: &Path, why: Order) -> io::Result<()> {
@@ -47,14 +58,14 @@ impl Disk for MacDisk {
         self.0.space(path)
     }
     fn lock(&self, _: &Path) -> io::Result<Box<dyn DiskLock>> {
-        Ok(Box::new(MacLock))
+        Ok(Box::new(DesktopLock))
     }
 }
 
 #[derive(Debug)]
-struct MacLock;
+struct DesktopLock;
 
-impl DiskLock for MacLock {
+impl DiskLock for DesktopLock {
     fn can_sync_all(&self) -> bool {
         false
     }
@@ -64,7 +75,7 @@ impl DiskLock for MacLock {
 }
 
 fn load(site: &Site) -> Arc<LogStore> {
-    let store = site.open_on(Arc::new(MacDisk(site.disk.clone()))).unwrap();
+    let store = site.open_on(Arc::new(DesktopDisk(site.disk.clone(), Mutex::default()))).unwrap();
     store.load(&|_| small(), &topic_of, &|_| None).unwrap();
     store
 }
@@ -118,4 +129,83 @@ fn a_log_cannot_move_onto_one_that_differs_in_case() {
     assert!(store.create_future(&upper, &log, target).is_err());
     assert!(store.all_online());
     assert!(site.entries("/a").contains("T-0") && site.entries("/b").contains("t-0"));
+}
+
+/// True if the owner of a refused log is told to try again.
+fn is_name_freed(store: &LogStore) -> bool {
+    let mut context = std::task::Context::from_waker(std::task::Waker::noop());
+    std::pin::pin!(store.name_freed()).poll(&mut context).is_ready()
+}
+
+/// Deletes a log with records, and returns a file of it that is still open.
+fn delete_while_read(store: &LogStore) -> Arc<dyn DiskFile> {
+    let held = take(store, 0);
+    fill(&mut held.0.lock(), 30);
+    let file = store.disk().open(Path::new("/a/t-0/partition.metadata"), Open::Read).unwrap();
+    store.delete(&[name(0)], Order::TopicDeleted).unwrap();
+    file
+}
+
+#[test]
+fn a_log_that_differs_in_case_follows_the_deletion_of_the_other() {
+    let site = Site::new(&["/a"]);
+    let store = load(&site);
+    let _held = take(&store, 0);
+    let open = || store.open_log(&TopicPartition::new("T", 0), NEW_TOPIC, small(), ANYWHERE);
+    assert!(open().is_err() && !is_name_freed(&store));
+    store.delete(&[name(0)], Order::TopicDeleted).unwrap();
+    assert!(is_name_freed(&store) && open().is_ok());
+}
+
+#[test]
+fn a_busy_folder_is_deleted_when_it_is_free_and_no_new_log_gets_its_records() {
+    let site = Site::new(&["/a"]);
+    let store = load(&site);
+    let file = delete_while_read(&store);
+    store.run_removals();
+    // The same topic returns if its replica is moved away and back.
+    for topic in [TOPIC, NEW_TOPIC] {
+        let error = store.open_log(&name(0), topic, small(), ANYWHERE).unwrap_err();
+        assert!(error.to_string().contains("in use"), "{error}");
+    }
+    assert!(store.all_online() && !is_name_freed(&store));
+    drop(file);
+    store.remove_deleted_now();
+    assert!(is_name_freed(&store));
+    assert!(!site.entries("/a").iter().any(|entry| entry.starts_with("t-0")));
+    assert_eq!(take(&store, 0).0.lock().log_end_offset(), Offset::ZERO);
+}
+
+#[test]
+fn a_new_log_is_not_deleted_in_place_of_a_busy_folder_that_was_removed_by_hand() {
+    let site = Site::new(&["/a"]);
+    let store = load(&site);
+    drop(delete_while_read(&store));
+    site.disk.remove_dir_all(Path::new("/a/t-0")).unwrap();
+    drop(take(&store, 0));
+    store.remove_deleted_now();
+    assert!(store.all_online() && site.entries("/a").contains("t-0"));
+}
+
+#[test]
+fn a_folder_that_is_busy_at_the_stop_is_set_aside_at_the_start() {
+    let site = Site::new(&["/a"]);
+    let store = load(&site);
+    let file = delete_while_read(&store);
+    store.close_clean(42);
+    drop((file, store));
+    let store = site.open().unwrap();
+    assert_eq!(store.previous_broker_epoch(), -1);
+    assert_eq!(store.load(&|_| small(), &|_, _| None, &|_| None).unwrap().strays, 1);
+}
+
+#[test]
+fn a_move_closes_the_files_of_the_folders_that_it_renames() {
+    let site = Site::new(&["/a", "/b"]);
+    let store = load(&site);
+    let mut log = store.open_log(&name(0), TOPIC, small(), ANYWHERE).unwrap();
+    let future = store.create_future(&name(0), &log, &store.directories()[1]).unwrap();
+    store.promote(&name(0), &mut log, &future).unwrap();
+    assert!(store.all_online());
+    assert!(!site.entries("/a").contains("t-0") && site.entries("/b").contains("t-0"));
 }
