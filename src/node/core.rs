@@ -272,6 +272,7 @@ impl Core {
     /// Ends the work in the background and closes the logs, after clients were shut out.
     pub fn close_logs(&self, membership: Membership) {
         let Membership { lifecycle, follower, background, cleaner, repairs, tiering } = membership;
+        self.parts.log_store.prepare_close();
         if let Some(tiering) = tiering {
             tiering.stop();
         }

@@ -244,8 +244,10 @@ impl Log {
         if !self.never_had_a_record() {
             self.active.files_to_sync(true, &mut files)?;
         }
-        self.collect_flush(self.log_end)?.run()?;
-        files.iter().try_for_each(|file| file.sync())
+        let mut flush = self.collect_flush(self.log_end)?;
+        files.retain(|file| !flush.files.iter().any(|other| Arc::ptr_eq(file, other)));
+        flush.files.append(&mut files);
+        flush.run()
     }
 
     /// The last step: everything is synced.

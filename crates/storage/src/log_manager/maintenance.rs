@@ -22,8 +22,14 @@ use crate::types::{Offset, Timestamp, TopicPartition};
 /// Up to this number, logs are synced one by one on shutdown; otherwise the whole volume is synced.
 const SYNCED_ONE_BY_ONE: usize = 16;
 
-/// Maximum number of logs that one run syncs, since other jobs and the shutdown wait meanwhile. The
-/// next run continues.
+/// Maximum number of logs that are synced at the same time on shutdown. A sync mostly waits, and a
+/// disk can serve many with one flush of its cache.
+const CONCURRENT_SYNCS: usize = 64;
+
+/// About so many files of a log are open during its sync.
+const FILES_PER_SYNC: usize = 8;
+
+/// Maximum number of logs that one run syncs, since other jobs wait meanwhile. The next run continues.
 const SYNCED_AT_A_LOOK: usize = 100;
 
 /// Number of loads during retention of one log; usually there is one for each segment.
@@ -94,7 +100,7 @@ impl LogStore {
             names.rotate_left(first);
         }
         for name in names {
-            if left == 0 {
+            if left == 0 || self.is_closing.load(Ordering::Relaxed) {
                 break;
             }
             let mut flush = None;
@@ -204,6 +210,11 @@ impl LogStore {
         }
     }
 
+    /// Ends [`Self::run_flush`] after its current log. [`Self::close_clean`] syncs the rest faster.
+    pub fn prepare_close(&self) {
+        self.is_closing.store(true, Ordering::Relaxed);
+    }
+
     /// Closes all logs, writes all checkpoints, and then the clean-shutdown markers with the
     /// broker's epoch. A directory with an error gets no marker and is checked at the next start.
     pub fn close_clean(&self, broker_epoch: i64) {
@@ -230,25 +241,19 @@ impl LogStore {
     /// directories.
     fn close_unsynced(&self) -> Vec<(TopicPartition, Arc<LogDirectory>)> {
         let names = self.names_where(|_| true);
-        let next = AtomicUsize::new(0);
         let unsynced = Mutex::new(Vec::new());
-        let work = || {
-            while let Some(name) = names.get(next.fetch_add(1, Ordering::Relaxed)) {
-                let Some(directory) = self.directory(name) else { continue };
-                let mut closed = None;
-                self.with_log(name, |log| closed = Some(log.close_unsynced()));
-                match closed {
-                    Some(Ok(false)) => {}
-                    Some(Ok(true)) => unsynced.lock().push((name.clone(), directory)),
-                    Some(Err(error)) => not_closed(name, &directory, &error),
-                    None => directory.not_clean(),
-                }
-            }
-        };
         let threads = self.options.recovery_threads_per_dir * self.directories.len().max(1);
-        std::thread::scope(|scope| {
-            (1..threads.clamp(1, names.len().max(1))).for_each(|_| spawn_scoped(scope, work));
-            work();
+        on_threads(threads, names.len(), &|index| {
+            let name = &names[index];
+            let Some(directory) = self.directory(name) else { return };
+            let mut closed = None;
+            self.with_log(name, |log| closed = Some(log.close_unsynced()));
+            match closed {
+                Some(Ok(false)) => {}
+                Some(Ok(true)) => unsynced.lock().push((name.clone(), directory)),
+                Some(Err(error)) => not_closed(name, &directory, &error),
+                None => directory.not_clean(),
+            }
         });
         unsynced.into_inner()
     }
@@ -266,14 +271,35 @@ impl LogStore {
             directory.not_clean();
             return;
         }
-        for name in names {
-            self.with_log(name, |log| {
-                let synced = if at_once { Ok(()) } else { log.sync_closed() };
-                match synced {
-                    Ok(()) => log.closed_durably(),
-                    Err(error) => not_closed(name, directory, &error),
-                }
-            });
+        if at_once {
+            names.iter().for_each(|name| self.with_log(name, Log::closed_durably));
+        } else {
+            self.sync_each(directory, names);
+        }
+    }
+
+    fn sync_each(&self, directory: &LogDirectory, names: &[&TopicPartition]) {
+        let sync = |name| {
+            let mut synced = Ok(());
+            self.with_log(name, |log| synced = log.sync_closed().map(|()| log.closed_durably()));
+            synced
+        };
+        let failed = Mutex::new(Vec::new());
+        let threads = CONCURRENT_SYNCS.min(self.options.open_files / FILES_PER_SYNC);
+        on_threads(threads, names.len(), &|index| {
+            if let Err(error) = sync(names[index]) {
+                failed.lock().push((names[index], error));
+            }
+        });
+        for (name, error) in failed.into_inner() {
+            // The other logs may have used up the descriptors. But a sync that has itself failed, even
+            // for lack of memory, may have dropped its pages, and a second one would not tell.
+            let lacked_descriptors = matches!(&error, LogError::Storage { source, .. }
+                if is_exhaustion(source) && source.kind() != io::ErrorKind::OutOfMemory);
+            let synced = if lacked_descriptors { sync(name) } else { Err(error) };
+            if let Err(error) = synced {
+                not_closed(name, directory, &error);
+            }
         }
     }
 
@@ -329,6 +355,19 @@ impl LogStore {
         }
         between_steps();
     }
+}
+
+/// Calls `act` with each index below `count`, on at most so many threads, including this one.
+fn on_threads(threads: usize, count: usize, act: &(dyn Fn(usize) + Sync)) {
+    let next = AtomicUsize::new(0);
+    let work = || {
+        let indexes = std::iter::repeat_with(|| next.fetch_add(1, Ordering::Relaxed));
+        indexes.take_while(|index| *index < count).for_each(act);
+    };
+    std::thread::scope(|scope| {
+        (1..threads.min(count)).for_each(|_| spawn_scoped(scope, work));
+        work();
+    });
 }
 
 fn not_closed(name: &TopicPartition, directory: &LogDirectory, error: &LogError) {

@@ -223,6 +223,8 @@ pub struct LogStore {
     freed_name: Notify,
     /// Held during a compaction and during maintenance on demand. True when the logs are closed.
     pub(super) maintenance: Mutex<bool>,
+    /// See [`Self::prepare_close`].
+    is_closing: AtomicBool,
     /// Where the next run of the flush job begins, among the logs that may be due.
     flush_turn: std::sync::atomic::AtomicUsize,
     /// Set when loading is complete; otherwise the shutdown is not clean.
@@ -267,6 +269,7 @@ impl LogStore {
             has_refused_name: AtomicBool::new(false),
             freed_name: Notify::new(),
             maintenance: Mutex::default(),
+            is_closing: AtomicBool::new(false),
             flush_turn: Default::default(),
             loaded: OnceLock::new(),
             options,
