@@ -12,6 +12,10 @@ use super::{Config, ConfigError, Sources, java_options, keys};
 /// The origin of a temporary `log.dirs`.
 pub(crate) const TEMPORARY: &str = "--temporary";
 
+/// The variable in which `cluster --temporary` tells its nodes the directory that it will remove. It
+/// is no setting, so that a copy of their files cannot turn off the syncs of data that stays.
+pub const TEMPORARY_CLUSTER: &str = "OTTLA_INTERNAL_TEMPORARY_CLUSTER";
+
 /// Shorthands for settings.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Flags<'a> {
@@ -169,6 +173,16 @@ mod tests {
         let owned = |all: Pairs<'_>| all.iter().map(|it| (it.0.into(), it.1.into())).collect();
         let sources = Sources { file: None, env: owned(env), overrides: owned(overrides) };
         flags.load(&sources).map_err(|error| error.to_string())
+    }
+
+    #[test]
+    fn a_node_of_a_temporary_cluster_is_temporary_only_with_all_its_data_there() {
+        let is_temporary = |overrides: Pairs<'_>| {
+            load(Flags::default(), &[(TEMPORARY_CLUSTER, "/t")], overrides).unwrap().is_temporary()
+        };
+        assert!(is_temporary(&[("log.dirs", "/t/node-1")]));
+        assert!(!is_temporary(&[("log.dirs", "/t/node-1,/t/../data")]));
+        assert!(!is_temporary(&[("log.dirs", "/t/node-1"), ("metadata.log.dir", "/data")]));
     }
 
     #[test]

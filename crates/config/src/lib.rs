@@ -153,6 +153,8 @@ pub struct Config {
     exporter_address: Option<(String, u16)>,
     warnings: Vec<String>,
     without_file: bool,
+    /// See [`flags::TEMPORARY_CLUSTER`].
+    temporary_cluster: Option<String>,
     container: Option<Container>,
     cluster_id: Option<String>,
     topics_at_start: Vec<TopicAtStart>,
@@ -201,6 +203,7 @@ impl Config {
             exporter_address: java_agents::exporter_address(&sources.env, &mut gathered.warnings),
             warnings: gathered.warnings,
             without_file: !has_file,
+            temporary_cluster: variables.get(flags::TEMPORARY_CLUSTER).map(str::to_owned),
             container,
             cluster_id: sources.cluster_id().map(str::to_owned),
             topics_at_start: Vec::new(),
@@ -297,6 +300,10 @@ impl Config {
     /// True if all data is in a directory that is removed when the node ends.
     #[doc(hidden)]
     pub fn is_temporary(&self) -> bool {
+        if let Some(temporary) = &self.temporary_cluster {
+            let mut all = self.node.log_dirs.iter().chain([&self.node.metadata_log_dir]);
+            return all.all(|directory| directory.parent() == Some(Path::new(temporary)));
+        }
         self.origin(keys::LOG_DIRS.name) == Some(flags::TEMPORARY)
             && self.get(keys::METADATA_LOG_DIR).is_none()
     }

@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::Duration;
 
+use ottla_config::flags::TEMPORARY_CLUSTER;
 use parking_lot::{Mutex, MutexGuard};
 use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, waitid};
 use serde_json::{Value, json};
@@ -107,6 +108,9 @@ impl Processes {
         let mut command = Command::new(&self.program);
         for name in &self.ignored_variables {
             command.env_remove(name);
+        }
+        if self.layout.is_temporary {
+            command.env(TEMPORARY_CLUSTER, &self.layout.directory);
         }
         command
     }

@@ -80,7 +80,11 @@ impl Tool for Options {
                 let is_for_launch = images::read_as_launch(&mut sources);
                 let config = load_for_format(sources)?;
                 let platform = Platform {
-                    disk: RealDisk::shared(),
+                    disk: if config.is_temporary() {
+                        RealDisk::temporary()
+                    } else {
+                        RealDisk::shared()
+                    },
                     random: Random::from_system(),
                     now: SystemClock::shared().wall(),
                 };
