@@ -128,17 +128,17 @@ impl RequestContext<'_> {
     /// For a response that sends the client to this node.
     pub fn note_directed(&self, image: &ClusterImage) {
         let listener = &self.connection.listener.name;
-        let own = image.broker(self.broker.node_id).and_then(|it| it.endpoint(listener));
-        let (Some(own), Some(_)) = (own, self.hints()) else { return };
+        let own = image.broker(self.broker.node_id).and_then(|it| it.address(listener));
+        let (Some((host, port)), Some(_)) = (own, self.hints()) else { return };
         let config = self.broker.config.current();
         let port_in =
             |all: &[Endpoint]| all.iter().find(|it| it.listener == *listener).map(|it| it.port);
         let bound = port_in(&config.node().listeners);
         let is_same_port =
-            bound == Some(own.port) || bound == port_in(&config.node().advertised_listeners);
-        let is_local = ["localhost", "127.0.0.1", "::1"].contains(&&*own.host);
+            bound == Some(port) || bound == port_in(&config.node().advertised_listeners);
+        let is_local = ["localhost", "127.0.0.1", "::1"].contains(&host);
         if !(is_same_port && is_local && self.connection.peer.ip().is_loopback()) {
-            let advertised = format!("{}:{}", own.host, own.port);
+            let advertised = format!("{host}:{port}");
             self.hint(|client| Event::Directed { client, listener: listener.clone(), advertised });
         }
     }

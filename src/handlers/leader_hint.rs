@@ -48,17 +48,18 @@ pub fn nodes<'a>(
     brokers.into_iter().filter_map(move |id| node(image.broker(id)?, listener))
 }
 
-fn node<'a>(broker: &'a BrokerRegistration, listener: &str) -> Option<LeaderEndpoint<'a>> {
+fn node<'a>(broker: &'a BrokerRegistration, listener: &'a str) -> Option<LeaderEndpoint<'a>> {
     if broker.fenced {
         return None;
     }
-    let endpoint = broker
+    let (host, port) = broker
         .endpoints
         .iter()
         .find(|endpoint| endpoint.listener.eq_ignore_ascii_case(listener))
-        .or_else(|| broker.endpoint(listener))?;
+        .map(|endpoint| (&*endpoint.host, endpoint.port))
+        .or_else(|| broker.address(listener))?;
     let rack = broker.rack.as_deref();
-    Some(LeaderEndpoint { id: broker.id, host: &endpoint.host, port: endpoint.port, rack })
+    Some(LeaderEndpoint { id: broker.id, host, port, rack })
 }
 
 #[cfg(test)]
@@ -71,11 +72,11 @@ mod tests {
         let security_protocol = SecurityProtocol::Plaintext;
         let endpoint =
             Endpoint { listener: "A".into(), host: "b".into(), port: 7, security_protocol };
-        let broker = BrokerRegistration {
+        let mut broker = BrokerRegistration {
             id: BrokerId(2),
             epoch: 1,
             incarnation_id: uuid::Uuid::nil(),
-            endpoints: vec![endpoint],
+            endpoints: vec![endpoint.clone()],
             features: [].into(),
             rack: None,
             fenced: false,
@@ -85,5 +86,15 @@ mod tests {
         };
         assert_eq!(node(&broker, "A@LOCALHOST").map(|leader| leader.host), Some("b"));
         assert_eq!(node(&broker, "B@LOCALHOST"), None);
+        assert_eq!(node(&broker, "A@192.0.2.7").map(|leader| leader.host), Some("b"));
+
+        let alias =
+            Endpoint { listener: "A@LOCALHOST".into(), host: "localhost".into(), ..endpoint };
+        broker.endpoints.push(alias);
+        for (listener, host) in
+            [("A", "b"), ("A@LOCALHOST", "localhost"), ("A@192.0.2.7", "192.0.2.7")]
+        {
+            assert_eq!(broker.address(listener), Some((host, 7)));
+        }
     }
 }

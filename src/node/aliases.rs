@@ -1,22 +1,28 @@
-//! Decides which listeners of a node in a container answer by where a connection came from.
+//! Decides which listeners of a single node answer by where a connection came from.
+
+use std::path::Path;
 
 use super::quorum;
-use crate::config::listeners::Endpoint;
+use crate::config::listeners::{Endpoint, SecurityProtocol};
 use crate::config::{Config, keys};
-use crate::network::{Aliases, Listener, Origins};
+use crate::network::{Aliases, Listener, Placement};
+
+/// The files by which Docker and Podman mark a container.
+const CONTAINER_MARKS: [&str; 2] = ["/.dockerenv", "/run/.containerenv"];
 
 /// Gives the listeners their aliases, and adds those to the endpoints that the broker registers.
 pub fn add(config: &Config, listeners: &mut [Listener], endpoints: &mut Vec<Endpoint>) {
     for listener in listeners.iter_mut().filter(|it| it.local_address().ip().is_unspecified()) {
         let name = &listener.info().name;
         let own = endpoints.iter().find(|endpoint| endpoint.listener == *name).cloned();
-        let Some((own, origins)) = own.zip(origins(config, name)) else { continue };
-        let aliases = Aliases::new(listener.info(), origins);
-        endpoints.extend(aliases.hosts().map(|(name, host)| Endpoint {
-            listener: name.to_owned(),
-            host: Some(host),
-            ..own.clone()
-        }));
+        let Some(own) = own else { continue };
+        let Some(placement) = placement(config, &own) else { continue };
+        let aliases = Aliases::new(listener.info(), placement);
+        endpoints.push(Endpoint {
+            listener: aliases.registered_name().to_owned(),
+            host: Some("localhost".to_owned()),
+            ..own
+        });
         listener.set_aliases(aliases);
     }
 }
@@ -25,17 +31,36 @@ pub fn add(config: &Config, listeners: &mut [Listener], endpoints: &mut Vec<Endp
 /// by their origin. An empty host is the container's name, as in Kafka; if that is its id, the host
 /// cannot resolve it and gets `localhost`. Nodes that name others cannot all be there, so they have
 /// no aliases.
-fn origins(config: &Config, listener: &str) -> Option<Origins> {
-    let container = config.container().filter(|_| quorum::is_alone(config))?;
+fn placement(config: &Config, endpoint: &Endpoint) -> Option<Placement> {
+    if !quorum::is_alone(config) {
+        return None;
+    }
     let advertised = config.get(keys::ADVERTISED_LISTENERS);
+    let Some(container) = config.container() else {
+        // A certificate for `localhost` would not be valid for an address.
+        let has_tls =
+            matches!(endpoint.protocol, SecurityProtocol::Ssl | SecurityProtocol::SaslSsl);
+        let is_default = advertised.is_none()
+            && !config.has_file()
+            && endpoint.host.as_deref() == Some("localhost");
+        return (is_default && !has_tls).then(outside_of_image);
+    };
     if advertised.is_none() && (!config.has_file() || config.is_implied(keys::LISTENERS.name)) {
-        return Some(Origins { host: !container.is_in_kubernetes, containers: true });
+        return Some(if container.is_in_kubernetes {
+            Placement::Pod
+        } else {
+            Placement::Container
+        });
     }
     let entries = advertised.unwrap_or_else(|| config.get(keys::LISTENERS));
-    let without_host = format!("{listener}://:");
+    let without_host = format!("{}://:", endpoint.listener);
     let has_no_host = entries.iter().any(|entry| entry.to_uppercase().starts_with(&without_host));
-    (has_no_host && container.has_generated_name())
-        .then_some(Origins { host: true, containers: false })
+    (has_no_host && container.has_generated_name()).then_some(Placement::ContainerByName)
+}
+
+fn outside_of_image() -> Placement {
+    let is_container = CONTAINER_MARKS.iter().any(|mark| Path::new(mark).exists());
+    if is_container { Placement::OtherImage } else { Placement::Computer }
 }
 
 #[cfg(test)]
@@ -43,28 +68,33 @@ mod tests {
     use super::*;
     use crate::config::Sources;
 
-    fn origins_with(variables: &[(&str, &str)]) -> Option<(bool, bool)> {
+    fn placement_with(variables: &[(&str, &str)]) -> Option<Placement> {
         let all = variables.iter().chain(&[("KAFKA_LOG_DIRS", "/data")]);
         let env = all.map(|(name, value)| (name.to_string(), value.to_string())).collect();
         let config = Config::load(Sources { env, ..Sources::default() }).unwrap();
-        origins(&config, "PLAINTEXT").map(|origins| (origins.host, origins.containers))
+        placement(&config, &config.node().advertised_listeners[0])
     }
 
     #[test]
-    fn only_a_single_node_in_the_image_without_an_advertised_host_has_aliases() {
+    fn only_a_single_node_without_an_advertised_host_has_aliases() {
         let image = ("OTTLA_IMAGE", "true");
-        assert_eq!(origins_with(&[]), None);
-        assert_eq!(origins_with(&[image]), Some((true, true)));
+        assert_eq!(placement_with(&[]), Some(outside_of_image()));
+        assert_eq!(
+            placement_with(&[("KAFKA_ADVERTISED_LISTENERS", "PLAINTEXT://localhost:9092")]),
+            None
+        );
+        assert_eq!(placement_with(&[("KAFKA_LISTENERS", "SSL://:9092")]), None);
+        assert_eq!(placement_with(&[image]), Some(Placement::Container));
         let bound = ("KAFKA_LISTENERS", "PLAINTEXT://:9094");
-        assert_eq!(origins_with(&[image, bound]), Some((true, true)));
+        assert_eq!(placement_with(&[image, bound]), Some(Placement::Container));
         let pod = ("KUBERNETES_SERVICE_HOST", "192.0.2.1");
-        assert_eq!(origins_with(&[image, pod]), Some((false, true)));
+        assert_eq!(placement_with(&[image, pod]), Some(Placement::Pod));
         for setting in [
             ("KAFKA_ADVERTISED_LISTENERS", "PLAINTEXT://kafka:9092"),
             ("KAFKA_ADVERTISED_HOST_NAME", "kafka"),
             ("KAFKA_CONTROLLER_QUORUM_VOTERS", "1@one:9093,2@two:9093"),
         ] {
-            assert_eq!(origins_with(&[image, setting]), None, "{setting:?}");
+            assert_eq!(placement_with(&[image, setting]), None, "{setting:?}");
         }
     }
 }

@@ -1,115 +1,186 @@
-//! Further names of a listener in a container, for clients that know it by different addresses.
+//! Further names of a listener, for clients that know a single broker by different addresses.
 //!
-//! The host reaches a container as `localhost`, other containers by its address. An alias
-//! `NAME@HOST` is registered like any listener, and a connection belongs to one by where it came
-//! from. So every response that names the broker is right without knowing of this.
+//! The host reaches a container as `localhost`, and containers reach each other and their host by an
+//! address. A connection belongs to an alias `NAME@HOST` by where it came from, and responses name that
+//! host. Only `NAME@LOCALHOST` is registered, since networks come and go while the broker runs.
 
+use std::fs::File;
+use std::io::{self, Read as _};
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
-use super::{ListenerInfo, local, routes};
+use super::ListenerInfo;
+use super::routes::Routes;
 
-const LOCALHOST: &str = "localhost";
-
-/// The address from which Docker Desktop forwards published ports.
+/// An address from which Docker Desktop forwards published ports. With the host's network, it is on
+/// one of the container's own.
 const DOCKER_DESKTOP: Ipv4Addr = Ipv4Addr::new(192, 168, 65, 1);
 
-/// Which connections get an alias.
-#[derive(Clone, Copy, Debug)]
-pub struct Origins {
-    /// Those from the container's host, through a published port.
-    pub host: bool,
-    /// Those from the container itself, and from other containers.
-    pub containers: bool,
+/// Enough for a thousand routes.
+const MAX_TABLE_BYTES: u64 = 128 << 10;
+
+/// Where the broker runs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Placement {
+    /// Directly on a computer. The listener itself advertises `localhost`.
+    Computer,
+    /// The same in a container of another image, such as one for development.
+    OtherImage,
+    /// In Ottla's image. The listener itself advertises the container's name.
+    Container,
+    /// The same, where the settings ask for that name, but the host cannot resolve it.
+    ContainerByName,
+    /// In Kubernetes, where the gateway is not the developer's computer.
+    Pod,
+}
+
+/// Where a connection came from.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Origin {
+    Loopback,
+    /// The address that it connected to. Rootless engines forward so, into containers and out of them.
+    OwnAddress,
+    /// Another host on an attached network.
+    Neighbour,
+    /// A gateway or beyond, as through the published port of a container or a virtual machine.
+    Forwarded,
+    /// Other connections over IPv6.
+    Unknown,
+}
+
+/// The host that a client is told.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Advertised {
+    OfListener,
+    Localhost,
+    /// The address that it connected to.
+    Destination,
+}
+
+fn decide(placement: Placement, origin: Origin) -> Advertised {
+    use Origin::{Forwarded, Loopback, Neighbour, OwnAddress};
+    match (placement, origin) {
+        (Placement::Computer, OwnAddress | Neighbour) => Advertised::Destination,
+        (Placement::OtherImage, Neighbour) => Advertised::Destination,
+        (Placement::Container, Neighbour) => Advertised::Destination,
+        (Placement::Container, Loopback | OwnAddress | Forwarded) => Advertised::Localhost,
+        (Placement::ContainerByName, Forwarded) => Advertised::Localhost,
+        (Placement::Pod, Neighbour | Forwarded) => Advertised::Destination,
+        // `kubectl port-forward` connects from inside.
+        (Placement::Pod, Loopback | OwnAddress) => Advertised::Localhost,
+        _ => Advertised::OfListener,
+    }
 }
 
 /// The aliases of one listener.
 #[derive(Debug)]
 pub struct Aliases {
-    origins: Origins,
-    gateways: Vec<IpAddr>,
+    placement: Placement,
     localhost: Arc<ListenerInfo>,
-    /// One for each address of the container.
-    by_address: Vec<(IpAddr, Arc<ListenerInfo>)>,
+    /// `None` while they are unknown, which on other systems than Linux they stay.
+    routes: Option<Routes>,
+    read_routes: fn() -> io::Result<Routes>,
 }
 
 impl Aliases {
-    /// The aliases for the networks that the container has now.
-    pub fn new(listener: &ListenerInfo, origins: Origins) -> Self {
-        let table = std::fs::read_to_string("/proc/net/route").unwrap_or_default();
-        let gateways: Vec<_> = routes::gateways(&table).into_iter().map(IpAddr::from).collect();
-        let own =
-            gateways.iter().filter_map(|gateway| local::source_for((*gateway, 1).into()).ok());
-        let own = own.collect();
-        Self::with_addresses(listener, origins, gateways, own)
+    pub fn new(listener: &ListenerInfo, placement: Placement) -> Self {
+        Self { placement, localhost: alias(listener, "LOCALHOST"), routes: None, read_routes }
     }
 
-    fn with_addresses(
-        listener: &ListenerInfo,
-        origins: Origins,
-        mut gateways: Vec<IpAddr>,
-        mut own: Vec<IpAddr>,
-    ) -> Self {
-        let alias = |host: &str| {
-            let name = format!("{}@{host}", listener.name).to_uppercase();
-            Arc::new(ListenerInfo { name, kind: listener.kind })
-        };
-        gateways.push(DOCKER_DESKTOP.into());
-        own.retain(|_| origins.containers);
-        own.sort_unstable();
-        own.dedup();
-        let by_address = own.into_iter().map(|own| (own, alias(&own.to_string()))).collect();
-        Self { origins, gateways, localhost: alias(LOCALHOST), by_address }
-    }
-
-    /// The name of each alias, and the host that it advertises.
-    pub fn hosts(&self) -> impl Iterator<Item = (&str, String)> {
-        let others = self.by_address.iter().map(|(own, alias)| (&*alias.name, own.to_string()));
-        [(&*self.localhost.name, LOCALHOST.to_owned())].into_iter().chain(others)
+    /// The name that the broker must register, with the host `localhost`.
+    pub fn registered_name(&self) -> &str {
+        &self.localhost.name
     }
 
     /// The alias for a connection from `peer` to the address `local`.
-    pub fn choose(&self, peer: IpAddr, local: IpAddr) -> Option<&Arc<ListenerInfo>> {
-        // Rootless engines and `kubectl port-forward` connect from inside.
-        let is_inside = peer.is_loopback() || peer == local;
-        let is_host = self.gateways.contains(&peer);
-        if (is_inside && self.origins.containers) || (is_host && self.origins.host) {
-            return Some(&self.localhost);
+    pub fn choose(&mut self, peer: IpAddr, local: IpAddr) -> Option<Arc<ListenerInfo>> {
+        match decide(self.placement, self.origin(peer, local)) {
+            Advertised::Localhost => Some(Arc::clone(&self.localhost)),
+            // An IPv6 address can need a scope, and not every client can parse one.
+            Advertised::Destination if local.is_ipv4() => {
+                Some(alias(&self.localhost, &local.to_string()))
+            }
+            Advertised::Destination | Advertised::OfListener => None,
         }
-        self.by_address.iter().find(|(own, _)| *own == local).map(|(_, alias)| alias)
     }
+
+    fn origin(&mut self, peer: IpAddr, local: IpAddr) -> Origin {
+        match peer {
+            _ if peer.is_loopback() => Origin::Loopback,
+            _ if peer == local => Origin::OwnAddress,
+            IpAddr::V4(peer) if self.is_neighbour(peer) => Origin::Neighbour,
+            IpAddr::V4(_) => Origin::Forwarded,
+            IpAddr::V6(_) => Origin::Unknown,
+        }
+    }
+
+    fn is_neighbour(&mut self, peer: Ipv4Addr) -> bool {
+        // Its network can be new. If descriptors are exhausted, the old routes stay.
+        if !self.routes.as_ref().is_some_and(|routes| routes.is_attached(peer))
+            && let Ok(routes) = (self.read_routes)()
+        {
+            self.routes = Some(routes);
+        }
+        let is_neighbour = |routes: &Routes| routes.is_attached(peer) && !routes.is_gateway(peer);
+        peer != DOCKER_DESKTOP && self.routes.as_ref().is_none_or(is_neighbour)
+    }
+}
+
+fn alias(listener: &ListenerInfo, host: &str) -> Arc<ListenerInfo> {
+    let name = format!("{}@{host}", listener.configured_name());
+    Arc::new(ListenerInfo { name, kind: listener.kind })
+}
+
+fn read_routes() -> io::Result<Routes> {
+    let mut table = Vec::new();
+    File::open("/proc/net/route")?.take(MAX_TABLE_BYTES).read_to_end(&mut table)?;
+    Ok(Routes::parse(&String::from_utf8_lossy(&table)))
 }
 
 #[cfg(test)]
 mod tests {
+    use super::Placement::*;
     use super::*;
     use crate::protocol::apis::ListenerKind;
 
-    /// The advertised host for a client of a container that has 192.0.2.7; empty without an alias.
-    fn host(origins: Origins, peer: &str, local: &str) -> String {
-        let ip = |text: &str| text.parse::<IpAddr>().unwrap();
+    const OWN: &str = "192.0.2.7";
+    const LOCAL: &str = "LOCALHOST";
+
+    /// Those of a broker on the network 192.0.2.0/24.
+    fn aliases(placement: Placement) -> Aliases {
         let listener = ListenerInfo { name: "A".to_owned(), kind: ListenerKind::Broker };
-        let (gateways, own) = (vec![ip("192.0.2.1")], vec![ip("192.0.2.7"), ip("192.0.2.7")]);
-        let aliases = Aliases::with_addresses(&listener, origins, gateways, own);
-        let chosen = aliases.choose(ip(peer), ip(local)).map(|alias| &*alias.name);
-        aliases.hosts().filter(|(name, _)| Some(*name) == chosen).map(|(_, host)| host).collect()
+        let read_routes = || Ok(Routes::parse("eth0 000200C0 00000000 1 0 0 0 00FFFFFF"));
+        Aliases { read_routes, ..Aliases::new(&listener, placement) }
+    }
+
+    /// Empty without an alias.
+    fn host(aliases: &mut Aliases, peer: &str, local: &str) -> String {
+        let alias = aliases.choose(peer.parse().unwrap(), local.parse().unwrap());
+        alias.map(|alias| alias.name.replace("A@", "")).unwrap_or_default()
     }
 
     #[test]
-    fn clients_get_the_address_by_which_they_reach_the_container() {
-        let all = Origins { host: true, containers: true };
-        let (only_host, in_pod) =
-            (Origins { containers: false, ..all }, Origins { host: false, ..all });
+    fn clients_get_the_address_by_which_they_reach_the_broker() {
+        let mut all = [Computer, OtherImage, Container, ContainerByName, Pod].map(aliases);
         for (peer, local, expected) in [
-            ("192.0.2.1", "192.0.2.7", ["localhost", "localhost", "192.0.2.7"]),
-            ("192.168.65.1", "192.0.2.7", ["localhost", "localhost", "192.0.2.7"]),
-            ("192.0.2.8", "192.0.2.7", ["192.0.2.7", "", "192.0.2.7"]),
-            ("127.0.0.1", "127.0.0.1", ["localhost", "", "localhost"]),
-            ("192.0.2.7", "192.0.2.7", ["localhost", "", "localhost"]),
-            ("198.51.100.3", "198.51.100.2", ["", "", ""]),
+            ("192.0.2.1", OWN, ["", "", LOCAL, LOCAL, OWN]),
+            ("192.168.65.1", OWN, ["", "", LOCAL, LOCAL, OWN]),
+            ("203.0.113.9", OWN, ["", "", LOCAL, LOCAL, OWN]),
+            ("192.0.2.8", OWN, [OWN, OWN, OWN, "", OWN]),
+            ("127.0.0.1", "127.0.0.1", ["", "", LOCAL, "", LOCAL]),
+            (OWN, OWN, [OWN, "", LOCAL, "", LOCAL]),
+            ("fe80::7", "fe80::7", ["", "", LOCAL, "", LOCAL]),
+            ("2001:db8::8", "2001:db8::7", [""; 5]),
         ] {
-            let found = [all, only_host, in_pod].map(|origins| host(origins, peer, local));
-            assert_eq!(found, expected, "{peer}");
+            assert_eq!(all.each_mut().map(|it| host(it, peer, local)), expected, "{peer}");
         }
+    }
+
+    #[test]
+    fn a_network_counts_from_when_it_is_attached() {
+        let mut aliases = aliases(Computer);
+        assert_eq!(host(&mut aliases, "198.51.100.3", OWN), "");
+        aliases.read_routes = || Ok(Routes::parse("br0 006433C6 00000000 1 0 0 0 00FFFFFF"));
+        assert_eq!(host(&mut aliases, "198.51.100.3", OWN), OWN);
     }
 }

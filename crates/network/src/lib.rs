@@ -59,7 +59,7 @@ use crate::protocol::Chunk;
 use crate::protocol::apis::ListenerKind;
 
 pub use self::admission::{Admissions, ConnectionLimits};
-pub use self::aliases::{Aliases, Origins};
+pub use self::aliases::{Aliases, Placement};
 pub use self::authenticator::{Authenticator, LoginCounts, LoginSettings, StoredUsers};
 pub use self::binding::is_port_taken;
 pub use self::budget::Budget;
@@ -79,6 +79,13 @@ pub struct ListenerInfo {
     pub name: String,
     /// The APIs that it serves.
     pub kind: ListenerKind,
+}
+
+impl ListenerInfo {
+    /// The name in the settings, also if this is an alias `NAME@HOST`.
+    pub fn configured_name(&self) -> &str {
+        self.name.split_once('@').map_or(&self.name, |(name, _)| name)
+    }
 }
 
 /// The client library, as reported in ApiVersions (KIP-511).

@@ -287,11 +287,11 @@ impl Accepting {
     ) -> io::Result<()> {
         self.configure(&stream)?;
         let id = self.shared.next_id.fetch_add(1, Ordering::Relaxed);
-        let alias = match &self.aliases {
+        let alias = match &mut self.aliases {
             Some(aliases) => aliases.choose(peer.ip(), stream.local_addr()?.ip().to_canonical()),
             None => None,
         };
-        let listener = alias.unwrap_or(&self.info).clone();
+        let listener = alias.unwrap_or_else(|| Arc::clone(&self.info));
         let principal = Principal::ANONYMOUS;
         let mut info = Arc::new(ConnectionInfo::new(listener, principal, peer));
         // Removed from the poller of this runtime, because the runtime that serves the connection

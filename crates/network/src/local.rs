@@ -24,7 +24,7 @@ fn is_local(ip: IpAddr) -> bool {
 
 /// The address from which this computer would send to another. Nothing is sent. To bind the address
 /// would prove nothing where `ip_nonlocal_bind` is set.
-pub fn source_for(target: SocketAddr) -> io::Result<IpAddr> {
+fn source_for(target: SocketAddr) -> io::Result<IpAddr> {
     let any: IpAddr =
         if target.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
     let socket = UdpSocket::bind((any, 0))?;

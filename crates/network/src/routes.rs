@@ -1,25 +1,51 @@
-//! The IPv4 networks of a container, from `/proc/net/route`. `[P]`
+//! The IPv4 networks of a computer or container, from `/proc/net/route`. `[P]`
 
 use core::net::Ipv4Addr;
 
-/// The addresses from which the container's host connects: the gateways, and the first address of
-/// each attached network, which Docker and Podman give to the bridge. Only one network has a route
-/// through its gateway.
-pub fn gateways(table: &str) -> Vec<Ipv4Addr> {
-    let gateway = |line: &str| {
-        let mut fields = line.split_whitespace();
-        let (network, gateway) = (address(fields.nth(1)?)?, address(fields.next()?)?);
-        let is_single_host = address(fields.nth(4)?)?.is_broadcast();
-        match gateway.is_unspecified() {
-            true if is_single_host || network.is_unspecified() => None,
-            true => Some(Ipv4Addr::from_bits(network.to_bits().checked_add(1)?)),
-            false => Some(gateway),
-        }
-    };
-    let mut all: Vec<_> = table.lines().filter_map(gateway).collect();
-    all.sort_unstable();
-    all.dedup();
-    all
+/// A routing table.
+#[derive(Debug)]
+pub struct Routes(Vec<Route>);
+
+#[derive(Debug)]
+struct Route {
+    network: Ipv4Addr,
+    gateway: Ipv4Addr,
+    mask: Ipv4Addr,
+}
+
+impl Routes {
+    pub fn parse(table: &str) -> Self {
+        let route = |line: &str| {
+            let mut fields = line.split_whitespace();
+            let network = address(fields.nth(1)?)?;
+            let gateway = address(fields.next()?)?;
+            let mask = address(fields.nth(4)?)?;
+            Some(Route { network, gateway, mask })
+        };
+        Self(table.lines().filter_map(route).collect())
+    }
+
+    /// True if the address is reached without a gateway.
+    pub fn is_attached(&self, address: Ipv4Addr) -> bool {
+        self.attached().any(|route| address & route.mask == route.network)
+    }
+
+    /// True for the addresses from which a container's host connects: the gateways, and the first
+    /// address of each attached network, which Docker and Podman give to the bridge. Only one network
+    /// has a route through its gateway.
+    pub fn is_gateway(&self, address: Ipv4Addr) -> bool {
+        let is_first = |route: &Route| {
+            address & route.mask == route.network && (address & !route.mask).to_bits() == 1
+        };
+        self.0.iter().any(|route| route.gateway == address) || self.attached().any(is_first)
+    }
+
+    /// The default route of a tunnel has no gateway either, but is no network.
+    fn attached(&self) -> impl Iterator<Item = &Route> {
+        self.0
+            .iter()
+            .filter(|route| route.gateway.is_unspecified() && !route.network.is_unspecified())
+    }
 }
 
 /// The kernel prints an address in network order as if it were a number of the processor.
@@ -39,16 +65,25 @@ mod tests {
 
     #[test]
     fn each_network_has_a_gateway() {
-        assert_eq!(
-            gateways(TABLE),
-            [Ipv4Addr::new(192, 0, 2, 254), Ipv4Addr::new(198, 51, 100, 1)]
-        );
+        let routes = Routes::parse(TABLE);
+        for (address, is_attached, is_gateway) in [
+            ([192, 0, 2, 254], false, true),
+            ([198, 51, 100, 1], true, true),
+            ([198, 51, 100, 2], true, false),
+            ([203, 0, 113, 7], true, false),
+            ([203, 0, 113, 8], false, false),
+        ] {
+            assert_eq!(routes.is_attached(address.into()), is_attached, "{address:?}");
+            assert_eq!(routes.is_gateway(address.into()), is_gateway, "{address:?}");
+        }
     }
 
     #[test]
     fn damaged_lines_are_skipped() {
         fuzz(500, &[TABLE.into()], |bytes| {
-            assert!(!gateways(&String::from_utf8_lossy(bytes)).contains(&Ipv4Addr::UNSPECIFIED));
+            assert!(
+                !Routes::parse(&String::from_utf8_lossy(bytes)).is_attached(Ipv4Addr::UNSPECIFIED)
+            );
         });
     }
 }

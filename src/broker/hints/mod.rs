@@ -115,7 +115,9 @@ impl Hints {
         let config = self.config.current();
         let mut listeners = config.node().listeners.iter();
         // Nodes that use a controller's listener have no setting `security.protocol`.
-        if let Some(listener) = listeners.find(|it| it.listener == connection.listener.name) {
+        if let Some(listener) =
+            listeners.find(|it| it.listener == connection.listener.configured_name())
+        {
             self.report(event(Ends {
                 address: connection.peer.ip(),
                 listener: listener.listener.clone(),

@@ -69,11 +69,11 @@ fn history(
 fn brokers(image: &ClusterImage, listener: &str, fenced_too: bool) -> Vec<DescribeClusterBroker> {
     let brokers = image.brokers.values().filter(|broker| !broker.fenced || fenced_too);
     let brokers = brokers.filter_map(|broker| {
-        let endpoint = broker.endpoint(listener)?;
+        let (host, port) = broker.address(listener)?;
         Some(DescribeClusterBroker {
             broker_id: broker.id.0,
-            host: (&endpoint.host).into(),
-            port: i32::from(endpoint.port),
+            host: host.to_owned().into(),
+            port: i32::from(port),
             rack: broker.rack.as_ref().map(Into::into),
             is_fenced: broker.fenced,
             ..Default::default()

@@ -142,8 +142,8 @@ async fn locate(
     let shard = shard_of(key, topic.partitions.len()).ok_or(ErrorCode::CoordinatorNotAvailable)?;
     let leader = topic.partition(shard).and_then(|partition| partition.leader);
     let broker = leader.and_then(|leader| image.broker(leader)).filter(|broker| !broker.fenced);
-    let endpoint = broker.and_then(|broker| broker.endpoint(&context.connection.listener.name));
-    let (Some(broker), Some(endpoint)) = (broker, endpoint) else {
+    let address = broker.and_then(|broker| broker.address(&context.connection.listener.name));
+    let (Some(broker), Some((host, port))) = (broker, address) else {
         return Err(ErrorCode::CoordinatorNotAvailable);
     };
     // A new shard is loaded quickly. Waiting for it saves the client a retry.
@@ -158,7 +158,7 @@ async fn locate(
     if broker.id == context.broker.node_id {
         context.note_directed(&image);
     }
-    Ok((broker.id.0, Str::from(&endpoint.host), i32::from(endpoint.port)))
+    Ok((broker.id.0, Str::from(host.to_owned()), i32::from(port)))
 }
 
 /// An image that contains the topic. It is created when it is first needed.

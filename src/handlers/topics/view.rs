@@ -21,8 +21,8 @@ impl<'a> View<'a> {
     /// Brokers that the client can connect to, in order of their ids.
     pub fn brokers(self) -> impl Iterator<Item = (&'a BrokerRegistration, &'a str, i32)> {
         self.image.unfenced_brokers().filter_map(move |broker| {
-            let endpoint = broker.endpoint(self.listener)?;
-            Some((&**broker, &*endpoint.host, i32::from(endpoint.port)))
+            let (host, port) = broker.address(self.listener)?;
+            Some((&**broker, host, i32::from(port)))
         })
     }
 

@@ -103,7 +103,7 @@ pub fn is_under_replicated(partition: &PartitionRegistration) -> bool {
 }
 
 fn describe(broker: &BrokerRegistration, leads: usize, with_listeners: bool) -> Broker {
-    let listeners = broker.endpoints.iter().filter(|_| with_listeners);
+    let listeners = broker.endpoints.iter().filter(|it| with_listeners && it.alias_of().is_none());
     Broker {
         id: broker.id.0,
         listeners: listeners

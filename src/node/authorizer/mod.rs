@@ -120,7 +120,10 @@ impl StandardAuthorizer {
             // The request in an Envelope has another principal.
             Some(Api::Envelope) | None => false,
             Some(_) => {
-                self.settings.early_listeners.contains(&connection.listener.name)
+                self.settings
+                    .early_listeners
+                    .iter()
+                    .any(|it| it == connection.listener.configured_name())
                     && self.settings.policy.is_super_user(principal)
             }
         }

@@ -102,12 +102,32 @@ impl VersionRange {
     }
 }
 
+impl Endpoint {
+    /// The listener whose registered alias this is, if any.
+    pub fn alias_of(&self) -> Option<&str> {
+        self.listener.strip_suffix("@LOCALHOST")
+    }
+}
+
 impl BrokerRegistration {
     /// The endpoint that the broker advertises for a listener. For `NAME@HOST`, the alias that a
-    /// broker in a container gives its listener, other brokers have the endpoint of `NAME`.
+    /// single broker gives its listener, other brokers have the endpoint of `NAME`.
     pub fn endpoint(&self, listener: &str) -> Option<&Endpoint> {
         let named = |name: &str| self.endpoints.iter().find(|endpoint| &*endpoint.listener == name);
         named(listener).or_else(|| named(listener.split_once('@')?.0))
+    }
+
+    /// The host and port for a client of a listener. A broker that has registered `NAME@LOCALHOST`
+    /// also serves `NAME@ADDRESS` for each of its addresses.
+    pub fn address<'a>(&'a self, listener: &'a str) -> Option<(&'a str, u16)> {
+        let endpoint = self.endpoint(listener)?;
+        if let Some((name, address)) = listener.split_once('@')
+            && *endpoint.listener == *name
+            && self.endpoints.iter().any(|it| it.alias_of() == Some(name))
+        {
+            return Some((address, endpoint.port));
+        }
+        Some((&endpoint.host, endpoint.port))
     }
 
     /// It can join an ISR and lead.
