@@ -35,6 +35,9 @@ const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'/').remove(b'-').remove(b'
 const UNREAD_VARIABLES: [&str; 5] =
     ["_PROFILE", "_CREDENTIALS_FILE", "_CA_BUNDLE", "_PROXY_URL", "_CONNECTION_STRING"];
 
+const GCS_CREDENTIALS: &str = "the credentials must be of type service_account, or a file of type \
+                               authorized_user; external_account is not supported";
+
 /// The environment of the process.
 pub type Variables = [(String, String)];
 
@@ -81,6 +84,42 @@ pub fn unless_missing(result: io::Result<()>) -> io::Result<()> {
         .or_else(|error| if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) })
 }
 
+/// The library passes over a source of credentials that lacks a variable, and ends with the role of
+/// the machine. The sources are in its order.
+fn check_aws_credentials(builder: &AmazonS3Builder, settings: &StoreSettings) -> io::Result<()> {
+    use AmazonS3ConfigKey as Key;
+    let has = |key| builder.get_config_value(&key).is_some();
+    let is_anonymous = builder.get_config_value(&Key::SkipSignature).is_some_and(|it| it == "true");
+    if is_anonymous
+        || has(Key::AccessKeyId)
+        || (has(Key::WebIdentityTokenFile) && has(Key::RoleArn))
+    {
+        return Ok(());
+    }
+    if has(Key::WebIdentityTokenFile) {
+        // AWS's own clients go on here, too.
+        tracing::warn!("AWS_WEB_IDENTITY_TOKEN_FILE has no effect without AWS_ROLE_ARN");
+    }
+    let has_full_uri = has(Key::ContainerCredentialsFullUri);
+    if has(Key::ContainerCredentialsRelativeUri)
+        || (has_full_uri && has(Key::ContainerAuthorizationTokenFile))
+    {
+        return Ok(());
+    }
+    if has_full_uri {
+        return Err(io::Error::other(
+            "AWS_CONTAINER_CREDENTIALS_FULL_URI needs AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE. Name a \
+             file with the token, or an empty one; or unset the URI to use the machine's role",
+        ));
+    }
+    match settings.needed_variable {
+        Some(needed) => Err(io::Error::other(format!(
+            "storage.aws.credentials.provider.class finds no complete credentials in {needed}*"
+        ))),
+        None => Ok(()),
+    }
+}
+
 impl Backend {
     pub fn open(settings: &StoreSettings, variables: &Variables) -> io::Result<Self> {
         let mut variables = variables.to_vec();
@@ -110,11 +149,18 @@ impl Backend {
         variables: &Variables,
         connections: Connections,
     ) -> io::Result<Self> {
-        use AmazonS3ConfigKey::{Endpoint, S3Endpoint};
+        use AmazonS3ConfigKey::{Endpoint, Region, S3Endpoint};
         let mut builder = configured!(AmazonS3Builder, "AWS_", settings, variables);
         let endpoint = [S3Endpoint, Endpoint].iter().find_map(|it| builder.get_config_value(it));
         let endpoint =
             endpoint.as_deref().map(checked_endpoint).transpose().map_err(io::Error::other)?;
+        check_aws_credentials(&builder, settings)?;
+        if endpoint.is_none() && builder.get_config_value(&Region).is_none() {
+            tracing::warn!(
+                "Remote storage assumes the region us-east-1. For a bucket elsewhere, set \
+                 rsm.config.storage.s3.region or AWS_REGION"
+            );
+        }
         if settings.is_virtual_hosted {
             let host = endpoint.and_then(|it| virtual_host(it, &settings.bucket));
             builder =
@@ -141,7 +187,8 @@ impl Backend {
             .with_bucket_name(&settings.bucket)
             .with_disable_bulk_delete(true)
             .with_http_connector(Checksums::new(connections.clone(), None))
-            .build()?;
+            .build()
+            .map_err(|error| io::Error::other(format!("{GCS_CREDENTIALS}: {error}")))?;
         Ok(Self::Gcs { bucket, connections, url: format!("{endpoint}/{}", settings.bucket) })
     }
 

@@ -102,6 +102,36 @@ async fn a_directory_keeps_objects_and_notices_when_it_is_gone() {
 }
 
 #[test]
+fn incomplete_credentials_do_not_lead_to_the_role_of_the_machine() {
+    let open = |provider: &str, names: &[&str]| {
+        let class =
+            format!("software.amazon.awssdk.auth.credentials.{provider}CredentialsProvider");
+        let settings = parse("s3://b", &format!("storage.aws.credentials.provider.class={class}"));
+        let variables = names.iter().map(|it| (format!("AWS_{it}"), "http://127.0.0.1:1".into()));
+        settings.unwrap().open_with(&variables.collect::<Vec<_>>()).err()
+    };
+    let (uri, file) = ("CONTAINER_CREDENTIALS_FULL_URI", "CONTAINER_AUTHORIZATION_TOKEN_FILE");
+    assert!(open("Default", &[uri]).unwrap().contains(file));
+    assert!(open("Container", &[file]).is_some());
+    assert!(open("WebIdentityTokenFile", &["WEB_IDENTITY_TOKEN_FILE"]).is_some());
+    assert_eq!(open("Default", &[uri, file]), None);
+    assert_eq!(open("Default", &[uri, "ACCESS_KEY_ID", "SECRET_ACCESS_KEY"]), None);
+    assert_eq!(open("InstanceProfile", &[uri]), None);
+}
+
+#[test]
+fn an_external_account_of_gcs_is_refused_by_name() {
+    let json = r#"{"type":"external_account","audience":"a"}"#;
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, json).unwrap();
+    for given in [format!("json={json}"), format!("path={}", file.path().display())] {
+        let settings = parse("gs://b", &format!("storage.gcs.credentials.{given}")).unwrap();
+        let error = settings.open_with(&[]).unwrap_err();
+        assert!(error.contains("external_account is not supported"), "{error}");
+    }
+}
+
+#[test]
 fn endpoints_and_credentials_are_checked_without_being_quoted() {
     for (url, plugin) in [
         ("s3://b", "storage.s3.endpoint.url=http://127.0.0.1:99999"),

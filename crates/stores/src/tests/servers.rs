@@ -32,7 +32,7 @@ struct Served {
 }
 
 /// The server takes one connection at a time, and repeats its last status and body.
-async fn serve(client: Client<'_>, responses: &[(&str, &str)]) -> Served {
+async fn listen(responses: &[(&str, &str)]) -> (String, UnboundedReceiver<String>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let endpoint = format!("http://{}", listener.local_addr().unwrap());
     let encode = |&(status, body): &(&str, &str)| match status {
@@ -61,6 +61,11 @@ async fn serve(client: Client<'_>, responses: &[(&str, &str)]) -> Served {
             drop(seen.send(String::new()));
         }
     });
+    (endpoint, requests)
+}
+
+async fn serve(client: Client<'_>, responses: &[(&str, &str)]) -> Served {
+    let (endpoint, requests) = listen(responses).await;
     let settings = parse(client.0, &client.1.replace('@', &endpoint)).unwrap();
     let variables = [
         ("AWS_ENDPOINT_URL", &*endpoint),
@@ -211,4 +216,24 @@ async fn all_uploads_of_the_key_are_aborted_and_no_others() {
         let ids = heads.filter_map(|it| it.strip_prefix("DELETE /b/a?uploadId=")?.chars().next());
         assert_eq!(ids.collect::<String>(), "12");
     }
+}
+
+#[tokio::test]
+async fn the_credentials_of_a_container_work_with_an_empty_token_file() {
+    let role = r#"{"AccessKeyId":"ROLE","SecretAccessKey":"s","Token":"t","Expiration":"2999-01-01T00:00:00Z"}"#;
+    let (agent, _) = listen(&[("200 OK", role)]).await;
+    let (endpoint, mut requests) = listen(&[OK]).await;
+    let token = tempfile::NamedTempFile::new().unwrap();
+    let variables = [
+        ("AWS_ENDPOINT_URL", &*endpoint),
+        // Even if this test fails, no request leaves the computer.
+        ("AWS_METADATA_ENDPOINT", &*endpoint),
+        ("AWS_CONTAINER_CREDENTIALS_FULL_URI", &format!("{agent}/role")),
+        ("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE", token.path().to_str().unwrap()),
+    ];
+    let variables = variables.map(|(name, it)| (name.into(), it.into()));
+    let store = parse("s3://b", "").unwrap().open_with(&variables).unwrap();
+    store.delete("a", Order::Retention).await.unwrap();
+    let head = requests.recv().await.unwrap();
+    assert!(head.contains("Credential=ROLE/") && head.contains("/us-east-1/"), "{head}");
 }
