@@ -51,7 +51,7 @@ use hyper::{Method, Request, Response, StatusCode};
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::TcpStream;
 use tokio::runtime::Handle;
 use tokio::sync::Notify;
 use tokio_rustls::TlsAcceptor;
@@ -68,7 +68,7 @@ use crate::broker::BrokerParts;
 use crate::broker::authorizer::{CLUSTER_NAME, Operation, ResourceType};
 use crate::config::{Config, keys};
 use crate::network::client::SecureTransport;
-use crate::network::{Admissions, Authenticator, Listener};
+use crate::network::{Acceptor, Admissions, Authenticator, Listener};
 use crate::raft::QuorumStatus;
 use crate::security::tls::{ServerTls, explain_io};
 use crate::sys::clock::{SystemClock, sleep, within};
@@ -227,7 +227,7 @@ impl Http {
     fn add_port(&self, listener: Listener, routes: Routes) -> io::Result<()> {
         let runtime = self.thread.first();
         let _inside = runtime.enter();
-        let listener = TcpListener::from_std(listener.into_socket())?;
+        let listener = listener.into_acceptor()?;
         runtime.spawn(accept(listener, routes, Arc::clone(&self.node), self.slots.clone()));
         Ok(())
     }
@@ -271,7 +271,7 @@ pub fn max_connections(descriptors: usize) -> usize {
     (descriptors / 32).clamp(16, 256) + MAX_DATA_REQUESTS
 }
 
-async fn accept(listener: TcpListener, routes: Routes, node: Arc<HttpState>, slots: PortSlots) {
+async fn accept(mut listener: Acceptor, routes: Routes, node: Arc<HttpState>, slots: PortSlots) {
     let PortSlots { others, for_data } = slots;
     loop {
         let Ok((stream, address)) = listener.accept().await else {

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::io::AsyncReadExt as _;
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::TcpStream;
 
 use crate::config::Config;
 use crate::network::client::Pending;
@@ -96,7 +96,7 @@ pub fn call_of_controller(config: &Config) -> Pending<'static, ()> {
             SocketSettings { backlog: 50, is_optional: true, ..SocketSettings::default() };
         let bound = Listener::bind(info, &own.host.unwrap_or_default(), own.port, settings);
         let bound = bound.and_then(|it| it.listen().map(|()| it)).map_err(io::Error::other)?;
-        let listener = TcpListener::from_std(bound.into_socket())?;
+        let mut listener = bound.into_acceptor()?;
         loop {
             let (socket, _) = listener.accept().await?;
             if within(FIRST_REQUEST_TIMEOUT, is_controller(socket)).await == Some(true) {

@@ -1,9 +1,12 @@
-//! Binds a socket to the address of a listener, unless another program has its port.
+//! Binds the sockets of a listener, unless another program has its port.
 
+use std::future::poll_fn;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener};
+use std::task::Poll;
 
 use socket2::{Domain, Protocol, Socket, Type};
+use tokio::net::TcpStream;
 
 use super::listener::SocketSettings;
 use crate::sys::{os, resolver};
@@ -15,15 +18,63 @@ pub fn is_port_taken(host: &str, port: u16) -> bool {
     bind(host, port, &SocketSettings::default()).is_err_and(|error| is_in_use(&error))
 }
 
-/// Binds to the first of the host's addresses that this computer has.
-pub(super) fn bind(host: &str, port: u16, settings: &SocketSettings) -> io::Result<TcpListener> {
+/// The sockets of one listener.
+pub(super) struct Bound {
+    /// The address of the first one, with the real port.
+    pub address: SocketAddr,
+    pub sockets: Vec<TcpListener>,
+    /// It should have had `::1`, too, but another program has the port there.
+    pub is_ipv6_taken: bool,
+}
+
+/// Binds to the first of the host's addresses that this computer has. A name for both loopback
+/// addresses gets both: Java connects to 127.0.0.1, and other clients may try only `::1`.
+pub(super) fn bind(host: &str, port: u16, settings: &SocketSettings) -> io::Result<Bound> {
     let is_dual_stack = host.is_empty() || (host == ANY_IPV4 && !settings.ipv4_only);
     let addresses: Vec<SocketAddr> = if is_dual_stack {
         vec![(Ipv6Addr::UNSPECIFIED, port).into(), (Ipv4Addr::UNSPECIFIED, port).into()]
     } else {
         resolver::resolve(host, port)?
     };
-    bind_first(&addresses, os::refuses_overlapping_binds(), |address| bind_one(address, settings))
+    let first =
+        bind_first(&addresses, os::refuses_overlapping_binds(), |it| bind_one(it, settings))?;
+    let address = first.local_addr()?;
+    let mut bound = Bound { address, sockets: vec![first], is_ipv6_taken: false };
+    let names_both =
+        address.ip().is_loopback() && addresses.iter().any(|it| it.ip() == Ipv6Addr::LOCALHOST);
+    if address.is_ipv4() && (names_both || is_dual_stack) {
+        match bind_one((Ipv6Addr::LOCALHOST, address.port()).into(), settings) {
+            Ok(second) => bound.sockets.push(second),
+            // Kafka needs no IPv6 for `localhost`, so no error there stops the start.
+            Err(error) => bound.is_ipv6_taken = is_in_use(&error),
+        }
+    }
+    Ok(bound)
+}
+
+/// Accepts connections on the sockets of one listener.
+#[derive(Debug)]
+pub struct Acceptor(Vec<tokio::net::TcpListener>);
+
+impl Acceptor {
+    pub(super) fn new(sockets: Vec<TcpListener>) -> io::Result<Self> {
+        sockets
+            .into_iter()
+            .map(tokio::net::TcpListener::from_std)
+            .collect::<Result<_, _>>()
+            .map(Self)
+    }
+
+    /// The next connection and its peer. None is lost if the future is dropped.
+    pub async fn accept(&mut self) -> io::Result<(TcpStream, SocketAddr)> {
+        // The sockets take turns, so that a busy one cannot starve the other.
+        self.0.reverse();
+        poll_fn(|context| {
+            let mut polled = self.0.iter().map(|socket| socket.poll_accept(context));
+            polled.find(Poll::is_ready).unwrap_or(Poll::Pending)
+        })
+        .await
+    }
 }
 
 fn bind_first<S>(
@@ -116,6 +167,17 @@ mod tests {
         }
         assert_eq!(beside("127.0.0.2", LOCALHOST, false).unwrap(), "127.0.0.1");
         assert_eq!(beside("::1", &["0.0.0.0"], false).unwrap(), "0.0.0.0");
+    }
+
+    #[tokio::test]
+    async fn connections_are_accepted_on_each_socket_in_turn() {
+        let sockets = [(); 2].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
+        sockets.iter().for_each(|it| it.set_nonblocking(true).unwrap());
+        let addresses = sockets.each_ref().map(|it| it.local_addr().unwrap());
+        let _clients = [0, 0, 1, 1].map(|at| std::net::TcpStream::connect(addresses[at]).unwrap());
+        let mut acceptor = Acceptor::new(sockets.into()).unwrap();
+        let mut next = async || acceptor.accept().await.unwrap().0.local_addr().unwrap();
+        assert_ne!(next().await, next().await);
     }
 
     #[test]

@@ -61,7 +61,7 @@ use crate::protocol::apis::ListenerKind;
 pub use self::admission::{Admissions, ConnectionLimits};
 pub use self::aliases::{Aliases, Placement};
 pub use self::authenticator::{Authenticator, LoginCounts, LoginSettings, StoredUsers};
-pub use self::binding::is_port_taken;
+pub use self::binding::{Acceptor, is_port_taken};
 pub use self::budget::Budget;
 pub use self::connection::ConnectionSettings;
 pub use self::connection_rates::RateLimits;

@@ -10,7 +10,7 @@ use crate::sys::watch;
 use rustix::io::Errno;
 use socket2::SockRef;
 use thiserror::Error;
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::TcpStream;
 use tokio::runtime::Handle;
 use tokio::task::{JoinError, JoinHandle, JoinSet};
 use tracing::{debug, error, info, warn};
@@ -18,7 +18,7 @@ use tracing::{debug, error, info, warn};
 use super::admission::{Activity, Admission, Admissions, Slot};
 use super::aliases::Aliases;
 use super::authenticator::Authenticator;
-use super::binding::{self, ANY_IPV4};
+use super::binding::{self, ANY_IPV4, Acceptor, Bound};
 use super::budget::Budget;
 use super::connection::{Connection, ConnectionSettings};
 use super::stream::{self, Stream};
@@ -77,7 +77,7 @@ pub struct Shared {
 /// [`Listener::serve`].
 #[derive(Debug)]
 pub struct Listener {
-    socket: std::net::TcpListener,
+    sockets: Vec<std::net::TcpListener>,
     address: SocketAddr,
     info: Arc<ListenerInfo>,
     authenticator: Option<Arc<Authenticator>>,
@@ -100,14 +100,21 @@ impl Listener {
             BindError { name, host, port, reason }
         };
         let bind = || binding::bind(host, port, &settings);
-        let socket = if settings.is_optional { bind() } else { once_free(bind) }.map_err(failed)?;
-        let mut address = socket.local_addr().map_err(failed)?;
+        let Bound { mut address, sockets, is_ipv6_taken } =
+            if settings.is_optional { bind() } else { once_free(bind) }.map_err(failed)?;
+        if is_ipv6_taken {
+            let (name, port) = (&info.name, address.port());
+            warn!(
+                "Listener {name} has only IPv4, because [::1]:{port} is in use. Clients of \
+                 localhost:{port} may reach another program"
+            );
+        }
         if host == ANY_IPV4 {
             // Callers connect to this address, also where loopback has no IPv6.
             address.set_ip(Ipv4Addr::UNSPECIFIED.into());
         }
         let info = Arc::new(info);
-        Ok(Self { socket, address, info, authenticator: None, settings, aliases: None, tls: None })
+        Ok(Self { sockets, address, info, authenticator: None, settings, aliases: None, tls: None })
     }
 
     /// Lets connections belong to an alias of this listener. Its limits still apply to all of them.
@@ -148,7 +155,8 @@ impl Listener {
 
     /// Lets clients connect. Until then their connections are refused, and they try other brokers.
     pub fn listen(&self) -> Result<(), BindError> {
-        let listening = SockRef::from(&self.socket).listen(self.settings.backlog.max(1));
+        let backlog = self.settings.backlog.max(1);
+        let listening = self.sockets.iter().try_for_each(|it| SockRef::from(it).listen(backlog));
         listening.map_err(|reason| BindError {
             name: self.info.name.clone(),
             host: self.address.ip().to_string(),
@@ -157,9 +165,9 @@ impl Listener {
         })
     }
 
-    /// The socket, for a protocol other than Kafka's.
-    pub fn into_socket(self) -> std::net::TcpListener {
-        self.socket
+    /// For a protocol other than Kafka's. Call it within the runtime that will accept.
+    pub fn into_acceptor(self) -> io::Result<Acceptor> {
+        Acceptor::new(self.sockets)
     }
 
     /// Accepts connections until stopped.
@@ -168,7 +176,7 @@ impl Listener {
         let (stop, stopping) = watch::channel(false);
         let runtime = shared.runtimes.first().cloned().unwrap_or_else(Handle::current);
         let _inside = runtime.enter();
-        let socket = TcpListener::from_std(self.socket)?;
+        let socket = Acceptor::new(self.sockets)?;
         let accepting = Accepting {
             socket,
             info: self.info,
@@ -213,7 +221,7 @@ impl Serving {
 }
 
 struct Accepting {
-    socket: TcpListener,
+    socket: Acceptor,
     info: Arc<ListenerInfo>,
     authenticator: Option<Arc<Authenticator>>,
     settings: SocketSettings,

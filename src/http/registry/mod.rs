@@ -22,7 +22,7 @@ use hyper::service::service_fn;
 use hyper::{Method, Request};
 use hyper_util::rt::TokioIo;
 use ottla_registry::{Registry, Response};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::TcpStream;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 
 pub use self::access::{Access, Standalone};
@@ -33,7 +33,7 @@ use super::access::User;
 use super::login::{Logins, Peer};
 use super::slots::Slots;
 use super::{Answer, HEAD, MAX_DATA_REQUESTS, PAUSE, Started, TIMEOUT, open, probed};
-use crate::network::Listener;
+use crate::network::{Acceptor, Listener};
 use crate::security::tls::ServerTls;
 use crate::sys::clock::{Clock, SystemClock, sleep, within};
 use crate::sys::tasks;
@@ -101,7 +101,7 @@ impl Server {
         let _inside = runtime.enter();
         for (listener, tls) in ports {
             listener.listen().map_err(io::Error::other)?;
-            let listener = TcpListener::from_std(listener.into_socket())?;
+            let listener = listener.into_acceptor()?;
             runtime.spawn(Arc::clone(&service).accept(listener, tls));
         }
         Ok(Self { service, thread })
@@ -115,7 +115,7 @@ impl Server {
 }
 
 impl Service {
-    async fn accept(self: Arc<Self>, listener: TcpListener, tls: Option<Arc<ServerTls>>) {
+    async fn accept(self: Arc<Self>, mut listener: Acceptor, tls: Option<Arc<ServerTls>>) {
         loop {
             let Ok((stream, address)) = listener.accept().await else {
                 sleep(PAUSE).await;
