@@ -167,7 +167,8 @@ impl Broker {
         let advertised = if node.is_broker { &told_clients } else { &told_controllers }.clone();
         aliases::add(&config, &mut clients, &mut told_clients);
 
-        let runtimes = Runtimes::one_per_core("ottla").map_err(StartError::Thread)?;
+        let runtimes =
+            Runtimes::one_per_core("ottla", platform.descriptors).map_err(StartError::Thread)?;
         // Clients that keep all threads busy delay neither heartbeats nor rebalances.
         let control = Runtimes::start("control", 1).map_err(StartError::Thread)?;
         let core = Core::open(config, store, &told_controllers, platform, control.first())?;

@@ -109,6 +109,9 @@ const SHUTDOWN_TIMEOUT: Duration = Duration::from_millis(200);
 /// only make a disk seek more; further work waits.
 const BLOCKING: usize = 8;
 
+/// A runtime needs about four descriptors. Most must be left for logs and connections.
+const DESCRIPTORS_PER_RUNTIME: usize = 32;
+
 impl Runtimes {
     /// Starts `count` threads, at least one, with the names `name-0`, `name-1`, ….
     pub fn start(name: &str, count: usize) -> io::Result<Self> {
@@ -117,9 +120,10 @@ impl Runtimes {
         Ok(Self { workers })
     }
 
-    /// Starts a thread for each available processor.
-    pub fn one_per_core(name: &str) -> io::Result<Self> {
-        Self::start(name, std::thread::available_parallelism().map_or(1, Into::into))
+    /// Starts a thread for each available processor, as far as the limit of descriptors allows.
+    pub fn one_per_core(name: &str, descriptors: usize) -> io::Result<Self> {
+        let cores = std::thread::available_parallelism().map_or(1, usize::from);
+        Self::start(name, cores.min(descriptors / DESCRIPTORS_PER_RUNTIME))
     }
 
     /// The runtimes on which tasks can be spawned.
@@ -165,6 +169,11 @@ mod tests {
     use std::sync::mpsc;
 
     use super::*;
+
+    #[test]
+    fn few_descriptors_limit_the_threads() {
+        assert_eq!(Runtimes::one_per_core("test", 40).unwrap().handles().len(), 1);
+    }
 
     #[test]
     fn tasks_run_on_one_thread_and_end_with_it() {
