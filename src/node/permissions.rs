@@ -1,6 +1,7 @@
-//! Tells the user of a container who may write to its log directories.
+//! Tells the user who may write to the log directories.
 //!
-//! Other images run as other users: Bitnami's as 1001, wurstmeister's as root.
+//! Other images run as other users: Bitnami's as 1001, wurstmeister's as root. On a computer, one
+//! start with `sudo` leaves files of root.
 
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
@@ -9,15 +10,24 @@ use rustix::fs::{Access, access};
 use rustix::io::Errno;
 
 use super::StartError;
-use crate::config::Config;
+use crate::config::{Config, keys};
 
 /// Adds the cure to an error of the log directories, if their owner is its cause.
 pub fn explain(config: &Config, error: StartError) -> StartError {
     let node = config.node();
     let mut dirs = node.log_dirs.iter().chain([&node.metadata_log_dir]);
-    let owner = config.container().and_then(|_| dirs.find_map(|dir| other_owner(dir)));
-    let Some(owner) = owner else { return error };
+    let Some(owner) = dirs.find_map(|dir| other_owner(dir)) else { return error };
     let user = rustix::process::geteuid().as_raw();
+    if config.container().is_none() {
+        // Programs that embed a broker name its directory, and may match on the error.
+        if !config.is_implied(keys::LOG_DIRS.name) {
+            return error;
+        }
+        return StartError::Storage(format!(
+            "{error}. User {user} may not write there, and the owner is user {owner}: change that, \
+             or use --data-dir DIRECTORY or --temporary"
+        ));
+    }
     StartError::Storage(format!(
         "{error}. The container runs as user {user}, and the directory belongs to user {owner}: set \
          `user: \"{owner}\"`, give the directory to user {user}, or set KAFKA_LOG_DIRS to another"
@@ -27,7 +37,7 @@ pub fn explain(config: &Config, error: StartError) -> StartError {
 /// The owner of what this process cannot write: the directory's lock, or else the directory, or the
 /// one in which it would be created.
 fn other_owner(dir: &Path) -> Option<u32> {
-    let lock = dir.join(".lock");
+    let lock = std::path::absolute(dir).ok()?.join(".lock");
     let existing = lock.ancestors().find(|path| path.exists())?;
     let is_denied = access(existing, Access::WRITE_OK) == Err(Errno::ACCESS);
     Some(existing.metadata().ok().filter(|_| is_denied)?.uid())

@@ -231,3 +231,17 @@ fn a_node_that_does_not_start_ends_the_cluster() {
     assert_eq!((output.status.code(), output.stdout.len()), (Some(1), 0));
     assert!(errors.contains("nonsense"), "{errors}");
 }
+
+#[test]
+fn an_unusable_temporary_directory_is_named_and_nothing_is_written() {
+    let parent = tempfile::tempdir().unwrap();
+    std::fs::create_dir(parent.path().join("Doe, J")).unwrap();
+    for (name, advice) in [("Doe, J", "without commas"), ("missing", "TMPDIR")] {
+        let mut command = Command::new(OTTLA);
+        command.args(["cluster", "--port", "0", "--temporary"]).current_dir(&parent);
+        let output = command.env("TMPDIR", parent.path().join(name)).output().unwrap();
+        let error = String::from_utf8_lossy(&output.stderr);
+        assert!(error.contains(name) && error.contains(advice), "{error}");
+        assert_eq!(std::fs::read_dir(&parent).unwrap().count(), 1);
+    }
+}

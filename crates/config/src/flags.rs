@@ -68,12 +68,7 @@ impl Flags<'_> {
             }
             (None, None) => return Ok(()),
         };
-        // The data would be elsewhere: `log.dirs` is a list, and its entries are trimmed.
-        let Some(text) = directory.to_str().filter(|text| entries(text).eq([*text])) else {
-            return Err(ConfigError::Conflict(format!(
-                "{flag}: the path {directory:?} must be UTF-8, without commas and outer blanks"
-            )));
-        };
+        let text = as_log_dir(flag, directory)?;
         // A metadata log that outlives its partitions, or belongs to others, does damage.
         let metadata = keys::METADATA_LOG_DIR.name;
         if let Some(other) = settings.get(metadata).filter(|it| it.origin != OVERRIDE) {
@@ -127,6 +122,16 @@ pub fn may_write_unasked<'s>(setting: impl Fn(&str) -> Option<&'s String>) -> bo
         keys::OTTLA_HTTP_VIEW_SCHEMA_REGISTRY_URL.name,
     ];
     is_loopback && others.into_iter().all(|name| text(name).is_empty())
+}
+
+/// A path as the value of `log.dirs`. That is a list whose entries are trimmed, so with some paths the
+/// data would be elsewhere.
+pub fn as_log_dir<'p>(flag: &str, directory: &'p Path) -> Result<&'p str, ConfigError> {
+    directory.to_str().filter(|text| entries(text).eq([*text])).ok_or_else(|| {
+        ConfigError::Conflict(format!(
+            "{flag}: the path {directory:?} must be UTF-8, without commas and outer blanks"
+        ))
+    })
 }
 
 fn set_port(settings: &mut GivenSettings, port: u16) -> Result<(), ConfigError> {

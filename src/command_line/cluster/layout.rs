@@ -5,7 +5,7 @@ use std::io;
 use std::net::{Ipv4Addr, TcpListener};
 use std::path::PathBuf;
 
-use ottla_config::flags::may_write_unasked;
+use ottla_config::flags::{as_log_dir, may_write_unasked};
 
 use super::Arguments;
 use crate::command_line::CommandError;
@@ -89,6 +89,8 @@ impl Layout {
         } else {
             arguments.directory.clone()
         };
+        let flag = if arguments.temporary { "--temporary" } else { "--directory" };
+        as_log_dir(flag, &directory.join("node-1"))?;
         let (is_temporary, mut overrides) = (arguments.temporary, arguments.overrides.clone());
         let writes = may_write_unasked(|name| match name == keys::OTTLA_HTTP_LISTENER.name {
             true => nodes.first()?.http.as_ref(),

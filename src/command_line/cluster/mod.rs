@@ -149,11 +149,15 @@ async fn supervise(
         }
         writeln!(out, "Press Ctrl-C to stop all.")?;
         out.flush()?;
-        within(START_TIMEOUT, processes.are_ready(processes.ids().len())).await;
+        let are_ready = within(START_TIMEOUT, processes.are_ready(processes.ids().len())).await;
         if processes.has_failed_start() {
             processes.report_ended(out)?;
             writeln!(out, "The cluster has not started, so all nodes stop.")?;
             return Ok(1);
+        }
+        if are_ready == Some(true) {
+            writeln!(out, "All nodes are ready.")?;
+            out.flush()?;
         }
         out
     };

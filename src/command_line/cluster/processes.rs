@@ -165,15 +165,22 @@ impl Processes {
                 "{shown} has the data of a single broker. Name another directory."
             )));
         }
-        match self.layout.is_temporary {
-            true => DirBuilder::new().mode(0o700).create(directory)?,
-            false => fs::create_dir_all(directory)?,
-        }
+        let (created, other_place) = match self.layout.is_temporary {
+            true => (DirBuilder::new().mode(0o700).create(directory), "TMPDIR"),
+            false => (fs::create_dir_all(directory), "--directory"),
+        };
+        let unwritable = |error: io::Error| {
+            CommandError::Refused(format!(
+                "Cannot write to {}: {error}. Choose another place with {other_place}.",
+                directory.display()
+            ))
+        };
+        created.map_err(unwritable)?;
         let cluster_id = cluster_id(directory)?;
         let mut formatting = Vec::new();
         for id in self.ids() {
             let file = self.layout.file(id);
-            fs::write(&file, self.layout.properties(id))?;
+            fs::write(&file, self.layout.properties(id)).map_err(unwritable)?;
             let mut command = self.command();
             command.args(["storage", "format", "--ignore-formatted", "-t", &cluster_id, "-c"]);
             command.arg(&file).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::piped());
