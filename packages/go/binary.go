@@ -10,6 +10,7 @@ import (
 	"io"
 	"net/http"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"runtime"
 	"sync"
@@ -25,7 +26,10 @@ const (
 	maxDownload     = 256 << 20
 )
 
-var downloading sync.Mutex
+var (
+	downloading sync.Mutex
+	binaries    = map[string]string{} // paths, by the URL of the archive
+)
 
 func findBinary() (string, error) {
 	if archives == "" || os.Getenv("OTTLA_BINARY") != "" {
@@ -47,36 +51,71 @@ func findBinary() (string, error) {
 func cachedBinary(url string) (string, error) {
 	downloading.Lock()
 	defer downloading.Unlock()
-	cache, err := os.UserCacheDir()
-	if err != nil {
-		return "", err
+	if isProgram(binaries[url]) {
+		return binaries[url], nil
 	}
+	cache, err := os.UserCacheDir()
+	hasCache := err == nil
 	path := filepath.Join(cache, "ottla", fmt.Sprintf("ottla-%x", sha256.Sum256([]byte(url))))
-	if _, err := os.Stat(path); err == nil {
+	if hasCache && isProgram(path) {
 		return path, nil
 	}
-	archive, err := download(url)
+	program, err := downloadProgram(url)
 	if err != nil {
 		return "", err
+	}
+	if !hasCache || writeProgram(path, program) != nil || !isProgram(path) {
+		if path, err = writeBesideTest(program); err != nil {
+			return "", err
+		}
+	}
+	binaries[url] = path
+	return path, nil
+}
+
+// isProgram is also false on a file system that is mounted with noexec.
+func isProgram(path string) bool {
+	_, err := exec.LookPath(path)
+	return err == nil
+}
+
+// writeBesideTest uses the directory of the test's own binary: programs can run there, and `go test` removes it.
+func writeBesideTest(program []byte) (string, error) {
+	test, err := os.Executable()
+	if err != nil {
+		return "", err
+	}
+	directory, err := os.MkdirTemp(filepath.Dir(test), "ottla-binary")
+	if err != nil {
+		return "", err
+	}
+	path := filepath.Join(directory, "ottla")
+	return path, writeProgram(path, program)
+}
+
+func downloadProgram(url string) ([]byte, error) {
+	archive, err := download(url)
+	if err != nil {
+		return nil, err
 	}
 	checksum, err := download(url + ".sha256")
 	if err != nil {
-		return "", err
+		return nil, err
 	}
 	if !bytes.HasPrefix(checksum, fmt.Appendf(nil, "%x", sha256.Sum256(archive))) {
-		return "", fmt.Errorf("the checksum of %s is wrong", url)
+		return nil, fmt.Errorf("the checksum of %s is wrong", url)
 	}
 	unpacked, err := gzip.NewReader(bytes.NewReader(archive))
 	if err != nil {
-		return "", err
+		return nil, err
 	}
 	for files := tar.NewReader(unpacked); ; {
 		file, err := files.Next()
 		if err != nil {
-			return "", fmt.Errorf("no binary in %s: %w", url, err)
+			return nil, fmt.Errorf("no binary in %s: %w", url, err)
 		}
 		if file.Name == "ottla" {
-			return path, writeProgram(path, files)
+			return io.ReadAll(files)
 		}
 	}
 }
@@ -96,7 +135,7 @@ func download(url string) ([]byte, error) {
 }
 
 // writeProgram can run in the tests of several packages at once. None of them sees half a file.
-func writeProgram(path string, content io.Reader) error {
+func writeProgram(path string, content []byte) error {
 	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
 		return err
 	}
@@ -108,7 +147,7 @@ func writeProgram(path string, content io.Reader) error {
 		return err
 	}
 	defer os.Remove(file.Name())
-	_, err = io.Copy(file, content)
+	_, err = file.Write(content)
 	if err := errors.Join(err, file.Chmod(0o700), file.Sync(), file.Close()); err != nil {
 		return err
 	}
