@@ -4,6 +4,7 @@ import java.io.IOException;
 import java.io.InputStream;
 import java.net.URL;
 import java.nio.file.Files;
+import java.nio.file.InvalidPathException;
 import java.nio.file.LinkOption;
 import java.nio.file.Path;
 import java.nio.file.StandardCopyOption;
@@ -26,10 +27,20 @@ record Binary(URL content, String sha256, long size) {
             return named;
         }
         if (extracted == null || !Files.exists(extracted)) {
-            Path cache = Path.of(System.getenv().getOrDefault("XDG_CACHE_HOME", ""));
-            extracted = onClassPath().extract(cache.isAbsolute() ? cache : Path.of(System.getProperty("user.home"), ".cache"));
+            extracted = onClassPath().extract(cache());
         }
         return extracted.toString();
+    }
+
+    /** The user's cache directory, or a relative path if there is none. */
+    private static Path cache() {
+        try {
+            Path named = Path.of(System.getenv().getOrDefault("XDG_CACHE_HOME", ""));
+            return named.isAbsolute() ? named : Path.of(System.getProperty("user.home"), ".cache");
+        } catch (InvalidPathException unusableName) {
+            // In the locale C, Java can only name files in ASCII.
+            return Path.of("");
+        }
     }
 
     private static Binary onClassPath() throws IOException {
@@ -55,11 +66,24 @@ record Binary(URL content, String sha256, long size) {
             }
             return copyTo(Files.createDirectories(cache.resolve("ottla"), PosixFilePermissions.asFileAttribute(OWNER_ONLY)));
         } catch (IOException unusableCache) {
-            Path directory = Files.createTempDirectory("ottla-binary");
-            directory.toFile().deleteOnExit();
-            fileIn(directory).toFile().deleteOnExit();
-            return copyTo(directory);
+            return temporaryCopy();
         }
+    }
+
+    /** Hardened systems mount the temporary directory with noexec, which leaves the working directory. */
+    private Path temporaryCopy() throws IOException {
+        var failure = new IOException("Found no directory in which Ottla's binary can run. Set XDG_CACHE_HOME or OTTLA_BINARY.");
+        for (String property : new String[] {"java.io.tmpdir", "user.dir"}) {
+            try {
+                Path directory = Files.createTempDirectory(Path.of(System.getProperty(property)), "ottla-binary");
+                directory.toFile().deleteOnExit();
+                fileIn(directory).toFile().deleteOnExit();
+                return copyTo(directory);
+            } catch (IOException | InvalidPathException error) {
+                failure.addSuppressed(error);
+            }
+        }
+        throw failure;
     }
 
     private Path fileIn(Path directory) {
@@ -81,7 +105,7 @@ record Binary(URL content, String sha256, long size) {
                 }
                 Files.setPosixFilePermissions(partial, OWNER_ONLY);
                 if (!Files.isExecutable(partial)) {
-                    throw new IOException("Programs cannot run in " + directory + ". Set XDG_CACHE_HOME or OTTLA_BINARY.");
+                    throw new IOException("Programs cannot run in " + directory);
                 }
                 // Other JVMs may do the same now. None of them sees half a file.
                 Files.move(partial, file, StandardCopyOption.ATOMIC_MOVE);
