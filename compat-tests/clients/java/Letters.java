@@ -1,4 +1,4 @@
-// Sends records to the broker in a container, and reads them in a group.
+// Sends records to a broker, and reads them in a group.
 
 import java.time.Duration;
 import java.util.*;
@@ -9,6 +9,10 @@ import org.apache.kafka.common.serialization.StringDeserializer;
 import org.apache.kafka.common.serialization.StringSerializer;
 
 class Letters {
+    public static void main(String[] arguments) throws Exception {
+        System.out.println(exchange(arguments[0]));
+    }
+
     static String exchange(String address) throws Exception {
         Map<String, Object> settings = Map.of("bootstrap.servers", address, "group.id", "readers", "auto.offset.reset", "earliest");
         try (KafkaProducer<String, String> producer = new KafkaProducer<>(settings, new StringSerializer(), new StringSerializer())) {

@@ -1,0 +1,105 @@
+"""Which names the broker looks up, and which address it tells clients on the other side of a container's bridge."""
+
+import re
+import socket
+
+from checks.computers import conditions, pages
+from checks.computers.computer import Computer, ip
+from checks.computers.first_use import NO_REBALANCE_DELAY, exchange_with_librdkafka, with_properties_file
+from rig.steps import expect
+
+BRIDGE = "172.17.0.1"
+
+
+def add_bridge() -> None:
+    ip("link add docker0 type bridge", f"address add {BRIDGE}/16 dev docker0", "link set docker0 up")
+
+
+def add_container(name: str, address: str) -> str:
+    """Returns the beginning of a command that runs there."""
+    ip(f"netns add {name}", f"link add {name} type veth peer name eth0 netns {name}", f"link set {name} master docker0 up")
+    for command in f"address add {address}/16 dev eth0", "link set lo up", "link set eth0 up", f"route add default via {BRIDGE}":
+        ip(f"-n {name} {command}")
+    return f"nsenter --net=/run/netns/{name}"
+
+
+def expect_advertised(computer: Computer, host: str, *, bootstrap: str, prefix: str = "") -> None:
+    expect(rf"broker \d+ at {re.escape(host)}:9092", computer.run(f"{prefix} kcat -L -m 60 -b {bootstrap}:9092"))
+
+
+def no_name_is_looked_up_without_need(computer: Computer) -> None:
+    conditions.a_name_that_only_dns_could_know(computer)
+    lookups = {}
+
+    def count(what: str) -> None:
+        if computer.dns_queries:
+            lookups[what] = computer.dns_queries.copy()
+        computer.dns_queries.clear()
+
+    with_file = with_properties_file(computer, "localhost")
+    count("ottla storage")
+    only_advertised = (f"{with_file} --override listeners=PLAINTEXT://:9092,CONTROLLER://:9093"
+                       " --override advertised.listeners=PLAINTEXT://localhost:9092,CONTROLLER://localhost:9093")
+    for command in "ottla", "ottla --temporary --schema-registry", "ottla cluster", with_file, only_advertised:
+        with computer.serving(command):
+            computer.run("echo book | ottla produce orders; ottla consume orders --stop-at-end; ottla topics --list")
+        count(command)
+    if lookups:
+        raise RuntimeError(f"the name server was asked by {lookups}")
+
+
+def the_web_ui_avoids_a_taken_port(computer: Computer) -> None:
+    with socket.create_server(("127.0.0.1", 9404)):
+        for command in "ottla", "ottla cluster":
+            with computer.serving(command) as broker:
+                expect("http://", broker.output())
+                pages.fetch_web_ui(computer, re.findall(r"http://[\w.]+:\d+", broker.output())[0])
+
+
+def a_port_that_docker_desktop_forwards_gets_localhost(computer: Computer) -> None:
+    conditions.no_glibc(computer)
+    add_bridge()
+    address = "172.17.0.2"
+    container = add_container("kafka", address)
+    neighbour = add_container("application", "172.17.0.3")
+    with computer.serving(f"{container} env OTTLA_IMAGE=true KAFKA_LOG_DIRS=data ottla"):
+        expect_advertised(computer, address, bootstrap=address, prefix=neighbour)
+        expect_advertised(computer, "localhost", bootstrap=address)
+        for forwarder in "192.168.65.1", "192.168.127.1", "203.0.113.7":
+            ip(f"address add {forwarder}/32 dev lo", f"route replace {address} dev docker0 src {forwarder}")
+            expect_advertised(computer, "localhost", bootstrap=address)
+
+
+def serves_container_and_host(computer: Computer) -> None:
+    container = add_container("application", "172.17.0.2")
+    expect_advertised(computer, BRIDGE, bootstrap=BRIDGE, prefix=container)
+    exchange_with_librdkafka(computer, f"{BRIDGE}:9092", container)
+    for loopback in "127.0.0.1", "[::1]":
+        expect_advertised(computer, "localhost", bootstrap=loopback)
+
+
+def a_container_reaches_the_broker_on_its_host(computer: Computer) -> None:
+    add_bridge()
+    with computer.serving("ottla"):
+        serves_container_and_host(computer)
+
+
+def a_container_reaches_the_host_over_a_later_bridge(computer: Computer) -> None:
+    with computer.serving(f"ottla {NO_REBALANCE_DELAY}"):
+        add_bridge()
+        serves_container_and_host(computer)
+
+
+def a_container_gets_the_address_in_the_settings(computer: Computer) -> None:
+    add_bridge()
+    container = add_container("application", "172.17.0.2")
+    for command, host in [("ottla --override advertised.listeners=PLAINTEXT://localhost:9092", "localhost"),
+                          ("env KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://laptop:9092 ottla", "laptop"),
+                          (with_properties_file(computer, ""), "laptop")]:
+        with computer.serving(command):
+            expect_advertised(computer, host, bootstrap=BRIDGE, prefix=container)
+            expect_advertised(computer, host, bootstrap="127.0.0.1")
+
+
+STEPS = [no_name_is_looked_up_without_need, the_web_ui_avoids_a_taken_port, a_port_that_docker_desktop_forwards_gets_localhost,
+         a_container_reaches_the_broker_on_its_host, a_container_reaches_the_host_over_a_later_bridge, a_container_gets_the_address_in_the_settings]
