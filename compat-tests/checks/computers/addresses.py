@@ -48,6 +48,15 @@ def no_name_is_looked_up_without_need(computer: Computer) -> None:
         raise RuntimeError(f"the name server was asked by {lookups}")
 
 
+def the_names_that_systemd_resolves_work(computer: Computer) -> None:
+    """Its NSS module crashes a static binary that loads it, though not for each name and network."""
+    conditions.nss_modules(computer)
+    conditions.no_network(computer)
+    for host in socket.gethostname(), "kafka.localhost":
+        with computer.serving(f"ottla --temporary --override advertised.listeners=PLAINTEXT://{host}:9092"):
+            expect("book", computer.run(f"echo book | ottla produce orders --bootstrap-server {host}:9092; ottla consume orders --stop-at-end"))
+
+
 def the_web_ui_avoids_a_taken_port(computer: Computer) -> None:
     with socket.create_server(("127.0.0.1", 9404)):
         for command in "ottla", "ottla cluster":
@@ -101,5 +110,6 @@ def a_container_gets_the_address_in_the_settings(computer: Computer) -> None:
             expect_advertised(computer, host, bootstrap="127.0.0.1")
 
 
-STEPS = [no_name_is_looked_up_without_need, the_web_ui_avoids_a_taken_port, a_port_that_docker_desktop_forwards_gets_localhost,
-         a_container_reaches_the_broker_on_its_host, a_container_reaches_the_host_over_a_later_bridge, a_container_gets_the_address_in_the_settings]
+STEPS = [no_name_is_looked_up_without_need, the_names_that_systemd_resolves_work, the_web_ui_avoids_a_taken_port,
+         a_port_that_docker_desktop_forwards_gets_localhost, a_container_reaches_the_broker_on_its_host,
+         a_container_reaches_the_host_over_a_later_bridge, a_container_gets_the_address_in_the_settings]

@@ -161,8 +161,8 @@ def only_portable_system_calls(computer: Computer) -> None:
 COMBINED = {
     "the_traits_of_a_mac": [ipv6_localhost, a_name_that_only_dns_could_know, no_root, odd_paths, a_linked_temporary_directory,
                             a_soft_limit_of_256_files, only_portable_system_calls, thirty_two_cores],
-    "a_company_fedora": [nss_modules, a_kernel_without_ipv6, a_proxy, a_read_only_home, a_noexec_temporary_directory, no_root, a_strict_umask,
-                         another_locale_and_time_zone, foreign_files_in_the_data_directory],
+    "a_company_fedora": [nss_modules, no_network, a_kernel_without_ipv6, a_proxy, a_read_only_home, a_noexec_temporary_directory, no_root,
+                         a_strict_umask, another_locale_and_time_zone, foreign_files_in_the_data_directory],
     "an_offline_alpine": [no_network, ipv6_turned_off, an_odd_host_name, no_glibc],
 }
 # The full tier also has a computer for each condition, since one can hide another.

@@ -50,7 +50,6 @@ def run(conditions: list[Callable], computer: Computer) -> None:
     # Only an empty host needs the computer's name.
     with computer.serving(f"{with_properties_file(computer, '')} {NO_REBALANCE_DELAY}"):
         exchange_with_librdkafka(computer)
-        # A tool looks that name up on another thread than the first, which is where an NSS module crashes a static binary.
         expect(r"(?m)^1\n2\n3$", computer.run("ottla consume digits --stop-at-end"))
     if computer.proxy_requests:
         raise RuntimeError(f"requests for this computer went to the proxy: {computer.proxy_requests}")
