@@ -20,29 +20,38 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        shard: ${{ fromJSON((github.event_name == 'schedule' || github.event_name == 'workflow_dispatch') && '[1, 2, 3, 4, 5, 6, 7, 8]' || '[1]') }}
-    timeout-minutes: ${{ (github.event_name == 'schedule' || github.event_name == 'workflow_dispatch') && 120 || 90 }}
+        shard: ${{ fromJSON((github.event_name == 'schedule' || github.event_name == 'workflow_dispatch') && '[1, 2, 3, 4, 5, 6, 7, 8]' || '["quick"]') }}
+    timeout-minutes: ${{ matrix.shard == 'quick' && 90 || 240 }}
+    env:
+      # .ci/run sets these only without `target`. A run from the cache needs the same, or it would compile everything a second time.
+      CARGO_INCREMENTAL: "0"
+      CARGO_PROFILE_DEV_DEBUG: "false"
     steps:
       - uses: actions/checkout@v4
         with:
-          # The check `operations` upgrades from an earlier commit.
+          # The check `operations` upgrades from earlier commits.
           fetch-depth: 0
       - run: rustup toolchain install 1.95 --profile minimal --component clippy,rustfmt && rustup default 1.95
-      - uses: actions/cache@v4
+      - name: Make room for builds and images
+        run: sudo rm -rf /usr/local/lib/android /usr/local/.ghcup /usr/share/dotnet /usr/share/swift
+      # The shards would fill the cache with what the quick tier does not use.
+      - if: matrix.shard == 'quick'
+        uses: actions/cache@v4
         with:
           path: |
             ~/.cargo/registry
             target
             compat-tests/.work
-          key: ${{ runner.os }}-${{ hashFiles('Cargo.lock', 'compat-tests/**') }}
-          restore-keys: ${{ runner.os }}-
-      - run: sudo apt-get update -q && sudo apt-get install -y -q kcat maven default-jdk-headless strace valgrind shellcheck
-      # With CI set, a check fails if it lacks a tool.
-      - if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
+          key: ${{ runner.os }}-${{ hashFiles('Cargo.lock') }}-${{ hashFiles('compat-tests/checks/**/*.py', 'compat-tests/rig/*.py') }}
+          restore-keys: ${{ runner.os }}-${{ hashFiles('Cargo.lock') }}-
+      # As root, each check installs its own packages. Ubuntu has none of micromamba, and its Compose 1 is older than the runner's engine.
+      - name: Provide micromamba and docker-compose
         run: |
-          sudo apt-get install -y -q --no-install-recommends busybox-static docker-compose prometheus qemu-user libgcc-s1-arm64-cross
-          rustup target add aarch64-apple-darwin aarch64-unknown-linux-gnu
-      - run: .ci/run ${{ (github.event_name == 'schedule' || github.event_name == 'workflow_dispatch') && format('--full --shard {0}/8', matrix.shard) || '' }}
+          conda create --quiet --yes --prefix "$RUNNER_TEMP/micromamba" --override-channels --channel conda-forge micromamba
+          sudo ln -sf "$RUNNER_TEMP/micromamba/bin/micromamba" /usr/libexec/docker/cli-plugins/docker-compose /usr/local/bin/
+      - name: Let checks reach the clone after they give up root's rights
+        run: chmod o+rx "$HOME"
+      - run: .ci/run --sudo ${{ matrix.shard != 'quick' && format('--full --shard {0}/8', matrix.shard) || '' }}
 
   # docker/build creates the image for the processor that it runs on. Here it compiles as on a Mac.
   image-arm64:

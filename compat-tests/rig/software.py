@@ -26,6 +26,7 @@ JVM = ["java", "-Xshare:auto", "-XX:TieredStopAtLevel=1"]
 DEBIAN = {
     "kcat": "kcat",
     "curl": "curl",
+    "cc": "build-essential",
     "wrk": "wrk",
     "mvn": "maven",
     "javac": "default-jdk-headless",
@@ -144,7 +145,9 @@ def need(*commands):
         if not _updated:
             sh(["apt-get", "update", "-q"], env=environment)
             _updated = True
-        sh(["apt-get", "install", "-y", "-q", "--no-install-recommends", *(DEBIAN[command] for command in missing)], env=environment)
+        # A machine that has just started may still be installing its own updates.
+        install = ["apt-get", "install", "-o", "DPkg::Lock::Timeout=300", "-y", "-q", "--no-install-recommends"]
+        sh([*install, *(DEBIAN[command] for command in missing)], env=environment)
 
 
 def need_rust_component(subcommand, component):
