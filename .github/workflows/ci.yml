@@ -9,6 +9,11 @@ on:
   schedule:
     - cron: "17 3 * * *"
   workflow_dispatch:
+    inputs:
+      allow-missing-platforms:
+        description: Publish the chosen tag even if macOS fails. On npm and Maven, that version then lacks macOS for good.
+        type: boolean
+        default: false
 
 permissions:
   contents: read
@@ -16,11 +21,11 @@ permissions:
 jobs:
   check:
     runs-on: ubuntu-24.04
-    # Each night, and when started by hand, all checks run instead of the quick ones. They take hours, so they are split.
+    # Each night, and when started by hand without publishing, all checks run instead of the quick ones. They take hours, so they are split.
     strategy:
       fail-fast: false
       matrix:
-        shard: ${{ fromJSON((github.event_name == 'schedule' || github.event_name == 'workflow_dispatch') && '[1, 2, 3, 4, 5, 6, 7, 8]' || '["quick"]') }}
+        shard: ${{ fromJSON((github.event_name == 'schedule' || github.event_name == 'workflow_dispatch') && !inputs.allow-missing-platforms && '[1, 2, 3, 4, 5, 6, 7, 8]' || '["quick"]') }}
     timeout-minutes: ${{ matrix.shard == 'quick' && 90 || 240 }}
     env:
       # .ci/run sets these only without `target`. A run from the cache needs the same, or it would compile everything a second time.
@@ -108,7 +113,7 @@ jobs:
 
   publish-linux:
     needs: [check, build-linux]
-    if: github.event_name == 'push'
+    if: github.ref_type == 'tag' && (github.event_name == 'push' || inputs.allow-missing-platforms)
     runs-on: ubuntu-24.04
     timeout-minutes: 30
     permissions:
@@ -132,7 +137,7 @@ jobs:
       - run: sudo apt-get update -q && sudo apt-get install -y -q buildah skopeo
       # It runs the plugins of Maven and npm, so it gets no secret.
       - run: packages/release assemble
-      - run: xargs packages/release publish <<< "$CHANNELS"
+      - run: xargs packages/release publish ${{ inputs.allow-missing-platforms && '--allow-missing-platforms' || '' }} <<< "$CHANNELS"
         env:
           GITHUB_TOKEN: ${{ github.token }}
           HOMEBREW_TOKEN: ${{ secrets.HOMEBREW_TOKEN }}
@@ -144,10 +149,10 @@ jobs:
           MAVEN_PASSWORD: ${{ secrets.MAVEN_PASSWORD }}
           MAVEN_SIGNING_KEY: ${{ secrets.MAVEN_SIGNING_KEY }}
 
-  # It also runs if macOS or a channel has failed.
+  # It also runs if macOS or a channel has failed. npm and Maven then fail before they upload a version that lacks a platform.
   publish-all:
     needs: [check, macos, build-linux, build-macos, publish-linux]
-    if: ${{ !cancelled() && github.event_name == 'push' && needs.check.result == 'success' && needs.build-linux.result == 'success' }}
+    if: ${{ !cancelled() && needs.publish-linux.result != 'skipped' }}
     runs-on: ubuntu-24.04
     timeout-minutes: 90
     permissions:
@@ -162,7 +167,7 @@ jobs:
 
   publish-crates:
     needs: [check, build-linux]
-    if: github.event_name == 'push'
+    if: github.ref_type == 'tag' && (github.event_name == 'push' || inputs.allow-missing-platforms)
     runs-on: ubuntu-24.04
     timeout-minutes: 300
     steps:

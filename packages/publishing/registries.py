@@ -38,9 +38,13 @@ def is_published(release: Release, *describe: str, cwd: Path, env: dict[str, str
     return True
 
 
-def warn_of_missing_platforms(library: str, binaries: list[Path]) -> None:
-    if len(binaries) < PLATFORMS:
-        notice(f"{library} {VERSION} has the binaries of only {len(binaries)} of {PLATFORMS} platforms, and cannot be changed afterwards", "warning")
+def require_all_platforms(release: Release, library: str, binaries: list[Path]) -> None:
+    if len(binaries) >= PLATFORMS:
+        return
+    problem = f"{library} {VERSION} has the binaries of only {len(binaries)} of {PLATFORMS} platforms, and cannot be changed once it is published"
+    if not release.allow_missing_platforms:
+        raise Failure(f"{problem}. Build the others, or publish with --allow-missing-platforms: see RELEASING.md")
+    notice(problem, "warning")
 
 
 def image(release: Release, work: Path, user: str, token: str) -> None:
@@ -84,7 +88,7 @@ def npm(release: Release, work: Path, token: str) -> None:
     env = {"npm_config_userconfig": f"{work}/npmrc", "npm_config_registry": NPM, "NPM_TOKEN": token}
     tag = "latest" if is_newest(release) else "earlier"
     binaries = release.files(f"npm-binaries/*-{VERSION}.tgz")
-    warn_of_missing_platforms(release.names.npm, binaries)
+    require_all_platforms(release, release.names.npm, binaries)
     uploaded = []
     # The library comes last: a lock file that is written while one of its binaries is absent stays broken.
     for file in [*binaries, *release.files(f"npm-library/*-{VERSION}.tgz")]:
@@ -119,7 +123,7 @@ def maven(release: Release, work: Path, user: str, password: str, key: str) -> N
     folder = f"maven/{group.replace('.', '/')}"
     files: list[Path] = []
     binaries = release.files(f"{folder}/ottla-binary-*/{VERSION}")
-    warn_of_missing_platforms("ottla-test", binaries)
+    require_all_platforms(release, "ottla-test", binaries)
     for artifact in [*binaries, *release.files(f"{folder}/ottla-[st]*/{VERSION}")]:
         query = urlencode({"namespace": group, "name": artifact.parent.name, "version": VERSION})
         if not json.loads(call("GET", f"{CENTRAL}/published?{query}", bearer))["published"]:

@@ -24,6 +24,7 @@ VERSION: str = tomllib.loads((ROOT / "Cargo.toml").read_text())["workspace"]["pa
 class Release:
     names: Names
     directory: Path
+    allow_missing_platforms: bool = False
 
     @property
     def home(self) -> str:
