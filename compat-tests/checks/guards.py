@@ -6,7 +6,9 @@ the other checks use too. It executes more instructions than a release build, bu
 each record or partition is visible. Use bench to measure speed."""
 
 import contextlib
+import ctypes
 import json
+import os
 import re
 import shutil
 import statistics
@@ -65,6 +67,7 @@ LIMITS = {
     "500 idle connections, KiB each": 1.9,
 }
 STARTS = 9
+PR_SET_THP_DISABLE = 41
 TOPIC, LONG = "guard", "guard-long"
 WARM, COUNTED = 50, 300
 # Periodic work would count towards the requests, and the more, the slower the machine is.
@@ -372,9 +375,27 @@ def prepare(_arguments):
     software.need("strace", "valgrind", "cc", "openssl")
 
 
+@contextlib.contextmanager
+def two_cores_and_small_pages() -> Iterator[None]:
+    """The limits are for these: each core adds a thread with its memory, and a huge page counts in full. New processes inherit both."""
+    cores, prctl = os.sched_getaffinity(0), ctypes.CDLL(None).prctl
+    os.sched_setaffinity(0, sorted(cores)[:2])
+    prctl(PR_SET_THP_DISABLE, 1, 0, 0, 0)
+    try:
+        yield
+    finally:
+        prctl(PR_SET_THP_DISABLE, 0, 0, 0, 0)
+        os.sched_setaffinity(0, cores)
+
+
 def run(arguments):
     prepare(arguments)
     guards = Guards(arguments.binary or software.ottla())
+    with two_cores_and_small_pages():
+        return measure(guards)
+
+
+def measure(guards):
     lines, failed = [], 0
     for part in (guards.start, guards.rest, guards.partitions, guards.idle_connections, guards.system_calls, guards.instructions,
                  guards.tls, guards.loading, guards.recovery, guards.temporary, guards.replicated_system_calls, guards.replicated_instructions):
